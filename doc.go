@@ -3,11 +3,12 @@
 //
 // # Connecting
 //
-// Import the driver for your store, and call its Dial or Open function to get a client:
+// Import the driver for your store, and call one of its functions to get a client:
 //
-//   - etcd, zk: the coordination stores etcd and ZooKeeper, which support every recipe
-//   - k8s, sqldb/postgres, sqldb/mysql, sqldb/sqlite, redis, dynamodb: the lease stores, which support
-//     mutexes and elections only
+//   - etcd, zk: Dial and Open return a client for every recipe
+//   - sqldb/postgres, sqldb/mysql, sqldb/sqlite, redis: DialRecipes and OpenRecipes return a client for every
+//     recipe; Dial and Open return one for mutexes and elections only
+//   - k8s, dynamodb: Dial and Open return a client for mutexes and elections only
 //   - recipes/memory: an in-process store that supports every recipe, for unit tests
 //
 // # Packages

@@ -13,7 +13,7 @@
 // console list it with the kind "election". The leader and the holder of a [recipes.Mutex] with the same
 // name exclude each other.
 //
-// To run an election on a lease store, such as a SQL database, see [NewOnLeases], which describes the
+// To run an election on a lease store, such as Kubernetes, see [NewOnLeases], which describes the
 // differences.
 //
 // # Guarantees

@@ -76,7 +76,7 @@ func New(c *recipes.Client, name string, opts *Options) (*Election, error) {
 	return &Election{client: c, name: name, priority: o.Priority, mutex: mutex}, nil
 }
 
-// NewOnLeases is like [New] for a lease store, such as a SQL database. The election differs as follows:
+// NewOnLeases is like [New] for a lease client, such as one for Kubernetes. The election differs as follows:
 //
 //   - Candidates are elected in no particular order, and are not visible until they are elected.
 //   - Observers poll the backend, so they may miss a short-lived leader.
@@ -87,7 +87,7 @@ func NewOnLeases(c *recipes.LeaseClient, name string, opts *Options) (*Election,
 		o = *opts
 	}
 	if o.Priority != 0 {
-		return nil, fmt.Errorf("election: %w", &recipes.InvalidError{Field: "Options.Priority", Problem: "is not supported on lease stores; use etcd or ZooKeeper"})
+		return nil, fmt.Errorf("election: %w", &recipes.InvalidError{Field: "Options.Priority", Problem: "is not supported on lease stores; use etcd, ZooKeeper or a client from DialRecipes"})
 	}
 	mutex, err := c.Mutex(name, &recipes.LeaseMutexOptions{Label: o.Label, Kind: recipes.KindElection, Publish: candidacy{}})
 	if err != nil {

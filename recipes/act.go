@@ -37,11 +37,17 @@ const (
 	ActLimit   Action = "limit"   // the limit of a rate limiter or semaphore was set
 	ActRequeue Action = "requeue" // a dead letter was requeued
 	ActRemove  Action = "remove"  // an object's stored state, or a queue item, was removed
-	ActPause   Action = "pause"   // a queue was paused
-	ActResume  Action = "resume"  // a queue was resumed
+	ActPause   Action = "pause"   // a queue or job was paused
+	ActResume  Action = "resume"  // a queue or job was resumed
+	ActRun     Action = "run"     // a manual run of a job was requested
 	ActReset   Action = "reset"   // a job's stored state was cleared
 	ActSet     Action = "set"     // a barrier or a register's value was set
 	ActLift    Action = "lift"    // a barrier was lifted
+	// For ActFreeze and ActUnfreeze, Act.Name is the freeze's target. ActOverride records that a lock was granted,
+	// or a job was run, in spite of the freeze in Act.Before.
+	ActFreeze   Action = "freeze"
+	ActUnfreeze Action = "unfreeze"
+	ActOverride Action = "override"
 	// ActAcknowledge silences a problem until the time in Act.After (RFC 3339), and ActUnacknowledge reverses
 	// that. For both, Act.Part is the rule that detected the problem.
 	ActAcknowledge   Action = "acknowledge"
@@ -69,7 +75,7 @@ func (c *Client) auditLog() *Register[actLog] {
 // this client's owner and At to the current time. Strings are escaped and truncated as described for [Owner].
 //
 // Use NoteAct only for operator actions. All programs share one audit log, and the backend keeps only the
-// latest 100 entries, or fewer if they are long. [Client.Break] and [Client.Ask] write their own entries.
+// latest 100 entries, or fewer if they are long. Breaks, release requests and freezes write their own entries.
 //
 // NoteAct costs one read and one commit. It returns [ErrInvalid] for an invalid name, and otherwise the
 // errors of [Register.Update].

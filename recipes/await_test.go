@@ -27,6 +27,10 @@ func (s *brokenAwaitStore) Connect(context.Context) (driver.Session, error) {
 	return brokenAwaitSession{s}, nil
 }
 
+func (s *brokenAwaitStore) List(context.Context, driver.Scope) ([]driver.Entry, error) {
+	return nil, nil
+}
+
 func (s *brokenAwaitStore) Close() error { return nil }
 
 func (s *brokenAwaitStore) Enter(_ context.Context, q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {

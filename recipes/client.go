@@ -31,7 +31,8 @@ type ClientOptions struct {
 	// context is done, such as the release in [Mutex.Do]. Its default is that of ConnectTimeout.
 	CloseTimeout time.Duration
 	// BreakGrace is how long [Client.Break] waits for a holder to stop working and release the lock before it
-	// removes the holder's entry. Defaults to 2 s.
+	// removes the holder's entry. Defaults to 2 s. On PostgreSQL and MySQL, Break waits up to 5 s longer, because a
+	// holder learns of a break from its next renewal.
 	BreakGrace time.Duration
 	// RenewalsPerTTL is how many times per TTL a session or lease is renewed, from 4 to 16. Defaults to 4. A driver
 	// may renew more often.
@@ -92,14 +93,18 @@ func (o *ClientOptions) withDefaults() (ClientOptions, error) {
 
 // A Client creates recipes on one backend. All of its recipes share a single session, which the client opens
 // on first use and renews until it is closed. If the session is lost, so are all of the client's holds, and
-// the next call that needs a session opens a new one.
+// the next call that needs a session opens a new one. With an adaptive TTL on etcd and ZooKeeper, such a call
+// also replaces a session that has no holds or waits and an outdated TTL.
 //
 // Create a Client with a driver's Open or Dial function, and use one per process and backend. A Client is
 // safe for concurrent use.
 type Client struct {
 	reader        storeReader
 	store         driver.Store // nil for a lease store, which has no sessions or registers
+	bridge        *bridge      // nil unless the store shares its locks with lease clients
+	borrowed      bool         // another client owns reader; see withOwnSession
 	opts          ClientOptions
+	ttlPolicy     *ttlPolicy // nil if the TTL is fixed
 	defaultConfig lockConfig // shared by all locks that have default options
 
 	ctx    context.Context // canceled by Close
@@ -109,6 +114,8 @@ type Client struct {
 
 	onces   *onceRegistry
 	updates updateGates
+	freezes freezeCache
+	shared  sharedReads
 
 	mu         sync.Mutex
 	closed     bool
@@ -147,6 +154,9 @@ func NewClient(store driver.Store, opts *ClientOptions) (*Client, error) {
 		return nil, err
 	}
 	c.store = store
+	if adaptive, ok := store.(driver.AdaptiveStore); ok {
+		c.adaptTTL(adaptive.TTLRange())
+	}
 	return c, nil
 }
 
@@ -171,7 +181,7 @@ func (c *Client) mapError(err error) error {
 	return mapError(err)
 }
 
-// Engine returns the name of the store: "etcd", "zookeeper" or "memory".
+// Engine returns the name of the store, such as "etcd", "zookeeper" or "postgres".
 func (c *Client) Engine() string { return c.reader.Engine() }
 
 // Owner returns the identity that this client writes to its entries.
@@ -188,7 +198,8 @@ func (c *Client) CloseTimeout() time.Duration { return c.opts.CloseTimeout }
 //
 // Connect returns [ErrUnavailable] (including when ctx is done first), [ErrDenied] or [ErrClosed].
 func (c *Client) Connect(ctx context.Context) error {
-	_, err := c.session(ctx)
+	s, err := c.session(ctx)
+	s.done()
 	return err
 }
 
@@ -254,8 +265,8 @@ func (c *Client) close() error {
 		err = oneline.Join(err, <-current.closeResult)
 	}
 	c.wg.Wait()
-	if closeErr := c.reader.Close(); closeErr != nil {
-		err = oneline.Join(err, closeErr)
+	if !c.borrowed {
+		err = oneline.Join(err, c.reader.Close())
 	}
 	if err != nil {
 		return fmt.Errorf("close: %w", mapError(err))
@@ -288,15 +299,18 @@ func (c *Client) runInline(f func()) bool {
 	return true
 }
 
-// session returns the live session, and opens one if there is none. Its errors have already been through mapError.
+// session returns the live session, and opens one if there is none. Its errors have already been through mapError. The
+// session is not rotated until the caller has called its done method.
 func (c *Client) session(ctx context.Context) (*session, error) {
 	c.mu.Lock()
 	if c.closed {
 		c.mu.Unlock()
 		return nil, ErrClosed
 	}
+	c.rotateLocked()
 	if c.current != nil && !c.current.ended() {
 		defer c.mu.Unlock()
+		c.current.users.Add(1)
 		return c.current, nil
 	}
 	call := c.connecting
@@ -309,6 +323,9 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 
 	select {
 	case <-call.done:
+		if call.session != nil {
+			call.session.users.Add(1)
+		}
 		return call.session, call.err
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: gave up waiting for a session to open: %w", ErrUnavailable, ctx.Err())
@@ -321,7 +338,7 @@ func (c *Client) connect(call *connectCall) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
 	defer cancel()
 	start := time.Now()
-	drv, err := c.store.Connect(ctx)
+	drv, requested, err := c.openSession(ctx)
 	// The deadline counts from start, so renew immediately if connecting used up much of the TTL.
 	if err == nil && time.Since(start) > drv.TTL()/renewDivisor {
 		if renewStart := time.Now(); drv.Renew(ctx) == nil {
@@ -336,7 +353,7 @@ func (c *Client) connect(call *connectCall) {
 	c.connecting = nil
 	closed := c.closed
 	if err == nil {
-		call.session = startStoreSession(c, drv, start)
+		call.session = startStoreSession(c, drv, start, requested)
 		if !closed {
 			c.current = call.session
 		}

@@ -27,8 +27,8 @@
 // [Client.Objects] lists the objects that these recipes create, with their participants and stored state.
 // [Client.Watch] streams changes to them.
 //
-// These recipes require a coordination store (etcd or ZooKeeper). The drivers for lease stores (Kubernetes,
-// SQL databases, Redis and DynamoDB) return a [LeaseClient], which provides only [LeaseMutex].
+// These recipes require a [Client], which runs on etcd, ZooKeeper, SQL databases and Redis. A [LeaseClient] provides
+// only [LeaseMutex], but also runs on Kubernetes, DynamoDB and Redis Cluster.
 //
 // # Terminology
 //

@@ -15,6 +15,10 @@ var (
 	// while Lock was waiting. The error is a *HeldError.
 	ErrHeld = errors.New("held by another owner")
 
+	// ErrFrozen means that a freeze blocked the caller; see [Client.Freeze]. The error is a *HeldError, so it also
+	// matches ErrHeld.
+	ErrFrozen = errors.New("frozen")
+
 	// ErrLost means that a hold or a queue entry ended without being released. The error is a *LostError.
 	ErrLost = errors.New("lost")
 
@@ -33,8 +37,9 @@ var (
 	// use by another kind of recipe, the stored limit differs, or a register is at another version.
 	ErrConflict = errors.New("conflicts with stored state")
 
-	// ErrDeadlock means that the caller already holds the lock: the context passed to Lock is derived from
-	// the context of a hold of that lock. The call would otherwise block behind the caller's own hold.
+	// ErrDeadlock means that the call would block forever. Either the caller already holds the lock, because
+	// the context passed to Lock is derived from the context of a hold of that lock, or the error is a
+	// [*DeadlockError].
 	ErrDeadlock = errors.New("deadlock: the caller already holds the lock")
 
 	// ErrSessionFull means that the client's session has no room for another hold, wait, claim,
@@ -65,8 +70,12 @@ type HeldError struct {
 	Holder Owner
 	// Since is when Holder joined the wait queue, by Holder's clock.
 	Since time.Time
+	// Expires is when Holder's detached hold expires. It is zero for any other hold; see [Entry.Expires].
+	Expires time.Time
 	// Err is the context's error. It is nil for TryLock.
 	Err error
+	// Freeze is the freeze that blocked the caller, or nil. The error then also matches [ErrFrozen].
+	Freeze *Freeze
 
 	foreign bool   // another program wrote the entry, in an unknown format
 	detail  string // the start of a foreign entry's value, if known
@@ -75,11 +84,20 @@ type HeldError struct {
 
 // Error implements the error interface.
 func (e *HeldError) Error() string {
+	if e.Freeze != nil && e.Err != nil {
+		return fmt.Sprintf("%s is %s: gave up waiting: %v", objectOrLock(e.object, e.Name), e.Freeze, e.Err)
+	}
+	if e.Freeze != nil {
+		return fmt.Sprintf("%s is %s", objectOrLock(e.object, e.Name), e.Freeze)
+	}
 	if e.Err != nil && e.object != "" {
 		return fmt.Sprintf("%s: gave up waiting for %s: %v", e.object, e.Who(), e.Err)
 	}
 	if e.Err != nil {
 		return fmt.Sprintf("lock %q: gave up waiting for %s, which holds the lock or is ahead in the wait queue: %v", e.Name, e.Who(), e.Err)
+	}
+	if !e.Expires.IsZero() {
+		return fmt.Sprintf("lock %q is held by %s until %s", e.Name, e.Who(), e.Expires.Format(time.RFC3339))
 	}
 	return fmt.Sprintf("%s is held by %s", objectOrLock(e.object, e.Name), e.Who())
 }
@@ -95,6 +113,8 @@ func (e *HeldError) Who() string {
 		return foreignOwner + ": " + e.detail
 	case e.foreign:
 		return foreignOwner
+	case e.Freeze != nil:
+		return "a freeze"
 	}
 	return "another owner"
 }
@@ -102,12 +122,16 @@ func (e *HeldError) Who() string {
 // foreignOwner is displayed as the owner of an entry that another program created.
 const foreignOwner = "another program"
 
-// Unwrap returns [ErrHeld] and the context's error, if any, for [errors.Is].
+// Unwrap returns [ErrHeld], and [ErrFrozen] and the context's error if they apply, for [errors.Is].
 func (e *HeldError) Unwrap() []error {
-	if e.Err == nil {
-		return []error{ErrHeld}
+	errs := []error{ErrHeld}
+	if e.Freeze != nil {
+		errs = append(errs, ErrFrozen)
 	}
-	return []error{ErrHeld, e.Err}
+	if e.Err != nil {
+		errs = append(errs, e.Err)
+	}
+	return errs
 }
 
 // A Reason is the cause of a [LostError].
@@ -172,10 +196,21 @@ func (e *LostError) Error() string {
 	if e.Why != "" {
 		return fmt.Sprintf("%s lost: broken by %s: %s", what, e.By, e.Why)
 	}
-	if e.Err != nil && (e.Reason != LostUnknown || !errors.Is(e.Err, driver.ErrGone)) { // ErrGone adds no detail
+	if e.hasDetail() {
 		return fmt.Sprintf("%s lost: %s: %v", what, e.Reason, e.Err)
 	}
 	return fmt.Sprintf("%s lost: %s", what, e.Reason)
+}
+
+// hasDetail reports whether Err says more than Reason does.
+func (e *LostError) hasDetail() bool {
+	switch {
+	case e.Err == nil, e.Reason == LostUnknown && errors.Is(e.Err, driver.ErrGone):
+		return false
+	case e.Reason == LostSession:
+		return e.Err.Error() != driver.ErrSessionOver.Error()
+	}
+	return true
 }
 
 // Unwrap returns [ErrLost] and the underlying causes, for [errors.Is].

@@ -66,6 +66,8 @@ func (l *lockable) annotate(err error) error {
 func (r *Register[T]) describe() string {
 	kind := "register"
 	switch r.queue.Space {
+	case driver.SpaceFreeze:
+		return "the list of freezes"
 	case driver.SpaceCounter:
 		kind = "counter"
 	case driver.SpaceLatch:

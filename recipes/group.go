@@ -81,6 +81,7 @@ func (g *Group) Join(ctx context.Context, meta any) (*Membership, error) {
 // checkRoom returns ErrFull if the group cannot take another member.
 func (g *Group) checkRoom(ctx context.Context) error {
 	s, err := g.client.session(ctx)
+	defer s.done()
 	if err != nil {
 		return fmt.Errorf("%s: %w", g.describe(), err)
 	}

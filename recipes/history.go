@@ -79,6 +79,14 @@ const (
 	EndUnknown  Ending = "unknown"  // the end was not observed, or the store does not report the cause
 )
 
+// ReasonFrozen is the HoldRecord.Reason of a waiter that reached the front of the wait queue during a freeze.
+// It never got the lock, although the record can have a time in Granted.
+const ReasonFrozen = "gave way to a freeze"
+
+// ReasonDetached starts the HoldRecord.Reason of a detached hold that was released or has expired. Its last expiry
+// follows, in RFC 3339 format.
+const ReasonDetached = "detached until "
+
 // A HoldRecord is the history of one hold, from the request to its end. Its strings were written by other
 // processes; treat them as untrusted.
 //

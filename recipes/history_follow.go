@@ -33,7 +33,8 @@ const (
 //
 //   - etcd keeps its history until compaction. Follow replays at most the last 100,000 changes.
 //   - ZooKeeper reports only what a watch sees, so short holds can be missed.
-//   - Lease stores are polled every LeaseOptions.Poll.
+//   - SQL databases and Redis report every hold while Follow runs, but cannot resume.
+//   - Lease stores, and the holds of a [LeaseClient], are polled every LeaseOptions.Poll.
 //
 // The sequence ends without an error when ctx is done or the consumer stops iterating. It ends with an error
 // if retrying cannot help: [ErrDenied] or [ErrClosed]. Follow does not need a session, and costs as much as
@@ -154,8 +155,9 @@ type historyBuilder struct {
 	actsEmitted uint64                         // actLog.Total as of the last emitted audit entry
 	scratch     []Entry                        // reused by countHolders
 
-	catchingUp  bool // the stream may not have reached the present yet
-	replaying   bool // the current event happened before the watch started
+	catchingUp  bool   // the stream may not have reached the present yet
+	replaying   bool   // the current event happened before the watch started
+	changed     Moment // the time of the current change, as far as the driver reports it
 	unreachable bool
 	snapshotAt  time.Time // the time of the snapshot being received; zero outside a snapshot
 }
@@ -175,14 +177,14 @@ func (h *historyBuilder) handleEvent(ev driver.Event) {
 		}
 		h.queues, h.actsEmitted = map[driver.Queue]*trackedQueue{}, 0
 		h.snapshotAt = time.Now()
-		if h.complete && ev.Position.Revision == h.position.Revision && !h.position.At.IsZero() {
+		if h.complete && ev.Position.Revision != 0 && ev.Position.Revision == h.position.Revision && !h.position.At.IsZero() {
 			h.snapshotAt = h.position.At
 		}
 		h.emit(Event{Type: EventBegun, Position: Position{ev.Position, h.snapshotAt}})
 	case driver.Synced:
 		h.finishSnapshot()
 	case driver.Put, driver.Delete:
-		h.replaying = ev.Late
+		h.replaying, h.changed = ev.Late, Moment{At: ev.At, After: ev.After}
 		h.applyChange(ev)
 	case driver.Reached:
 		h.replaying = ev.Late
@@ -228,7 +230,16 @@ func (h *historyBuilder) advance(ev driver.Event) {
 func (h *historyBuilder) moment(earliest time.Time) Moment {
 	listing := !h.snapshotAt.IsZero()
 	if !listing && !h.replaying {
-		return Moment{At: time.Now()}
+		m := Moment{At: laterOf(earliest, h.changed.At), After: h.changed.After}
+		if now := time.Now(); h.changed.At.IsZero() || m.At.After(now) {
+			m.At = now
+		}
+		if !m.After.IsZero() {
+			if m.After = laterOf(m.After, earliest); !m.After.Before(m.At) {
+				m.After = m.At.Add(-time.Microsecond)
+			}
+		}
+		return m
 	}
 	m := Moment{At: time.Now(), After: time.Unix(0, 0)}
 	if listing {
@@ -277,6 +288,14 @@ func (h *historyBuilder) put(e driver.Entry) {
 	}
 	hold := newTrackedHold(e)
 	if known := q.hold(e.ID); known != nil {
+		if known.token != hold.token && known.granted.IsZero() { // a record is identified by its token, so end the old one
+			record := known.record(e.Queue)
+			record.Ended, record.End = h.moment(known.since), EndUnknown
+			h.emit(Event{Type: EventHold, Hold: record})
+		}
+		if !known.granted.IsZero() {
+			hold.token = known.token // the holder keeps using it
+		}
 		hold.granted, hold.outcome = known.granted, known.outcome
 	} else if known := h.previous[e.Queue].hold(e.ID); known != nil && known.token == hold.token {
 		hold.granted, hold.outcome = known.granted, known.outcome
@@ -327,10 +346,14 @@ func (h *historyBuilder) remove(ev driver.Event) {
 	case record.End == EndBroken:
 	case ev.SessionOver:
 		record.End = EndSession
-	case h.complete:
+	case h.complete && !hold.attrs.Value().plain:
 		record.End = cmp.Or(record.End, EndReleased)
 	default:
 		record.End = cmp.Or(record.End, EndUnknown)
+	}
+	// A history database keeps a hold's first reason, so it is set only once the expiry is final and a break is ruled out.
+	if expires := hold.attrs.Value().expires; expires != 0 && (record.End == EndReleased || record.End == EndSession) {
+		record.Reason = ReasonDetached + Entry{expires: expires}.Expires().Format(time.RFC3339)
 	}
 	h.emit(Event{Type: EventHold, Hold: record})
 	if len(q.entries) == 0 {
@@ -358,13 +381,16 @@ func (h *historyBuilder) applyItemWrite(ev driver.Event) {
 	outcome := q.entries[0].ensureOutcome()
 	if ev.Type == driver.Put {
 		outcome.writes++
+		outcome.written = ev.Entry.ID
 	}
 	switch {
 	case ev.Type == driver.Put && readRecord(ev.Entry).Dead != "":
 		outcome.end = EndDead
 	case !h.complete:
 	case ev.Type == driver.Delete:
-		outcome.end = EndDone
+		if outcome.written == "" || outcome.written == ev.Entry.ID { // otherwise, a write has replaced that entry
+			outcome.end = EndDone
+		}
 	case outcome.writes > 1:
 		outcome.end = EndReturned
 	}
@@ -400,6 +426,12 @@ func (h *historyBuilder) applyAuditLog(e driver.Entry) {
 	}
 	h.actsEmitted = log.Total
 	for _, act := range log.Acts[len(log.Acts)-fresh:] {
+		// A lease client gets no notice, so only the audit entry shows that its hold was broken.
+		if hold := h.queues[driver.Queue{Space: driver.SpaceLock, Name: act.Name}].hold(act.Part); hold != nil &&
+			act.Do == noticeBreak && hold.attrs.Value().plain {
+			outcome := hold.ensureOutcome()
+			outcome.end, outcome.by, outcome.reason = EndBroken, act.By, act.Reason
+		}
 		h.emit(Event{Type: EventAct, Act: act})
 	}
 }

@@ -40,27 +40,38 @@ type holdAttrs struct {
 	admission
 	permits int
 	shared  bool
+
+	plain, pending bool  // see driver.Entry
+	withdrawn      bool  // see entryMeta
+	expires        int64 // see Entry
 }
 
 // A holdOutcome is what is known in advance about how a hold will end.
 type holdOutcome struct {
-	end    Ending
-	by     Owner
-	reason string
-	writes int // the number of writes to the claimed item
+	end     Ending
+	by      Owner
+	reason  string
+	writes  int    // the number of writes to the claimed item
+	written string // the ID of the entry that the last of them created
 }
 
 func newTrackedHold(e driver.Entry) trackedHold {
 	entry := readEntry(e)
 	return trackedHold{
 		id: strings.Clone(e.ID), token: entry.Token, since: entry.Since,
-		attrs: unique.Make(holdAttrs{identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared}),
+		attrs: unique.Make(holdAttrs{
+			identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared, e.Plain, e.Pending, entry.withdrawn,
+			entry.expires,
+		}),
 	}
 }
 
-func (p trackedHold) sortKey() (id string, order uint64) { return p.id, p.token }
+func (p trackedHold) sortKey() (id string, order uint64) {
+	return p.id, queueOrder(p.token, p.attrs.Value().plain)
+}
 
-func (p trackedHold) isShared() bool { return p.attrs.Value().shared }
+func (p trackedHold) isShared() bool  { return p.attrs.Value().shared }
+func (p trackedHold) isPending() bool { return p.attrs.Value().pending }
 
 // ensureOutcome returns p.outcome, allocating it if necessary.
 func (p *trackedHold) ensureOutcome() *holdOutcome {
@@ -81,6 +92,9 @@ func (p *trackedHold) record(key driver.Queue) HoldRecord {
 	if r.Kind == KindLock && c.Kind.valid() && c.Kind.Family() == KindLock {
 		r.Kind = c.Kind
 	}
+	if c.withdrawn {
+		r.Reason = ReasonFrozen
+	}
 	if p.outcome != nil {
 		r.End, r.By, r.Reason = p.outcome.end, p.outcome.by, p.outcome.reason
 	}
@@ -91,13 +105,13 @@ func (p *trackedHold) record(key driver.Queue) HoldRecord {
 // many waiters, so it examines prefixes of increasing length.
 func (h *historyBuilder) countHolders(q *trackedQueue) int {
 	if len(q.entries) == 0 || q.entries[0].attrs.Value().permits <= 0 {
-		return countSharedHolders(q.entries)
+		return countJoined(q.entries[:countSharedHolders(q.entries)])
 	}
 	held := 0
 	for h.scratch = h.scratch[:0]; held == len(h.scratch) && held < len(q.entries); held = countHolders(h.scratch) {
 		for _, p := range q.entries[held:min(8*held+8, len(q.entries))] {
 			c := p.attrs.Value()
-			h.scratch = append(h.scratch, Entry{Permits: c.permits, admission: c.admission})
+			h.scratch = append(h.scratch, Entry{Permits: c.permits, admission: c.admission, pending: c.pending})
 		}
 	}
 	return held

@@ -35,12 +35,21 @@ type LeaseOptions struct {
 	// TTL is how long a lease lasts without renewal, and therefore how long a lock can outlive a crashed
 	// holder. A hold survives an outage of half the TTL. The minimum is 100 ms. Defaults to 15 s.
 	TTL time.Duration
+	// MaxTTL, if greater than TTL, makes the TTL adaptive. It then starts at TTL, grows up to MaxTTL when requests
+	// are slow or the process stalls, and shrinks by a second for every 10 calm seconds. It must be from TTL to
+	// 30 days, or 0 for a fixed TTL. In a URL, the range is written as ttl=5s..60s.
+	//
+	// Each renewal applies the current TTL. If a third-party driver does not implement [driver.VariableTTL], each
+	// hold keeps the TTL with which it was requested.
+	MaxTTL time.Duration
 	// Poll is the maximum polling interval of a waiter, and the polling interval of Watch. Defaults to 1 s.
 	//
 	// A waiter starts at Poll/32 and doubles the interval after each attempt. If the store notifies waiters
 	// of releases, they use the full interval from the start. The exception on such stores is a LeaseMutex
 	// that acquired the lock less than 1 ms earlier: it polls every 1 to 2 ms until it sees the same holder
 	// twice.
+	//
+	// For a [Client] on a SQL database or Redis, the default is 250 ms or less, except for reading lease clients' holds.
 	Poll time.Duration
 	// MaxHolds is the number of locks that the client can hold at once. Beyond it, Lock and TryLock return
 	// [ErrSessionFull]; concurrent calls can exceed it slightly. Defaults to 1,000 per second of TTL, but at
@@ -48,6 +57,8 @@ type LeaseOptions struct {
 	//
 	// Each hold is renewed separately, so a slow store can sustain fewer holds. Renewals take priority over the
 	// client's other requests: while they occupy all connections, Lock waits and TryLock returns [ErrUnavailable].
+	//
+	// For a [Client] on a SQL database or Redis, the limit also counts waits, and one request renews them all.
 	MaxHolds int
 	// Client holds the options that are common to all drivers. Its ConnectTimeout limits each request to the
 	// backend.
@@ -64,6 +75,9 @@ func (o *LeaseOptions) withDefaults() (LeaseOptions, error) {
 	}
 	if opts.TTL < minLeaseTTL {
 		return opts, &InvalidError{Field: "LeaseOptions.TTL", Problem: fmt.Sprintf("must be at least %v", minLeaseTTL)}
+	}
+	if opts.MaxTTL != 0 && (opts.MaxTTL < opts.TTL || opts.MaxTTL > longestAdaptiveTTL) {
+		return opts, &InvalidError{Field: "LeaseOptions.MaxTTL", Problem: fmt.Sprintf("must be between the TTL (%v) and 30 days", opts.TTL)}
 	}
 	if opts.Poll == 0 {
 		opts.Poll = defaultLeasePoll
@@ -106,11 +120,14 @@ func NewLeaseClient(leaser driver.Leaser, opts *LeaseOptions) (*LeaseClient, err
 // leaseCore is the implementation that LeaseClient and UnfencedClient share.
 type leaseCore struct {
 	leaser   driver.Leaser
+	store    *leaseStore
 	pruner   driver.Pruner     // nil if the store has nothing to prune
 	requests *requestScheduler // admits every request to leaser and pruner
 	maxHolds int
-	prompt   bool // requests return as soon as they are canceled; see driver.Prompt
-	ttl      time.Duration
+	prompt   bool          // requests return as soon as they are canceled; see driver.Prompt
+	variable bool          // the TTL is adaptive, and can change with each request; see driver.VariableTTL
+	ttl      time.Duration // the fixed or the shortest TTL
+	maxTTL   time.Duration // the fixed or the longest TTL
 	poll     time.Duration
 	client   *Client // provides the options, the goroutine pool, and read access through a leaseStore
 
@@ -130,17 +147,21 @@ func newLeaseCore(leaser driver.Leaser, opts *LeaseOptions) (*leaseCore, error) 
 	}
 	prompt, ok := leaser.(driver.Prompt)
 	pruner, _ := leaser.(driver.Pruner)
+	detacher, isDetacher := leaser.(driver.LeaseDetacher)
+	variable, _ := leaser.(driver.VariableTTL)
 	requests := newRequestScheduler(leaser)
 	leaser = traceLeaser(leaser, o.Client.Trace)
-	store := &leaseStore{leaser: leaser, requests: requests, interval: o.Poll}
+	store := &leaseStore{leaser: leaser, requests: requests, interval: o.Poll, detaches: isDetacher && detacher.DetachesLeases()}
 	client, err := newClient(store, &o.Client)
 	if err != nil {
 		return nil, err
 	}
 	store.timeout = client.opts.ConnectTimeout
+	client.adaptTTL(o.TTL, o.MaxTTL)
 	return &leaseCore{
-		leaser: leaser, pruner: pruner, requests: requests, maxHolds: o.MaxHolds,
+		leaser: leaser, store: store, pruner: pruner, requests: requests, maxHolds: o.MaxHolds,
 		prompt: ok && prompt.Prompt(), ttl: o.TTL, poll: o.Poll, client: client,
+		variable: o.MaxTTL > o.TTL && variable != nil && variable.VariableTTL(), maxTTL: max(o.TTL, o.MaxTTL),
 		sessions: map[*session]struct{}{}, signals: map[string]*releaseSignal{},
 	}, nil
 }
@@ -151,8 +172,16 @@ func (c *leaseCore) Engine() string { return c.leaser.Engine() }
 // Owner returns the identity that this client writes to its leases.
 func (c *leaseCore) Owner() Owner { return c.client.Owner() }
 
-// TTL returns how long a lease lasts without renewal.
-func (c *leaseCore) TTL() time.Duration { return c.ttl }
+// TTL returns how long a lease lasts without renewal. For an adaptive TTL, it returns the current target.
+func (c *leaseCore) TTL() time.Duration {
+	if p := c.client.ttlPolicy; p != nil {
+		return p.target()
+	}
+	return c.ttl
+}
+
+// SetTargetTTL sets the target of an adaptive TTL. See [Client.SetTargetTTL].
+func (c *leaseCore) SetTargetTTL(ttl time.Duration) { c.client.SetTargetTTL(ttl) }
 
 // Ping checks that the backend is reachable. See [Client.Ping].
 func (c *leaseCore) Ping(ctx context.Context) error { return c.client.Ping(ctx) }
@@ -213,7 +242,7 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 	var cause retryCause
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		attempt, cancel := context.WithTimeout(ctx, c.client.opts.ConnectTimeout)
-		lease, err := c.leaseOf(attempt, name, entry)
+		lease, err := c.store.leaseOf(attempt, name, entry.ID, entry.Token)
 		if err == nil {
 			err = c.release(attempt, lease)
 		}
@@ -317,22 +346,33 @@ func (c *leaseCore) notifyRelease(name string) {
 func (c *leaseCore) checkRoom() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.sessions) < c.maxHolds {
+	held := len(c.sessions)
+	if held < c.maxHolds {
 		return nil
 	}
-	return fmt.Errorf("%w: the client holds %d locks: release some, or raise LeaseOptions.MaxHolds", ErrSessionFull, len(c.sessions))
+	for s := range c.sessions { // Unlock can return just before its session is removed
+		if s.drv.(*leaseSession).isReleased() {
+			if held--; held < c.maxHolds {
+				return nil
+			}
+		}
+	}
+	return fmt.Errorf("%w: the client holds %d locks: release some, or raise LeaseOptions.MaxHolds", ErrSessionFull, held)
 }
 
 // startSession returns a session for a lease that was requested at start. If the client is closed, the session has
 // already ended. The caller must be running under Client.spawn or Client.runInline.
 func (c *leaseCore) startSession(lease *leaseSession, start time.Time) *session {
 	s := newSession(c.client, lease, start)
+	if c.variable {
+		s.variable = lease
+	}
 	c.mu.Lock()
 	closed := c.sessions == nil
 	if !closed {
 		c.sessions[s] = struct{}{}
 		if c.keepaliveTimer == nil {
-			c.keepaliveTimer = time.AfterFunc(s.margin()/2, c.startKeepalives)
+			c.keepaliveTimer = time.AfterFunc(c.ttl/marginDivisor/2, c.startKeepalives)
 		}
 	}
 	c.mu.Unlock()

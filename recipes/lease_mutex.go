@@ -195,6 +195,7 @@ const maxForeignDetail = 60
 type leaseWaiter struct {
 	mutex    *LeaseMutex
 	request  driver.Lease
+	ttl      time.Duration // of the last attempt with this request's ID; 0 before the first
 	since    time.Time     // when the wait started; zero for TryLock
 	cleanup  chan bool     // see armCleanup; nil unless a request is unanswered
 	holder   *driver.Lease // the holder at the last attempt; nil if unknown
@@ -249,7 +250,7 @@ func (w *leaseWaiter) resolveCleanup(release bool) {
 // or the lease must have expired. Once the client is closed, it makes one final attempt. It must run in a goroutine
 // that Close waits for.
 func (c *leaseCore) releaseUnconfirmed(lease driver.Lease) {
-	expired := time.Now().Add(c.ttl)
+	expired := time.Now().Add(c.maxTTL)
 	for backoff := (retry.Backoff{}); time.Now().Before(expired); {
 		parent := c.client.ctx
 		closing := parent.Err() != nil
@@ -295,6 +296,21 @@ func (w *leaseWaiter) admit(ctx context.Context) (bool, error) {
 	return false, nil
 }
 
+// nextRequest returns the lease and the TTL for an attempt that starts now.
+func (w *leaseWaiter) nextRequest() (driver.Lease, time.Duration) {
+	c, request := w.mutex.core, w.request
+	if w.ttl == 0 || c.variable { // otherwise, a late copy of an earlier attempt could shorten the lease
+		w.ttl = c.TTL()
+	}
+	if !w.since.IsZero() {
+		request.Value = w.mutex.template.encodeAttempt(w.since, time.Now())
+	}
+	if c.client.ttlPolicy != nil {
+		request.Value = appendTTL(request.Value, w.ttl)
+	}
+	return request, w.ttl
+}
+
 // attempt makes one request for the lease. It returns nil, nil if another owner holds the lease or the attempt was
 // inconclusive.
 func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
@@ -306,10 +322,8 @@ func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 	if admitted, err := w.admit(ctx); !admitted {
 		return nil, err
 	}
-	if !w.since.IsZero() {
-		w.request.Value = w.mutex.template.encodeAttempt(w.since, time.Now())
-	}
-	c, request, retried := w.mutex.core, w.request, w.cleanup != nil
+	request, ttl := w.nextRequest()
+	c, retried := w.mutex.core, w.cleanup != nil
 	done := make(chan outcome, 1)
 	start := time.Now()
 	reqCtx, cancel := context.WithTimeout(c.client.ctx, c.acquireTimeout())
@@ -320,12 +334,13 @@ func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 	}
 	if !run(func() {
 		defer cancel()
-		lease, err := c.leaser.Acquire(reqCtx, request, c.ttl)
+		lease, err := c.leaser.Acquire(reqCtx, request, ttl)
+		c.client.ttlPolicy.observe(time.Since(start))
 		o := outcome{lease: lease, err: err}
 		if err == nil {
-			held := &leaseSession{core: c, lease: lease, renewSem: make(chan struct{}, 1)}
+			held := &leaseSession{core: c, lease: lease, firstTTL: ttl, lastTTL: ttl, renewSem: make(chan struct{}, 1)}
 			if retried {
-				held.lateRequest, held.lateUntil = request, start.Add(c.ttl)
+				held.lateRequest, held.lateUntil = request, start.Add(c.maxTTL)
 			}
 			o.session = c.startSession(held, start)
 		}
@@ -344,7 +359,7 @@ func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 		switch {
 		case o.err == nil:
 			w.resolveCleanup(false)
-			return w.grant(ctx, o.session, o.lease, start)
+			return w.grant(ctx, o.session, o.lease, request.Value, start)
 		case !outcomeUnknown(o.err) || ctx.Err() == nil:
 			return nil, w.recordFailure(o.lease, o.err)
 		}
@@ -395,16 +410,16 @@ func (w *leaseWaiter) recordFailure(holder driver.Lease, err error) error {
 }
 
 // grant turns an acquired lease into a hold. It returns nil, nil if the reply arrived after the lease's deadline.
-func (w *leaseWaiter) grant(ctx context.Context, s *session, lease driver.Lease, start time.Time) (*Hold, error) {
+func (w *leaseWaiter) grant(ctx context.Context, s *session, lease driver.Lease, value []byte, start time.Time) (*Hold, error) {
 	m := w.mutex
 	entry := entryOfLease(lease)
-	entry.Value = w.request.Value
+	entry.Value = value
 	qe := &queueEntry{lock: &m.lockable, session: s, stored: entry}
 	_ = s.track(qe) // if the session has already ended, grant reports that
 	h, err := qe.grant(ctx)
 	if err != nil && !errors.Is(err, ErrClosed) {
-		w.err = fmt.Errorf("the backend took %v to reply, which is too long for a TTL of %v", time.Since(start), m.core.ttl)
-		w.request = m.newLease() // retry with a new ID; the expired session releases the old one
+		w.err = fmt.Errorf("the backend took %v to reply, which is too long for a TTL of %v", time.Since(start), w.ttl)
+		w.request, w.ttl = m.newLease(), 0 // retry with a new ID; the expired session releases the old one
 		return nil, nil
 	}
 	return h, err

@@ -144,7 +144,7 @@ func (c *leaseCore) release(ctx context.Context, lease driver.Lease) error {
 // acquireTimeout limits an acquire request, and separately its wait for a slot. With one timeout for both, an overloaded
 // client would send only requests that are about to be canceled.
 func (c *leaseCore) acquireTimeout() time.Duration {
-	return min(c.client.opts.ConnectTimeout, c.ttl/renewDivisor)
+	return min(c.client.opts.ConnectTimeout, c.TTL()/renewDivisor)
 }
 
 // enterToAcquire waits for a slot of classNormal for an acquire request.

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +14,8 @@ import (
 // A leaseSession adapts a lease to sessionDriver, so that the rest of the package can treat it as a session with a
 // single entry.
 type leaseSession struct {
-	core *leaseCore
+	core     *leaseCore
+	firstTTL time.Duration // the TTL of the acquisition
 
 	// An earlier acquire request that got no reply, and the time until which it may still arrive. If it arrived
 	// after the release, it would acquire the lease again.
@@ -21,6 +23,7 @@ type leaseSession struct {
 	lateUntil   time.Time
 
 	renewSem chan struct{} // serializes renewals
+	lastTTL  time.Duration // the TTL of the latest request, which is safe to send again; guarded by renewSem
 
 	mu        sync.Mutex
 	lease     driver.Lease
@@ -30,7 +33,7 @@ type leaseSession struct {
 }
 
 func (s *leaseSession) ID() string            { return s.lease.ID }
-func (s *leaseSession) TTL() time.Duration    { return s.core.ttl }
+func (s *leaseSession) TTL() time.Duration    { return s.firstTTL }
 func (s *leaseSession) Done() <-chan struct{} { return nil } // only a renewal detects a lost lease
 func (s *leaseSession) Prompt() bool          { return s.core.prompt }
 
@@ -49,17 +52,20 @@ var errRenewalQueued = fmt.Errorf("a renewal was not sent because the client's e
 
 // awaitRenewal implements renewalQueue. It waits for a slot without a timeout, because a renewal that rejoined the queue could starve.
 func (s *leaseSession) awaitRenewal(owner *session) error {
-	defer time.AfterFunc(s.core.ttl/renewDivisor, func() { owner.renewalFailed(errRenewalQueued) }).Stop()
+	defer time.AfterFunc(owner.ttl()/renewDivisor, func() { owner.renewalFailed(errRenewalQueued) }).Stop()
 	return s.core.requests.enter(owner.ctx, classRenewal)
 }
 
 func (s *leaseSession) renewalDone() { s.core.requests.leave(classRenewal) }
 
-func (s *leaseSession) Renew(ctx context.Context) error {
+func (s *leaseSession) Renew(ctx context.Context) error { return s.RenewFor(ctx, s.firstTTL) }
+
+// RenewFor implements driver.VariableSession. The caller must limit its duration.
+func (s *leaseSession) RenewFor(ctx context.Context, ttl time.Duration) error {
 	if s.isReleasing() {
 		return errReleasing
 	}
-	err := s.renew(ctx, s.current)
+	err := s.renew(ctx, ttl, s.current)
 	if s.isReleasing() {
 		return errReleasing
 	}
@@ -68,17 +74,16 @@ func (s *leaseSession) Renew(ctx context.Context) error {
 
 // renew renews the lease that the given function returns. Calls are serialized so that the store receives values in
 // order, except for those of abandoned requests. The caller must have a slot of the requestScheduler, so that a renewal
-// never waits for a publication that is still queued.
-func (s *leaseSession) renew(ctx context.Context, lease func() driver.Lease) error {
-	ctx, cancel := context.WithTimeout(ctx, s.core.ttl/renewDivisor)
-	defer cancel()
+// never waits for a publication that is still queued. A ttl of 0 repeats the latest one.
+func (s *leaseSession) renew(ctx context.Context, ttl time.Duration, lease func() driver.Lease) error {
 	select {
 	case s.renewSem <- struct{}{}:
 		defer func() { <-s.renewSem }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	return s.core.leaser.Renew(ctx, lease(), s.core.ttl)
+	s.lastTTL = cmp.Or(ttl, s.lastTTL)
+	return s.core.leaser.Renew(ctx, lease(), s.lastTTL)
 }
 
 func (s *leaseSession) isReleasing() bool {
@@ -92,20 +97,31 @@ func (s *leaseSession) isReleasing() bool {
 func (s *leaseSession) Update(ctx context.Context, own driver.Entry, value []byte) (driver.Entry, error) {
 	own.Value = value
 	own.Version++
-	queued, cancel := context.WithTimeout(ctx, s.core.ttl/renewDivisor)
+	timeout := s.core.TTL() / renewDivisor
+	if !s.core.variable {
+		timeout = s.firstTTL / renewDivisor
+	}
+	queued, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := s.core.requests.enter(queued, classNormal); err != nil {
 		return own, err
 	}
 	defer s.core.requests.leave(classNormal)
-	return own, s.renew(ctx, func() driver.Lease {
+	ctx, stop := context.WithTimeout(ctx, timeout)
+	defer stop()
+	return own, s.renew(ctx, 0, func() driver.Lease {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.revision++
 		// Later renewals send this value too.
-		s.lease.Value = fmt.Appendf(nil, `%s%012d",%s`, driver.RevisionPrefix, s.revision, value[1:])
+		s.lease.Value = withRevision(value, s.revision)
 		return s.lease
 	})
+}
+
+// withRevision adds a revision, which must be below 10^12, to an entry's value. See driver.Supersedes.
+func withRevision(value []byte, revision uint64) []byte {
+	return fmt.Appendf(nil, `%s%012d",%s`, driver.RevisionPrefix, revision, value[1:])
 }
 
 func (s *leaseSession) isReleased() bool {

@@ -19,6 +19,7 @@ type leaseStore struct {
 	requests *requestScheduler
 	interval time.Duration // polling interval
 	timeout  time.Duration // per request
+	detaches bool          // see driver.LeaseDetacher
 }
 
 func (s *leaseStore) Engine() string { return s.leaser.Engine() }
@@ -78,15 +79,15 @@ func sanitizeID(text string, limit int) string {
 
 // leaseOf is the inverse of entryOfLease. If sanitizeID may have changed the ID, it looks up the original in the
 // store.
-func (c *leaseCore) leaseOf(ctx context.Context, name string, entry Entry) (driver.Lease, error) {
-	lease := driver.Lease{Name: name, ID: entry.ID, Token: entry.Token}
-	if !strings.Contains(entry.ID, "…") {
+func (s *leaseStore) leaseOf(ctx context.Context, name, id string, token uint64) (driver.Lease, error) {
+	lease := driver.Lease{Name: name, ID: id, Token: token}
+	if !strings.Contains(id, "…") {
 		return lease, nil
 	}
-	err := c.requests.do(ctx, classNormal, func() error {
-		leases, err := c.leaser.List(ctx, driver.Scope{Name: name})
+	err := s.requests.do(ctx, classNormal, func() error {
+		leases, err := s.leaser.List(ctx, driver.Scope{Name: name})
 		for _, l := range leases {
-			if sanitizeID(l.ID, maxText) == entry.ID {
+			if sanitizeID(l.ID, maxText) == id {
 				lease.ID = l.ID
 			}
 		}

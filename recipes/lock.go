@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,31 +13,48 @@ import (
 
 // A lock is a FIFO queue in the store. A caller adds an entry, waits until the entry has no predecessor, and then
 // holds the lock until it removes the entry. This file implements that flow from top to bottom. session.go decides
-// when a hold is lost, and lock_local.go lets the goroutines of one process share an entry.
+// when a hold is lost, lock_local.go lets the goroutines of one process share an entry, and lock_freeze.go makes a
+// caller wait outside the queue during a freeze.
 
 // lock joins the wait queue, blocks until it acquires the lock, and returns the hold.
 func (l *lockable) lock(ctx context.Context, tmpl metaTemplate, shared bool) (*Hold, error) {
 	if err := l.checkReentry(ctx); err != nil {
 		return nil, err
 	}
+	if err := l.prepareFreezeCheck(ctx); err != nil {
+		return nil, err
+	}
+	observer := observerOf(ctx, l)
+	if !shared {
+		observer.setExclusive()
+	}
 	qe, err := l.local.awaitTurn(ctx) // non-nil if an entry was handed off or retained
 	if err != nil {
 		return nil, err
 	}
-	if qe == nil {
-		joined := time.Now()
-		if qe, err = l.enterVia(ctx, tmpl.encode(joined), enterFuncOf(shared)); err != nil {
-			l.local.enterFailed(ctx, err)
+	for a := (acquisition{lock: l, meta: tmpl}); ; qe = nil {
+		if qe == nil {
+			if qe, err = a.join(ctx, enterFuncOf(shared)); err != nil {
+				l.local.enterFailed(ctx, err)
+				return nil, err
+			}
+			l.local.setEntry(qe)
+		}
+		qe.shared = shared
+		observer.setEntry(qe)
+		if err := qe.wait(ctx); err != nil {
 			return nil, err
 		}
-		qe.joined = joined
-		l.local.setEntry(qe)
+		if err := qe.awaitLease(ctx); err != nil {
+			return nil, err
+		}
+		switch parked, err := a.parkIfFrozen(ctx, qe); {
+		case err != nil:
+			return nil, err
+		case !parked:
+			return qe.grant(ctx)
+		}
 	}
-	qe.shared = shared
-	if err := qe.wait(ctx); err != nil {
-		return nil, err
-	}
-	return qe.grant(ctx)
 }
 
 // A queueEntry is this process's handle on an entry in a wait queue, from the request that creates the entry until
@@ -46,9 +64,10 @@ type queueEntry struct {
 	lock        *lockable
 	session     *session
 	predecessor *driver.Entry // the last known entry that blocks this one; nil if there is none
+	leaseHolder *driver.Entry // the last known plain lease that blocks this one; see lock_join.go
 	shared      bool          // shared entries do not block each other
 	joined      time.Time     // the Since in the entry's metadata; zero if the caller does not wait
-	updated     bool          // a hold has tried to update the entry; guarded by Hold.writeSem
+	unconfirmed bool          // the store may have other metadata than stored; guarded by Hold.writeSem
 
 	// Guarded by session.mu.
 	stored       driver.Entry       // the entry as the store last confirmed it
@@ -86,6 +105,7 @@ func (l *lockable) enterVia(ctx context.Context, value []byte, send enterFunc) (
 			return nil, fmt.Errorf("%s: %w", l.describe(), err)
 		}
 		qe, err := l.enterWithSession(ctx, s, value, send)
+		s.done()
 		if lost := (*LostError)(nil); errors.As(err, &lost) && lost.Reason == LostSession && attempt < enterAttempts {
 			continue
 		}
@@ -137,7 +157,7 @@ func (l *lockable) enterWithSession(ctx context.Context, s *session, value []byt
 // create sends the request that adds the entry to the queue.
 func (qe *queueEntry) create(value []byte, send enterFunc) error {
 	s, name := qe.session, qe.lock.name
-	entry, ahead, err := send(qe, value)
+	entry, ahead, err := send(qe, appendTTL(value, s.displayedTTL(qe.lock.queue)))
 	if err == nil {
 		if qe.lock.queue.Space == driver.SpaceLock { // only locks receive notices
 			s.watchInbox()
@@ -303,7 +323,7 @@ func (qe *queueEntry) remove(retried bool) error {
 
 // removeOnce sends one removal request. The request is canceled when ctx is done or the session ends.
 func (qe *queueEntry) removeOnce(ctx context.Context) error {
-	reqCtx, cancel := context.WithTimeout(qe.session.ctx, qe.session.drv.TTL()/renewDivisor)
+	reqCtx, cancel := context.WithTimeout(qe.session.ctx, qe.session.ttl()/renewDivisor)
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
 	return qe.session.drv.Leave(reqCtx, qe.snapshot())
@@ -326,6 +346,9 @@ func (l *lockable) tryLock(ctx context.Context, tmpl metaTemplate, shared bool) 
 	if err := l.checkReentry(ctx); err != nil {
 		return nil, err
 	}
+	if err := l.prepareFreezeCheck(ctx); err != nil {
+		return nil, err
+	}
 	qe, turn := l.local.tryTurn()
 	if qe == nil {
 		var err error
@@ -339,6 +362,9 @@ func (l *lockable) tryLock(ctx context.Context, tmpl metaTemplate, shared bool) 
 		if err != nil {
 			return nil, err
 		}
+	}
+	if err := qe.refuseIfFrozen(ctx); err != nil {
+		return nil, err
 	}
 	return qe.grant(ctx)
 }
@@ -362,10 +388,13 @@ func (l *lockable) tryEnter(ctx context.Context, tmpl metaTemplate, shared bool)
 		}
 		blocker, err = l.findBlocker(ctx, shared)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", l.describe(), err)
-	case blocker != nil:
+	}
+	if err := l.refuseIfFrozen(ctx); err != nil {
+		return nil, err
+	}
+	if blocker != nil {
 		return nil, l.annotate(newHeldError(l.name, blocker, nil))
 	}
 	qe, err := l.enterVia(ctx, tmpl.encode(time.Now()), enterFuncOf(shared))
@@ -382,6 +411,9 @@ func (l *lockable) tryEnter(ctx context.Context, tmpl metaTemplate, shared bool)
 	if qe.predecessor != nil {
 		qe.leave()
 		return nil, qe.heldError(nil)
+	}
+	if err := qe.tryLease(ctx); err != nil {
+		return nil, err
 	}
 	return qe, nil
 }
@@ -466,18 +498,20 @@ func (qe *queueEntry) leaveAfterReadError(ctx context.Context, err error) error 
 	return fmt.Errorf("%s: %w", qe.lock.describe(), mapError(err))
 }
 
-// heldError returns a *HeldError that names the predecessor.
+// heldError returns a *HeldError that names the predecessor, or else the holder of the plain lease.
 func (qe *queueEntry) heldError(cause error) error {
-	return qe.lock.annotate(newHeldError(qe.lock.name, qe.predecessor, cause))
+	err := newHeldError(qe.lock.name, cmp.Or(qe.predecessor, qe.leaseHolder), cause)
+	err.Freeze = qe.lock.knownFreeze(true)
+	return qe.lock.annotate(err)
 }
 
 // newHeldError returns the error for a caller that is blocked by the given entry, which is nil if unknown.
-func newHeldError(name string, blocker *driver.Entry, cause error) error {
+func newHeldError(name string, blocker *driver.Entry, cause error) *HeldError {
 	err := &HeldError{Name: name, Err: cause}
 	if blocker != nil {
 		meta, ok := decodeMeta(blocker.Value)
 		if ok {
-			err.Holder, err.Since = meta.Owner, meta.Since
+			err.Holder, err.Since, err.Expires = meta.Owner, meta.Since, meta.Expires.UTC().Truncate(time.Second)
 		}
 		// An entry with neither a revision nor a session was never read, so its format is unknown.
 		err.foreign = !ok && (blocker.Revision != 0 || blocker.Session != "")

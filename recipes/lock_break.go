@@ -21,7 +21,7 @@ import (
 //
 // Break notifies the owner first. The owner cancels its context, gives its work half of
 // ClientOptions.BreakGrace to stop (at most one eighth of its session's TTL), and removes the entry itself.
-// If the entry still exists after BreakGrace, Break removes it.
+// If the entry still exists after BreakGrace, or 5 s later on PostgreSQL and MySQL, Break removes it.
 //
 // A holder that is paused or disconnected misses the notification and may keep working until it notices the
 // loss. Only a resource that checks the fencing token can reject such late work. A waiter that misses the
@@ -39,6 +39,9 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 	if entry.ID == "" {
 		return &InvalidError{Field: "entry", Problem: "has no ID"}
 	}
+	if entry.frozen != nil {
+		return fmt.Errorf("break lock %q: %w: %s is waiting for a freeze to end, and blocks nobody; stop that process instead", name, ErrConflict, entry.who())
+	}
 	target, err := c.findEntry(ctx, name, entry)
 	if err != nil {
 		return fmt.Errorf("break lock %q: %w", name, err)
@@ -53,8 +56,10 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 	if err != nil {
 		return fmt.Errorf("break lock %q: %w", name, err)
 	}
-	if sent != nil {
-		grace, cancel := context.WithTimeout(ctx, c.opts.BreakGrace)
+	if sent != nil && readEntry(*target).IsDetached() { // only the history reads the notice
+		defer sent.leave()
+	} else if sent != nil {
+		grace, cancel := context.WithTimeout(ctx, c.opts.BreakGrace+sent.session.noticeDelay())
 		defer cancel()
 		if c.awaitGone(grace, sent.session, name, entry) == nil {
 			sent.leave()
@@ -64,6 +69,12 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 			retry.Sleep(c.ctx, noticeLinger)
 			sent.leave()
 		})
+		// The owner's watch sees only the inbox's current state, so a paused owner would miss a notice that ends with this client.
+		if s := sent.session; s.joiner != nil && target.Session != s.drv.ID() {
+			if err := s.joiner.Deliver(ctx, target.Session, sent.snapshot().Value); err != nil {
+				return fmt.Errorf("break lock %q: %w", name, mapError(err))
+			}
+		}
 	}
 	if err := c.forceRemove(ctx, *target); err != nil {
 		return fmt.Errorf("break lock %q: %w", name, err)
@@ -105,6 +116,7 @@ func (c *Client) Ask(ctx context.Context, name, reason string) error {
 			sessions[i] = sent.session
 		} else if err == nil {
 			sessions[i], err = c.session(ctx)
+			defer sessions[i].done()
 		}
 		if err != nil {
 			return fmt.Errorf("request release of lock %q: %w", name, err)
@@ -159,18 +171,23 @@ func (c *Client) auditNotice(ctx context.Context, n notice) {
 }
 
 // sendNotice adds n to the inbox of the session that owns entry, and returns the inbox entry. It returns nil if
-// entry belongs to another program, which would not read the notice.
+// entry belongs to another program or to a lease client, which would not read the notice.
 func (c *Client) sendNotice(ctx context.Context, entry driver.Entry, n notice) (*queueEntry, error) {
-	if _, ours := decodeMeta(entry.Value); !ours || entry.Session == "" {
+	if _, ours := decodeMeta(entry.Value); !ours || entry.Session == "" || entry.Plain {
 		return nil, nil
 	}
+	return c.enterInbox(ctx, entry.Session, n)
+}
+
+// enterInbox adds n to the inbox of a session.
+func (c *Client) enterInbox(ctx context.Context, session string, n notice) (*queueEntry, error) {
 	value, err := json.Marshal(n)
 	if err != nil { // strings and numbers always encode
 		panic(err)
 	}
 	inbox := &lockable{
 		client: c, name: n.Lock, lockConfig: &c.defaultConfig,
-		queue: driver.Queue{Space: driver.SpaceInbox, Name: entry.Session},
+		queue: driver.Queue{Space: driver.SpaceInbox, Name: session},
 	}
 	return inbox.enter(ctx, value)
 }
@@ -186,7 +203,7 @@ func (c *Client) awaitGone(ctx context.Context, s *session, name string, entry E
 			return nil
 		}
 		if err == nil {
-			err = s.queues.Await(ctx, *target)
+			err = s.awaitEntry(ctx, *target)
 		}
 		switch {
 		case s.ended():
@@ -211,7 +228,8 @@ func (c *Client) forceRemove(ctx context.Context, target driver.Entry) error {
 		if err != nil {
 			return err
 		}
-		err = s.drv.Leave(ctx, target)
+		err = s.removeEntry(ctx, target)
+		s.done()
 		switch {
 		case err == nil, errors.Is(err, driver.ErrGone):
 			return nil

@@ -28,6 +28,13 @@ func (s *session) track(qe *queueEntry) error {
 		return fmt.Errorf("%s: %w: it has %d holds and waits; release locks, or spread them over more clients",
 			qe.lock.describe(), ErrSessionFull, s.entryCount)
 	}
+	if qe.lock.queue.Space == driver.SpaceLock {
+		if b := s.client.bridge; b != nil && s.lockCount >= b.maxEntries {
+			return fmt.Errorf("%s: %w: it has %d holds and waits; release locks, or raise the TTL or LeaseOptions.MaxHolds",
+				qe.lock.describe(), ErrSessionFull, s.lockCount)
+		}
+		s.lockCount++
+	}
 	s.entries[qe.lock.queue] = append(s.entries[qe.lock.queue], qe)
 	s.entryCount++
 	return nil
@@ -65,6 +72,9 @@ func (s *session) untrack(qe *queueEntry) {
 	if i := slices.Index(s.entries[queue], qe); i >= 0 {
 		s.entries[queue] = slices.Delete(s.entries[queue], i, i+1)
 		s.entryCount--
+		if queue.Space == driver.SpaceLock {
+			s.lockCount--
+		}
 		if qe.removed != nil {
 			close(qe.removed)
 		}
@@ -142,7 +152,7 @@ func (qe *queueEntry) wasGranted() bool {
 func (qe *queueEntry) reclaim(h *Hold) bool {
 	qe.session.mu.Lock()
 	defer qe.session.mu.Unlock()
-	if qe.noReuse || qe.holdCount >= maxHoldsPerEntry || qe.lossErrorLocked() != nil {
+	if qe.noReuse || qe.holdCount >= tokenCount(qe.stored) || qe.lossErrorLocked() != nil {
 		return false
 	}
 	qe.hold = nil

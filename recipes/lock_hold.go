@@ -29,6 +29,14 @@ func firstToken(entry driver.Entry) uint64 {
 	return entry.Revision << handoffBits
 }
 
+// tokenCount returns the number of fencing tokens that the entry can issue without a write.
+func tokenCount(entry driver.Entry) uint64 {
+	if entry.Token != 0 {
+		return driver.JointTokens
+	}
+	return maxHoldsPerEntry
+}
+
 // A Hold represents one acquisition of a lock. It lasts until Unlock is called or the lock is lost. Run the
 // protected work with [Hold.Context], and pass [Hold.Token] to the resource that the lock protects.
 //
@@ -46,7 +54,7 @@ type Hold struct {
 	maxHoldTimer *time.Timer // nil without MaxHold
 
 	// Guarded by session.mu, and allocated on demand.
-	requests chan Request  // see Asked
+	notices  *holdNotices
 	writeSem chan struct{} // serializes updates to the entry's value
 
 	// changingMode is set from the start of a Downgrade or Upgrade until an Upgrade has succeeded.

@@ -24,6 +24,7 @@ type Request struct {
 const (
 	noticeAsk   = "ask"
 	noticeBreak = "break"
+	noticeProbe = "probe" // see lock_probe.go
 )
 
 // A notice is the stored value of an inbox entry.
@@ -104,6 +105,10 @@ func (s *session) handleInboxEvent(ev driver.Event) {
 
 // applyNotice acts on n if it targets one of the session's entries.
 func (s *session) applyNotice(n notice) {
+	if n.Kind == noticeProbe {
+		s.answerProbe(n.Lock)
+		return
+	}
 	s.mu.Lock()
 	var qe *queueEntry
 	for _, own := range s.entries[driver.Queue{Space: driver.SpaceLock, Name: n.Lock}] {
@@ -137,7 +142,7 @@ func (s *session) applyNotice(n notice) {
 // deliverRequestLocked delivers a release request, replacing any earlier one that has not been received. The caller
 // must hold session.mu.
 func (h *Hold) deliverRequestLocked(r Request) {
-	requests := h.requestsLocked()
+	requests := h.noticesLocked().requests
 	h.entry.noReuse = true
 	select {
 	case <-requests:
@@ -146,11 +151,17 @@ func (h *Hold) deliverRequestLocked(r Request) {
 	requests <- r // cannot block, because session.mu excludes other senders
 }
 
-func (h *Hold) requestsLocked() chan Request {
-	if h.requests == nil {
-		h.requests = make(chan Request, 1)
+// holdNotices are the channels on which a hold receives notices.
+type holdNotices struct {
+	requests chan Request  // see Asked
+	probes   chan struct{} // see Probed
+}
+
+func (h *Hold) noticesLocked() *holdNotices {
+	if h.notices == nil {
+		h.notices = &holdNotices{make(chan Request, 1), make(chan struct{}, 1)}
 	}
-	return h.requests
+	return h.notices
 }
 
 // Asked returns a channel that receives the release requests sent with [Client.Ask]. The holder decides
@@ -162,5 +173,5 @@ func (h *Hold) Asked() <-chan Request {
 	s := h.entry.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return h.requestsLocked()
+	return h.noticesLocked().requests
 }

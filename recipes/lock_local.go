@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// maxHoldsPerEntry is the number of fencing tokens that one entry can issue without a write.
+	// maxHoldsPerEntry is the number of fencing tokens that an entry derives from its revision; see tokenCount.
 	maxHoldsPerEntry = 1 << handoffBits
 	// handoffWindow limits how long goroutines pass an entry among themselves while other processes may be waiting.
 	handoffWindow = 20 * time.Millisecond
@@ -119,6 +119,9 @@ func (q *localQueue) dequeue(turn chan handoff) bool {
 func (q *localQueue) waitError(cause error) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if f := q.lock.knownFreeze(q.entry != nil); f != nil { // without an entry, the turn may be parked
+		return &HeldError{Name: q.lock.name, Freeze: f, Err: cause}
+	}
 	if q.entry == nil {
 		return fmt.Errorf("lock %q: %w: the request to join the wait queue was not confirmed: %w", q.lock.name, ErrUnavailable, cause)
 	}
@@ -137,6 +140,21 @@ func (q *localQueue) setEntry(qe *queueEntry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.entry = qe
+}
+
+// detach separates qe from the current turn, which continues without an entry. It returns false if the turn has already
+// ended, because the session has.
+func (q *localQueue) detach(qe *queueEntry) bool {
+	if q == nil {
+		return true
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.entry != qe {
+		return false
+	}
+	q.entry = nil
+	return true
 }
 
 // enterFailed ends the turn of a goroutine that could not create an entry. It fails all local waiters with the same
@@ -264,7 +282,8 @@ func (q *localQueue) startWatch(s *session) bool {
 	ctx, stop := context.WithCancel(s.ctx)
 	w := &retainWatch{session: s, cancel: stop, entries: map[string]struct{}{}}
 	if !s.client.spawn(func() { // exits when the watch has been idle for q.retain, or the session ends
-		_ = s.client.reader.Watch(ctx, q.lock.scope(), func(ev driver.Event) { q.handleEvent(w, ev) })
+		defer s.client.keepFreezesFresh()()
+		_ = s.client.store.Watch(ctx, q.lock.scope(), func(ev driver.Event) { q.handleEvent(w, ev) })
 		q.watchEnded(w)
 	}) {
 		stop()

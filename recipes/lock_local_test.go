@@ -90,7 +90,7 @@ func TestLocalWaitersFailTogether(t *testing.T) {
 	})
 }
 
-// failingListStore blocks the first List until fail is closed, and then returns an error.
+// failingListStore blocks the first List of a lock until fail is closed, and then returns an error.
 type failingListStore struct {
 	driver.Store
 	fail chan struct{}
@@ -98,6 +98,9 @@ type failingListStore struct {
 }
 
 func (s *failingListStore) List(ctx context.Context, scope driver.Scope) (entries []driver.Entry, err error) {
+	if scope.Space != driver.SpaceLock {
+		return s.Store.List(ctx, scope)
+	}
 	s.once.Do(func() {
 		<-s.fail
 		err = errors.New("refused")

@@ -1,11 +1,14 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/oneline"
@@ -25,6 +28,7 @@ import (
 //     locks and acquire them only through a Multi.
 //   - The combined hold is lost as soon as any of its locks is lost.
 //   - If one lock is lost while Lock is waiting for another, Lock fails.
+//   - While Lock waits for a freeze to end, it holds none of the locks. It starts over afterward.
 //
 // # Non-guarantees
 //
@@ -80,22 +84,47 @@ func (m *Multi) TryLock(ctx context.Context) (*MultiHold, error) {
 	return m.acquire(ctx, Locker[*Hold].TryLock)
 }
 
-// acquire acquires the locks in order. The context for each lock carries the values of the previous hold's context,
+// errGaveWay means that an attempt released its locks to wait for a freeze, which has now ended.
+var errGaveWay = errors.New("gave way to a freeze")
+
+type lockMethod func(Locker[*Hold], context.Context) (*Hold, error)
+
+func (m *Multi) acquire(ctx context.Context, lock lockMethod) (*MultiHold, error) {
+	for {
+		if multi, err := m.attempt(ctx, lock); !errors.Is(err, errGaveWay) {
+			return multi, err
+		}
+	}
+}
+
+// attempt acquires the locks in order. The context for each lock carries the values of the previous hold's context,
 // so a lock that appears twice fails with ErrDeadlock.
-func (m *Multi) acquire(ctx context.Context, lock func(Locker[*Hold], context.Context) (*Hold, error)) (*MultiHold, error) {
+func (m *Multi) attempt(ctx context.Context, lock lockMethod) (*MultiHold, error) {
 	waitCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	multi := &MultiHold{names: m.names}
 	values := ctx
+	var gaveWay atomic.Bool
 	for _, name := range m.names {
-		hold, err := lock(m.locks[name], valuesContext{waitCtx, values})
+		lockCtx, endHook := withParkHook(valuesContext{waitCtx, values}, func() {
+			if len(multi.holds) > 0 && !gaveWay.Swap(true) {
+				multi.unlockAsync()
+			}
+		})
+		hold, err := lock(m.locks[name], lockCtx)
+		endHook()
 		if err == nil {
-			multi.holds = append(multi.holds, hold)
-			values = hold.Context()
-			defer context.AfterFunc(values, func() { cancel(context.Cause(hold.Context())) })()
-			err = multi.lost()
-		} else if lost := multi.lost(); lost != nil {
-			err = lost // the loss is what canceled the wait
+			multi.holds, values = append(multi.holds, hold), hold.Context()
+			defer context.AfterFunc(values, func() {
+				if !gaveWay.Load() {
+					cancel(context.Cause(hold.Context()))
+				}
+			})()
+		}
+		if gaveWay.Load() {
+			err = cmp.Or(err, errGaveWay)
+		} else {
+			err = cmp.Or(multi.lost(), err) // a loss is what cancels the wait
 		}
 		if err != nil {
 			multi.unlockAsync()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/oneline"
@@ -39,6 +40,13 @@ type MutexOptions struct {
 	// Publish is the initial published value of the lock's entries, stored as JSON of at most 64 KiB. See
 	// [Hold.Publish]. Defaults to none.
 	Publish any
+	// OverrideFreeze, if not empty, is the reason to acquire the lock even if it is frozen; see [Client.Freeze].
+	// Each acquisition during a freeze writes an audit entry with the reason, and fails if it cannot.
+	OverrideFreeze string
+	// FailOnDeadlock lets a wait end with a [*DeadlockError] if it is part of a [Deadlock]. Of the waiters in a
+	// cycle that set it, the youngest fails, within about two seconds. Its caller must then release its locks. While
+	// a caller that holds a lock waits, the client calls [Client.Deadlocks] twice per second. Defaults to false.
+	FailOnDeadlock bool
 }
 
 func (o *MutexOptions) validate() error {
@@ -47,6 +55,9 @@ func (o *MutexOptions) validate() error {
 	}
 	if o.Kind != "" && !o.Kind.valid() {
 		return &InvalidError{Field: "MutexOptions.Kind", Problem: fmt.Sprintf("must be at most 64 letters, digits or characters from -_.~:@+,= (got %q)", o.Kind)}
+	}
+	if o.OverrideFreeze != "" && strings.TrimSpace(o.OverrideFreeze) == "" {
+		return &InvalidError{Field: "MutexOptions.OverrideFreeze", Problem: "must state a reason"}
 	}
 	if o.MinHold < 0 {
 		return &InvalidError{Field: "MutexOptions.MinHold", Problem: "must not be negative"}
@@ -80,6 +91,9 @@ type lockConfig struct {
 	kind          Kind            // overrides the lock's own kind, unless empty
 	published     json.RawMessage // the initial published value of each entry
 	mutexTemplate metaTemplate    // the metadata of a Mutex's entries
+
+	override       string // the reason to ignore freezes, or ""
+	failOnDeadlock bool
 }
 
 // newTemplate returns the metadata template for the lock's entries.
@@ -104,11 +118,15 @@ func (c *Client) newLockable(name string, opts *MutexOptions) (lockable, error) 
 	if opts.Path != "" {
 		l.queue = driver.Queue{Raw: opts.Path}
 	}
-	if opts.Label == "" && opts.MinHold == 0 && opts.MaxHold == 0 && opts.Kind == "" && opts.Publish == nil {
+	if opts.Label == "" && opts.MinHold == 0 && opts.MaxHold == 0 && opts.Kind == "" && opts.Publish == nil &&
+		opts.OverrideFreeze == "" && !opts.FailOnDeadlock {
 		return l, nil
 	}
 	published, err := encodePublished("MutexOptions.Publish", opts.Publish)
-	config := lockConfig{owner: c.opts.Owner, minHold: opts.MinHold, maxHold: opts.MaxHold, kind: opts.Kind, published: published}
+	config := lockConfig{
+		owner: c.opts.Owner, minHold: opts.MinHold, maxHold: opts.MaxHold, kind: opts.Kind, published: published,
+		override: opts.OverrideFreeze, failOnDeadlock: opts.FailOnDeadlock,
+	}
 	if opts.Label != "" {
 		config.owner.Label = sanitize(opts.Label)
 	}
@@ -179,7 +197,8 @@ func (c *Client) Mutex(name string, opts *MutexOptions) (*Mutex, error) {
 func (m *Mutex) Name() string { return m.name }
 
 // Lock joins the wait queue and blocks until it acquires the lock. It keeps waiting through backend restarts
-// and failures for as long as the session lasts. ctx limits only the wait, not the lifetime of the hold.
+// and failures for as long as the session lasts, and while the lock is frozen. ctx limits only the wait, not
+// the lifetime of the hold.
 //
 // If ctx is done first, Lock leaves the wait queue. The error matches the context's error and [ErrHeld], or
 // [ErrUnavailable] instead of ErrHeld if the backend never confirmed the queue entry.
@@ -189,7 +208,7 @@ func (m *Mutex) Name() string { return m.name }
 //   - [ErrLost] if the session ends or another client removes the queue entry
 //   - [ErrUnavailable] if no session can be opened
 //   - [ErrDenied] if the backend rejects the credentials
-//   - [ErrDeadlock] if ctx is derived from a hold of the same mutex
+//   - [ErrDeadlock] if ctx is derived from a hold of the same mutex, or with MutexOptions.FailOnDeadlock
 //   - [ErrClosed] if the client is closed
 func (m *Mutex) Lock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.mutexTemplate, false) })
@@ -199,12 +218,14 @@ func (m *Mutex) Lock(ctx context.Context) (*Hold, error) {
 // take, which performs the whole acquisition using a lock function that behaves like [Mutex.Lock]. A [Trace]
 // sees a single wait and only the hold that take returns.
 func (m *Mutex) LockBy(ctx context.Context, take func(lock func(context.Context) (*Hold, error)) (*Hold, error)) (*Hold, error) {
-	return m.traced(ctx, KindMutex, func(context.Context) (*Hold, error) {
-		return take(func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.mutexTemplate, false) })
+	return m.traced(ctx, KindMutex, func(outer context.Context) (*Hold, error) {
+		return take(func(ctx context.Context) (*Hold, error) {
+			return m.lock(context.WithValue(ctx, observerKey{}, observerOf(outer, &m.lockable)), m.mutexTemplate, false)
+		})
 	})
 }
 
-// TryLock acquires the lock if it has no holder and no waiters, and otherwise returns a [*HeldError]
+// TryLock acquires the lock if it has no holder, no waiters and no freeze, and otherwise returns a [*HeldError]
 // immediately. If TryLock loses a race after joining the wait queue, it removes its entry in the background.
 // Other errors are those of [Mutex.Lock].
 func (m *Mutex) TryLock(ctx context.Context) (*Hold, error) {

@@ -38,7 +38,7 @@ func (h *Hold) Publish(ctx context.Context, value any) error {
 }
 
 // updateMeta applies change to the metadata in the hold's entry. It retries transient errors until ctx is done. op
-// names the operation in errors. A nil change only records the time of acquisition.
+// names the operation in errors. A nil change only records the time of acquisition and an adaptive TTL.
 func (h *Hold) updateMeta(ctx context.Context, op string, change func(*entryMeta)) error {
 	sem := h.writeSemaphore()
 	if sem == nil {
@@ -52,17 +52,14 @@ func (h *Hold) updateMeta(ctx context.Context, op string, change func(*entryMeta
 	case <-h.ctx.Done():
 		return h.endedError()
 	}
-	if change == nil && h.entry.updated {
-		return nil // that update included the time, and this one could undo it if it was applied but not confirmed
-	}
-	h.entry.updated = true
 	old := h.entry.snapshot()
 	meta, _ := decodeMeta(old.Value) // cannot fail, because this client wrote the value
-	if at := h.entry.acquiredAfterWait(); !at.IsZero() {
-		meta.Acquired = at
-	}
-	if change != nil {
+	switch refreshed := h.entry.refreshMeta(&meta); {
+	case change != nil:
 		change(&meta)
+		h.entry.unconfirmed = true
+	case !refreshed, h.entry.unconfirmed: // this update could undo one that was applied but not confirmed
+		return nil
 	}
 	value, err := meta.encode()
 	if err != nil {
@@ -78,6 +75,7 @@ func (h *Hold) updateMeta(ctx context.Context, op string, change func(*entryMeta
 		entry, err := h.entry.session.drv.Update(writeCtx, old, value)
 		switch {
 		case err == nil:
+			h.entry.unconfirmed = false
 			h.entry.session.confirm(h.entry, entry)
 			return nil
 		case errors.Is(err, driver.ErrGone):
@@ -90,6 +88,17 @@ func (h *Hold) updateMeta(ctx context.Context, op string, change func(*entryMeta
 			return fmt.Errorf("%s %q: %w", op, h.lock.name, mapError(err))
 		}
 	}
+}
+
+// refreshMeta sets the fields that every update includes, and reports whether that has changed meta.
+func (qe *queueEntry) refreshMeta(meta *entryMeta) (changed bool) {
+	if at := qe.acquiredAfterWait(); !at.IsZero() && !at.Equal(meta.Acquired) {
+		meta.Acquired, changed = at, true
+	}
+	if ttl := qe.session.displayedTTL(qe.lock.queue); ttl != 0 && ttl.String() != meta.TTL {
+		meta.TTL, changed = ttl.String(), true
+	}
+	return changed
 }
 
 // writeSemaphore returns the semaphore that serializes updates to the entry's value. It pins the entry, so that no

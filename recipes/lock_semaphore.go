@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -102,14 +103,25 @@ func (s *Semaphore) acquire(ctx context.Context, permits int) (*Hold, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.enter(ctx); err != nil {
-		return nil, err
+	for a := (acquisition{lock: &s.lockable, since: r.since}); ; r.unconfirmed = false {
+		a.meta = r.template()
+		if r.entry, err = a.join(ctx, r.send); err != nil {
+			return nil, err
+		}
+		observerOf(ctx, &s.lockable).setEntry(r.entry)
+		if err := r.entry.keepWaiting(ctx, r.step); err != nil {
+			return nil, err
+		}
+		if err := r.entry.awaitLease(ctx); err != nil {
+			return nil, err
+		}
+		switch parked, err := a.parkIfFrozen(ctx, r.entry); {
+		case err != nil:
+			return nil, err
+		case !parked:
+			return r.grant(ctx)
+		}
 	}
-	r.entry.joined = r.since
-	if err := r.entry.keepWaiting(ctx, r.step); err != nil {
-		return nil, err
-	}
-	return r.grant(ctx)
 }
 
 // TryAcquire acquires the given number of permits if they are free and there are no waiters. Otherwise it
@@ -128,7 +140,7 @@ func (s *Semaphore) tryAcquire(ctx context.Context, permits int) (*Hold, error) 
 	if err := r.checkFree(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.enter(ctx); err != nil {
+	if r.entry, err = s.enterVia(ctx, r.encodeMeta(), r.send); err != nil {
 		return nil, err
 	}
 	err = r.ask(ctx, r.entry.session, false)
@@ -142,6 +154,12 @@ func (s *Semaphore) tryAcquire(ctx context.Context, permits int) (*Hold, error) 
 	if !r.fits {
 		r.entry.leave()
 		return nil, newHeldError(s.name, r.blocker, nil)
+	}
+	if err := r.entry.tryLease(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.entry.refuseIfFrozen(ctx); err != nil {
+		return nil, err
 	}
 	return r.grant(ctx)
 }
@@ -204,7 +222,7 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int) error {
 // ensureLimit stores the caller's limit if there is none, and otherwise checks that the stored limit matches. It
 // does nothing once it has succeeded.
 func (s *Semaphore) ensureLimit(ctx context.Context) error {
-	for s.lastLimit.Load() == 0 {
+	for backoff, start := (retry.Backoff{}), time.Now(); s.lastLimit.Load() == 0; {
 		entry, stored, err := s.limits.read(ctx)
 		switch {
 		case err != nil:
@@ -213,8 +231,11 @@ func (s *Semaphore) ensureLimit(ctx context.Context) error {
 			return fmt.Errorf("semaphore %q: %w: no limit has been set", s.name, ErrConflict)
 		case stored.Version == 0:
 			stored, err = s.limits.CompareAndSwap(ctx, 0, permitLimit(s.wantLimit))
-			if errors.Is(err, ErrConflict) || errors.Is(err, errOutcomeUnknown) && ctx.Err() == nil {
-				continue // another client wrote first, or this write may have succeeded; reread
+			if errors.Is(err, ErrConflict) { // another client wrote first
+				continue
+			}
+			if errors.Is(err, errOutcomeUnknown) && time.Since(start) < s.client.opts.ConnectTimeout && retry.Sleep(ctx, backoff.Next()) == nil {
+				continue // the write may have succeeded
 			}
 			if err != nil {
 				return err
@@ -278,6 +299,9 @@ func (s *Semaphore) newRequest(ctx context.Context, permits int) (*permitRequest
 		return nil, fmt.Errorf("lock %q: %w", s.name, ErrDeadlock)
 	}
 	if err := s.ensureLimit(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.prepareFreezeCheck(ctx); err != nil {
 		return nil, err
 	}
 	if limit := int(s.lastLimit.Load()); permits > limit { // the limit may have been raised

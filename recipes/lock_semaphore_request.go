@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -26,6 +27,7 @@ type permitRequest struct {
 func (r *permitRequest) checkFree(ctx context.Context) error {
 	name := r.sem.name
 	s, err := r.sem.client.session(ctx)
+	defer s.done()
 	if err == nil { // unlike a survey, this read is linearizable, so the survey reflects every earlier release
 		_, _, err = r.sem.readLimit(ctx)
 	}
@@ -34,32 +36,30 @@ func (r *permitRequest) checkFree(ctx context.Context) error {
 			return s.lossError(name)
 		}
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return fmt.Errorf("lock %q: %w", name, mapError(err))
-	case !r.fits:
+	}
+	if err := r.sem.refuseIfFrozen(ctx); err != nil {
+		return err
+	}
+	if !r.fits {
 		return newHeldError(name, r.blocker, nil)
 	}
 	r.permitInfo.Limit = r.limit
 	return nil
 }
 
-func (r *permitRequest) enter(ctx context.Context) (err error) {
-	tag := uint32(r.permitInfo.Permits)
-	r.entry, err = r.sem.enterVia(ctx, r.encodeMeta(), func(qe *queueEntry, value []byte) (own driver.Entry, _ *driver.Entry, err error) {
-		own, r.survey, err = qe.session.surveyor.EnterTagged(qe.session.ctx, qe.lock.queue, value, tag)
-		return own, nil, err
-	})
-	return err
+// send is the request's enterFunc.
+func (r *permitRequest) send(qe *queueEntry, value []byte) (own driver.Entry, _ *driver.Entry, err error) {
+	own, r.survey, err = qe.session.surveyor.EnterTagged(qe.session.ctx, qe.lock.queue, value, uint32(r.permitInfo.Permits))
+	return own, nil, err
 }
 
-func (r *permitRequest) encodeMeta() []byte {
-	kind := r.sem.kind
-	if kind == "" {
-		kind = KindSemaphore
-	}
-	return newPermitTemplate(kind, "", r.permitInfo, r.sem.owner).withPublished(r.sem.published).encode(r.since)
+func (r *permitRequest) template() metaTemplate {
+	return newPermitTemplate(cmp.Or(r.sem.kind, KindSemaphore), "", r.permitInfo, r.sem.owner).withPublished(r.sem.published)
 }
+
+func (r *permitRequest) encodeMeta() []byte { return r.template().encode(r.since) }
 
 // ask gets a decision from the gate. If the request has no entry yet, the decision applies to the end of the queue.
 func (r *permitRequest) ask(ctx context.Context, s *session, patient bool) error {
@@ -85,7 +85,7 @@ func (r *permitRequest) step(ctx context.Context) (bool, error) {
 		return err == nil, err
 	}
 	r.permitInfo.Limit, r.unconfirmed = r.limit, true // the limit was lowered; stop looking like a holder
-	own, err := s.drv.Update(ctx, r.entry.snapshot(), r.encodeMeta())
+	own, err := s.drv.Update(ctx, r.entry.snapshot(), appendTTL(r.encodeMeta(), s.displayedTTL(r.entry.lock.queue)))
 	if err != nil {
 		return false, err
 	}

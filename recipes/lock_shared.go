@@ -46,6 +46,7 @@ func (l *lockable) findWriter(ctx context.Context) (*driver.Entry, error) {
 		return &first[0], nil
 	}
 	s, err := l.client.session(ctx)
+	defer s.done()
 	if err != nil {
 		return nil, err
 	}

@@ -92,8 +92,19 @@ type entryMeta struct {
 	Acquired time.Time `json:"acquired,omitzero"`
 	Timed    bool      `json:"timed,omitempty"`
 
+	Expires time.Time `json:"expires,omitzero"` // set for a detached hold, by the clock of its last renewer
+
+	Version   int  `json:"v,omitempty"`         // see entryVersion
+	Withdrawn bool `json:"withdrawn,omitempty"` // the owner reached the front, but gives way to a freeze
+
+	TTL string `json:"adaptive_ttl,omitempty"` // a Go duration; see Entry.TTL
+
 	Published json.RawMessage `json:"published,omitempty"` // see Hold.Publish
 }
+
+// entryVersion declares what the owner of an entry supports. From 2 on, it honors freezes and the pauses of jobs, and
+// answers probes. Earlier versions store none.
+const entryVersion = 2
 
 // encode returns the stored form of m, preserving the exact bytes of the published value.
 func (m entryMeta) encode() ([]byte, error) {
@@ -127,8 +138,9 @@ func newPermitTemplate(kind Kind, mode string, q permitInfo, owner Owner) metaTe
 		Mode string `json:"mode,omitempty"`
 		permitInfo
 		Owner
-		Timed bool `json:"timed"`
-	}{kind, mode, q, owner, true})
+		Timed   bool `json:"timed"`
+		Version int  `json:"v"`
+	}{kind, mode, q, owner, true, entryVersion})
 	if err != nil { // strings, numbers and booleans always encode
 		panic(err)
 	}

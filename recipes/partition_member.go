@@ -208,7 +208,7 @@ func (m *partitionMember) loop(ctx context.Context, updates <-chan memberUpdate)
 // checkMembership asks the store whether the membership was lost, and returns the reason if so.
 func (m *partitionMember) checkMembership(ctx context.Context) error {
 	hold := m.membership.hold
-	ctx, cancel := context.WithTimeout(ctx, hold.entry.session.drv.TTL()/renewDivisor)
+	ctx, cancel := context.WithTimeout(ctx, hold.entry.session.ttl()/renewDivisor)
 	defer cancel()
 	_, lost := hold.entry.confirmLoss(ctx)
 	return lost

@@ -108,7 +108,11 @@ func (w *shardWorker) acquireSlot(ctx context.Context) bool {
 func (w *shardWorker) serve(hold *Hold) {
 	ctx, cancel := context.WithCancelCause(hold.Context())
 	defer cancel(nil)
-	defer context.AfterFunc(w.ctx, func() { cancel(context.Cause(w.ctx)) })()
+	defer context.AfterFunc(w.ctx, func() {
+		if s := w.session(); !s.ended() && s.client.ctx.Err() == nil { // otherwise the hold is canceled, with a cause that names the shard
+			cancel(context.Cause(w.ctx))
+		}
+	})()
 	shard := &Shard{index: w.shard, hold: hold}
 	for backoff := (retry.Backoff{Initial: minWorkBackoff, Max: maxWorkBackoff}); ctx.Err() == nil; backoff.Wait(ctx) {
 		began := time.Now()

@@ -17,6 +17,7 @@ import (
 // become a dead letter.
 func (q *Queue[T]) claim(ctx context.Context, cache *itemCache, id string) (*Item[T], error) {
 	s, err := q.client.session(ctx)
+	defer s.done()
 	if err != nil {
 		return nil, err
 	}
@@ -62,7 +63,7 @@ func (q *Queue[T]) claim(ctx context.Context, cache *itemCache, id string) (*Ite
 // have none if the item has changed, which usually means that another worker has claimed it.
 func (s *session) peekItem(ctx context.Context, seen driver.Entry) (driver.Entry, error) {
 	if claimer := asClaimer(s.queues); claimer != nil && seen.ID != "" {
-		reqCtx, cancel := context.WithTimeout(s.ctx, s.drv.TTL()/renewDivisor)
+		reqCtx, cancel := context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
 		defer cancel()
 		defer context.AfterFunc(ctx, cancel)()
 		switch entry, err := claimer.Peek(reqCtx, seen); {

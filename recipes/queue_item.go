@@ -241,7 +241,7 @@ func (i *Item[T]) complete() (done, inDoubt bool) {
 	if claimer == nil || s.ended() {
 		return false, false
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, s.drv.TTL()/renewDivisor)
+	ctx, cancel := context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
 	defer cancel()
 	err := claimer.Complete(ctx, i.hold.entry.snapshot(), i.entry)
 	return err == nil, err != nil && !errors.Is(err, driver.ErrConflict)

@@ -137,5 +137,8 @@ func (q *Queue[T]) measureClockOffset(ctx context.Context, dispatch *Hold) *time
 		return nil
 	}
 	offset := entries[i].Created.Sub(meta.Since)
+	if offset > 0 && offset <= min(time.Since(meta.Since), time.Second) { // the request's latency, which would shorten the pause
+		offset = 0
+	}
 	return &offset
 }

@@ -272,6 +272,11 @@ func (r *Register[T]) decodeError(err error) error {
 
 // write replaces old with value. It returns the resulting state of the register, as far as it is known.
 func (r *Register[T]) write(ctx context.Context, old driver.Entry, value T) (driver.Entry, Versioned[T], error) {
+	return r.writeExpiring(ctx, old, value, 0)
+}
+
+// writeExpiring is like write, with the ttl of Snapshot.SwapExpiring.
+func (r *Register[T]) writeExpiring(ctx context.Context, old driver.Entry, value T, ttl time.Duration) (driver.Entry, Versioned[T], error) {
 	var none Versioned[T]
 	env, data, err := r.encode(value, old)
 	if err != nil {
@@ -281,7 +286,7 @@ func (r *Register[T]) write(ctx context.Context, old driver.Entry, value T) (dri
 		stored, _, _ := r.decode(e)
 		return stored.ID == env.ID
 	}
-	entry, err := r.client.swap(ctx, old, data, isOwn, false)
+	entry, err := r.client.swapExpiring(ctx, old, data, ttl, isOwn, false)
 	if err == nil {
 		return entry, Versioned[T]{Value: value, Version: entry.Revision, By: env.By, At: env.At}, nil
 	}

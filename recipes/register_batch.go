@@ -31,7 +31,7 @@ func (s Snapshot[T]) Ref() SnapshotRef {
 }
 
 // DeleteSnapshots deletes each register that is still at the referenced version, and reports which ones it deleted. The
-// references must come from distinct registers of this client. On etcd and ZooKeeper, it costs one commit per 100
+// references must come from distinct registers of this client. It costs one commit per 100
 // registers; on ZooKeeper, a register that has changed raises that to one per register. The deletions are not atomic as a
 // whole.
 //

@@ -44,12 +44,16 @@ func (s Snapshot[T]) Known() bool { return s.entry.Queue != (driver.Queue{}) }
 // returned snapshot then holds the conflicting value if [Snapshot.Known] reports true. After
 // [ErrUnavailable], the outcome may be unknown; see [Register.CompareAndSwap].
 func (s Snapshot[T]) Swap(ctx context.Context, value T) (Snapshot[T], error) {
+	return s.swap(ctx, value, 0)
+}
+
+func (s Snapshot[T]) swap(ctx context.Context, value T, ttl time.Duration) (Snapshot[T], error) {
 	r := s.register
 	if r.client.ctx.Err() != nil {
 		return s, ErrClosed
 	}
 	s.entry.Queue = r.queue
-	entry, written, err := r.write(ctx, s.entry, value)
+	entry, written, err := r.writeExpiring(ctx, s.entry, value, ttl)
 	if err != nil && !errors.Is(err, ErrConflict) {
 		return Snapshot[T]{Versioned: written, register: r}, err
 	}

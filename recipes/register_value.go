@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -30,11 +31,18 @@ var errOutcomeUnknown = errors.New("outcome unknown")
 //
 // retried indicates that an earlier call may have written the same data.
 func (c *Client) swap(ctx context.Context, old driver.Entry, data []byte, isOwn func(driver.Entry) bool, retried bool) (driver.Entry, error) {
+	return c.swapExpiring(ctx, old, data, 0, isOwn, retried)
+}
+
+// swapExpiring is like swap, with the ttl of Snapshot.SwapExpiring.
+func (c *Client) swapExpiring(
+	ctx context.Context, old driver.Entry, data []byte, ttl time.Duration, isOwn func(driver.Entry) bool, retried bool,
+) (driver.Entry, error) {
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		if c.ctx.Err() != nil {
 			return driver.Entry{}, ErrClosed
 		}
-		written, err := c.store.Swap(ctx, old, data)
+		written, err := c.swapOnce(ctx, old, data, ttl)
 		if err == nil || isPermanent(err) || errors.Is(err, driver.ErrConflict) && !retried {
 			return written, err
 		}
@@ -45,8 +53,9 @@ func (c *Client) swap(ctx context.Context, old driver.Entry, data []byte, isOwn 
 			return driver.Entry{}, fmt.Errorf("%w: %w", errOutcomeUnknown, readErr)
 		case data != nil && current.ID != "" && isOwn(current):
 			return current, nil
-		case old.ID == "" || current.ID == "" || current.Revision != old.Revision:
-			// Even an empty register is inconclusive, because another client may have deleted this write.
+		case old.ID == "" && current.ID == "": // inconclusive, because another client may have deleted this write
+			return current, fmt.Errorf("%w: %w", errOutcomeUnknown, mapError(err))
+		case current.Revision != old.Revision:
 			return current, fmt.Errorf("%w because the value has changed since the write: %w", errOutcomeUnknown, mapError(err))
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/retry"
@@ -20,13 +21,23 @@ import (
 type session struct {
 	client          *Client
 	drv             sessionDriver
-	renewalInterval time.Duration
+	renewalInterval time.Duration // at the first TTL; see interval
+
+	// See session_ttl.go.
+	variable     driver.VariableSession // nil unless the TTL is adaptive and can change with each renewal
+	requestedTTL time.Duration          // the target when the session was opened
+	confirmedTTL atomic.Int64           // see ttl
+	settledTTL   atomic.Int64           // like confirmedTTL, without the values on the way to a shorter target
+	recordingTTL atomic.Bool            // recordTTL is running
+	users        atomic.Int64           // calls that got the session from Client.session, and have not called done
 
 	// These are nil if the store has no wait queues.
 	queues   driver.Line
 	surveyor driver.Surveyor
 	gates    *permitGates
 	entering enterSlots
+
+	joiner driver.LeaseJoiner // nil unless the store shares its locks with lease clients
 
 	ctx         context.Context // canceled with a *LostError when the session ends
 	cancel      context.CancelCauseFunc
@@ -36,6 +47,7 @@ type session struct {
 	deadline   time.Time                      // has both a monotonic and a wall clock reading
 	entries    map[driver.Queue][]*queueEntry // the entries that exist or may exist in the store; nil once lost
 	entryCount int                            // the total length of entries
+	lockCount  int                            // the part of entryCount that is in the queues of locks
 	lost       *LostError                     // why the session ended; nil while it is alive
 	renewErr   error                          // why the last renewal failed; nil if it succeeded
 	inbox      inbox
@@ -82,7 +94,7 @@ func newSession(c *Client, drv sessionDriver, start time.Time) *session {
 	s := &session{client: c, drv: drv, closeResult: make(chan error, 1), entries: map[driver.Queue][]*queueEntry{}}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.renewalInterval = drv.TTL() / time.Duration(c.opts.RenewalsPerTTL)
-	s.extendDeadline(start)
+	s.extendDeadline(renewal{start: start, ttl: drv.TTL(), isTarget: true})
 	return s
 }
 
@@ -95,12 +107,18 @@ func renewalInterval(drv driver.Session) time.Duration {
 	return interval
 }
 
-// startStoreSession takes ownership of a driver's session and starts renewing it.
-func startStoreSession(c *Client, drv driver.Session, start time.Time) *session {
+// startStoreSession takes ownership of a driver's session and starts renewing it. requested is 0 if the TTL is fixed.
+func startStoreSession(c *Client, drv driver.Session, start time.Time, requested time.Duration) *session {
 	s := newSession(c, storeSession{drv}, start)
+	if requested != 0 {
+		s.variable, s.requestedTTL = asVariable(drv), requested
+	}
 	s.renewalInterval = min(s.renewalInterval, renewalInterval(drv))
 	s.queues, s.inbox.notices = drv, map[string]notice{}
 	s.surveyor, s.gates = surveyorOf(c.reader, drv), &permitGates{byQueue: map[driver.Queue]*permitGate{}}
+	if s.joiner = asJoiner(drv); s.joiner != nil {
+		s.joiner.OnLeaseLost(s.onLeaseLost)
+	}
 	s.startKeepalive()
 	return s
 }
@@ -112,13 +130,25 @@ func (s *session) startKeepalive() {
 }
 
 // margin returns how long holders have to stop their work after the deadline.
-func (s *session) margin() time.Duration { return s.drv.TTL() / marginDivisor }
+func (s *session) margin() time.Duration { return s.ttl() / marginDivisor }
 
-// extendDeadline advances the deadline, given that the session was alive at some point after start.
-func (s *session) extendDeadline(start time.Time) {
+// A renewal describes one attempt to renew a session.
+type renewal struct {
+	start    time.Time // when the request was sent
+	ttl      time.Duration
+	isTarget bool // see nextTTL
+	err      error
+}
+
+// extendDeadline advances the deadline, given that the session was alive at some point after r started.
+func (s *session) extendDeadline(r renewal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.deadline = start.Add(s.drv.TTL() - s.margin())
+	s.confirmedTTL.Store(int64(r.ttl))
+	if r.isTarget {
+		s.settledTTL.Store(int64(r.ttl))
+	}
+	s.deadline = r.start.Add(r.ttl - s.margin())
 	s.renewErr = nil
 }
 
@@ -131,6 +161,7 @@ func (s *session) renewalFailed(err error) {
 
 // expire ends the session because its deadline has passed.
 func (s *session) expire() {
+	s.observeDelay()
 	s.mu.Lock()
 	cause := &LostError{Reason: LostExpired, Err: s.renewErr}
 	s.mu.Unlock()
@@ -146,23 +177,30 @@ type renewalQueue interface {
 	renewalDone()
 }
 
-// renewOnce sends one renewal, and returns the time at which it did.
-func (s *session) renewOnce() (time.Time, error) {
+// renewOnce sends one renewal.
+func (s *session) renewOnce() (r renewal) {
 	if queue, ok := s.drv.(renewalQueue); ok {
 		if err := queue.awaitRenewal(s); err != nil {
-			return time.Now(), err
+			return renewal{start: time.Now(), err: err}
 		}
 		defer queue.renewalDone()
 	}
-	start := time.Now()
+	s.observeDelay()
+	defer s.observeDelay()
+	r.start = time.Now()
+	r.ttl, r.isTarget = s.nextTTL(r.start)
 	timeout := s.renewalTimeout()
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
-	err := s.drv.Renew(ctx)
-	if errors.Is(err, context.DeadlineExceeded) {
-		return start, fmt.Errorf("a renewal got no reply within %v: %w", timeout.Round(time.Millisecond), err)
+	if s.variable != nil {
+		r.err = s.variable.RenewFor(ctx, r.ttl)
+	} else {
+		r.err = s.drv.Renew(ctx)
 	}
-	return start, err
+	if errors.Is(r.err, context.DeadlineExceeded) {
+		r.err = fmt.Errorf("a renewal got no reply within %v: %w", timeout.Round(time.Millisecond), r.err)
+	}
+	return r
 }
 
 // remaining returns the time until the deadline by the monotonic clock and by the wall clock.
@@ -189,11 +227,7 @@ func (s *session) checkDeadline(now time.Time) (wallExpired bool) {
 // either the machine was suspended or the clock was set. To find out, keepalive renews immediately and allows one
 // margin for the reply.
 func (s *session) keepalive() {
-	type outcome struct {
-		start time.Time
-		err   error
-	}
-	outcomes := make(chan outcome, 1)
+	outcomes := make(chan renewal, 1)
 	renew := time.NewTimer(s.untilRenewal())
 	defer renew.Stop()
 	check := time.NewTimer(0)
@@ -228,16 +262,17 @@ func (s *session) keepalive() {
 		case <-renew.C:
 			renewing = true
 			s.client.wg.Go(func() {
-				start, err := s.renewOnce()
-				outcomes <- outcome{start, err}
-				s.client.opts.Trace.renewed(s, start, err)
+				r := s.renewOnce()
+				outcomes <- r
+				s.client.opts.Trace.renewed(s, r)
 			})
 		case o := <-outcomes:
 			renewing = false
 			switch {
 			case o.err == nil:
-				s.extendDeadline(o.start)
-				renew.Reset(time.Until(o.start.Add(s.renewalInterval)))
+				s.extendDeadline(o)
+				s.recordTTL()
+				renew.Reset(time.Until(o.start.Add(s.interval())))
 				if !clockJumpAt.IsZero() && o.start.Before(clockJumpAt) {
 					renew.Reset(0) // this renewal predates the clock jump, so it proves nothing
 				}

@@ -18,6 +18,10 @@ type Trace struct {
 	// Waiting is called when a caller requests a lock, leadership or a queue item, even if the request is
 	// granted immediately. It is followed by Granted or GaveUp in the same goroutine.
 	Waiting func(ctx context.Context, hold HoldInfo)
+	// Blocked is called, on another goroutine, when a caller has waited for a lock or leadership for 2 seconds, and
+	// again when its position, the holders or another cause has changed. It is never called after Granted or
+	// GaveUp. If it is set, a waiter makes a few reads every 2 to 15 seconds, and less often in a long wait queue.
+	Blocked func(ctx context.Context, wait WaitInfo)
 	// Granted is called just before the waiting call returns a hold. The hold's context inherits the values
 	// of the returned context, such as a span for the work done under the lock. Return ctx to add no values.
 	// Granted is followed by Released or Lost.
@@ -51,6 +55,9 @@ type Trace struct {
 	// SessionEnded is called when a session ends. SessionInfo.Err is the [*LostError] if the session was
 	// lost, and nil if the client was closed.
 	SessionEnded func(session SessionInfo)
+	// TTLChanged is called, on another goroutine, with the first target of an adaptive TTL and with each later one.
+	// SessionInfo.TTL reports the TTL in effect. TTLChanged is never called if the TTL is fixed.
+	TTLChanged func(ttl TTLInfo)
 
 	// Requested is called after each request to the backend, except for watches and other requests that block
 	// until something changes.
@@ -119,6 +126,13 @@ type SessionInfo struct {
 	Err  error         // why the renewal failed or the session was lost
 }
 
+// A TTLInfo describes a change of an adaptive TTL to a [Trace].
+type TTLInfo struct {
+	Engine   string
+	Target   time.Duration // the TTL that the client aims for
+	Previous time.Duration // the previous target, or 0
+}
+
 // A RequestInfo describes a completed backend request to a [Trace].
 type RequestInfo struct {
 	Engine string
@@ -137,6 +151,7 @@ func JoinTraces(traces ...*Trace) *Trace {
 			continue
 		}
 		all.Waiting = joinHooks(all.Waiting, t.Waiting)
+		all.Blocked = joinHooks(all.Blocked, t.Blocked)
 		all.Granted = chainHooks(all.Granted, t.Granted)
 		all.GaveUp = joinHooks(all.GaveUp, t.GaveUp)
 		all.Released = joinHooks(all.Released, t.Released)
@@ -148,6 +163,7 @@ func JoinTraces(traces ...*Trace) *Trace {
 		all.SessionOpened = joinSessionHooks(all.SessionOpened, t.SessionOpened)
 		all.SessionRenewed = joinSessionHooks(all.SessionRenewed, t.SessionRenewed)
 		all.SessionEnded = joinSessionHooks(all.SessionEnded, t.SessionEnded)
+		all.TTLChanged = joinSessionHooks(all.TTLChanged, t.TTLChanged)
 		all.Requested = joinHooks(all.Requested, t.Requested)
 	}
 	return &all

@@ -12,15 +12,15 @@ import (
 
 // traced calls acquire, and reports the wait and its outcome to the client's Trace.
 func (l *lockable) traced(ctx context.Context, kind Kind, acquire func(ctx context.Context) (*Hold, error)) (*Hold, error) {
-	t := l.client.opts.Trace
-	if t == nil {
-		return acquire(ctx)
-	}
 	if l.kind != "" {
 		kind = l.kind
 	}
+	t := l.client.opts.Trace
+	if t == nil {
+		return l.observed(ctx, kind, acquire)
+	}
 	w := t.wait(ctx, HoldInfo{Engine: l.client.Engine(), Kind: kind, Name: l.name, Owner: l.owner})
-	hold, err := acquire(ctx)
+	hold, err := l.observed(ctx, kind, acquire)
 	if err != nil {
 		w.gaveUp(err)
 		return nil, err

@@ -72,8 +72,26 @@ type tracedStore struct {
 }
 
 func (s tracedStore) Connect(ctx context.Context) (driver.Session, error) {
+	return s.connect(ctx, s.Store.Connect)
+}
+
+// TTLRange implements driver.AdaptiveStore.
+func (s tracedStore) TTLRange() (shortest, longest time.Duration) {
+	if adaptive, ok := s.Store.(driver.AdaptiveStore); ok {
+		return adaptive.TTLRange()
+	}
+	return 0, 0
+}
+
+func (s tracedStore) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Session, error) {
+	return s.connect(ctx, func(ctx context.Context) (driver.Session, error) {
+		return s.Store.(driver.AdaptiveStore).ConnectFor(ctx, ttl)
+	})
+}
+
+func (s tracedStore) connect(ctx context.Context, open func(context.Context) (driver.Session, error)) (driver.Session, error) {
 	start := time.Now()
-	session, err := s.Store.Connect(ctx)
+	session, err := open(ctx)
 	s.report(ctx, start, "connect", "", err)
 	if err != nil {
 		return nil, err
@@ -163,6 +181,35 @@ func (s tracedSession) Close(ctx context.Context) error {
 	start := time.Now()
 	err := s.Session.Close(ctx)
 	s.report(ctx, start, "close", "", err)
+	return err
+}
+
+// variable returns the traced form of the session's driver.VariableSession, or nil.
+func (s tracedSession) variable() driver.VariableSession {
+	if variable := asVariable(s.Session); variable != nil {
+		return tracedVariable{variable, s.requestTracer}
+	}
+	return nil
+}
+
+// asVariable returns the driver.VariableSession of a session that may be traced, or nil if the driver has none.
+func asVariable(session driver.Session) driver.VariableSession {
+	if traced, ok := session.(interface{ variable() driver.VariableSession }); ok {
+		return traced.variable()
+	}
+	variable, _ := session.(driver.VariableSession)
+	return variable
+}
+
+type tracedVariable struct {
+	driver.VariableSession
+	requestTracer
+}
+
+func (s tracedVariable) RenewFor(ctx context.Context, ttl time.Duration) error {
+	start := time.Now()
+	err := s.VariableSession.RenewFor(ctx, ttl)
+	s.report(ctx, start, "renew", "", err)
 	return err
 }
 

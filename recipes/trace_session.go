@@ -15,15 +15,24 @@ func (t *Trace) opened(c *Client, life driver.Life, start time.Time) {
 	}
 }
 
-func (t *Trace) renewed(s *session, start time.Time, err error) {
-	if t == nil || t.SessionRenewed == nil || errors.Is(err, errReleasing) || err != nil && s.ctx.Err() != nil {
+func (t *Trace) renewed(s *session, r renewal) {
+	if t == nil || t.SessionRenewed == nil || errors.Is(r.err, errReleasing) || r.err != nil && s.ctx.Err() != nil {
 		return
 	}
-	info := SessionInfo{Engine: s.client.Engine(), ID: s.drv.ID(), TTL: s.drv.TTL(), Took: time.Since(start), Err: mapError(err)}
+	info := SessionInfo{Engine: s.client.Engine(), ID: s.drv.ID(), TTL: r.ttl, Took: time.Since(r.start), Err: mapError(r.err)}
+	if r.err != nil {
+		info.TTL = s.ttl()
+	}
 	if lease, ok := s.drv.(*leaseSession); ok {
 		info.Lease = lease.current().Name
 	}
 	t.SessionRenewed(info)
+}
+
+func (t *Trace) ttlChanged(engine string, previous, target time.Duration) {
+	if t != nil && t.TTLChanged != nil {
+		t.TTLChanged(TTLInfo{Engine: engine, Target: target, Previous: previous})
+	}
 }
 
 // lost reports the end of a session and of all its holds.
@@ -41,7 +50,7 @@ func (t *Trace) lost(s *session, entries map[driver.Queue][]*queueEntry, cause *
 	if t.SessionEnded == nil || s.queues == nil { // a lease is reported only as a hold
 		return
 	}
-	info := SessionInfo{Engine: s.client.Engine(), ID: s.drv.ID(), TTL: s.drv.TTL()}
+	info := SessionInfo{Engine: s.client.Engine(), ID: s.drv.ID(), TTL: s.ttl()}
 	if cause.Reason != LostClosed {
 		info.Err = cause
 	}

@@ -70,7 +70,7 @@ func (f Filter) matches(o Object) bool {
 // items. Each wait queue is read consistently, but the result as a whole is not an atomic snapshot.
 //
 // Objects does not need a session. It lists the whole root or, if the filter sets Kinds or Name, each namespace
-// that the objects can be stored in, which is one to three per kind. The cost grows with the number of entries
+// that the objects can be stored in, which is one to five per kind. The cost grows with the number of entries
 // and stored values that it lists.
 //
 // It returns [ErrUnavailable], [ErrDenied], [ErrClosed], [ErrInvalid] or the context's error.
@@ -105,8 +105,8 @@ func (c *Client) Objects(ctx context.Context, filter Filter) ([]Object, error) {
 // Inspect returns the state of the named lock, of any kind, without acquiring it. The result has no entries
 // if the lock has no holders or waiters.
 //
-// Inspect costs one read. Because it reads only the wait queue, State is nil even for a semaphore. Errors are
-// those of [Client.Objects].
+// Inspect costs one read. Because it reads only the wait queue, State is nil even for a semaphore, and the
+// result omits the waiters that wait for a freeze to end. Errors are those of [Client.Objects].
 func (c *Client) Inspect(ctx context.Context, name string) (Object, error) {
 	if err := validateName(name); err != nil {
 		return Object{}, err

@@ -69,8 +69,10 @@ var families = []*family{
 		kind: KindLock, subkinds: []Kind{KindMutex, KindRWMutex, KindSemaphore, KindElection, KindJob},
 		spaces: []space{
 			{name: driver.SpaceLock},
+			{name: driver.SpaceWait},
 			{name: driver.SpaceLimit, values: true, only: KindSemaphore},
 			{name: driver.SpaceJob, values: true, only: KindJob},
+			{name: driver.SpaceJobControl, values: true, only: KindJob},
 		},
 		newModel: func() model { return &lockModel{} }, holder: RoleHolder, activeSummary: Object.lockSummary, emptySummary: "free",
 	},

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"encoding/json"
 	"slices"
 	"time"
 
@@ -14,6 +15,8 @@ type lockModel struct {
 	queue      entryList
 	limit      registerCell[State]
 	job        registerCell[State]
+	control    registerCell[json.RawMessage] // of a job
+	waits      *sortedList[waitRecord]       // allocated on demand, because most locks never have one
 
 	holders []holderTime // one per holder, in order
 	freedAt time.Time    // when the lock was seen to become free; zero while it is held
@@ -33,6 +36,16 @@ func (m *lockModel) put(e driver.Entry, _ string) {
 		m.limit.put(e, readSemaphoreState(e))
 	case e.Queue.Space == driver.SpaceJob:
 		m.job.put(e, readJobState(e))
+	case e.Queue.Space == driver.SpaceJobControl:
+		control, _, _ := readStored[json.RawMessage](e)
+		m.control.put(e, compactJSON(control))
+	case e.Queue.Space == driver.SpaceWait:
+		if w, ok := readWaitRecord(e); ok {
+			if m.waits == nil {
+				m.waits = &sortedList[waitRecord]{}
+			}
+			m.waits.put(w)
+		}
 	default:
 		m.queue.put(m.read(e))
 	}
@@ -55,6 +68,12 @@ func (m *lockModel) remove(q driver.Queue, _ string, id string) {
 		m.limit.remove(id)
 	case q.Space == driver.SpaceJob:
 		m.job.remove(id)
+	case q.Space == driver.SpaceJobControl:
+		m.control.remove(id)
+	case q.Space == driver.SpaceWait:
+		if m.waits != nil {
+			m.waits.remove(id)
+		}
 	default:
 		m.queue.remove(id)
 	}
@@ -108,8 +127,12 @@ func (m *lockModel) snapshot(name string) Object {
 			o.HoldingSince[i] = o.Entries[i].acquired
 		}
 	}
-	if job := m.job.latest(); job != nil && (o.Kind == KindJob || o.State == nil) {
+	if job, ok := m.job.latest().(JobState); ok && (o.Kind == KindJob || o.State == nil) {
+		job.Control = m.control.latest()
 		o.State = job
+	}
+	if m.waits != nil {
+		o.addWaits(m.waits.entries)
 	}
 	if o.Holding > 0 {
 		o.HeldSince = o.HoldingSince[0]
@@ -118,7 +141,7 @@ func (m *lockModel) snapshot(name string) Object {
 }
 
 func (m *lockModel) empty() bool {
-	return len(m.queue.entries) == 0 && m.limit.empty() && m.job.empty()
+	return len(m.queue.entries) == 0 && m.limit.empty() && m.job.empty() && m.control.empty() && (m.waits == nil || len(m.waits.entries) == 0)
 }
 
 // kind returns the kind of the first entry, if that is a valid kind of lock. Without entries, it derives the kind
@@ -140,13 +163,23 @@ func (m *lockModel) kind() Kind {
 // countHolders returns the number of entries at the head of a wait queue that hold the lock.
 func countHolders(queue []Entry) int {
 	if len(queue) > 0 && queue[0].Permits > 0 {
-		holding := admitted(queue)
-		return max(1, holding)
+		return countJoined(queue[:max(1, admitted(queue))])
 	}
-	return countSharedHolders(queue)
+	return countJoined(queue[:countSharedHolders(queue)])
 }
 
-func (e Entry) isShared() bool { return e.Shared }
+func (e Entry) isShared() bool  { return e.Shared }
+func (e Entry) isPending() bool { return e.pending }
+
+// countJoined returns the number of entries ahead of the first one that is still waiting for the lock's lease.
+func countJoined[T interface{ isPending() bool }](queue []T) int {
+	for i := range queue {
+		if queue[i].isPending() {
+			return i
+		}
+	}
+	return len(queue)
+}
 
 // countSharedHolders is countHolders for a lock without permits. The first entry holds the lock. If it is shared,
 // so do the shared entries directly behind it.

@@ -25,7 +25,7 @@ type model interface {
 // An entryList mirrors one queue, in order.
 type entryList = sortedList[Entry]
 
-func (e Entry) sortKey() (id string, order uint64) { return e.ID, e.Token }
+func (e Entry) sortKey() (id string, order uint64) { return e.ID, queueOrder(e.Token, e.plain) }
 
 // A registerCell mirrors the decoded value of a register. On stores that implement a write by replacing one entry
 // with another, it may briefly contain both.
@@ -104,7 +104,7 @@ func readBarrierState(e driver.Entry) State {
 
 func readJobState(e driver.Entry) State {
 	record, written, _ := readStored[json.RawMessage](e)
-	return JobState{written, compactJSON(record)}
+	return JobState{Written: written, Record: compactJSON(record)}
 }
 
 func readLimiterState(e driver.Entry) State {

@@ -44,6 +44,8 @@ type Object struct {
 	// registers and counters), LatchState, BarrierState, DoubleBarrierState, OnceState or LimiterState. It is
 	// nil for other kinds, or if nothing is stored.
 	State State
+
+	nested []waitRecord // the waits for this lock whose callers hold other locks
 }
 
 // Key returns a string that uniquely identifies the object among a client's objects. It does not change when
@@ -80,16 +82,25 @@ type Entry struct {
 	Owner   Owner     // the owner's self-reported identity
 	Since   time.Time // when the entry was created, by the owner's clock or else the backend's
 	// Token is a holder's fencing token. For a waiter, it is a lower bound on the token that the waiter will
-	// get. It is smaller than the tokens of all later entries.
+	// get. It is smaller than the tokens of all later entries. It is 0 if [Entry.Frozen] is not nil.
 	Token uint64
 	// Published is the JSON value that the owner published, or nil; see [Hold.Publish]. For a group member,
 	// it is the metadata.
 	Published json.RawMessage
 	// Value is the raw content of an entry that another program wrote. It is set only if Kind is "".
 	Value []byte
+	// TTL is the owner's current TTL if it is adaptive, and otherwise 0. Only the entries of locks, semaphores,
+	// elections and jobs have one. It is updated once a change is complete, and for a waiter only after the grant.
+	TTL time.Duration
 
 	acquired  time.Time // see acquiredTime
+	expires   int64     // of a detached hold, in Unix seconds; otherwise 0
+	frozen    *Freeze   // set for a parked waiter; see lock_freeze.go
+	current   bool      // the entry has entryVersion or later
+	withdrawn bool      // see entryMeta.Withdrawn
 	pausable  bool      // the entry belongs to a worker that honors pauses
+	plain     bool      // see driver.Entry.Plain
+	pending   bool      // see driver.Entry.Pending
 	admission admission // set only for semaphores
 	*source             // set only if a recipe needs it, to save memory
 }
@@ -105,7 +116,7 @@ type source struct{ stored driver.Entry }
 
 // readEntry decodes a driver entry.
 func readEntry(e driver.Entry) Entry {
-	entry := Entry{ID: e.ID, Session: e.Session, Since: e.Created, Token: firstToken(e)}
+	entry := Entry{ID: e.ID, Session: e.Session, Since: e.Created, Token: firstToken(e), plain: e.Plain, pending: e.Pending}
 	meta, ok := decodeMeta(e.Value)
 	entry.acquired = acquiredTime(e, meta)
 	if ok {
@@ -115,7 +126,14 @@ func readEntry(e driver.Entry) Entry {
 		}
 		entry.Shared, entry.Published = meta.Mode == modeShared, compactJSON(meta.Published)
 		entry.Permits, entry.admission = meta.Permits, admission{meta.Limit, meta.Granted}
-		entry.pausable = meta.Mode == modePausable
+		entry.pausable, entry.current, entry.withdrawn = meta.Mode == modePausable, meta.Version >= entryVersion, meta.Withdrawn
+		if expires := strictjson.RepairTime(meta.Expires); !expires.IsZero() {
+			entry.expires = expires.Unix()
+		}
+		if meta.TTL != "" {
+			ttl, _ := time.ParseDuration(meta.TTL) // 0 if another program has damaged it
+			entry.TTL = max(ttl, 0)
+		}
 	} else {
 		entry.Value = e.Value
 	}
@@ -138,11 +156,36 @@ func internEntry(e driver.Entry) Entry {
 	return entry
 }
 
-// Equal reports whether the two entries have the same exported fields.
+// IsLease reports whether a [Client] has listed the hold of a [LeaseClient] or of another library that shares its leases.
+// Such a holder receives neither release requests nor the reason for a break.
+func (e Entry) IsLease() bool { return e.plain }
+
+// IsLegacy reports whether the owner of a lock's entry ignores freezes, probes and the pause of a job. That is
+// the case for a version before v0.1.0, for another program, and if [Entry.IsLease] is true.
+func (e Entry) IsLegacy() bool { return !e.current || e.plain }
+
+// Frozen returns the freeze for whose end a waiter has left the lock's wait queue, as the waiter found it. It
+// returns nil for any other entry.
+func (e Entry) Frozen() *Freeze { return e.frozen }
+
+// Expires returns when a detached hold expires, by the clock of the process that last extended it, rounded down to
+// a second. It returns the zero time for any other entry. See [Client.AcquireDetached].
+func (e Entry) Expires() time.Time {
+	if e.expires == 0 {
+		return time.Time{}
+	}
+	return time.Unix(e.expires, 0).UTC()
+}
+
+// IsDetached reports whether the entry is a detached hold. No process is behind it, so it receives neither release
+// requests nor probes.
+func (e Entry) IsDetached() bool { return e.expires != 0 }
+
+// Equal reports whether the two entries have the same exported fields and expiry.
 func (e Entry) Equal(other Entry) bool {
 	return e.ID == other.ID && e.Session == other.Session && e.Kind == other.Kind && e.Part == other.Part && e.Owner == other.Owner &&
-		e.Shared == other.Shared && e.Permits == other.Permits && e.Since.Equal(other.Since) && e.Token == other.Token &&
-		bytes.Equal(e.Published, other.Published) && bytes.Equal(e.Value, other.Value)
+		e.Shared == other.Shared && e.Permits == other.Permits && e.Since.Equal(other.Since) && e.Token == other.Token && e.TTL == other.TTL &&
+		bytes.Equal(e.Published, other.Published) && bytes.Equal(e.Value, other.Value) && e.expires == other.expires
 }
 
 // who returns a description of the entry's owner.
@@ -191,6 +234,15 @@ func (o Object) Summary(now time.Time) string {
 }
 
 func (o Object) lockSummary() string {
+	if f := o.Entries[0].frozen; f != nil {
+		return f.String()
+	}
+	if o.Entries[0].pending {
+		return "about to be acquired by " + o.Entries[0].who()
+	}
+	if e := o.Entries[0]; e.IsDetached() {
+		return "held by " + e.who() + " until " + e.Expires().Format(time.RFC3339)
+	}
 	verb := "held by "
 	if o.Entries[0].Shared {
 		verb = "shared by "

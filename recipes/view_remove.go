@@ -2,8 +2,10 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -16,7 +18,7 @@ import (
 //   - the member count of a double barrier
 //   - the results of a [Once]
 //   - all items of a queue, and its pause
-//   - the limit of a semaphore, or the state of a job; [KindLock] selects both
+//   - the limit of a semaphore, or the state and the pause of a job; [KindLock] selects both
 //
 // Groups, partitions and other locks have no stored state.
 //
@@ -24,11 +26,12 @@ import (
 // prevent a process from starting to use the object during the call. Other errors are [ErrInvalid],
 // [ErrUnavailable], [ErrDenied] and [ErrClosed]. The removal may then be incomplete, so call Remove again.
 //
-// Remove costs up to three listings, plus the commits of [Client.DeleteSnapshots].
+// Remove costs up to five listings, plus the commits of [Client.DeleteSnapshots].
 func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 	if err := validateName(name); err != nil {
 		return err
 	}
+	var failingSince time.Time                              // of the first in a series of failures other than conflicts
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) { // after a failed delete, list the values again
 		values, err := c.storedValues(ctx, kind, name)
 		if err != nil {
@@ -37,8 +40,12 @@ func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 		switch err := c.deleteValues(ctx, values); {
 		case err == nil:
 			return nil
-		case isPermanent(err):
+		case errors.Is(err, driver.ErrConflict):
+			failingSince = time.Time{}
+		case isPermanent(err), !failingSince.IsZero() && time.Since(failingSince) > c.opts.ConnectTimeout: // reads work, but writes don't
 			return fmt.Errorf("remove %s %q: %w", kind, name, mapError(err))
+		case failingSince.IsZero():
+			failingSince = time.Now()
 		}
 	}
 }

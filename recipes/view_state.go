@@ -42,7 +42,8 @@ type SemaphoreState struct {
 // JobState is the stored state of a job. Decode it with job.StateOf.
 type JobState struct {
 	Written
-	Record json.RawMessage
+	Record  json.RawMessage
+	Control json.RawMessage // the job's pause and its request for a manual run, or nil
 }
 
 // LimiterState is the stored state of a rate limiter. Decode it with ratelimit.StateOf.
@@ -170,12 +171,9 @@ func (s QueueState) Count(now time.Time) map[ItemState]int {
 
 func (s SemaphoreState) summary(o Object, _ time.Time) string {
 	if len(o.Entries) > 0 && o.Entries[0].Permits == 0 {
-		return o.lockSummary() // an exclusive holder, such as a mutex of the same name
+		return o.lockSummary() // a frozen waiter, or an exclusive holder such as a mutex of the same name
 	}
-	taken := 0
-	for _, e := range o.Holders() {
-		taken += e.Permits
-	}
+	taken := o.PermitsHeld()
 	text := fmt.Sprintf("%d of %d permits held", taken, s.Limit)
 	if taken > 0 {
 		text += " by " + o.describeHolders()

@@ -1,6 +1,7 @@
 package human
 
 import (
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/election"
@@ -41,6 +42,8 @@ func HoldStart(h recipes.HoldRecord, moment func(time.Time) string) string {
 func HoldOutcome(h recipes.HoldRecord) string {
 	waiting := h.Granted.IsZero()
 	switch {
+	case h.End == recipes.EndSession && strings.HasPrefix(h.Reason, recipes.ReasonDetached):
+		return "expired"
 	case h.Ended.IsZero() && waiting:
 		return "still waiting"
 	case h.Ended.IsZero():
@@ -58,6 +61,8 @@ func HoldOutcome(h recipes.HoldRecord) string {
 			text += ": " + h.Reason
 		}
 		return text
+	case h.Reason == recipes.ReasonFrozen:
+		return h.Reason
 	case waiting && (h.End == recipes.EndReleased || h.End == recipes.EndSession): // a process that stops waiting may also close its session
 		return "wait abandoned"
 	case h.End == recipes.EndSession:

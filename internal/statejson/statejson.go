@@ -121,13 +121,18 @@ type Entry struct {
 	Published json.RawMessage `json:"published,omitempty"` // the owner's published value
 	Part      string          `json:"part,omitempty"`      // the queue item or once key
 	Permits   int             `json:"permits,omitempty"`   // of a semaphore
+	Frozen    bool            `json:"frozen,omitempty"`    // the owner waits for a freeze to end
+	Expires   time.Time       `json:"expires,omitzero"`    // of a detached hold
+
+	TTL float64 `json:"ttl_seconds,omitempty"` // the owner's current TTL, if it is adaptive
 }
 
 // NewEntry converts an entry.
 func NewEntry(e recipes.Entry) Entry {
 	out := Entry{
 		ID: e.ID, Session: e.Session, Kind: string(e.Kind), Owner: e.Owner, Since: Time(e.Since), Token: Token(e.Token),
-		Value: e.Value, Published: e.Published, Part: e.Part, Permits: e.Permits,
+		Value: e.Value, Published: e.Published, Part: e.Part, Permits: e.Permits, Frozen: e.Frozen() != nil, Expires: e.Expires(),
+		TTL: e.TTL.Seconds(),
 	}
 	if e.Shared {
 		out.Mode = modeShared
@@ -160,7 +165,7 @@ func Status(o recipes.Object) string {
 	}
 	lock := o.Kind.Family() == recipes.KindLock
 	switch {
-	case lock && len(o.Entries) == 0:
+	case lock && o.Holding == 0:
 		return "free"
 	case lock:
 		return "held"

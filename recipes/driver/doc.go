@@ -29,7 +29,7 @@
 //     than any event that caused Await to return.
 //
 // A session may also implement [Surveyor], which keeps semaphores and shared locks cheap with hundreds of holders, and
-// [RenewalPacer].
+// [RenewalPacer]. A store that is also a lease store implements [LeaseJoiner], so that both kinds of client share locks.
 //
 // # Restrictions
 //

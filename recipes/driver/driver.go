@@ -46,7 +46,7 @@ type Store interface {
 	// opening the session, not to its lifetime.
 	//
 	// A Store has one live session at a time. After a session expires, Connect may be called shortly before
-	// the old session is closed.
+	// the old session is closed. A [Detacher] must support more.
 	Connect(ctx context.Context) (Session, error)
 
 	// List returns the entries in scope. The entries of each queue are ordered by revision, and the queues
@@ -204,6 +204,11 @@ const (
 	SpaceClaim = "claim" // workers' claims, named like the claimed item
 	SpaceTurn  = "turn"  // workers that are waiting for an item, named like the work queue
 
+	SpaceWait       = "wait"        // waits during a freeze, and waits of callers that hold other locks, named like the lock
+	SpaceFreeze     = "freeze"      // a register that stores all freezes
+	SpaceHoldTime   = "hold-time"   // registers that store recent hold times
+	SpaceJobControl = "job-control" // registers that store a job's pause and its request for a manual run
+
 	SpaceInbox = "inbox" // requests to a session, named by the session's ID
 	SpaceAct   = "act"   // a register that stores recent audit entries
 
@@ -226,7 +231,7 @@ func (q Queue) IsRegister() bool {
 		return false
 	}
 	switch q.Space {
-	case SpaceLock, SpaceGroup, SpaceOnce, SpaceTurn, SpaceInbox, SpaceDoubleBarrier, SpacePartition, SpaceShard:
+	case SpaceLock, SpaceWait, SpaceGroup, SpaceOnce, SpaceTurn, SpaceInbox, SpaceDoubleBarrier, SpacePartition, SpaceShard:
 		return false
 	case SpaceClaim: // the claim with an empty item ID stores the queue's pause
 		return strings.HasSuffix(q.Name, PartSeparator)
@@ -290,9 +295,16 @@ type Entry struct {
 	// which the entry was created, or the later revision that Revision carries instead.
 	Version uint64
 
-	// Token is the fencing token of an entry that represents a lease (see [Leaser]). It is 0 for a queue
-	// entry, whose fencing token is derived from Revision.
+	// Token is the fencing token of an entry that represents a lease (see [Leaser]), or of a [LeaseJoiner]'s entry in a
+	// lock's queue, where it increases along the queue. Otherwise it is 0, and the token is derived from Revision.
 	Token uint64
+
+	// Pending means that a [LeaseJoiner]'s entry has not joined the lease yet, so it does not hold the lock even if it
+	// is first. Its Token may still increase.
+	Pending bool
+
+	// Plain marks a plain lease, which package recipes presents ahead of a [LeaseJoiner]'s queue. Drivers never set it.
+	Plain bool
 
 	// Session is the ID of the session that owns the entry. It is empty if there is none or it is unknown.
 	Session string
@@ -331,6 +343,10 @@ type Event struct {
 	Type  EventType
 	Entry Entry
 	Err   error // for Lost: the cause
+
+	// At is when a Put or Delete happened, by the local clock, or zero if it has just happened. If After is not zero, the
+	// change happened at some point between After and At.
+	At, After time.Time
 
 	// Only a Journal sets the following fields.
 	Position    Position // for Reset: the position of the entries that follow; for Reached: the position reached

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// ErrTaken is returned by [Leaser.Acquire] when another owner holds the lease.
+// ErrTaken is returned by [Leaser.Acquire] and [LeaseJoiner.JoinLease] when another owner holds the lease.
 var ErrTaken = errors.New("lease is held by another owner")
 
 // A Leaser is one client's connection to a lease store: a system that has no sessions or queues, but can grant a
@@ -36,6 +36,8 @@ type Leaser interface {
 	// A delayed or duplicated renewal must not restore an older Value (see [Supersedes]). A delayed Acquire
 	// can grant a broken lease to the same ID again, with a new fencing token. Renew with the old token must
 	// then return ErrGone.
+	//
+	// Neither Renew nor Acquire should move the expiry of the caller's lease earlier; see [VariableTTL].
 	Renew(ctx context.Context, lease Lease, ttl time.Duration) error
 
 	// Release releases the lease if lease.ID holds it, and returns [ErrGone] otherwise. It never releases
@@ -47,6 +49,21 @@ type Leaser interface {
 
 	// Close releases the resources that the Leaser opened.
 	Close() error
+}
+
+// VariableTTL is an optional interface for a [Leaser] whose leases can take a different TTL with each request. The
+// driver promises that once Acquire or Renew has succeeded, no earlier request for the same ID shortens the lease,
+// however late it arrives. TTLs of up to 30 days must work. There are two ways to keep the promise:
+//
+//   - A store that expires leases itself never moves an expiry earlier. Renew, and Acquire by the ID that holds the
+//     lease, set it to the later of the current expiry and ttl from now.
+//   - A store whose clients observe the expiry rejects a request once the lease has a newer version. A new request
+//     replaces the TTL, so the caller must not send a TTL that ends before the time that it relies on.
+//
+// Without this interface, package recipes sends the same TTL with all requests for one ID.
+type VariableTTL interface {
+	// VariableTTL reports whether the driver makes this promise. The result must never change.
+	VariableTTL() bool
 }
 
 // RevisionPrefix is the prefix of every Value that replaces a lease's initial Value. It is followed by a
@@ -95,4 +112,6 @@ type Lease struct {
 	// observe for itself that a lease is not being renewed. Due never grants a lock. TryLock uses it only to
 	// decide whether to wait for Left to elapse.
 	Due time.Time
+	// Detached is set in a call of Renew for a detached hold, which another process may have acquired.
+	Detached bool
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/testing/detachtest"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -107,7 +108,8 @@ type commonClient interface {
 	Break(ctx context.Context, name string, entry recipes.Entry) error
 	Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error]
 	Ping(ctx context.Context) error
-	Close() error
+	detachtest.Client
+	SetTargetTTL(ttl time.Duration)
 }
 
 // locker has the methods that fenced and unfenced mutexes share.

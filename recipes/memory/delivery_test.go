@@ -12,6 +12,10 @@ import (
 	"github.com/lockctl/lockctl/recipes/leasetest"
 )
 
+func TestNeverShortens(t *testing.T) {
+	leasetest.RunNeverShortens(t, &leaser{&LeaseServer{}, &Link{}})
+}
+
 func TestDelivery(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for leases to expire")

@@ -59,6 +59,12 @@ func (l *leaser) Engine() string { return "memory" }
 func (l *leaser) Close() error   { return nil }
 func (l *leaser) PoolSize() int  { return 0 }
 
+// VariableTTL implements driver.VariableTTL.
+func (l *leaser) VariableTTL() bool { return true }
+
+// DetachesLeases implements driver.LeaseDetacher.
+func (l *leaser) DetachesLeases() bool { return true }
+
 // call sends a request over the link, and runs it with the server's mutex held.
 func (l *leaser) call(ctx context.Context, request func(s *LeaseServer, now time.Time) error) error {
 	var err error
@@ -89,13 +95,20 @@ func (l *leaser) Acquire(ctx context.Context, want driver.Lease, ttl time.Durati
 		}
 		if r.ID != want.ID {
 			want.Token, want.Created = r.Token+1, now
-			r.Lease = want
+			r.Lease, r.expires = want, now
 		}
-		r.expires = now.Add(ttl)
+		r.extend(now.Add(ttl))
 		got = r.Lease
 		return nil
 	})
 	return got, err
+}
+
+// extend makes the lease last until at least the given time.
+func (r *leaseRecord) extend(until time.Time) {
+	if until.After(r.expires) {
+		r.expires = until
+	}
 }
 
 // held returns the record of a lease, or driver.ErrGone if it was released or taken over.
@@ -113,7 +126,7 @@ func (l *leaser) Renew(ctx context.Context, lease driver.Lease, ttl time.Duratio
 		if err != nil || r.Token != lease.Token {
 			return driver.ErrGone
 		}
-		r.expires = now.Add(ttl)
+		r.extend(now.Add(ttl))
 		if !driver.Supersedes(r.Value, lease.Value) {
 			r.Value = lease.Value
 		}

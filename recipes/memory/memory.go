@@ -20,6 +20,9 @@ type Options struct {
 	Root string
 	// TTL is how long the server keeps a session without a renewal. Defaults to 15 s.
 	TTL time.Duration
+	// MaxTTL, if greater than TTL, makes the TTL adaptive; see [recipes.LeaseOptions]. As on etcd, a new TTL
+	// applies from the next session.
+	MaxTTL time.Duration
 	// Link is the connection to the server. Defaults to a link that never fails.
 	Link *Link
 	// Client holds the options that are common to all drivers.
@@ -60,10 +63,13 @@ func NewStore(server *Server, opts *Options) (driver.Store, error) {
 	if o.TTL < 0 {
 		return nil, &recipes.InvalidError{Field: "Options.TTL", Problem: "must not be negative"}
 	}
+	if o.MaxTTL != 0 && (o.MaxTTL < o.TTL || o.MaxTTL > 24*time.Hour) {
+		return nil, &recipes.InvalidError{Field: "Options.MaxTTL", Problem: "must be between the TTL (" + o.TTL.String() + ") and 24h"}
+	}
 	if o.Link == nil {
 		o.Link = &Link{}
 	}
-	return &store{server: server, root: o.Root, ttl: o.TTL, link: o.Link}, nil
+	return &store{server: server, root: o.Root, ttl: o.TTL, maxTTL: o.MaxTTL, link: o.Link}, nil
 }
 
 // store implements driver.Store.
@@ -71,6 +77,7 @@ type store struct {
 	server *Server
 	root   string
 	ttl    time.Duration
+	maxTTL time.Duration
 	link   *Link
 }
 
@@ -78,9 +85,15 @@ func (s *store) Engine() string { return "memory" }
 
 func (s *store) Close() error { return nil }
 
-func (s *store) Connect(ctx context.Context) (driver.Session, error) {
+func (s *store) Connect(ctx context.Context) (driver.Session, error) { return s.ConnectFor(ctx, s.ttl) }
+
+// TTLRange implements driver.AdaptiveStore.
+func (s *store) TTLRange() (shortest, longest time.Duration) { return s.ttl, s.maxTTL }
+
+// ConnectFor implements driver.AdaptiveStore.
+func (s *store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Session, error) {
 	var r *sessionRecord
-	err := s.link.call(ctx, func() { r = s.server.connect(s.ttl) })
+	err := s.link.call(ctx, func() { r = s.server.connect(ttl) })
 	if err != nil {
 		return nil, err // if the session was created anyway, it will expire
 	}
@@ -238,5 +251,9 @@ func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 func (s *session) Close(ctx context.Context) error {
 	s.stop()
 	s.wg.Wait()
-	return s.store.link.call(ctx, func() { s.store.server.endSession(s.record) })
+	for { // ending a session is idempotent
+		if err := s.store.link.call(ctx, func() { s.store.server.endSession(s.record) }); !errors.Is(err, errCut) {
+			return err
+		}
+	}
 }

@@ -20,13 +20,18 @@ func (s *Server) update(r *sessionRecord, own driver.Entry, value []byte) (drive
 	if q := s.queues[e.key]; !ok || q == nil || !slices.Contains(q.entries, e) {
 		return own, driver.ErrGone
 	}
+	s.rewrite(e, value)
+	return e.Entry, nil
+}
+
+// rewrite replaces an entry's value in its own commit. The caller must hold s.mu.
+func (s *Server) rewrite(e *entry, value []byte) {
 	s.version++
 	s.counts.Commits++
 	e.Value, e.Version = slices.Clone(value), s.version
 	close(e.done)
 	e.done = make(chan struct{})
 	s.notify(e, driver.Put)
-	return e.Entry, nil
 }
 
 // swap creates, replaces or deletes the single entry of a register.

@@ -48,6 +48,9 @@ type sessionRecord struct {
 	timer   *time.Timer
 	ended   chan struct{} // closed when the session ends
 	entries map[*entry]struct{}
+
+	detached   bool      // see driver.Detacher
+	extendedTo time.Time // zero unless the session's entry was extended
 }
 
 // watch is a subscription to the changes in a scope.
@@ -149,7 +152,9 @@ func (s *Server) connect(ttl time.Duration) *sessionRecord {
 func (s *Server) endSession(r *sessionRecord) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.endLocked(r)
+	if !r.detached {
+		s.endLocked(r)
+	}
 }
 
 // endLocked removes a session and its entries in one commit. The caller must hold s.mu.
@@ -175,7 +180,7 @@ func (s *Server) renew(r *sessionRecord) error {
 	if s.sessions[r.id] == nil {
 		return driver.ErrSessionOver
 	}
-	r.timer.Reset(r.ttl)
+	r.timer.Reset(max(r.ttl, time.Until(r.extendedTo)))
 	return nil
 }
 

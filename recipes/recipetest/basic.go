@@ -381,6 +381,13 @@ func testRawPath(t *testing.T, env *testEnv) {
 	options := &recipes.MutexOptions{Path: env.root + "/elsewhere/lock"}
 	ma := mutexWith(t, a, "raw", options)
 	mb := mutexWith(t, b, "another name", options)
+	if env.limits.NoPaths {
+		_, err := ma.Lock(testContext(t))
+		require.ErrorIs(t, err, recipes.ErrInvalid)
+		_, err = ma.TryLock(testContext(t))
+		require.ErrorIs(t, err, recipes.ErrInvalid)
+		return
+	}
 	hold := lock(t, ma)
 	waiter := lockAsync(context.Background(), mb)
 	_, err := mb.TryLock(context.Background())

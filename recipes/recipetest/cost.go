@@ -22,18 +22,22 @@ func testCostOfCycle(t *testing.T, env *testEnv) {
 	m := mutex(t, env.client(t, Options{TTL: costTTL}), "cost")
 	unlock(t, lock(t, m)) // opens the session and creates any persistent nodes
 	env.waitForIdle(t)
-	before := env.server.Cost(t)
+	before, start := env.server.Cost(t), time.Now()
 	for range cycles {
 		unlock(t, lock(t, m))
 	}
 	cost := env.server.Cost(t).Sub(before)
 	t.Logf("%d uncontended cycles: %+v", cycles, cost)
 	require.Equal(t, env.limits.CycleCommits*cycles, cost.Commits, "commits")
-	require.LessOrEqual(t, cost.Reads, env.limits.CycleReads*cycles, "reads")
+	require.LessOrEqual(t, cost.Reads, env.limits.CycleReads*cycles+freezeReads(start), "reads")
 	require.Zero(t, cost.Watches+cost.Events, "watches and events")
 }
 
-// waitForIdle waits until the server has received only renewals for one second, so that one-time background requests
+// freezeReads returns the reads that one client may have spent on freezes since start. It looks them up every two
+// seconds while it uses locks, which takes some stores two reads.
+func freezeReads(start time.Time) int { return 2 * (1 + int(time.Since(start)/(2*time.Second))) }
+
+// waitForIdle waits until the server has received only renewals and polls for one second, so that one-time background requests
 // do not skew a measurement. The caller must first wait for any requests that it expects.
 func (env *testEnv) waitForIdle(t *testing.T) {
 	t.Helper()
@@ -41,7 +45,7 @@ func (env *testEnv) waitForIdle(t *testing.T) {
 	eventually(t, "a second with renewals only", func() bool {
 		now := env.server.Cost(t)
 		delta := now.Sub(last)
-		delta.Renewals = 0
+		delta.Renewals, delta.Polls = 0, 0
 		if delta != (Cost{}) {
 			last, since = now, time.Now()
 		}
@@ -89,8 +93,10 @@ func testCostOfWakeUp(t *testing.T, env *testEnv) {
 		cost := env.server.Cost(t).Sub(before)
 		t.Logf("a release with waiters behind: %+v", cost)
 		require.Equal(t, writes, cost.Commits, "commits")
-		require.Equal(t, writes, cost.Events, "wake-ups")
-		reads = append(reads, cost.Reads)
+		if env.limits.PollInterval == 0 || cost.Events != 0 { // otherwise, only the reads show how many waiters woke up
+			require.Equal(t, writes, cost.Events, "wake-ups")
+		}
+		reads = append(reads, cost.Reads-freezeReads(time.Now())) // a waiter checks for a freeze before its grant
 		require.LessOrEqual(t, cost.Watches, recheckWatches, "watches")
 	}
 	// A server can send a delete event just before its reads reflect the delete. A waiter that reads during that
@@ -114,11 +120,25 @@ func testCostOfIdling(t *testing.T, env *testEnv) {
 	waiter := lockAsync(context.Background(), mutex(t, b, "idle"))
 	env.waitForEntries(t, a, "idle", 2)
 	env.waitForIdle(t)
-	before := env.server.Cost(t)
-	eventually(t, "four renewals", func() bool { return env.server.Cost(t).Sub(before).Renewals >= 4 })
-	cost := env.server.Cost(t).Sub(before)
-	cost.Renewals = 0
+	idle := func() (Cost, time.Duration) {
+		before, start := env.server.Cost(t), time.Now()
+		eventually(t, "four renewals", func() bool { return env.server.Cost(t).Sub(before).Renewals >= 4 })
+		cost := env.server.Cost(t).Sub(before)
+		cost.Renewals = 0
+		return cost, time.Since(start)
+	}
+	cost, took := idle()
+	if env.limits.PollInterval > 0 {
+		require.LessOrEqual(t, cost.Polls, int(took/env.limits.PollInterval)+2, "polls in %v", took)
+		cost.Polls = 0
+	}
 	require.Equal(t, Cost{}, cost, "holding and waiting send keep-alives only")
 	unlock(t, hold)
-	unlock(t, waiter.Granted(t))
+	hold = waiter.Granted(t)
+	if env.limits.PollInterval > 0 {
+		env.waitForIdle(t)
+		cost, _ = idle()
+		require.Equal(t, Cost{}, cost, "holding sends keep-alives only")
+	}
+	unlock(t, hold)
 }

@@ -140,6 +140,9 @@ func (p *Past) Acts() (lines []string) {
 	return lines
 }
 
+// hasJournal reports whether the store reports every change.
+func (env *testEnv) hasJournal(p *Past) bool { return env.limits.Journal || p.Position().Service != "" }
+
 func testFollow(t *testing.T, env *testEnv) {
 	ctx := testContext(t)
 	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
@@ -150,7 +153,7 @@ func testFollow(t *testing.T, env *testEnv) {
 
 	// Only a store with a journal can report how a hold ended.
 	ended := func(how recipes.Ending) string {
-		if p.Position().Service == "" {
+		if !env.hasJournal(p) {
 			return ", unknown"
 		}
 		return ", " + string(how)
@@ -167,7 +170,7 @@ func testFollow(t *testing.T, env *testEnv) {
 	require.ErrorIs(t, hold.Unlock(ctx), recipes.ErrLost)
 	eventually(t, "the break to be reported", func() bool { return slices.Contains(p.Acts(), "break lock broken by operator: it hangs") })
 	eventually(t, "the next hold to be reported", func() bool { return !p.Holds("broken")[1].Granted.IsZero() })
-	if p.Position().Service != "" {
+	if env.hasJournal(p) {
 		p.Shows(t, "broken", "mutex a holds, broken by operator: it hangs", "mutex b holds")
 	}
 	env.server.Expire(t, b.SessionID())
@@ -180,7 +183,7 @@ func testFollow(t *testing.T, env *testEnv) {
 	require.Equal(t, hold.Token(), holds[0].Token)
 	require.Equal(t, next.Hold.Token(), holds[1].Token)
 	require.False(t, holds[1].Granted.At.Before(holds[0].Ended.At), "%+v", holds)
-	if p.Position().Service != "" {
+	if env.hasJournal(p) {
 		require.Equal(t, recipes.EndSession, holds[1].End)
 	}
 }
@@ -210,7 +213,7 @@ func testFollowItems(t *testing.T, env *testEnv) {
 			return !holds[len(holds)-1].Ended.IsZero()
 		})
 	}
-	if p.Position().Service != "" {
+	if env.hasJournal(p) {
 		require.Equal(t, []string{"queue a item-0 holds, returned", "queue a item-0 holds, dead", "queue a item-2 holds, done"}, p.Lines("work"))
 	}
 }

@@ -83,6 +83,7 @@ type Cost struct {
 	Watches  int // watch requests that are not counted as reads
 	Renewals int // keep-alives of any kind, for sessions and watches
 	Events   int // notifications sent to clients
+	Polls    int // reads that a driver repeats while it waits or watches, even if nothing changes
 	Other    int // all other requests
 }
 
@@ -94,11 +95,12 @@ func (c Cost) Sub(before Cost) Cost {
 		Watches:  c.Watches - before.Watches,
 		Renewals: c.Renewals - before.Renewals,
 		Events:   c.Events - before.Events,
+		Polls:    c.Polls - before.Polls,
 		Other:    c.Other - before.Other,
 	}
 }
 
-// Limits sets the maximum cost of individual operations for a driver.
+// Limits declares the maximum cost of individual operations for a driver, and where its behavior differs.
 type Limits struct {
 	CycleCommits int // commits for an uncontended Lock and Unlock
 	CycleReads   int // reads for an uncontended Lock and Unlock
@@ -106,4 +108,14 @@ type Limits struct {
 	TurnReads    int // reads per hold when two clients alternate as fast as they can
 	ViewWatches  int // watches for an unfiltered Client.Watch; 0 if it grows with the number of objects
 	ItemCommits  int // commits for a Take and Ack from a backlog; 0 if the session is not a driver.Claimer
+
+	// PollInterval is the shortest average time between the polls of an idle waiter or watch. It is 0 if the driver never
+	// polls. A store whose driver polls does not select which waiter to wake, so Cost.Events may be 0.
+	PollInterval time.Duration
+	// EntryHolds is the number of holds that one entry serves before a Mutex replaces it. It is 0 if that is at least 4,096.
+	EntryHolds int
+	// Journal means that the driver is a driver.Journal, even though its positions name no service.
+	Journal bool
+	// NoPaths means that the driver rejects MutexOptions.Path.
+	NoPaths bool
 }

@@ -1,6 +1,7 @@
 package recipetest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -233,12 +234,15 @@ func retainingMutex(t *testing.T, c *recipes.Client, name string, d time.Duratio
 // testCostOfRetain checks that reacquiring a retained lock costs no requests, and that another client can still
 // acquire it.
 func testCostOfRetain(t *testing.T, env *testEnv) {
-	const cycles = 200
+	cycles := 200
+	if holds := env.limits.EntryHolds; holds > 0 {
+		cycles = min(cycles, holds-2) // the last hold of an entry removes it
+	}
 	a, b := env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})
 	m := retainingMutex(t, a, "kept", time.Hour)
 	unlock(t, lock(t, m))
 	env.waitForIdle(t)
-	before := env.server.Cost(t)
+	before, start := env.server.Cost(t), time.Now()
 	var last uint64
 	for range cycles {
 		h := lock(t, m)
@@ -248,7 +252,8 @@ func testCostOfRetain(t *testing.T, env *testEnv) {
 	}
 	cost := env.server.Cost(t).Sub(before)
 	t.Logf("%d cycles: %+v", cycles, cost)
-	require.Zero(t, cost.Commits+cost.Reads+cost.Events, "commits, reads and events")
+	require.Zero(t, cost.Commits+cost.Events, "commits and events")
+	require.LessOrEqual(t, cost.Reads, freezeReads(start), "reads")
 	require.Len(t, env.entries(t, b, "kept"), 1, "a retained lock keeps its entry")
 
 	other := lock(t, mutex(t, b, "kept"))
@@ -264,7 +269,7 @@ func testCostOfRetain(t *testing.T, env *testEnv) {
 func testRetainTokens(t *testing.T, env *testEnv) {
 	m := retainingMutex(t, env.client(t, Options{}), "tokens", time.Hour)
 	var last uint64
-	for range 2*maxLocalHandoffs + 100 {
+	for range 2*cmp.Or(env.limits.EntryHolds, maxLocalHandoffs) + 100 {
 		h := lock(t, m)
 		require.Greater(t, h.Token(), last)
 		last = h.Token()
@@ -289,7 +294,13 @@ func testRetainEnds(t *testing.T, env *testEnv) {
 	h := lock(t, m)
 	asked := make(chan error, 1)
 	go func() { asked <- operator.Ask(testContext(t), "asked", "test") }()
-	<-h.Asked()
+	select {
+	case <-h.Asked():
+	case <-h.Context().Done():
+		t.Fatal(context.Cause(h.Context()))
+	case <-testContext(t).Done():
+		t.Fatal("the holder received no release request")
+	}
 	unlock(t, h)
 	require.NoError(t, <-asked)
 	env.waitForEntries(t, operator, "asked", 0)
@@ -360,13 +371,13 @@ func testCostOfTurns(t *testing.T, env *testEnv) {
 	}
 	alternate(20)
 	env.waitForIdle(t)
-	before := env.server.Cost(t)
+	before, start := env.server.Cost(t), time.Now()
 	grants.Store(0)
 	alternate(turns)
 	cost := env.server.Cost(t).Sub(before)
 	n := int(grants.Load())
 	t.Logf("%d turns of two clients: %+v", n, cost)
 	require.Equal(t, 2*n, cost.Commits, "commits")
-	require.LessOrEqual(t, cost.Reads, env.limits.TurnReads*n, "reads")
+	require.LessOrEqual(t, cost.Reads, env.limits.TurnReads*n+len(clients)*freezeReads(start), "reads")
 	require.LessOrEqual(t, cost.Events, 3*n, "events")
 }

@@ -165,7 +165,7 @@ func testCostOfPartition(t *testing.T, env *testEnv) {
 		env.waitForCommits(t, before, commits)
 		env.waitForIdle(t)
 		cost := env.server.Cost(t).Sub(before)
-		cost.Renewals = 0
+		cost.Renewals, cost.Polls = 0, 0
 		t.Logf("%s: %+v", what, cost)
 		require.Equal(t, commits, cost.Commits, "commits when %s", what)
 		return cost

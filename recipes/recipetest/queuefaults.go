@@ -62,14 +62,17 @@ func testQueueLostReply(t *testing.T, env *testEnv) {
 	put(t, q, -1, nil)
 	ack(t, take(t, q))             // opens the session
 	const rounds = faultRounds / 3 // each loses three replies
-	unconfirmed := 0
+	overlooked := 0
 	for i := range rounds {
 		link.LoseReply()
-		// If an unrelated reply is lost instead, the connection can break before a slow server has applied the write.
+		// The lost reply can be an earlier one, such as that to preparing a statement, and then the write is never sent.
 		if id, err := q.Put(testContext(t), i, nil); err != nil {
 			require.ErrorIs(t, err, recipes.ErrUnavailable)
-			unconfirmed++
-			put(t, q, i, &recipes.PutOptions{ID: id})
+			retried, err := q.Add(testContext(t), i, &recipes.PutOptions{ID: id})
+			require.NoError(t, err)
+			if !retried.Added {
+				overlooked++
+			}
 		}
 		require.Equal(t, 1, queueLen(t, observer), "the retry does not duplicate the item")
 		link.LoseReply()
@@ -80,7 +83,8 @@ func testQueueLostReply(t *testing.T, env *testEnv) {
 		ack(t, item)
 		require.Zero(t, queueLen(t, observer))
 	}
-	require.LessOrEqual(t, unconfirmed, rounds/2, "Put must find out that a write with a lost reply was applied")
+	// A slow server can apply a write after Put has looked for it, but not every time.
+	require.Less(t, overlooked, rounds, "Put must find out that a write with a lost reply was applied")
 }
 
 // testQueueSettlesInTheBackground checks that Ack and Return take effect even after their caller has timed out.

@@ -54,7 +54,9 @@ func RunSome(t *testing.T, limits Limits, start func(t testing.TB) Server, names
 			if chosen(tc) {
 				t.Run(tc.name, func(t *testing.T) {
 					t.Parallel()
-					tc.run(t, newTestEnv(t, server))
+					env := newTestEnv(t, server)
+					env.limits = limits
+					tc.run(t, env)
 				})
 			}
 		}
@@ -94,6 +96,10 @@ var sharedTests = []testCase{
 	{"Close", testClose},
 	{"SeveralHoldsOfOneClient", testSeveralHolds},
 	{"RawPath", testRawPath},
+	{"Detached", testDetached},
+	{"DetachedExpiry", testDetachedExpiry},
+	{"DetachedLostReplies", testDetachedLostReplies},
+	{"DetachedAmongOthers", testDetachedAmongOthers},
 	{"ExpireWhileHolding", testExpireWhileHolding},
 	{"ExpireWhileWaiting", testExpireWhileWaiting},
 	{"ExpireBeforeGrant", testExpireBeforeGrant},
@@ -173,6 +179,21 @@ var sharedTests = []testCase{
 	{"MultiAllOrNothing", testMultiAllOrNothing},
 	{"MultiLost", testMultiLost},
 	{"MultiOrder", testMultiOrder},
+	{"WaitReports", testWaitReports},
+	{"Probe", testProbe},
+	{"Freeze", testFreeze},
+	{"FreezeRaces", testFreezeRaces},
+	{"FreezeUnreachable", testFreezeUnreachable},
+	{"FreezeExpires", testFreezeExpires},
+	{"FreezeEndsWaits", testFreezeEndsWaits},
+	{"FreezeMulti", testFreezeMulti},
+	{"FreezeInvalid", testFreezeInvalid},
+	{"Deadlock", testDeadlock},
+	{"DeadlockVictim", testDeadlockVictim},
+	{"DeadlockYoungest", testDeadlockYoungest},
+	{"DeadlockSemaphore", testDeadlockSemaphore},
+	{"DeadlockReaders", testDeadlockReaders},
+	{"DeadlockSharedSession", testDeadlockSharedSession},
 	{"Latch", testLatch},
 	{"LatchCount", testLatchCount},
 	{"Barrier", testBarrier},

@@ -69,6 +69,9 @@ var verbs = map[string]func(a *actor, arg string){
 	"read":       (*actor).read,
 	"outlast":    func(a *actor, _ string) { a.outlast() },
 	"disconnect": func(a *actor, _ string) { a.run.isolation.disconnect() },
+	"ttl":        (*actor).adapt,
+	"cut":        func(a *actor, _ string) { a.run.gate.disconnect() },
+	"await":      func(a *actor, _ string) { a.awaitAcquisition() },
 	"break":      (*actor).breakEntry,
 	"exit":       func(a *actor, _ string) { a.report("exit", a.client.Close()) },
 }

@@ -19,6 +19,9 @@
 // Lease scenarios also check that a published value is never replaced by an older one, and that a broken
 // lease is never renewed. A late acquire may block a lease store's lock, but only for one TTL.
 //
+// Where the TTL can change with each renewal, two scenarios apply the faults to a renewal that shrinks it. They then
+// disconnect the holder, to check that its deadline still precedes the store's expiry.
+//
 // A driver provides a protocol adapter that presents each request to the gate, and calls [Run], or
 // [RunLeases] for a lease store. "make test" tries every write with every fault, at the steps most
 // likely to matter. "make soak" tries every step.

@@ -14,7 +14,7 @@ func Leaser(gate *Gate, store driver.Leaser) driver.Leaser {
 	gated := &gatedLeaser{store, gate}
 	if watcher, ok := store.(driver.ReleaseWatcher); ok {
 		return struct {
-			driver.Leaser
+			*gatedLeaser
 			driver.ReleaseWatcher
 		}{gated, watcher}
 	}
@@ -26,34 +26,39 @@ type gatedLeaser struct {
 	gate *Gate
 }
 
+func (l *gatedLeaser) VariableTTL() bool {
+	variable, ok := l.Leaser.(driver.VariableTTL)
+	return ok && variable.VariableTTL()
+}
+
 func (l *gatedLeaser) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
-	return passCall(ctx, l.gate, Request{Name: "Acquire", Write: true}, func(ctx context.Context) (driver.Lease, error) {
+	return PassCall(ctx, l.gate, Request{Name: "Acquire", Write: true}, func(ctx context.Context) (driver.Lease, error) {
 		return l.Leaser.Acquire(ctx, want, ttl)
 	})
 }
 
 func (l *gatedLeaser) Renew(ctx context.Context, lease driver.Lease, ttl time.Duration) error {
-	_, err := passCall(ctx, l.gate, Request{Name: "Renew", Write: true}, func(ctx context.Context) (any, error) {
+	_, err := PassCall(ctx, l.gate, Request{Name: "Renew", Write: true}, func(ctx context.Context) (any, error) {
 		return nil, l.Leaser.Renew(ctx, lease, ttl)
 	})
 	return err
 }
 
 func (l *gatedLeaser) Release(ctx context.Context, lease driver.Lease) error {
-	_, err := passCall(ctx, l.gate, Request{Name: "Release", Write: true}, func(ctx context.Context) (any, error) {
+	_, err := PassCall(ctx, l.gate, Request{Name: "Release", Write: true}, func(ctx context.Context) (any, error) {
 		return nil, l.Leaser.Release(ctx, lease)
 	})
 	return err
 }
 
 func (l *gatedLeaser) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
-	return passCall(ctx, l.gate, Request{Name: "List"}, func(ctx context.Context) ([]driver.Lease, error) {
+	return PassCall(ctx, l.gate, Request{Name: "List"}, func(ctx context.Context) ([]driver.Lease, error) {
 		return l.Leaser.List(ctx, scope)
 	})
 }
 
-// passCall presents a function call to the gate as the request r.
-func passCall[T any](ctx context.Context, gate *Gate, r Request, call func(context.Context) (T, error)) (result T, err error) {
+// PassCall presents a function call to the gate as the request r.
+func PassCall[T any](ctx context.Context, gate *Gate, r Request, call func(context.Context) (T, error)) (result T, err error) {
 	r.Send = func(Fault) { result, err = call(ctx) }
 	r.Replay = func() {
 		ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)

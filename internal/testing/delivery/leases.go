@@ -83,12 +83,12 @@ var leaseScenarios = []scenario{
 
 // Lease converts the options to the form that lease drivers accept.
 func (o Options) Lease() recipes.LeaseOptions {
-	return recipes.LeaseOptions{TTL: o.TTL, Poll: leasePoll, Client: o.Client}
+	return recipes.LeaseOptions{TTL: o.TTL, MaxTTL: o.MaxTTL, Poll: leasePoll, Client: o.Client}
 }
 
 // RunLeases tests a lease store. open creates a client, which the suite closes.
 func RunLeases(t *testing.T, open func(t testing.TB, o Options) leasetest.Client) {
-	all := slices.Clone(leaseScenarios)
+	all := slices.Concat(leaseScenarios, adaptiveScenarios)
 	for i := range all {
 		all[i].writesPerStep = soak.Or(2, 6)
 	}

@@ -96,6 +96,9 @@ func (r *run) open(label string, trace *recipes.Trace) client {
 	switch label {
 	case subject:
 		o.Gate = r.gate
+		if r.scenario.adaptive {
+			o.MaxTTL = maxTTLFactor * o.TTL
+		}
 	case isolated:
 		o.Gate = r.isolation
 	}
@@ -168,9 +171,21 @@ func (r *run) settled(stalled bool) bool {
 		return true
 	}
 	object, err := r.witness.inspect(r.ctx)
-	return err == nil && !slices.ContainsFunc(waiting, func(name string) bool {
+	return err == nil && !slices.ContainsFunc(object.Entries, r.leaving) && !slices.ContainsFunc(waiting, func(name string) bool {
 		return !r.witness.blocked(object, name) && !r.missedBreak(object, name)
 	})
+}
+
+// leaving reports whether an entry belongs to a canceled wait. It is removed in the background, and until then the waiters
+// behind it would count as blocked.
+func (r *run) leaving(e recipes.Entry) bool {
+	for _, a := range r.actors {
+		if a.name == e.Owner.Label && a.name != subject && !r.mayLose(a.name) {
+			_, queues := a.client.(*queueClient)
+			return queues && !a.current.Load().pending() && a.claim() == nil
+		}
+	}
+	return false
 }
 
 // starting reports whether the subject's call has yet to send its first request. Lease stores don't list waiters, so

@@ -31,6 +31,10 @@ type scenario struct {
 	// writesPerStep limits how many writes of a step get faults, because polls and retries are repetitive. 0 means
 	// all.
 	writesPerStep int
+	// adaptive gives the subject a TTL that ranges from ttl to maxTTLFactor times that.
+	adaptive bool
+	// faultStep, if not 0, is the only step whose requests get faults. The first step is 1.
+	faultStep int
 }
 
 // scenarios are the scenarios for coordination stores.

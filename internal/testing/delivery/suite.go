@@ -26,6 +26,8 @@ type Options struct {
 	Namespace string
 	// TTL is the TTL of the client's session or leases.
 	TTL time.Duration
+	// MaxTTL, if not 0, makes the TTL adaptive. Only RunLeases and RunVariable set it.
+	MaxTTL time.Duration
 	// Gate is nil for a direct connection. Otherwise each request must go through Gate.Pass.
 	Gate *Gate
 	// Client has the options that all drivers share.
@@ -41,7 +43,14 @@ type Store interface {
 }
 
 // Run tests a coordination store.
-func Run(t *testing.T, store Store) {
+func Run(t *testing.T, store Store) { runStore(t, store, scenarios) }
+
+// RunVariable is like Run, for a store whose sessions can take a new TTL with each renewal.
+func RunVariable(t *testing.T, store Store) {
+	runStore(t, store, slices.Concat(scenarios, adaptiveScenarios))
+}
+
+func runStore(t *testing.T, store Store, scenarios []scenario) {
 	runAll(t, scenarios, target{
 		ttl:       time.Minute,
 		leftovers: store.Leftovers,
@@ -68,6 +77,7 @@ type client interface {
 	// blocked reports whether, in state o, the owner with the given label can only wait.
 	blocked(o recipes.Object, label string) bool
 	breakEntry(ctx context.Context, entry recipes.Entry) error
+	setTargetTTL(ttl time.Duration)
 	Close() error
 }
 
@@ -142,6 +152,9 @@ func plans(sc scenario, requests []seenRequest) []plan {
 	steps := sc.steps()
 	writes := map[int]int{} // by step
 	for _, request := range requests {
+		if sc.faultStep != 0 && request.step != sc.faultStep-1 {
+			continue
+		}
 		if request.write {
 			if writes[request.step]++; sc.writesPerStep != 0 && writes[request.step] > sc.writesPerStep {
 				continue

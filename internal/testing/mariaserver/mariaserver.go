@@ -9,6 +9,7 @@ import (
 	"database/sql"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -140,6 +141,28 @@ func (s *Server) Exec(t testing.TB, statements ...string) {
 			t.Fatalf("%s: %v", statement, err)
 		}
 	}
+}
+
+// Shell runs a script as root in the server's command-line client, with the given database selected and additional
+// arguments.
+func (s *Server) Shell(t testing.TB, database, script string, args ...string) {
+	t.Helper()
+	if err := s.TryShell(t, database, script, args...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TryShell is like Shell, but returns a failure, with the client's output.
+func (s *Server) TryShell(t testing.TB, database, script string, args ...string) error {
+	t.Helper()
+	client := testserver.Find(t, filepath.Join(filepath.Dir(findProgram(t).path), "mysql"), "mariadb")
+	cmd := exec.CommandContext(t.Context(), client,
+		slices.Concat([]string{"--no-defaults", "--user=root", "--socket=" + s.Socket()}, args, []string{database})...)
+	cmd.Stdin = strings.NewReader(script)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", client, err, out)
+	}
+	return nil
 }
 
 // Addr returns the server's address as host:port.

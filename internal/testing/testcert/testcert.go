@@ -22,6 +22,8 @@ import (
 type Authority struct {
 	File string // the path of the CA certificate
 	Cert *x509.Certificate
+	// Expiry, unless it is zero, is when the certificates that are issued from now on expire.
+	Expiry time.Time
 
 	dir string
 	key *ecdsa.PrivateKey
@@ -74,6 +76,9 @@ func (a *Authority) issue(t testing.TB, name string, template *x509.Certificate)
 	require.NoError(t, err)
 	template.Subject = pkix.Name{CommonName: name}
 	template.NotBefore, template.NotAfter = time.Now().Add(-24*time.Hour), time.Now().Add(24*time.Hour)
+	if !a.Expiry.IsZero() {
+		template.NotAfter = a.Expiry
+	}
 	parent, signer := a.Cert, a.key
 	if parent == nil {
 		parent, signer = template, key

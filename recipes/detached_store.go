@@ -1,0 +1,142 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// detachedHolds extends and removes the detached holds of a backend.
+type detachedHolds struct {
+	client *Client
+	queues driver.Detacher // nil unless the client has wait queues, and supports detached holds in them
+	leases *leaseStore     // nil unless the client has access to leases that the store expires
+}
+
+func (c *Client) detachedHolds() detachedHolds {
+	s, store := detachedHolds{client: c}, c.store
+	if traced, ok := store.(interface{ untraced() driver.Store }); ok {
+		store = traced.untraced()
+	}
+	s.queues, _ = store.(driver.Detacher)
+	if c.bridge != nil && s.queues != nil {
+		s.leases = c.bridge.leases
+	}
+	return s
+}
+
+func (s tracedStore) untraced() driver.Store { return s.Store }
+
+func (c *leaseCore) detachedHolds() detachedHolds {
+	if !c.store.detaches {
+		return detachedHolds{client: c.client}
+	}
+	return detachedHolds{client: c.client, leases: c.store}
+}
+
+// checkKey rejects a key that the client could never find. It would otherwise look like a hold that has ended.
+func (s detachedHolds) checkKey(key HoldKey) error {
+	problem := ""
+	switch engine := s.client.Engine(); {
+	case key.id == "":
+		problem = "is empty"
+	case key.engine != engine:
+		problem = fmt.Sprintf("belongs to a hold on %s, but the backend is %s", sanitize(key.engine), engine)
+	case key.queued && s.queues == nil:
+		problem = "belongs to a hold in a wait queue, which a lease client cannot access"
+	case !key.queued && s.leases == nil:
+		problem = "belongs to a lease, which this client cannot access"
+	default:
+		return nil
+	}
+	return &InvalidError{Field: "key", Problem: problem}
+}
+
+func (s detachedHolds) renew(ctx context.Context, key HoldKey, d time.Duration) (DetachedHold, error) {
+	if err := s.checkKey(key); err != nil {
+		return DetachedHold{}, err
+	}
+	if err := checkDetachedDuration(d); err != nil {
+		return DetachedHold{}, err
+	}
+	return s.extend(ctx, key, d, time.Time{})
+}
+
+// clockDriftDivisor determines how much longer the store keeps a detached hold, in case its clock runs faster.
+const clockDriftDivisor = 1000
+
+// extend makes the hold last for at least d. It also records acquired as the time of acquisition, unless that is zero.
+func (s detachedHolds) extend(ctx context.Context, key HoldKey, d time.Duration, acquired time.Time) (DetachedHold, error) {
+	var expires time.Time
+	found, err := s.change(ctx, key, func(ctx context.Context, e driver.Entry) error {
+		meta, _ := decodeMeta(e.Value) // the key proves that this package wrote it
+		expires = laterOf(meta.Expires, time.Now().Add(d).UTC().Round(0))
+		meta.TTL = "" // the client's adaptive TTL no longer applies
+		if meta.Expires = expires; !acquired.IsZero() {
+			meta.Acquired = acquired
+		}
+		value, err := meta.encode()
+		switch ttl, sequence := d+d/clockDriftDivisor, uint64(expires.Unix()); {
+		case err != nil:
+			return err
+		case key.queued:
+			return s.queues.Extend(ctx, e, value, ttl, sequence)
+		default:
+			lease := driver.Lease{Name: key.name, ID: key.id, Token: key.token, Value: withRevision(value, sequence), Detached: true}
+			return s.leases.requests.do(ctx, classNormal, func() error { return s.leases.leaser.Renew(ctx, lease, ttl) })
+		}
+	})
+	switch {
+	case err != nil:
+		return DetachedHold{}, fmt.Errorf("extend the hold of lock %q: %w", key.name, err)
+	case !found:
+		return DetachedHold{}, &LostError{Name: key.name, Reason: LostUnknown}
+	}
+	return DetachedHold{Key: key, Expires: expires}, nil
+}
+
+func (s detachedHolds) release(ctx context.Context, key HoldKey) (released bool, err error) {
+	if err := s.checkKey(key); err != nil {
+		return false, err
+	}
+	unconfirmed := false // an earlier request may have removed the entry
+	found, err := s.change(ctx, key, func(ctx context.Context, e driver.Entry) (err error) {
+		if key.queued {
+			err = s.queues.Remove(ctx, e)
+		} else {
+			lease := driver.Lease{Name: key.name, ID: key.id, Token: key.token}
+			err = s.leases.requests.do(ctx, classRelease, func() error { return s.leases.leaser.Release(ctx, lease) })
+		}
+		unconfirmed = unconfirmed || err != nil && !errors.Is(err, driver.ErrGone)
+		return err
+	})
+	if err != nil {
+		return false, fmt.Errorf("release lock %q: %w", key.name, err)
+	}
+	return found || unconfirmed, nil
+}
+
+// change reads the hold's entry and passes it to write, until both succeed. It returns false if the hold has ended.
+func (s detachedHolds) change(ctx context.Context, key HoldKey, write func(context.Context, driver.Entry) error) (found bool, err error) {
+	var cause retryCause
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
+		attempt, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
+		e, err := s.client.findEntry(attempt, key.name, Entry{ID: key.id, Token: key.token})
+		if e != nil {
+			err = write(attempt, *e)
+		}
+		cancel()
+		switch err = cause.explain(ctx, err); {
+		case err == nil:
+			return e != nil, nil
+		case errors.Is(err, driver.ErrGone):
+			return false, nil
+		case isPermanent(err), errors.Is(err, ErrDenied), errors.Is(err, ErrClosed), ctx.Err() != nil:
+			return false, s.client.mapError(err)
+		}
+	}
+}

@@ -1,0 +1,164 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A client caches the freezes, and may rely on them for freezeValidity from the time at which it sent the read. Freeze
+// waits for longer than that after its write, so it needs no confirmation from any client, and a dead one cannot delay
+// it. As with a session's deadline, the clocks need to run at similar rates, but need not agree.
+//
+// All versions must agree on these durations: a client must never rely on a read for longer than any Freeze waits.
+const (
+	freezeValidity = 4 * time.Second
+	freezeDelay    = freezeValidity + freezeValidity/marginDivisor
+	freezeRefresh  = freezeValidity / 2 // the age at which a client that uses locks reads again
+)
+
+// A freezeCache holds a client's latest read of the freezes.
+type freezeCache struct {
+	latest atomic.Pointer[freezeRead] // the latest successful read, or nil
+
+	mu       sync.Mutex
+	inFlight *freezeRead
+	keepers  int                // see keepFreezesFresh
+	stop     context.CancelFunc // stops the goroutine that runs while there are keepers
+}
+
+// A freezeRead is one read of the freezes. Concurrent callers share it.
+type freezeRead struct {
+	sent time.Time
+	done chan struct{} // closed when the remaining fields are set
+
+	table  freezeTable
+	stored driver.Entry
+	err    error
+}
+
+// youngerThan reports whether r, which may be nil, was sent less than d ago. It also checks the wall clock, because the
+// monotonic clock stops while the machine is suspended.
+func (r *freezeRead) youngerThan(d time.Duration) bool {
+	if r == nil {
+		return false
+	}
+	now := time.Now()
+	return now.Sub(r.sent) < d && now.Round(0).Sub(r.sent.Round(0)) < d
+}
+
+// prefetchFreezes starts a read if the cache is getting old, so that it overlaps with the caller's next request.
+func (c *Client) prefetchFreezes() {
+	if latest := c.freezes.latest.Load(); !latest.youngerThan(freezeRefresh) {
+		c.startFreezeRead(latest)
+	}
+}
+
+// startFreezeRead returns a read that is newer than seen, which may be nil. It starts one unless one is in flight, or
+// has finished since the caller loaded seen.
+func (c *Client) startFreezeRead(seen *freezeRead) *freezeRead {
+	cache := &c.freezes
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if latest := cache.latest.Load(); latest != seen {
+		return latest
+	}
+	if cache.inFlight != nil {
+		return cache.inFlight
+	}
+	r := &freezeRead{sent: time.Now(), done: make(chan struct{})}
+	if !c.spawn(func() { c.readFreezes(r) }) {
+		r.err = ErrClosed
+		close(r.done)
+		return r
+	}
+	cache.inFlight = r
+	return r
+}
+
+// readFreezes performs r. A client that may not read the freezes, or cannot decode them, sees none: locking must keep
+// working for users whose permissions predate freezes.
+func (c *Client) readFreezes(r *freezeRead) {
+	ctx, cancel := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
+	defer cancel()
+	r.stored, r.err = c.readValue(ctx, c.freezeRegister().queue)
+	if errors.Is(r.err, ErrDenied) || errors.Is(r.err, ErrInvalid) {
+		r.err = nil
+	}
+	if r.stored.ID != "" {
+		r.table, _, _ = readStored[freezeTable](r.stored)
+		r.table = r.table.active(time.Now())
+	}
+	c.freezes.mu.Lock()
+	defer c.freezes.mu.Unlock()
+	if c.freezes.inFlight = nil; r.err == nil {
+		c.freezes.latest.Store(r)
+	}
+	close(r.done)
+}
+
+// awaitFreezeRead returns the result of a read that is newer than seen, which may be nil.
+func (c *Client) awaitFreezeRead(ctx context.Context, seen *freezeRead) (*freezeRead, error) {
+	r := c.startFreezeRead(seen)
+	select {
+	case <-r.done:
+		return r, r.err
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: no reply to the request to check for a freeze: %w", ErrUnavailable, ctx.Err())
+	}
+}
+
+// findFreeze returns the freeze that covers a lock, or nil, and the entry of the register that stores it.
+//
+// Only a negative answer comes from the cache, so that the end of a freeze takes effect at once. A read that was sent
+// during the call counts however long it took, because the answer was true at some instant of the call.
+func (c *Client) findFreeze(ctx context.Context, kind Kind, name string) (*Freeze, driver.Entry, error) {
+	r := c.freezes.latest.Load()
+	if r.permits(kind, name) {
+		return nil, driver.Entry{}, nil
+	}
+	for called := time.Now(); ; {
+		var err error
+		if r, err = c.awaitFreezeRead(ctx, r); err != nil {
+			return nil, driver.Entry{}, err
+		}
+		if f := r.table.find(kind, name); !r.sent.Before(called) || f == nil && r.youngerThan(freezeValidity) {
+			return f, r.stored, nil
+		}
+	}
+}
+
+// permits reports whether r, which may be nil, is still valid and allows a grant of the lock.
+func (r *freezeRead) permits(kind Kind, name string) bool {
+	return r.youngerThan(freezeValidity) && r.table.find(kind, name) == nil
+}
+
+// keepFreezesFresh keeps the cache valid until release is called, so that reacquiring a retained lock never waits for a
+// read.
+func (c *Client) keepFreezesFresh() (release func()) {
+	cache := &c.freezes
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if cache.keepers++; cache.keepers == 1 {
+		var ctx context.Context
+		ctx, cache.stop = context.WithCancel(c.ctx)
+		c.spawn(func() {
+			for retry.Sleep(ctx, freezeRefresh/2) == nil {
+				c.prefetchFreezes()
+			}
+		})
+	}
+	return func() {
+		cache.mu.Lock()
+		defer cache.mu.Unlock()
+		if cache.keepers--; cache.keepers == 0 {
+			cache.stop()
+		}
+	}
+}

@@ -1,0 +1,139 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// If a store shares its locks with lease clients, reaching the front of the queue is not enough: the entry must also
+// have joined the lock's lease. See driver.LeaseJoiner. An entry normally joins when it is created, so the functions in
+// this file send requests only if a plain lease or a guarded transaction was in the way.
+
+// awaitLease blocks until the entry has joined the lease. On error, it leaves the queue.
+func (qe *queueEntry) awaitLease(ctx context.Context) error {
+	if qe.hasLease() {
+		return nil
+	}
+	guarded := retry.Backoff{Initial: 2 * time.Millisecond, Max: 250 * time.Millisecond}
+	return qe.keepWaiting(ctx, func(ctx context.Context) (bool, error) {
+		switch joined, err := qe.joinLease(ctx); {
+		case joined || err != nil:
+			return joined, err
+		case qe.leaseHolder != nil:
+			return false, qe.session.awaitEntry(ctx, *qe.leaseHolder)
+		}
+		return false, retry.Sleep(ctx, guarded.Next())
+	})
+}
+
+// tryLease is like awaitLease, but returns a *HeldError instead of waiting.
+func (qe *queueEntry) tryLease(ctx context.Context) error {
+	if qe.hasLease() {
+		return nil
+	}
+	joined, err := qe.joinLease(ctx)
+	switch {
+	case err != nil:
+		return qe.leaveAfterReadError(ctx, err)
+	case !joined:
+		qe.leave()
+		return qe.heldError(nil)
+	}
+	return nil
+}
+
+// hasLease reports whether the entry may be granted without joining the lease first.
+func (qe *queueEntry) hasLease() bool {
+	s := qe.session
+	if s.joiner == nil || qe.lock.queue.Space != driver.SpaceLock || qe.wasGranted() {
+		return true
+	}
+	own, ok := s.joiner.Joined(qe.snapshot())
+	if ok {
+		s.confirm(qe, own)
+	}
+	return ok
+}
+
+// joinLease tries once to join the lease. If the entry is excluded, it updates qe.leaseHolder.
+func (qe *queueEntry) joinLease(ctx context.Context) (joined bool, err error) {
+	s := qe.session
+	qe.predecessor = nil // a semaphore keeps its last blocker
+	own, err := s.joiner.JoinLease(ctx, qe.snapshot())
+	if errors.Is(err, driver.ErrTaken) {
+		holder, err := s.client.bridge.plainHolder(ctx, qe.lock.queue)
+		if err == nil {
+			qe.leaseHolder = holder
+		}
+		return false, err
+	}
+	if err == nil {
+		s.confirm(qe, own)
+	}
+	return err == nil, err
+}
+
+// onLeaseLost ends the hold of an entry that is gone or has lost its joint lease. A waiter finds out at its turn.
+func (s *session) onLeaseLost(own driver.Entry) {
+	s.mu.Lock()
+	var qe *queueEntry
+	for _, e := range s.entries[own.Queue] {
+		if e.stored.ID == own.ID && e.holdCount > 0 {
+			qe = e
+		}
+	}
+	if qe == nil {
+		s.mu.Unlock()
+		return
+	}
+	lost, hold := qe.lock.lostError(LostBroken, nil), qe.hold
+	qe.broken = lost
+	s.mu.Unlock()
+	if hold == nil {
+		qe.lock.local.releaseIfRetained(qe)
+		return
+	}
+	hold.onBreak(lost, s.margin()) // lease clients may already proceed, but the queue's waiters can still wait
+}
+
+// noticeDelay returns how long the owner of an entry may take to see a notice.
+func (s *session) noticeDelay() time.Duration {
+	if s.joiner == nil {
+		return 0
+	}
+	return s.joiner.NoticeDelay()
+}
+
+// asJoiner returns the driver.LeaseJoiner of a session that may be traced, or nil if the driver has none.
+func asJoiner(session driver.Session) driver.LeaseJoiner {
+	traced, isTraced := session.(interface{ joiner() driver.LeaseJoiner })
+	if isTraced {
+		return traced.joiner()
+	}
+	joiner, _ := session.(driver.LeaseJoiner)
+	return joiner
+}
+
+// joiner returns the traced form of the session's driver.LeaseJoiner, or nil.
+func (s tracedSession) joiner() driver.LeaseJoiner {
+	if joiner := asJoiner(s.Session); joiner != nil {
+		return tracedJoiner{joiner, s.requestTracer}
+	}
+	return nil
+}
+
+type tracedJoiner struct {
+	driver.LeaseJoiner
+	requestTracer
+}
+
+func (j tracedJoiner) JoinLease(ctx context.Context, own driver.Entry) (driver.Entry, error) {
+	start := time.Now()
+	joined, err := j.LeaseJoiner.JoinLease(ctx, own)
+	j.report(ctx, start, "acquire", displayName(own.Queue), err)
+	return joined, err
+}

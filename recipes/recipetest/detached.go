@@ -1,0 +1,73 @@
+package recipetest
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/detachtest"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+func (env *testEnv) detachingClients(t *testing.T) func() detachtest.Client {
+	return func() detachtest.Client { return env.client(t, Options{TTL: detachtest.TTL}) }
+}
+
+func testDetached(t *testing.T, env *testEnv) {
+	detachtest.Lifecycle(t, "deploy", env.detachingClients(t))
+}
+
+func testDetachedExpiry(t *testing.T, env *testEnv) {
+	detachtest.Expiry(t, "deploy/", env.detachingClients(t))
+}
+
+func testDetachedLostReplies(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	detachtest.LostReplies(t, "deploy", env.client(t, Options{Link: link, TTL: detachtest.TTL}), link.LoseReply)
+}
+
+// testDetachedAmongOthers checks that detached and ordinary holds share one queue and one history, and that detaching does
+// not affect the client's other holds.
+func testDetachedAmongOthers(t *testing.T, env *testEnv) {
+	ctx := testContext(t)
+	a, operator := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "operator"})
+	other := lock(t, mutex(t, a, "other"))
+	first := detachtest.First(t, a, "deploy")
+	p, _ := Follow(t, operator, recipes.Position{})
+	ordinary := lockAsync(ctx, mutex(t, a, "deploy"))
+	env.waitForEntries(t, operator, "deploy", 2)
+	last := locktest.Async(ctx, func(ctx context.Context) (recipes.DetachedHold, error) {
+		return a.AcquireDetached(ctx, "deploy", time.Hour, nil)
+	})
+	env.waitForEntries(t, operator, "deploy", 3)
+	session := env.entry(t, operator, "deploy", 2).Session
+	eventually(t, "the history to start", func() bool { return len(p.Holds("deploy")) == 3 })
+
+	require.NoError(t, operator.Break(ctx, "deploy", env.entry(t, operator, "deploy", 0), "stuck"))
+	_, err := operator.RenewDetached(ctx, first.Key, time.Hour)
+	require.ErrorIs(t, err, recipes.ErrLost)
+	unlock(t, ordinary.Granted(t))
+	require.NoError(t, last.Wait(t).Err)
+	require.Greater(t, last.Hold.Key.Token(), ordinary.Hold.Token())
+	_, err = operator.RenewDetached(ctx, last.Hold.Key, 2*time.Hour)
+	require.NoError(t, err)
+	require.Equal(t, session, env.entry(t, operator, "deploy", 0).Session, "a history database identifies a hold by its session")
+	released, err := operator.ReleaseDetached(ctx, last.Hold.Key)
+	require.NoError(t, err)
+	require.True(t, released)
+
+	expiring, err := env.client(t, Options{TTL: detachtest.TTL}).AcquireDetached(ctx, "deploy", 2*time.Second, nil)
+	require.NoError(t, err)
+	unlock(t, lock(t, mutex(t, a, "deploy")))
+	unlock(t, other)
+	if env.hasJournal(p) {
+		eventually(t, "the last hold to be reported", func() bool { return len(p.Holds("deploy")) == 5 && !p.Holds("deploy")[3].Ended.IsZero() })
+		holds := p.Holds("deploy")
+		require.Equal(t, []any{recipes.EndBroken, "stuck"}, []any{holds[0].End, holds[0].Reason})
+		require.Equal(t, recipes.EndReleased, holds[2].End)
+		require.Equal(t, []any{recipes.EndSession, recipes.ReasonDetached + expiring.Expires.Format(time.RFC3339)}, []any{holds[3].End, holds[3].Reason})
+	}
+}

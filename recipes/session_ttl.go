@@ -1,0 +1,137 @@
+package recipes
+
+import (
+	"bytes"
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// This file applies an adaptive TTL to sessions and leases. Two rules keep the deadline ahead of the store's expiry:
+//
+//   - A request never shortens what a later request has secured. The driver promises that; see driver.VariableTTL.
+//   - A request never shortens what an earlier request has secured, even if its reply is lost; see nextTTL.
+//
+// If the driver makes no promise, a session keeps its first TTL, and the target applies from the next session.
+
+// ttl returns the TTL of the session's last successful renewal, or else its first TTL.
+func (s *session) ttl() time.Duration { return time.Duration(s.confirmedTTL.Load()) }
+
+// nextTTL returns the TTL for a renewal that starts now, and whether it is the target. It never ends before the expiry
+// that the holders already rely on, so the TTL shrinks gradually and the deadline never moves back.
+func (s *session) nextTTL(now time.Time) (ttl time.Duration, isTarget bool) {
+	if s.variable == nil {
+		return s.ttl(), true
+	}
+	target := s.client.ttlPolicy.target()
+	left, _ := s.remaining(now)
+	secured := (left + s.margin() + time.Millisecond - 1).Truncate(time.Millisecond) // stores count in milliseconds
+	ttl = max(target, min(secured, s.ttl()))
+	return ttl, ttl == target
+}
+
+// observeDelay reports to the client's policy how overdue the next successful renewal is.
+func (s *session) observeDelay() {
+	if p := s.client.ttlPolicy; p != nil {
+		p.observe(-s.untilRenewal())
+	}
+}
+
+// ttlField is the name of entryMeta.TTL in JSON.
+const ttlField = "adaptive_ttl"
+
+// appendTTL adds an adaptive TTL to the metadata of a new entry. It returns meta itself if ttl is 0.
+func appendTTL(meta []byte, ttl time.Duration) []byte {
+	if ttl == 0 {
+		return meta
+	}
+	return appendRawField(bytes.Clone(meta), ttlField, strconv.AppendQuote(nil, ttl.String()))
+}
+
+// displayedTTL returns the TTL to record in an entry of q, or 0 if there is none.
+func (s *session) displayedTTL(q driver.Queue) time.Duration {
+	if s.client.ttlPolicy == nil || q.Space != driver.SpaceLock {
+		return 0
+	}
+	return time.Duration(s.settledTTL.Load())
+}
+
+// recordTTL updates, in the background, the entries of holds that show another TTL than the session's.
+func (s *session) recordTTL() {
+	if s.variable == nil || !s.recordingTTL.CompareAndSwap(false, true) {
+		return
+	}
+	current := bytes.Trim(appendTTL(nil, time.Duration(s.settledTTL.Load())), ",}")
+	var outdated []*Hold
+	s.mu.Lock()
+	for q, entries := range s.entries {
+		for _, qe := range entries {
+			if q.Space == driver.SpaceLock && qe.hold != nil && !bytes.Contains(qe.stored.Value, current) {
+				outdated = append(outdated, qe.hold)
+			}
+		}
+	}
+	s.mu.Unlock()
+	if len(outdated) == 0 {
+		s.recordingTTL.Store(false)
+		return
+	}
+	s.client.spawn(func() { // each update ends with its hold or its timeout
+		defer s.recordingTTL.Store(false)
+		for _, h := range outdated {
+			ctx, cancel := context.WithTimeout(h.ctx, s.ttl()/renewDivisor)
+			_ = h.updateMeta(ctx, "record the TTL of lock", nil) // the next renewal tries again
+			cancel()
+		}
+	})
+}
+
+// done ends a use of the session that began with Client.session. It does nothing if s is nil.
+func (s *session) done() {
+	if s != nil {
+		s.users.Add(-1)
+	}
+}
+
+// idle reports whether the session has no entries and no call is using it.
+func (s *session) idle() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.users.Load() == 0 && s.entryCount == 0
+}
+
+// rotateLocked retires the client's session if it is idle, and only a new session can have the target TTL. The caller
+// must hold c.mu.
+func (c *Client) rotateLocked() {
+	s := c.current
+	if c.ttlPolicy == nil || s == nil || s.variable != nil || s.requestedTTL == c.ttlPolicy.target() || !s.idle() {
+		return
+	}
+	c.current = nil
+	c.wg.Go(func() { // exits when the session has ended
+		// On ZooKeeper, requests that need no session share its connection, so they get time to finish.
+		ctx, cancel := context.WithCancel(c.ctx)
+		defer cancel()
+		defer context.AfterFunc(s.ctx, cancel)()
+		for retry.Sleep(ctx, s.margin()) == nil {
+			if s.idle() {
+				break
+			}
+		}
+		s.terminate(&LostError{Reason: LostClosed})
+	})
+}
+
+// openSession opens a session in the store. It also returns the TTL that it requested, or 0 if the TTL is fixed.
+func (c *Client) openSession(ctx context.Context) (driver.Session, time.Duration, error) {
+	if c.ttlPolicy == nil {
+		drv, err := c.store.Connect(ctx)
+		return drv, 0, err
+	}
+	ttl := c.ttlPolicy.target()
+	drv, err := c.store.(driver.AdaptiveStore).ConnectFor(ctx, ttl)
+	return drv, ttl, err
+}
