@@ -146,30 +146,11 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	if err != nil {
 		return nil, err
 	}
-	load := func(ctx context.Context) (aws.Config, error) {
-		return config.LoadDefaultConfig(ctx, config.WithRegion(region), config.WithHTTPClient(awshttp.NewBuildableClient()),
-			config.WithLogger(logging.Nop{}), // errors are returned, not logged
-			config.WithRetryer(func() aws.Retryer {
-				return retry.NewStandard(func(r *retry.StandardOptions) { r.MaxAttempts, r.MaxBackoff = maxAttempts, maxBackoff })
-			}))
-	}
-	cfg, err := load(ctx)
+	client, transport, err := newClient(ctx, region, endpoint, func(t http.RoundTripper) http.RoundTripper { return t })
 	if err != nil {
-		return nil, &recipes.InvalidError{Field: "AWS configuration", Problem: "cannot be loaded: " + err.Error()}
+		return nil, err
 	}
-	cfg.Credentials = &reloadingCredentials{load: load, provider: cfg.Credentials}
-	transport := &http.Transport{}
-	if built, ok := cfg.HTTPClient.(*awshttp.BuildableClient); ok { // keep the configured CA certificates
-		transport = built.GetTransport()
-	}
-	transport.MaxIdleConnsPerHost = maxIdleConns
 	explainProxy := trackEndpoint(transport)
-	client := dynamodb.NewFromConfig(cfg, func(d *dynamodb.Options) {
-		d.HTTPClient = &http.Client{Transport: transport}
-		if endpoint != "" {
-			d.BaseEndpoint = &endpoint
-		}
-	})
 	leases, err := open(client, &o, transport.CloseIdleConnections)
 	if err != nil {
 		return nil, err
@@ -181,6 +162,34 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, oneline.Join(err, leases.Close())
 	}
 	return leases, nil
+}
+
+// newClient returns a client with the default AWS configuration, and its transport. Requests pass through the result of wrap.
+func newClient(ctx context.Context, region, endpoint string, wrap func(http.RoundTripper) http.RoundTripper) (*dynamodb.Client, *http.Transport, error) {
+	load := func(ctx context.Context) (aws.Config, error) {
+		return config.LoadDefaultConfig(ctx, config.WithRegion(region), config.WithHTTPClient(awshttp.NewBuildableClient()),
+			config.WithLogger(logging.Nop{}), // errors are returned, not logged
+			config.WithRetryer(func() aws.Retryer {
+				return retry.NewStandard(func(r *retry.StandardOptions) { r.MaxAttempts, r.MaxBackoff = maxAttempts, maxBackoff })
+			}))
+	}
+	cfg, err := load(ctx)
+	if err != nil {
+		return nil, nil, &recipes.InvalidError{Field: "AWS configuration", Problem: "cannot be loaded: " + err.Error()}
+	}
+	cfg.Credentials = &reloadingCredentials{load: load, provider: cfg.Credentials}
+	transport := &http.Transport{}
+	if built, ok := cfg.HTTPClient.(*awshttp.BuildableClient); ok { // keep the configured CA certificates
+		transport = built.GetTransport()
+	}
+	transport.MaxIdleConnsPerHost = maxIdleConns
+	client := dynamodb.NewFromConfig(cfg, func(d *dynamodb.Options) {
+		d.HTTPClient = &http.Client{Transport: wrap(transport)}
+		if endpoint != "" {
+			d.BaseEndpoint = &endpoint
+		}
+	})
+	return client, transport, nil
 }
 
 // service describes the region or endpoint for package reach.

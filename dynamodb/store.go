@@ -320,6 +320,9 @@ func (s *store) whileHeld(ctx context.Context, l driver.Lease, c change, opts ..
 	}
 }
 
+// VariableTTL implements driver.VariableTTL. A request is rejected once the item has a newer version.
+func (s *store) VariableTTL() bool { return true }
+
 // Renew implements driver.Leaser. It checks the token, because a late request can grant a broken
 // lease to the same ID again.
 func (s *store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {

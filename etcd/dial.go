@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
@@ -118,7 +119,9 @@ func (s *store) explainConnectError(err error) error {
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return reach.Denied(err, fmt.Sprintf("%v: the user needs permission for the prefix %s/; check the root in the URL and the user's role", err, s.root))
 	}
-	if reason := s.connectFailureReason(); reason != "" && errors.Is(err, context.DeadlineExceeded) {
+	// The last attempt may also have failed because the client left an unusable member.
+	leftMember := err != nil && grpcCode(err) == codes.Unavailable && s.conn.summary() != ""
+	if reason := s.connectFailureReason(); reason != "" && (leftMember || errors.Is(err, context.DeadlineExceeded)) {
 		return &reach.Error{Text: reason, Kind: context.DeadlineExceeded, Cause: errors.Join(err, s.tlsError())}
 	}
 	return err

@@ -44,6 +44,10 @@ type Options struct {
 	// TTL is how long etcd keeps a session that is not renewed. It is rounded up to whole seconds. Defaults
 	// to [DefaultTTL].
 	TTL time.Duration
+	// MaxTTL, if greater than TTL, makes the TTL adaptive; see [recipes.LeaseOptions]. It must be from TTL to 24 h,
+	// or 0 for a fixed TTL. A session's TTL cannot change, so the client replaces the session before its next use,
+	// provided that it has no holds or waits.
+	MaxTTL time.Duration
 	// TLS is the TLS configuration for Dial. Defaults to the settings in the URL.
 	TLS *tls.Config
 	// User and Password are the credentials for Dial. Each defaults to the value from the URL. If they are
@@ -78,6 +82,9 @@ func (o *Options) withDefaults() (Options, error) {
 	}
 	if opts.TTL < 0 || opts.TTL > 24*time.Hour {
 		return opts, &recipes.InvalidError{Field: "Options.TTL", Problem: "must be between 0 and 24h"}
+	}
+	if opts.MaxTTL != 0 && (opts.MaxTTL < opts.TTL || opts.MaxTTL > 24*time.Hour) {
+		return opts, &recipes.InvalidError{Field: "Options.MaxTTL", Problem: "must be between the TTL (" + opts.TTL.String() + ") and 24h"}
 	}
 	if opts.Password != "" && opts.User == "" {
 		return opts, &recipes.InvalidError{Field: "Options.User", Problem: "is required when a password is set"}
@@ -142,24 +149,33 @@ func clientProblem(client *clientv3.Client) string {
 //
 // Dial returns the same errors as [Open]. If the server is not etcd, the error reports that.
 func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
-	if err := backendurl.CheckTypos(url, cmp.Or(opts, &Options{}).Warn); err != nil {
-		return nil, err
-	}
-	u, err := backendurl.Parse(url, scheme, defaultPort, "socket")
+	u, o, err := resolveURL(url, opts)
 	if err != nil {
 		return nil, err
-	}
-	o, err := optionsFromURL(u, opts)
-	if err != nil {
-		return nil, err
-	}
-	if o.User != "" && o.tls == nil {
-		backendurl.WarnPlaintext(o.Warn, u.Servers, "tls=true")
 	}
 	s := newStore(o)
 	service := reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"}
 	client, err := open(ctx, s, o, service, func(ctx context.Context) error { return s.dial(ctx, u.Servers, o) })
 	return client, o.tls.Explain(err)
+}
+
+// resolveURL parses a URL, merges it with opts, and reports any warnings about the result.
+func resolveURL(url string, opts *Options) (u backendurl.URL, o Options, err error) {
+	if err := backendurl.CheckTypos(url, cmp.Or(opts, &Options{}).Warn); err != nil {
+		return u, o, err
+	}
+	u, err = backendurl.Parse(url, scheme, defaultPort, "socket")
+	if err != nil {
+		return u, o, err
+	}
+	o, err = optionsFromURL(u, opts)
+	if err != nil {
+		return u, o, err
+	}
+	if o.User != "" && o.tls == nil {
+		backendurl.WarnPlaintext(o.Warn, u.Servers, "tls=true")
+	}
+	return u, o, nil
 }
 
 // optionsFromURL returns opts with its unset fields filled in from u and the defaults.
@@ -171,9 +187,7 @@ func optionsFromURL(u backendurl.URL, opts *Options) (Options, error) {
 	if o.Root == "" {
 		o.Root = u.Root
 	}
-	if o.TTL == 0 {
-		o.TTL = u.TTL
-	}
+	u.TTL.Default(&o.TTL, &o.MaxTTL)
 	var err error
 	if o.User, o.password, err = u.Credentials(o.User, o.Password); err != nil {
 		return o, err

@@ -17,6 +17,8 @@ type handle struct {
 	key       string
 	created   int64     // create revision
 	enteredAt time.Time // when Enter was called
+	// lease is set for an entry that was read. It is the session's, unless the entry is detached.
+	lease clientv3.LeaseID
 	// replacing is the latest version that an Update request has tried to replace.
 	replacing atomic.Uint64
 	// ahead holds the keys ahead of the entry as of its creation. It is valid only if knowsAhead is set.
@@ -84,14 +86,18 @@ func (s *store) entry(kv *mvccpb.KeyValue, q driver.Queue) (driver.Entry, bool) 
 	id, ok := strings.CutPrefix(key, s.prefix(q))
 	entry := driver.Entry{
 		Queue: q, ID: id, Revision: uint64(kv.CreateRevision), Version: uint64(kv.ModRevision),
-		Value: kv.Value, Handle: &handle{key: key, created: kv.CreateRevision},
+		Value: kv.Value, Handle: &handle{key: key, created: kv.CreateRevision, lease: clientv3.LeaseID(kv.Lease)},
 	}
 	ok = ok && isEntryID(id, q)
 	if q.IsRegister() {
 		entry.Revision = entry.Version
 		return entry, ok
 	}
-	entry.Session = sessionID(clientv3.LeaseID(kv.Lease))
+	// A detached hold changes its lease with each renewal, but the history identifies a hold by its session.
+	var own bool
+	if entry.Session, _, own = strings.Cut(id, "-"); !own || q.Raw != "" { // see entryNames.id
+		entry.Session = sessionID(clientv3.LeaseID(kv.Lease))
+	}
 	return entry, ok && kv.Lease != 0
 }
 

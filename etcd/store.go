@@ -21,6 +21,7 @@ type store struct {
 	health *healthChecker
 	root   string
 	ttl    time.Duration
+	maxTTL time.Duration // 0 if the TTL is fixed
 
 	requestTimeout   time.Duration
 	contentionWindow time.Duration
@@ -35,7 +36,7 @@ type store struct {
 
 func newStore(o Options) *store {
 	s := &store{
-		root: o.Root, ttl: o.TTL, pageTurn: make(chan struct{}, 1),
+		root: o.Root, ttl: o.TTL, maxTTL: o.MaxTTL, pageTurn: make(chan struct{}, 1),
 		requestTimeout: requestTimeout, contentionWindow: contentionWindow, notifyDelay: notifyDelay, maxReplay: maxReplay,
 	}
 	s.health = newHealthChecker(s)
@@ -97,9 +98,15 @@ func (s *store) probe(ctx context.Context) error {
 	})
 }
 
-// Connect grants a lease. If the reply to an attempt is lost, the lease from that attempt simply expires.
-func (s *store) Connect(ctx context.Context) (driver.Session, error) {
-	seconds := int64((s.ttl + time.Second - 1) / time.Second)
+// Connect implements driver.Store.
+func (s *store) Connect(ctx context.Context) (driver.Session, error) { return s.ConnectFor(ctx, s.ttl) }
+
+// TTLRange implements driver.AdaptiveStore.
+func (s *store) TTLRange() (shortest, longest time.Duration) { return s.ttl, s.maxTTL }
+
+// ConnectFor grants a lease. If the reply to an attempt is lost, the lease from that attempt simply expires.
+func (s *store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Session, error) {
+	seconds := int64((ttl + time.Second - 1) / time.Second)
 	var granted *clientv3.LeaseGrantResponse
 	err := s.withRetry(ctx, func(ctx context.Context) error {
 		var err error

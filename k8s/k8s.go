@@ -62,7 +62,17 @@ func open(api *kubeapi.Client, o *Options) (*recipes.LeaseClient, error) {
 // denied, and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
 	o := *cmp.Or(opts, &Options{})
-	params, err := parseURL(rawURL, &o)
+	config, err := resolveURL(rawURL, &o)
+	if err != nil {
+		return nil, err
+	}
+	_, client, err := connect(ctx, config, &o)
+	return client, err
+}
+
+// resolveURL returns the configuration of the cluster that a URL selects, and fills in the unset fields of o.
+func resolveURL(rawURL string, o *Options) (*rest.Config, error) {
+	params, err := parseURL(rawURL, o)
 	if err != nil {
 		return nil, err
 	}
@@ -71,13 +81,18 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return nil, err
 	}
 	o.Namespace = cmp.Or(o.Namespace, namespace)
+	return config, nil
+}
+
+// connect creates a client, and verifies that the server provides Leases. Closing the client disconnects the API client.
+func connect(ctx context.Context, config *rest.Config, o *Options) (*kubeapi.Client, *recipes.LeaseClient, error) {
 	api, err := kubeapi.New(config)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	client, err := open(api, &o)
+	client, err := open(api, o)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	err = api.Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
 		var found struct{ GroupVersion string } // API discovery needs no Role
@@ -88,9 +103,9 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 		return err
 	})
 	if err != nil {
-		return nil, oneline.Join(err, client.Close())
+		return nil, nil, oneline.Join(err, client.Close())
 	}
-	return client, nil
+	return api, client, nil
 }
 
 // parseURL parses a URL, fills in the unset fields of o, and returns the URL's parameters.

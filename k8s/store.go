@@ -111,6 +111,9 @@ func (s *store) grantOf(hold driver.Lease) *grant {
 	return g
 }
 
+// VariableTTL implements driver.VariableTTL. Every update requires the resource version that it has read.
+func (s *store) VariableTTL() bool { return true }
+
 // Renew implements driver.Leaser. Creation is the only write without a precondition, so a late one can
 // bring back a Lease that was deleted. That Lease has the hold's ID, but a new UID.
 func (s *store) Renew(ctx context.Context, hold driver.Lease, ttl time.Duration) error {

@@ -34,6 +34,7 @@ type store struct {
 	openSem chan struct{} // held while a session is being opened, and permanently after Close
 	current *zkSession    // the most recently opened session; guarded by openSem
 
+	timeout         atomic.Int64 // the session timeout to request, as a time.Duration
 	warnedShortened atomic.Bool
 }
 
@@ -41,6 +42,7 @@ var errAllRefused = errors.New("no server accepts connections")
 
 func newStore(userConn *conn, servers []string, o Options) *store {
 	s := &store{opts: o, userConn: userConn, servers: servers, orderServers: shuffled, openSem: make(chan struct{}, 1)}
+	s.timeout.Store(int64(o.TTL))
 	if userConn != nil {
 		userConn.budget = joinBudget(userConn.lib) // until Close
 	}
@@ -82,6 +84,15 @@ func (s *store) Connect(ctx context.Context) (driver.Session, error) {
 	}
 }
 
+// TTLRange implements driver.AdaptiveStore.
+func (s *store) TTLRange() (shortest, longest time.Duration) { return s.opts.TTL, s.opts.MaxTTL }
+
+// ConnectFor implements driver.AdaptiveStore.
+func (s *store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Session, error) {
+	s.timeout.Store(int64(ttl))
+	return s.Connect(ctx)
+}
+
 // warnIfShortened warns, once per store, if the server granted a shorter session timeout than was requested.
 func (s *store) warnIfShortened(z *zkSession) {
 	if s.opts.Warn == nil || z.conn.transport == nil {
@@ -114,20 +125,20 @@ func (s *store) zkSession(ctx context.Context, claim bool) (*zkSession, error) {
 	if s.ctx.Err() != nil {
 		return nil, driver.ErrClosed
 	}
-	old := s.current
+	old, timeout := s.current, time.Duration(s.timeout.Load())
 	switch {
-	case old != nil && old.alive() && (!claim || !old.claimed || s.userConn != nil):
+	case old != nil && old.alive() && (!claim || !old.claimed && old.requested == timeout || s.userConn != nil):
 		old.claimed = old.claimed || claim
 		return old, nil
 	case s.userConn != nil && old != nil && errors.Is(context.Cause(old.ctx), driver.ErrClosed):
 		return nil, context.Cause(old.ctx) // the user has closed the connection
 	}
 
-	fresh, err := s.open(ctx)
+	fresh, err := s.open(ctx, timeout)
 	if err != nil {
 		return nil, err
 	}
-	fresh.claimed = claim
+	fresh.claimed, fresh.requested = claim, timeout
 	s.current = fresh
 	if old != nil && s.userConn == nil && !old.claimed {
 		s.discard(old)
@@ -137,7 +148,7 @@ func (s *store) zkSession(ctx context.Context, claim bool) (*zkSession, error) {
 
 // open opens a ZooKeeper session, unless ctx is canceled or the store is closed first. The store's first session fails
 // immediately if every server refuses to connect. Later sessions wait for a server to return.
-func (s *store) open(ctx context.Context) (*zkSession, error) {
+func (s *store) open(ctx context.Context, timeout time.Duration) (*zkSession, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(s.ctx, func() { cancel(driver.ErrClosed) })()
@@ -146,7 +157,7 @@ func (s *store) open(ctx context.Context) (*zkSession, error) {
 		z := newZKSession(s.userConn, s.opts.Root)
 		return z, z.open(ctx, &s.opts)
 	}
-	c, err := dialConn(s.orderServers(s.servers), s.opts.TTL, s.opts.tls)
+	c, err := dialConn(s.orderServers(s.servers), timeout, s.opts.tls)
 	if err != nil {
 		return nil, err
 	}

@@ -69,6 +69,10 @@ type Options struct {
 	// go-zookeeper's Connect, clamped to the servers' limits. If TTL exceeds the granted timeout, a holder can
 	// learn of a loss too late. For Open, TTL defaults to [DefaultOpenTTL].
 	TTL time.Duration
+	// MaxTTL, if greater than TTL, makes the TTL adaptive; see [recipes.LeaseOptions]. It must be from TTL to 24 h,
+	// or 0 for a fixed TTL. A session's TTL cannot change, so the client replaces the session before its next use,
+	// provided that it has no holds or waits. Only Dial supports it, within the limits of the servers.
+	MaxTTL time.Duration
 	// TLS is the TLS configuration for Dial. Defaults to the settings in the URL.
 	TLS *tls.Config
 	// User and Password are added to the connection as "digest" credentials. For Dial, each defaults to the
@@ -120,6 +124,9 @@ func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
 	}
 	if opts.TTL < minTTL || opts.TTL > maxTTL {
 		return opts, invalid("Options.TTL", "must be between 100ms and 24h")
+	}
+	if opts.MaxTTL != 0 && (opts.MaxTTL < opts.TTL || opts.MaxTTL > maxTTL) {
+		return opts, invalid("Options.MaxTTL", "must be between the TTL ("+opts.TTL.String()+") and 24h")
 	}
 	if opts.MaxSessionBytes < 0 {
 		return opts, invalid("Options.MaxSessionBytes", "must not be negative")
@@ -186,6 +193,9 @@ func Open(ctx context.Context, userConn *gozk.Conn, opts *Options) (*recipes.Cli
 	if err != nil {
 		return nil, err
 	}
+	if o.MaxTTL > o.TTL {
+		return nil, invalid("Options.MaxTTL", "is supported only by Dial: Open cannot change the session timeout of your connection")
+	}
 	if o.DisconnectIsLoss {
 		return nil, invalid("Options.DisconnectIsLoss", "is supported only by Dial: Open cannot detect disconnects on your connection")
 	}
@@ -212,16 +222,30 @@ func Dialer(timeout time.Duration) gozk.Dialer { return wire.UserDialer(timeout)
 // Dial returns within ClientOptions.ConnectTimeout, with the same errors as [Open]. By default, it fails after 5 s if no
 // server shows any sign of life, and otherwise waits long enough for the ensemble to elect a new leader.
 func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
+	u, o, err := resolveURL(url, opts)
+	if err != nil {
+		return nil, err
+	}
+	target := reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"}
+	if opts == nil || opts.Client.ConnectTimeout == 0 { // a wrong address must not take as long as a failover
+		target.DownTimeout = minClientTimeout
+	}
+	client, err := open(ctx, newStore(nil, u.Servers, o), o, target)
+	return client, o.tls.Explain(err)
+}
+
+// resolveURL parses a URL, merges it with opts, and reports any warnings about the result.
+func resolveURL(url string, opts *Options) (u backendurl.URL, o Options, err error) {
 	if err := backendurl.CheckTypos(url, cmp.Or(opts, &Options{}).Warn); err != nil {
-		return nil, err
+		return u, o, err
 	}
-	u, err := backendurl.Parse(url, scheme, defaultPort, sessionBytesParameter)
+	u, err = backendurl.Parse(url, scheme, defaultPort, sessionBytesParameter)
 	if err != nil {
-		return nil, err
+		return u, o, err
 	}
-	o, err := fromURL(u, opts)
+	o, err = fromURL(u, opts)
 	if err != nil {
-		return nil, err
+		return u, o, err
 	}
 	if o.User != "" && o.tls == nil {
 		backendurl.WarnPlaintext(o.Warn, u.Servers, "tls=true")
@@ -230,12 +254,7 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 		o.Warn(fmt.Sprintf("%s is %d: unless jute.maxbuffer is larger on every server, a full session leaves ZooKeeper unable to restart",
 			sessionBytesParameter, o.MaxSessionBytes))
 	}
-	target := reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"}
-	if opts == nil || opts.Client.ConnectTimeout == 0 { // a wrong address must not take as long as a failover
-		target.DownTimeout = minClientTimeout
-	}
-	client, err := open(ctx, newStore(nil, u.Servers, o), o, target)
-	return client, o.tls.Explain(err)
+	return u, o, nil
 }
 
 // fromURL returns opts with its unset fields filled in from the URL and the defaults.
@@ -247,9 +266,7 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	if o.Root == "" {
 		o.Root = u.Root
 	}
-	if o.TTL == 0 {
-		o.TTL = u.TTL
-	}
+	u.TTL.Default(&o.TTL, &o.MaxTTL)
 	if text, ok := u.DriverParams[sessionBytesParameter]; ok {
 		n, err := parse.Int(text)
 		if err != nil || n <= 0 {

@@ -30,6 +30,8 @@ type zkSession struct {
 	windows  readWindows
 	activity activityLog
 	claimed  bool // a driver.Session uses this session; guarded by store.openSem
+
+	requested time.Duration // the session timeout that the store asked for; guarded by store.openSem
 }
 
 func newZKSession(c *conn, root string) *zkSession {

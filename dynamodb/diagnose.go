@@ -1,0 +1,86 @@
+package dynamodb
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/service/dynamodb"
+	"github.com/aws/aws-sdk-go-v2/service/dynamodb/types"
+
+	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+const dynamoPage = "docs/reference/stores/dynamodb.md"
+
+// Diagnose implements "lockctl doctor", and is not intended for other programs. It changes no table and no item.
+func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {
+	o := Options{Existing: true}
+	region, endpoint, err := parseURL(rawURL, &o)
+	if err == nil {
+		o, err = o.withDefaults()
+	}
+	if err != nil {
+		return err
+	}
+	r.Start("dynamodb", o.Lease.TTL)
+	target := service(region, endpoint)
+	return r.Each(ctx, target.Servers, func(ctx context.Context, m *checkup.Member) error {
+		client, transport, err := newClient(ctx, region, endpoint, m.WatchHTTP)
+		if err != nil {
+			return err
+		}
+		defer transport.CloseIdleConnections()
+		if err = prepare(ctx, client, &o, target); errors.Is(err, recipes.ErrUnavailable) {
+			return err
+		}
+		s := newStore(client, o.Table, func() {})
+		switch r.CheckTable(o.Table, err, "check the credentials, and grant the permissions that "+dynamoPage+" lists") {
+		case checkup.TableUnusable:
+		case checkup.TableMissing:
+			r.Unknown(checkup.Permissions, errors.New("the table does not exist"), "run the check again after the first lock")
+		case checkup.TableReadable:
+			s.checkPermissions(ctx, r)
+			s.checkRegions(ctx, r)
+		}
+		return nil
+	})
+}
+
+// checkPermissions sends an update whose condition is never true. DynamoDB authorizes it before it evaluates the condition.
+func (s *store) checkPermissions(ctx context.Context, r *checkup.Report) {
+	_, updateErr := s.client.UpdateItem(ctx, &dynamodb.UpdateItemInput{
+		TableName: &s.table, Key: attributes{attrKey: text(r.Lock)}, ExpressionAttributeNames: map[string]string{"#key": attrKey},
+		ConditionExpression: aws.String("attribute_exists(#key) AND attribute_not_exists(#key)"),
+	})
+	if errors.As(updateErr, new(*types.ConditionalCheckFailedException)) {
+		updateErr = nil
+	}
+	_, scanErr := s.client.Scan(ctx, &dynamodb.ScanInput{TableName: &s.table, Limit: aws.Int32(1), Select: types.SelectCount})
+	switch updateErr, scanErr = s.mapError(updateErr), s.mapError(scanErr); {
+	case checkup.IsDenied(updateErr):
+		r.CheckGrants([]string{"dynamodb:UpdateItem"}, nil, "", dynamoPage)
+	case updateErr == nil && checkup.IsDenied(scanErr):
+		r.CheckGrants(nil, []string{"dynamodb:Scan"}, "listing fails", dynamoPage)
+	case updateErr != nil || scanErr != nil:
+		r.Unknown(checkup.Permissions, cmp.Or(updateErr, scanErr), "")
+	default:
+		r.CheckGrants(nil, nil, "", dynamoPage)
+	}
+}
+
+func (s *store) checkRegions(ctx context.Context, r *checkup.Report) {
+	switch out, err := s.client.DescribeTable(ctx, &dynamodb.DescribeTableInput{TableName: &s.table}); {
+	case checkup.IsDenied(s.mapError(err)):
+		r.Unknown(checkup.Replication, s.mapError(err), "grant dynamodb:DescribeTable")
+	case err != nil:
+		r.Unknown(checkup.Replication, s.mapError(err), "")
+	case len(out.Table.Replicas) > 0:
+		r.Add(checkup.Replication, checkup.Warning, "use the same region in every client's URL",
+			"%s is a global table, whose locks do not exclude holders in other regions", s.table)
+	default:
+		r.OK(checkup.Replication, "%s is not a global table", s.table)
+	}
+}

@@ -1,0 +1,244 @@
+package etcd
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
+)
+
+const (
+	// A cluster should have been compacted once by firstCompaction revisions, and never retain maxRetained.
+	firstCompaction = 10_000
+	maxRetained     = 1_000_000
+
+	// failoverTTL is the TTL that outlasts an election of 2 s. A holder survives an outage of a third of the TTL.
+	failoverTTL = 6 * time.Second
+
+	maxMetricsSize = 16 << 20 // in bytes
+	freeSpace      = "compact and defragment etcd, or raise --quota-backend-bytes"
+)
+
+// Diagnose implements "lockctl doctor", and is not intended for other programs. It changes no key.
+func Diagnose(ctx context.Context, url string, r *checkup.Report) error {
+	u, o, err := resolveURL(url, &Options{TTL: r.TTL, FailFast: true, Warn: r.Warn})
+	if err != nil {
+		return err
+	}
+	r.Start("etcd", o.TTL)
+	d := &diagnosis{report: r, options: o, members: make([]memberState, len(u.Servers))}
+	if err := r.Each(ctx, u.Servers, d.checkMember); err != nil {
+		return err
+	}
+	d.checkMembership(u.Servers)
+	return nil
+}
+
+// A diagnosis is the state of one call of Diagnose.
+type diagnosis struct {
+	report  *checkup.Report
+	options Options
+	members []memberState // by position in the URL
+	shared  sync.Once     // runs the checks that any member can answer
+}
+
+// A memberState is what one member has reported about its cluster.
+type memberState struct {
+	header *pb.ResponseHeader // nil if the member is unreachable
+	voters int
+	err    error // why voters is unknown
+}
+
+func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
+	o, servers := d.options, []string{m.Addr}
+	if o.tls != nil {
+		o.tls = tlsconfig.Fixed(m.WatchTLS(o.tls.Config()))
+	}
+	s := newStore(o)
+	client, err := open(ctx, s, o, reach.Service{Servers: servers, TLS: o.tls != nil, TLSParam: "tls=true"},
+		func(ctx context.Context) error { return s.dial(ctx, servers, o) })
+	if errors.Is(err, rpctypes.ErrPermissionDenied) {
+		d.shared.Do(func() { d.report.CheckGrants([]string{"read permission for " + o.Root + "/"}, nil, "", etcdPage) })
+	}
+	if err != nil {
+		return d.options.tls.Explain(err)
+	}
+	defer client.Close()
+	local, err := s.client.Get(ctx, s.root+"/", clientv3.WithCountOnly(), clientv3.WithSerializable())
+	if err != nil {
+		return reach.Service{Protocol: reach.Etcd, Servers: servers}.WrapError(s.mapError(err))
+	}
+	state := &d.members[m.Index]
+	state.header = local.Header
+	state.voters, state.err = s.countVoters(ctx)
+	s.checkStatus(ctx, m, o.tls)
+	d.shared.Do(func() {
+		s.checkPermissions(ctx, d.report)
+		s.checkCompaction(ctx, d.report, local.Header.Revision)
+	})
+	return nil
+}
+
+func (s *store) countVoters(ctx context.Context) (voters int, err error) {
+	list, err := s.client.MemberList(ctx)
+	if err != nil {
+		return 0, s.mapError(err)
+	}
+	return len(slices.DeleteFunc(list.Members, (*pb.Member).GetIsLearner)), nil
+}
+
+// checkMembership compares the members' answers.
+func (d *diagnosis) checkMembership(servers []string) {
+	clusters, distinct := make([]string, len(servers)), map[uint64]bool{}
+	var best memberState
+	unreachable := 0 // each presumably is another member, and has a finding of its own
+	for i, state := range d.members {
+		if state.header == nil {
+			unreachable++
+			continue
+		}
+		clusters[i], distinct[state.header.MemberId] = fmt.Sprintf("cluster %x", state.header.ClusterId), true
+		if best.voters == 0 {
+			best = state
+		}
+	}
+	switch {
+	case !d.report.SameCluster(servers, clusters):
+	case best.err != nil:
+		d.report.Unknown(checkup.SingleMember, best.err, "")
+	default:
+		d.report.Voters(best.voters, len(distinct)+unreachable)
+		if best.voters > 1 {
+			d.report.CheckFailover(d.report.TTL, failoverTTL, "an election takes up to 2s with default settings", "")
+		}
+	}
+}
+
+// checkStatus checks one member's version, size and alarms.
+func (s *store) checkStatus(ctx context.Context, m *checkup.Member, secure *tlsconfig.Loader) {
+	quota, metricsErr := readQuotaMetric(ctx, m, secure)
+	status, err := pb.NewMaintenanceClient(s.client.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
+	if err != nil {
+		for _, id := range []checkup.ID{checkup.Version, checkup.Quota, checkup.Corruption} {
+			m.Unknown(id, s.mapError(err), "")
+		}
+		return
+	}
+	m.CheckVersion(checkup.Version, "etcd", status.Version)
+	alarms := strings.Join(status.Errors, " ")
+	if strings.Contains(alarms, pb.AlarmType_CORRUPT.String()) {
+		m.Add(checkup.Corruption, checkup.Critical, `replace the member that "etcdctl alarm list" names, and run "etcdctl alarm disarm"`,
+			"etcd has raised its CORRUPT alarm, because the members' data differs")
+	} else {
+		m.OK(checkup.Corruption, "etcd has not raised its CORRUPT alarm")
+	}
+	if status.DbSizeQuota > 0 { // since etcd 3.6
+		quota, metricsErr = status.DbSizeQuota, nil
+	}
+	switch {
+	case strings.Contains(alarms, pb.AlarmType_NOSPACE.String()):
+		m.Add(checkup.Quota, checkup.Critical, freeSpace+`; then run "etcdctl alarm disarm"`, "etcd has raised its NOSPACE alarm, and refuses new locks")
+	case metricsErr != nil:
+		m.Unknown(checkup.Quota, metricsErr, "serve /metrics on the client port, or upgrade to etcd 3.6 or later")
+	case quota <= 0:
+		m.OK(checkup.Quota, "the quota is disabled")
+	default:
+		m.CheckQuota("--quota-backend-bytes", status.DbSize, quota, freeSpace)
+	}
+}
+
+// readQuotaMetric returns the quota in bytes from the member's HTTP endpoint, which also shows the member's clock.
+func readQuotaMetric(ctx context.Context, m *checkup.Member, secure *tlsconfig.Loader) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	protocol, host := "http", m.Addr
+	if secure != nil {
+		protocol, transport.TLSClientConfig = "https", secure.ConfigFor(m.Addr)
+	}
+	if backendurl.Network(m.Addr) == "unix" {
+		host, transport.DialContext = "localhost", func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", m.Addr)
+		}
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, protocol+"://"+host+"/metrics", nil)
+	if err != nil {
+		return 0, err
+	}
+	response, err := m.WatchHTTP(transport).RoundTrip(request)
+	if err != nil {
+		m.Unknown(checkup.ClockSkew, fmt.Errorf("read /metrics: %w", err), "serve HTTP on the client port, or check the clock yourself")
+		return 0, fmt.Errorf("read /metrics: %w", err)
+	}
+	defer response.Body.Close()
+	for lines := bufio.NewScanner(io.LimitReader(response.Body, maxMetricsSize)); lines.Scan(); {
+		if text, ok := strings.CutPrefix(lines.Text(), "etcd_server_quota_backend_bytes "); ok {
+			quota, err := strconv.ParseFloat(text, 64)
+			return int64(quota), err
+		}
+	}
+	return 0, fmt.Errorf("/metrics does not report the quota (%s)", response.Status)
+}
+
+const etcdPage = "docs/reference/stores/etcd.md"
+
+// checkPermissions sends a transaction whose condition is never true. etcd authorizes its operations all the same.
+func (s *store) checkPermissions(ctx context.Context, r *checkup.Report) {
+	prefix := s.root + "/" // no key has this name
+	_, err := s.client.Txn(ctx).If(clientv3.Compare(clientv3.Version(prefix), "<", 0)).
+		Then(clientv3.OpGet(prefix, clientv3.WithPrefix()), clientv3.OpDelete(prefix)).Commit()
+	switch err = s.mapError(err); {
+	case err == nil:
+		r.CheckGrants(nil, nil, "", etcdPage)
+	case checkup.IsDenied(err):
+		r.CheckGrants([]string{"readwrite permission for the prefix " + prefix}, nil, "", etcdPage)
+	default:
+		r.Unknown(checkup.Permissions, err, "")
+	}
+}
+
+// checkCompaction checks how much history etcd retains. etcd does not report its settings for compaction.
+func (s *store) checkCompaction(ctx context.Context, r *checkup.Report, revision int64) {
+	const remedy = "start etcd with --auto-compaction-retention=10m, or compact it regularly"
+	retains := func(old int64) (bool, error) {
+		_, err := s.client.Get(ctx, s.root+"/", clientv3.WithCountOnly(), clientv3.WithRev(old))
+		if errors.Is(err, rpctypes.ErrCompacted) {
+			return false, nil
+		}
+		return err == nil, s.mapError(err)
+	}
+	all, err := retains(1)
+	many := false
+	if err == nil && !all && revision > maxRetained {
+		many, err = retains(revision - maxRetained)
+	}
+	switch {
+	case err != nil:
+		r.Unknown(checkup.Compaction, err, "")
+	case all && revision >= firstCompaction:
+		r.Add(checkup.Compaction, checkup.Warning, remedy, "etcd has never been compacted in %d revisions, so busy locks slow down and the quota fills up", revision)
+	case all:
+		r.Add(checkup.Compaction, checkup.Info, remedy, "etcd has never been compacted; at revision %d, it is too early to tell whether compaction is enabled", revision)
+	case many:
+		r.Add(checkup.Compaction, checkup.Warning, remedy, "etcd retains more than %d revisions, so busy locks slow down and the quota fills up", maxRetained)
+	default:
+		r.OK(checkup.Compaction, "etcd has been compacted, and retains fewer than %d revisions", maxRetained)
+	}
+}

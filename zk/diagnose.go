@@ -1,0 +1,300 @@
+package zk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	gozk "github.com/go-zookeeper/zk"
+
+	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/tlsconfig"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+const (
+	zkPage               = "docs/reference/stores/zookeeper.md"
+	connectionsPerClient = 3
+	maxCommandReply      = 4 << 20 // in bytes
+)
+
+// Diagnose implements "lockctl doctor", and is not intended for other programs. It opens a session on each server, and
+// changes no node.
+func Diagnose(ctx context.Context, url string, r *checkup.Report) error {
+	u, o, err := resolveURL(url, &Options{TTL: r.TTL, MaxTTL: r.MaxTTL, Warn: r.Warn})
+	if err != nil {
+		return err
+	}
+	r.Start("zookeeper", o.TTL)
+	o.TTL = max(o.TTL, o.MaxTTL) // the servers must grant the maximum of an adaptive TTL too
+	d := &diagnosis{report: r, options: o, members: make([]*memberState, len(u.Servers))}
+	if err := r.Each(ctx, u.Servers, d.checkMember); err != nil {
+		return err
+	}
+	d.checkMembership(u.Servers)
+	return nil
+}
+
+// A diagnosis is the state of one call of Diagnose.
+type diagnosis struct {
+	report  *checkup.Report
+	options Options
+	members []*memberState // by position in the URL; nil for an unreachable server
+	shared  sync.Once      // runs the checks that any server can answer
+}
+
+// A memberState is what one server has reported about its ensemble.
+type memberState struct {
+	voters      []string // the sorted lines of the configuration; empty for a standalone server
+	rootCreated int64    // the root node's ctime, or 0 if it does not exist
+	err         error    // why the other fields are unknown
+}
+
+func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
+	o, servers := d.options, []string{m.Addr}
+	if o.tls != nil {
+		o.tls = tlsconfig.Fixed(m.WatchTLS(o.tls.Config()))
+	}
+	s := newStore(nil, servers, o)
+	client, err := open(ctx, s, o, reach.Service{Servers: servers, TLS: o.tls != nil, TLSParam: "tls=true", DownTimeout: minClientTimeout})
+	if errors.Is(err, gozk.ErrNoAuth) {
+		d.shared.Do(func() { d.report.CheckGrants([]string{"READ on " + o.Root}, nil, "", zkPage) })
+	}
+	if err != nil {
+		return d.options.tls.Explain(err)
+	}
+	defer client.Close()
+	z, err := s.zkSession(ctx, false)
+	if err != nil {
+		return reach.Service{Protocol: reach.ZooKeeper, Servers: servers}.WrapError(err)
+	}
+	state := z.readMembership(ctx, o.Root)
+	d.members[m.Index] = state
+	granted := z.conn.transport.SessionTimeout()
+	if granted < o.TTL.Truncate(time.Millisecond) {
+		m.Add(checkup.SessionTimeout, checkup.Warning, fmt.Sprintf("raise maxSessionTimeout, or lower the TTL or the top of its range to %v", granted),
+			"the server grants a session timeout of %v instead of the TTL (%v)", granted, o.TTL)
+	} else {
+		m.OK(checkup.SessionTimeout, "the server grants a session timeout of %v", granted)
+	}
+	if o.TTL > d.report.TTL {
+		granted = min(granted, d.report.TTL) // an adaptive TTL is usually at its minimum when a failover starts
+	}
+	a := admin{m, o.tls}
+	a.checkVersion(ctx)
+	a.checkSettings(ctx, granted, len(state.voters) > 1)
+	d.shared.Do(func() { z.checkPermissions(ctx, d.report, o) })
+	return nil
+}
+
+func (z *zkSession) readMembership(ctx context.Context, root string) *memberState {
+	config, err := call(ctx, z, func() ([]byte, error) {
+		data, _, err := z.conn.lib.Get("/zookeeper/config")
+		return data, err
+	})
+	state := &memberState{err: ignoreNoNode(opError("read", "/zookeeper/config", err))}
+	for line := range strings.Lines(string(config)) {
+		if strings.HasPrefix(line, "server.") && !strings.Contains(line, ":observer") {
+			state.voters = append(state.voters, strings.TrimSpace(line))
+		}
+	}
+	slices.Sort(state.voters)
+	if stat, err := z.stat(ctx, root); err == nil {
+		state.rootCreated = stat.Ctime
+	} else if state.err == nil {
+		state.err = ignoreNoNode(err)
+	}
+	return state
+}
+
+// checkMembership compares the servers' answers. An ensemble has no ID, and its servers' configurations can differ in how
+// they name themselves, so the root node's creation time decides if the configurations differ.
+func (d *diagnosis) checkMembership(servers []string) {
+	reached := slices.DeleteFunc(slices.Clone(d.members), func(s *memberState) bool { return s == nil })
+	some := func(match func(*memberState) bool) bool { return slices.ContainsFunc(reached, match) }
+	if i := slices.IndexFunc(reached, func(s *memberState) bool { return s.err != nil }); i >= 0 {
+		d.report.Unknown(checkup.SingleMember, reached[i].err, "")
+		d.report.Unknown(checkup.MixedClusters, reached[i].err, "")
+		return
+	}
+	standalone := some(func(s *memberState) bool { return len(s.voters) == 0 })
+	sameConfig := !standalone && !some(func(s *memberState) bool { return !slices.Equal(s.voters, reached[0].voters) })
+	hasRoot := some(func(s *memberState) bool { return s.rootCreated != 0 })
+	ensembles := make([]string, len(servers))
+	for i, s := range d.members {
+		switch {
+		case s == nil:
+		case sameConfig:
+			ensembles[i] = "one ensemble"
+		case s.rootCreated != 0:
+			ensembles[i] = "a root node from " + time.UnixMilli(s.rootCreated).UTC().Format(time.RFC3339Nano)
+		case hasRoot:
+			ensembles[i] = "no root node"
+		case len(s.voters) == 0:
+			ensembles[i] = "the standalone server " + servers[i]
+		case standalone:
+			ensembles[i] = "an ensemble"
+		}
+	}
+	if !sameConfig && !hasRoot && !standalone {
+		d.report.Unknown(checkup.MixedClusters, errors.New("the servers' configurations differ, and there is no root node to compare yet"),
+			"run the check again after the first lock")
+	}
+	if d.report.SameCluster(servers, ensembles) {
+		d.report.Voters(max(len(reached[0].voters), 1), len(slices.Compact(slices.Sorted(slices.Values(servers)))))
+	}
+}
+
+// checkPermissions reads the ACL of the node under which the next lock would create a node.
+func (z *zkSession) checkPermissions(ctx context.Context, r *checkup.Report, o Options) {
+	for node := o.Root + "/" + driver.SpaceLock; ; node = path.Dir(node) {
+		acl, err := call(ctx, z, func() ([]gozk.ACL, error) {
+			acl, _, err := z.conn.lib.GetACL(node)
+			return acl, err
+		})
+		if errors.Is(err, gozk.ErrNoNode) && node != "/" {
+			continue
+		}
+		switch allowed, otherScheme := mayCreate(acl, o); {
+		case errors.Is(err, gozk.ErrNoAuth):
+			r.CheckGrants([]string{"READ on " + node}, nil, "", zkPage)
+		case err != nil:
+			r.Unknown(checkup.Permissions, opError("read the ACL of", node, err), "")
+		case allowed:
+			r.CheckGrants(nil, nil, "", zkPage)
+		case otherScheme != "":
+			r.Unknown(checkup.Permissions, fmt.Errorf("the ACL of %s uses the scheme %s, which only the server can evaluate", node, otherScheme),
+				"acquire a lock to check the permissions")
+		default:
+			r.CheckGrants([]string{"CREATE on " + node}, nil, "", zkPage)
+		}
+		return
+	}
+}
+
+// mayCreate reports whether an ACL lets the client create children. otherScheme is that of an entry that may allow it.
+func mayCreate(acl []gozk.ACL, o Options) (allowed bool, otherScheme string) {
+	own := []string{gozk.DigestACL(0, o.User, o.Password)[0].ID, o.User + ":x"} // the server hides the hash without ADMIN
+	for _, entry := range acl {
+		switch {
+		case entry.Perms&gozk.PermCreate == 0:
+		case entry.Scheme == "world", entry.Scheme == "digest" && o.User != "" && slices.Contains(own, entry.ID):
+			return true, ""
+		case entry.Scheme != "digest":
+			otherScheme = entry.Scheme
+		}
+	}
+	return false, otherScheme
+}
+
+// An admin sends four-letter commands to one server.
+type admin struct {
+	*checkup.Member
+	tls *tlsconfig.Loader // nil without TLS
+}
+
+func (a admin) run(ctx context.Context, command string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, minClientTimeout)
+	defer cancel()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", a.Addr)
+	if err == nil && a.tls != nil {
+		conn, err = a.tls.Handshake(ctx, conn, a.Addr)
+	}
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // interrupts the I/O below
+	if _, err := io.WriteString(conn, command); err != nil {
+		return "", err
+	}
+	reply, err := io.ReadAll(io.LimitReader(conn, maxCommandReply))
+	switch {
+	case strings.HasPrefix(string(reply), command+" is not executed"):
+		return "", reach.Denied(driver.ErrDenied, "the server does not allow the command "+command)
+	case len(reply) == 0:
+		return "", fmt.Errorf("the server did not answer the command %s; it may have reached maxClientCnxns", command)
+	}
+	return string(reply), err
+}
+
+// unknown records that a check could not run because a command has failed.
+func (a admin) unknown(id checkup.ID, command string, err error) {
+	remedy := ""
+	if checkup.IsDenied(err) {
+		remedy = "add " + command + " to 4lw.commands.whitelist"
+	}
+	a.Unknown(id, err, remedy)
+}
+
+// field returns the rest of the line of a reply that starts with prefix, or "".
+func field(reply, prefix string) string {
+	for line := range strings.Lines(reply) {
+		if value, ok := strings.CutPrefix(line, prefix); ok {
+			return strings.TrimSpace(value)
+		}
+	}
+	return ""
+}
+
+func (a admin) checkVersion(ctx context.Context) {
+	if reply, err := a.run(ctx, "srvr"); err != nil {
+		a.unknown(checkup.Version, "srvr", err)
+	} else {
+		a.CheckVersion(checkup.Version, "ZooKeeper", field(reply, "Zookeeper version:"))
+	}
+}
+
+// checkSettings checks the limit on connections and, in an ensemble, the time to replace a silent leader.
+func (a admin) checkSettings(ctx context.Context, granted time.Duration, ensemble bool) {
+	conf, confErr := a.run(ctx, "conf")
+	setting := func(name string) (int64, error) {
+		n, err := strconv.ParseInt(field(conf, name+"="), 10, 32)
+		if err != nil && confErr == nil {
+			return 0, errors.New("the server does not report " + name)
+		}
+		return n, confErr
+	}
+	if limit, err := setting("maxClientCnxns"); err != nil {
+		a.unknown(checkup.ConnectionLimit, "conf and cons", err)
+	} else if used, err := a.busiestHost(ctx); err != nil && limit > 0 {
+		a.unknown(checkup.ConnectionLimit, "cons", err)
+	} else {
+		a.CheckConnections(connectionsPerClient, checkup.Limit{Setting: "maxClientCnxns", Used: used, Max: limit})
+	}
+	if !ensemble {
+		return
+	}
+	tick, tickErr := setting("tickTime")
+	ticks, err := setting("syncLimit")
+	if err != nil || tickErr != nil {
+		a.unknown(checkup.FailoverTime, "conf", cmp.Or(err, tickErr))
+		return
+	}
+	outage := time.Duration(tick*ticks)*time.Millisecond + time.Second // a holder survives a third of its session timeout
+	a.CheckFailover(granted, 3*outage, fmt.Sprintf("replacing a silent leader takes about %v", outage), "syncLimit")
+}
+
+// busiestHost returns the largest number of connections that one host has.
+func (a admin) busiestHost(ctx context.Context) (most int64, err error) {
+	reply, err := a.run(ctx, "cons")
+	hosts := map[string]int64{}
+	for line := range strings.Lines(reply) { // as in " /10.0.0.1:4242[1](queued=0,…)"
+		address, _, _ := strings.Cut(line, "(")
+		if end := strings.LastIndex(address, ":"); end >= 0 {
+			hosts[address[:end]]++
+			most = max(most, hosts[address[:end]])
+		}
+	}
+	return most, err
+}
