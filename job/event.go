@@ -45,6 +45,9 @@ const (
 	ScheduleDiffers
 	// ScheduleMatches follows ScheduleDiffers when this process, or another with its schedule, holds the lock.
 	ScheduleMatches
+	// Suspended means that a run is due, but cannot start because of Event.Pause or Event.Freeze. The event is not
+	// repeated for the same cause.
+	Suspended
 )
 
 // String implements fmt.Stringer.
@@ -52,7 +55,7 @@ func (k EventKind) String() string {
 	names := [...]string{
 		Holding: "holding", Started: "started", Ended: "ended", Unrecorded: "unrecorded",
 		Skipped: "skipped", Asked: "asked", Lost: "lost", Unreachable: "unreachable",
-		Overrun: "overrun", ScheduleDiffers: "schedule-differs", ScheduleMatches: "schedule-matches",
+		Overrun: "overrun", ScheduleDiffers: "schedule-differs", ScheduleMatches: "schedule-matches", Suspended: "suspended",
 	}
 	if k < Holding || int(k) >= len(names) {
 		return fmt.Sprintf("EventKind(%d)", int(k))
@@ -80,4 +83,9 @@ type Event struct {
 	Schedule       string // this process's schedule
 	Holder         recipes.Owner
 	HolderSchedule string
+
+	// For Suspended, one of these fields is set. They contain untrusted text.
+
+	Pause  *Paused
+	Freeze *recipes.Freeze
 }

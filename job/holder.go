@@ -1,10 +1,12 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/oneline"
@@ -23,6 +25,9 @@ type holder struct {
 	known     recipes.Versioned[record] // the state as last read or written
 	lastStart time.Time                 // when the last run started, for MinHold; zero if MinHold does not apply
 	plannedAt time.Duration             // the monotonic time at which the last step was planned
+
+	orders      control // as last read
+	ordersStale bool    // orders must be read again before the next step
 }
 
 // runTicks runs ticks until ctx is done, which includes losing the lock. It returns nil if the lock should be handed
@@ -31,44 +36,79 @@ func (h *holder) runTicks(ctx context.Context) error {
 	if err := h.load(ctx); err != nil {
 		return err
 	}
+	if err := h.loadControl(ctx); err != nil {
+		return err
+	}
 	if err := h.recordLate(); err != nil {
 		return err
 	}
 	h.emit(Event{Kind: Holding, Token: h.hold.Token(), Next: h.plan.upcoming(h.known.Value, h.now())})
 	h.compareSchedule(ctx, activeSchedule{h.plan.schedule.text, h.hold.Owner()})
-	for {
-		if h.releaseRequested() {
-			return nil
-		}
+	if err := h.recoverManual(); err != nil {
+		return err
+	}
+	for !h.releaseRequested() {
 		if err := h.stopCause(ctx); err != nil {
 			return err
 		}
-		before := h.known.Value
-		h.plannedAt = h.clock.Monotonic()
-		s := h.plan.step(before, h.now(), h.self())
-		if s.write == nil {
-			if h.wait(ctx, s.wait) {
-				return nil
-			}
-			continue
-		}
-		switch err := h.write(*s.write); {
-		case errors.Is(err, errChanged):
-			continue
-		case err != nil:
-			return err
-		}
-		h.emit(s.events...)
-		if s.run == nil {
-			continue
-		}
-		if err := h.stopCause(ctx); err != nil {
-			return h.withdraw(err, before)
-		}
-		if err := h.perform(*s.run); err != nil || h.rotate && h.hasWaiters(ctx) {
+		if handOver, err := h.advance(ctx); handOver || err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// advance takes the next step, which may be a wait. It reports whether the lock should be handed over.
+func (h *holder) advance(ctx context.Context) (handOver bool, err error) {
+	select {
+	case <-h.hold.Probed():
+		h.ordersStale = true
+	default:
+	}
+	if h.ordersStale {
+		if err := h.loadControl(ctx); err != nil {
+			return false, err
+		}
+	}
+	s := h.plan.step(h.known.Value, h.now(), h.self())
+	if s.run != nil || s.write == nil { // the record must be settled first
+		if served, err := h.serveRequest(ctx); served || err != nil {
+			return false, err
+		}
+	}
+	if s.write == nil {
+		return h.wait(ctx, s.wait, h.ordersStale), nil
+	}
+	if s.run != nil {
+		if suspended, err := h.suspended(ctx); suspended || err != nil {
+			return err == nil && h.wait(ctx, time.Time{}, true), err
+		}
+	}
+	return h.execute(ctx, s.run != nil)
+}
+
+// execute plans the next step again, because reading the control took time, and carries it out. It starts a run only if
+// mayRun is set.
+func (h *holder) execute(ctx context.Context, mayRun bool) (handOver bool, err error) {
+	before := h.known.Value
+	h.plannedAt = h.clock.Monotonic()
+	s := h.plan.step(before, h.now(), h.self())
+	if s.write == nil || s.run != nil && !mayRun {
+		return false, nil
+	}
+	if err := h.write(*s.write); err != nil {
+		return false, ignoreChanged(err)
+	}
+	h.emit(s.events...)
+	if s.run == nil {
+		return false, nil
+	}
+	f, err := h.frozen(ctx) // an outage may have delayed the claim
+	if err = cmp.Or(h.stopCause(ctx), err); err != nil || f != nil {
+		return false, h.withdraw(err, before)
+	}
+	err = h.perform(*s.run)
+	return err == nil && h.rotate && h.hasWaiters(ctx), err
 }
 
 // stopCause returns the reason to stop running ticks, or nil. It also checks Run's context, because ctx is canceled
@@ -99,13 +139,20 @@ func (h *holder) releaseRequested() bool {
 	}
 }
 
-// wait blocks until the given wall-clock time, or indefinitely if that is zero. It may return early. It reports whether
-// a release request arrived.
-func (h *holder) wait(ctx context.Context, until time.Time) (releaseRequested bool) {
+// wait blocks until the given wall-clock time, or indefinitely if that is zero. With recheck, it blocks for at most
+// recheckInterval. It may return early. It reports whether a release request arrived.
+func (h *holder) wait(ctx context.Context, until time.Time, recheck bool) (releaseRequested bool) {
 	fired, stop := h.clock.Until(until)
 	defer stop()
+	var due <-chan time.Time
+	if recheck {
+		due = time.After(recheckInterval)
+	}
 	select {
 	case <-fired:
+	case <-due:
+	case <-h.hold.Probed():
+		h.ordersStale = true
 	case <-ctx.Done():
 	case request := <-h.hold.Asked():
 		h.emit(Event{Kind: Asked, Request: request})
@@ -123,24 +170,21 @@ func (h *holder) hasWaiters(ctx context.Context) bool {
 
 // load reads the state, retrying until ctx is done. It returns a LostError if a newer holder has written the state.
 func (h *holder) load(ctx context.Context) error {
-	for {
-		v, err := h.state.Get(ctx)
-		switch {
-		case err == nil && v.Value.Token > h.hold.Token():
-			return &recipes.LostError{Name: h.name, Reason: recipes.LostUnknown, Err: fmt.Errorf(
-				"a holder with the newer fencing token %d wrote the job's state (if this persists, the backend was restored from a backup; reset the job)",
-				v.Value.Token)}
-		case err == nil:
-			h.known = v
-			return nil
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case !recipes.Retryable(err):
-			return fmt.Errorf("job %q: %w", h.name, err)
-		}
-		h.emit(errorEvent(err))
-		retry.Sleep(ctx, retry.Jitter(retryDelay))
+	var v recipes.Versioned[record]
+	err := h.retrying(ctx, func() (err error) {
+		v, err = h.state.Get(ctx)
+		return err
+	})
+	if err != nil {
+		return err
 	}
+	if v.Value.Token > h.hold.Token() {
+		return &recipes.LostError{Name: h.name, Reason: recipes.LostUnknown, Err: fmt.Errorf(
+			"a holder with the newer fencing token %d wrote the job's state (if this persists, the backend was restored from a backup; reset the job)",
+			v.Value.Token)}
+	}
+	h.known = v
+	return nil
 }
 
 // write replaces the known state with compare-and-swap. If another process wrote first, write reloads the state and
@@ -179,8 +223,8 @@ func (h *holder) write(next record) error {
 	}
 }
 
-// withdraw undoes the claim of an attempt that never started because Run's context was canceled in the meantime. If the
-// lock was lost instead, the next holder finds the attempt and abandons it.
+// withdraw undoes the claim of an attempt that never started, for example because Run's context was canceled in the
+// meantime. If the lock was lost instead, the next holder finds the attempt and abandons it.
 func (h *holder) withdraw(cause error, before record) error {
 	if err := h.write(before); err != nil && !errors.Is(err, errChanged) {
 		return oneline.Join(cause, err)
@@ -195,9 +239,13 @@ func (h *holder) perform(a Attempt) (err error) {
 	outcome := errExited
 	ctx, cancel := h.workContext()
 	stop := h.watchOverrun(a)
+	var report atomic.Pointer[runReport]
 	defer func() {
 		stop()
 		cancel()
+		if r := report.Load(); r != nil {
+			a.ExitCode, a.Output = r.exitCode, r.output
+		}
 		err = h.finish(a, outcome)
 	}()
 	ctx, ended := h.traceTick(ctx, a)
@@ -208,7 +256,7 @@ func (h *holder) perform(a Attempt) (err error) {
 		}
 		ended(outcome)
 	}()
-	run := &Run{Tick: a.Tick, Attempt: a.Attempt, Missed: a.Missed, Token: a.Token, hold: h.hold}
+	run := &Run{Tick: a.Tick, Attempt: a.Attempt, Missed: a.Missed, Token: a.Token, Manual: a.Manual, hold: h.hold, report: &report}
 	outcome = h.work(ctx, run)
 	outcome = outcomeWithCause(ctx, outcome)
 	return nil
@@ -298,7 +346,7 @@ func (h *holder) finish(a Attempt, outcome error) error {
 func (h *holder) recordLate() error {
 	a := h.unrecorded
 	h.unrecorded = nil
-	if a == nil || !a.same(h.known.Value.Current) || h.known.Value.Current.Outcome != Running {
+	if a == nil || !a.same(h.known.Value.unfinished(a)) || h.known.Value.unfinished(a).Outcome != Running {
 		return nil
 	}
 	switch err := h.write(h.known.Value.settle(*a)); {

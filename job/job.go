@@ -34,7 +34,7 @@ const (
 )
 
 // Missed is the policy for ticks that did not run on time because all processes were down, the backend was
-// unreachable, or an earlier run was still in progress.
+// unreachable, the job was paused or frozen, or an earlier run was still in progress.
 type Missed int
 
 // The policies for missed ticks.
@@ -173,6 +173,7 @@ type Job struct {
 	plan        *plan
 	mutex       *recipes.Mutex
 	state       *recipes.Register[record]
+	control     *recipes.Register[control]
 	minHold     time.Duration
 	maxRun      time.Duration // 0 means no limit
 	finishGrace time.Duration // Options.Finish
@@ -201,11 +202,15 @@ func New(c *recipes.Client, name string, opts *Options) (*Job, error) {
 	if err != nil {
 		return nil, err
 	}
+	control, err := openControl(c, name)
+	if err != nil {
+		return nil, err
+	}
 	if o.Notify == nil {
 		o.Notify = func(Event) {}
 	}
 	return &Job{
-		client: c, name: name, plan: p, mutex: mutex, state: state,
+		client: c, name: name, plan: p, mutex: mutex, state: state, control: control,
 		minHold: o.MinHold, maxRun: o.MaxRun, finishGrace: o.Finish, rotate: o.Rotate, notify: o.Notify, overrun: o.Overrun,
 	}, nil
 }

@@ -31,6 +31,7 @@ const maxDue = 1000
 
 // step returns the next step. self identifies the process that would run an attempt.
 func (p *plan) step(r record, now time.Time, self Attempt) step {
+	r.Frozen = nil // any write means progress
 	switch {
 	case r.Current != nil:
 		return p.resume(r, now, self)
@@ -50,8 +51,8 @@ func (p *plan) resume(r record, now time.Time, self Attempt) step {
 	again := p.canRetry(c) && c.Tick.After(r.Settled) // a tick claimed with AtMostOnce is already settled
 	switch {
 	case c.Outcome == Running: // its process is gone, because a holder never plans during its own run
-		c.Outcome, c.Error = Abandoned, "the process died or lost the lock"
-		r.Last = &c
+		c = c.abandoned()
+		r = r.ended(c)
 		s := step{events: []Event{{Kind: Ended, Attempt: c, Again: again}}}
 		if again {
 			return p.claim(s, r, c.Tick, next, c.Missed, now, self)
@@ -116,7 +117,7 @@ func (p *plan) claim(s step, r record, tick time.Time, attempt, missed int, now 
 
 // canRetry reports whether an attempt that did not complete may be retried.
 func (p *plan) canRetry(a Attempt) bool {
-	return p.delivery == AtLeastOnce && a.Attempt < p.maxAttempts
+	return p.delivery == AtLeastOnce && a.Attempt < p.maxAttempts && a.Manual == nil
 }
 
 // end returns the record and the event for an attempt whose work function returned err.
@@ -131,7 +132,8 @@ func (p *plan) end(r record, a Attempt, err error, now time.Time) (record, Event
 	if !again {
 		return r.settle(a), event
 	}
-	r.Current, r.Last = &a, &a
+	r = r.ended(a)
+	r.Current = r.Last
 	return r, event
 }
 

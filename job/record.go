@@ -3,6 +3,7 @@ package job
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -24,6 +25,15 @@ type record struct {
 	Current *Attempt `json:"current,omitempty"`
 	// Last is the attempt that ended most recently.
 	Last *Attempt `json:"last,omitempty"`
+
+	// Older versions drop the following fields, so no tick depends on them.
+
+	// Manual is the attempt for a manual run that has started but is unfinished, or nil.
+	Manual *Attempt `json:"manual,omitempty"`
+	// Recent lists the attempts that ended most recently, newest first.
+	Recent []Attempt `json:"recent,omitempty"`
+	// Frozen is the freeze that is keeping a due run from starting, or nil.
+	Frozen *recipes.Freeze `json:"frozen,omitempty"`
 
 	// Token is the fencing token of the last writer. Write counts the writes, so that a writer whose reply was lost can
 	// recognize its own write.
@@ -51,7 +61,17 @@ func (r *record) UnmarshalJSON(data []byte) error {
 	if !r.Completed.IsZero() {
 		ticks = append(ticks, r.Completed)
 	}
-	for _, a := range []*Attempt{r.Current, r.Last} {
+	if r.Manual != nil && r.Manual.Manual == nil || r.Current != nil && r.Current.Manual != nil {
+		return errors.New("a manual attempt is stored as a scheduled one, or the reverse")
+	}
+	if f := r.Frozen; f != nil {
+		f.At, f.Until = strictjson.RepairTime(f.At), strictjson.RepairTime(f.Until)
+	}
+	attempts := []*Attempt{r.Current, r.Last, r.Manual}
+	for i := range r.Recent {
+		attempts = append(attempts, &r.Recent[i])
+	}
+	for _, a := range attempts {
 		if a == nil {
 			continue
 		}
@@ -105,16 +125,51 @@ type Attempt struct {
 	Outcome Outcome   `json:"outcome,omitempty"`
 	// Error is the reason for a failure, truncated to 256 bytes.
 	Error string `json:"error,omitempty"`
+	// ExitCode and Output are what the run passed to [Run.Report], if anything. The stored state has Output only in
+	// State.Recent.
+	ExitCode *int   `json:"exit_code,omitempty"`
+	Output   string `json:"output,omitempty"`
+	// Manual is the request for a run that [RunNow] started, and otherwise nil.
+	Manual *Trigger `json:"manual,omitempty"`
+}
+
+// abandoned returns a as the attempt of a process that is gone.
+func (a *Attempt) abandoned() Attempt {
+	ended := *a
+	ended.Outcome, ended.Error = Abandoned, "the process died or lost the lock"
+	return ended
+}
+
+// ended returns the record with a as the attempt that ended most recently.
+func (r record) ended(a Attempt) record {
+	r.Recent = withRecent(r.Recent, a)
+	if a.Output = ""; a.Manual == nil {
+		r.Last = &a
+	}
+	return r
+}
+
+// unfinished returns the stored attempt that corresponds to a, which may be nil.
+func (r record) unfinished(a *Attempt) *Attempt {
+	if a.Manual != nil {
+		return r.Manual
+	}
+	return r.Current
 }
 
 // same reports whether a and b describe the same attempt, regardless of their outcomes.
 func (a *Attempt) same(b *Attempt) bool {
-	return a != nil && b != nil && a.Token == b.Token && a.Attempt == b.Attempt && a.Tick.Equal(b.Tick)
+	return a != nil && b != nil && a.Token == b.Token && a.Attempt == b.Attempt && a.Tick.Equal(b.Tick) &&
+		(a.Manual == nil) == (b.Manual == nil) && (a.Manual == nil || a.Manual.ID == b.Manual.ID)
 }
 
-// settle returns the record with a as the final attempt for its tick.
+// settle returns the record with a as the final attempt for its tick or its request.
 func (r record) settle(a Attempt) record {
-	r.Current, r.Last = nil, &a
+	if r = r.ended(a); a.Manual != nil {
+		r.Manual = nil
+		return r
+	}
+	r.Current = nil
 	r.Settled = later(r.Settled, a.Tick)
 	if a.Outcome == Completed {
 		r.Completed = later(r.Completed, a.Tick)

@@ -3,6 +3,7 @@ package job
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/oneline"
@@ -36,8 +37,11 @@ type Run struct {
 	// Token is the fencing token. It is higher than the token of every earlier holder of the job's lock, and
 	// the same for all runs during one hold. Resources that the run modifies should reject lower tokens.
 	Token uint64
+	// Manual is the request for this run if it was started by [RunNow], and otherwise nil.
+	Manual *Trigger
 
-	hold *recipes.Hold
+	hold   *recipes.Hold
+	report *atomic.Pointer[runReport]
 }
 
 // Deadline returns the time at which the job's lock will be lost unless another renewal succeeds. See
@@ -98,6 +102,7 @@ type runner struct {
 	lastKind   EventKind // the kind of the previous event
 	// otherSchedule is the holder's schedule if it was last reported to differ from this process's, and otherwise "".
 	otherSchedule string
+	suspension    string // the text of the last Suspended event, until a run may start again
 }
 
 // emit passes events to Options.Notify, suppressing consecutive Unreachable events.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/strictjson"
 	"github.com/lockctl/lockctl/job/internal/clock"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -23,7 +24,7 @@ type State struct {
 	// Owed is the first tick after Completed, or zero if no run has completed. If Last failed and Owed is
 	// before Last.Tick, more than one consecutive tick has not completed.
 	Owed time.Time
-	// Last is the attempt that ended most recently, or nil if there is none.
+	// Last is the scheduled attempt that ended most recently, or nil if there is none.
 	Last *Attempt
 	// Current is the attempt for a tick that has started but is unfinished: it is running, it failed and
 	// will be retried, or its process died. It is nil if there is no such tick.
@@ -32,16 +33,61 @@ type State struct {
 	Running bool
 	// Next is the first tick after Current, or after the last handled or skipped tick if Current is nil. It
 	// is zero if there is no tick within five years. A time in the past means that the tick is overdue:
-	// Current is still running, no process is running the job, or the holder cannot reach the backend.
+	// Current is still running, the job is paused or frozen, no process is running the job, or the holder cannot
+	// reach the backend.
 	Next time.Time
 	// Holder is the process that holds the job's lock and runs its ticks, or nil if there is none.
 	Holder *recipes.Entry
 	// Waiting is the number of processes waiting for the job's lock.
 	Waiting int
+
+	// Manual is the attempt for a manual run that is in progress, or whose process died. Otherwise it is nil.
+	Manual *Attempt
+	// Requested is the request for a manual run that has not started yet, or nil.
+	Requested *Trigger
+	// Pause is the job's pause, or nil if it is not paused, by the caller's clock.
+	Pause *Paused
+	// Resumed is when the last pause ended, or zero if there was none.
+	Resumed time.Time
+	// Frozen is the freeze that the holder is waiting for with a due run, or nil. To find out whether a freeze
+	// covers later runs, use [recipes.Client.Frozen].
+	Frozen *recipes.Freeze
+
+	recent *[]Attempt // a pointer keeps State comparable
+}
+
+// Recent lists the last 10 attempts that have ended, including manual ones, newest first. The newest has its
+// output, and so do the latest others that did not complete, up to 6 KiB in total. A holder of a version before
+// v0.1.0 clears the list. Copies of s share the slice.
+func (s State) Recent() []Attempt {
+	if s.recent == nil {
+		return nil
+	}
+	return *s.recent
+}
+
+// Due returns the time from which the job counts as late. That is Next, or the end of a pause or freeze if that
+// is later. It returns the zero time if no run is expected.
+func (s State) Due() time.Time {
+	excused := s.Resumed
+	switch {
+	case s.Next.IsZero(), s.Pause != nil && s.Pause.Until.IsZero(), s.Frozen != nil && s.Frozen.Until.IsZero():
+		return time.Time{}
+	case s.Pause != nil:
+		excused = s.Pause.Until
+	case s.Frozen != nil:
+		excused = later(excused, s.Frozen.Until)
+	}
+	return later(s.Next, excused)
+}
+
+// RunningManually reports whether Manual is in progress in the process that holds the job's lock.
+func (s State) RunningManually() bool {
+	return s.Manual != nil && s.Holder != nil && s.Manual.Session == s.Holder.Session
 }
 
 // Inspect returns the current state of the named job. The caller does not need to know the schedule. Inspect
-// makes two separate reads, and does not need a session.
+// makes three separate reads, and does not need a session.
 //
 // It returns [recipes.ErrInvalid] if the name is invalid, and [recipes.ErrConflict] if the stored value is
 // not a job's state. It can also return [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrClosed] or
@@ -51,6 +97,17 @@ func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error)
 	if err != nil {
 		return State{}, err
 	}
+	register, err := openControl(c, name)
+	if err != nil {
+		return State{}, err
+	}
+	// The control comes first: once it shows a request as taken, the record has the attempt.
+	ctl, err := register.Get(ctx)
+	if errors.Is(err, recipes.ErrConflict) || errors.Is(err, recipes.ErrDenied) { // as for the holder
+		ctl.Value = control{}
+	} else if err != nil {
+		return State{}, fmt.Errorf("job %q: %w", name, err)
+	}
 	v, err := stored.Get(ctx)
 	if err != nil {
 		return State{}, fmt.Errorf("job %q: %w", name, err)
@@ -59,28 +116,42 @@ func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error)
 	if err != nil {
 		return State{}, fmt.Errorf("job %q: %w", name, err)
 	}
-	return newState(v.Value, lock)
+	return newState(v.Value, ctl.Value, lock)
 }
 
 // StateOf returns the state of a job that [recipes.Client] has listed or watched. It returns
 // [recipes.ErrConflict] if the stored value is not a job's state.
 func StateOf(o recipes.Object) (State, error) {
 	var r record
+	var ctl control
 	if stored, ok := o.State.(recipes.JobState); ok {
+		if json.Unmarshal(stored.Control, &ctl) != nil {
+			ctl = control{}
+		}
 		if err := json.Unmarshal(stored.Record, &r); err != nil {
 			return State{}, fmt.Errorf("job %q: %w: the stored state is malformed; remove the job to start over: %w", o.Name, recipes.ErrConflict, err)
 		}
 	}
-	return newState(r, o)
+	return newState(r, ctl, o)
 }
 
-// newState builds a State from a job's record and its lock.
-func newState(r record, lock recipes.Object) (State, error) {
+// newState builds a State from a job's record, its control and its lock.
+func newState(r record, ctl control, lock recipes.Object) (State, error) {
 	s := State{
 		Schedule: r.Schedule, Completed: r.Completed, Last: r.Last, Current: r.Current, Waiting: len(lock.Waiters()),
+		Manual: r.Manual, Pause: ctl.activePause(time.Now()), Resumed: strictjson.RepairTime(ctl.Resumed),
+	}
+	if len(r.Recent) > 0 {
+		s.recent = &r.Recent
+	}
+	if ctl.Pause != nil && s.Pause == nil {
+		s.Resumed = strictjson.RepairTime(ctl.Pause.Until)
+	}
+	if pending := ctl.pending(); pending != nil {
+		s.Requested = &pending.Trigger
 	}
 	if holders := lock.Holders(); len(holders) > 0 {
-		s.Holder = &holders[0]
+		s.Holder, s.Frozen = &holders[0], r.Frozen
 		s.Running = r.Current != nil && r.Current.Outcome == Running && r.Current.Session == s.Holder.Session
 	}
 	if r.Schedule == "" {

@@ -14,7 +14,7 @@ import (
 func (e Event) String() string { return termtext.Escape(e.text()) }
 
 func (e Event) text() string {
-	tick := fmt.Sprintf("job %q: tick %s", e.Name, formatTick(e.Attempt.Tick))
+	tick := fmt.Sprintf("job %q: %s", e.Name, e.Attempt.subject())
 	switch e.Kind {
 	case Holding:
 		next := "no upcoming ticks"
@@ -46,8 +46,28 @@ func (e Event) text() string {
 		return fmt.Sprintf("job %q: the schedule %q is not in effect, because the holder, %s, uses %q", e.Name, e.Schedule, e.Holder, e.HolderSchedule)
 	case ScheduleMatches:
 		return fmt.Sprintf("job %q: the schedule %q is in effect", e.Name, e.Schedule)
+	case Suspended:
+		return fmt.Sprintf("job %q is %s", e.Name, e.suspensionText())
 	}
 	return fmt.Sprintf("job %q: %v", e.Name, e.Kind)
+}
+
+func (e Event) suspensionText() string {
+	switch {
+	case e.Pause != nil:
+		return e.Pause.String()
+	case e.Freeze != nil:
+		return e.Freeze.String()
+	}
+	return "suspended"
+}
+
+// subject names the tick or the manual run that a belongs to.
+func (a Attempt) subject() string {
+	if a.Manual != nil {
+		return "manual run " + formatTime(a.Tick)
+	}
+	return "tick " + formatTick(a.Tick)
 }
 
 // outcomeText describes how the event's attempt ended, and whether it will be retried.
@@ -82,6 +102,8 @@ func (e Event) LogValue() slog.Value {
 		attrs = append(attrs, slog.Int("skipped", e.Skipped), slog.Time("tick", e.Tick))
 	case Asked:
 		attrs = append(attrs, slog.String("by", termtext.Escape(e.Request.By.String())), slog.String("reason", termtext.Escape(e.Request.Why)))
+	case Suspended:
+		attrs = append(attrs, slog.String("reason", termtext.Escape(e.suspensionText())))
 	case ScheduleDiffers, ScheduleMatches:
 		attrs = append(attrs, slog.String("schedule", e.Schedule), slog.String("holder", termtext.Escape(e.Holder.String())),
 			slog.String("holder_schedule", termtext.Escape(e.HolderSchedule)))
@@ -101,7 +123,7 @@ func (e Event) LogValue() slog.Value {
 // String returns a one-line description of the attempt, including its owner and outcome. Text written by
 // other processes is escaped.
 func (a Attempt) String() string {
-	text := fmt.Sprintf("tick %s, attempt %d, by %s: ", formatTick(a.Tick), a.Attempt, a.By)
+	text := fmt.Sprintf("%s, attempt %d, by %s: ", a.subject(), a.Attempt, a.By)
 	if a.Outcome == Running {
 		return termtext.Escape(text + "started " + formatTime(a.Started))
 	}
@@ -176,16 +198,26 @@ func Summary(o recipes.Object) string {
 func (s State) summary() string {
 	var parts []string
 	switch c := s.Current; {
+	case s.RunningManually():
+		parts = append(parts, "running manually on "+s.Manual.By.Host)
 	case s.Running:
 		parts = append(parts, fmt.Sprintf("running tick %s on %s", formatTime(c.Tick), c.By.Host))
+	case s.Manual != nil:
+		parts = append(parts, "manual run abandoned")
 	case c != nil:
 		parts = append(parts, fmt.Sprintf("tick %s unfinished after attempt %d", formatTime(c.Tick), c.Attempt))
 	case s.Last != nil:
 		parts = append(parts, fmt.Sprintf("tick %s %s", formatTime(s.Last.Tick), s.Last.Outcome))
 	}
+	if s.Pause != nil {
+		parts = append(parts, s.Pause.String())
+	}
 	switch {
 	case s.Holder == nil:
 		parts = append(parts, "no active process")
+	case s.Pause != nil:
+	case s.Frozen != nil:
+		parts = append(parts, s.Frozen.String())
 	case !s.Next.IsZero():
 		parts = append(parts, "next tick "+formatTime(s.Next))
 	}

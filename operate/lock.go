@@ -13,7 +13,7 @@ import (
 )
 
 // Break force-releases the hold that entry describes. It never affects a different hold; see
-// [recipes.Client.Break]. On a lease store, the holder does not receive the reason.
+// [recipes.Client.Break]. The holder does not receive the reason if it, or Service, is a lease client.
 func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, reason string) error {
 	if c.Recipes != nil {
 		return c.Recipes.Break(ctx, name, entry, reason) // writes its own audit entry
@@ -43,6 +43,8 @@ const askRetryDelay = time.Second
 
 // Ask sends a release request to the holders of a lock and waits until they have released it; see
 // [recipes.Client.Ask]. The seen argument is the lock as the caller last observed it.
+//
+// A holder for which [recipes.Entry.IsLease] is true does not receive the request, so Ask only waits for it.
 //
 // If the request is lost because the backend was unreachable, Ask resends it as long as one of the holders in
 // seen still holds the lock. If lost is not nil, it is called for each lost request.

@@ -29,12 +29,12 @@ type Service interface {
 }
 
 // A Client performs operator actions on one backend. All methods except [Client.Break] require a
-// [*recipes.Client], and return [recipes.ErrInvalid] on a lease store.
+// [*recipes.Client], and return [recipes.ErrInvalid] with a lease client.
 type Client struct {
 	Service
-	// Recipes is Service as a *recipes.Client, or nil on a lease store.
+	// Recipes is Service as a *recipes.Client, or nil if it is a lease client.
 	Recipes *recipes.Client
-	// Keep, if not nil, is called to record that a lock was broken on a lease store, which has no audit log
+	// Keep, if not nil, is called to record that a lock was broken by a lease client, which has no audit log
 	// of its own.
 	Keep func(ctx context.Context, act recipes.Act, broken recipes.HoldRecord) error
 	// Unnoted, if not nil, is called with the error when an action succeeded but its audit entry could not
@@ -52,13 +52,14 @@ func New(s Service) *Client {
 	return c
 }
 
-// requireRecipes returns recipes.ErrInvalid if the backend is a lease store.
+// requireRecipes returns recipes.ErrInvalid if Service is a lease client.
 func (c *Client) requireRecipes(feature string) error {
 	if c.Recipes != nil {
 		return nil
 	}
 	return &recipes.InvalidError{
-		Field: "backend", Problem: fmt.Sprintf("is a lease store, which does not support %s; use etcd or ZooKeeper", feature),
+		Field:   "backend",
+		Problem: fmt.Sprintf("has a lease client, which does not support %s; use etcd, ZooKeeper, or DialRecipes on a SQL database or Redis", feature),
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
@@ -148,6 +149,9 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 			return err
 		},
 		"Pause":       func() error { return c.Pause(ctx, "q", recipes.PauseOptions{}) },
+		"PauseJob":    func() error { return c.PauseJob(ctx, "j", job.PauseOptions{}) },
+		"ResumeJob":   func() error { _, err := c.ResumeJob(ctx, "j", ""); return err },
+		"RunJob":      func() error { _, err := c.RunJob(ctx, "j", job.RunOptions{}); return err },
 		"Remove":      func() error { return c.Remove(ctx, lock, "") },
 		"RemoveLatch": func() error { return c.RemoveLatch(ctx, "l", "") },
 		"Resume":      func() error { _, err := c.Resume(ctx, "q", ""); return err },
@@ -164,7 +168,7 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 		require.Contains(t, unsupported, method.Name, "add the method to this test")
 		require.NotPanics(t, func() { err = unsupported[method.Name]() }, method.Name)
 		require.ErrorIs(t, err, recipes.ErrInvalid, method.Name)
-		require.ErrorContains(t, err, "is a lease store, which does not support", method.Name)
+		require.ErrorContains(t, err, "has a lease client, which does not support", method.Name)
 	}
 	require.NoError(t, c.Break(ctx, "deploy", lock.Entries[0], "stuck"))
 }

@@ -19,7 +19,7 @@
 //
 // Use a dedicated file with these settings:
 //
-//   - auto_vacuum=INCREMENTAL, so that the file can shrink
+//   - auto_vacuum=INCREMENTAL, so that the file can shrink; set it only for a new file, because it takes the write lock
 //   - write-ahead logging, so that readers do not block writers
 //   - a busy_timeout
 //   - immediate transactions

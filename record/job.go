@@ -15,7 +15,11 @@ func attemptHolds(o recipes.Object) (holds []recipes.HoldRecord) {
 	if err != nil {
 		return nil // written by another program or a later version
 	}
-	for _, a := range []*job.Attempt{s.Last, s.Current} {
+	attempts := []*job.Attempt{s.Last, s.Current, s.Manual}
+	if recent := s.Recent(); len(recent) > 0 && recent[0].Manual != nil {
+		attempts = append(attempts, &recent[0])
+	}
+	for _, a := range attempts {
 		if a != nil {
 			holds = append(holds, attemptHold(o.Name, a))
 		}
@@ -27,6 +31,9 @@ func attemptHold(name string, a *job.Attempt) recipes.HoldRecord {
 	h := recipes.HoldRecord{
 		Kind: recipes.KindJob, Name: name, Part: a.Tick.UTC().Format(time.RFC3339), ID: fmt.Sprint("attempt-", a.Attempt),
 		Session: a.Session, Owner: a.By, Token: a.Token, Since: a.Tick, Granted: recipes.Moment{At: a.Started}, Reason: a.Error,
+	}
+	if a.Manual != nil {
+		h.ID = "manual-" + a.Manual.ID
 	}
 	switch a.Outcome {
 	case job.Running:

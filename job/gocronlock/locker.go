@@ -43,14 +43,14 @@ type Locker struct {
 
 type mutexFunc func(name string, minHold time.Duration) (recipes.Locker[*recipes.Hold], error)
 
-// NewLocker returns a Locker for etcd or ZooKeeper. It returns [recipes.ErrInvalid] if an option is invalid.
+// NewLocker returns a Locker for a store that has every recipe. It returns [recipes.ErrInvalid] if an option is invalid.
 func NewLocker(client *recipes.Client, opts *Options) (*Locker, error) {
 	return newLocker(opts, func(name string, minHold time.Duration) (recipes.Locker[*recipes.Hold], error) {
 		return client.Mutex(name, &recipes.MutexOptions{MinHold: minHold})
 	})
 }
 
-// NewLockerOnLeases is like [NewLocker] for a lease store, such as Kubernetes or a SQL database.
+// NewLockerOnLeases is like [NewLocker] for a lease client, such as one for Kubernetes.
 func NewLockerOnLeases(client *recipes.LeaseClient, opts *Options) (*Locker, error) {
 	return newLocker(opts, func(name string, minHold time.Duration) (recipes.Locker[*recipes.Hold], error) {
 		return client.Mutex(name, &recipes.LeaseMutexOptions{MinHold: minHold})

@@ -3,6 +3,7 @@ package jobtest
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -30,10 +31,10 @@ func testCost(t *testing.T, env *suite.Env, limits Limits) {
 	before := env.Server.Cost(t)
 	testwait.Eventually(t, "ten renewals", func() bool { return env.Server.Cost(t).Sub(before).Renewals >= 10 })
 	cost := env.Server.Cost(t).Sub(before)
-	cost.Renewals = 0
+	cost.Renewals, cost.Polls = 0, 0
 	require.Equal(t, recipetest.Cost{}, cost, "expected only keep-alives between ticks")
 
-	before = env.Server.Cost(t)
+	before, start := env.Server.Cost(t), time.Now()
 	for n := range ticks {
 		f.advanceMinutes(1)
 		first.waitEvents(job.Ended, n+1)
@@ -41,7 +42,9 @@ func testCost(t *testing.T, env *suite.Env, limits Limits) {
 	cost = env.Server.Cost(t).Sub(before)
 	t.Logf("%d ticks of %d processes: %+v", ticks, processes, cost)
 	require.Equal(t, 2*ticks, cost.Commits, "commits")
-	require.LessOrEqual(t, cost.Reads, limits.TickReads*ticks, "reads")
+	// Besides the state, the holder reads the job's pause before each run, and the freezes every few seconds.
+	perRegister := (limits.TickReads + 1) / 2
+	require.LessOrEqual(t, cost.Reads, limits.TickReads*ticks+perRegister*(ticks+1+int(time.Since(start)/(2*time.Second))), "reads")
 	require.Zero(t, cost.Watches+cost.Events, "watches and events")
 	f.waitRuns(ticks)
 }
@@ -54,7 +57,7 @@ func waitForQuiet(t *testing.T, env *suite.Env) {
 	testwait.Eventually(t, "ten renewals without other requests", func() bool {
 		now := env.Server.Cost(t)
 		other := now.Sub(last)
-		other.Renewals = 0
+		other.Renewals, other.Polls = 0, 0
 		if other != (recipetest.Cost{}) {
 			last, renewals = now, now.Renewals
 		}

@@ -23,7 +23,7 @@ func serialTests(limits Limits) []suite.Test {
 
 // Limits specify the maximum cost of a job on the store under test.
 type Limits struct {
-	TickReads int // reads per tick, in addition to two commits
+	TickReads int // reads for a tick's two updates of the state, in addition to their commits
 }
 
 var tests = []suite.Test{
@@ -52,6 +52,11 @@ var tests = []suite.Test{
 	{Name: "ShutdownAtTheTick", Run: testShutdownAtTheTick},
 	{Name: "State", Run: testState},
 	{Name: "Reset", Run: testReset},
+	{Name: "Pause", Run: testPause},
+	{Name: "Frozen", Run: testFrozen},
+	{Name: "RunNow", Run: testRunNow},
+	{Name: "RunNowRaces", Run: testRunNowRaces},
+	{Name: "RunNowInterrupted", Run: testRunNowInterrupted},
 	{Name: "NewerToken", Run: testNewerToken},
 	{Name: "Invalid", Run: testInvalid},
 	{Name: "Closed", Run: testClosed},
