@@ -151,7 +151,7 @@ func (l *Limiter) Wait(ctx context.Context, key string) (Decision, error) {
 //
 // WaitN returns the same errors as [Limiter.AllowN]. It also returns [ErrTooMany] if n exceeds
 // [Config.Limit], including when the limit is lowered during the wait. If ctx is done first, no tokens are
-// taken, and the error mentions whether the backend was unreachable.
+// taken, and the error also matches [recipes.ErrUnavailable] if the backend was unreachable.
 func (l *Limiter) WaitN(ctx context.Context, key string, n int64) (Decision, error) {
 	r, err := l.ReserveN(ctx, key, n)
 	if err != nil {

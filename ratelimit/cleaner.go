@@ -212,9 +212,14 @@ func (c *cleaner) clean(batch []*idleKey) error {
 // While other processes keep using the key, the interval between attempts doubles.
 func (c *cleaner) recheck(ctx context.Context, old *idleKey) error {
 	snap, err := readRecord(ctx, c.l.client, registerName(c.l.name, old.key))
+	if err == nil {
+		snap, err = c.l.postponeExpiry(ctx, snap)
+	}
 	switch {
 	case errors.Is(err, errForeign):
 		c.settle(old, nil, 0)
+		return nil
+	case isConflict(err): // the key stays scheduled
 		return nil
 	case err != nil:
 		return err

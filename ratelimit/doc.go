@@ -75,6 +75,9 @@
 //   - The processes that used a key delete its stored state once its budget is full again. The state remains
 //     until [Prune] is called if they all exit first, or if the key was used only with [Take]. A process leaves at
 //     most [Options.MaxIdleKeys] keys to refill, and stores no new keys beyond that.
+//   - On Redis, such state expires 10 s after its budget is full again, so Prune is unnecessary. If the limit is
+//     lowered after all processes that used a key have exited, the key still expires by the old limit, which can
+//     refill its budget once. So can a failover or restart that loses writes, or a jump of the server's clock.
 //
 // # Clocks
 //

@@ -48,7 +48,7 @@ func (l *Limiter) newBucket(key string) (*bucket, error) {
 	}
 	b := &bucket{l: l, key: key, name: name}
 	b.rounds.b = b
-	b.syncer = syncer{b: b, id: rand.Text()[:12], replica: replica{l: l, reg: reg}}
+	b.syncer = syncer{b: b, id: rand.Text()[:12], replica: replica{l: l, reg: reg, expires: key != "" && l.keysExpire}}
 	b.view.Store(&view{config: l.opts.Config})
 	return b, nil
 }

@@ -13,6 +13,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -36,6 +37,8 @@ type Limiter struct {
 	wall   func() time.Time // overrides the wall clock if not nil
 	trace  *tracer          // nil if tracing is off
 
+	keysExpire bool // see expiry.go
+
 	storeOffset atomic.Int64 // the store's Unix time minus the moment; 0 if unknown
 	configUntil atomic.Int64 // the moment until which base's view has a recent configuration
 	keysExist   atomic.Bool  // the last unfamiliar key was already stored, so the next one probably is too
@@ -49,6 +52,8 @@ type Limiter struct {
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
+
+	workers *lifetime.Pool // tracked by wg
 
 	mu          sync.Mutex
 	byLastUse   timeHeap[*bucket] // the entries of buckets, by a lower bound on their last use
@@ -76,9 +81,11 @@ func New(c *recipes.Client, name string, opts *Options) (*Limiter, error) {
 	l.trace = newTracer(c, name)
 	l.cleaner.l, l.newKeyRounds = l, make(chan struct{}, maxNewKeyRounds)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
+	l.workers = lifetime.NewPool(&l.wg, l.ctx.Done())
 	if l.base, err = l.newBucket(""); err != nil {
 		return nil, err
 	}
+	l.keysExpire = l.base.syncer.replica.reg.Expires()
 	return l, nil
 }
 
@@ -136,7 +143,7 @@ func (l *Limiter) spawnLocked(f func()) bool {
 	if l.closed {
 		return false
 	}
-	l.wg.Go(f)
+	l.workers.Go(f)
 	return true
 }
 
@@ -147,7 +154,7 @@ func (l *Limiter) spawnLocked(f func()) bool {
 // If some tokens cannot be returned, Close returns [recipes.ErrUnavailable], and those tokens expire with
 // their lease. Later calls wait for the first call and return its result, or their own context's error.
 //
-// Keys that the limiter has not deleted yet remain in the backend; see [Prune].
+// Keys that the limiter has not deleted yet remain in the backend, except on Redis, where they expire; see [Prune].
 func (l *Limiter) Close(ctx context.Context) error {
 	l.mu.Lock()
 	first := !l.closed

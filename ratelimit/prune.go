@@ -27,8 +27,8 @@ const (
 // rate limiters.
 //
 // A Limiter normally deletes its own idle keys. Prune removes those left behind by [Take], and by limiters
-// that crashed or were closed. A deleted key is recreated on its next use. Deleting a key
-// never adds tokens, unless the burst is increased at the same moment.
+// that crashed or were closed. On Redis, those keys expire by themselves. A deleted key is recreated on its next use.
+// Deleting a key never adds tokens, unless the burst is increased at the same moment.
 //
 // Idle time is measured between the last writer's clock and this process's clock. If they differ by more than
 // unused, a key may be deleted early, which refills its budget once.

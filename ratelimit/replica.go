@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -14,6 +15,7 @@ import (
 type replica struct {
 	l          *Limiter
 	reg        *recipes.Register[record] // safe for concurrent use
+	expires    bool                      // the record is a key's, and the backend can expire it
 	known      recipes.Snapshot[record]  // the latest version
 	receivedAt int64                     // the moment when it was received
 	ownVersion uint64                    // the version that this process wrote last
@@ -105,7 +107,11 @@ func checkRecord(snap recipes.Snapshot[record], err error) error {
 // replace writes a record that was computed from the known version at the given moment. It returns ErrConflict if
 // another process wrote first.
 func (r *replica) replace(ctx context.Context, s *record, moment int64) error {
-	snap, err := r.known.Swap(ctx, *s)
+	var ttl time.Duration
+	if r.expires {
+		ttl = s.lifetime()
+	}
+	snap, err := r.known.SwapExpiring(ctx, *s, ttl)
 	received := r.l.now()
 	if err != nil {
 		r.soleWriter = false // the next read shows which process wrote

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // rounds schedules a bucket's requests to the store. One round runs at a time, and all callers share it. If callers are
@@ -164,10 +166,16 @@ func (r *rounds) waitError(ctx context.Context, what string) error {
 	defer r.b.mu.Unlock()
 	err := fmt.Errorf("limiter %q: %s: %w", r.b.name, what, context.Cause(ctx))
 	if r.storeDown.Load() {
-		return fmt.Errorf("%w; %s", err, r.storeErr.Error()) // not wrapped: the store's timeout is not the caller's
+		return fmt.Errorf("%w; %w", err, outageError(r.storeErr.Error()))
 	}
 	return err
 }
+
+// An outageError matches only recipes.ErrUnavailable. It does not wrap the store's error, whose timeout is not the caller's.
+type outageError string
+
+func (e outageError) Error() string { return string(e) }
+func (e outageError) Unwrap() error { return recipes.ErrUnavailable }
 
 // permanentError returns the last round's error until the next round is due. It returns nil if the round succeeded or
 // its error was temporary.

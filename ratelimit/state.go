@@ -209,7 +209,7 @@ func Remove(ctx context.Context, c *recipes.Client, name string) error {
 // are available. The key "" is the limiter's own budget.
 //
 // Admitting the request costs one commit, and rejecting it writes nothing. On ZooKeeper, checking the wall clock
-// can cost a second commit. Take never deletes the key's stored state; see [Prune].
+// can cost a second commit. Take never deletes the key's stored state, but on Redis it expires; see [Prune].
 //
 // Take returns [ErrUnset] if no configuration is stored and opts does not provide one, and
 // [recipes.ErrUnavailable] if the backend is unreachable.
