@@ -1,0 +1,64 @@
+package txstore
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A detached hold is a session with one entry, which any client can renew with a long TTL.
+
+var _ driver.Detacher = (*Store)(nil)
+
+// Detach implements driver.Detacher.
+func (s *Store) Detach(id string) {
+	if sess := s.openSession(id); sess != nil {
+		sess.detached.Store(true)
+	}
+}
+
+// Extend implements driver.Detacher.
+func (s *Store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, sequence uint64) error {
+	var renewal Renewal
+	err := s.send(ctx, func(ctx context.Context) (err error) {
+		renewal, err = s.ops.Renew(ctx, e.Session, ttl)
+		return err
+	})
+	if err != nil {
+		return goneIfOver(err)
+	}
+	if slices.ContainsFunc(renewal.Lost, func(row Row) bool { return row.ID == e.ID }) { // a lease client has broken the lock
+		if err := s.Remove(ctx, e); err != nil {
+			return err
+		}
+		return driver.ErrGone
+	}
+	err = s.send(ctx, func(ctx context.Context) error {
+		_, err := s.ops.Update(ctx, e.Session, keyOf(e), sequence, value)
+		return err
+	})
+	if err == nil {
+		s.wrote(e.Queue, Updated+Hint(e.ID), false)
+	}
+	return goneIfOver(err)
+}
+
+// Remove implements driver.Detacher.
+func (s *Store) Remove(ctx context.Context, e driver.Entry) error {
+	if err := s.send(ctx, func(ctx context.Context) error { return s.ops.Leave(ctx, e.Session, keyOf(e)) }); err != nil {
+		return goneIfOver(err)
+	}
+	s.wrote(e.Queue, Removed+Hint(e.ID), false)
+	_, _ = s.endSession(ctx, e.Session, false) // an empty session blocks nobody, and expires
+	return nil
+}
+
+func goneIfOver(err error) error {
+	if errors.Is(err, driver.ErrSessionOver) {
+		return driver.ErrGone
+	}
+	return err
+}

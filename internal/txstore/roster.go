@@ -1,0 +1,104 @@
+package txstore
+
+import (
+	"context"
+	"sync"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A failover can undo acknowledged writes while a session survives. An entry that the session has removed can then come
+// back and block its queue for good, and one that it relies on can vanish. Each renewal therefore lists the session's
+// entries, and the session compares them with its roster.
+
+// A roster lists the entries that a session has or may have. The zero value is ready to use.
+type roster struct {
+	mu       sync.Mutex
+	entries  map[string]*rostered // by ID
+	renewals uint64               // the number of renewals that have started
+	strays   map[string]bool      // the IDs that the last renewal listed, but the roster did not
+}
+
+type rostered struct {
+	queue     driver.Queue
+	confirmed bool   // Enter has succeeded, and no removal is in progress
+	since     uint64 // roster.renewals when confirmed was last set
+	missed    bool   // a renewal did not list the entry
+}
+
+// set adds or updates an entry. Only a confirmed entry is expected to exist.
+func (r *roster) set(q driver.Queue, id string, confirmed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.entries == nil {
+		r.entries = map[string]*rostered{}
+	}
+	r.entries[id] = &rostered{queue: q, confirmed: confirmed, since: r.renewals}
+}
+
+// leaving records that an entry's removal has started, if it is one of the session's.
+func (r *roster) leaving(id string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if e := r.entries[id]; e != nil {
+		e.confirmed = false
+	}
+}
+
+func (r *roster) forget(id string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.entries, id)
+}
+
+// startRenewal returns the number to pass to compare.
+func (r *roster) startRenewal() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.renewals++
+	return r.renewals
+}
+
+// compare returns the confirmed entries that a renewal did not list, and the entries that it should not have listed.
+func (r *roster) compare(number uint64, renewal Renewal) (missing []driver.Entry, strays []Key) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	listed, suspects := make(map[string]bool, len(renewal.Entries)), map[string]bool{}
+	for _, key := range renewal.Entries {
+		listed[key.ID] = true
+		if r.entries[key.ID] == nil && key.Queue.Space != driver.SpaceInbox { // see removeDelivered
+			// An entry that was removed during the request is listed once.
+			if suspects[key.ID] = true; r.strays[key.ID] {
+				strays = append(strays, key)
+			}
+		}
+	}
+	r.strays = suspects
+	for id, e := range r.entries {
+		if e.confirmed && e.since < number && !listed[id] {
+			if e.missed || !renewal.Inbox { // let a notice in the inbox explain the removal first
+				missing = append(missing, driver.Entry{Queue: e.queue, ID: id})
+			}
+			e.missed = true
+		}
+	}
+	return missing, strays
+}
+
+// reconcile acts on the differences between a renewal and the roster. The next renewal repeats whatever fails.
+func (s *session) reconcile(number uint64, renewal Renewal) {
+	missing, strays := s.roster.compare(number, renewal)
+	for _, e := range missing {
+		s.members.reportMissing(e)
+	}
+	if len(strays) > 0 && s.removingStrays.CompareAndSwap(false, true) {
+		s.store.tasks.start(func() {
+			defer s.removingStrays.Store(false)
+			for _, key := range strays {
+				if s.store.send(s.store.tasks.ctx, func(ctx context.Context) error { return s.store.ops.Leave(ctx, s.id, key) }) != nil {
+					return
+				}
+			}
+		})
+	}
+}

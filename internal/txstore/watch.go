@@ -1,0 +1,166 @@
+package txstore
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// reachedInterval is how often Follow reports its progress.
+const reachedInterval = time.Second
+
+// Watch implements driver.Store.
+func (s *Store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
+	if sess := s.inboxOwner(scope); sess != nil {
+		return sess.watchInbox(ctx, scope, sink)
+	}
+	return s.watch(ctx, scope, sink, func() {})
+}
+
+// Follow implements driver.Journal. The log is too short for positions, so it always starts at the current state.
+func (s *Store) Follow(ctx context.Context, scope driver.Scope, _ driver.Position, sink func(driver.Event)) error {
+	var reachedAt time.Time
+	return s.watch(ctx, scope, func(ev driver.Event) {
+		if ev.Type == driver.Reset {
+			reachedAt = time.Time{}
+		}
+		sink(ev)
+	}, func() {
+		if time.Since(reachedAt) >= reachedInterval {
+			reachedAt = time.Now()
+			sink(driver.Event{Type: driver.Reached})
+		}
+	})
+}
+
+// watch calls polled whenever sink is up to date. After any error it starts again with a snapshot, because a failover
+// may have undone changes.
+func (s *Store) watch(ctx context.Context, scope driver.Scope, sink func(driver.Event), polled func()) error {
+	scope.First = false
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
+		start := time.Now()
+		w := &watch{store: s, sink: sink, detours: map[driver.Queue]detour{}}
+		err := ignoreCursorExpired(w.run(ctx, scope, polled))
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case isPermanent(err):
+			return err
+		case err != nil:
+			sink(driver.Event{Type: driver.Lost, Err: err})
+		case time.Since(start) > keepalive:
+			backoff.Reset()
+		}
+	}
+}
+
+// A watch reports one snapshot and the changes after it.
+type watch struct {
+	store   *Store
+	sink    func(driver.Event)
+	detours map[driver.Queue]detour
+}
+
+// A detour describes a register for which the sink's state differs from the log's, because the log omitted a value and
+// the register had changed again by the time that it was read.
+type detour struct {
+	reported uint64 // the version that the sink has, or 0
+	until    uint64 // changes up to this version are outdated
+}
+
+// run reports a snapshot and then its changes. It returns nil or ErrCursorExpired if it needs a new snapshot.
+func (w *watch) run(ctx context.Context, scope driver.Scope, polled func()) error {
+	snapshot, err := w.store.readLive(ctx, scope)
+	if err != nil {
+		return err
+	}
+	t := w.store.newTail(scope, snapshot.Cursor)
+	defer t.close()
+	omitted := snapshot.Expired // their entries were removed or omitted, unless they are guarded
+	w.sink(driver.Event{Type: driver.Reset})
+	for _, row := range snapshot.Rows {
+		w.sink(driver.Event{Type: driver.Put, Entry: row.entry()})
+	}
+	w.sink(driver.Event{Type: driver.Synced})
+	for {
+		polled()
+		batch, err := t.next(ctx)
+		if err != nil {
+			return err
+		}
+		now := time.Now()
+		for _, change := range batch.Changes {
+			if err := w.apply(ctx, change, now.Add(-max(0, change.Age))); err != nil {
+				return err
+			}
+		}
+		if slices.ContainsFunc(t.unreaped, func(id string) bool { return !slices.Contains(omitted, id) }) {
+			if omitted = t.unreaped; w.omit(ctx, scope, omitted) != nil {
+				return nil // a new snapshot omits them too
+			}
+		}
+	}
+}
+
+// omit reports the entries of expired sessions as removed, for a client that may not remove them.
+func (w *watch) omit(ctx context.Context, scope driver.Scope, expired []string) error {
+	snapshot, err := w.store.read(ctx, scope)
+	for _, row := range slices.Backward(snapshot.Rows) { // waiters first, so that none of them seems to be granted
+		if slices.Contains(expired, row.Session) {
+			w.sink(driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: row.Queue, ID: row.ID}, SessionOver: true})
+		}
+	}
+	return err
+}
+
+// apply reports a change that was made at the given time.
+func (w *watch) apply(ctx context.Context, change Change, at time.Time) error {
+	switch {
+	case change.Queue.IsRegister():
+		return w.applyWrite(ctx, change, at)
+	case change.Kind == Put:
+		w.sink(driver.Event{Type: driver.Put, Entry: change.entry(), At: at})
+	default:
+		removed := driver.Entry{Queue: change.Queue, ID: change.ID}
+		w.sink(driver.Event{Type: driver.Delete, Entry: removed, At: at, SessionOver: change.Kind == Expire})
+	}
+	return nil
+}
+
+// applyWrite reports a change of a register. It reports the new entry before it deletes the old one, so that the register
+// never seems empty in between.
+func (w *watch) applyWrite(ctx context.Context, change Change, at time.Time) (err error) {
+	q, replaced := change.Queue, change.Replaces
+	if d, ok := w.detours[q]; ok {
+		if change.Version < d.until {
+			return nil
+		}
+		if delete(w.detours, q); change.Kind == Put && change.Version == d.until {
+			return nil
+		}
+		replaced = d.reported
+	}
+	if change.Kind == Put {
+		entry := change.entry()
+		if change.Value == nil {
+			if entry, err = w.store.get(ctx, q); err != nil {
+				return err
+			}
+		}
+		switch {
+		case entry.ID == "": // the log has the deletion
+			w.detours[q] = detour{reported: replaced}
+			return nil
+		case entry.Version != change.Version:
+			w.detours[q] = detour{reported: entry.Version, until: entry.Version}
+		}
+		w.sink(driver.Event{Type: driver.Put, Entry: entry, At: at})
+	}
+	if replaced != 0 {
+		w.sink(driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: q, ID: registerID(replaced)}, At: at})
+	}
+	return nil
+}
