@@ -33,6 +33,12 @@ func (s *Store) do(ctx context.Context, request func(*sql.Conn) error) error {
 	}
 }
 
+// Do runs a request as the Store's own methods do, and converts its error to one of package driver. The request may be
+// called again after an attempt that had no effect. Do is intended for the subpackages.
+func (s *Store) Do(ctx context.Context, request func(*sql.Conn) error) error {
+	return s.do(ctx, request)
+}
+
 // write is like do, but explains a timeout of a statement that was sent. Such a statement is usually waiting for a
 // database lock, often one that the holder's own work has taken.
 func (s *Store) write(ctx context.Context, request func(*sql.Conn) error) error {
@@ -118,9 +124,10 @@ func discard(conn *sql.Conn) {
 	_ = conn.Raw(func(any) error { return sqldriver.ErrBadConn }) // Raw only returns the same error
 }
 
-// dropIdle closes the idle connections after a renewal has timed out. If the server's host has crashed, they are all
+// DropIdle closes the idle connections after a renewal has timed out. If the server's host has crashed, they are all
 // dead, and each would cost another renewal. It leaves a user's pool alone, because it could not restore the pool's limit.
-func (s *Store) dropIdle() {
+// It is intended for the subpackages.
+func (s *Store) DropIdle() {
 	if s.owned && !s.dialect.SingleWriter { // SQLite has no network connections
 		s.db.SetMaxIdleConns(0)
 		s.db.SetMaxIdleConns(maxConns)

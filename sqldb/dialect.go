@@ -34,7 +34,11 @@ type Dialect struct {
 	Held func(table string) string
 	// Renew returns the statement that renews a lease. Its parameters are the TTL in microseconds, value,
 	// name, ID and fencing token.
+	//
+	// Neither Renew nor an acquisition by the ID that holds the lease should move the expiry earlier.
 	Renew func(table string) string
+	// NeverShortens indicates that the statements follow that rule. See [driver.VariableTTL].
+	NeverShortens bool
 	// Release returns the statement that releases a lease. Its parameters are the name, ID, and fencing
 	// token or 0.
 	Release func(table string) string
@@ -47,6 +51,9 @@ type Dialect struct {
 	// Guard returns a query that selects a row if the given lease holds the lock, and prevents a takeover
 	// until the transaction ends. Its parameters are the name, ID and fencing token.
 	Guard func(table string) string
+	// GuardEntry is like Guard, for a hold of a *recipes.Client. The query selects a row if the hold's entry is a member
+	// of the lock's lease, and also prevents the entry's removal. Its parameters are the name, session ID and entry ID.
+	GuardEntry func(table string) string
 	// Index returns the statements that create the index that lets renewals proceed during a guarded
 	// transaction. Indexed returns a query that selects a row if the index exists. They are used to upgrade
 	// tables that were created without the index. Both may be nil.

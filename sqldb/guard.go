@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 
+	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -51,7 +52,16 @@ func GuardBy(query func(statement string, args ...any) (bool, error), d Dialect,
 	if err != nil {
 		return err
 	}
-	held, err := query(d.Guard(table), hold.Name(), hold.SessionID(), int64(hold.Token()))
+	key, queued, err := txstore.GuardKey(hold)
+	if err != nil {
+		return err
+	}
+	var held bool
+	if queued && d.GuardEntry != nil {
+		held, err = query(d.GuardEntry(table), hold.Name(), hold.SessionID(), key.ID)
+	} else {
+		held, err = query(d.Guard(table), hold.Name(), hold.SessionID(), int64(hold.Token()))
+	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("guard %q: %w", hold.Name(), err)

@@ -1,6 +1,7 @@
 package sqldb
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -11,6 +12,13 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
+
+// SchemaAdvice ends the error for tables and routines that are missing and cannot be created. It is intended for the
+// subpackages.
+const SchemaAdvice = `as a user with the CREATE privilege, run the SQL that "lockctl schema" prints, or call MigrateRecipes`
+
+// ErrCreateDenied is wrapped by the error of [Prepare] if the user may not create the missing lock table.
+var ErrCreateDenied = errors.New("creating the lock table was denied")
 
 // Migrate creates the lock table if it does not exist, and adds the indexes that older tables lack. The table works
 // without them, so a failure to add one is only reported to Options.Warn.
@@ -24,7 +32,7 @@ func Migrate(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 		err = create(ctx, db, d, table)
 	}
 	if err != nil {
-		return fmt.Errorf("create table %s: %w", table, err)
+		return cmp.Or(reservedWordError(err, table), fmt.Errorf("create table %s: %w", table, err))
 	}
 	for _, index := range []struct {
 		statements func(string) []string
@@ -108,7 +116,7 @@ func Prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 			return nil // another client created it
 		}
 		if err = s.mapError(err); errors.Is(err, driver.ErrDenied) {
-			err = reach.Denied(err, fmt.Sprintf("cannot create the lock table %s: %v: as a user with the CREATE privilege, "+
+			err = reach.Denied(errors.Join(err, ErrCreateDenied), fmt.Sprintf("cannot create the lock table %s: %v: as a user with the CREATE privilege, "+
 				"call %s.Migrate or run the DDL shown in docs/reference/stores", s.table, err, d.Engine))
 		}
 	}

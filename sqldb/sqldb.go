@@ -1,11 +1,13 @@
 package sqldb
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -65,6 +67,17 @@ func (o *Options) TableName() (string, error) {
 			"%q must be TABLE or SCHEMA.TABLE, where each part has at most 48 letters, digits and underscores and does not start with a digit", o.Table)}
 	}
 	return o.Table, nil
+}
+
+// syntaxErrorNear finds the word at which PostgreSQL, MySQL or SQLite reports a syntax error.
+var syntaxErrorNear = regexp.MustCompile(`syntax .*near ["'](\w+)|near "(\w+)": syntax error`)
+
+// reservedWordError returns an error if err is a syntax error at the table's name, and otherwise nil.
+func reservedWordError(err error, table string) error {
+	if m := syntaxErrorNear.FindStringSubmatch(err.Error()); m == nil || !strings.EqualFold(m[1]+m[2], table) {
+		return nil
+	}
+	return &recipes.InvalidError{Field: "Options.Table", Problem: fmt.Sprintf("%q is a reserved word in SQL: use a different name", table)}
 }
 
 // A Store implements [driver.Leaser] on a database table.
@@ -194,17 +207,20 @@ func (s *Store) mapError(err error) error {
 	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
-	if mapped := s.dialect.Classify(err); mapped != nil {
+	if mapped := cmp.Or(reservedWordError(err, s.table), s.dialect.Classify(err)); mapped != nil {
 		return mapped
 	}
 	if s.dialect.ReadOnly != nil && s.dialect.ReadOnly(err) {
-		return fmt.Errorf("the database is read-only (%w): unless a failover is in progress, use the address of a writable primary", err)
+		return fmt.Errorf("%w (%w): unless a failover is in progress, use the address of a writable primary", ErrReadOnly, err)
 	}
 	if err.Error() == closedDBMessage {
 		return fmt.Errorf("%w: %w", driver.ErrClosed, err)
 	}
 	return err
 }
+
+// ErrReadOnly is wrapped by the error of a write to a read-only server, such as a replica.
+var ErrReadOnly = errors.New("the database is read-only")
 
 // closedDBMessage is the text of the unexported error that database/sql returns for a closed DB.
 const closedDBMessage = "sql: database is closed"
@@ -281,11 +297,17 @@ func scanLease(row interface{ Scan(...any) error }, l *driver.Lease, first ...an
 	return nil
 }
 
+// VariableTTL implements driver.VariableTTL.
+func (s *Store) VariableTTL() bool { return s.dialect.NeverShortens }
+
+// DetachesLeases implements driver.LeaseDetacher.
+func (s *Store) DetachesLeases() bool { return s.dialect.NeverShortens }
+
 // Renew implements driver.Leaser.
 func (s *Store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
 	err := s.updateRow(ctx, s.dialect.Renew(s.table), ttl.Microseconds(), string(l.Value), l.Name, l.ID, int64(l.Token))
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		s.dropIdle()
+		s.DropIdle()
 	}
 	if errors.Is(err, recipes.ErrNoStore) { // ErrSessionOver makes the hold's error include the text
 		return &reach.Error{Text: "table " + s.table + " no longer exists", Kind: driver.ErrSessionOver, Cause: driver.ErrGone}

@@ -2,14 +2,11 @@ package sqldb
 
 import (
 	"cmp"
-	"fmt"
 	"net/url"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
-	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -108,14 +105,8 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 		values.Del(name)
 		return v
 	}
-	for name, into := range map[string]*time.Duration{"ttl": &o.Lease.TTL, "poll": &o.Lease.Poll} {
-		text := take(name)
-		if text == "" || *into != 0 {
-			continue
-		}
-		if *into, err = parse.PositiveDuration(text); err != nil {
-			return nil, nil, invalidURL(fmt.Sprintf("has an invalid %s %.60q: %v", name, text, err))
-		}
+	if problem := backendurl.ApplyLeaseParams(take("ttl"), take("poll"), &o.Lease); problem != "" {
+		return nil, nil, invalidURL(problem)
 	}
 	if table := take("table"); table != "" && o.Table == "" {
 		o.Table = table

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	driversql "github.com/go-sql-driver/mysql"
 
@@ -47,6 +48,12 @@ func (t *target) open(variables map[string]string) (*sql.DB, error) {
 		return nil, &recipes.InvalidError{Field: "URL", Problem: "was rejected by the MySQL driver"}
 	}
 	return sql.OpenDB(connector), nil
+}
+
+// connect calls first, which sends a pool's first requests, and explains any failure. A timeout of 0 selects the default.
+func (t *target) connect(ctx context.Context, timeout time.Duration, first func(context.Context) error) error {
+	service := reach.Service{Protocol: reach.MySQL, Servers: []string{t.config.Addr}, Full: tooManyConnections}
+	return t.tls.Explain(service.Connect(ctx, timeout, func(ctx context.Context) error { return t.explainError(ctx, first(ctx)) }))
 }
 
 // explainError adds advice to an error from the first connection.

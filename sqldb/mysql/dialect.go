@@ -27,13 +27,15 @@ func dialect() sqldb.Dialect {
 		Take:          take,
 		Acquire:       acquire,
 		Renew:         renew,
+		NeverShortens: true,
 		Release:       release,
 		Get:           func(table string) string { return list(table, "name = ?") },
 		List:          func(table string) string { return list(table, "COALESCE(INSTR(name, ?), 1) = 1") }, // '' can arrive as NULL
 		Guard:         guard,
-		Index:         addKey("holder (name, token, id)"),
+		GuardEntry:    guardEntry,
+		Index:         addKey(holderKey),
 		Indexed:       hasKey("holder"),
-		HeldIndex:     addKey("held (id)"),
+		HeldIndex:     addKey(heldKey),
 		HeldIndexed:   hasKey("held"),
 		Prunable:      prunable,
 		Delete:        deleteUnused,
@@ -59,6 +61,12 @@ func ddl(table string) []string {
 ) ENGINE=InnoDB`, table)}
 }
 
+// The indexes that older tables lack.
+const (
+	holderKey = "holder (name, token, id)"
+	heldKey   = "held (id)"
+)
+
 // briefLockWait keeps a schema change from waiting for a long transaction, which would block all other clients in the
 // meantime.
 const briefLockWait = "SET SESSION lock_wait_timeout = 1"
@@ -73,13 +81,17 @@ func addKey(definition string) func(table string) []string {
 // hasKey returns a query for the named index.
 func hasKey(key string) func(table string) string {
 	return func(table string) string {
-		schema, name := "DATABASE()", table
-		if before, after, qualified := strings.Cut(table, "."); qualified {
-			schema, name = "'"+before+"'", after
-		}
-		return fmt.Sprintf(`SELECT 1 FROM information_schema.statistics
-WHERE table_schema = %s AND table_name = '%s' AND index_name = '%s' LIMIT 1`, schema, name, key)
+		return fmt.Sprintf("SELECT 1 FROM information_schema.statistics\nWHERE %s AND index_name = '%s' LIMIT 1", isTable(table), key)
 	}
+}
+
+// isTable returns the condition that selects a table in information_schema.
+func isTable(table string) string {
+	schema, name := "DATABASE()", table
+	if before, after, qualified := strings.Cut(table, "."); qualified {
+		schema, name = "'"+before+"'", after
+	}
+	return fmt.Sprintf("table_schema = %s AND table_name = '%s'", schema, name)
 }
 
 // emptyString is an empty string in every sql_mode. With EMPTY_STRING_IS_NULL, an empty literal is NULL.
@@ -194,6 +206,16 @@ const (
 	readOnlyOption   = 1290 // also reported for options other than read_only
 	readOnlySession  = 1792
 	readOnlyMode     = 1836
+	keyExists        = 1061
+	tableFull        = 1114
+	packetTooLarge   = 1153
+	lockWaitTimeout  = 1205
+	procedureExists  = 1304
+	noSuchProcedure  = 1305
+	deniedProcedure  = 1370
+	unloggable       = 1665 // a write at READ COMMITTED with binlog_format=STATEMENT
+	serverFull       = 1040 // max_connections
+	userFull         = 1203 // max_user_connections
 )
 
 // errorNumber returns the server's error number, or 0 if err is not a server error.
@@ -208,6 +230,11 @@ func errorNumber(err error) uint16 {
 func readOnly(err error) bool {
 	n := errorNumber(err)
 	return n == readOnlyOption || n == readOnlySession || n == readOnlyMode
+}
+
+func tooManyConnections(err error) bool {
+	n := errorNumber(err)
+	return n == serverFull || n == userFull
 }
 
 func conflict(err error) bool {

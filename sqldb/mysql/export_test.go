@@ -1,5 +1,14 @@
 package mysql
 
+import (
+	"context"
+	"database/sql"
+	"io"
+
+	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/sqldb"
+)
+
 // KeepsParameter reports whether a URL parameter is passed on unchanged.
 func KeepsParameter(name string) bool {
 	params, err := vocabulary.Translate(name + "=1")
@@ -8,3 +17,17 @@ func KeepsParameter(name string) bool {
 
 // Dialect exports dialect.
 var Dialect = dialect
+
+// RecipesStatements exports recipesStatements.
+var RecipesStatements = recipesStatements
+
+// Backend returns the backend of a client from DialRecipes, without contacting the server.
+func Backend(url, table string) (b txstore.Backend, err error) {
+	_, err = dialURL(context.Background(), url, &sqldb.Options{Table: table},
+		func(db *sql.DB, o *sqldb.Options, owned bool) (io.Closer, error) {
+			b, err = newBackend(db, *o, owned)
+			return b.Leaser, err
+		},
+		func(context.Context, *sql.DB, *sqldb.Options) error { return nil })
+	return b, err
+}

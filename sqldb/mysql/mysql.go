@@ -1,20 +1,26 @@
-// Package mysql provides distributed locks and leader election on a MySQL or MariaDB table. See package [sqldb] for
-// the guarantees.
+// Package mysql runs every recipe on MySQL or MariaDB. It has two kinds of client, whose locks exclude each other:
 //
-// Waiters poll. The database user needs the SELECT, INSERT and UPDATE privileges on the table, and CREATE for
-// [Migrate]. Pruning also needs DELETE. The table uses InnoDB. Each statement runs in autocommit mode, so the isolation
-// level does not matter.
+//   - [DialRecipes] and [OpenRecipes] return a client that runs every recipe, with FIFO locks and visible waiters. Each
+//     request is one call of a stored procedure, so a paused client holds no database lock. The writes to one set of
+//     tables commit one at a time. The user needs SELECT, INSERT, UPDATE and DELETE on the tables, and EXECUTE.
+//     [MigrateRecipes] also needs CREATE and CREATE ROUTINE.
+//   - [Dial] and [Open] return a client for locks and leader election on a single table; see package [sqldb] for the
+//     guarantees. It also works on clusters with several writable nodes. The user needs SELECT, INSERT and UPDATE on the
+//     table, CREATE for [Migrate], and DELETE for pruning.
+//
+// Waiters and watches poll. [Guard] works with both kinds of client. The tables use InnoDB, and the session's isolation
+// level, SQL mode and time zone do not matter.
 package mysql
 
 import (
 	"context"
 	"database/sql"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
-	"github.com/lockctl/lockctl/internal/oneline"
-	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/sparepool"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 )
@@ -43,41 +49,61 @@ func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 // Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if access is denied,
 // and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.LeaseClient, error) {
+	return dialURL(ctx, rawURL, opts,
+		func(db *sql.DB, o *sqldb.Options, owned bool) (*recipes.LeaseClient, error) {
+			return sqldb.Open(db, dialect(), o, owned)
+		},
+		func(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
+			return sqldb.Prepare(ctx, db, dialect(), o)
+		})
+}
+
+// dialURL opens a pool for a URL, calls prepare, which sends the first requests, and returns a client that owns the pool.
+func dialURL[C io.Closer](ctx context.Context, rawURL string, opts *sqldb.Options,
+	open func(db *sql.DB, o *sqldb.Options, owned bool) (C, error), prepare func(context.Context, *sql.DB, *sqldb.Options) error,
+) (none C, err error) {
+	t, o, err := resolveURL(rawURL, opts)
+	if err != nil {
+		return none, err
+	}
+	openPool := func() (*sql.DB, error) {
+		db, err := t.open(t.config.Params)
+		if err == nil {
+			sqldb.Bound(db)
+		}
+		return db, err
+	}
+	connect := func(db *sql.DB) error {
+		return t.connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error { return prepare(ctx, db, o) })
+	}
+	return sparepool.Dial(ctx, openPool, connect, func(db *sql.DB, owned bool) (C, error) { return open(db, o, owned) })
+}
+
+// resolveURL parses a URL, merges it with opts, and reports any warnings about the result.
+func resolveURL(rawURL string, opts *sqldb.Options) (*target, *sqldb.Options, error) {
 	source, o, err := sqldb.ReadURL(rawURL, opts, "mysql")
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	t, err := parseTarget(source)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if t.password() != "" && t.config.TLS == nil {
 		backendurl.WarnPlaintext(o.Warn, []string{t.config.Addr}, "tls=true")
 	}
-	db, err := t.open(t.config.Params)
-	if err != nil {
-		return nil, err
-	}
-	sqldb.Bound(db)
-	client, err := sqldb.Open(db, dialect(), o, true)
-	if err != nil {
-		return nil, oneline.Join(err, db.Close())
-	}
-	service := reach.Service{Protocol: reach.MySQL, Servers: []string{t.config.Addr}}
-	err = service.Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		return t.explainError(ctx, sqldb.Prepare(ctx, db, dialect(), o))
-	})
-	if err != nil {
-		return nil, oneline.Join(t.tls.Explain(err), client.Close())
-	}
-	return client, nil
+	return t, o, nil
 }
 
 // Guard verifies within tx that hold still holds its lock, and prevents other clients from acquiring the lock until
 // tx ends. If the lock was released or has another holder, Guard returns a [*recipes.LostError], which matches
 // [recipes.ErrLost]. The options must specify the same table as the client's.
 //
-// In two cases, Guard also blocks the hold's own renewals, so call it immediately before Commit:
+// At REPEATABLE READ, InnoDB also locks gaps in the index, so tx can delay the locks whose names sort next to this one.
+// Roll back promptly if Guard fails.
+//
+// In two cases, which apply only to clients from [Dial] and [Open], Guard also
+// blocks the hold's own renewals, so call it immediately before Commit:
 //
 //   - The table lacks the "holder" index, which [Migrate] adds.
 //   - The cluster has several writable nodes (Galera or multi-primary Group Replication). In such a cluster, Commit
@@ -90,11 +116,11 @@ func Guard(ctx context.Context, tx *sql.Tx, hold *recipes.Hold, opts *sqldb.Opti
 // a transaction was started with BEGIN. It returns [recipes.ErrInvalid] if tx cannot be a transaction, such as an
 // *sql.DB.
 func GuardTx(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
-	multiPrimary, err := isMultiPrimary(ctx, tx)
+	values, err := variables(ctx, tx, "SHOW GLOBAL VARIABLES WHERE variable_name IN ("+clusterVariables+")")
 	switch {
 	case err != nil:
 		return fmt.Errorf("guard %q: %w", hold.Name(), err)
-	case multiPrimary:
+	case multiPrimary(values):
 		return guardMultiPrimary(ctx, tx, hold, opts)
 	}
 	d := dialect()
@@ -123,22 +149,29 @@ func guardMultiPrimary(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opt
 	return nil
 }
 
-// isMultiPrimary reports whether other nodes may also accept writes.
-func isMultiPrimary(ctx context.Context, tx sqldb.Tx) (bool, error) {
-	rows, err := tx.QueryContext(ctx, `SHOW GLOBAL VARIABLES WHERE variable_name IN
-('wsrep_on', 'group_replication_group_name', 'group_replication_single_primary_mode')`)
+// clusterVariables lists the variables that multiPrimary needs.
+const clusterVariables = `'wsrep_on', 'group_replication_group_name', 'group_replication_single_primary_mode'`
+
+// multiPrimary reports whether other nodes may also accept writes.
+func multiPrimary(values map[string]string) bool {
+	group := values["group_replication_group_name"] != "" && values["group_replication_single_primary_mode"] == "OFF"
+	return group || values["wsrep_on"] == "ON"
+}
+
+// variables returns the result of a SHOW VARIABLES statement, which omits the variables that the server does not have.
+func variables(ctx context.Context, tx sqldb.Tx, statement string) (map[string]string, error) {
+	rows, err := tx.QueryContext(ctx, statement)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	defer rows.Close()
 	values := map[string]string{}
 	for rows.Next() {
 		var name, value string
 		if err := rows.Scan(&name, &value); err != nil {
-			return false, err
+			return nil, err
 		}
 		values[strings.ToLower(name)] = value
 	}
-	group := values["group_replication_group_name"] != "" && values["group_replication_single_primary_mode"] == "OFF"
-	return group || values["wsrep_on"] == "ON", rows.Err()
+	return values, rows.Err()
 }

@@ -283,6 +283,7 @@ func TestMultiPrimaryCluster(t *testing.T) {
 	c := startCluster(t)
 	t.Run("takeover aborts guarded transaction", func(t *testing.T) { testTakeoverAbortsGuardedTx(t, c.withClients(t, "2s")) })
 	t.Run("guard on lagging node", func(t *testing.T) { testGuardOnLaggingNode(t, c.withClients(t, "10m")) })
+	t.Run("recipes are refused", func(t *testing.T) { requireOnlyLeases(t, c.urls[0], c.dbs[0], "Galera") })
 	t.Run("conflicts", func(t *testing.T) {
 		var clients []*recipes.LeaseClient
 		sqldbtest.Conflicts(t, func(testing.TB) *recipes.LeaseClient {

@@ -18,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/pooler"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
@@ -68,7 +69,9 @@ const hostTimeout = 2 * time.Second
 // open returns a connection pool that prefers a writable server. It falls back to a read-only server, which can still
 // list locks.
 func (c *connector) open() *sql.DB {
-	return sql.OpenDB(fallbackConnector{c.withValidator(requireWritable), c.withValidator(nil)})
+	db := sql.OpenDB(fallbackConnector{c.withValidator(requireWritable), c.withValidator(nil)})
+	sqldb.Bound(db)
+	return db
 }
 
 // withValidator returns a driver.Connector that accepts only servers that pass validate, unless the URL sets
@@ -111,6 +114,7 @@ func (c *connector) connect(ctx context.Context) (*pgx.Conn, error) {
 func (c *connector) service() reach.Service {
 	config := c.config()
 	s := reach.Service{Protocol: reach.PostgreSQL, TLS: config.SSLNegotiation == "direct"}
+	s.Full = func(err error) bool { return sqlState(err) == tooManyConnections }
 	add := func(host string, port uint16) {
 		server := net.JoinHostPort(host, strconv.Itoa(int(port)))
 		if !strings.HasPrefix(host, "/") && !slices.Contains(s.Servers, server) { // a leading slash means a Unix socket
@@ -124,12 +128,26 @@ func (c *connector) service() reach.Service {
 	return s
 }
 
+// ping opens a pool's first connection, and explains any failure. A timeout of 0 selects the default.
+func (c *connector) ping(ctx context.Context, db *sql.DB, service reach.Service, timeout time.Duration) error {
+	return c.tls.Explain(service.Connect(ctx, timeout, func(ctx context.Context) error {
+		err := oneline.Error(db.PingContext(ctx))
+		if err == nil {
+			return nil
+		}
+		return c.explainError(Fault(err))
+	}))
+}
+
 // warnPlaintext calls warn if a password would be sent to a remote host without TLS.
 func (c *connector) warnPlaintext(warn func(problem string)) {
 	if config := c.config(); config.Password != "" && config.TLSConfig == nil {
 		backendurl.WarnPlaintext(warn, c.service().Servers, "sslmode=verify-full")
 	}
 }
+
+// tooManyConnections is the SQLSTATE code for the connection limits of the server, a database and a role.
+const tooManyConnections = "53300"
 
 // notAuthorized is the SQLSTATE code for a login that fails for a reason other than its password.
 const notAuthorized = "28000"

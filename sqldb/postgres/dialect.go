@@ -1,12 +1,12 @@
-// Package postgres provides distributed locks and leader election on a PostgreSQL table. See package [sqldb] for
-// the guarantees.
+// Package postgres provides distributed locks and the other recipes on PostgreSQL. [DialRecipes] returns a client for
+// every recipe, and [Dial] one for mutexes and elections. See package [sqldb] for the guarantees.
 //
 // Releases are announced with NOTIFY. To receive them, a client opens a dedicated LISTEN connection while it has
 // waiters, and keeps it for 5 s afterward. That connection must not go through a transaction-mode pooler. [Dial]
 // listens by default, whereas [Open] listens only if Options.ListenURL is set. Without a listener, waiters poll.
 //
 // The database user needs the SELECT, INSERT and UPDATE privileges on the table, and CREATE on the schema for
-// [Migrate]. Pruning also needs DELETE.
+// [Migrate]. Pruning also needs DELETE. docs/reference/stores/postgresql.md lists the privileges for the other recipes.
 package postgres
 
 import (
@@ -45,28 +45,30 @@ var columns = `COALESCE(id, '') AS id, COALESCE(token, 0) AS token, LEFT(COALESC
 // time at which the transaction started.
 func dialect() sqldb.Dialect {
 	return sqldb.Dialect{
-		Engine:      "postgres",
-		DDL:         ddl,
-		Create:      create,
-		Acquire:     acquire,
-		Renew:       renew,
-		Release:     release,
-		Queried:     true,
-		Get:         func(table string) string { return list(table, "name = $1") },
-		List:        func(table string) string { return list(table, "name >= $1 AND starts_with(name, $1)") + byName },
-		Guard:       guard,
-		Index:       index,
-		Indexed:     indexed,
-		HeldIndex:   heldIndex,
-		HeldIndexed: heldIndexed,
-		Prunable:    prunable,
-		Delete:      deleteUnused,
-		Trigger:     trigger,
-		ReadOnly:    readOnly,
-		Conflict:    conflict,
-		Classify:    classify,
-		Blockers:    "LOCK TABLE, VACUUM FULL and CLUSTER block it: exclude the table, or keep locks in another database",
-		Prompt:      true,
+		Engine:        "postgres",
+		DDL:           ddl,
+		Create:        create,
+		Acquire:       acquire,
+		Renew:         renew,
+		NeverShortens: true,
+		Release:       release,
+		Queried:       true,
+		Get:           func(table string) string { return list(table, "name = $1") },
+		List:          func(table string) string { return list(table, "name >= $1 AND starts_with(name, $1)") + byName },
+		Guard:         guard,
+		GuardEntry:    guardEntry,
+		Index:         index,
+		Indexed:       indexed,
+		HeldIndex:     heldIndex,
+		HeldIndexed:   heldIndexed,
+		Prunable:      prunable,
+		Delete:        deleteUnused,
+		Trigger:       trigger,
+		ReadOnly:      readOnly,
+		Conflict:      conflict,
+		Classify:      classify,
+		Blockers:      "LOCK TABLE, VACUUM FULL and CLUSTER block it: exclude the table, or keep locks in another database",
+		Prompt:        true,
 	}
 }
 
@@ -130,7 +132,7 @@ func plainAcquire(table string) string {
 		token = CASE WHEN l.id = excluded.id AND l.token > 0 THEN l.token ELSE GREATEST(l.token + 1, excluded.token) END,
 		locked_by = CASE WHEN l.id = excluded.id THEN l.locked_by ELSE excluded.locked_by END,
 		locked_at = CASE WHEN l.id = excluded.id THEN l.locked_at ELSE clock_timestamp() END,
-		expires_at = clock_timestamp() + $4::bigint` + micros + `
+		expires_at = GREATEST(CASE WHEN l.id = excluded.id THEN l.expires_at END, clock_timestamp() + $4::bigint` + micros + `)
 	WHERE l.id = excluded.id OR l.id = '' OR l.id IS NULL OR l.expires_at <= clock_timestamp()
 	RETURNING {columns}
 )
@@ -149,7 +151,7 @@ func acquire(table string) string {
 
 // renew returns the renewal statement. A delayed renewal does not overwrite a newer value; see driver.Supersedes.
 func renew(table string) string {
-	return fmt.Sprintf(`UPDATE %s SET expires_at = clock_timestamp() + $1::bigint`+micros+`,
+	return fmt.Sprintf(`UPDATE %s SET expires_at = GREATEST(expires_at, clock_timestamp() + $1::bigint`+micros+`),
 	locked_by = CASE WHEN starts_with(locked_by, '`+driver.RevisionPrefix+`') AND locked_by COLLATE "C" > $2 THEN locked_by ELSE $2 END
 WHERE name = $3 AND id = $4 AND token = $5 RETURNING 1`, table)
 }
@@ -248,6 +250,8 @@ func classify(err error) error {
 		return invalid("create the table with Migrate")
 	case code == "42703": // no such column
 		return invalid("the table is not a lock table: set table= (Options.Table) to a different name, and Dial or Migrate will create it")
+	case code == "42P10": // no key for ON CONFLICT
+		return invalid("the lock table needs a primary key on the column name")
 	case code == "3D000":
 		return invalid("create the database, or specify a different one in the URL")
 	case code == "3F000":

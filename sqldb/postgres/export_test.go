@@ -1,5 +1,14 @@
 package postgres
 
+import (
+	"context"
+	"database/sql"
+	"io"
+
+	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/sqldb"
+)
+
 // KeepsParameter reports whether a URL parameter is passed on unchanged.
 func KeepsParameter(name string) bool {
 	params, err := vocabulary.Translate(name + "=1")
@@ -11,3 +20,14 @@ var PgxSupports = pgxSupports
 
 // Dialect exports dialect.
 var Dialect = dialect
+
+// Backend returns the backend of a client from DialRecipes, without contacting the server.
+func Backend(url, table string) (b txstore.Backend, err error) {
+	_, err = dial(context.Background(), url, &Options{Options: sqldb.Options{Table: table}},
+		func(db *sql.DB, o Options, listen connectFunc, owned bool) (io.Closer, error) {
+			b, err = newBackend(db, o, listen, owned)
+			return b.Leaser, err
+		},
+		func(context.Context, *sql.DB, *sqldb.Options) error { return nil })
+	return b, err
+}

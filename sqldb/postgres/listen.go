@@ -2,11 +2,15 @@ package postgres
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/lockctl/lockctl/internal/txstore"
 )
 
 // A listeningStore is a store that implements driver.ReleaseWatcher.
@@ -17,7 +21,37 @@ type listeningStore struct {
 
 // Releases implements driver.ReleaseWatcher.
 func (s *listeningStore) Releases(ctx context.Context, name string) (<-chan struct{}, error) {
-	return s.listener.watch(ctx, name)
+	released := make(chan struct{}, 1)
+	w := &watcher{subject: subject{s.listener.releases, name}, end: func() { close(released) }, notify: func(string) {
+		select {
+		case released <- struct{}{}:
+		default:
+		}
+	}}
+	if _, err := s.listener.watch(ctx, w); err != nil {
+		return nil, err
+	}
+	return released, nil
+}
+
+// Listen implements txstore.Notifier.
+func (l *listener) Listen(ctx context.Context, topic string, ready func(), deliver func(txstore.Hint)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	lc, err := l.watch(ctx, &watcher{
+		subject: subject{l.hints, hex.EncodeToString([]byte(topic))},
+		notify:  func(hint string) { deliver(txstore.Hint(hint)) }, end: cancel,
+	})
+	if err != nil {
+		return err
+	}
+	select {
+	case <-lc.notified:
+		ready()
+		<-ctx.Done()
+	case <-ctx.Done():
+	}
+	return ctx.Err()
 }
 
 // Close implements driver.Leaser.
@@ -32,8 +66,12 @@ const idleTimeout = 5 * time.Second
 
 // A listener maintains one LISTEN connection while it has watchers, and for idleTimeout afterward.
 type listener struct {
-	connect connectFunc
-	channel string
+	connect  connectFunc
+	releases string // the channel for released leases
+	hints    string // the channel for hints, or ""
+	// ping sends an empty hint over another connection. It is set if hints is. A transaction-mode pooler accepts LISTEN but
+	// delivers nothing, so hints are relied on only once a notification has arrived.
+	ping func(ctx context.Context)
 
 	mu     sync.Mutex
 	conn   *listenConn // nil if there is no connection
@@ -47,21 +85,32 @@ type listenConn struct {
 	ready chan struct{} // closed once LISTEN has succeeded or failed
 	err   error         // the failure, if any; valid after ready is closed
 
+	notified chan struct{} // closed at the first notification
+
 	// Guarded by listener.mu.
-	watchers map[string]map[chan struct{}]struct{} // by lock name; nil after the connection has ended
-	refs     int                                   // number of watchers
-	idle     *time.Timer                           // reset whenever the last watcher leaves; initially nil
+	watchers map[subject]map[*watcher]struct{} // nil after the connection has ended
+	refs     int                               // number of watchers
+	idle     *time.Timer                       // reset whenever the last watcher leaves; initially nil
 }
 
-func newListener(connect connectFunc, channel string) *listener {
-	return &listener{connect: connect, channel: channel}
+// A subject selects notifications: those about a lock's name or a topic, on a channel.
+type subject struct{ channel, name string }
+
+// A watcher receives notifications. Its functions are called with listener.mu held.
+type watcher struct {
+	subject
+	notify func(hint string)
+	end    func() // called once, after the last notification
+}
+
+func newListener(connect connectFunc, releases string) *listener {
+	return &listener{connect: connect, releases: releases}
 }
 
 var errListenerClosed = errors.New("listener closed")
 
-// watch returns a channel that receives the named lock's releases. The channel is closed when ctx is done or the
-// connection ends.
-func (l *listener) watch(ctx context.Context, name string) (<-chan struct{}, error) {
+// watch adds w until ctx is done or the connection ends. It returns once the connection is listening.
+func (l *listener) watch(ctx context.Context, w *watcher) (*listenConn, error) {
 	l.mu.Lock()
 	if l.closed {
 		l.mu.Unlock()
@@ -71,32 +120,31 @@ func (l *listener) watch(ctx context.Context, name string) (<-chan struct{}, err
 	if lc == nil {
 		lc = l.start()
 	}
-	c := make(chan struct{}, 1)
-	if lc.watchers[name] == nil {
-		lc.watchers[name] = map[chan struct{}]struct{}{}
+	if lc.watchers[w.subject] == nil {
+		lc.watchers[w.subject] = map[*watcher]struct{}{}
 	}
-	lc.watchers[name][c] = struct{}{}
+	lc.watchers[w.subject][w] = struct{}{}
 	lc.refs++
 	l.mu.Unlock()
 
-	context.AfterFunc(ctx, func() { l.unwatch(lc, name, c) })
+	context.AfterFunc(ctx, func() { l.unwatch(lc, w) })
 	select {
 	case <-lc.ready:
-		return c, lc.err
+		return lc, lc.err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
 // unwatch removes a watcher. After the last one, it starts the idle timer.
-func (l *listener) unwatch(lc *listenConn, name string, c chan struct{}) {
+func (l *listener) unwatch(lc *listenConn, w *watcher) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, ok := lc.watchers[name][c]; ok {
-		if delete(lc.watchers[name], c); len(lc.watchers[name]) == 0 {
-			delete(lc.watchers, name)
+	if _, ok := lc.watchers[w.subject][w]; ok {
+		if delete(lc.watchers[w.subject], w); len(lc.watchers[w.subject]) == 0 {
+			delete(lc.watchers, w.subject)
 		}
-		close(c)
+		w.end()
 	}
 	if lc.refs--; lc.refs > 0 {
 		return
@@ -124,16 +172,16 @@ func (l *listener) closeIfIdle(lc *listenConn) {
 // start opens a connection in the background. The caller must hold l.mu.
 func (l *listener) start() *listenConn {
 	ctx, stop := context.WithCancel(context.Background())
-	lc := &listenConn{stop: stop, ready: make(chan struct{}), watchers: map[string]map[chan struct{}]struct{}{}}
+	lc := &listenConn{stop: stop, ready: make(chan struct{}), notified: make(chan struct{}), watchers: map[subject]map[*watcher]struct{}{}}
 	l.conn = lc
 	l.wg.Go(func() {
 		defer stop()
 		err := l.run(ctx, lc)
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		for _, channels := range lc.watchers {
-			for c := range channels {
-				close(c)
+		for _, watchers := range lc.watchers {
+			for w := range watchers {
+				w.end()
 			}
 		}
 		lc.watchers = nil
@@ -161,21 +209,32 @@ func (l *listener) run(ctx context.Context, lc *listenConn) error {
 		defer cancel()
 		_ = conn.Close(ctx) // the socket is closed even if Close fails
 	}()
-	if _, err := conn.Exec(ctx, "LISTEN "+pgx.Identifier{l.channel}.Sanitize()); err != nil {
+	listen := "LISTEN " + pgx.Identifier{l.releases}.Sanitize()
+	if l.hints != "" {
+		listen += "; LISTEN " + pgx.Identifier{l.hints}.Sanitize()
+	}
+	if _, err := conn.Exec(ctx, listen); err != nil {
 		return err
 	}
 	close(lc.ready)
-	for {
+	if l.ping != nil {
+		l.ping(ctx)
+	}
+	for first := true; ; first = false {
 		n, err := conn.WaitForNotification(ctx)
 		if err != nil {
 			return err
 		}
+		if first {
+			close(lc.notified)
+		}
+		hint, name := "", n.Payload
+		if n.Channel == l.hints {
+			hint, name, _ = strings.Cut(n.Payload, " ")
+		}
 		l.mu.Lock()
-		for c := range lc.watchers[n.Payload] {
-			select {
-			case c <- struct{}{}:
-			default:
-			}
+		for w := range lc.watchers[subject{n.Channel, name}] {
+			w.notify(hint)
 		}
 		l.mu.Unlock()
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"io"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/sparepool"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
@@ -30,6 +32,21 @@ func (o *Options) common() *sqldb.Options {
 		return nil
 	}
 	return &o.Options
+}
+
+func (o *Options) orDefaults() Options {
+	if o == nil {
+		return Options{}
+	}
+	return *o
+}
+
+// listenFunc returns the function that connects to ListenURL, or nil.
+func (o *Options) listenFunc() connectFunc {
+	if o.ListenURL == "" {
+		return nil
+	}
+	return func(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, o.ListenURL) }
 }
 
 // Migrate creates the lock table if it does not exist, and tries to add the indexes that older tables lack.
@@ -54,23 +71,12 @@ func DDL(table string) string { return ddl(table)[0] }
 // Open sends no requests and does not create the table; see [Migrate]. It returns [recipes.ErrInvalid] if the
 // options are invalid.
 func Open(db *sql.DB, opts *Options) (*recipes.LeaseClient, error) {
-	var o Options
-	if opts != nil {
-		o = *opts
-	}
-	var listen connectFunc
-	if o.ListenURL != "" {
-		listen = connectTo(o.ListenURL)
-	}
-	return open(db, o, listen, false)
+	o := opts.orDefaults()
+	return open(db, o, o.listenFunc(), false)
 }
 
 // A connectFunc opens a connection.
 type connectFunc func(ctx context.Context) (*pgx.Conn, error)
-
-func connectTo(url string) connectFunc {
-	return func(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, url) }
-}
 
 // open returns a client. If listen is nil, its waiters poll.
 func open(db *sql.DB, o Options, listen connectFunc, owned bool) (*recipes.LeaseClient, error) {
@@ -84,15 +90,23 @@ func open(db *sql.DB, o Options, listen connectFunc, owned bool) (*recipes.Lease
 		releases = newListener(listen, channel(table))
 		d.Demoted = releases.reset
 	}
-	store, err := newStore(db, d, &o.Options, owned)
+	leaser, err := newLeaser(db, d, &o.Options, releases, owned)
 	if err != nil {
 		return nil, err
 	}
-	var leaser driver.Leaser = store
-	if releases != nil {
-		leaser = &listeningStore{store, releases}
-	}
 	return recipes.NewLeaseClient(leaser, &o.Lease)
+}
+
+// newLeaser returns the leaser for a table. releases may be nil.
+func newLeaser(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, releases *listener, owned bool) (driver.Leaser, error) {
+	store, err := newStore(db, d, o, owned)
+	switch {
+	case err != nil:
+		return nil, err
+	case releases == nil:
+		return store, nil
+	}
+	return &listeningStore{store, releases}, nil
 }
 
 // A store falls back to plainAcquire if the user is not allowed to call set_config.
@@ -135,45 +149,42 @@ func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duratio
 // Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if access is denied,
 // and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
-	var o Options
-	if opts != nil {
-		o = *opts
-	}
+	return dial(ctx, rawURL, opts, open, prepare)
+}
+
+// dial opens a pool for a URL, calls prepare, which sends the first requests, and returns a client that owns the pool.
+func dial[C io.Closer](
+	ctx context.Context, rawURL string, opts *Options,
+	open func(db *sql.DB, o Options, listen connectFunc, owned bool) (C, error),
+	prepare func(context.Context, *sql.DB, *sqldb.Options) error,
+) (none C, err error) {
+	o := opts.orDefaults()
 	source, common, err := sqldb.ReadURL(rawURL, &o.Options, "postgres", "postgresql")
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	o.Options = *common
 	connector, err := newConnector(source, &o.Options)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	connector.warnPlaintext(o.Warn)
-	listen := connector.connect
-	switch {
-	case o.ListenURL != "":
-		listen = connectTo(o.ListenURL)
-	case !connector.listen:
-		listen = nil
+	listen := o.listenFunc()
+	if listen == nil && connector.listen {
+		listen = connector.connect
 	}
-	db := connector.open()
-	sqldb.Bound(db)
-	client, err := open(db, o, listen, true)
-	if err != nil {
-		return nil, oneline.Join(err, db.Close())
-	}
-	err = connector.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		if o.Table != common.Table { // the schema parameter qualified it
-			if err := checkSchemaParameter(ctx, db, &o.Options); err != nil {
-				return connector.explainError(err)
+	openPool := func() (*sql.DB, error) { return connector.open(), nil }
+	connect := func(db *sql.DB) error {
+		return connector.tls.Explain(connector.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
+			if o.Table != common.Table { // the schema parameter qualified it
+				if err := checkSchemaParameter(ctx, db, &o.Options); err != nil {
+					return connector.explainError(err)
+				}
 			}
-		}
-		return connector.explainError(prepare(ctx, db, &o.Options))
-	})
-	if err != nil {
-		return nil, oneline.Join(connector.tls.Explain(err), client.Close())
+			return connector.explainError(prepare(ctx, db, &o.Options))
+		}))
 	}
-	return client, nil
+	return sparepool.Dial(ctx, openPool, connect, func(db *sql.DB, owned bool) (C, error) { return open(db, o, listen, owned) })
 }
 
 // Connect opens a connection pool in the same way as [Dial], for use with tables other than the lock table. It
@@ -189,17 +200,9 @@ func Connect(ctx context.Context, source *sqldb.Source, opts *sqldb.Options) (*s
 	}
 	connector.warnPlaintext(o.Warn)
 	db := connector.open()
-	sqldb.Bound(db)
 	db.SetConnMaxLifetime(time.Minute) // after a failover, new connections find the new primary
-	err = connector.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		err := oneline.Error(db.PingContext(ctx))
-		if err == nil {
-			return nil
-		}
-		return connector.explainError(Fault(err))
-	})
-	if err != nil {
-		return nil, oneline.Join(connector.tls.Explain(err), db.Close())
+	if err := connector.ping(ctx, db, connector.service(), o.Lease.Client.ConnectTimeout); err != nil {
+		return nil, oneline.Join(err, db.Close())
 	}
 	return db, nil
 }
@@ -215,6 +218,9 @@ func Fault(err error) error { return sqldb.Fault(cmp.Or(classify(err), err)) }
 // if another client has acquired the lock since the transaction's first statement. When you retry the transaction,
 // Guard returns ErrLost. If the lock was only released in that time, Guard returns nil and still blocks other
 // clients.
+//
+// For a hold from [DialRecipes] or [OpenRecipes], the serialization error also occurs if a waiter has arrived in that
+// time. Until tx ends, Unlock waits and no further reader or semaphore holder is admitted.
 //
 // Rolling back to a savepoint undoes any Guard call made after that savepoint.
 //

@@ -25,6 +25,7 @@ type target struct {
 	source *sqldb.Source
 	params backendurl.Params // for pgx and the server
 	listen bool
+	pooled bool               // the URL has pgbouncer=true
 	tls    tlsconfig.Settings // pgx applies the level and the files, which are also in params
 	// needsTLS specifies that the URL requires TLS in a way that libpq would not ignore on a Unix socket.
 	needsTLS bool
@@ -46,6 +47,7 @@ func parseTarget(source *sqldb.Source, locks *sqldb.Options) (t target, err erro
 	if err != nil {
 		return t, err
 	}
+	t.pooled = pooled
 	if t.listen, err = t.takeBool("listen", !pooled); err != nil {
 		return t, err
 	}

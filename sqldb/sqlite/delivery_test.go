@@ -18,7 +18,7 @@ func TestDelivery(t *testing.T) {
 	dir := t.TempDir()
 	delivery.RunLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {
 		options := &sqldb.Options{Lease: o.Lease()}
-		source, err := newFileSource(filepath.Join(dir, o.Namespace+".db"), options)
+		source, err := newFileSource(filepath.Join(dir, o.Namespace+".db"), leaseProfile(), options)
 		require.NoError(t, err)
 		var leaser driver.Leaser = store{source}
 		if o.Gate != nil {

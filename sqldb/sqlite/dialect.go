@@ -35,28 +35,35 @@ func nowPlus(parameter string) string {
 	return `strftime('%Y-%m-%d %H:%M:%f', 'now', printf('+%.3f seconds', ` + parameter + ` / 1000000.0))`
 }
 
+// extended returns an expression for the later of a row's expiry and the given time. It ignores a malformed expiry.
+func extended(expiry, until string) string {
+	return fmt.Sprintf("CASE WHEN %[1]s > %[2]s AND julianday(%[1]s) IS NOT NULL THEN %[1]s ELSE %[2]s END", expiry, until)
+}
+
 // dialect returns the dialect for SQLite 3.35 or later.
 func dialect() sqldb.Dialect {
 	return sqldb.Dialect{
-		Engine:       engine,
-		DDL:          ddl,
-		Held:         held,
-		Prepare:      prepare,
-		Acquire:      func(table string) string { return fmt.Sprintf("SELECT %s FROM %s WHERE name = ?", columns, table) },
-		Renew:        renew,
-		Release:      release,
-		Queried:      true,
-		Get:          func(table string) string { return list(table, "name = ?") },
-		List:         func(table string) string { return list(table, "substr(name, 1, length(?1)) = ?1") },
-		Guard:        guard,
-		HeldIndex:    heldIndex,
-		HeldIndexed:  heldIndexed,
-		Prunable:     prunable,
-		Delete:       deleteUnused,
-		Trigger:      trigger,
-		SingleWriter: true,
-		Classify:     classify,
-		Blockers:     blockers,
+		Engine:        engine,
+		DDL:           ddl,
+		Held:          held,
+		Prepare:       prepare,
+		Acquire:       func(table string) string { return fmt.Sprintf("SELECT %s FROM %s WHERE name = ?", columns, table) },
+		Renew:         renew,
+		NeverShortens: true,
+		Release:       release,
+		Queried:       true,
+		Get:           func(table string) string { return list(table, "name = ?") },
+		List:          func(table string) string { return list(table, "substr(name, 1, length(?1)) = ?1") },
+		Guard:         guard,
+		GuardEntry:    guardEntry,
+		HeldIndex:     heldIndex,
+		HeldIndexed:   heldIndexed,
+		Prunable:      prunable,
+		Delete:        deleteUnused,
+		Trigger:       trigger,
+		SingleWriter:  true,
+		Classify:      classify,
+		Blockers:      blockers,
 	}
 }
 
@@ -118,7 +125,7 @@ ON CONFLICT (name) DO UPDATE SET
 	token = CASE WHEN l.id = excluded.id AND typeof(l.token) = 'integer' AND l.token > 0 THEN l.token ELSE {next} END,
 	locked_by = CASE WHEN l.id = excluded.id THEN l.locked_by ELSE excluded.locked_by END,
 	locked_at = CASE WHEN l.id = excluded.id THEN l.locked_at ELSE {now} END,
-	expires_at = {later}
+	expires_at = CASE WHEN l.id = excluded.id THEN ` + extended("l.expires_at", "{later}") + ` ELSE {later} END
 WHERE l.id = excluded.id OR l.id = '' OR l.id IS NULL OR l.expires_at <= {now}`)
 }
 
@@ -126,7 +133,7 @@ WHERE l.id = excluded.id OR l.id = '' OR l.id IS NULL OR l.expires_at <= {now}`)
 func renew(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET expires_at = %s,
 	locked_by = CASE WHEN instr(locked_by, '`+driver.RevisionPrefix+`') = 1 AND locked_by > ?2 THEN locked_by ELSE ?2 END
-WHERE name = ?3 AND id = ?4 AND token = ?5 RETURNING 1`, table, nowPlus("?1"))
+WHERE name = ?3 AND id = ?4 AND token = ?5 RETURNING 1`, table, extended("expires_at", nowPlus("?1")))
 }
 
 func release(table string) string {
@@ -143,6 +150,12 @@ func guard(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET token = token WHERE name = ? AND id = ? AND token = ? RETURNING 1`, table)
 }
 
+// guardEntry is like guard, for a hold in a queue.
+func guardEntry(table string) string {
+	return fmt.Sprintf(`UPDATE %[1]s SET token = token
+WHERE name = ? AND id = (SELECT lease FROM %[1]s_entries WHERE session = ? AND id = ? AND lease <> '') RETURNING 1`, table)
+}
+
 const blockers = "any write transaction or VACUUM in the same file blocks it: keep locks in a separate file"
 
 // SQLite's result codes. An extended code has its primary code in the low byte.
@@ -150,26 +163,37 @@ const (
 	codeBusy              = 5
 	codeReadOnly          = 8
 	codeReadOnlyDirectory = codeReadOnly | 6<<8
+	codeFull              = 13
 )
 
-func classify(err error) error {
+// resultCode returns the extended result code of an error from SQLite, or 0.
+func resultCode(err error) int {
 	if coded := interface{ Code() int }(nil); errors.As(err, &coded) {
-		switch code := coded.Code(); {
-		case code == codeReadOnly, code == codeReadOnlyDirectory: // the other extended codes can be temporary
-			return reach.Denied(err, fmt.Sprintf("%v: locking requires write permission on the file and its directory", err))
-		case code&0xff == codeBusy:
-			return fmt.Errorf("the write was blocked (%s): %w", blockers, err)
-		}
+		return coded.Code()
+	}
+	return 0
+}
+
+var errLastToken = fmt.Errorf("%w: the fencing token in the lock's row has reached its maximum: delete that row", recipes.ErrInvalid)
+
+func classify(err error) error {
+	switch code := resultCode(err); {
+	case code == codeReadOnly, code == codeReadOnlyDirectory: // the other extended codes can be temporary
+		return reach.Denied(err, fmt.Sprintf("%v: locking requires write permission on the file and its directory", err))
+	case code&0xff == codeBusy:
+		return fmt.Errorf("the write was blocked (%s): %w", blockers, err)
 	}
 	switch text := err.Error(); {
 	case strings.Contains(text, "no such table"):
 		return noStoreError(fmt.Sprintf("%v: %v: create the table with Migrate", recipes.ErrInvalid, err), recipes.ErrInvalid, err)
+	case strings.Contains(text, "ON CONFLICT clause does not match"):
+		return fmt.Errorf("%w: %w: the lock table needs a primary key on the column name", recipes.ErrInvalid, err)
 	case strings.Contains(text, "no such column"):
 		return fmt.Errorf("%w: %w: the table is not a lock table: set table= (Options.Table) to a different name, and Dial or Migrate will create it",
 			recipes.ErrInvalid, err)
 	}
 	if strings.Contains(err.Error(), "integer overflow") {
-		return fmt.Errorf("%w: the fencing token in the lock's row has reached its maximum: delete that row", recipes.ErrInvalid)
+		return errLastToken
 	}
 	return nil
 }

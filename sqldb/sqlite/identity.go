@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
 )
 
@@ -58,8 +59,8 @@ func (id identity) matches(current identity) bool {
 	return id.database == current.database && (id.wal == "" || id.wal == current.wal)
 }
 
-// suffix returns the suffix for lease IDs. It lets Renew, and Guard, which has no access to the client, determine in
-// which files a lease was acquired. The generation differs even if the file system reuses the inodes.
+// suffix returns the suffix for lease IDs, which sessions also store. It lets Renew, and Guard, which has no access to the
+// client, determine in which files a lock was acquired. The generation differs even if the file system reuses the inodes.
 func (id identity) suffix(generation int) string {
 	return fmt.Sprintf(":%s.%s.%d", id.database, id.wal, generation)
 }
@@ -74,6 +75,17 @@ func identityOf(leaseID string) (identity, bool) {
 	return identity{parts[0], parts[1]}, true
 }
 
+// acquiredIn reports whether a lease was acquired in the files with the given suffix. For a detached lease, only the
+// database file counts, because SQLite deletes the WAL when the last process closes it.
+func acquiredIn(l driver.Lease, suffix string) bool {
+	if !l.Detached || suffix == "" {
+		return strings.HasSuffix(l.ID, suffix)
+	}
+	then, _ := identityOf(l.ID)
+	now, _ := identityOf(suffix)
+	return then.database == now.database
+}
+
 // schemaOf returns the name of the attached database that contains the table.
 func schemaOf(o *sqldb.Options) string {
 	table, _ := o.TableName() // an invalid name is reported where it is used
@@ -84,8 +96,8 @@ func schemaOf(o *sqldb.Options) string {
 }
 
 // scanRow is QueryRow for a sqldb.Tx. It leaves the destination unchanged if there is no row.
-func scanRow(ctx context.Context, conn sqldb.Tx, query string, into any) error {
-	rows, err := conn.QueryContext(ctx, query)
+func scanRow(ctx context.Context, conn sqldb.Tx, query string, into any, args ...any) error {
+	rows, err := conn.QueryContext(ctx, query, args...)
 	if err != nil {
 		return err
 	}

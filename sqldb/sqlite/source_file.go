@@ -28,9 +28,24 @@ const (
 
 var errNoFile = errors.New("the file does not exist")
 
-// A fileSource is the source of a client that Dial created. It reopens the path when the file there changes.
+// A profile has what differs between the clients of Dial and DialRecipes.
+type profile struct {
+	dialect sqldb.Dialect
+	pool    func(file, parameters string) (*sql.DB, error)
+	prepare func(context.Context, *sql.DB, *sqldb.Options) error // creates the missing tables
+}
+
+// leaseProfile is the profile of a client from Dial.
+func leaseProfile() profile {
+	return profile{dialect: dialect(), pool: sqlitefile.DB, prepare: func(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
+		return sqldb.Prepare(ctx, db, dialect(), o)
+	}}
+}
+
+// A fileSource is the source of a client that was dialed. It reopens the path when the file there changes.
 type fileSource struct {
 	path    string
+	profile profile
 	options *sqldb.Options
 
 	requests chan struct{} // a semaphore with one slot per request in flight
@@ -40,7 +55,7 @@ type fileSource struct {
 	mu         chan struct{} // a cancelable mutex that guards the fields below
 	file       *openFile     // nil if no file is open
 	generation int           // number of files opened so far
-	lastExpiry time.Time     // when the last lease expires
+	lastExpiry time.Time     // when the last lease or session expires
 	closed     bool
 }
 
@@ -55,7 +70,7 @@ type openFile struct {
 }
 
 // newFileSource returns a source that opens the file on first use.
-func newFileSource(file string, o *sqldb.Options) (*fileSource, error) {
+func newFileSource(file string, p profile, o *sqldb.Options) (*fileSource, error) {
 	if _, err := o.TableName(); err != nil {
 		return nil, err
 	}
@@ -64,7 +79,7 @@ func newFileSource(file string, o *sqldb.Options) (*fileSource, error) {
 		return nil, sqldb.Fault(err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	d := &fileSource{path: path, options: o, requests: make(chan struct{}, maxRequests), mu: make(chan struct{}, 1), stop: stop}
+	d := &fileSource{path: path, profile: p, options: o, requests: make(chan struct{}, maxRequests), mu: make(chan struct{}, 1), stop: stop}
 	d.sweeper.Go(func() { d.sweep(ctx) })
 	return d, nil
 }
@@ -153,7 +168,7 @@ func checkNotDirectory(path string) error {
 	return nil
 }
 
-// open opens the path. Unless Options.Existing is set, it creates the file and the table.
+// open opens the path. Unless Options.Existing is set, it creates the file and the tables.
 func (d *fileSource) open(ctx context.Context) (*openFile, error) {
 	if err := cmp.Or(checkNotDirectory(d.path), sqlitefile.CheckWritable(d.path)); err != nil {
 		return nil, err
@@ -167,11 +182,11 @@ func (d *fileSource) open(ctx context.Context) (*openFile, error) {
 	if err != nil {
 		return nil, oneline.Join(err, anchor.Close())
 	}
-	db, err := sqlitefile.DB(d.path, "mode=rw")
+	db, err := d.profile.pool(d.path, "mode=rw")
 	if err != nil {
 		return nil, oneline.Join(err, anchor.Close())
 	}
-	table, err := sqldb.NewStore(db, dialect(), d.options, true)
+	table, err := sqldb.NewStore(db, d.profile.dialect, d.options, true)
 	if err != nil {
 		return nil, oneline.Join(err, db.Close(), anchor.Close())
 	}
@@ -187,7 +202,7 @@ func (d *fileSource) attach(ctx context.Context, anchor *sql.DB) (id identity, e
 			return id, err
 		}
 		defer func() { _ = setup.Close() }() // closing after the anchor has connected avoids a checkpoint
-		if err := sqldb.Prepare(ctx, setup, dialect(), d.options); err != nil {
+		if err := d.profile.prepare(ctx, setup, d.options); err != nil {
 			return id, err
 		}
 	}

@@ -25,6 +25,7 @@ type poolSource struct {
 	db     *sql.DB
 	table  *sqldb.Store
 	schema string
+	owned  bool
 
 	first atomic.Pointer[pooledFile] // the file at the time of the first request
 	stale atomic.Bool
@@ -36,9 +37,9 @@ type pooledFile struct {
 	id   identity
 }
 
-func newPoolSource(db *sql.DB, o *sqldb.Options) (b *poolSource, err error) {
-	b = &poolSource{db: db, schema: schemaOf(o)}
-	d := dialect()
+// newPoolSource returns a source that uses db. If owned is true, closing the source closes db.
+func newPoolSource(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, owned bool) (b *poolSource, err error) {
+	b = &poolSource{db: db, schema: schemaOf(o), owned: owned}
 	d.Check = b.check
 	b.table, err = sqldb.NewStore(db, d, o, false)
 	return b, err
@@ -102,8 +103,13 @@ func (b *poolSource) check(ctx context.Context, conn *sql.Conn) error {
 // PoolSize implements driver.Pooled. More connections would only lengthen the queue of writes ahead of a renewal.
 func (b *poolSource) PoolSize() int { return min(cmp.Or(b.table.PoolSize(), maxRequests), maxRequests) }
 
-// Close leaves the pool open.
-func (*poolSource) Close() error { return nil }
+// Close leaves the application's pool open.
+func (b *poolSource) Close() error {
+	if b.owned {
+		return b.db.Close()
+	}
+	return nil
+}
 
 // localPath is like pathOf, but returns "" if the path is not in the local file system, as with a SQLite VFS.
 func localPath(ctx context.Context, conn sqldb.Tx, schema string) (string, error) {

@@ -1,9 +1,12 @@
-// Package sqlite provides locks and leader election for processes that share a SQLite file on one machine. See
-// package [sqldb] for the guarantees.
+// Package sqlite provides every recipe for processes that share a SQLite file on one machine. It needs no server.
 //
-// Waiters poll. A request that finds the file locked waits for the database's busy_timeout and is then retried. An
-// application write transaction that lasts longer than a lock's TTL therefore causes that lock to be lost. Keep
-// locks in a separate file if you can.
+// [DialRecipes] and [OpenRecipes] return a client for FIFO locks, semaphores, elections, jobs, work queues and rate
+// limits. [Dial] and [Open] return a client that needs only one table, and supports only mutexes and elections. Both
+// kinds of client can use the same locks. See package [sqldb] for the guarantees.
+//
+// Waiters and watches poll. SQLite executes one write at a time, so an application write transaction in the same file
+// blocks every acquisition and renewal. If it lasts longer than the TTL, locks are lost. Keep locks in a separate file
+// if you can.
 package sqlite
 
 import (
@@ -52,7 +55,7 @@ func DDL(table string) string { return ddl(table)[0] }
 // If the file is deleted or replaced, holds are lost at their next renewal and later calls return ErrInvalid. To
 // recover, close db, then open a new database and a new client.
 func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
-	source, err := newPoolSource(db, opts)
+	source, err := newPoolSource(db, dialect(), opts, false)
 	if err != nil {
 		return nil, err
 	}
@@ -73,27 +76,16 @@ func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 // If the file is deleted or replaced, holds are lost at their next renewal, and the client switches to the new file
 // at the same path.
 func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.LeaseClient, error) {
-	u, o, err := sqldb.ParseURL(rawURL, opts, "sqlite")
-	if err != nil {
+	file, o, err := parseURL(rawURL, opts)
+	switch {
+	case err != nil:
 		return nil, err
-	}
-	file, err := sqlitefile.Name(u)
-	if err != nil {
-		return nil, err
-	}
-	if u.RawQuery != "" || u.User != nil {
-		return nil, &recipes.InvalidError{Field: "URL", Problem: "has an unknown parameter; valid parameters are ttl, poll and table"}
-	}
-	if o.Existing && file != sqlitefile.Memory {
+	case file == sqlitefile.Memory:
+		return openMemory(ctx, o)
+	case o.Existing:
 		return openExisting(ctx, file, o)
 	}
-	if file == sqlitefile.Memory {
-		if o.Warn != nil {
-			o.Warn("an in-memory database is private to one client, so its locks exclude no other process: name a file, as in sqlite:locks.db")
-		}
-		return openMemory(ctx, o)
-	}
-	source, err := newFileSource(file, o)
+	source, err := newFileSource(file, leaseProfile(), o)
 	if err != nil {
 		return nil, err
 	}
@@ -105,6 +97,24 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 		return nil, oneline.Join(fmt.Errorf("sqlite file %s: %w", file, sqldb.Fault(err)), client.Close())
 	}
 	return client, nil
+}
+
+// parseURL returns the file that a URL names, and a copy of opts with the URL's parameters.
+func parseURL(rawURL string, opts *sqldb.Options) (file string, o *sqldb.Options, err error) {
+	u, o, err := sqldb.ParseURL(rawURL, opts, "sqlite")
+	if err != nil {
+		return "", nil, err
+	}
+	if file, err = sqlitefile.Name(u); err != nil {
+		return "", nil, err
+	}
+	if u.RawQuery != "" || u.User != nil {
+		return "", nil, &recipes.InvalidError{Field: "URL", Problem: "has an unknown parameter; valid parameters are ttl, poll and table"}
+	}
+	if file == sqlitefile.Memory && o.Warn != nil {
+		o.Warn("an in-memory database is private to one client, so its locks exclude no other process: name a file, as in sqlite:locks.db")
+	}
+	return file, o, nil
 }
 
 // createParams are the parameters for connections that create the file. WAL mode persists in the file.
@@ -123,14 +133,23 @@ func newClient(s driver.Leaser, o *sqldb.Options) (*recipes.LeaseClient, error) 
 	return client, nil
 }
 
-// openMemory implements Dial for an in-memory database.
-func openMemory(ctx context.Context, o *sqldb.Options) (*recipes.LeaseClient, error) {
-	db, err := sqlitefile.DB(sqlitefile.Memory, createParams)
+// memoryPool uses open to create the pool of a new in-memory database.
+func memoryPool(open func(file, parameters string) (*sql.DB, error)) (*sql.DB, error) {
+	db, err := open(sqlitefile.Memory, createParams)
 	if err != nil {
 		return nil, err
 	}
 	db.SetMaxOpenConns(1) // each connection would get its own database
 	db.SetConnMaxIdleTime(0)
+	return db, nil
+}
+
+// openMemory implements Dial for an in-memory database.
+func openMemory(ctx context.Context, o *sqldb.Options) (*recipes.LeaseClient, error) {
+	db, err := memoryPool(sqlitefile.DB)
+	if err != nil {
+		return nil, err
+	}
 	client, err := sqldb.Open(db, dialect(), o, true)
 	if err != nil {
 		return nil, oneline.Join(err, db.Close())
@@ -139,55 +158,4 @@ func openMemory(ctx context.Context, o *sqldb.Options) (*recipes.LeaseClient, er
 		return nil, oneline.Join(fmt.Errorf("sqlite file %s: %w", sqlitefile.Memory, err), client.Close())
 	}
 	return client, nil
-}
-
-// Guard verifies within tx that hold still holds its lock, and prevents other clients from acquiring the lock until
-// tx ends. If the lock was released or has another holder, or if the file was deleted or replaced, Guard returns a
-// [*recipes.LostError], which matches [recipes.ErrLost]. The options must specify the same table as the client's.
-//
-// Guard also blocks the hold's own renewals, so call it immediately before Commit.
-func Guard(ctx context.Context, tx *sql.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
-	return GuardTx(ctx, tx, hold, opts)
-}
-
-// GuardTx is like [Guard], but accepts a transaction from a library built on database/sql, or an *sql.Conn on which
-// a transaction was started with BEGIN. It returns [recipes.ErrInvalid] if tx cannot be a transaction, such as an
-// *sql.DB.
-func GuardTx(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, opts *sqldb.Options) error {
-	guardErr := sqldb.GuardTx(ctx, tx, dialect(), opts, hold)
-	if errors.Is(guardErr, recipes.ErrInvalid) || errors.Is(guardErr, recipes.ErrLost) {
-		return guardErr
-	}
-	switch err := checkFile(ctx, tx, hold, schemaOf(opts)); { // a replaced file also explains a failed statement
-	case errors.Is(err, errReplaced):
-		return &recipes.LostError{Name: hold.Name(), Reason: recipes.LostSession, Err: err}
-	case err != nil && guardErr == nil:
-		return fmt.Errorf("guard %q: %w", hold.Name(), err)
-	}
-	return guardErr
-}
-
-// checkFile returns errReplaced if the files in which the hold was acquired are no longer at their path.
-func checkFile(ctx context.Context, tx sqldb.Tx, hold *recipes.Hold, schema string) error {
-	acquired, ok := identityOf(hold.SessionID())
-	if !ok {
-		return nil
-	}
-	if errors.Is(context.Cause(hold.Context()), errReplaced) {
-		return errReplaced
-	}
-	path, err := pathOf(ctx, tx, schema)
-	if err != nil {
-		return err
-	}
-	current, err := identify(path)
-	switch {
-	case err != nil:
-		return err
-	case !acquired.matches(current):
-		return errReplaced
-	case acquired.wal == "":
-		return checkConn(ctx, tx, schema, path)
-	}
-	return nil
 }

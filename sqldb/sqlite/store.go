@@ -3,7 +3,6 @@ package sqlite
 import (
 	"context"
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/reach"
@@ -26,6 +25,12 @@ type store struct{ source }
 // Engine implements driver.Leaser.
 func (store) Engine() string { return engine }
 
+// VariableTTL implements driver.VariableTTL.
+func (store) VariableTTL() bool { return true }
+
+// DetachesLeases implements driver.LeaseDetacher.
+func (store) DetachesLeases() bool { return true }
+
 // Acquire implements driver.Leaser.
 func (s store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (got driver.Lease, err error) {
 	err = s.use(ctx, ttl, true, func(table *sqldb.Store, suffix string) error {
@@ -39,7 +44,7 @@ func (s store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration
 // Renew implements driver.Leaser.
 func (s store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
 	err := s.use(ctx, ttl, false, func(table *sqldb.Store, suffix string) error {
-		if !strings.HasSuffix(l.ID, suffix) {
+		if !acquiredIn(l, suffix) {
 			return errReplaced // even if the row survived, another process may have held the lock since
 		}
 		return table.Renew(ctx, l, ttl)

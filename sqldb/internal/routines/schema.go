@@ -1,0 +1,52 @@
+package routines
+
+import (
+	"embed"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"strings"
+
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// Template concatenates the files in a driver's schema directory, with their macros.
+func Template(schema embed.FS) string {
+	files, _ := fs.Glob(schema, "schema/*.sql") // the pattern is valid
+	parts := make([]string, len(files))
+	for i, file := range files {
+		text, _ := schema.ReadFile(file) // embedded
+		parts[i] = string(text)
+	}
+	return strings.Join(parts, "\n")
+}
+
+// A Table is a table that the routines use.
+type Table struct {
+	Suffix  string // follows the lock table's name
+	Columns string // the names, in order and separated by commas
+}
+
+var (
+	createTable      = regexp.MustCompile(`(?s)CREATE TABLE IF NOT EXISTS \{table\}(\w+) \((.*?)\n\)`)
+	columnDefinition = regexp.MustCompile(`\n\t([a-z_]+) `)
+)
+
+// Tables returns the tables that a schema template creates. A driver must check the columns of those that already exist:
+// an application may well have a table such as app_sessions, from which the routines would delete rows.
+func Tables(template string) (tables []Table) {
+	for _, statement := range createTable.FindAllStringSubmatch(template, -1) {
+		var columns []string
+		for _, column := range columnDefinition.FindAllStringSubmatch(statement[2], -1) {
+			columns = append(columns, column[1])
+		}
+		tables = append(tables, Table{statement[1], strings.Join(columns, ",")})
+	}
+	return tables
+}
+
+// NameTaken returns the error for an existing table or sequence that has the name, but not the definition, of a needed one.
+func NameTaken(name string) error {
+	return fmt.Errorf("%w: %s already exists, but not as lockctl defines it: set table= (Options.Table) to a different name",
+		recipes.ErrInvalid, name)
+}

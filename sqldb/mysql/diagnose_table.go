@@ -1,0 +1,100 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
+)
+
+// checkTable checks the lock table and the user's privileges. The server checks privileges when it prepares a statement,
+// which covers roles and wildcards, and executes nothing.
+func (s *server) checkTable(ctx context.Context, o *sqldb.Options) {
+	var failure error
+	need := func(missing *[]string, privilege, table, statement string) {
+		prepared, err := s.db.PrepareContext(ctx, strings.ReplaceAll(statement, "{table}", table))
+		switch err = fault(err); {
+		case err == nil:
+			_ = prepared.Close() // the connection is closed soon in any case
+		case checkup.IsDenied(err):
+			*missing = append(*missing, privilege+" on "+table)
+		case !readOnly(err): // the server checks privileges first
+			failure = err
+		}
+	}
+	var required, optional []string
+	switch s.CheckTable(s.table, s.readTable(ctx, o), "grant the privileges that "+mysqlPage+" lists") {
+	case checkup.TableUnusable:
+		return
+	case checkup.TableMissing:
+		need(&required, "CREATE", s.table, "CREATE TABLE {table} (name INT)")
+	case checkup.TableReadable:
+		need(&required, "INSERT", s.table, "INSERT INTO {table} (name) SELECT '' FROM DUAL WHERE FALSE")
+		need(&required, "UPDATE", s.table, "UPDATE {table} SET id = '' WHERE FALSE")
+		// The catalog lists only the tables on which the user has a privilege.
+		if s.db.QueryRowContext(ctx, "SELECT 1 FROM information_schema.tables WHERE "+isTable(s.table+"_entries")).Scan(new(int)) == nil {
+			need(&optional, "DELETE", s.table+"_entries", "DELETE FROM {table} WHERE FALSE")
+		}
+		if checkup.IsDenied(prepareRecipes(ctx, s.db, o)) {
+			optional = append(optional, "EXECUTE")
+		}
+		s.checkEngine(ctx)
+	}
+	if failure != nil && len(required) == 0 {
+		s.Unknown(checkup.Permissions, failure, "")
+		return
+	}
+	s.CheckGrants(required, optional, checkup.LeasesOnly, mysqlPage)
+}
+
+// readTable returns an error unless the lock table is usable. A view is assumed to have a key.
+func (s *server) readTable(ctx context.Context, o *sqldb.Options) error {
+	if err := sqldb.Prepare(ctx, s.db, dialect(), o); err != nil {
+		return err
+	}
+	var keyed bool
+	err := s.db.QueryRowContext(ctx, fmt.Sprintf(`SELECT EXISTS (SELECT 1 FROM information_schema.tables WHERE %[1]s AND table_type = 'VIEW')
+		OR EXISTS (SELECT 1 FROM information_schema.statistics WHERE %[1]s AND non_unique = 0
+			GROUP BY index_name HAVING COUNT(*) = 1 AND MIN(column_name) = 'name')`, isTable(s.table))).Scan(&keyed)
+	return checkup.CheckKey(keyed, fault(err))
+}
+
+// checkEngine adds a finding only if a table is exempt from the durability that checkSettings has reported.
+func (s *server) checkEngine(ctx context.Context) {
+	tables := []string{isTable(s.table)}
+	for _, t := range routines.Tables(routines.Template(schema)) {
+		tables = append(tables, isTable(s.table+t.Suffix))
+	}
+	query := "SELECT table_name, engine FROM information_schema.tables WHERE engine <> 'InnoDB' AND (" + strings.Join(tables, " OR ") + ")"
+	var table, engine string
+	switch err := s.db.QueryRowContext(ctx, query).Scan(&table, &engine); {
+	case errors.Is(err, sql.ErrNoRows):
+	case err != nil:
+		s.Unknown(checkup.Durability, fault(err), "")
+	default:
+		s.Add(checkup.Durability, checkup.Warning, "run ALTER TABLE "+table+" ENGINE=InnoDB", "%s uses the engine %s, so %s", table, engine, checkup.CrashRisk)
+	}
+}
+
+// checkDuplicates searches the other databases that the user can see for lock tables of the same name.
+func (s *server) checkDuplicates(ctx context.Context) {
+	const query = `SELECT COUNT(*), COALESCE(MIN(table_schema), ''), COALESCE(DATABASE(), '') FROM information_schema.columns
+		WHERE table_name = ? AND column_name = 'locked_by' AND table_schema <> DATABASE()`
+	var count int
+	var other, own string
+	switch err := s.db.QueryRowContext(ctx, query, s.table).Scan(&count, &other, &own); { // a qualified name matches nothing
+	case err != nil:
+		s.Unknown(checkup.DuplicateTables, fault(err), "")
+	case count > 0:
+		s.Add(checkup.DuplicateTables, checkup.Warning,
+			"to share locks, set the same table=DATABASE."+s.table+" in every client's URL; to keep them separate, set table="+own+"."+s.table,
+			"locks in %s.%s do not exclude locks in %s.%[2]s", own, s.table, other)
+	default:
+		s.OK(checkup.DuplicateTables, "the name %s is unambiguous among the databases that the user can see", s.table)
+	}
+}

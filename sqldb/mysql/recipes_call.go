@@ -1,0 +1,145 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	sqldriver "database/sql/driver"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/sqldb"
+)
+
+// A caller calls the procedures in the schema.
+type caller struct {
+	table   string
+	checked atomic.Bool // checkServer has succeeded
+}
+
+// call implements routines.Caller.
+func (c *caller) call(ctx context.Context, conn *sql.Conn, routine string, args []any, read func(*sql.Rows) error) error {
+	if !c.checked.Load() {
+		if err := checkServer(ctx, conn); err != nil {
+			return err
+		}
+		c.checked.Store(true)
+	}
+	statement, err := callStatement(c.table+procedurePrefix+routine, args)
+	if err != nil {
+		return err
+	}
+	err = query(ctx, conn, statement, read)
+	// KILL QUERY and some other errors bypass a procedure's handler, which leaves its transaction open.
+	if errorNumber(err) != 0 && !neverStarted(err) {
+		discard(conn)
+	}
+	return err
+}
+
+// neverStarted reports whether the server rejected a CALL. If the call was nested, the outer procedure's handler has run.
+func neverStarted(err error) bool {
+	return errorNumber(err) == noSuchProcedure || errorNumber(err) == deniedProcedure
+}
+
+func query(ctx context.Context, conn *sql.Conn, statement string, read func(*sql.Rows) error) error {
+	rows, err := conn.QueryContext(ctx, statement)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	return read(rows)
+}
+
+// callStatement returns a CALL with literal arguments. That takes one round trip on any pool, and hexadecimal strings
+// mean the same in every character set and SQL mode.
+func callStatement(procedure string, args []any) (string, error) {
+	statement := []byte("CALL " + procedure + "(")
+	appendBytes := func(b []byte) { statement = append(hex.AppendEncode(append(statement, "x'"...), b), '\'') }
+	for i, arg := range args {
+		if i > 0 {
+			statement = append(statement, ',')
+		}
+		switch arg := arg.(type) {
+		case nil:
+			statement = append(statement, "NULL"...)
+		case bool:
+			statement = strconv.AppendBool(statement, arg)
+		case int:
+			statement = strconv.AppendInt(statement, int64(arg), 10)
+		case int64:
+			statement = strconv.AppendInt(statement, arg, 10)
+		case string:
+			appendBytes([]byte(arg))
+		case []byte:
+			if arg == nil {
+				statement = append(statement, "NULL"...)
+			} else {
+				appendBytes(arg)
+			}
+		default:
+			return "", fmt.Errorf("argument %d of %s has the unsupported type %T", i+1, procedure, arg)
+		}
+	}
+	return string(append(statement, ')')), nil
+}
+
+// discard closes a connection instead of returning it to the pool.
+func discard(conn *sql.Conn) {
+	_ = conn.Raw(func(any) error { return sqldriver.ErrBadConn }) // Raw only returns the same error
+}
+
+// checkServer returns an error if the server cannot run the procedures safely.
+func checkServer(ctx context.Context, conn *sql.Conn) error {
+	values, err := variables(ctx, conn, "SHOW VARIABLES WHERE variable_name IN ('log_bin', 'sql_log_bin', 'binlog_format', "+clusterVariables+")")
+	switch {
+	case err != nil:
+		return err
+	case multiPrimary(values):
+		return unsupported("Galera and multi-primary Group Replication support only locks and elections, because their row locks " +
+			"are local to one node: use Dial, or a server with a single primary")
+	case values["log_bin"] == "ON" && values["sql_log_bin"] == "ON" && values["binlog_format"] == "STATEMENT":
+		return unsupported(statementLogAdvice)
+	}
+	return nil
+}
+
+const statementLogAdvice = "binlog_format=STATEMENT supports only locks and elections: set binlog_format to ROW or MIXED, or use Dial"
+
+// unsupported returns the error for a server that supports only leases. Like missing tables, it matches ErrNoStore, so
+// that callers can fall back to Dial.
+func unsupported(text string) error {
+	return &reach.Error{Kind: recipes.ErrInvalid, Cause: recipes.ErrNoStore, Text: fmt.Sprintf("%v: %s", recipes.ErrInvalid, text)}
+}
+
+// retryable reports whether a procedure was rolled back because of another transaction.
+func retryable(err error) bool { return conflict(err) || errorNumber(err) == lockWaitTimeout }
+
+// classifyRecipes is like classify, for the errors of the procedures.
+func classifyRecipes(err error) error {
+	switch errorNumber(err) {
+	case noSuchProcedure, noSuchTable, noSuchIndex:
+		return &reach.Error{Kind: recipes.ErrInvalid, Cause: errors.Join(recipes.ErrNoStore, err), Text: fmt.Sprintf(
+			"%v: the tables and procedures for recipes are missing (%s): %s", recipes.ErrInvalid, serverMessage(err), sqldb.SchemaAdvice)}
+	case deniedProcedure: // the server does not reveal whether the procedure exists
+		return reach.Denied(errors.Join(recipes.ErrNoStore, err), fmt.Sprintf(
+			"%s: grant EXECUTE on the database; if the procedures are missing, then %s", serverMessage(err), sqldb.SchemaAdvice))
+	case unloggable:
+		return unsupported(statementLogAdvice)
+	case tableFull, packetTooLarge:
+		return fmt.Errorf("%w: %s", driver.ErrRefused, serverMessage(err))
+	}
+	return classify(err)
+}
+
+// guardEntry implements Dialect.GuardEntry. Locking the member keeps the queue's waiters out, and locking the lease's index
+// entry keeps lease clients out. LIMIT avoids a lock on the gap behind that index entry.
+func guardEntry(table string) string {
+	return fmt.Sprintf(`SELECT 1 FROM %[1]s_members m STRAIGHT_JOIN %[1]s l FORCE INDEX (holder) ON l.name = m.name AND l.id = m.lease
+WHERE m.name = ? AND m.session = ? AND m.id = ? LIMIT 1 LOCK IN SHARE MODE`, table)
+}

@@ -1,0 +1,188 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"embed"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
+)
+
+// schema has the tables and procedures that implement txstore.Ops, in the order of their creation. Package routines
+// describes the procedures' parameters and results, and macros defines the words in braces.
+//
+//go:embed schema/*.sql
+var schema embed.FS
+
+// procedurePrefix follows the table's name in the name of each procedure. A released procedure must never change, because
+// existing databases keep it. Increment the version instead, so that old and new clients each call their own procedures.
+const procedurePrefix = "_v1_"
+
+// delimiter ends each statement in the schema.
+const delimiter = "//"
+
+// fixedMode is the SQL mode of the procedures, which keep the mode in which they were created.
+const fixedMode = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUTION'"
+
+// macros has pairs of a macro and its text, which may contain other macros.
+var macros = []string{
+	"{procedure}", "CREATE PROCEDURE /*!80029 IF NOT EXISTS */ /*M! IF NOT EXISTS */ {fn}", // for MySQL and for MariaDB
+	"{invoker}", "SQL SECURITY INVOKER",
+	"{fn}", "{table}" + procedurePrefix,
+
+	"{space}", "VARBINARY(32)",
+	"{name}", "VARBINARY(" + strconv.Itoa(driver.MaxName+64) + ")", // also fits the end of a range
+	"{id}", "VARBINARY(64)",
+	"{joint}", driver.JointLeasePrefix,
+	"{tokens}", strconv.Itoa(driver.JointTokens),
+	"{max_ahead}", strconv.Itoa(txstore.MaxAhead),
+	"{max_logged_value}", strconv.Itoa(txstore.MaxLoggedValue),
+	"{clock}", clockToken,
+	"{epoch}", "TIMESTAMP '1970-01-01 00:00:00.000000'",
+	"{recent}", "ABS(v_now - logged) < 30000000", // the clock may have been set back
+
+	// Lock wait timeouts, in seconds. MySQL allows no less than 1.
+	"{short_wait}", "1",
+	"{renewal_wait}", "2",
+	"{long_wait}", "5",
+	"{timeout}", strconv.Itoa(lockWaitTimeout),
+	// Exits the block after a timeout, unless the server has rolled back the whole transaction.
+	"{tolerate_timeout}", "DECLARE EXIT HANDLER FOR {timeout} IF @@innodb_rollback_on_timeout THEN RESIGNAL; END IF",
+
+	// Transactions do not depend on the session's settings, and restore the one that they change.
+	"{commit}", "COMMIT AND NO CHAIN NO RELEASE",
+	"{rollback}", "ROLLBACK AND NO CHAIN NO RELEASE",
+	"{restore}", "SET SESSION innodb_lock_wait_timeout = v_timeout",
+	"{start_read}", "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION READ ONLY",
+	"{begin_read}", "DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN {rollback}; RESIGNAL; END;\n\t{start_read}",
+	"{start_write}", "SET v_revision = NULL; SET SESSION innodb_lock_wait_timeout = {long_wait}; " +
+		"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION",
+	"{begin_write}", "DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN {rollback}; {restore}; RESIGNAL; END;\n\t{start_write}",
+	"{save}", "IF v_revision IS NOT NULL THEN UPDATE {table}_revision SET revision = v_revision WHERE id = 1; END IF; {commit}",
+	"{end_write}", "{save}; {restore}",
+	// The variables of a read or write. v_revision is the last revision taken, or NULL until the counter is locked.
+	"{reader}", "DECLARE v_now BIGINT DEFAULT {clock}",
+	"{writer}", "DECLARE v_revision BIGINT; DECLARE v_timeout INT DEFAULT @@SESSION.innodb_lock_wait_timeout",
+
+	"{key_parameters}", "p_session {id}, p_space {space}, p_name {name}, p_revision BIGINT, p_id {id}",
+	"{scope_parameters}", "p_space {space}, p_from {name}, p_to {name}",
+	"{key}", "space = p_space AND name = p_name AND revision = p_revision AND id = p_id",
+	"{register}", "space = p_space AND name = p_name AND revision = 0",
+	"{names}", "name >= p_from AND name < p_to",
+	"{columns}", "space, name, revision, id, version, token, session, lease, value, created",
+	"{last_entry}", "{table}_entries FORCE INDEX (PRIMARY) WHERE space = p_space AND name = p_name ORDER BY revision DESC LIMIT 1",
+	"{missing_session}", "IF(e.session = '' OR EXISTS (SELECT 1 FROM {table}_sessions s WHERE s.id = e.session), NULL, e.session)",
+	"{select_cursor}", "SELECT 'cursor' AS tag, COALESCE(MAX(serial_no), 0) AS text FROM {table}_changes",
+	"{lock_session}", "SELECT expires INTO v_expires FROM {table}_sessions WHERE id = p_session FOR UPDATE",
+	"{share_session}", "SELECT expires INTO v_expires FROM {table}_sessions WHERE id = p_session LOCK IN SHARE MODE",
+	"{check_unguarded}", "SELECT TRUE INTO v_unguarded FROM {table} FORCE INDEX (holder) WHERE name = p_name LIMIT 1 FOR UPDATE SKIP LOCKED",
+	"{check_alive}", "SELECT TRUE INTO v_alive FROM {table}_sessions WHERE id = p_session AND expires > {clock}",
+	// An UPDATE cannot change an indexed column: if it times out on a gap lock, MariaDB skips every handler.
+	"{upsert_lease}", "INSERT INTO {table} (name, id, token, locked_by, locked_at, expires_at) " +
+		"VALUES (p_name, '', 0, '', UTC_TIMESTAMP(6), UTC_TIMESTAMP(6)) ON DUPLICATE KEY UPDATE",
+	"{add_member}", "INSERT INTO {table}_members VALUES (p_name, p_id, p_session, io_lease) ON DUPLICATE KEY UPDATE lease = io_lease",
+	"{no_counter}", "SIGNAL SQLSTATE '42S02' SET MYSQL_ERRNO = " + strconv.Itoa(noSuchTable) + ", MESSAGE_TEXT = 'the revision table is empty'",
+	"{declare_listed}", "DECLARE k_index, k_revision BIGINT; DECLARE k_space {space}; DECLARE k_name {name}; DECLARE k_id {id}",
+	"{listed_cursor}", `DECLARE listed CURSOR FOR SELECT i, space, UNHEX(name), revision, id FROM JSON_TABLE(CONVERT(p_keys USING utf8mb4), '$[*]' COLUMNS (
+		i INT PATH '$.i', space VARCHAR(32) PATH '$.space', name VARCHAR(1200) CHARACTER SET ascii PATH '$.name',
+		revision BIGINT PATH '$.revision', id VARCHAR(64) PATH '$.id')) AS listed_keys`,
+}
+
+// The macros that have arguments.
+var (
+	// {fail TAG} rolls back a write, and returns the tag.
+	failMacro = regexp.MustCompile(`\{fail ([^}]+)\}`)
+	// {fetch CURSOR INTO VARIABLES OR LEAVE LOOP} confines its handler to the FETCH, because SELECT raises the same condition.
+	fetchMacro = regexp.MustCompile(`\{fetch ([^}]+) OR LEAVE (\w+)\}`)
+)
+
+// expand replaces the macros in text.
+func expand(text, table string) string {
+	text = failMacro.ReplaceAllString(text, "{rollback}; {restore}; SELECT $1 AS tag; LEAVE body")
+	text = fetchMacro.ReplaceAllString(text, "BEGIN DECLARE v_done BOOLEAN; DECLARE CONTINUE HANDLER FOR NOT FOUND SET v_done = TRUE; "+
+		"FETCH $1; IF v_done THEN LEAVE $2; END IF; END")
+	replacer := strings.NewReplacer(slices.Concat(macros, []string{"{table}", table})...)
+	for before := ""; text != before; {
+		before, text = text, replacer.Replace(text)
+	}
+	return text
+}
+
+// RecipesDDL returns a script for the mysql or mariadb shell that creates what [MigrateRecipes] creates for the given
+// table name, which must be valid as Options.Table: the lock table, six more tables and stored procedures, all named after
+// the lock table. The script is safe to run again. MySQL before 8.0.29 then needs the shell's --force option, because it
+// reports each procedure that exists.
+func RecipesDDL(table string) string {
+	return fixedMode + ";\n\n" + stopIfTaken(table) + DDL(table) + ";\n\n" +
+		strings.Join(ensureKey(table, "held", heldKey), ";\n") + ";\n\n" +
+		strings.Join(ensureKey(table, "holder", holderKey), ";\n") + ";\n\n" +
+		"DELIMITER " + delimiter + "\n\n" + recipesScript(table) + "\nDELIMITER ;\n"
+}
+
+// findTaken returns a query for the name of an unrelated table that has the name of a needed one.
+func findTaken(table string) string {
+	var queries []string
+	for _, t := range routines.Tables(routines.Template(schema)) {
+		queries = append(queries, fmt.Sprintf("SELECT '%s' FROM information_schema.columns WHERE %s\n"+
+			"\tHAVING GROUP_CONCAT(column_name ORDER BY ordinal_position) <> '%s'", table+t.Suffix, isTable(table+t.Suffix), t.Columns))
+	}
+	return strings.Join(queries, "\nUNION ALL ")
+}
+
+// stopIfTaken returns statements that fail if findTaken finds a table. SIGNAL cannot be conditional outside a procedure.
+func stopIfTaken(table string) string {
+	return "-- Stop if something else has the name of one of the following tables.\n" +
+		"SET @lockctl_ddl = COALESCE(CONCAT('DO `', (" + findTaken(table) + "\nLIMIT 1), ' is not a table of lockctl`'), 'DO 0');\n" +
+		"PREPARE lockctl_ddl FROM @lockctl_ddl;\nEXECUTE lockctl_ddl;\n\n"
+}
+
+// ensureKey returns the statements that add an index to an older lock table. MySQL has no ADD KEY IF NOT EXISTS.
+func ensureKey(table, key, definition string) []string {
+	return []string{
+		briefLockWait,
+		fmt.Sprintf("SET @lockctl_ddl = IF(EXISTS (%s), 'DO 0', 'ALTER TABLE %s ADD KEY %s')", hasKey(key)(table), table, definition),
+		"PREPARE lockctl_ddl FROM @lockctl_ddl",
+		"EXECUTE lockctl_ddl",
+		"SET SESSION lock_wait_timeout = DEFAULT",
+	}
+}
+
+// recipesScript returns the statements that add the recipes to an existing lock table. Each ends with the delimiter.
+func recipesScript(table string) string { return expand(routines.Template(schema), table) }
+
+// recipesStatements returns the statements that follow Migrate. DDL is not transactional, so each statement tolerates
+// the results of a concurrent or interrupted run.
+func recipesStatements(table string) []string {
+	script := strings.Split(strings.TrimSuffix(recipesScript(table), delimiter+"\n"), delimiter+"\n")
+	return slices.Concat([]string{fixedMode, "SET SESSION autocommit = 1"}, ensureKey(table, "holder", holderKey), script)
+}
+
+// createRecipes executes recipesStatements. It discards the connection, because they change its settings.
+func createRecipes(ctx context.Context, conn *sql.Conn, table string) error {
+	defer discard(conn)
+	var taken string
+	switch err := conn.QueryRowContext(ctx, findTaken(table)).Scan(&taken); {
+	case err == nil:
+		return routines.NameTaken(taken)
+	case !errors.Is(err, sql.ErrNoRows):
+		return fmt.Errorf("check the tables for %s: %w", table, err)
+	}
+	for _, statement := range recipesStatements(table) {
+		_, err := conn.ExecContext(ctx, statement)
+		for conflict(err) {
+			_, err = conn.ExecContext(ctx, statement)
+		}
+		if number := errorNumber(err); err != nil && number != procedureExists && number != keyExists {
+			return fmt.Errorf("create the tables and procedures for %s: %w", table, err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,93 @@
+package postgres
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/sqldb"
+)
+
+// A caller calls the functions in the schema.
+type caller struct {
+	table      string
+	statements sync.Map    // by routine
+	strict     atomic.Bool // the default isolation level is not READ COMMITTED
+}
+
+// call implements routines.Caller.
+func (c *caller) call(ctx context.Context, conn *sql.Conn, routine string, args []any, read func(*sql.Rows) error) error {
+	query := func(q sqldb.Tx) error {
+		rows, err := q.QueryContext(ctx, c.statement(routine, len(args)), args...)
+		if err != nil {
+			return err
+		}
+		defer rows.Close()
+		return read(rows)
+	}
+	if !c.strict.Load() {
+		if err := query(conn); sqlState(err) != wrongIsolation {
+			return err
+		}
+		c.strict.Store(true)
+	}
+	tx, err := conn.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // fails after Commit
+	// A client that pauses before it commits would block other clients.
+	if _, err := tx.ExecContext(ctx, "SET LOCAL idle_in_transaction_session_timeout = '1s'"); err != nil {
+		return err
+	}
+	if err := query(tx); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
+func (c *caller) statement(routine string, parameters int) string {
+	if statement, ok := c.statements.Load(routine); ok {
+		return statement.(string)
+	}
+	placeholders := make([]string, parameters)
+	for i := range placeholders {
+		placeholders[i] = "$" + strconv.Itoa(i+1)
+	}
+	statement := `SELECT tag, (e).space, (e).name, (e).revision, (e).id, (e).version, (e).token, (e).session, (e).lease, (e).value,
+	(date_part('epoch', (e).created_at) * 1000000)::bigint, n, s FROM ` + c.table + functionPrefix + routine + "(" + strings.Join(placeholders, ", ") + ")"
+	c.statements.Store(routine, statement)
+	return statement
+}
+
+// classifyRecipes is like classify, for the errors of the functions.
+func classifyRecipes(err error) error {
+	switch code := sqlState(err); code {
+	case "42883", "42P01": // no such function or table
+		return missingRecipes(serverMessage(err), err)
+	case "53100": // disk full
+		return fmt.Errorf("%w: %s", driver.ErrRefused, serverMessage(err))
+	}
+	return classify(err)
+}
+
+// missingRecipes returns an error that matches recipes.ErrNoStore. cause may be nil.
+func missingRecipes(detail string, cause error) error {
+	return &reach.Error{Kind: recipes.ErrInvalid, Cause: errors.Join(recipes.ErrNoStore, cause), Text: fmt.Sprintf(
+		"%v: the tables and functions for recipes are missing (%s): %s", recipes.ErrInvalid, detail, sqldb.SchemaAdvice)}
+}
+
+// guardEntry implements Dialect.GuardEntry. Locking the entry keeps the queue's waiters out, and locking the lease keeps
+// lease clients out, provided that its token is a key.
+func guardEntry(table string) string {
+	return fmt.Sprintf(`SELECT 1 FROM %[1]s_entries e JOIN %[1]s l ON l.id = e.lease
+WHERE l.name = $1 AND e.session = $2 AND e.id = $3 AND EXISTS (%[2]s) FOR KEY SHARE OF e, l`, table, indexed(table))
+}

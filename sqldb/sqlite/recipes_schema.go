@@ -1,0 +1,77 @@
+package sqlite
+
+import (
+	"context"
+	"database/sql"
+	_ "embed" // for schema.sql
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/sqldb"
+)
+
+//go:embed schema.sql
+var schema string
+
+// RecipesDDL returns a script for the sqlite3 shell that creates what [MigrateRecipes] creates: the lock table, and four
+// more tables that are named after it. The table name must be valid as Options.Table. The script is safe to run again.
+func RecipesDDL(table string) string {
+	return "BEGIN IMMEDIATE;\n\n" + DDL(table) + ";\n" + heldIndex(table)[0] + ";\n\n" + expand(schema, table) + "\nCOMMIT;\n"
+}
+
+// expand replaces {table} with the lock table's name, and {name} with that name without its schema.
+func expand(statement, table string) string {
+	_, name := splitTable(table)
+	return strings.NewReplacer("{table}", table, "{name}", name).Replace(statement)
+}
+
+// checkTables fails if a table is missing, or if an unrelated table has its name.
+const checkTables = `SELECT l.locked_by, s.files, n.sequence, e.updates, c.logged_at
+FROM {table} l, {table}_sessions s, {table}_lanes n, {table}_entries e, {table}_changes c WHERE 0`
+
+// findTables returns an error that matches recipes.ErrNoStore if a table is missing.
+func findTables(ctx context.Context, store *sqldb.Store) error {
+	return store.Do(ctx, func(conn *sql.Conn) error {
+		_, err := conn.ExecContext(ctx, expand(checkTables, store.Table()))
+		return err
+	})
+}
+
+// ensureTables adds the recipes' tables to the lock table, unless they exist or o.Existing is set.
+func ensureTables(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
+	store, err := sqldb.NewStore(db, recipesDialect(), o, false)
+	if err != nil {
+		return err
+	}
+	if err := findTables(ctx, store); !errors.Is(err, recipes.ErrNoStore) || o.Existing {
+		return err
+	}
+	return store.Do(ctx, func(conn *sql.Conn) error {
+		t := newTx(ctx, conn, &statements{table: store.Table()})
+		return t.run(true, func() {
+			t.exec(schema)
+			t.exec(checkTables)
+		})
+	})
+}
+
+// recipesDialect returns the dialect for a client that runs every recipe. Its requests are retried while the file is
+// locked, because a write that fails would otherwise have an unknown outcome for the recipes.
+func recipesDialect() sqldb.Dialect {
+	d := dialect()
+	d.Conflict = func(err error) bool { return resultCode(err)&0xff == codeBusy }
+	d.Classify = func(err error) error {
+		switch {
+		case resultCode(err) == codeFull:
+			return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+		case strings.Contains(err.Error(), "no such table"):
+			return noStoreError(fmt.Sprintf("%v: the tables for recipes are missing (%v): %s", recipes.ErrInvalid, err, sqldb.SchemaAdvice),
+				recipes.ErrInvalid, err)
+		}
+		return classify(err)
+	}
+	return d
+}

@@ -1,0 +1,94 @@
+package sqlite_test
+
+import (
+	"context"
+	"database/sql"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/txtest"
+	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/recipetest"
+	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/sqlite"
+)
+
+// describeRecipes describes a directory with one file for each namespace.
+func describeRecipes(t testing.TB) txtest.Database {
+	dir := t.TempDir()
+	file := func(namespace string) string { return filepath.Join(dir, namespace+".db") }
+	// begin starts a write transaction, and returns a function that commits it.
+	begin := func(t testing.TB, file string) (*sql.Tx, func()) {
+		db, err := sql.Open("sqlite", "file:"+escape(file)+"?_pragma=busy_timeout(30000)&_txlock=immediate")
+		require.NoError(t, err)
+		tx, err := db.Begin()
+		require.NoError(t, err)
+		return tx, sync.OnceFunc(func() {
+			require.NoError(t, tx.Commit())
+			require.NoError(t, db.Close())
+		})
+	}
+	return txtest.Database{
+		Create: func(t testing.TB, namespace string) {
+			c, err := sqlite.DialRecipes(context.Background(), "sqlite:"+escape(file(namespace)), patient())
+			require.NoError(t, err)
+			require.NoError(t, c.Close())
+		},
+		Backend: func(t testing.TB, namespace string, l recipetest.Link) txstore.Backend {
+			b, err := sqlite.Backend(file(namespace), &sqldb.Options{})
+			require.NoError(t, err)
+			if l != nil {
+				return l.(*link).wrap(b)
+			}
+			return b
+		},
+		Link: func(t testing.TB) recipetest.Link {
+			l := newLink()
+			t.Cleanup(l.close)
+			return l
+		},
+		// There is no server to restart. The equivalent outage is a transaction that outlasts the clients' busy_timeout.
+		Restart: func(t testing.TB) {
+			files, err := filepath.Glob(file("*"))
+			require.NoError(t, err)
+			require.NotEmpty(t, files)
+			for _, file := range files {
+				_, commit := begin(t, file)
+				defer commit()
+			}
+			time.Sleep(2500 * time.Millisecond) // the outage under test
+		},
+		Guard: func(t testing.TB, namespace string, holds ...*recipes.Hold) (func(), error) {
+			tx, commit := begin(t, file(namespace))
+			for _, hold := range holds {
+				if err := sqlite.Guard(context.Background(), tx, hold, nil); err != nil {
+					commit() // Guard changes nothing
+					return nil, err
+				}
+			}
+			return commit, nil
+		},
+		GuardBlocksWrites: true,
+	}
+}
+
+// patient returns options whose timeouts tolerate a slow machine.
+func patient() *sqldb.Options {
+	return &sqldb.Options{Lease: recipes.LeaseOptions{Client: recipes.ClientOptions{ConnectTimeout: time.Minute, CloseTimeout: time.Minute}}}
+}
+
+func TestRecipes(t *testing.T) {
+	t.Parallel()
+	txtest.Run(t, sqlite.RecipesPoll/2, describeRecipes)
+}
+
+func TestRecipesDelivery(t *testing.T) {
+	soak.Heavy(t)
+	txtest.RunDelivery(t, describeRecipes(t))
+}
