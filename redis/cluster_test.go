@@ -78,6 +78,8 @@ func TestMovedSlotIsTransient(t *testing.T) {
 func TestWrongServerKindIsInvalid(t *testing.T) {
 	t.Parallel()
 	servers, failover := redisserver.StartCluster(t), redisserver.StartFailover(t)
+	_, err := redis.Dial(t.Context(), "redis://"+failover.Sentinels[0]+"?master=typo", nil)
+	require.ErrorContains(t, err, `no Sentinel monitors a master named "typo"`)
 	for name, wrong := range map[string]struct{ url, wantErr string }{
 		"cluster node": {"redis://" + servers[0].Addr(), "add cluster=true"},
 		"Sentinel":     {"redis://" + failover.Sentinels[0], "add master="},

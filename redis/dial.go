@@ -46,33 +46,40 @@ const (
 // Dial returns once a server has responded. It returns [recipes.ErrInvalid] if the URL or options are invalid,
 // [recipes.ErrDenied] if access is denied, and [recipes.ErrUnavailable] if the backend is unreachable.
 func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
-	if err := backendurl.CheckTypos(rawURL, cmp.Or(opts, &Options{}).Warn); err != nil {
-		return nil, err
-	}
-	t, err := parseTarget(rawURL, "redis", "master", "cluster", "socket", sentinelUser, sentinelPasswordFile)
+	t, o, err := resolve(rawURL, opts)
 	if err != nil {
-		return nil, err
-	}
-	var o Options
-	if opts != nil {
-		o = *opts
-	}
-	if err := t.apply(&o); err != nil {
 		return nil, err
 	}
 	t.warnIfUnprotected(o.Warn)
 	redisClient := t.newClient(readTimeout(o.Lease.Client.ConnectTimeout))
-	client, err := open(redisClient, &o, true, t.newFailoverCheck())
+	client, err := open(redisClient, o, true, t.newFailoverCheck())
 	if err != nil {
 		return nil, oneline.Join(err, redisClient.Close())
 	}
 	err = t.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
-		return t.explainConnectError(classifyError(redisClient.Ping(ctx).Err()))
+		return t.ping(ctx, redisClient)
 	})
 	if err != nil {
 		return nil, oneline.Join(t.tls.Explain(err), client.Close())
 	}
 	return client, nil
+}
+
+// resolve parses a URL, and returns a copy of opts in which the URL has filled in the unset fields.
+func resolve(rawURL string, opts *Options) (*target, *Options, error) {
+	o := *cmp.Or(opts, &Options{})
+	if err := backendurl.CheckTypos(rawURL, o.Warn); err != nil {
+		return nil, nil, err
+	}
+	t, err := parseTarget(rawURL, "redis", deploymentParams...)
+	if err != nil {
+		return nil, nil, err
+	}
+	return t, &o, t.apply(&o)
+}
+
+func (t *target) ping(ctx context.Context, client redis.UniversalClient) error {
+	return t.explainConnectError(classifyError(client.Ping(ctx).Err()))
 }
 
 // warnIfUnprotected warns if a server or Sentinel password would be sent without TLS.
@@ -186,6 +193,8 @@ func (t *target) explainConnectError(err error) error {
 	text := reply.Error()
 	missing, wrong := strings.HasPrefix(text, "NOAUTH"), strings.HasPrefix(text, "WRONGPASS") || strings.HasPrefix(text, "ERR invalid password")
 	switch {
+	case t.master != "" && errors.Is(err, redis.Nil):
+		return reach.StoreError(err, fmt.Sprintf(`no Sentinel monitors a master named %q: check master= in the URL against "SENTINEL MASTERS"`, t.master))
 	case t.master != "": // the error could concern the Sentinels' password
 	case missing && t.User == "":
 		return reach.Denied(err, "the server requires a password: add user=default (or another user) to the URL, and "+backendurl.PasswordHint)

@@ -1,37 +1,39 @@
-// Package redis provides distributed locks and leader election on Redis 6.2 or later and on Valkey. It supports a
-// single server, Redis Sentinel and Redis Cluster. It also implements Redlock, which provides locks on several
-// independent servers.
+// Package redis runs the recipes on Redis 6.2 or later and on Valkey.
 //
-//	client, err := redis.Dial(ctx, "redis://127.0.0.1:6379/0?ttl=15s", nil)
+// [DialRecipes] and [OpenRecipes] return a client for every recipe, on a single server or with Redis Sentinel:
+//
+//	client, err := redis.DialRecipes(ctx, "redis://127.0.0.1:6379/0?ttl=15s", nil)
 //	mutex, err := client.Mutex("jobs/daily", nil)
+//
+// [Dial] and [Open] return a lease client, which has only mutexes and elections, needs fewer permissions, and also
+// supports Redis Cluster. The two kinds of client exclude each other. [DialRedlock] provides locks on several
+// independent servers.
 //
 // # Guarantees
 //
-//   - The guarantees of [recipes.LeaseMutex] apply as long as the server does not lose an acknowledged lock: a lock
-//     has one holder at a time, the holder learns of a loss before another client acquires the lock, fencing
-//     tokens increase, and only the holder can renew or release.
+// The guarantees of each recipe apply as long as the server does not lose an acknowledged write. In addition:
+//
 //   - A lock always has an expiry. One script atomically acquires the lock and sets its fencing token and expiry.
-//   - Fencing tokens come from a counter that never falls behind the server's clock. They keep increasing even
-//     after data loss, unless the clock is set back.
-//   - Waiters are notified of a release and also poll. On a lock that is released very frequently, they only poll;
-//     see [recipes.LeaseOptions.Poll].
+//   - Fencing tokens and register versions never fall behind the server's clock. They keep increasing even after
+//     data loss, unless the clock is set back.
+//   - A watch detects that the server has lost writes, and starts again from the current state.
 //
 // # Limitations
 //
-//   - Replication is asynchronous. After a Sentinel or cluster failover, the new master may not have recently
-//     acquired locks. Another client can acquire such a lock immediately, while the original holder continues
-//     until its next renewal fails, at most a quarter of the TTL later.
-//   - A restart can have the same effect. Without "appendfsync always", a server can lose the last second of
-//     writes, or all of its data.
-//   - In both cases, a resource that checks fencing tokens rejects the former holder, because the new holder's
-//     token is greater. Without that check, two holders can work at once. If that is unacceptable, use etcd,
-//     ZooKeeper or a SQL database.
+//   - A failover or restart can undo acknowledged writes. Replication is asynchronous, and without "appendfsync
+//     always", a restart can lose the last second of writes, or all data. A job can then run a tick again, a queue
+//     item can vanish or be delivered again, a value can revert, and a rate limiter can forget spent tokens. If that
+//     is unacceptable, use etcd, ZooKeeper or a SQL database.
+//   - A lock that is lost in this way can have two holders. Another client can acquire it immediately, while the
+//     original holder continues until its next renewal, at most a quarter of the TTL later. A resource that checks
+//     fencing tokens rejects the former holder, because the new holder's token is greater.
 //   - A partitioned master keeps granting locks to the clients on its side of the partition until it learns of the
 //     new master. The server settings min-replicas-to-write and min-replicas-max-lag limit this period, but only from
 //     Redis 7, because earlier versions do not apply them to scripts.
 //   - Setting the server's clock forward expires locks early.
-//   - A server under memory pressure can evict held locks. Set maxmemory-policy to noeviction.
-//   - Waiters are not served in FIFO order.
+//   - A server under memory pressure can evict held locks and stored values. Set maxmemory-policy to
+//     noeviction.
+//   - The waiters of lease clients are not served in FIFO order.
 //   - Redlock has no fencing tokens and makes additional assumptions. See [OpenRedlock] and
 //     docs/reference/stores/redlock.md.
 //
@@ -40,10 +42,11 @@
 //	jobs/daily                           the lock: a string that contains the lease ID; expires
 //	{1234}lockctl:note:jobs/daily        the holder and its fencing token: a hash; expires
 //	{1234}lockctl:token                  the last fencing token issued in this hash slot
+//	{0}lockctl:recipes:PREFIX#…          sessions, wait queues, values and recent changes; unused by lease clients
 //
-// The number in braces is a hash tag that places all three keys in the same cluster slot. Only the token counters
-// are permanent, and there are at most 16,384 of them. Releases are published on the channel
-// lockctl:released:jobs/daily.
+// The number in braces is a hash tag that places the first three keys in the same cluster slot. The token counters are
+// permanent, and there are at most 16,384 of them. Releases are published on the channel lockctl:released:jobs/daily,
+// and changes of recipes on lockctl:hints:jobs/daily.
 //
 // # Interoperability
 //
@@ -57,20 +60,26 @@
 //
 // # ACL permissions
 //
-// With the prefix "locks:", a user needs the following ACL rules. The last line is needed only for Redis Cluster.
+// With the prefix "locks:", a lease client needs the following ACL rules. The last line is needed only for Redis Cluster.
 //
 //	~locks:* ~{*}lockctl:note:locks:* ~{*}lockctl:token &lockctl:released:locks:* +@scripting +ping
 //	+get +set +del +pexpire +pttl +hset +hmget +time +publish +subscribe +unsubscribe +scan +info
 //	+cluster|slots +cluster|shards +command +asking
 //
-// Without access to the channel, waiters poll. The +info rule is needed only for Options.Warn. All prefixes share
+// A client for every recipe also needs these:
+//
+//	~{0}lockctl:recipes:locks:#* &lockctl:hints:locks:* +hget +hdel +pexpireat +xadd +xrange +xtrim
+//	+zadd +zrem +zrange +zrangebyscore +zrangebylex +zrevrangebylex +zlexcount
+//
+// Without access to the channels, waiters poll. The +info rule is needed only for Options.Warn. All prefixes share
 // the fencing token counters, so any user who can write them can make other users' tokens jump.
 //
 // # Costs
 //
 // Acquiring, renewing and releasing each cost one round trip, which runs one script. Waiting uses a subscription,
-// and all waiters of a client share one pub/sub connection. Listing scans every key on every master, and Watch
-// lists once per LeaseOptions.Poll. Avoid both on a database that has millions of other keys.
+// and all waiters of a client share one pub/sub connection. Recipes are indexed, and large reads are paged.
+// However, a listing that includes locks scans every key on every master to find the leases, and a Watch of such a
+// listing does so once per LeaseOptions.Poll. Avoid both on a database that has millions of other keys.
 //
 // # Logging
 //

@@ -9,6 +9,9 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
+// evictionProblem is a format whose argument is the policy.
+const evictionProblem = "the server can evict held locks when it runs out of memory: its maxmemory-policy is %s"
+
 // warnIfEvicting warns, once, if the server can evict held locks. It stays silent if the user may not read the policy.
 func (n *node) warnIfEvicting(ctx context.Context) {
 	if n.warn == nil {
@@ -17,7 +20,7 @@ func (n *node) warnIfEvicting(ctx context.Context) {
 	n.evictionWarning.Do(func() {
 		policy, err := call(ctx, n, func(ctx context.Context) (string, error) { return evictionPolicy(ctx, n.client) })
 		if err == nil && policy != "" {
-			n.warn(fmt.Sprintf("the server can evict held locks when it runs out of memory: its maxmemory-policy is %s; set it to noeviction", policy))
+			n.warn(fmt.Sprintf(evictionProblem+"; set it to noeviction", policy))
 		}
 	})
 }
@@ -42,14 +45,26 @@ func evictionPolicy(ctx context.Context, client redis.UniversalClient) (string, 
 }
 
 func policyOf(ctx context.Context, server redis.Cmdable) (string, error) {
-	info, err := server.Info(ctx, "memory").Result()
-	if err != nil {
-		return "", err
+	info, err := readInfo(ctx, server, "memory")
+	return evicts(info), err
+}
+
+// evicts returns the maxmemory-policy in the result of readInfo, or "" if it is noeviction.
+func evicts(info map[string]string) string {
+	if policy := info["maxmemory_policy"]; policy != "noeviction" {
+		return policy
 	}
-	for line := range strings.Lines(info) {
-		if policy, ok := strings.CutPrefix(strings.TrimSpace(line), "maxmemory_policy:"); ok && policy != "noeviction" {
-			return policy, nil
+	return ""
+}
+
+// readInfo returns the fields of INFO.
+func readInfo(ctx context.Context, server redis.Cmdable, sections ...string) (map[string]string, error) {
+	text, err := server.Info(ctx, sections...).Result()
+	fields := map[string]string{}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+			fields[name] = value
 		}
 	}
-	return "", nil
+	return fields, err
 }

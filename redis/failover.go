@@ -23,7 +23,8 @@ type commander interface {
 
 // refusedByReplica reports whether a replica rejected a request. Such a request has changed nothing.
 func refusedByReplica(err error) bool {
-	return redis.IsReadOnlyError(err) || redis.IsMasterDownError(err)
+	code := refusalCode(err)
+	return code == "READONLY" || code == "MASTERDOWN"
 }
 
 // evalOnMaster is eval, retried on a new connection if a replica refuses it.

@@ -126,13 +126,32 @@ func call[T any](ctx context.Context, n *node, request func(ctx context.Context)
 	}
 	select {
 	case o := <-done:
-		if deadline, ok := ctx.Deadline(); ok && errors.Is(o.err, os.ErrDeadlineExceeded) && !time.Now().Before(deadline) {
-			return zero, context.DeadlineExceeded // the socket's timer fired before the context's
-		}
-		return o.reply, o.err
+		return o.reply, blameDeadline(ctx, o.err)
 	case <-ctx.Done():
 		return zero, ctx.Err()
 	}
+}
+
+// blameDeadline returns the context's error instead of err if the socket's timer fired before the context's.
+func blameDeadline(ctx context.Context, err error) error {
+	if deadline, ok := ctx.Deadline(); ok && errors.Is(err, os.ErrDeadlineExceeded) && !time.Now().Before(deadline) {
+		return context.DeadlineExceeded
+	}
+	return err
+}
+
+// maxDirectWait is how long callDirectly may ignore a cancellation.
+const maxDirectWait = time.Second
+
+// callDirectly is like call, but saves the switch to another goroutine if go-redis will honor a deadline that is near.
+func callDirectly[T any](ctx context.Context, n *node, request func(ctx context.Context) (T, error)) (T, error) {
+	deadline, limited := ctx.Deadline()
+	client, single := n.client.(*redis.Client)
+	if !limited || time.Until(deadline) > maxDirectWait || ctx.Err() != nil || !single || !client.Options().ContextTimeoutEnabled {
+		return call(ctx, n, request)
+	}
+	reply, err := request(ctx)
+	return reply, blameDeadline(ctx, n.mapError(err))
 }
 
 // noScriptingReply matches the error from a server that lacks the scripting commands.
@@ -181,18 +200,29 @@ func classifyError(err error) error {
 		return err
 	}
 	if counter, ok := strings.CutPrefix(reply.Error(), "COUNTER "); ok {
-		return &reach.Error{Text: fmt.Sprintf("%v: the fencing token counter %s has reached its maximum: delete that key", recipes.ErrInvalid, counter), Kind: recipes.ErrInvalid, Cause: err}
+		return counterError(counter)
 	}
 	for _, prefix := range []string{"NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "ERR AUTH", "ERR invalid password"} {
 		if strings.HasPrefix(reply.Error(), prefix) {
 			return reach.Denied(err, err.Error())
 		}
 	}
-	// A command inside a script was denied.
-	if strings.Contains(reply.Error(), "NOPERM") || strings.Contains(reply.Error(), "can't run this command") {
-		return reach.Denied(err, err.Error())
+	// A command or key inside a script was denied. The wording depends on the server's version.
+	for _, text := range []string{"NOPERM", "The user executing the script can't", "ACL failure in script"} {
+		if strings.Contains(reply.Error(), text) {
+			cause, _, _ := strings.Cut(err.Error(), " script: ") // a hash and a line number follow
+			return reach.Denied(err, cause+`: run "ACL LOG" to see what was denied, and add the ACL rules in docs/reference/stores/redis.md`)
+		}
 	}
 	return explainRefusal(err)
+}
+
+// errReservedName is the error for a lock whose key matches reservedKey.
+var errReservedName = &recipes.InvalidError{Field: "name", Problem: `starts with "{NUMBER}lockctl:", which is reserved for fencing tokens and lock metadata`}
+
+// counterError returns the error for a fencing token counter that cannot be increased.
+func counterError(key string) error {
+	return fmt.Errorf("%w: the fencing token counter %s has reached its maximum: delete that key", recipes.ErrInvalid, key)
 }
 
 // A noRetryCmd is a command that go-redis does not retry.
@@ -296,7 +326,7 @@ func (n *node) keysOf(name string) *lockKeys {
 func (n *node) acquire(ctx context.Context, s script, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	k := n.keysOf(want.Name)
 	if k.reserved {
-		return want, &recipes.InvalidError{Field: "name", Problem: `starts with "{NUMBER}lockctl:", which is reserved for fencing tokens and lock metadata`}
+		return want, errReservedName
 	}
 	n.warnIfEvicting(ctx)
 	reply, err := n.run(ctx, s, k.keys, want.ID, milliseconds(ttl), string(want.Value))

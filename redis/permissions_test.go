@@ -15,7 +15,8 @@ import (
 	"github.com/lockctl/lockctl/redis"
 )
 
-// documentedACL returns the lines of ACL rules in a documentation file. The last line applies only to clusters.
+// documentedACL returns the lines of ACL rules in a documentation file. The first two are for leases, the third applies
+// only to clusters, and the others are for recipes.
 func documentedACL(t testing.TB, file string) (lines []string) {
 	t.Helper()
 	text, err := os.ReadFile(file)
@@ -23,7 +24,7 @@ func documentedACL(t testing.TB, file string) (lines []string) {
 	for _, m := range regexp.MustCompile(`(?m)^(?://\t|    )([~+]\S+( [~&+]\S+)*)$`).FindAllSubmatch(text, -1) {
 		lines = append(lines, string(m[1]))
 	}
-	require.Len(t, lines, 3)
+	require.Len(t, lines, 5)
 	return lines
 }
 
@@ -43,6 +44,7 @@ func TestDocumentedPermissionsSuffice(t *testing.T) {
 	t.Parallel()
 	rules := documentedACL(t, "doc.go")
 	require.Equal(t, rules, documentedACL(t, "../docs/reference/stores/redis.md"))
+	rules = rules[:3]
 	secret := passwordFile(t, "secret")
 	t.Run("server", func(t *testing.T) {
 		t.Parallel()

@@ -15,15 +15,18 @@ type Options struct {
 	// Prefix is prepended to a lock's name to form its key. It is empty by default, in which case listing
 	// returns only the locks that this package created.
 	Prefix string
+	// Existing makes DialRecipes return [recipes.ErrNoStore] unless recipes have been used with Prefix in this database.
+	// The other constructors ignore it.
+	Existing bool
 	// Warn, if not nil, receives human-readable warnings. It is called:
 	//
-	//   - before the first lock is acquired, if the server's maxmemory-policy is not noeviction, because the
+	//   - before the first lock is acquired or value is written, if the server's maxmemory-policy is not noeviction, because the
 	//     server can then evict held locks (the policy is checked only if Warn is set)
 	//   - once, when a lock cannot be acquired because the cluster is migrating its hash slot
-	//   - by Dial and DialRedlock before connecting, if a password would be sent to a remote host without TLS
+	//   - by Dial, DialRecipes and DialRedlock before connecting, if a password would be sent to a remote host without TLS
 	//   - when the server used for listing becomes a replica and its address does not lead to a master
-	//   - once, if a client from Dial still renews locks after one TTL, and a Sentinel failover would take longer
-	//     than they survive
+	//   - once, if a client from Dial or DialRecipes still renews locks after one TTL, and a Sentinel failover
+	//     would take longer than they survive
 	Warn func(problem string)
 	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions
@@ -78,6 +81,15 @@ var (
 func (s *store) Engine() string { return "redis" }
 func (s *store) Close() error   { return s.node.close() }
 func (s *store) Prompt() bool   { return true }
+
+// VariableTTL implements driver.VariableTTL.
+func (s *store) VariableTTL() bool { return true }
+
+// DetachesLeases implements driver.LeaseDetacher.
+func (s *store) DetachesLeases() bool { return true }
+
+// Expires reports to package txstore which registers the swap script expires.
+func (s *store) Expires(space string) bool { return space == driver.SpaceRate }
 
 // PoolSize implements driver.Pooled.
 func (s *store) PoolSize() int { return s.node.poolSize() }

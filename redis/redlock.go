@@ -255,6 +255,12 @@ func (r *redlock) rollBack(n *node, l driver.Lease, answered bool) {
 	}
 }
 
+// VariableTTL implements driver.VariableTTL.
+func (r *redlock) VariableTTL() bool { return true }
+
+// DetachesLeases implements driver.LeaseDetacher.
+func (r *redlock) DetachesLeases() bool { return true }
+
 // Renew implements driver.Leaser. It does not recreate the key on nodes that have lost it.
 func (r *redlock) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
 	r.raiseMaxTTL(ttl)

@@ -103,24 +103,10 @@ func openRedlock(clients []*redis.Client, opts *RedlockOptions, owned bool) (*re
 //
 // DialRedlock returns once a majority of the servers have responded. It returns the same errors as Dial.
 func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*recipes.UnfencedClient, error) {
-	if err := backendurl.CheckTypos(rawURL, cmp.Or(opts, &RedlockOptions{}).Warn); err != nil {
-		return nil, err
-	}
-	t, err := parseTarget(rawURL, "redlock")
+	t, o, err := resolveRedlock(rawURL, opts)
 	if err != nil {
 		return nil, err
 	}
-	var o RedlockOptions
-	if opts != nil {
-		o = *opts
-	}
-	t.applyCommon(&o.Options)
-	for i, s := range t.Servers {
-		if slices.Contains(t.Servers[:i], s) {
-			return nil, invalidURL("lists the server %s twice", s)
-		}
-	}
-	t.warnIfUnprotected(o.Warn)
 	clients := make([]*redis.Client, len(t.Servers))
 	for i, addr := range t.Servers {
 		clients[i] = t.newServerClient(addr, readTimeout(max(o.Lease.Client.ConnectTimeout, o.NodeTimeout)))
@@ -139,6 +125,28 @@ func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*rec
 		return nil, oneline.Join(t.tls.Explain(err), client.Close())
 	}
 	return client, nil
+}
+
+// resolveRedlock is like resolve, for a Redlock URL. It also reports any warnings about the URL.
+func resolveRedlock(rawURL string, opts *RedlockOptions) (t *target, o RedlockOptions, err error) {
+	if err := backendurl.CheckTypos(rawURL, cmp.Or(opts, &RedlockOptions{}).Warn); err != nil {
+		return nil, o, err
+	}
+	t, err = parseTarget(rawURL, "redlock")
+	if err != nil {
+		return nil, o, err
+	}
+	if opts != nil {
+		o = *opts
+	}
+	t.applyCommon(&o.Options)
+	for i, s := range t.Servers {
+		if slices.Contains(t.Servers[:i], s) {
+			return nil, o, invalidURL("lists the server %s twice", s)
+		}
+	}
+	t.warnIfUnprotected(o.Warn)
+	return t, o, nil
 }
 
 // ping waits until a majority of the nodes have responded.

@@ -1,8 +1,11 @@
 package redis
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/lockctl/lockctl/internal/reach"
 )
@@ -19,17 +22,25 @@ var refusals = map[string]struct{ cause, remedy string }{
 
 // errorCode matches the code of an error reply. Before Redis 7, the code of a command that fails in a script follows
 // the script's location.
-var errorCode = regexp.MustCompile(`^(?:ERR Error running script .*? -)?([A-Z]+) `)
+var errorCode = regexp.MustCompile(`^(?:(?:ERR Error running script |@user_script:).*? -)?([A-Z]+) `)
 
 // explainRefusal rewords an error reply that refuses a write, and returns other replies unchanged.
 func explainRefusal(reply error) error {
-	match := errorCode.FindStringSubmatch(reply.Error())
-	if match == nil {
+	code := refusalCode(reply)
+	if code == "" {
 		return reply
 	}
-	r, ok := refusals[match[1]]
-	if !ok {
-		return reply
+	return reach.StoreError(reply, fmt.Sprintf("the server %s (%s): %s", refusals[code].cause, code, refusals[code].remedy))
+}
+
+// refusalCode returns the key in refusals of the error reply that err wraps, or "" if there is none.
+func refusalCode(err error) string {
+	var reply redis.Error
+	if err == nil || !errors.As(err, &reply) {
+		return ""
 	}
-	return reach.StoreError(reply, fmt.Sprintf("the server %s (%s): %s", r.cause, match[1], r.remedy))
+	if match := errorCode.FindStringSubmatch(reply.Error()); match != nil && refusals[match[1]].cause != "" {
+		return match[1]
+	}
+	return ""
 }

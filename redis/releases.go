@@ -17,7 +17,7 @@ const pingInterval = 5 * time.Second
 // message costs the server a write.
 const maxUnusedMessages = 8
 
-// A listener receives release notifications. All waiters share one pub/sub connection, which is open only while it is
+// A listener receives release notifications and hints. All waiters share one pub/sub connection, which is open only while it is
 // needed.
 type listener struct {
 	client redis.UniversalClient
@@ -28,7 +28,7 @@ type listener struct {
 	wg     sync.WaitGroup // tracks the connections' goroutines
 }
 
-// A pubsubConn is one connection of a listener. topics and ended are guarded by listener.mu.
+// A pubsubConn is one connection of a listener. topics, ended and denied are guarded by listener.mu.
 type pubsubConn struct {
 	pubsub   *redis.PubSub
 	stop     context.CancelFunc
@@ -36,11 +36,16 @@ type pubsubConn struct {
 	received atomic.Bool   // a message has arrived since the last ping
 	topics   map[string]*topic
 	ended    bool
+	denied   bool // the connection ended because the user may not subscribe to a channel
 }
+
+// waiters maps the Go channel of each subscriber to the function that receives its messages. If that function is nil,
+// messages signal the channel instead.
+type waiters map[chan struct{}]func(message string)
 
 // A topic is the subscription state of one Redis channel.
 type topic struct {
-	waiters        map[chan struct{}]struct{}
+	waiters        waiters
 	subscribed     bool          // the last command sent was SUBSCRIBE
 	pending        int           // number of unconfirmed commands
 	ready          chan struct{} // closed when the subscription is confirmed
@@ -59,11 +64,17 @@ func newListener(client redis.UniversalClient) *listener { return &listener{clie
 var (
 	errListenerClosed = errors.New("listener closed")
 	errListenerBroken = errors.New("the pub/sub connection was lost")
+	errChannelDenied  = errors.New("the user may not subscribe to the channel")
 )
 
 // watch returns a Go channel that signals messages on the Redis channel. It is closed when ctx is done or the
 // connection ends.
 func (l *listener) watch(ctx context.Context, channel string) (<-chan struct{}, error) {
+	return l.subscribe(ctx, channel, nil)
+}
+
+// subscribe is like watch, but passes messages to deliver instead, unless it is nil. deliver must not block.
+func (l *listener) subscribe(ctx context.Context, channel string, deliver func(message string)) (<-chan struct{}, error) {
 	c := make(chan struct{}, 1)
 	l.mu.Lock()
 	if l.closed {
@@ -76,10 +87,10 @@ func (l *listener) watch(ctx context.Context, channel string) (<-chan struct{}, 
 	conn := l.conn
 	t := conn.topics[channel]
 	if t == nil {
-		t = &topic{waiters: map[chan struct{}]struct{}{}, ready: make(chan struct{})}
+		t = &topic{waiters: waiters{}, ready: make(chan struct{})}
 		conn.topics[channel] = t
 	}
-	t.waiters[c], t.unusedMessages = struct{}{}, 0
+	t.waiters[c], t.unusedMessages = deliver, 0
 	ready := t.ready
 	if !t.subscribed {
 		wake(conn.kick)
@@ -98,7 +109,10 @@ func (l *listener) watch(ctx context.Context, channel string) (<-chan struct{}, 
 	case <-ready:
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if conn.ended {
+		switch {
+		case conn.denied:
+			return nil, errChannelDenied
+		case conn.ended:
 			return nil, errListenerBroken
 		}
 		return c, nil
@@ -213,6 +227,9 @@ func (l *listener) receive(ctx context.Context, conn *pubsubConn) {
 	for {
 		message, err := conn.pubsub.ReceiveTimeout(ctx, 0)
 		if err != nil {
+			l.mu.Lock()
+			conn.denied = redis.HasErrorPrefix(err, "NOPERM")
+			l.mu.Unlock()
 			return
 		}
 		conn.received.Store(true)
@@ -229,20 +246,24 @@ func (l *listener) handle(conn *pubsubConn, message any) {
 	}
 	switch m := message.(type) {
 	case *redis.Message:
-		conn.notify(m.Channel)
+		conn.notify(m.Channel, m.Payload)
 	case *redis.Subscription:
 		conn.confirm(m.Channel)
 	}
 }
 
 // notify wakes the waiters on channel. listener.mu must be held.
-func (conn *pubsubConn) notify(channel string) {
+func (conn *pubsubConn) notify(channel, message string) {
 	t := conn.topics[channel]
 	if t == nil {
 		return
 	}
-	for c := range t.waiters {
-		wake(c)
+	for c, deliver := range t.waiters {
+		if deliver == nil {
+			wake(c)
+		} else {
+			deliver(message)
+		}
 	}
 	if len(t.waiters) > 0 {
 		return

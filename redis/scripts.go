@@ -83,14 +83,16 @@ local function number(text)
 end
 `
 
-// luaSaveMetadata defines save_metadata, which also replaces a foreign key of another type.
+// luaSaveMetadata defines ttl, the lock's new TTL, and save_metadata, which also replaces a foreign key of another type.
+// A request never shortens the lock, because it may have arrived late: see driver.VariableTTL.
 const luaSaveMetadata = `
+local ttl = holder and math.max(redis.call('PTTL', KEYS[1]), tonumber(ARGV[2])) or tonumber(ARGV[2])
 local function save_metadata(...)
 	if is_wrong_type(redis.pcall('HSET', KEYS[2], ...)) then
 		redis.call('DEL', KEYS[2])
 		redis.call('HSET', KEYS[2], ...)
 	end
-	redis.call('PEXPIRE', KEYS[2], ARGV[2])
+	redis.call('PEXPIRE', KEYS[2], ttl)
 end
 `
 
@@ -147,9 +149,9 @@ local function grant(token, since)
 		end
 		redis.call('SET', KEYS[3], token)
 	end
-	redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
+	redis.call('SET', KEYS[1], ARGV[1], 'PX', ttl)
 	save_metadata('id', ARGV[1], 'token', token, 'since', since, 'value', (newest()))
-	return {ARGV[1], tonumber(ARGV[2]), 1, token, since, ''}
+	return {ARGV[1], ttl, 1, token, since, ''}
 end
 if not holder then return grant('0') end
 ` + luaDescribe + `
@@ -173,9 +175,9 @@ end
 local function grant()
 	local time = redis.call('TIME')
 	local since = string.format('%.0f', time[1] * 1000000 + time[2])
-	redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
+	redis.call('SET', KEYS[1], ARGV[1], 'PX', ttl)
 	save_metadata('id', ARGV[1], 'token', '0', 'since', since, 'value', (newest()))
-	return {ARGV[1], tonumber(ARGV[2]), 1, '0', since, ''}
+	return {ARGV[1], ttl, 1, '0', since, ''}
 end
 if not holder or holder == ARGV[1] then return grant() end
 ` + luaRequireMaster + luaNumber + luaDescribe + `
@@ -193,7 +195,7 @@ return grant()`)
 if non_string or holder ~= ARGV[1] then` + luaRequireMaster + `return 0 end
 local value, token = newest()
 if ARGV[4] ~= '0' and number(token) ~= '0' and token ~= ARGV[4] then return 0 end
-redis.call('PEXPIRE', KEYS[1], ARGV[2])
+redis.call('PEXPIRE', KEYS[1], ttl)
 save_metadata('id', ARGV[1], 'token', ARGV[4], 'value', value)
 return 1`)
 

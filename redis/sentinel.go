@@ -30,18 +30,30 @@ func (t *target) currentSentinelPassword() string {
 	return t.sentinelPassword.Current()
 }
 
+func (t *target) newSentinelClient(addr string) *redis.SentinelClient {
+	return redis.NewSentinelClient(&redis.Options{
+		Addr: addr, Username: t.DriverParams[sentinelUser], Password: t.currentSentinelPassword(), Dialer: t.dialer(), TLSConfig: t.tls.Config(),
+		MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true, Protocol: 2, DisableIdentity: true,
+	})
+}
+
+// parseDownAfter returns down-after-milliseconds from the reply to SENTINEL MASTER.
+func parseDownAfter(settings map[string]string) (time.Duration, error) {
+	return time.ParseDuration(settings["down-after-milliseconds"] + "ms")
+}
+
+// sentinelTTL returns the shortest TTL with which a holder survives a failover.
+func sentinelTTL(downAfter time.Duration) time.Duration { return 2 * (downAfter + promotionTime) }
+
 // downAfter returns the master's down-after-milliseconds, or 0 if no Sentinel reports it in time.
 func (t *target) downAfter() time.Duration {
 	ctx, cancel := context.WithTimeout(context.Background(), discoveryTimeout)
 	defer cancel()
 	for _, addr := range t.Servers {
-		sentinel := redis.NewSentinelClient(&redis.Options{
-			Addr: addr, Username: t.DriverParams[sentinelUser], Password: t.currentSentinelPassword(), Dialer: t.dialer(), TLSConfig: t.tls.Config(),
-			MaxRetries: -1, DialerRetries: 1, ContextTimeoutEnabled: true, Protocol: 2, DisableIdentity: true,
-		})
+		sentinel := t.newSentinelClient(addr)
 		settings := sentinel.Master(ctx, t.master).Val()
 		_ = sentinel.Close() // the request has finished
-		if d, err := time.ParseDuration(settings["down-after-milliseconds"] + "ms"); err == nil {
+		if d, err := parseDownAfter(settings); err == nil {
 			return d
 		}
 	}
@@ -72,7 +84,7 @@ func (c *failoverCheck) renewed(n *node, ttl time.Duration) {
 	c.once.Do(func() {
 		n.start(func() {
 			downAfter := c.target.downAfter()
-			if needed := 2 * (downAfter + promotionTime); downAfter > 0 && ttl < needed {
+			if needed := sentinelTTL(downAfter); downAfter > 0 && ttl < needed {
 				n.warn(fmt.Sprintf("held locks may be lost in a failover: Sentinel's down-after-milliseconds is %d, but a TTL of %v survives an outage of only %v; "+
 					"lower that setting, or raise the TTL to at least %.0fs", downAfter.Milliseconds(), ttl, ttl/2, (needed + time.Second - 1).Truncate(time.Second).Seconds()))
 			}

@@ -70,13 +70,31 @@ func invalidURL(format string, args ...any) error {
 	return &recipes.InvalidError{Field: "URL", Problem: fmt.Sprintf(format, args...)}
 }
 
+// deploymentParams are the parameters of a redis:// URL that a redlock:// URL lacks.
+var deploymentParams = []string{"master", "cluster", "socket", sentinelUser, sentinelPasswordFile}
+
+// IsClusterURL reports whether rawURL selects a Redis Cluster, which [Dial] supports but [DialRecipes] does not. It only
+// parses the URL, and returns false if that fails.
+func IsClusterURL(rawURL string) bool {
+	u, err := syntaxOf("redis", deploymentParams).Parse(rawURL)
+	if err != nil {
+		return false
+	}
+	cluster, err := parse.Bool(u.DriverParams["cluster"])
+	return err == nil && cluster
+}
+
+func syntaxOf(scheme string, more []string) backendurl.Syntax {
+	return backendurl.Syntax{
+		Scheme: scheme, TLSScheme: scheme + "s", DefaultPort: portFor,
+		Params: slices.Concat(more, []string{"poll", "prefix", "db", "password"}), Foreign: foreignParams,
+	}
+}
+
 // parseTarget parses a URL with the given scheme, or with its TLS variant, which ends in "s". It accepts the parameters
 // in more in addition to the common ones.
 func parseTarget(raw, scheme string, more ...string) (*target, error) {
-	syntax := backendurl.Syntax{
-		Scheme: scheme, TLSScheme: scheme + "s", DefaultPort: portFor,
-		Params: append(more, "poll", "prefix", "db", "password"), Foreign: foreignParams,
-	}
+	syntax := syntaxOf(scheme, more)
 	u, err := syntax.Parse(raw)
 	if err != nil {
 		return nil, err
@@ -158,9 +176,7 @@ func (t *target) applyCommon(o *Options) {
 	if o.Prefix == "" {
 		o.Prefix = t.prefix
 	}
-	if o.Lease.TTL == 0 {
-		o.Lease.TTL = t.TTL
-	}
+	t.TTL.Default(&o.Lease.TTL, &o.Lease.MaxTTL)
 	if o.Lease.Poll == 0 {
 		o.Lease.Poll = t.poll
 	}

@@ -1,0 +1,107 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// onlyLeases ends the errors for a Redis Cluster.
+const onlyLeases = "which supports only locks and elections: use a single server or Sentinel for the other recipes"
+
+// DialRecipes is like [Dial], but returns a client that runs every recipe. Its locks are FIFO, and exclude the locks of
+// clients from Dial and [Open], and of libraries such as redsync, that use the same key.
+//
+// A failover or restart can undo writes that Redis has acknowledged. A job can then run twice, a queue item can vanish or
+// be delivered again, and a lock can have two holders. If that is unacceptable, use etcd, ZooKeeper or a SQL database.
+//
+// DialRecipes creates a key that marks Options.Prefix as one that uses recipes, if that key is missing. If
+// Options.Existing is set, it returns [recipes.ErrNoStore] instead. It returns [recipes.ErrDenied] for a user who may
+// access only the keys or commands that Dial needs, and [recipes.ErrInvalid] for a Redis Cluster; see [IsClusterURL].
+//
+// The client uses a pool of connections for requests, and one connection for pub/sub.
+func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Client, error) {
+	t, o, err := resolve(rawURL, opts)
+	if err != nil {
+		return nil, err
+	}
+	if t.cluster {
+		return nil, invalidURL("selects Redis Cluster, %s", onlyLeases)
+	}
+	t.warnIfUnprotected(o.Warn)
+	backend, ops := newBackend(t.newClient(readTimeout(o.Lease.Client.ConnectTimeout)), o, true, t.newFailoverCheck())
+	client, err := txstore.NewClient(backend, &o.Lease)
+	if err != nil {
+		return nil, err
+	}
+	err = t.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
+		if err := t.ping(ctx, ops.node.client); err != nil {
+			return err
+		}
+		return ops.prepare(ctx, o.Existing)
+	})
+	if err != nil {
+		return nil, oneline.Join(t.tls.Explain(err), client.Close())
+	}
+	return client, nil
+}
+
+// OpenRecipes is like [Open], but returns a client that runs every recipe; see [DialRecipes], which also describes what a
+// failover can undo. It sends no requests, and the client's first write creates the key that marks the prefix.
+//
+// client must be a *redis.Client, which includes a Sentinel failover client. Otherwise OpenRecipes returns
+// [recipes.ErrInvalid].
+func OpenRecipes(client redis.UniversalClient, opts *Options) (*recipes.Client, error) {
+	if _, cluster := client.(*redis.ClusterClient); cluster {
+		return nil, &recipes.InvalidError{Field: "client", Problem: "is for Redis Cluster, " + onlyLeases}
+	}
+	switch single, ok := client.(*redis.Client); {
+	case !ok:
+		return nil, &recipes.InvalidError{Field: "client", Problem: "must be a *redis.Client"}
+	case single == nil:
+		return nil, &recipes.InvalidError{Field: "client", Problem: "is nil"}
+	}
+	o := cmp.Or(opts, &Options{})
+	backend, _ := newBackend(client, o, false, nil)
+	return txstore.NewClient(backend, &o.Lease)
+}
+
+func newBackend(client redis.UniversalClient, o *Options, owned bool, check *failoverCheck) (txstore.Backend, *ops) {
+	n := newNode(client, o, owned)
+	scripts := &ops{node: n, failover: check, keys: []string{n.layout.recipeKey("data"), n.layout.recipeKey("index")}}
+	return txstore.Backend{
+		Ops: scripts, Leaser: &store{n, check}, Notifier: &notifier{node: n}, Poll: txstore.DefaultPoll, WatchInbox: true,
+	}, scripts
+}
+
+// prepare checks that the user may read the keys of recipes, and creates the data hash unless existing is set.
+func (o *ops) prepare(ctx context.Context, existing bool) error {
+	// The counter is in another hash slot, so every node of a cluster rejects the request.
+	r := o.read(ctx, existsScript, []string{o.keys[0], o.keys[1], "{1}lockctl:token"})
+	exists := r.flag()
+	err := *r.err
+	if err == nil && !exists {
+		if existing {
+			return &reach.Error{Kind: recipes.ErrInvalid, Cause: recipes.ErrNoStore, Text: fmt.Sprintf(
+				"no recipes have been used in this database with the prefix %q", o.node.layout.prefix)}
+		}
+		err = *o.write(ctx, createScript, o.keys).err
+	}
+	switch {
+	case redis.HasErrorPrefix(err, "CROSSSLOT"):
+		return invalidURL("points to a Redis Cluster node: add cluster=true")
+	case errors.Is(err, driver.ErrDenied):
+		return reach.Denied(err, fmt.Sprintf(
+			"the user may not use the keys or commands that recipes need (%v): add the ACL rules in docs/reference/stores/redis.md", err))
+	}
+	return err
+}
