@@ -36,12 +36,18 @@ func (f finding) problem(source Source, now time.Time) Problem {
 }
 
 // Evaluate applies the rules to a current listing of objects and returns the problems, ordered as by [Sort].
-// It does not detect [Leaderless], [Lost] or [BackendAway], which require a [Monitor].
+// It does not detect [Leaderless], [Lost] or [BackendAway], which require a [Monitor]. It detects a [Deadlock]
+// only if objects includes all locks of the cycle.
 func Evaluate(rules []Rule, source Source, objects []recipes.Object, now time.Time) []Problem {
 	all := []Problem{}
+	cycles := findCycles(objects)
 	for _, o := range objects {
 		for _, rule := range rules {
-			if f, ok := rule.find(o); ok && !f.from.After(now) {
+			f, ok := rule.find(o)
+			if rule.When == Deadlock {
+				f, ok = rule.findDeadlock(o, cycles[o.Name])
+			}
+			if ok && !f.from.After(now) {
 				all = append(all, f.problem(source, now))
 			}
 		}
@@ -135,6 +141,9 @@ func (r Rule) findWaiting(o recipes.Object) (finding, bool) {
 		if o.Holding > 0 {
 			text += "; held by " + ownerText(o.Entries[0])
 		}
+		if f := first.Frozen(); f != nil {
+			text += "; " + clip(f.String())
+		}
 		return text
 	})
 }
@@ -172,16 +181,7 @@ func (r Rule) findQueue(s recipes.QueueState) (finding, bool) {
 // observed.
 func (r Rule) findJob(s job.State, unheldSince time.Time) (finding, bool) {
 	if r.When == JobLate {
-		return r.afterThreshold(s.Next, func() string {
-			text := "the run scheduled for " + formatTime(s.Next) + " has not started"
-			switch {
-			case s.Running:
-				text += fmt.Sprintf(": the run scheduled for %s is still in progress", formatTime(s.Current.Tick))
-			case s.Holder == nil:
-				text += ": no process is running the job"
-			}
-			return text
-		})
+		return r.findJobLate(s)
 	}
 	if c := s.Current; c != nil && c.Outcome == job.Running && s.Holder == nil {
 		since := unheldSince
@@ -211,6 +211,21 @@ func (r Rule) findJob(s job.State, unheldSince time.Time) (finding, bool) {
 		return r.afterThreshold(s.Owed, text) // an earlier tick did not complete either
 	}
 	return r.afterThreshold(last.Ended, text)
+}
+
+func (r Rule) findJobLate(s job.State) (finding, bool) {
+	return r.afterThreshold(s.Due(), func() string {
+		text := "the run scheduled for " + formatTime(s.Next) + " has not started"
+		switch {
+		case s.Running:
+			text += fmt.Sprintf(": the run scheduled for %s is still in progress", formatTime(s.Current.Tick))
+		case s.RunningManually():
+			text += ": a manual run is still in progress"
+		case s.Holder == nil:
+			text += ": no process is running the job"
+		}
+		return text
+	})
 }
 
 // findLeaderless evaluates an election that has had no leader since the given time.
@@ -258,6 +273,9 @@ func (r Rule) findLost(h *recipes.HoldRecord) (finding, bool) {
 	return finding{
 		rule: r, kind: h.Kind, name: h.Name, since: at, from: at, until: at.Add(LostFor),
 		text: func() string {
+			if expiry, detached := strings.CutPrefix(h.Reason, recipes.ReasonDetached); detached {
+				return fmt.Sprintf("lost by %s: its detached hold expired at %s without a release", clip(h.Owner.String()), clip(expiry))
+			}
 			return fmt.Sprintf("lost by %s: its session %s", clip(h.Owner.String()), describeEnd(h.Ended))
 		},
 	}, ok

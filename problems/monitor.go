@@ -33,7 +33,8 @@ type Change struct {
 // A Monitor detects problems in objects that change over time. Pass every change to [Monitor.Object], and call
 // [Monitor.Advance] at the time that [Monitor.Next] returns.
 //
-// The cost of a change depends only on the changed object, not on the number of objects. The monitor keeps a
+// The cost of a change depends only on the changed object, not on the number of objects. Deadlock
+// detection is the exception: it depends on the number of locks with nested waits. The monitor keeps a
 // small amount of state for each existing object. It uses wall-clock time, because it compares timestamps
 // that other processes have written. A Monitor is not safe for concurrent use.
 type Monitor struct {
@@ -49,6 +50,7 @@ type Monitor struct {
 	unreachable map[string]bool          // names of the unreachable backends
 
 	unobserved map[*objectState]recipes.Moment // vacancies whose start was not observed; see Undecided
+	waits      map[string]*nestedWaits         // by backend name
 }
 
 // An objectState is the monitor's state for one object, or for a backend.
@@ -65,6 +67,7 @@ type objectState struct {
 	token       uint64              // the last leader's fencing token
 	vacantSince time.Time           // when the election lost its leader, or another object disappeared; else zero
 	lost        *recipes.HoldRecord // the most recent hold that was lost within LostFor
+	cycle       *cycle              // nil unless the lock is part of a deadlock
 	outage      *outage             // nil unless this is an unreachable backend
 	expected    recipes.Kind        // the kind of object that a rule expects here, or ""
 	seen        bool                // the object has existed
@@ -90,6 +93,7 @@ func NewMonitor(rules []Rule) *Monitor {
 	return &Monitor{
 		rules: rules, states: map[string]*objectState{}, tracked: map[*trackedProblem]bool{},
 		expected: map[string]*objectState{}, unreachable: map[string]bool{}, unobserved: map[*objectState]recipes.Moment{},
+		waits: map[string]*nestedWaits{},
 	}
 }
 
@@ -123,6 +127,7 @@ func (m *Monitor) Object(source Source, o recipes.Object, stale bool, now time.T
 			s.vacantSince = now
 		}
 	})
+	m.trackWaits(s, now)
 	if e := m.expected[o.Key()]; e != nil && e != s && e.object.Gone() && !o.Gone() { // one backend is enough
 		m.expected[o.Key()], s.expected, e.expected = s, e.expected, ""
 		m.evaluate(e, now)
@@ -299,15 +304,21 @@ func (m *Monitor) Ended(source Source, h recipes.HoldRecord, now time.Time) {
 // Next returns the time at which [Monitor.Advance] should next be called, assuming that nothing changes
 // before then. If nothing is scheduled, ok is false.
 func (m *Monitor) Next() (at time.Time, ok bool) {
-	if len(m.due) == 0 {
-		return time.Time{}, false
+	if len(m.due) > 0 {
+		at = m.due[0].next
 	}
-	return m.due[0].next, true
+	for _, w := range m.waits {
+		if isEarlier(w.due, at) {
+			at = w.due
+		}
+	}
+	return at, !at.IsZero()
 }
 
 // Advance starts and resolves the problems that depend only on the passage of time. It returns all changes
 // since the previous call.
 func (m *Monitor) Advance(now time.Time) []Change {
+	m.detectDeadlocks(now)
 	for len(m.due) > 0 && !m.due[0].next.After(now) {
 		m.evaluate(m.due[0], now)
 	}
@@ -405,6 +416,8 @@ func (s *objectState) find(rule Rule) (f finding, ok bool) {
 		return rule.findLost(s.lost)
 	case s.object.Name == "":
 		return finding{}, false
+	case rule.When == Deadlock:
+		return rule.findDeadlock(s.object, s.cycle)
 	case s.expected != "" && s.object.Gone() && rule.expects(s.object.Name):
 		return rule.findMissing(recipes.Object{Kind: s.expected, Name: s.object.Name}, s.vacantSince, s.seen)
 	case rule.When != Leaderless:

@@ -207,6 +207,17 @@ func TestMonitorSurvivesMalformedObject(t *testing.T) {
 	require.Len(t, m.Advance(start.Add(5*time.Hour)), 1)
 }
 
+func TestMonitorReportsExpiredDetachedHold(t *testing.T) {
+	t.Parallel()
+	c := newSimulation(Defaults())
+	c.Ended(etcd, recipes.HoldRecord{
+		Kind: recipes.KindMutex, Name: "a", ID: "1", Owner: ann, End: recipes.EndSession, Reason: recipes.ReasonDetached + "2026-03-01T03:00:00Z",
+		Granted: recipes.Moment{At: start}, Ended: recipes.Moment{At: start},
+	}, c.now)
+	c.runUntil(0)
+	require.Equal(t, []string{"lock-lost a: lost by ann@a: its detached hold expired at 2026-03-01T03:00:00Z without a release"}, texts(c.Problems()))
+}
+
 func TestMonitorReportsLostLockAndOutage(t *testing.T) {
 	t.Parallel()
 	c := newSimulation(Defaults())

@@ -13,6 +13,7 @@ var descriptions = map[Condition]string{
 	Held:        "A lock has been held for longer than the threshold.",
 	Waiting:     "A waiter has been waiting for a lock for longer than the threshold.",
 	Lost:        "A lock was lost in the last 15 minutes because its holder's session ended.",
+	Deadlock:    "A lock is part of a cycle of processes that each wait for a lock that the next one holds.",
 	Leaderless:  "An election has had no leader for longer than the threshold.",
 	ItemWaiting: "An unfinished queue item has been due for longer than the threshold.",
 	DeadLetters: "The number of dead letters in a queue has reached the threshold.",

@@ -17,6 +17,7 @@ type Condition string
 const (
 	Held        Condition = "held"         // a lock has been held for longer than the threshold
 	Waiting     Condition = "waiting"      // a waiter has been waiting for longer than the threshold
+	Deadlock    Condition = "deadlock"     // a lock is part of a [recipes.Deadlock]
 	Leaderless  Condition = "leaderless"   // an election has had no leader for longer than the threshold
 	Lost        Condition = "lost"         // a lock was lost because its holder's session ended
 	ItemWaiting Condition = "item-waiting" // an unfinished queue item has been due for longer than the threshold
@@ -42,7 +43,7 @@ const (
 type Rule struct {
 	ID         string // lowercase letters, digits and "-"
 	When       Condition
-	LongerThan time.Duration // the threshold; not used by DeadLetters and Lost
+	LongerThan time.Duration // the threshold; not used by DeadLetters, Deadlock and Lost
 	AtLeast    int           // the threshold for DeadLetters; 0 means 1
 	Severity   Severity
 	// Kinds restricts Held, Waiting and Lost to certain kinds of locks. KindLock or an empty list matches
@@ -74,6 +75,7 @@ func Defaults() []Rule {
 		{ID: "lock-held", When: Held, LongerThan: 4 * time.Hour, Severity: Warning, Kinds: locks},
 		{ID: "lock-wait", When: Waiting, LongerThan: 30 * time.Minute, Severity: Warning, Kinds: locks},
 		{ID: "lock-lost", When: Lost, Severity: Warning, Kinds: locks},
+		{ID: "deadlock", When: Deadlock, Severity: Critical},
 		{ID: "no-leader", When: Leaderless, LongerThan: time.Minute, Severity: Critical},
 		{ID: "queue-old", When: ItemWaiting, LongerThan: time.Hour, Severity: Warning},
 		{ID: "dead-letters", When: DeadLetters, AtLeast: 1, Severity: Warning},
@@ -113,7 +115,7 @@ func Validate(rules []Rule) error {
 func (c Condition) appliesToLocks() bool { return c == Held || c == Waiting || c == Lost }
 
 // timed reports whether the condition uses Rule.LongerThan.
-func (c Condition) timed() bool { return c != DeadLetters && c != Lost }
+func (c Condition) timed() bool { return c != DeadLetters && c != Deadlock && c != Lost }
 
 // forName returns the rule with the first matching exception applied, and reports whether it applies to name.
 func (r Rule) forName(name string) (Rule, bool) {
@@ -156,6 +158,8 @@ func (r Rule) appliesToKind(kind recipes.Kind) bool {
 		return kind == recipes.KindQueue
 	case JobFailed, JobLate:
 		return kind == recipes.KindJob
+	case Deadlock:
+		return kind.Family() == recipes.KindLock
 	case BackendAway:
 		return false
 	}

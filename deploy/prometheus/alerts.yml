@@ -45,6 +45,14 @@ groups:
           description: To list the affected objects, run "lockctl problems --console URL" or request /api/problems from the console.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctllocklost
 
+      - alert: LockctlDeadlock
+        expr: max by (backend, rule) (lockctl_problems{rule="deadlock"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Locks in a deadlock on backend {{ $labels.backend }}: {{ $value }}."
+          description: To list the affected objects, run "lockctl problems --console URL" or request /api/problems from the console.
+          runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctldeadlock
+
       - alert: LockctlLockHeldLong
         expr: max by (backend, kind, group) (lockctl_fleet_lock_longest_hold_seconds) > 4 * 3600
         for: 1m

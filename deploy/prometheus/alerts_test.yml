@@ -22,6 +22,24 @@ tests:
               description: "Locks keep working, but problems with them are not reported while the console is down."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlconsoledown
 
+  - name: a deadlock alerts at once
+    interval: 1m
+    input_series:
+      - series: 'lockctl_problems{backend="etcd", rule="deadlock", instance="a"}'
+        values: "0 2 0"
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: LockctlDeadlock
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: LockctlDeadlock
+        exp_alerts:
+          - exp_labels: {severity: critical, backend: etcd, rule: deadlock}
+            exp_annotations:
+              summary: "Locks in a deadlock on backend etcd: 2."
+              description: To list the affected objects, run "lockctl problems --console URL" or request /api/problems from the console.
+              runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctldeadlock
+
   - name: a console that service discovery drops, under any job name
     interval: 1m
     input_series:
