@@ -11,6 +11,7 @@ type instruments struct {
 	waits, holds, ticks, requests              metric.Float64Histogram
 	waiters, held, sessions                    metric.Int64UpDownCounter
 	losses, decisions, sessionLosses, renewals metric.Int64Counter
+	ttls, targetTTLs                           metric.Float64Gauge
 }
 
 func newInstruments(meter metric.Meter) instruments {
@@ -29,6 +30,11 @@ func newInstruments(meter metric.Meter) instruments {
 		report(err)
 		return c
 	}
+	seconds := func(name, help string) metric.Float64Gauge {
+		g, err := meter.Float64Gauge(name, metric.WithUnit("s"), metric.WithDescription(help))
+		report(err)
+		return g
+	}
 	return instruments{
 		waits:         histogram("lockctl.wait.duration", "Time spent waiting for a lock, leadership or a queue item.", terms.WorkBounds),
 		waiters:       upDown("lockctl.waiter.count", "{waiter}", "Number of calls currently waiting."),
@@ -40,6 +46,8 @@ func newInstruments(meter metric.Meter) instruments {
 		sessions:      upDown("lockctl.session.count", "{session}", "Number of open sessions."),
 		sessionLosses: counter("lockctl.session.losses", "{loss}", "Number of lost sessions."),
 		renewals:      counter("lockctl.session.renewals", "{renewal}", "Number of session and lease renewal attempts."),
+		ttls:          seconds("lockctl.session.ttl", "TTL of the session or lease that was last opened or renewed."),
+		targetTTLs:    seconds("lockctl.target.ttl", "TTL that a client with an adaptive TTL currently aims for."),
 		requests:      histogram("lockctl.request.duration", "Latency of backend requests.", terms.RequestBounds),
 	}
 }

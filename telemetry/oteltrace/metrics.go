@@ -112,6 +112,7 @@ func (m *metrics) decided(ctx context.Context, d recipes.DecisionInfo) {
 
 func (m *metrics) sessionOpened(s recipes.SessionInfo) {
 	m.sessions.Add(context.Background(), 1, m.options(labels{engine: s.Engine}).add...)
+	m.recordTTL(s)
 }
 
 func (m *metrics) sessionRenewed(s recipes.SessionInfo) {
@@ -120,6 +121,17 @@ func (m *metrics) sessionRenewed(s recipes.SessionInfo) {
 		l.failure = terms.Failure(s.Err)
 	}
 	m.renewals.Add(context.Background(), 1, m.options(l).add...)
+	m.recordTTL(s)
+}
+
+func (m *metrics) recordTTL(s recipes.SessionInfo) {
+	if s.TTL > 0 {
+		m.ttls.Record(context.Background(), s.TTL.Seconds(), m.options(labels{engine: s.Engine}).record...)
+	}
+}
+
+func (m *metrics) ttlChanged(i recipes.TTLInfo) {
+	m.targetTTLs.Record(context.Background(), i.Target.Seconds(), m.options(labels{engine: i.Engine}).record...)
 }
 
 func (m *metrics) sessionEnded(s recipes.SessionInfo) {

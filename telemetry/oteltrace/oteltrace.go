@@ -29,6 +29,8 @@
 //	lockctl.session.count             up-down counter  {session}   engine
 //	lockctl.session.losses            counter          {loss}      engine, reason
 //	lockctl.session.renewals          counter          {renewal}   engine, error.type
+//	lockctl.session.ttl               gauge            s           engine
+//	lockctl.target.ttl                gauge            s           engine
 //	lockctl.request.duration          histogram        s           engine, op, error.type
 //
 // All of these attributes have the prefix "lockctl." except error.type, which is present only on failure.
@@ -81,7 +83,7 @@ func New(opts *Options) *recipes.Trace {
 		&recipes.Trace{
 			Waiting: m.waiting, Granted: m.granted, GaveUp: m.gaveUp, Released: m.released, Lost: m.lost,
 			TickEnded: m.tickEnded, Decided: m.decided,
-			SessionOpened: m.sessionOpened, SessionRenewed: m.sessionRenewed, SessionEnded: m.sessionEnded,
+			SessionOpened: m.sessionOpened, SessionRenewed: m.sessionRenewed, SessionEnded: m.sessionEnded, TTLChanged: m.ttlChanged,
 			Requested: m.requested,
 		},
 		&recipes.Trace{

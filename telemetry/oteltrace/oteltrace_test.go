@@ -174,6 +174,10 @@ func newMetricRecorder(t *testing.T, opts Options) (*recipes.Trace, func() map[s
 					for _, p := range d.DataPoints {
 						add(m.Name, p.Attributes, fmt.Sprint(p.Value))
 					}
+				case metricdata.Gauge[float64]:
+					for _, p := range d.DataPoints {
+						add(m.Name, p.Attributes, fmt.Sprint(p.Value, m.Unit))
+					}
 				case metricdata.Histogram[float64]:
 					require.Equal(t, "s", m.Unit)
 					for _, p := range d.DataPoints {
@@ -207,7 +211,8 @@ func TestMetrics(t *testing.T) {
 	for range 3 {
 		trace.SessionOpened(recipes.SessionInfo{Engine: "etcd"})
 	}
-	trace.SessionRenewed(recipes.SessionInfo{Engine: "etcd"})
+	trace.SessionRenewed(recipes.SessionInfo{Engine: "etcd", TTL: 10 * time.Second})
+	trace.TTLChanged(recipes.TTLInfo{Engine: "etcd", Target: time.Minute})
 	trace.SessionRenewed(recipes.SessionInfo{Engine: "etcd", Err: recipes.ErrUnavailable})
 	trace.SessionEnded(recipes.SessionInfo{Engine: "etcd"})
 	trace.SessionEnded(recipes.SessionInfo{Engine: "etcd", Err: &recipes.LostError{Reason: recipes.LostSession}})
@@ -230,6 +235,8 @@ func TestMetrics(t *testing.T) {
 		"session.losses engine=etcd reason=session":                            "1",
 		"session.renewals engine=etcd":                                         "1",
 		"session.renewals error.type=unavailable engine=etcd":                  "1",
+		"session.ttl engine=etcd":                                              "10s",
+		"target.ttl engine=etcd":                                               "60s",
 		"request.duration engine=etcd op=enter":                                "1/2s",
 		"request.duration error.type=unavailable engine=etcd op=enter":         "1/1s",
 	}, read())

@@ -73,6 +73,7 @@ func (t *tracer) decided(_ context.Context, d recipes.DecisionInfo) {
 func (t *tracer) sessionOpened(s recipes.SessionInfo) {
 	engine := validUTF8(s.Engine)
 	t.sessions.WithLabelValues(engine).Inc()
+	t.recordTTL(s)
 	for _, reason := range terms.Reasons { // initialize to zero; see metrics.lock
 		t.sessionLosses.WithLabelValues(engine, reason)
 	}
@@ -84,6 +85,17 @@ func (t *tracer) sessionRenewed(s recipes.SessionInfo) {
 		outcome = "failed"
 	}
 	t.renewals.WithLabelValues(validUTF8(s.Engine), outcome).Inc()
+	t.recordTTL(s)
+}
+
+func (t *tracer) recordTTL(s recipes.SessionInfo) {
+	if s.TTL > 0 {
+		t.ttls.WithLabelValues(validUTF8(s.Engine)).Set(s.TTL.Seconds())
+	}
+}
+
+func (t *tracer) ttlChanged(i recipes.TTLInfo) {
+	t.targetTTLs.WithLabelValues(validUTF8(i.Engine)).Set(i.Target.Seconds())
 }
 
 func (t *tracer) sessionEnded(s recipes.SessionInfo) {

@@ -16,6 +16,7 @@ type metrics struct {
 
 	waits, holds, ticks, requests *prometheus.HistogramVec
 	waiters, held, sessions       *prometheus.GaugeVec
+	ttls, targetTTLs              *prometheus.GaugeVec
 	losses, decisions, degraded   *prometheus.CounterVec
 	sessionLosses, renewals       *prometheus.CounterVec
 	locks                         terms.Cache[lockKey, *lockMetrics]
@@ -42,6 +43,8 @@ func newMetrics() *metrics {
 		sessions:      gauge("sessions", "Number of open sessions.", "engine"),
 		sessionLosses: counter("sessions_lost_total", "Number of lost sessions.", "engine", "reason"),
 		renewals:      counter("session_renewals_total", "Number of session and lease renewal attempts.", "engine", "outcome"),
+		ttls:          gauge("session_ttl_seconds", "TTL of the session or lease that was last opened or renewed.", "engine"),
+		targetTTLs:    gauge("target_ttl_seconds", "TTL that a client with an adaptive TTL currently aims for.", "engine"),
 		requests: histogram("request_duration_seconds", terms.RequestBounds,
 			"Latency of backend requests.", "engine", "op", "outcome"),
 	}
@@ -64,7 +67,7 @@ func counter(name, help string, labels ...string) *prometheus.CounterVec {
 func (m *metrics) collectors() []prometheus.Collector {
 	return []prometheus.Collector{
 		m.waits, m.waiters, m.holds, m.held, m.losses, m.ticks, m.decisions, m.degraded,
-		m.sessions, m.sessionLosses, m.renewals, m.requests,
+		m.sessions, m.sessionLosses, m.renewals, m.ttls, m.targetTTLs, m.requests,
 	}
 }
 

@@ -16,6 +16,8 @@
 //	lockctl_sessions                          gauge      engine
 //	lockctl_sessions_lost_total               counter    engine, reason
 //	lockctl_session_renewals_total            counter    engine, outcome: renewed, failed
+//	lockctl_session_ttl_seconds               gauge      engine
+//	lockctl_target_ttl_seconds                gauge      engine
 //	lockctl_request_duration_seconds          histogram  engine, op, outcome: answered, or the error type
 //
 // Object names are not labels, because their cardinality is unbounded. The group label aggregates names
@@ -69,7 +71,7 @@ func New(reg prometheus.Registerer, opts *Options) (*recipes.Trace, error) {
 	return &recipes.Trace{
 		Waiting: t.waiting, Granted: t.granted, GaveUp: t.gaveUp, Released: t.released, Lost: t.lost,
 		TickEnded: t.tickEnded, Decided: t.decided,
-		SessionOpened: t.sessionOpened, SessionRenewed: t.sessionRenewed, SessionEnded: t.sessionEnded,
+		SessionOpened: t.sessionOpened, SessionRenewed: t.sessionRenewed, SessionEnded: t.sessionEnded, TTLChanged: t.ttlChanged,
 		Requested: t.requested,
 	}, nil
 }

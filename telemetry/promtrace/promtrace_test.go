@@ -106,7 +106,8 @@ func TestJobLimiterSessionAndRequestMetrics(t *testing.T) {
 	for range 3 {
 		trace.SessionOpened(recipes.SessionInfo{Engine: "etcd"})
 	}
-	trace.SessionRenewed(recipes.SessionInfo{Engine: "etcd"})
+	trace.SessionRenewed(recipes.SessionInfo{Engine: "etcd", TTL: 10 * time.Second})
+	trace.TTLChanged(recipes.TTLInfo{Engine: "etcd", Target: time.Minute})
 	trace.SessionRenewed(recipes.SessionInfo{Engine: "etcd", Err: recipes.ErrUnavailable})
 	trace.SessionEnded(recipes.SessionInfo{Engine: "etcd"})
 	trace.SessionEnded(recipes.SessionInfo{Engine: "etcd", Err: &recipes.LostError{Reason: recipes.LostSession}})
@@ -123,8 +124,10 @@ func TestJobLimiterSessionAndRequestMetrics(t *testing.T) {
 		"request_duration_seconds{engine=etcd,op=enter,outcome=unavailable} 1/1s",
 		"session_renewals_total{engine=etcd,outcome=failed} 1",
 		"session_renewals_total{engine=etcd,outcome=renewed} 1",
+		"session_ttl_seconds{engine=etcd} 10",
 		"sessions{engine=etcd} 1",
 		"sessions_lost_total{engine=etcd,reason=session} 1",
+		"target_ttl_seconds{engine=etcd} 60",
 	}, samples(t, reg))
 }
 

@@ -63,7 +63,7 @@ func New(logger *slog.Logger, opts *Options) *recipes.Trace {
 	return &recipes.Trace{
 		Waiting: tr.waiting, Granted: tr.granted, GaveUp: tr.gaveUp, Released: tr.released, Lost: tr.lost,
 		TickStarted: tr.tickStarted, TickEnded: tr.tickEnded, ScheduleChanged: tr.scheduleChanged, Decided: tr.decided,
-		SessionOpened: tr.sessionOpened, SessionRenewed: tr.sessionRenewed, SessionEnded: tr.sessionEnded,
+		SessionOpened: tr.sessionOpened, SessionRenewed: tr.sessionRenewed, SessionEnded: tr.sessionEnded, TTLChanged: tr.ttlChanged,
 		Requested: tr.requested,
 	}
 }
@@ -150,6 +150,17 @@ func (tr *tracer) sessionEnded(s recipes.SessionInfo) {
 		return
 	}
 	tr.session(slog.LevelInfo, "session closed", s)
+}
+
+func (tr *tracer) ttlChanged(i recipes.TTLInfo) {
+	if i.Previous == 0 {
+		return // the first target is the configured TTL
+	}
+	var a attributes
+	a.text("engine", i.Engine)
+	a.duration("ttl", i.Target)
+	a.duration("previous", i.Previous)
+	tr.logger.LogAttrs(context.Background(), slog.LevelInfo, "target TTL changed", a.list()...)
 }
 
 func (tr *tracer) session(level slog.Level, message string, s recipes.SessionInfo) {

@@ -113,10 +113,13 @@ func TestLogsSessions(t *testing.T) {
 	trace.SessionRenewed(session)
 	session.Err = &recipes.LostError{Reason: recipes.LostExpired}
 	trace.SessionEnded(session)
+	trace.TTLChanged(recipes.TTLInfo{Engine: "etcd", Target: 5 * time.Second})
+	trace.TTLChanged(recipes.TTLInfo{Engine: "etcd", Target: 20 * time.Second, Previous: 5 * time.Second})
 	require.Equal(t, `level=INFO msg="session opened" engine=etcd session=7a ttl=10s
 level=INFO msg="session closed" engine=etcd session=7a ttl=10s
 level=WARN msg="session renewal failed" engine=etcd session=7a ttl=10s error="backend unavailable"
 level=WARN msg="session lost" engine=etcd session=7a ttl=10s error="session lost: not renewed before the deadline"
+level=INFO msg="target TTL changed" engine=etcd ttl=20s previous=5s
 `, out.String())
 }
 
