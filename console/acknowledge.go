@@ -136,7 +136,7 @@ func (c *Console) storeAct(ctx context.Context, b Backend, act recipes.Act) erro
 	if act.Name == "" { // the problem is that the backend is unreachable
 		return nil
 	}
-	if b.Act != nil && !b.LocksOnly {
+	if status, _ := c.model.Backend(b.Name); b.Act != nil && !status.Leases {
 		client, err := b.open(ctx, act.By)
 		if err != nil {
 			return err

@@ -72,7 +72,7 @@ type ObjectStatus struct {
 	Word      string    `json:"state"`      // "held", "free", "open", "closed", "set", "present", or "unknown" if malformed
 	Summary   string    `json:"summary"`
 
-	// WaitersUnknown is set on lease stores, which do not track waiters. Waiting is then 0, even if clients are waiting.
+	// WaitersUnknown is set if the backend has no wait queue. Waiting is then 0, even if clients are waiting.
 	WaitersUnknown bool `json:"waiters_unknown,omitempty"`
 
 	statejson.State // the stored state, as described in docs/reference/json.md
@@ -94,6 +94,10 @@ type Place struct {
 	Published json.RawMessage `json:"published,omitempty"`
 	Mode      string          `json:"mode,omitempty"`    // "shared" for a shared hold
 	Permits   int             `json:"permits,omitempty"` // the number of semaphore permits
+	Frozen    bool            `json:"frozen,omitempty"`  // the owner waits for a freeze to end
+	Expires   time.Time       `json:"expires,omitzero"`  // of a detached hold
+	// TTL is the owner's current TTL in seconds, if it is adaptive.
+	TTL float64 `json:"ttl_seconds,omitempty"`
 }
 
 func (c *Console) health(ec echo.Context) error {
@@ -239,7 +243,8 @@ func objectStatus(row *live.Snapshot, now time.Time) ObjectStatus {
 		e := statejson.NewEntry(o.Entries[i])
 		p := Place{
 			State: "waiting", ID: e.ID, Session: e.Session, Kind: e.Kind, Owner: e.Owner, Since: e.Since,
-			Token: e.Token, Value: e.Value, Part: e.Part, Published: e.Published, Mode: e.Mode, Permits: e.Permits,
+			Token: e.Token, Value: e.Value, Part: e.Part, Published: e.Published, Mode: e.Mode, Permits: e.Permits, Frozen: e.Frozen,
+			Expires: e.Expires, TTL: e.TTL,
 		}
 		if i < o.Holding {
 			p.State = "holder"

@@ -53,7 +53,9 @@ type Watcher interface {
 type LateWatcher interface {
 	Watcher
 	// Connected blocks until the underlying client is connected or ctx is done. The console uses that client to read
-	// the audit log and queue items, and does not close it.
+	// the audit log and queue items, and does not close it. If it is a [*recipes.Client], the console ignores
+	// Backend.LocksOnly from then on. A watcher can therefore start with the lease client of a database, and return from
+	// Connected once the tables for recipes exist.
 	Connected(ctx context.Context) (Watcher, error)
 }
 
@@ -80,9 +82,9 @@ type Backend struct {
 	// Act opens a client for one operator action. The client should use by as its owner, so that the action is
 	// attributed to the user. The console closes the client afterward. If Act is nil, the backend is read-only.
 	Act func(ctx context.Context, by recipes.Owner) (*operate.Client, error)
-	// LocksOnly marks a lease store, where waiters are unknown and breaking a lock is the only action. [New] sets it if
-	// Client is a [*recipes.LeaseClient] or a [*recipes.UnfencedClient]. Set it for any other client of a lease store.
-	// Otherwise, pages report that there are no waiters and offer actions that fail.
+	// LocksOnly marks a lease client, for which waiters are unknown and breaking a lock is the only action. [New] sets it
+	// if Client is a [*recipes.LeaseClient] or a [*recipes.UnfencedClient]. Set it for any wrapper of such a client.
+	// Otherwise, pages report that there are no waiters and offer actions that fail. See also [LateWatcher].
 	LocksOnly bool
 }
 
@@ -109,10 +111,11 @@ func (b Backend) open(ctx context.Context, by recipes.Owner) (*operate.Client, e
 
 // source returns the backend's configuration for the model.
 func (b Backend) source() live.Source {
-	return live.Source{
-		Name: b.Name, Alias: b.Former, Leases: b.LocksOnly, Client: b.Client,
-		Connected: func(ctx context.Context) (live.Client, error) { return awaitClient(ctx, b.Client) },
+	s := live.Source{Name: b.Name, Alias: b.Former, Leases: b.LocksOnly, Client: b.Client}
+	if late, ok := b.Client.(LateWatcher); ok {
+		s.Connected = func(ctx context.Context) (live.Client, error) { return late.Connected(ctx) }
 	}
+	return s
 }
 
 // isNil reports whether v is nil or holds a nil pointer.

@@ -87,7 +87,8 @@
 // # Guarantees
 //
 //   - The console uses one watch per backend, regardless of the number of clients. It uses one more if history is
-//     enabled, one more on etcd to learn how holds end, and a watch on a single entry if the backend has an audit log.
+//     enabled, one more to learn how holds end (except on ZooKeeper and with a lease client), and a watch on a single
+//     entry if the backend has an audit log.
 //   - Memory use is bounded by the existing objects, the recently removed objects (up to 1,000 or one eighth of all
 //     objects, whichever is more), and a constant amount per client.
 //   - Data that may be out of date is marked as stale. This applies to the objects of an unreachable backend and to
@@ -106,7 +107,8 @@
 //     address, or run the console behind an authenticating proxy.
 //   - The hold durations on an object's page are kept in memory and cover only the holds that this console saw start
 //     and end. Set [Options.Record] to keep a persistent history.
-//   - Lease stores have no wait queue, so pages show their number of waiters as unknown. JSON and metrics report 0.
+//   - A lease client sees no wait queue, so pages show the number of waiters as unknown. JSON and metrics report 0. On a
+//     SQL database or Redis, the full client sees all waiters except those that use a lease client.
 //   - The history database does not store when a backend was observed. The history page therefore reports a lock
 //     as free only for periods that this console has observed since it started.
 //

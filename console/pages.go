@@ -168,9 +168,12 @@ func (c *Console) itemPage(ec echo.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ec.Request().Context(), itemTimeout)
 	defer cancel()
-	watcher, err := awaitClient(ctx, c.backends[b.Name].Client)
-	if err != nil {
-		return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: the console has not connected to its backend yet.")
+	var watcher Watcher
+	var err error
+	if !b.Leases { // a LateWatcher may stay with its lease client
+		if watcher, err = awaitClient(ctx, c.backends[b.Name].Client); err != nil {
+			return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: the console has not connected to its backend yet.")
+		}
 	}
 	client, ok := watcher.(*recipes.Client)
 	if !ok {

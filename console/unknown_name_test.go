@@ -11,12 +11,13 @@ import (
 func TestUnknownNameGetsSuggestions(t *testing.T) {
 	t.Parallel()
 	s := newFakeStore("etcd")
-	_, url := startConsole(t, nil, s)
+	c, url := startConsole(t, nil, s)
 	s.load(t, putEntry("deploy/production", "1", 1, appOn("ci-1")), putEntry("jobs/daily", "2", 2, appOn("ci-1")))
+	awaitLive(t, c)
 	const object = "/object?backend=etcd&name="
 	eventually(t, "the console should see the lock", func() bool {
 		_, page := get(t, url+object+"jobs/daily")
-		return !strings.Contains(page, "This console has not seen any")
+		return strings.Contains(page, "ci-1")
 	})
 	response, page := get(t, url+object+"deploy/prodution")
 	require.Equal(t, http.StatusOK, response.code)

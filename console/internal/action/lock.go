@@ -121,6 +121,14 @@ func requestRelease(ctx context.Context, c *operate.Client, r *Request) (Outcome
 		r.update(lock)
 		return Outcome{}, errorf(Gone, "The lock is no longer held, so no request was sent.")
 	}
+	if lock.Holders()[0].IsDetached() {
+		return Outcome{}, errorf(Conflict, "No request was sent, because the hold is detached, so no process would receive it. "+
+			"Wait until the lock is released or expires, or break it.")
+	}
+	if lock.Holders()[0].IsLease() {
+		return Outcome{}, errorf(Conflict, "No request was sent, because the holder uses a lease client, which cannot receive release requests. "+
+			"Wait for the holder to finish, or break the lock.")
+	}
 	timeout, _ := r.duration("for") // checked by Validate
 	if timeout == 0 {
 		timeout, _ = time.ParseDuration(defaultAskTimeout)
@@ -138,11 +146,20 @@ func setPermits(ctx context.Context, c *operate.Client, r *Request) (Outcome, er
 	return Outcome{}, c.SetPermits(ctx, r.Object.Name, n, r.reason())
 }
 
+// HolderMissesNotices reports whether a lock on a full store has a detached hold, or is held by a lease client.
+func (r *Request) HolderMissesNotices() bool {
+	return r.Object.Holding > 0 && (r.Object.Entries[0].IsLease() || r.Object.Entries[0].IsDetached())
+}
+
 func describeBreak(r *Request) string {
 	const unchanged = " If the selected process has released the lock or stopped waiting by the time you confirm, the action is canceled."
-	if r.Backend.Leases {
+	if r.Object.Holding > 0 && r.Object.Entries[0].IsDetached() {
+		return "The hold is detached, so breaking it does not stop the work that it protects. That work finds out only when it next renews the hold. " +
+			"A selected waiter is removed from the wait queue." + unchanged
+	}
+	if r.Backend.Leases || r.HolderMissesNotices() {
 		return "Breaking the lock deletes the holder's lease, so another process can acquire the lock immediately. " +
-			"This store cannot notify the holder, which keeps working until its next lease renewal fails (within a quarter of its TTL). " +
+			"The holder cannot be notified, and keeps working until its next lease renewal fails (within a quarter of its TTL). " +
 			"Until then, two processes may both act as the holder." + unchanged
 	}
 	return "The selected holder is notified and loses the lock. A selected waiter is removed from the wait queue. " +

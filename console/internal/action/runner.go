@@ -110,8 +110,9 @@ func (rn *Runner) perform(ctx context.Context, r *Request) (outcome Outcome, err
 			client.Close()
 		}
 	}()
-	if client.Recipes == nil && !r.Action.OnLeases { // the backend was not declared to be a lease store
-		return outcome, errorf(Invalid, "This backend is a lease store, so the only available action is to break a lock.")
+	if client.Recipes == nil && !r.Action.OnLeases { // an undeclared lease store, or restricted credentials
+		return outcome, errorf(Invalid, "The console has only a lease client for this backend, so the only available action is to break a lock. "+
+			"On a SQL database or Redis, other actions require write access to the tables or keys for recipes.")
 	}
 	if outcome, err = r.Action.Run(ctx, client, r); err != nil || outcome.task == nil {
 		return outcome, err

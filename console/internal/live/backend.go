@@ -27,7 +27,7 @@ type Client interface {
 type Source struct {
 	Name   string
 	Alias  string // an alias that URLs may use; optional
-	Leases bool   // the backend is a lease store
+	Leases bool   // the backend is a lease store, unless Connected returns a *recipes.Client
 	Client Client
 	// Connected, if set, waits for the client that Client stands in for. The audit log is read from that client.
 	Connected func(ctx context.Context) (Client, error)

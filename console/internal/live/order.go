@@ -109,7 +109,7 @@ func Since(o recipes.Object) time.Time {
 	switch {
 	case !IsLock(o.Kind):
 		return w.At
-	case len(o.Entries) > 0:
+	case o.Holding > 0:
 		return o.HeldSince
 	}
 	return time.Time{}
@@ -133,7 +133,7 @@ func (s *Snapshot) HolderKey() string {
 
 func (s *Snapshot) holderText() string {
 	o := s.Object
-	if !IsLock(o.Kind) || len(o.Entries) == 0 {
+	if !IsLock(o.Kind) || o.Holding == 0 {
 		return strings.ToLower(short(human.Summary(o, s.sortKey.now())))
 	}
 	by, foreign := ownerOf(o.Entries[0])

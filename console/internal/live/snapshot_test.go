@@ -84,7 +84,7 @@ func mutate(t *testing.T, field reflect.Value) {
 			field.SetString(field.String() + "x")
 		case reflect.Bool:
 			field.SetBool(!field.Bool())
-		case reflect.Int:
+		case reflect.Int, reflect.Int64:
 			field.SetInt(field.Int() + 1)
 		case reflect.Uint64:
 			field.SetUint(field.Uint() + 1)

@@ -58,7 +58,7 @@ func (tx Tx) Totals(backend string) Totals {
 		for kind, n := range b.counts.Kinds {
 			t.Kinds[kind] += n
 		}
-		t.Leases = t.Leases || b.Leases
+		t.Leases = t.Leases || b.status.Leases
 		if s, ok := b.longest.Min(); ok && (t.Longest == nil || byAge.less(s, t.Longest)) {
 			t.Longest = s
 		}

@@ -78,8 +78,14 @@ func NewWatcher(m *Model, backend string, hooks Hooks) *Watcher {
 // Run subscribes to the backend until ctx is done or the client is closed.
 func (w *Watcher) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	wg.Go(func() { w.watchAuditLog(ctx) })
-	wg.Go(func() { resubscribe(ctx, w.followHolds) })
+	wg.Go(func() {
+		client, err := w.connected(ctx)
+		if err != nil {
+			return
+		}
+		wg.Go(func() { resubscribe(ctx, w.followHolds) })
+		w.watchAuditLog(ctx, client)
+	})
 	resubscribe(ctx, w.watchObjects)
 	if ctx.Err() != nil {
 		w.Lost(errStopped)
@@ -152,16 +158,43 @@ func lossReason(err error) string {
 	return human.Escape(err.Error(), 300)
 }
 
-// watchAuditLog applies the backend's audit log to the model, if the backend has one.
-func (w *Watcher) watchAuditLog(ctx context.Context) {
-	client, err := w.backend.Client, error(nil)
-	if w.backend.Connected != nil {
-		client, err = w.backend.Connected(ctx)
+// connected waits for the client that the backend's Client stands in for, and applies what that client can do.
+func (w *Watcher) connected(ctx context.Context) (Client, error) {
+	if w.backend.Connected == nil {
+		return w.backend.Client, nil
 	}
+	client, err := w.backend.Connected(ctx)
+	if _, full := client.(*recipes.Client); full {
+		w.clearLeases()
+	}
+	return client, err
+}
+
+// clearLeases records that the backend is not a lease store.
+func (w *Watcher) clearLeases() {
+	m, b := w.model, w.backend
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !b.status.Leases {
+		return
+	}
+	b.status.Leases = false
+	m.bulk(func() { // each snapshot has a copy of the status
+		for _, s := range m.log.forBackend(b) {
+			if !s.Object.Gone() {
+				m.put(b, &Snapshot{Key: s.Key, Object: s.Object, Activity: s.Activity, Stale: s.Stale})
+			}
+		}
+	})
+	m.statusChanged()
+}
+
+// watchAuditLog applies the backend's audit log to the model, if the backend has one.
+func (w *Watcher) watchAuditLog(ctx context.Context, client Client) {
 	log, ok := client.(interface {
 		WatchActs(context.Context) iter.Seq2[[]recipes.Act, error]
 	})
-	if err != nil || !ok {
+	if !ok {
 		return
 	}
 	resubscribe(ctx, func(ctx context.Context) error {
@@ -180,16 +213,15 @@ func (w *Watcher) followHolds(ctx context.Context) error {
 	journal, ok := w.backend.Client.(interface {
 		Follow(context.Context, recipes.Position) iter.Seq2[recipes.Event, error]
 	})
-	if !ok || w.hooks.OnHold == nil {
+	status, _ := w.model.Backend(w.backend.Name)
+	if !ok || w.hooks.OnHold == nil || status.Leases || status.Engine == "zookeeper" { // neither reports how holds end
 		return errFinished
 	}
 	for event, err := range journal.Follow(ctx, recipes.Position{}) {
 		switch {
 		case err != nil:
 			return err
-		case event.Type == recipes.EventReached && event.Position.Revision == 0:
-			return errFinished // a store without revisions does not report how holds end
-		case event.Type == recipes.EventHold:
+		case event.Type == recipes.EventHold && event.Hold.End != recipes.EndUnknown: // as for a lease client's hold
 			w.hooks.OnHold(w.backend.Name, event.Hold)
 		}
 	}
@@ -309,7 +341,8 @@ func (w *Watcher) applyAuditLog(acts []recipes.Act) {
 
 func sameObject(a, b recipes.Object) bool {
 	return a.Kind == b.Kind && a.Holding == b.Holding && slices.EqualFunc(a.HoldingSince, b.HoldingSince, time.Time.Equal) &&
-		slices.EqualFunc(a.Entries, b.Entries, recipes.Entry.Equal) && sameState(a.State, b.State)
+		slices.EqualFunc(a.Entries, b.Entries, recipes.Entry.Equal) && sameState(a.State, b.State) &&
+		slices.Equal(a.NestedWaits(), b.NestedWaits())
 }
 
 // sameState compares queue items by address, because the watch allocates a new item for each change.

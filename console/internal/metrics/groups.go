@@ -117,7 +117,7 @@ func (g *groupState) addJob(o recipes.Object, now time.Time) {
 		outcome = string(s.Last.Outcome)
 	}
 	g.states[outcome]++
-	g.overdue = max(g.overdue, elapsed(s.Next, now))
+	g.overdue = max(g.overdue, elapsed(s.Due(), now))
 	if !s.Completed.IsZero() && (g.completed.IsZero() || s.Completed.Before(g.completed)) {
 		g.completed = s.Completed
 	}

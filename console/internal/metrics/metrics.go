@@ -70,7 +70,7 @@ func newCollector(config Config) *collector {
 
 		objects:     about("objects", "Number of objects."),
 		held:        about("locks_held", "Number of held locks, excluding elections and jobs."),
-		waiters:     about("lock_waiters", "Number of lock waiters, excluding elections and jobs. Always 0 on lease stores, which do not track waiters."),
+		waiters:     about("lock_waiters", "Number of lock waiters, excluding elections and jobs. Always 0 on a backend without a wait queue."),
 		longestHold: about("lock_longest_hold_seconds", "Age of the oldest current hold in the group, or 0 if no lock is held."),
 		longestWait: about("lock_longest_wait_seconds", "Longest current wait for a lock in the group, by the waiter's clock, or 0 if no waiters are known."),
 		elections: about("elections", "Number of elections by state: led (has a leader), leaderless (has only candidates) or deserted (lost its last candidate within the past day).",

@@ -90,23 +90,30 @@ func redactState(o recipes.Object) recipes.State {
 	return recipes.RegisterState{Written: written, Hidden: true}
 }
 
-// redactJob returns the stored record of a job without the errors of its attempts, or nil if the record is malformed.
+// redactJob returns the stored record of a job without the errors and output of its attempts, or nil if it is malformed.
 func redactJob(o recipes.Object, stored json.RawMessage) json.RawMessage {
 	var public struct {
-		Schedule  string       `json:"schedule"`
-		Settled   time.Time    `json:"settled"`
-		Completed time.Time    `json:"completed,omitzero"`
-		Current   *job.Attempt `json:"current,omitempty"`
-		Last      *job.Attempt `json:"last,omitempty"`
-		Token     uint64       `json:"token,string"`
-		Write     uint64       `json:"write"`
+		Schedule  string          `json:"schedule"`
+		Settled   time.Time       `json:"settled"`
+		Completed time.Time       `json:"completed,omitzero"`
+		Current   *job.Attempt    `json:"current,omitempty"`
+		Last      *job.Attempt    `json:"last,omitempty"`
+		Manual    *job.Attempt    `json:"manual,omitempty"`
+		Recent    []job.Attempt   `json:"recent,omitempty"`
+		Frozen    *recipes.Freeze `json:"frozen,omitempty"`
+		Token     uint64          `json:"token,string"`
+		Write     uint64          `json:"write"`
 	}
 	if _, err := job.StateOf(o); err != nil || json.Unmarshal(stored, &public) != nil {
 		return nil
 	}
-	for _, attempt := range []*job.Attempt{public.Current, public.Last} {
+	attempts := []*job.Attempt{public.Current, public.Last, public.Manual}
+	for i := range public.Recent {
+		attempts = append(attempts, &public.Recent[i])
+	}
+	for _, attempt := range attempts {
 		if attempt != nil {
-			attempt.Error = ""
+			attempt.Error, attempt.Output = "", ""
 		}
 	}
 	data, err := json.Marshal(public)
@@ -181,7 +188,7 @@ func usedAsLimiter(stored json.RawMessage) bool {
 
 // Hold removes why work failed. The reason for a break is an operator's message to other users, and stays.
 func Hold(h recipes.HoldRecord) recipes.HoldRecord {
-	if h.End != recipes.EndBroken {
+	if h.End != recipes.EndBroken && h.Reason != recipes.ReasonFrozen {
 		h.Reason = ""
 	}
 	return h
@@ -191,7 +198,7 @@ func Hold(h recipes.HoldRecord) recipes.HoldRecord {
 // quotes the removed value.
 func Act(a recipes.Act) recipes.Act {
 	switch a.Do {
-	case recipes.ActLimit, recipes.ActPause, recipes.ActResume, recipes.ActAcknowledge:
+	case recipes.ActLimit, recipes.ActPause, recipes.ActResume, recipes.ActAcknowledge, recipes.ActFreeze, recipes.ActUnfreeze, recipes.ActOverride:
 	default:
 		a.Before, a.After = "", ""
 	}

@@ -35,7 +35,7 @@ func (r Renderer) Action(req *action.Request, failure *action.Error, hasHistory 
 	switch {
 	case req.Backend.Leases && !hasHistory:
 		m.ReasonHint = "The holder does not see the reason, and it is not saved because this console does not record history."
-	case req.Backend.Leases:
+	case req.Backend.Leases, req.Action.NotifiesHolder && req.HolderMissesNotices():
 		m.ReasonHint = "Saved in the audit log. The holder does not see the reason."
 	case req.Action.NotifiesHolder:
 		m.ReasonHint = "Sent to the holder and saved in the audit log."

@@ -242,7 +242,7 @@ func historyPage(m historyModel) templ.Component {
 				}
 			}
 			if m.Backend.Leases {
-				templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 23, "<p class=\"note\">Lease stores have no wait queue, so a waiter appears here only after it acquires the lock.</p>")
+				templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 23, "<p class=\"note\">This backend has no wait queue, so a waiter appears here only after it acquires the lock.</p>")
 				if templ_7745c5c3_Err != nil {
 					return templ_7745c5c3_Err
 				}

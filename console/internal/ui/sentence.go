@@ -95,7 +95,7 @@ func (m detailModel) describeWaiters(s sentence) sentence {
 	waiting, election := m.Waiters(), m.Kind == recipes.KindElection
 	switch {
 	case m.Backend.Leases && election:
-		return s.text(" The other candidates are unknown because this store does not track them.")
+		return s.text(" The other candidates are unknown because this backend has no wait queue.")
 	case m.Backend.Leases:
 		return s.text(" %s", waitersUnknown)
 	case len(waiting) == 0 && election:
@@ -118,7 +118,7 @@ func (m detailModel) describeWaiters(s sentence) sentence {
 }
 
 // waitersUnknown explains why a lease store has no count of waiters.
-const waitersUnknown = "The number of waiters is unknown because lease stores have no wait queue."
+const waitersUnknown = "The number of waiters is unknown because this backend has no wait queue."
 
 // describe summarizes the object's state. It returns nil for kinds whose figures need no explanation.
 func (m detailModel) describe() sentence {
@@ -146,6 +146,10 @@ func (m detailModel) describeLock() sentence {
 	first, since := m.Entries[0], m.HeldSince
 	var s sentence
 	switch {
+	case first.Frozen() != nil:
+		return m.describeWaiters(s.text("The lock is %s.", first.Frozen().String()))
+	case m.Holding == 0: // on a database, the first waiter has not joined the lock's lease yet
+		return m.describeWaiters(s.text("The lock has no holder at the moment."))
 	case m.Kind == recipes.KindElection && !m.hasLeader:
 		return m.describeWaiters(s.text("No leader yet. The first candidate is ").owner(first).text("."))
 	case m.hasLeader:
@@ -165,6 +169,12 @@ func (m detailModel) describeJob() (s sentence) {
 		if s = s.owner(*j.Holder).text(" has been running this job ").since(j.Current.Started); j.Current.Attempt > 1 {
 			s = s.text(" (attempt %d)", j.Current.Attempt)
 		}
+	case j.RunningManually():
+		s = s.owner(*j.Holder).text(" has been running this job on request ").since(j.Manual.Started)
+	case j.Pause != nil:
+		s = s.text("The job is %s", j.Pause.String())
+	case j.Frozen != nil:
+		s = s.text("The job is %s", j.Frozen.String())
 	case j.Holder != nil:
 		s = s.text("Idle. The job's lock is held by ").owner(*j.Holder)
 	default:

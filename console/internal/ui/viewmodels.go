@@ -117,7 +117,7 @@ func newRowModel(site Site, s *live.Snapshot, o recipes.Object, now time.Time) r
 		Backend: *s.Backend, Object: newObjectView(o, now), Since: live.Since(o), SinceKey: strconv.FormatInt(s.SinceKey(), 10),
 		Waiters: len(o.Waiters()), Stale: s.Stale, Search: s.SearchText(), HolderKey: s.HolderKey(),
 	}
-	if live.IsLock(o.Kind) && len(o.Entries) > 0 {
+	if live.IsLock(o.Kind) && o.Holding > 0 {
 		r.HoldKey = cmp.Or(statejson.Token(o.Entries[0].Token), live.EscapeKey(o.Entries[0].ID))
 	}
 	return r
