@@ -8,6 +8,9 @@
 //	go run ./examples/service -listen 127.0.0.1:8082
 //	curl 127.0.0.1:8081 -d '{"to": "ann@example.org", "text": "Hello"}'
 //
+// To use another store, change only the URL. With -backend sqlite:emails.db, the replicas need no server. On Redis, a
+// failover can undo acknowledged writes, so an email can be lost or sent twice.
+//
 // An interrupted replica finishes sending its current email before it exits. All coordination code is in
 // service.go, and service_test.go tests it without a server.
 package main
@@ -26,30 +29,28 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"github.com/lockctl/lockctl/etcd"
 )
 
 func main() {
-	backend := flag.String("backend", cmp.Or(os.Getenv("LOCKCTL_BACKEND"), "etcd://127.0.0.1:23790"), "etcd backend `URL`")
+	backend := flag.String("backend", cmp.Or(os.Getenv("LOCKCTL_BACKEND"), "etcd://127.0.0.1:23790"), "backend `URL`")
 	listen := flag.String("listen", "127.0.0.1:8080", "HTTP listen `address`")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, *backend, *listen); err != nil {
+	if err := run(ctx, *backend, *listen, stubWork); err != nil {
 		log.Fatal(err)
 	}
 }
 
 // run runs a replica until ctx is canceled. On shutdown, it stops accepting requests and finishes the work
 // in progress. It closes the client last, because both the HTTP server and the workers use it.
-func run(ctx context.Context, backend, listen string) error {
-	client, err := etcd.Dial(ctx, backend, nil)
+func run(ctx context.Context, backend, listen string, work Work) error {
+	client, err := dial(ctx, backend)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	service, err := New(client, stubWork)
+	service, err := New(client, work)
 	if err != nil {
 		return err
 	}

@@ -89,7 +89,7 @@ func lockNames(cmd *cobra.Command, args []string) []string {
 	case "hold":
 		names, dash := normalizeDash(args, cmd.ArgsLenAtDash())
 		return names[:max(dash, 1)]
-	case "elect", "job", "ask", "break", "show", "history", "rm", "semaphore":
+	case "acquire", "elect", "job", "ask", "break", "show", "history", "rm", "semaphore", "why", "freeze", "unfreeze":
 		return args[:1]
 	case "watch":
 		if exact, _ := cmd.Flags().GetBool("exact"); exact {

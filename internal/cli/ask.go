@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -20,13 +21,16 @@ func newAskCommand(env *cmdutil.Env) *cobra.Command {
 		Use:   "ask NAME --reason TEXT",
 		Short: "Ask the holder of a lock to release it",
 		Long: `Send a release request to the holders of a lock, or to the leader of an election, and wait
-until they release the lock or resign. Requires etcd or ZooKeeper.
+until they release the lock or resign. Requires etcd, ZooKeeper, PostgreSQL, MySQL, SQLite or Redis.
+On PostgreSQL and MySQL, a holder receives the request at its next renewal.
 
 Holders are free to ignore the request. "lockctl hold" and "lockctl elect" print it to standard
 error, and honor it only if they were started with --release-when-asked. To force a release, use
 "lockctl break". If the lock is not held, the command reports this and exits successfully.
 
-Exits with code 75 if the lock is not released within --timeout.`,
+Exits with code 75 if the lock is not released within --timeout, or if the holder cannot receive requests
+because it holds a plain lease. That applies to older clients of a SQL database or Redis, and to holders that
+started before the backend was set up for recipes.`,
 		Example: `  lockctl ask deploy --reason "urgent fix" --timeout 1m`,
 		Args:    nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -67,6 +71,14 @@ func runAsk(ctx context.Context, env *cmdutil.Env, name, reason string, timeout 
 	if len(lock.Holders()) == 0 {
 		env.Logf("%s is not held, so no release request was sent", what)
 		return nil
+	}
+	if holder := lock.Holders()[0]; holder.IsLease() || holder.IsDetached() {
+		cause := "uses a lease client, which cannot receive one"
+		if holder.IsDetached() {
+			cause = "used acquire and has exited; the lock expires at " + output.Time(holder.Expires())
+		}
+		return cmdutil.Errorf(cmdutil.ExitNotAcquired, "%s: no release request was sent, because its holder %s %s; "+
+			"wait for it, or force the release with: lockctl break %s --reason TEXT", what, output.Owner(holder), cause, nameArgument(name))
 	}
 	err = newOperator(env, c).Ask(ctx, lock, reason, func(lost *recipes.LostError) {
 		env.Logf("%v; resending the request", requestLostError(name, lost))

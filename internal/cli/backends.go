@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,32 +10,47 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/scratch"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
+const defaultCycles = 20
+
+func checkCycles(cycles int) error {
+	if cycles < 1 || cycles > 10000 {
+		return cmdutil.UsageErrorf("--cycles must be between 1 and 10000, not %d", cycles)
+	}
+	return nil
+}
+
 func newBackendsCommand(env *cmdutil.Env) *cobra.Command {
-	cycles := 20
+	cycles := defaultCycles
 	cmd := &cobra.Command{
 		Use:   "backends",
 		Short: "Compare the supported stores and measure lock latency",
 		Long: `Compare the guarantees of the supported stores. On every store, the lock of a crashed holder
 is released when its TTL expires.
 
+On a SQL database or Redis, "hold" and "elect" wait in FIFO order only after a command that needs more, such
+as "lockctl job", has set the backend up for recipes. Until then, their locks are unordered leases.
+
 If backends are specified with --backend or LOCKCTL_BACKEND, show only those and measure their
-latency by repeatedly acquiring and releasing a temporary lock.`,
+latency by repeatedly acquiring and releasing a temporary lock. This also runs the checks of
+"lockctl doctor", and exits with code 2 if a backend has a critical finding.`,
 		Example: `  lockctl backends
   lockctl backends --backend etcd://10.0.0.1:2379 --backend postgres://app@db/app`,
 		Args: nameArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if cycles < 1 || cycles > 10000 {
-				return cmdutil.UsageErrorf("--cycles must be between 1 and 10000, not %d", cycles)
+			if err := checkCycles(cycles); err != nil {
+				return err
 			}
 			if cmd.Flags().Changed("cycles") && !backend.Configured(env) {
 				return cmdutil.UsageErrorf("--cycles requires a backend: set --backend or LOCKCTL_BACKEND")
@@ -52,7 +68,15 @@ latency by repeatedly acquiring and releasing a temporary lock.`,
 type comparisonJSON struct {
 	System string `json:"system"` // the store's URL scheme
 	backend.Guarantees
+	Recipes  string            `json:"recipes"`            // which recipes the store runs
+	Caveat   string            `json:"caveat,omitempty"`   // what to know before choosing the store
+	Findings []checkup.Finding `json:"findings,omitempty"` // those that did not pass
 	*latencyJSON
+}
+
+// newComparison describes a store. guarantees are those of the store, or of the client that was measured.
+func newComparison(store backend.Store, guarantees backend.Guarantees, m *latencyJSON) comparisonJSON {
+	return comparisonJSON{store.Schemes[0], guarantees, store.Recipes(), store.Caveat, nil, m}
 }
 
 // latencyJSON is the measured latency of a backend.
@@ -69,7 +93,7 @@ func runBackends(ctx context.Context, env *cmdutil.Env, cycles int) error {
 	var all []comparisonJSON
 	if !backend.Configured(env) {
 		for _, store := range backend.Stores() {
-			all = append(all, comparisonJSON{System: store.Schemes[0], Guarantees: store.Guarantees})
+			all = append(all, newComparison(store, store.Guarantees, nil))
 		}
 		return writeComparison(env, all)
 	}
@@ -77,30 +101,60 @@ func runBackends(ctx context.Context, env *cmdutil.Env, cycles int) error {
 	if err != nil {
 		return err
 	}
+	var unfit []error
 	for _, b := range backends {
-		m, err := measureLatency(ctx, env, b, cycles)
+		described, err := describeBackend(ctx, env, b, cycles)
 		if err != nil {
 			return fmt.Errorf("%s: %w", b.Label(), err)
 		}
-		all = append(all, comparisonJSON{b.Store.Schemes[0], b.Store.Guarantees, m})
+		all = append(all, described)
+		for _, f := range described.Findings {
+			if f.Severity == checkup.Critical {
+				unfit = append(unfit, fmt.Errorf("%s is not fit for locks: %s", b.Label(), f.Text))
+			}
+		}
 	}
-	return writeComparison(env, all)
+	if err := writeComparison(env, all); err != nil || len(unfit) == 0 {
+		return err
+	}
+	return cmdutil.Errorf(cmdutil.ExitCritical, `%w; run "lockctl doctor" for the remedy`, oneline.Join(unfit...))
 }
 
-// measureLatency repeatedly acquires and releases an uncontended lock. Closing the client removes what the store keeps
-// for that lock.
-func measureLatency(ctx context.Context, env *cmdutil.Env, b backend.Backend, cycles int) (m *latencyJSON, err error) {
-	c, err := b.Open(ctx, backend.Options{})
+// describeBackend measures a backend, and corrects its store's guarantees by what the checks of doctor find.
+func describeBackend(ctx context.Context, env *cmdutil.Env, b backend.Backend, cycles int) (comparisonJSON, error) {
+	store, m, err := measureBackend(ctx, env, b, backend.Options{}, cycles)
 	if err != nil {
-		return nil, err
+		return comparisonJSON{}, err
 	}
-	defer func() {
-		if closeErr := c.Client.Close(); closeErr != nil && err == nil { // the measurement is still valid
-			env.Logf("%s: %v", b.Label(), closeErr)
-		}
-	}()
+	r, err := b.Diagnose(ctx, checkup.Options{})
+	if r == nil || ctx.Err() != nil { // other failures are findings, because the measurement is still valid
+		return comparisonJSON{}, cmp.Or(ctx.Err(), err)
+	}
+	described := newComparison(b.Store, store.Given(r), m)
+	described.Findings = slices.DeleteFunc(r.Findings(), func(f checkup.Finding) bool { return f.Severity == checkup.OK })
+	return described, nil
+}
+
+// measureBackend measures a backend as "lockctl hold" would use it, and returns the store as that client sees it.
+func measureBackend(ctx context.Context, env *cmdutil.Env, b backend.Backend, o backend.Options, cycles int) (backend.Store, *latencyJSON, error) {
+	o.Writes = true
+	c, err := b.Open(ctx, o)
+	if err != nil {
+		return backend.Store{}, nil, err
+	}
+	m, err := measureLatency(ctx, c, cycles)
+	if closeErr := c.Client.Close(); closeErr != nil && err == nil { // the measurement is still valid
+		env.Logf("%s: %v", b.Label(), closeErr)
+	}
+	return c.Backend.Store, m, err
+}
+
+// measureLatency repeatedly acquires and releases an uncontended lock. Closing a lease client removes what the store keeps
+// for that lock.
+func measureLatency(ctx context.Context, c *backend.Conn, cycles int) (*latencyJSON, error) {
+	b := c.Backend
 	lock := backend.LockOptions{Names: []string{scratch.Unique()}}
-	if !b.Supports(backend.WaitQueue) { // a user who may not delete rows then leaves only one, however often this runs
+	if b.Store.HasLeases() { // a client that does not delete the row then leaves only one, however often this runs
 		lock = backend.LockOptions{Names: []string{scratch.Shared}, Try: true}
 	}
 	var acquires, releases []time.Duration
@@ -131,7 +185,7 @@ func writeComparison(env *cmdutil.Env, all []comparisonJSON) error {
 	if env.JSON() {
 		return output.WriteEachJSON(env, all, func(c comparisonJSON) any { return c })
 	}
-	table := termtext.Table{Header: []string{"STORE", "CONSISTENCY", "ORDER", "FENCING", "WAKE-UP", "LOST ON FAILOVER"}}
+	table := termtext.Table{Header: []string{"STORE", "RECIPES", "CONSISTENCY", "ORDER", "FENCING", "WAKE-UP", "LOST ON FAILOVER"}}
 	measured := slices.ContainsFunc(all, func(c comparisonJSON) bool { return c.latencyJSON != nil })
 	if measured {
 		tail := "P99"
@@ -139,17 +193,29 @@ func writeComparison(env *cmdutil.Env, all []comparisonJSON) error {
 			tail = "MAX"
 		}
 		table.Header = append(table.Header, "ACQUIRE", tail, "RELEASE")
-		table.AlignRight = []bool{false, false, false, false, false, false, true, true, true}
+		table.AlignRight = []bool{false, false, false, false, false, false, false, true, true, true}
 	} else {
 		table.AlignRight = make([]bool, len(table.Header))
 	}
 	for _, c := range all {
-		row := []string{c.System, c.Consistency, c.Order, c.Fencing, c.WakeUp, c.Failover}
+		row := []string{c.System, c.Recipes, c.Consistency, c.Order, c.Fencing, c.WakeUp, c.Failover}
 		if measured {
 			row[0] = termtext.Escape(c.Backend)
 			row = append(row, output.Millis(c.Acquire), output.Millis(c.AcquireP99), output.Millis(c.Release))
 		}
 		table.Rows = append(table.Rows, row)
 	}
-	return table.Write(env.Stdout)
+	if err := table.Write(env.Stdout); err != nil {
+		return err
+	}
+	written := map[string]bool{"": true}
+	for _, c := range all {
+		if !written[c.Caveat] {
+			written[c.Caveat] = true
+			if _, err := fmt.Fprintf(env.Stdout, "\n%s\n", c.Caveat); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -70,7 +70,7 @@ Exits with code 75 if the barrier is still set after --timeout.`,
 		Example: `  lockctl barrier wait maintenance --timeout 1h && ./start`,
 		Args:    nameArgs(1, 1),
 		PreRunE: func(cmd *cobra.Command, _ []string) error { return checkWaitFlags(o.timeout, cmd.Flags().Changed) },
-		RunE: withConn(env, backend.NoTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
+		RunE: withReader(env, backend.NoTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			barrier, err := c.Recipes.Barrier(args[0])
 			if err != nil {
 				return err
@@ -100,6 +100,8 @@ func (o *waitOptions) addFlags(flags *pflag.FlagSet) {
 func waitFor(ctx context.Context, env *cmdutil.Env, what string, wait func(context.Context) error, o waitOptions) error {
 	if o.verbose {
 		env.Logf("waiting for %s", what)
+	} else {
+		defer env.ReportLongWait(what)()
 	}
 	_, err := cmdutil.Wait(ctx, o.timeout, what, func(ctx context.Context) (any, error) { return nil, wait(ctx) })
 	return err

@@ -83,7 +83,9 @@ func runBarrierEnter(ctx context.Context, env *cmdutil.Env, o enterOptions) (err
 	what := fmt.Sprintf("barrier %q", o.Name)
 	r.Verbosef("waiting at %s", what)
 	waiting, stop := interrupt.OnSignal(ctx, r.Signals)
+	endWait := r.ReportLongWait(fmt.Sprintf("the other participants of barrier %q", o.Name))
 	crossing, err := runner.Acquire(waiting, r, what, barrier.Enter)
+	endWait()
 	stop()
 	if err != nil {
 		return withState(ctx, interrupt.Cause(waiting, err), func(ctx context.Context) string { return arrivalsText(ctx, r, o) })

@@ -15,7 +15,6 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/history"
 	"github.com/lockctl/lockctl/internal/cli/output"
-	"github.com/lockctl/lockctl/internal/cli/runner"
 	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
@@ -33,10 +32,12 @@ typing the lock's name, and then breaks that hold. If the holder has changed in 
 the command has no effect. A waiter that you select with --entry is removed even if it has acquired the
 lock in the meantime. To request a voluntary release instead, use "lockctl ask".
 
-On etcd and ZooKeeper, the holder is notified of who broke the lock and why. On lease stores
-(Kubernetes, SQL databases, Redis and DynamoDB), the holder is not notified and discovers the loss
-at its next lease renewal. On those stores, the action appears in "lockctl history" only if
+The holder is notified of who broke the lock and why. On PostgreSQL and MySQL, that happens at its next
+renewal, so the command can take several seconds. The holder of a plain lease is not notified, and discovers
+the loss at its next renewal. Without a wait queue, the action appears in "lockctl history" only if
 LOCKCTL_RECORD is set to a history database.
+
+` + leaseHelp + `
 
 A holder that is unreachable or paused may keep working until it notices the loss. Only a resource
 that checks the fencing token rejects such work.
@@ -67,7 +68,7 @@ Exits with code 75 if the lock is not held, the holder has changed, or you do no
 // runBreak shows the entry to remove, asks for confirmation, and removes the entry. The requests before and after the
 // prompt have separate timeouts, so that the user can take any time to answer.
 func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, yes bool) (err error) {
-	ctx, c, err := backend.ConnectAny(ctx, env, backend.NoTimeout)
+	ctx, c, err := backend.ConnectWith(ctx, env, backend.NoTimeout, backend.Options{NoCreate: true, AllowMissing: true, Writes: true})
 	if err != nil {
 		return err
 	}
@@ -82,12 +83,12 @@ func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, ye
 	if err != nil {
 		return err
 	}
-	queued := c.Backend.Supports(backend.WaitQueue)
+	queued := c.Backend.Supports(backend.WaitQueue) && !entry.IsLease()
 	env.Logf("%s", describeTarget(lock, entry, queued))
-	if err := confirm(ctx, env, lock, yes); err != nil {
+	if err := confirm(ctx, env, lock, c.Backend.Context, yes); err != nil {
 		return err
 	}
-	breakCtx, cancel := context.WithTimeout(ctx, c.Timeout()+runner.ReleaseTimeout)
+	breakCtx, cancel := context.WithTimeout(ctx, c.BreakTimeout())
 	defer cancel()
 	if !isHolder(lock, entry) { // the waiter may have acquired the lock during the prompt
 		current, err := c.Client.Inspect(breakCtx, name)
@@ -113,7 +114,7 @@ func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, ye
 	env.Logf("%s", describeBreak(lock, entry, queued))
 	if !c.Backend.Supports(backend.AuditLog) && operator.Keep == nil {
 		env.Logf("the break and its reason were not recorded, because %s has no audit log; to record breaks, set %s to the URL of "+
-			"a history database (sqlite:FILE or postgres://host/db), not of a console", c.Backend.Store.Name, history.EnvVar)
+			"a history database (sqlite:FILE or postgres://host/db), not of a console", c.Backend.Name(), history.EnvVar)
 	}
 	return output.WriteIfJSON(env, breakJSON{output.NewHeader(c, name), reason, statejson.NewEntry(entry)})
 }
@@ -122,8 +123,8 @@ func isHolder(lock recipes.Object, entry recipes.Entry) bool {
 	return slices.ContainsFunc(lock.Holders(), func(e recipes.Entry) bool { return e.ID == entry.ID })
 }
 
-// describeTarget describes the entry that is about to be removed. queued is false on lease stores, which have no
-// wait queue.
+// describeTarget describes the entry that is about to be removed. queued is false for a plain lease, which is
+// not in a wait queue.
 func describeTarget(lock recipes.Object, entry recipes.Entry, queued bool) string {
 	verb, since := "is waiting for", "acquired"
 	if isHolder(lock, entry) {
@@ -144,6 +145,8 @@ func describeBreak(lock recipes.Object, entry recipes.Entry, queued bool) string
 	switch others := len(lock.Holders()) - 1; {
 	case others > 0:
 		return fmt.Sprintf("%s; it is still held by %s", text, human.Count(others, "other holder"))
+	case entry.IsDetached():
+		return text + "; the hold was detached, so its work may continue until the next \"lockctl renew\""
 	case !queued:
 		return text + "; the holder is not notified and may keep working until its next lease renewal"
 	}
@@ -174,12 +177,16 @@ func selectEntry(lock recipes.Object, id string) (recipes.Entry, error) {
 	return recipes.Entry{}, cmdutil.UsageErrorf("lock %q has %d holders; choose one with --entry: %s", lock.Name, len(holders), strings.Join(ids, ", "))
 }
 
-// confirm prompts for the name of the lock, unless yes is set.
-func confirm(ctx context.Context, env *cmdutil.Env, lock recipes.Object, yes bool) error {
+// confirm prompts for the name of the lock, unless yes is set. contextName may be "".
+func confirm(ctx context.Context, env *cmdutil.Env, lock recipes.Object, contextName string, yes bool) error {
 	if yes {
 		return nil
 	}
-	_, _ = fmt.Fprintf(env.Stderr, "Type the name of the lock to break it (%s): ", termtext.Escape(lock.Name))
+	where := ""
+	if contextName != "" {
+		where = fmt.Sprintf(" in context %q", contextName)
+	}
+	_, _ = fmt.Fprintf(env.Stderr, "Type the name of the lock to break it%s (%s): ", where, termtext.Escape(lock.Name))
 	typed := make(chan string, 1)
 	go func() { // a read cannot be canceled, so after a signal this goroutine runs until the process exits
 		line, _ := bufio.NewReader(io.LimitReader(env.Stdin, 4096)).ReadString('\n')

@@ -10,6 +10,7 @@
 //   - runner runs a child process while a lock or another object is held.
 //   - output formats objects as text, JSON and CSV.
 //   - backend lists the supported stores and their features, and connects to them.
+//   - contexts reads and edits the files that define named backends.
 //   - help formats help texts.
 //   - cmdutil defines the environment of a command, and its exit codes.
 //   - interrupt turns signals into context cancellation.
@@ -34,7 +35,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/contexts"
 	"github.com/lockctl/lockctl/internal/cli/serve"
+	"github.com/lockctl/lockctl/internal/reload"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -44,6 +47,9 @@ type Process struct {
 	Env                   []string // environment variables, as "name=value"
 	Stdin, Stdout, Stderr *os.File
 
+	// SystemContexts is the path of the contexts file for all users, or "" for none.
+	SystemContexts string
+
 	// StartServer starts the embedded server for "lockctl dev". If it is nil, "lockctl dev" runs the
 	// lockctl-dev binary instead. Leaving the server out of lockctl halves the startup time of every
 	// other command.
@@ -52,12 +58,16 @@ type Process struct {
 
 // FromOS returns the [Process] for the current program, without an embedded server.
 func FromOS() Process {
-	return Process{Args: os.Args[1:], Env: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
+	return Process{
+		Args: os.Args[1:], Env: os.Environ(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
+		SystemContexts: contexts.SystemFile,
+	}
 }
 
 // Main runs lockctl and returns its exit code. It returns early if ctx is canceled.
 func Main(ctx context.Context, p Process) int {
-	env := &cmdutil.Env{Args: p.Args, Environ: p.Env, Stdin: p.Stdin, Stdout: p.Stdout, Stderr: p.Stderr}
+	reload.SharePipes() // a command may dial its backend several times
+	env := &cmdutil.Env{Args: p.Args, Environ: p.Env, Stdin: p.Stdin, Stdout: p.Stdout, Stderr: p.Stderr, SystemContexts: p.SystemContexts}
 	root := newRootCommand(env, p.StartServer)
 	root.SetArgs(p.Args)
 	root.SetIn(p.Stdin)

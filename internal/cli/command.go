@@ -13,19 +13,48 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// withConn returns a RunE function that connects to a coordination store, calls run, and closes the connection.
+type (
+	connFunc func(ctx context.Context, c *backend.Conn, args []string) error
+	runFunc  = func(*cobra.Command, []string) error
+)
+
+// withConn returns a RunE function that connects to a store that supports recipes, calls run, and closes the connection.
 // Commands validate their flags in PreRunE, so that usage errors do not depend on the backend.
-func withConn(
-	env *cmdutil.Env, policy backend.TimeoutPolicy, run func(ctx context.Context, c *backend.Conn, args []string) error,
-) func(*cobra.Command, []string) error {
+func withConn(env *cmdutil.Env, policy backend.TimeoutPolicy, run connFunc) runFunc {
+	return withConnector(env, backend.Connect, policy, run)
+}
+
+// withReader is like withConn, for a command that only reads and must therefore create no tables.
+func withReader(env *cmdutil.Env, policy backend.TimeoutPolicy, run connFunc) runFunc {
+	return withConnector(env, backend.ConnectReader, policy, run)
+}
+
+func withConnector(env *cmdutil.Env, connect backend.Connector, policy backend.TimeoutPolicy, run connFunc) runFunc {
 	return func(cmd *cobra.Command, args []string) (err error) {
-		ctx, c, err := backend.Connect(cmd.Context(), env, policy)
+		ctx, c, err := connect(cmd.Context(), env, policy)
 		if err != nil {
 			return err
 		}
 		defer c.Close(&err)
 		return run(ctx, c, args)
 	}
+}
+
+// isDestructive reports whether a command deletes data or interferes with other processes, so that the user needs to know
+// which context it acts on.
+func isDestructive(cmd *cobra.Command, args []string) bool {
+	switch commandName(cmd) {
+	case "ask", "break", "rm", "prune", "unfreeze", "latch rm", "barrier set", "barrier lift", "job pause", "job resume", "job run",
+		"queue rm", "queue requeue", "queue pause", "queue resume", "limit set", "limit rm", "limit prune":
+		return true
+	case "freeze":
+		return len(args) > 0
+	case "semaphore":
+		return len(args) > 1
+	case "job":
+		return cmd.Flags().Changed("reset")
+	}
+	return false
 }
 
 // writeResult prints a command's result: v with -o json, and otherwise a line of text.

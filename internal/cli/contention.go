@@ -16,14 +16,14 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// On coordination stores, a recipes.HeldError names the caller's predecessor, which may be another waiter. The
+// On stores with a wait queue, a recipes.HeldError names the caller's predecessor, which may be another waiter. The
 // functions in this file read the lock once more after a failed acquisition, so that the message names the holder.
 
 const holderTimeout = time.Second // limits that read
 
-// reportHolders logs who holds the named locks. It ignores errors, which the wait itself will report.
+// reportHolders logs who holds the named locks, with --verbose. It ignores errors, which the wait itself will report.
 func reportHolders(ctx context.Context, r *runner.Runner, names []string) {
-	if !r.ReportsWaits() {
+	if !r.Verbose {
 		return
 	}
 	for _, name := range names {
@@ -52,6 +52,12 @@ func asHeld(err error) (held *recipes.HeldError) {
 // explainHeld returns the error for a hold command that failed with err after being blocked as held describes.
 func explainHeld(ctx context.Context, r *runner.Runner, o holdOptions, held *recipes.HeldError, err error) error {
 	expired := cmdutil.IsContended(err)
+	switch {
+	case held.Freeze != nil && o.Try:
+		return frozenError(fmt.Sprintf("lock %q", held.Name), held)
+	case held.Freeze != nil && expired:
+		return timeoutError(r, o.what(), output.FreezeText(*held.Freeze, held.Name, time.Now()))
+	}
 	// An exclusive --try reads the first entry, so its error already names a holder.
 	tried := o.Try && (o.Shared || o.Semaphore)
 	if !expired && !tried {
@@ -72,8 +78,16 @@ func explainHeld(ctx context.Context, r *runner.Runner, o holdOptions, held *rec
 	return timeoutError(r, o.what(), text)
 }
 
+// frozenError returns the error for a command that does not wait for the freeze in held.
+func frozenError(what string, held *recipes.HeldError) error {
+	return cmdutil.Contendedf("%s is %s", what, output.FreezeText(*held.Freeze, held.Name, time.Now()))
+}
+
 // leaderText names the leader for a candidate that was blocked as held describes.
 func leaderText(ctx context.Context, r *runner.Runner, held *recipes.HeldError) string {
+	if held.Freeze != nil {
+		return output.FreezeText(*held.Freeze, held.Name, time.Now())
+	}
 	lock, ok := rereadLock(ctx, r, held.Name)
 	if !ok {
 		return blockerText(r, held, "led")
@@ -109,6 +123,9 @@ func rereadLock(ctx context.Context, r *runner.Runner, name string) (lock recipe
 // blockerText describes the owner in held without claiming more than is known. Lease stores have no wait queue, so
 // that owner is always the holder.
 func blockerText(r *runner.Runner, held *recipes.HeldError, verb string) string {
+	if !held.Expires.IsZero() {
+		return verb + " by " + held.Who() + " until " + output.Time(held.Expires)
+	}
 	if !r.Conn.Backend.Supports(backend.WaitQueue) {
 		return verb + " by " + held.Who()
 	}
@@ -118,6 +135,9 @@ func blockerText(r *runner.Runner, held *recipes.HeldError, verb string) string 
 // holdersText names the holders of a lock and counts its waiters.
 func holdersText(lock recipes.Object) string {
 	text := "held by " + output.Owners(lock.Holders())
+	if holders := lock.Holders(); len(holders) > 0 && holders[0].IsDetached() {
+		text += " until " + output.Time(holders[0].Expires())
+	}
 	if n := len(lock.Waiters()); n > 0 {
 		text += ", with " + human.Count(n, "waiter") + " in the queue"
 	}

@@ -26,6 +26,8 @@ in PATH.`,
 			switch {
 			case len(env.Backends) > 0:
 				return cmdutil.UsageErrorf("dev runs its own server and does not accept --backend; use --listen to change its address")
+			case len(env.Contexts) > 0:
+				return cmdutil.UsageErrorf("dev runs its own server and does not accept --context")
 			case cmd.Flags().Changed("data-dir") && o.DataDir == "": // probably an unset shell variable
 				return cmdutil.UsageErrorf("--data-dir is empty")
 			}

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,6 +27,8 @@ interrupted. With --observe, print the current leader and every change instead o
 If leadership cannot be renewed, the command and its child processes receive SIGTERM, and then
 SIGKILL before another candidate can be elected.
 
+` + stdioHelp + `
+
 The command receives these environment variables:
   LOCKCTL_NAME      name of the election
   LOCKCTL_TERM      term, a fencing token that increases with each leader
@@ -48,10 +52,15 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 			if err := o.parse(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {
 				return err
 			}
-			if o.observe {
-				return interrupt.Ignore(runObserve(cmd.Context(), env, o.Name))
-			}
-			return runElect(cmd.Context(), env, o)
+			return withStdio(cmd.Context(), env, o.Options, cmd.Flags().Changed("output"), func(ctx context.Context) error {
+				if !o.observe {
+					return runElect(ctx, env, o)
+				}
+				if err := runObserve(ctx, env, o.Name); !errors.Is(err, errStdinClosed) {
+					return interrupt.Ignore(err)
+				}
+				return nil
+			})
 		},
 	}
 	flags := cmd.Flags()
@@ -63,6 +72,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 	flags.BoolVar(&o.again, "again", false, "campaign again whenever leadership ends, for use as a sidecar; not allowed with a command")
 	flags.StringVar(&o.listen, "listen", "", "`ADDRESS` on which to serve /leader, /healthz and /resign, such as :8701")
 	flags.StringVar(&o.podLabel, "pod-label", "", "`KEY=VALUE`: Kubernetes label to set on the leader's pod so that a Service can select it")
+	addStdioFlag(flags, &o.Options)
 	addWaitFlags(flags, &o.Timeout)
 	addRunFlags(flags, &o.Options, "`DURATION` after which a crashed leader is replaced")
 	help.MarkAdvanced(flags, "priority", "release-when-asked")
@@ -84,6 +94,10 @@ type electOptions struct {
 
 // parse stores and validates the arguments and flags. The arguments from index dash onward followed "--".
 func (o *electOptions) parse(args []string, dash int, isSet func(flag string) bool) error {
+	dash, err := checkStdioArgs(o.Options, args, dash, isSet)
+	if err != nil {
+		return err
+	}
 	args, dash = normalizeDash(args, dash)
 	if err := parseRunArgs(&o.Options, "elect NAME", "election", args, dash, isSet); err != nil {
 		return err

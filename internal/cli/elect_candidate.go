@@ -38,11 +38,12 @@ type candidate struct {
 
 // runElect campaigns until elected, leads while the command runs, and resigns. With --again, it repeats these steps.
 func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error) {
-	if o.again { // a signal stops the loop, even if it arrives between rounds
+	if o.again && !o.Stdio { // a signal stops the loop, even if it arrives between rounds
 		var cancel func()
 		ctx, cancel = interrupt.Context(ctx)
 		defer cancel()
 	}
+	o.Features = backend.Elections | backend.Priorities.If(o.priority != 0) | backend.ReleaseRequests.If(o.releaseWhenAsked)
 	r, err := runner.Start(ctx, env, o.Options, backend.NoFeatures)
 	if err != nil {
 		return err
@@ -131,9 +132,6 @@ func resigned(round context.Context) bool {
 
 // campaign blocks until the candidate is elected.
 func campaign(ctx context.Context, r *runner.Runner, o electOptions) (*election.Lead, error) {
-	if err := r.Conn.Backend.Require(backend.Priorities.If(o.priority != 0) | backend.ReleaseRequests.If(o.releaseWhenAsked)); err != nil {
-		return nil, err
-	}
 	e, err := r.Conn.Election(o.Name, &election.Options{Priority: o.priority})
 	if err != nil {
 		return nil, err
@@ -141,7 +139,7 @@ func campaign(ctx context.Context, r *runner.Runner, o electOptions) (*election.
 	if err := r.CheckNested(ctx, []string{o.Name}, false); err != nil {
 		return nil, err
 	}
-	if r.ReportsWaits() { // errors are ignored here, because Campaign will report them
+	if r.Verbose { // errors are ignored here, because Campaign will report them
 		if leader, err := e.Leader(ctx); err == nil {
 			r.Env.Logf("campaigning in election %q, led by %s", o.Name, leader.Owner)
 		}

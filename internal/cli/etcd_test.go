@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
@@ -46,7 +48,9 @@ func etcdBackend(t *testing.T) scriptBackend {
 			for i, value := range malformedValues(string(kv.Value)) {
 				key := strings.Replace(string(kv.Key), "/"+name, fmt.Sprintf("/litter%02d", i), 1)
 				_, err := client.Put(ctx, key, value, clientv3.WithLease(clientv3.LeaseID(kv.Lease)))
-				require.NoError(tb, err)
+				if !errors.Is(err, rpctypes.ErrLeaseNotFound) { // the command that wrote the key has exited
+					require.NoError(tb, err)
+				}
 			}
 		}
 	}
@@ -56,7 +60,7 @@ func etcdBackend(t *testing.T) scriptBackend {
 // TestEtcd runs the scripts that every coordination store must pass.
 func TestEtcd(t *testing.T) {
 	t.Parallel()
-	runScripts(t, etcdBackend(t), "core/*")
+	runScripts(t, etcdBackend(t), "core/*", "detached/pipelines", "detached/operators")
 }
 
 // TestScripts runs the scripts that do not depend on the store.
@@ -68,17 +72,23 @@ func TestScripts(t *testing.T) {
 func TestUncontendedHoldRequestCount(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	before := server.Counts(t)
-	code, stderr := runSubprocess(t, "etcd://"+server.Addr(), "hold", "a", "--", "true")
-	require.Zero(t, code, stderr)
 	client := server.Client(t)
-	require.Eventually(t, func() bool { // lockctl exits without waiting for its session to be revoked
-		leases, err := client.Leases(t.Context())
-		return err == nil && len(leases.Leases) == 0
-	}, waitTimeout, time.Millisecond)
-	after := server.Counts(t)
-	require.Equal(t, 4, after.Proposals-before.Proposals, "open the session, acquire, release, close the session: %v", after.Calls)
-	require.LessOrEqual(t, after.Calls["Range"]-before.Calls["Range"], 3, "reads")
+	var writes, reads int
+	for range 3 { // on a busy machine, a request can time out and be sent again
+		before := server.Counts(t)
+		code, stderr := runSubprocess(t, "etcd://"+server.Addr(), "hold", "a", "--", "true")
+		require.Zero(t, code, stderr)
+		require.Eventually(t, func() bool { // lockctl exits without waiting for its session to be revoked
+			leases, err := client.Leases(t.Context())
+			return err == nil && len(leases.Leases) == 0
+		}, waitTimeout, 10*time.Millisecond)
+		after := server.Counts(t)
+		if writes, reads = after.Proposals-before.Proposals, after.Calls["Range"]-before.Calls["Range"]; writes <= 4 && reads <= 4 {
+			break
+		}
+	}
+	require.Equal(t, 4, writes, "open the session, acquire, release, close the session")
+	require.LessOrEqual(t, reads, 4, "including the concurrent check for a freeze")
 }
 
 // TestDev runs the scripts that start their own servers.

@@ -45,6 +45,14 @@ func addReasonFlag(flags *pflag.FlagSet, reason *string) {
 	flags.StringVar(reason, "reason", "", "`TEXT`: reason to record in the audit log (see lockctl history)")
 }
 
+// checkOverride validates --override-freeze. A reason that looks like a flag means that the reason was left out.
+func checkOverride(reason string, isSet func(flag string) bool) error {
+	if isSet("override-freeze") && (strings.TrimSpace(reason) == "" || strings.HasPrefix(reason, "-")) {
+		return cmdutil.UsageErrorf(`--override-freeze requires a reason, as in --override-freeze "hotfix for the outage"`)
+	}
+	return nil
+}
+
 // kindsFlag is the value of --kind.
 type kindsFlag []recipes.Kind
 
@@ -84,14 +92,20 @@ func (k *kindsFlag) Set(text string) error {
 
 // addRunFlags adds the flags of commands that run a child process, except --timeout. ttl is the help text of --ttl.
 func addRunFlags(flags *pflag.FlagSet, o *runner.Options, ttl string) {
-	flags.DurationVar(&o.TTL, "ttl", 0, ttl+"\n(default: the backend URL's ttl, or 15s; 40s on ZooKeeper)")
-	flags.StringVar(&o.Label, "label", "", "descriptive `TEXT` to show next to the owner")
-	flags.StringVar(&o.Link, "link", "", "`URL` to show next to the owner, such as the page of a CI job\n"+
-		"(default: $"+runner.LinkVariable+", or the current CI job)")
+	flags.Var(ttlValue{&o.TTL}, "ttl", ttl+";\na range such as 5s..60s adapts to stalls and slow renewals\n"+
+		"(default: the backend URL's ttl, or 15s; 40s on ZooKeeper)")
+	addOwnerFlags(flags, o)
 	flags.BoolVar(&o.AllProcesses, "all-processes", false,
 		"treat all descendants as part of the command, including daemons and processes started by su(1), sudo(8) or script(1): "+
 			"wait for them to exit, and terminate them if the command is terminated")
 	flags.BoolVarP(&o.Verbose, "verbose", "v", false, "log progress to standard error")
+}
+
+// addOwnerFlags adds the flags that describe a holder to others.
+func addOwnerFlags(flags *pflag.FlagSet, o *runner.Options) {
+	flags.StringVar(&o.Label, "label", "", "descriptive `TEXT` to show next to the owner")
+	flags.StringVar(&o.Link, "link", "", "`URL` to show next to the owner, such as the page of a CI job\n"+
+		"(default: $"+runner.LinkVariable+", or the current CI job)")
 }
 
 // parseRunArgs stores the name and the command in o, and validates them with the flags of addRunFlags. The arguments

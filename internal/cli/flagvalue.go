@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/help"
 	"github.com/lockctl/lockctl/internal/parse"
@@ -49,6 +50,27 @@ var canonicalForms = map[string]func(string) (string, error){
 		return strconv.FormatBool(b), err
 	},
 }
+
+// A ttlValue is a flag that takes a duration or a range of durations.
+type ttlValue struct{ ttl *parse.TTL }
+
+const ttlType = "ttl"
+
+// Set implements [pflag.Value].
+func (v ttlValue) Set(text string) (err error) {
+	*v.ttl, err = backend.ParseTTL(text)
+	return err
+}
+
+func (v ttlValue) String() string {
+	if v.ttl == nil || v.ttl.Min == 0 {
+		return ""
+	}
+	return v.ttl.String()
+}
+
+// Type implements [pflag.Value].
+func (ttlValue) Type() string { return ttlType }
 
 // notRepeatable lists the flags that look as if they could be repeated to add a value, although the last one wins.
 var notRepeatable = []string{"cron", "prefix", "by", "rate"}
@@ -118,6 +140,8 @@ func continues(flag *pflag.Flag, value, next string) bool {
 		return false
 	case flag.Value.Type() == "duration":
 		_, err = parse.Duration(joined)
+	case flag.Value.Type() == ttlType:
+		_, err = parse.TTLRange(joined)
 	case flag.Name == "since", flag.Name == "until":
 		_, err = parse.Time(joined, time.Now())
 	default:

@@ -14,6 +14,7 @@ func TestEveryFlagUsesTheSharedParsers(t *testing.T) {
 	t.Parallel()
 	samples := map[string]struct{ typed, want string }{
 		"duration": {"1d 30min", "24h30m0s"},
+		ttlType:    {"5 sec .. 60s", "5s..1m"},
 		"int":      {"010", "10"},
 		"int64":    {" 010", "10"},
 		"bool":     {"yes", "true"},
@@ -22,7 +23,7 @@ func TestEveryFlagUsesTheSharedParsers(t *testing.T) {
 	help.EachFlag(newRootCommand(&cmdutil.Env{}, nil), func(flag *pflag.Flag) {
 		sample, ok := samples[flag.Value.Type()]
 		if !ok {
-			require.Contains(t, []string{"string", "stringArray", "KIND"}, flag.Value.Type(), "add the type of --%s to canonicalForms", flag.Name)
+			require.Contains(t, []string{"string", "stringArray", "KIND", "CHECKS"}, flag.Value.Type(), "add the type of --%s to canonicalForms", flag.Name)
 			return
 		}
 		require.NoError(t, flag.Value.Set(sample.typed), flag.Name)

@@ -26,7 +26,7 @@ func newGroupLsCommand(env *cmdutil.Env) *cobra.Command {
 		Long:    `List the members of a group in the order in which they joined.`,
 		Example: `  lockctl group ls web -o json | jq -r .meta.address`,
 		Args:    nameArgs(1, 1),
-		RunE: withConn(env, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, args []string) error {
+		RunE: withReader(env, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, args []string) error {
 			group, err := c.Recipes.Group(args[0])
 			if err != nil {
 				return err
@@ -57,25 +57,29 @@ While the backend is unreachable, nothing is printed. Changes are reported after
 }
 
 func runGroupWatch(ctx context.Context, env *cmdutil.Env, name string) (err error) {
-	ctx, c, err := backend.Connect(ctx, env, backend.NoTimeout)
+	ctx, c, err := backend.ConnectReader(ctx, env, backend.NoTimeout)
 	if err != nil {
 		return err
 	}
 	defer c.Close(&err)
-	group, err := c.Recipes.Group(name)
-	if err != nil {
-		return err
-	}
+	u := backend.NewUpgrader(c)
+	defer u.Close()
 	var last []recipes.Member
 	first := true
-	for members, err := range group.Watch(ctx) {
-		if err == nil {
-			err = output.WriteMemberChanges(env, c, name, last, members, first)
-		}
+	return u.Run(ctx, func(ctx context.Context, c *backend.Conn) error {
+		group, err := c.Recipes.Group(name)
 		if err != nil {
 			return err
 		}
-		last, first = members, false
-	}
-	return nil
+		for members, err := range group.Watch(ctx) {
+			if err == nil {
+				err = output.WriteMemberChanges(env, c, name, last, members, first)
+			}
+			if err != nil {
+				return err
+			}
+			last, first = members, false
+		}
+		return nil
+	})
 }

@@ -13,9 +13,9 @@ import (
 
 // historySourceHelp is the paragraph that the help texts of history and stats share.
 const historySourceHelp = `History is recorded by a console that runs with --record. To read it, set --record or LOCKCTL_RECORD to
-the URL of that console or of its history database. Without a history source, this command uses only
-what the backend itself retains: recent holds on etcd, current holds on other stores,
-and the latest audit entries on etcd and ZooKeeper.`
+the URL of that console or of its history database, or use a context that has the console. Without a
+history source, this command uses only what the backend itself retains: recent holds on etcd, current
+holds on other stores, and the latest audit entries on the stores that run every recipe.`
 
 // howToRecord is appended to the notices about missing history.
 const howToRecord = `to record history, run "lockctl console --record sqlite:FILE"`

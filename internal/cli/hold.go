@@ -26,7 +26,8 @@ func newHoldCommand(env *cmdutil.Env) *cobra.Command {
 		Short:   "Run a command while holding a distributed lock",
 		Long: `Acquire a distributed lock, run a command, and release the lock when the command and its
 child processes have exited. If the lock is held, wait for it. Without a command, hold the
-lock until interrupted.
+lock until interrupted. On a terminal or in CI, a wait is reported after 2 seconds; "lockctl why"
+explains it in full.
 
 With several names, acquire all of the locks or none; this requires a command. With --at-most
 or --permits, the lock is a semaphore that allows several concurrent holders.
@@ -34,6 +35,8 @@ or --permits, the lock is a semaphore that allows several concurrent holders.
 If a lock cannot be renewed, the command and its child processes receive SIGTERM, and then
 SIGKILL before the lock expires. If the lock is broken, or the store loses it, they are terminated as
 soon as lockctl detects the loss.
+
+` + stdioHelp + `
 
 The command receives these environment variables:
   LOCKCTL_NAME      name of the lock (not set with several locks)
@@ -46,7 +49,9 @@ The command receives these environment variables:
 lockctl exits with the command's exit code, 128+n if signal n killed it, or:
    64  invalid input
    69  backend unavailable
-   75  lock not acquired (--try, --timeout), or an operator removed this waiter
+   70  unexpected error
+   75  lock not acquired (--try, --timeout, --fail-on-deadlock), or an operator
+       removed this waiter
    76  lock lost while it was held
    77  access denied
   126  command cannot be run
@@ -59,10 +64,15 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
   lockctl hold accounts/ann accounts/bob -- ./transfer.sh`,
 		Args: cobra.MatchAll(nameArgs(1, 1<<10), noLockSubcommand),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := checkOverride(o.OverrideFreeze, cmd.Flags().Changed); err != nil { // a missing reason swallows the "--"
+				return err
+			}
 			if err := o.parse(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {
 				return err
 			}
-			return runHold(cmd.Context(), env, o)
+			return withStdio(cmd.Context(), env, o.Options, cmd.Flags().Changed("output"), func(ctx context.Context) error {
+				return runHold(ctx, env, o)
+			})
 		},
 	}
 	o.addFlags(cmd.Flags())
@@ -72,6 +82,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 // runHold acquires the locks, runs the command while it holds them, and releases them. The error determines lockctl's
 // exit code. If the command failed, the error carries the command's exit code.
 func runHold(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error) {
+	o.Options.Features = o.LockOptions.Features()
 	r, err := runner.Start(ctx, env, o.Options, backend.NoFeatures)
 	if err != nil {
 		return err
@@ -95,34 +106,30 @@ func runHold(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error) {
 	release := func(ctx context.Context) error {
 		return releaseLocks(ctx, r, locks, o, signaled && time.Since(acquired) < o.MinHold)
 	}
-	return r.Release(err, runner.ReleaseTimeout+o.MinHold, release, "released "+o.what())
+	err = r.Release(err, runner.ReleaseTimeout+o.MinHold, release, "released "+o.what())
+	if err == nil && !signaled {
+		noteHoldTime(context.WithoutCancel(ctx), r, o, time.Since(acquired))
+	}
+	return err
+}
+
+// noteHoldTime stores how long a command held its lock, so that later waiters get an estimate. That is worth two requests
+// only if people wait for such commands.
+func noteHoldTime(ctx context.Context, r *runner.Runner, o holdOptions, held time.Duration) {
+	if r.Conn.Recipes == nil || !r.Env.Attended() || held < time.Second || len(o.Names) > 1 || o.Shared || o.Path != "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, holderTimeout)
+	defer cancel()
+	_ = r.Conn.Recipes.NoteHoldTime(ctx, o.Names[0], held) // only the estimate depends on it
 }
 
 // acquireLocks waits for the locks, or tries them once with --try.
 func acquireLocks(ctx context.Context, r *runner.Runner, o holdOptions) (locks backend.Locks, err error) {
-	if !o.Try && o.Path == "" {
-		if err := r.CheckNested(ctx, o.Names, o.Shared || o.Semaphore); err != nil {
-			return locks, err
-		}
-		reportHolders(ctx, r, o.Names)
-	}
-	var held *recipes.HeldError // from the last attempt
-	lock := func(ctx context.Context) (backend.Locks, error) {
-		locks, err := r.Conn.Lock(ctx, o.LockOptions)
-		held = asHeld(err)
-		return locks, err
-	}
-	if o.Try {
-		locks, err = cmdutil.Wait(ctx, 0, o.what(), lock)
-	} else {
-		locks, err = runner.Acquire(ctx, r, o.what(), lock)
-	}
-	switch {
-	case held != nil:
-		err = explainHeld(ctx, r, o, held, err)
-	case o.Semaphore && errors.Is(err, recipes.ErrConflict):
-		err = limitConflict(o.Names[0], err)
-	}
+	err = awaitLocks(ctx, r, o, func(ctx context.Context) (err error) {
+		locks, err = r.Conn.Lock(ctx, o.LockOptions)
+		return err
+	}, func(context.Context) {}) // closing the client releases them
 	return locks, err
 }
 
@@ -158,7 +165,7 @@ func useLocks(ctx context.Context, r *runner.Runner, locks backend.Locks, o hold
 	}
 	lost := relayed.WaitForSignal(ctx, l)
 	if lost == nil {
-		return true, nil
+		return !r.Stdio, nil
 	}
 	event := newHoldEvent(r, "lost", locks.Holds[0])
 	event.Error = lost.Error()

@@ -24,6 +24,7 @@ func (o *holdOptions) addFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&o.Try, "try", false, "fail immediately if the lock is not available")
 	addWaitFlags(flags, &o.Timeout)
 	addRunFlags(flags, &o.Options, "`DURATION` after which the lock of a crashed holder expires")
+	addStdioFlag(flags, &o.Options)
 	flags.BoolVar(&o.Shared, "shared", false, "acquire a shared (read) lock, which other --shared holders can hold at the same time")
 	flags.IntVar(&o.Limit, "at-most", 0, "total `NUMBER` of permits in the semaphore; required on first use\n(default: the stored limit)")
 	flags.IntVar(&o.Limit, "limit", 0, "`NUMBER`: deprecated alias for --at-most")
@@ -34,11 +35,18 @@ func (o *holdOptions) addFlags(flags *pflag.FlagSet) {
 		"NAME is then used only in messages")
 	flags.BoolVar(&o.ReleaseWhenAsked, "release-when-asked", false,
 		"on a release request (lockctl ask), send SIGTERM to the command and release the lock")
-	help.MarkAdvanced(flags, "limit", "min-hold", "max-hold", "path", "release-when-asked")
+	flags.StringVar(&o.OverrideFreeze, "override-freeze", "", "acquire the lock even if it is frozen, and record this `REASON` in the audit log")
+	flags.BoolVar(&o.FailOnDeadlock, "fail-on-deadlock", false,
+		"exit with code 75 if this is the youngest waiter with this flag in a deadlock of nested lockctl commands")
+	help.MarkAdvanced(flags, "fail-on-deadlock", "limit", "min-hold", "max-hold", "path", "release-when-asked")
 }
 
 // parse stores and validates the arguments and flags. The arguments from index dash onward followed "--".
 func (o *holdOptions) parse(args []string, dash int, isSet func(flag string) bool) error {
+	dash, err := checkStdioArgs(o.Options, args, dash, isSet)
+	if err != nil {
+		return err
+	}
 	args, dash = normalizeDash(args, dash)
 	o.Names = slices.Sorted(slices.Values(args[:max(dash, 1)]))
 	limitFlag := "at-most"

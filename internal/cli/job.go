@@ -17,18 +17,19 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func newJobCommand(env *cmdutil.Env) *cobra.Command {
-	o := jobOptions{}
-	cmd := &cobra.Command{
-		Use:         "job NAME --every DURATION|--cron EXPRESSION [flags] -- CMD [ARGS...]",
-		Annotations: map[string]string{help.AltUsage: "NAME --state|--reset [flags]"},
-		Short:       "Run a command on a schedule, once across all machines (distributed cron)",
-		Long: `Run a command on a schedule until interrupted. Start the same "lockctl job" on several machines,
-and only one of them runs the command for each tick (scheduled time). Requires etcd or ZooKeeper.
+const jobHelp = `Run a command on a schedule until interrupted. Start the same "lockctl job" on several machines,
+and only one of them runs the command for each tick (scheduled time).
+
+Jobs require etcd, ZooKeeper, PostgreSQL, MySQL, SQLite or Redis. On Redis, a failover or restart can undo
+acknowledged writes, so a tick can run twice. The same applies to a failover of a SQL database with
+asynchronous replication. On the other stores, run "lockctl hold --try --min-hold" from cron.
 
 The process that holds the job's lock runs the command. If that process exits or crashes, the
 next waiter takes over. The backend records the last tick. Use --state to show the job's state,
-and --reset to clear it.
+including its recent runs, and --reset to clear it.
+
+"job pause NAME" stops scheduled runs until "job resume NAME", --for or --until. "job run NAME" makes
+the process that holds the job's lock run the command once, now, even during a pause.
 
 If the job's lock cannot be renewed, the command and its child processes receive SIGTERM, and then
 SIGKILL before another process can run the job. A shutdown signal sent to lockctl is forwarded to
@@ -40,6 +41,7 @@ The command has empty standard input and receives these environment variables:
   LOCKCTL_TICK      scheduled time of this run
   LOCKCTL_ATTEMPT   attempt number for this tick
   LOCKCTL_MISSED    number of missed ticks that this run also covers
+  LOCKCTL_MANUAL    1 for a run that "job run" started, and otherwise 0
   LOCKCTL_NAME      name of the job
   LOCKCTL_TOKEN     fencing token
   LOCKCTL_OWNER     identity of the holder
@@ -52,13 +54,29 @@ during a run, or:
    77  access denied
   126  command cannot be run
   127  command not found
-  141  a run failed while standard output or standard error was closed`,
+  141  a run failed while standard output or standard error was closed`
+
+func newJobCommand(env *cmdutil.Env) *cobra.Command {
+	o, actionOptions := jobOptions{}, jobActionOptions{}
+	cmd := &cobra.Command{
+		Use:         "job NAME --every DURATION|--cron EXPRESSION [flags] -- CMD [ARGS...]",
+		Annotations: map[string]string{help.AltUsage: "NAME --state|--reset [flags]\npause|resume|run NAME [flags]"},
+		Short:       "Run a command on a schedule, once across all machines (distributed cron)",
+		Long:        jobHelp,
 		Example: `  lockctl job reports/daily --cron "0 3 * * *" -- ./report.sh
   lockctl job reports/daily --cron "30 2 * * *" --location Europe/Berlin --missed once -- ./report.sh
   lockctl job sync --every 5m --at-least-once --finish 1m --max-run 1h -- ./sync.sh
-  lockctl job sync --state`,
+  lockctl job sync --state
+  lockctl job pause sync --for 2h --reason "database upgrade"
+  lockctl job run sync --wait`,
 		Args: nameArgs(1, 1<<10),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			switch action, err := jobAction(cmd, args); {
+			case err != nil:
+				return err
+			case action != "":
+				return runJobAction(cmd, env, action, args[1], actionOptions)
+			}
 			if err := o.parse(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {
 				return err
 			}
@@ -72,6 +90,7 @@ during a run, or:
 		},
 	}
 	o.addFlags(cmd)
+	actionOptions.addFlags(cmd.Flags())
 	return cmd
 }
 
@@ -108,7 +127,8 @@ func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() { w.handleSignals(done) })
-	err = j.Run(ctx, w.runTick)
+	defer w.tails.Detach()
+	err = j.Run(r.WithEnclosing(ctx), w.runTick)
 	close(done)
 	wg.Wait()
 	if ctx.Err() != nil {
@@ -118,7 +138,7 @@ func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 }
 
 func runJobState(ctx context.Context, env *cmdutil.Env, name string) (err error) {
-	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
+	ctx, c, err := backend.ConnectReader(ctx, env, backend.ShortTimeout)
 	if err != nil {
 		return err
 	}

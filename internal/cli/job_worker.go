@@ -1,7 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -24,6 +26,7 @@ type jobWorker struct {
 	minHold  time.Duration
 	stdin    *os.File           // the command's standard input
 	cancel   context.CancelFunc // stops the job
+	tails    runner.Tails
 
 	mu              sync.Mutex
 	forward         chan os.Signal // signals for the running command; nil between runs
@@ -98,17 +101,35 @@ func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
 			"LOCKCTL_TICK=" + run.Tick.Format(time.RFC3339Nano),
 			"LOCKCTL_ATTEMPT=" + strconv.Itoa(run.Attempt),
 			"LOCKCTL_MISSED=" + strconv.Itoa(run.Missed),
+			"LOCKCTL_MANUAL=" + map[bool]string{false: "0", true: "1"}[run.Manual != nil],
 		},
 	}
+	stdout := w.Env.Stdout
 	if w.Env.JSON() {
-		l.Stdout = w.Env.Stderr // standard output is reserved for events
+		stdout = w.Env.Stderr // standard output is reserved for events
 	}
+	tail := runner.NewStderrTail(stdout, w.Env.Stderr)
+	l.Stdout, l.Stderr = tail.Files()
+	l.Stdout = cmp.Or(l.Stdout, stdout)
 	r := w.WithSignals(forward).Attempt(l, w.attempts)
+	run.Report(commandExitCode(r.Err), w.tails.Finish(tail))
 	if !w.setForward(nil) || cmdutil.IsBrokenPipe(r.Err) {
 		w.stop(r.Err)
 	}
 	w.WarnIfInterrupted(fmt.Sprintf("tick %s of job %q", run.Tick.Format(time.RFC3339Nano), w.Name), r)
 	return r.Err
+}
+
+// commandExitCode returns the exit code of a command that ended with err, or -1 if it has none.
+func commandExitCode(err error) int {
+	var exit *cmdutil.ExitError
+	switch {
+	case err == nil:
+		return 0
+	case errors.As(err, &exit) && !runner.IsLost(err):
+		return exit.Code
+	}
+	return -1
 }
 
 // setForward sets the channel that receives signals. It reports false if the job is stopping.
@@ -180,6 +201,8 @@ type jobEventJSON struct {
 	Next    time.Time      `json:"next,omitzero"`
 	Reason  string         `json:"reason,omitempty"`
 	Error   string         `json:"error,omitempty"`
+	Manual  bool           `json:"manual,omitempty"`
+	Until   time.Time      `json:"until,omitzero"`
 
 	Schedule       string `json:"schedule,omitempty"`
 	HolderSchedule string `json:"holder_schedule,omitempty"`
@@ -198,13 +221,19 @@ func newJobEventJSON(c *backend.Conn, e job.Event) jobEventJSON {
 		out.Token = statejson.Token(e.Token)
 	case job.ScheduleDiffers, job.ScheduleMatches:
 		out.By, out.Schedule, out.HolderSchedule = &e.Holder, e.Schedule, e.HolderSchedule
+	case job.Suspended:
+		if p := e.Pause; p != nil {
+			out.Type, out.By, out.Reason, out.Until = "paused", &p.By, p.Reason, p.Until
+		} else if f := e.Freeze; f != nil {
+			out.Type, out.By, out.Reason, out.Until = "frozen", &f.By, f.Reason, f.Until
+		}
 	case job.Asked:
 		by := e.Request.By
 		out.By, out.Reason = &by, e.Request.Why
 	case job.Started, job.Overrun, job.Ended, job.Unrecorded:
 		by := e.Attempt.By
 		out.Tick, out.Attempt, out.Missed = e.Attempt.Tick, e.Attempt.Attempt, e.Attempt.Missed
-		out.Token, out.By = statejson.Token(e.Attempt.Token), &by
+		out.Token, out.By, out.Manual = statejson.Token(e.Attempt.Token), &by, e.Attempt.Manual != nil
 		if e.Kind == job.Ended {
 			out.Type = string(e.Attempt.Outcome)
 		}

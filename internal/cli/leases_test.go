@@ -31,7 +31,7 @@ func TestSQLite(t *testing.T) {
 	s := scriptBackend{customURL: func(dir, _ string) string {
 		return "sqlite:" + filepath.Join(dir, "locks.db") + "?ttl=15s"
 	}}
-	runScripts(t, s, "core/hold", "core/names", "leases/*")
+	runScripts(t, s, "core/hold", "core/names", "detached/pipelines", "leases/*")
 }
 
 // specialPassword contains characters that are special in URLs and shells.
@@ -142,5 +142,5 @@ func TestRedlock(t *testing.T) {
 		addrs = append(addrs, redisserver.Start(t).Addr())
 	}
 	s := scriptBackend{addr: addrs[0], customURL: func(_, _ string) string { return "redlock://" + strings.Join(addrs, ",") + "?ttl=10s" }}
-	runScripts(t, s, "redlock/*")
+	runScripts(t, s, "redlock/*", "detached/pipelines")
 }

@@ -112,7 +112,7 @@ Exits with code 75 if the limiter or key has no stored state.`,
 		Example: `  lockctl limit show api
   lockctl limit show logins/ann`,
 		Args: nameArgs(1, 1),
-		RunE: withConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
+		RunE: withReader(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			s, err := inspectLimiter(ctx, c.Recipes, args[0])
 			switch {
 			case err != nil:
@@ -178,7 +178,7 @@ func newLimitLsCommand(env *cmdutil.Env) *cobra.Command {
 		Example: `  lockctl limit ls
   lockctl limit ls api/ -o json`,
 		Args: nameArgs(0, 1),
-		RunE: withConn(env, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, args []string) error {
+		RunE: withReader(env, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, args []string) error {
 			filter := recipes.Filter{Kinds: []recipes.Kind{recipes.KindLimiter}, Prefix: optionalArg(args)}
 			objects, err := c.Recipes.Objects(ctx, filter)
 			if err != nil {

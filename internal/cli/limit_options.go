@@ -159,5 +159,8 @@ func limitSetInvocation(env *cmdutil.Env, name string, o *limitOptions, stored r
 	for _, url := range env.Backends { // URLs with a password were already rejected
 		words = append(words, "--backend", termtext.ShellQuote(url))
 	}
+	for _, name := range env.Contexts {
+		words = append(words, "--context", name)
+	}
 	return strings.Join(words, " ") + suffix
 }

@@ -241,7 +241,10 @@ func waitForTokens(ctx context.Context, r *runner.Runner, o limitRunOptions, opt
 	if err != nil {
 		return err
 	}
-	_, err = cmdutil.Wait(ctx, o.Timeout, fmt.Sprintf("limiter %q", ratelimit.KeyName(o.Name, o.key)), func(ctx context.Context) (ratelimit.Decision, error) {
+	what := fmt.Sprintf("limiter %q", ratelimit.KeyName(o.Name, o.key))
+	_, err = cmdutil.Wait(ctx, o.Timeout, what, func(ctx context.Context) (ratelimit.Decision, error) {
+		defer r.Conn.ReportLimiterRetries(func(message string) { r.Env.Logf("%s: %s", what, message) })()
+		defer r.ReportLongWait(what)()
 		return l.WaitN(ctx, o.key, o.tokens)
 	})
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.Conn.Timeout())

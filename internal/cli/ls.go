@@ -12,6 +12,11 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+// leaseHelp explains in help texts where locks have no wait queue.
+const leaseHelp = `On Kubernetes, DynamoDB, Redis Cluster and Redlock, locks are plain leases without a wait queue. The same
+applies to a SQL database or Redis until a command such as "lockctl job" has set it up for recipes, and to
+older clients of that backend.`
+
 func newLsCommand(env *cmdutil.Env) *cobra.Command {
 	var kinds kindsFlag
 	cmd := &cobra.Command{
@@ -20,8 +25,7 @@ func newLsCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `List the locks that are held or have waiters, and all other objects, such as groups, queues and
 registers, sorted by name. With PREFIX, list only the objects whose names start with PREFIX.
 
-Lease stores (Kubernetes, SQL databases, Redis and DynamoDB) have no wait queue, so the number of
-waiters is shown as unknown.`,
+` + leaseHelp + ` Without a wait queue, the number of waiters is shown as unknown.`,
 		Example: `  lockctl ls
   lockctl ls jobs/ -o json
   lockctl ls --kind lock,queue`,
@@ -70,8 +74,7 @@ func newShowCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Show the holders of a lock and its waiters, in queue order. For any other object with that name,
 such as a group, queue or register, show its participants and stored state.
 
-Lease stores (Kubernetes, SQL databases, Redis and DynamoDB) have no wait queue, so their waiters
-cannot be shown.`,
+` + leaseHelp + ` Without a wait queue, waiters cannot be shown.`,
 		Example: `  lockctl show jobs/daily
   lockctl show emails --kind queue`,
 		Args: nameArgs(1, 1),

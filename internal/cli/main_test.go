@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
 
+	"github.com/lockctl/lockctl/internal/cli/contexts"
 	"github.com/lockctl/lockctl/internal/cli/serve"
 	"github.com/lockctl/lockctl/internal/etcdserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
@@ -19,10 +21,10 @@ import (
 // waitTimeout limits every wait. It is long enough for a heavily loaded machine.
 const waitTimeout = 2 * time.Minute
 
-// TestMain installs the test binary in PATH as lockctl and lockctl-dev.
+// TestMain installs the test binary in PATH as lockctl, lockctl-dev and lockctl-ahead.
 func TestMain(m *testing.M) {
 	disableRaceExitDelay()
-	testscript.Main(leakChecker{m}, map[string]func(){"lockctl": mainWithoutServer, "lockctl-dev": mainWithServer})
+	testscript.Main(leakChecker{m}, map[string]func(){"lockctl": mainWithoutServer, "lockctl-dev": mainWithServer, "lockctl-ahead": mainAhead})
 }
 
 // disableRaceExitDelay stops the race detector from sleeping for a second whenever a child process exits, unless GORACE
@@ -36,10 +38,19 @@ func disableRaceExitDelay() {
 
 const raceEnvVar = "GORACE"
 
-func mainWithoutServer() { os.Exit(Main(context.Background(), FromOS())) }
+// systemContextsVariable takes the place of the machine's own contexts file.
+const systemContextsVariable = "TEST_SYSTEM_CONTEXTS"
+
+func testProcess() Process {
+	p := FromOS()
+	p.SystemContexts = os.Getenv(systemContextsVariable)
+	return p
+}
+
+func mainWithoutServer() { os.Exit(Main(context.Background(), testProcess())) }
 
 func mainWithServer() {
-	p := FromOS()
+	p := testProcess()
 	p.StartServer = func(ctx context.Context, o serve.ServerOptions) (serve.Server, error) {
 		return etcdserver.Start(ctx, etcdserver.Options{Dir: o.Dir, Listen: o.Listen, LogFile: o.LogFile, Retention: o.History})
 	}
@@ -51,6 +62,11 @@ type leakChecker struct{ *testing.M }
 
 func (m leakChecker) Run() int {
 	testwait.RestoreSIGHUP()
+	// Subprocesses inherit the environment, and must not use the developer's contexts.
+	if err := errors.Join(os.Setenv(contexts.FileVariable, os.DevNull), os.Unsetenv("LOCKCTL_CONTEXT"), os.Unsetenv("LOCKCTL_PARENT")); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
 	code := m.M.Run()
 	if code != 0 {
 		return code

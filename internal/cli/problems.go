@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,7 +20,6 @@ import (
 	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/retry"
-	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -69,7 +67,7 @@ Exit codes:
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.rules, "rules", "", "rules `FILE` that overrides and extends the default rules")
-	flags.StringVar(&o.console, "console", "", "`URL` of a console to fetch the problems from (default: $LOCKCTL_CONSOLE)")
+	flags.StringVar(&o.console, "console", "", "`URL` of a console to fetch the problems from (default: $LOCKCTL_CONSOLE, or the context's)")
 	flags.BoolVar(&o.printRules, "print-rules", false, "print the effective rules and exit")
 	flags.BoolVar(&o.nagios, "nagios", false, "use the output format and exit codes of a Nagios plugin (3 if the check failed)")
 	help.MarkAdvanced(flags, "nagios")
@@ -159,19 +157,32 @@ func checkBackend(ctx context.Context, b backend.Backend, rules []problems.Rule,
 	defer stop()
 	source := problems.Source{Name: b.Label(), Engine: c.Client.Engine()}
 	found, err := evaluateConfirmed(readCtx, rules, source, func() ([]recipes.Object, error) {
-		return c.Client.Objects(readCtx, recipes.Filter{Prefix: prefix})
+		return listWithCycles(readCtx, c, prefix)
 	})
 	if err != nil {
 		return nil, interrupt.Cause(readCtx, err)
 	}
-	return found, nil
+	return slices.DeleteFunc(found, func(p problems.Problem) bool { return !strings.HasPrefix(p.Name, prefix) }), nil
+}
+
+// listWithCycles lists the objects under a prefix, and the other locks of any deadlock that may involve them.
+func listWithCycles(ctx context.Context, c *backend.Conn, prefix string) ([]recipes.Object, error) {
+	objects, err := c.Client.Objects(ctx, recipes.Filter{Prefix: prefix})
+	if err != nil || prefix == "" || !slices.ContainsFunc(objects, func(o recipes.Object) bool { return len(o.NestedWaits()) > 0 }) {
+		return objects, err
+	}
+	locks, err := c.Client.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindLock}})
+	return append(objects, slices.DeleteFunc(locks, func(o recipes.Object) bool {
+		return strings.HasPrefix(o.Name, prefix) || len(o.NestedWaits()) == 0
+	})...), err
 }
 
 // confirmDelay is how long a new holder may need to record when it acquired its lock; see [recipes.Object.HeldSince].
 const confirmDelay = time.Second
 
 // evaluateConfirmed applies the rules to the objects that list returns. Just after a handoff, a holder that waited for
-// a long time looks as if it had held the lock all along, so long holds are confirmed by a second listing.
+// a long time looks as if it had held the lock all along, and a listing is not atomic, so long holds and deadlocks are
+// confirmed by a second listing.
 func evaluateConfirmed(ctx context.Context, rules []problems.Rule, source problems.Source, list func() ([]recipes.Object, error)) ([]problems.Problem, error) {
 	objects, err := list()
 	if err != nil {
@@ -179,10 +190,12 @@ func evaluateConfirmed(ctx context.Context, rules []problems.Rule, source proble
 	}
 	listed := time.Now()
 	found := problems.Evaluate(rules, source, objects, listed)
-	isLongHold := func(p problems.Problem) bool {
-		return slices.ContainsFunc(rules, func(r problems.Rule) bool { return r.ID == p.Rule && r.When == problems.Held })
+	needsConfirming := func(p problems.Problem) bool {
+		return slices.ContainsFunc(rules, func(r problems.Rule) bool {
+			return r.ID == p.Rule && (r.When == problems.Held || r.When == problems.Deadlock)
+		})
 	}
-	if !slices.ContainsFunc(found, isLongHold) {
+	if !slices.ContainsFunc(found, needsConfirming) {
 		return found, nil
 	}
 	if err := retry.Sleep(ctx, confirmDelay); err != nil {
@@ -196,56 +209,23 @@ func evaluateConfirmed(ctx context.Context, rules []problems.Rule, source proble
 		seen[p.ID] = true
 	}
 	return slices.DeleteFunc(problems.Evaluate(rules, source, objects, listed), func(p problems.Problem) bool {
-		return isLongHold(p) && !seen[p.ID]
+		return needsConfirming(p) && !seen[p.ID]
 	}), nil
 }
 
-// problemsResult returns the error that determines the exit code. A critical problem takes precedence over a failed
-// check, which takes precedence over warnings.
+// problemsResult returns the error that determines the exit code.
 func problemsResult(found []problems.Problem, err error) error {
 	critical := slices.ContainsFunc(found, func(p problems.Problem) bool { return p.Severity == problems.Critical })
-	switch {
-	case critical:
-		return cmdutil.WithCode(cmdutil.ExitCritical, err)
-	case err != nil:
-		return err
-	case len(found) > 0:
-		return &cmdutil.ExitError{Code: cmdutil.ExitWarning}
-	}
-	return nil
+	return monitoringResult(critical, len(found) > 0, err)
 }
 
 // reportToNagios prints a summary line and one line per problem, and returns a Nagios plugin exit code.
 func reportToNagios(env *cmdutil.Env, found []problems.Problem, err error) error {
-	state, code := "OK", cmdutil.ExitOK
-	var e *cmdutil.ExitError
-	switch result := problemsResult(found, err); {
-	case result == nil:
-	case errors.As(result, &e) && e.Code == cmdutil.ExitCritical:
-		state, code = "CRITICAL", cmdutil.ExitCritical
-	case errors.As(result, &e) && e.Code == cmdutil.ExitWarning:
-		state, code = "WARNING", cmdutil.ExitWarning
-	default:
-		state, code = "UNKNOWN", cmdutil.ExitUnknown
-	}
-	summary := human.Count(len(found), "problem")
-	if err != nil {
-		summary += "; " + errorMessage(err)
-	}
-	lines := []string{"LOCKCTL " + state + " - " + summary}
+	var lines []string
 	for _, p := range found {
 		lines = append(lines, fmt.Sprintf("%s %s %s: %s", p.Severity, p.Rule, cmp.Or(p.Name, p.Backend), p.Text))
 	}
-	for _, line := range lines { // Nagios treats text after "|" as performance data
-		line = strings.ReplaceAll(termtext.Escape(oneline.Text(line)), "|", "/")
-		if _, err := fmt.Fprintln(env.Stdout, line); err != nil {
-			return err
-		}
-	}
-	if code == cmdutil.ExitOK {
-		return nil
-	}
-	return &cmdutil.ExitError{Code: code}
+	return writeNagios(env, problemsResult(found, err), human.Count(len(found), "problem"), err, lines)
 }
 
 // consoleVariable is the environment variable that provides the default for --console.
@@ -258,11 +238,30 @@ func consoleAddress(env *cmdutil.Env, o problemsOptions) (string, error) {
 	case o.console == "" && local:
 		return "", nil
 	case o.console == "":
-		return env.Getenv(consoleVariable), nil
+		return defaultConsole(env)
+	case len(env.Contexts) > 0:
+		return "", cmdutil.UsageErrorf("--console cannot be combined with --context, because the console uses its own backends")
 	case local:
 		return "", cmdutil.UsageErrorf("--console cannot be combined with --rules, --print-rules or --backend, because the console uses its own rules and backends")
 	case backend.HasPassword(o.console):
 		return "", cmdutil.UsageErrorf("--console contains a password, which other users can see in the process list; set the URL in %s instead", consoleVariable)
 	}
 	return o.console, nil
+}
+
+// defaultConsole returns the console in LOCKCTL_CONSOLE, or else that of the context, or "". With --context, the variable
+// may well be left over from another environment, so it must agree with the context.
+func defaultConsole(env *cmdutil.Env) (string, error) {
+	variable := env.Getenv(consoleVariable)
+	if variable != "" && len(env.Contexts) == 0 {
+		return variable, nil
+	}
+	c, err := backend.ActiveContext(env)
+	if c.Console != "" && variable != "" && !history.SameConsole(variable, c.Console) {
+		return "", cmdutil.UsageErrorf("--context %s and %s select different consoles; unset %[2]s to use the context", c.Name, consoleVariable)
+	}
+	if c.Console != "" {
+		return cmp.Or(variable, c.Console), nil
+	}
+	return "", err
 }

@@ -48,7 +48,7 @@ Exits with code 75 if pruning does not finish within --timeout. Run the command 
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			ctx, c, err := backend.ConnectAny(cmd.Context(), env, backend.NoTimeout)
+			ctx, c, err := backend.ConnectWith(cmd.Context(), env, backend.NoTimeout, backend.Options{NoCreate: true, AllowMissing: true, LeasesOnly: true})
 			if err != nil {
 				return err
 			}

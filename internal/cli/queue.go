@@ -26,15 +26,22 @@ func newQueueCommand(env *cmdutil.Env) *cobra.Command {
 which removes it, or returns it to be retried. If the worker dies, the item is redelivered.
 
 An item that fails too many times becomes a dead letter. Dead letters stay in the queue until you
-remove or requeue them.`,
+remove or requeue them.
+
+Queues require etcd, ZooKeeper, PostgreSQL, MySQL, SQLite or Redis. On Redis, a failover or restart can undo
+acknowledged writes, so an item can vanish or be delivered again. The same applies to a failover of a SQL
+database with asynchronous replication.`,
 		newQueuePutCommand(env), newQueueTakeCommand(env), newQueueLsCommand(env), newQueueShowCommand(env), newQueuePauseCommand(env), newQueueResumeCommand(env),
 		newItemsCommand(env, "rm", "Remove unclaimed items or dead letters", "does not exist or is claimed by a worker", recipes.ActRemove),
 		newItemsCommand(env, "requeue", "Requeue dead letters and reset their attempt counts", "is not a dead letter", recipes.ActRequeue))
 }
 
 // withQueue connects to the backend and calls do with the named queue.
-func withQueue(ctx context.Context, env *cmdutil.Env, name string, policy backend.TimeoutPolicy, do func(context.Context, *backend.Conn, *queue) error) (err error) {
-	ctx, c, err := backend.Connect(ctx, env, policy)
+func withQueue(
+	ctx context.Context, env *cmdutil.Env, name string, connect backend.Connector, policy backend.TimeoutPolicy,
+	do func(context.Context, *backend.Conn, *queue) error,
+) (err error) {
+	ctx, c, err := connect(ctx, env, policy)
 	if err != nil {
 		return err
 	}
@@ -61,7 +68,7 @@ these states:
   lockctl queue ls emails -o json | jq -r 'select(.state == "dead").id'`,
 		Args: nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			return withQueue(cmd.Context(), env, args[0], backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, q *queue) error {
+			return withQueue(cmd.Context(), env, args[0], backend.ConnectReader, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, q *queue) error {
 				items, err := q.Items(ctx)
 				if err != nil {
 					return err
@@ -112,7 +119,7 @@ Exits with code 75 if the item does not exist.`,
 		Example: `  lockctl queue show emails 4f2b`,
 		Args:    usageArgs("queue show NAME ID", 2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return withQueue(cmd.Context(), env, args[0], backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, q *queue) error {
+			return withQueue(cmd.Context(), env, args[0], backend.ConnectReader, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, q *queue) error {
 				item, err := q.Item(ctx, args[1])
 				switch {
 				case errors.Is(err, recipes.ErrConflict):

@@ -10,15 +10,13 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/human"
-	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 func newQueuePauseCommand(env *cmdutil.Env) *cobra.Command {
 	var o recipes.PauseOptions
-	var until string
-	var end time.Time
+	var end endFlags
 	cmd := &cobra.Command{
 		Use:   "pause NAME",
 		Short: "Pause delivery to all workers",
@@ -33,19 +31,13 @@ workers that it detects.`,
   lockctl queue pause emails --until 15:30`,
 		Args: nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			switch isSet := cmd.Flags().Changed; {
-			case isSet("for") && isSet("until"):
-				return cmdutil.UsageErrorf("specify either --for or --until, not both")
-			case isSet("for") && o.For <= 0:
-				return cmdutil.UsageErrorf("--for must be positive, not %v", o.For)
-			case isSet("until"):
-				if end, err = parseUntil(env, time.Now(), until); err != nil {
-					return err
-				}
+			until, err := end.parse(env, cmd.Flags().Changed)
+			if err != nil {
+				return err
 			}
-			return withQueue(cmd.Context(), env, args[0], backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, _ *queue) error {
-				if !end.IsZero() {
-					o.For = max(time.Until(end), time.Nanosecond)
+			return withQueue(cmd.Context(), env, args[0], backend.Connect, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, _ *queue) error {
+				if o.For = end.duration; o.For == 0 && !until.IsZero() {
+					o.For = max(time.Until(until), time.Nanosecond)
 				}
 				pauseCtx, cancel := context.WithTimeout(ctx, c.Timeout())
 				defer cancel()
@@ -61,8 +53,7 @@ workers that it detects.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.DurationVar(&o.For, "for", 0, "resume automatically after this `DURATION` (default: stay paused until resumed)")
-	flags.StringVar(&until, "until", "", "resume automatically at this `TIME`, such as 15:30 or \"2026-03-01 15:30\" (local time), or 2026-03-01T15:30:00Z")
+	end.addTo(flags, "resume")
 	flags.StringVar(&o.Reason, "reason", "", "`TEXT`: reason to show in listings, the console and the audit log")
 	return cmd
 }
@@ -100,18 +91,6 @@ type queuePauseJSON struct {
 	Working int `json:"working"` // number of claimed items
 }
 
-// parseUntil parses the value of --until, which must be after now.
-func parseUntil(env *cmdutil.Env, now time.Time, text string) (time.Time, error) {
-	at, err := parseTimeFlag(env, "--until", text, parse.Deadline, now)
-	switch {
-	case err != nil:
-		return at, err
-	case !at.After(now):
-		return at, cmdutil.UsageErrorf("--until %s is in the past", text)
-	}
-	return at, nil
-}
-
 func newQueueResumeCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use:     "resume NAME",
@@ -120,7 +99,7 @@ func newQueueResumeCommand(env *cmdutil.Env) *cobra.Command {
 		Example: `  lockctl queue resume emails`,
 		Args:    nameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			return withQueue(cmd.Context(), env, args[0], backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, _ *queue) error {
+			return withQueue(cmd.Context(), env, args[0], backend.Connect, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, _ *queue) error {
 				pause, err := newOperator(env, c).Resume(ctx, args[0], "")
 				if err != nil {
 					return err

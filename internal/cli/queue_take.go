@@ -132,11 +132,7 @@ func runQueueTake(ctx context.Context, env *cmdutil.Env, o takeOptions) (err err
 		return err
 	}
 	w := &queueWorker{Runner: r, queue: q, o: o}
-	defer func() {
-		for _, e := range w.tails {
-			e.Stop()
-		}
-	}()
+	defer w.tails.Stop()
 	switch {
 	case o.follow:
 		r.Env.NotifyReady("")

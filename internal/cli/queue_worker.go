@@ -26,7 +26,7 @@ type queueWorker struct {
 	*runner.Runner
 	queue *queue
 	o     takeOptions
-	tails []*runner.StderrTail // pipes that are still held open by daemons of earlier commands
+	tails runner.Tails
 
 	reportedDue time.Time // the due time that reportDelay last logged
 	nextReport  time.Time // the earliest time at which reportDelay reads the queue again
@@ -77,8 +77,13 @@ func (w *queueWorker) processNext(ctx context.Context) (shutdown os.Signal, err 
 	if w.o.drain {
 		take = w.takeRemaining
 	}
+	endWait := func() {}
+	if !w.o.follow && !w.o.drain && !w.Verbose { // an idle worker is not stuck
+		endWait = w.ReportLongWait(fmt.Sprintf("an item from queue %q", w.Name))
+	}
 	waiting, stop := interrupt.OnSignal(ctx, w.Signals, ignored...)
 	i, err := runner.Acquire(waiting, w.Runner, fmt.Sprintf("claim an item from queue %q", w.Name), take)
+	endWait()
 	stop()
 	if err != nil {
 		return nil, interrupt.Cause(waiting, w.explainPause(ctx, err))
@@ -131,10 +136,7 @@ func (w *queueWorker) process(i *item) (shutdown os.Signal, err error) {
 	tail := runner.NewStderrTail(w.Env.Stdout, w.Env.Stderr)
 	l.Stdout, l.Stderr = tail.Files()
 	r := w.Attempt(l, w.o.AttemptOptions)
-	stderr, closed := tail.Text()
-	if !closed {
-		w.tails = append(w.tails, tail)
-	}
+	stderr := w.tails.Finish(tail)
 	switch {
 	case r.Err == nil:
 		err = w.ack(i)

@@ -27,7 +27,7 @@ printed without quotes, and any other value as JSON. On a terminal, control char
 Exits with code 75 if the register has no value.`,
 		Example: `  lockctl get config/limit`,
 		Args:    nameArgs(1, 1),
-		RunE: withConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
+		RunE: withReader(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			r, err := recipes.NewRegister[json.RawMessage](c.Recipes, args[0])
 			if err != nil {
 				return err

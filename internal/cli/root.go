@@ -21,10 +21,11 @@ func newRootCommand(env *cmdutil.Env, startServer serve.StartServerFunc) *cobra.
 		Long: `lockctl provides distributed locks, leader election, scheduled jobs, work queues and
 rate limits for scripts and services that run on multiple machines.
 
-State is kept in a store that you already run. etcd and ZooKeeper support every feature.
-Kubernetes, PostgreSQL, MySQL, SQLite, Redis and DynamoDB support locks and leader election.
-Select a backend with --backend or LOCKCTL_BACKEND, or run "lockctl dev" to start a local
-one for development.
+State is kept in a store that you already run. etcd, ZooKeeper, PostgreSQL, MySQL, SQLite and
+Redis run every recipe. Kubernetes, DynamoDB and Redis Cluster support locks and leader election,
+and Redlock supports locks. "lockctl backends" compares their guarantees.
+Select a backend with --backend, LOCKCTL_BACKEND or a named context, or run "lockctl dev" to start
+a local one for development.
 
 Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 		Example: `  lockctl dev --demo                        # start a local backend and the web console
@@ -37,6 +38,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 			warnAboutNames(env, cmd, lockNames(cmd, args))
 			warnAboutOverriddenFlags(env, cmd.Flags())
 			warnAboutSplitValues(env, cmd.Flags())
+			env.Destructive = isDestructive(cmd, args)
 			return checkOutput(env, cmd)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -50,19 +52,24 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	root.Flags().BoolVarP(&showVersion, "version", "v", false, "print the version")
 	flags := root.PersistentFlags()
 	flags.StringArrayVar(&env.Backends, "backend", nil,
-		"backend `URL`, such as etcd://host:2379/root or zk://host:2181/root; use NAME=URL to name the backend\n"+
-			"(default: $LOCKCTL_BACKEND, or "+backend.DefaultURL+")")
+		"backend `URL`, such as postgres://host/db or etcd://host:2379/root; use NAME=URL to name the backend\n"+
+			"(default: $LOCKCTL_BACKEND, the context, or "+backend.DefaultURL+")")
+	flags.StringArrayVar(&env.Contexts, "context", nil, "`NAME` of the context to use (default: $LOCKCTL_CONTEXT, or the current context)")
+	_ = root.RegisterFlagCompletionFunc("context", contextCompleter(env)) // fails only for an unknown flag
 	flags.StringVarP(&env.Format, "output", "o", cmdutil.FormatText, "output `FORMAT`: text, json, or csv (history and stats only)")
 	root.SetFlagErrorFunc(explainFlagError)
 	root.SetUsageFunc(help.WriteUsage)
-	help.AddGroup(root, "Lock, election and job commands", newHoldCommand(env), newElectCommand(env), newJobCommand(env))
-	help.AddGroup(root, "Monitoring commands", newLsCommand(env), newShowCommand(env), newWatchCommand(env), newHistoryCommand(env),
-		newStatsCommand(env), newProblemsCommand(env), newConsoleCommand(env))
-	help.AddGroup(root, "Operator commands", newAskCommand(env), newBreakCommand(env), newRmCommand(env), newPruneCommand(env))
+	help.AddGroup(root, "Lock, election and job commands", newHoldCommand(env), newAcquireCommand(env), newRenewCommand(env),
+		newReleaseCommand(env), newElectCommand(env), newJobCommand(env))
+	help.AddGroup(root, "Monitoring commands", newLsCommand(env), newShowCommand(env), newWhyCommand(env), newWatchCommand(env),
+		newHistoryCommand(env), newStatsCommand(env), newProblemsCommand(env), newConsoleCommand(env))
+	help.AddGroup(root, "Operator commands", newAskCommand(env), newBreakCommand(env), newFreezeCommand(env), newUnfreezeCommand(env),
+		newRmCommand(env), newPruneCommand(env))
 	help.AddGroup(root, "Queue and limit commands", newQueueCommand(env), newLimitCommand(env), newSemaphoreCommand(env))
 	help.AddGroup(root, "Synchronization and shared value commands", newBarrierCommand(env), newLatchCommand(env),
 		newGroupCommand(env), newGetCommand(env), newSetCommand(env), newCasCommand(env))
-	help.AddGroup(root, setupGroup, newDevCommand(env, startServer), newBackendsCommand(env), newVersionCommand(env))
+	help.AddGroup(root, setupGroup, newDevCommand(env, startServer), newContextCommand(env), newDoctorCommand(env), newBackendsCommand(env),
+		newSchemaCommand(env), newVersionCommand(env))
 	addListAliases(root)
 	root.SetHelpCommandGroupID(setupGroup)
 	root.SetCompletionCommandGroupID(setupGroup)

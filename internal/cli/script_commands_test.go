@@ -203,6 +203,9 @@ func scriptBrowse(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
+// maxLitter is a size that every store accepts. A job's state, and thus its malformed copies, grows with each run.
+const maxLitter = 900 << 10
+
 // malformedValues derives values from a valid one: truncated, mistyped, wrongly encoded, deeply nested, very long, or
 // with out-of-range numbers and times.
 func malformedValues(value string) []string {
@@ -213,7 +216,8 @@ func malformedValues(value string) []string {
 		{`:-?[0-9.]+`, ":-1"}, {`:-?[0-9.]+`, ":9223372036854775807"}, {`:-?[0-9.]+`, ":1e999"}, {`:-?[0-9.]+`, ":" + deep}, {`:"[^"]*"`, ":7"},
 		{`:"[^"]*"`, ":\"\xfc\\u001b[2J\\u202e\\n\""}, {`"20[0-9]{2}-[^"]*"`, `"9999-12-31T23:59:59-23:59"`}, {`"20[0-9]{2}-[^"]*"`, `"0001-01-01T00:00:00+24:00"`},
 	} {
-		all = append(all, regexp.MustCompile(change[0]).ReplaceAllLiteralString(value, change[1]))
+		changed := regexp.MustCompile(change[0]).ReplaceAllLiteralString(value, change[1])
+		all = append(all, changed[:min(len(changed), maxLitter)])
 	}
 	return all
 }
@@ -262,6 +266,7 @@ type scriptTB struct {
 }
 
 func (f scriptTB) Helper()                           {}
+func (f scriptTB) Name() string                      { return f.ts.Name() }
 func (f scriptTB) Errorf(format string, args ...any) { f.ts.Fatalf(format, args...) }
 func (f scriptTB) FailNow()                          { f.ts.Fatalf("failed") }
 

@@ -1,12 +1,15 @@
 package cli
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -30,6 +33,10 @@ type scriptBackend struct {
 	litter func(t testing.TB, root, name string)
 	// customURL returns the backend URL for the script in dir, for URLs that are not just a scheme, address and root.
 	customURL func(dir string, addr string) string
+	// rootURL is like customURL, for a store that separates roots by a parameter. It returns a URL with a query.
+	rootURL func(dir, addr, root string) string
+	// setUpRecipes creates a database's tables for recipes before each script.
+	setUpRecipes bool
 	// env holds environment variables that lockctl needs for this backend.
 	env map[string]string
 }
@@ -38,6 +45,9 @@ type scriptBackend struct {
 func (s scriptBackend) url(env *testscript.Env, addr string, root int64, ttl string) string {
 	if s.customURL != nil {
 		return s.customURL(env.WorkDir, addr)
+	}
+	if s.rootURL != nil {
+		return s.rootURL(env.WorkDir, addr, strings.Replace(fmt.Sprint("script", root), "-", "_other", 1)) + "&ttl=" + ttl
 	}
 	return fmt.Sprintf("%s://%s/script%d?ttl=%s", s.scheme, addr, root, ttl)
 }
@@ -94,6 +104,12 @@ func (s scriptBackend) setUp(env *testscript.Env, root int64) error {
 	env.Setenv("OTHER", s.url(env, s.addr, -root, "15s"))
 	for name, value := range s.env {
 		env.Setenv(name, value)
+	}
+	if s.setUpRecipes {
+		code, _, stderr, err := runInProcess(context.Background(), env.Vars, []string{"rm", "nothing"})
+		if code != 0 || err != nil {
+			return errors.Join(err, fmt.Errorf("create the tables: %s", stderr))
+		}
 	}
 	env.Setenv("ADDR", s.addr)
 	env.Setenv("ROOT", fmt.Sprintf("/script%d", root))

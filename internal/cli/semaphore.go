@@ -47,7 +47,11 @@ Exits with code 75 if no limit has been set.`,
 
 // runSemaphore sets the semaphore's limit, unless limit is 0, and then prints it.
 func runSemaphore(ctx context.Context, env *cmdutil.Env, name string, limit int, reason string) (err error) {
-	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
+	connect := backend.Connect
+	if limit == 0 {
+		connect = backend.ConnectReader
+	}
+	ctx, c, err := connect(ctx, env, backend.ShortTimeout)
 	if err != nil {
 		return err
 	}

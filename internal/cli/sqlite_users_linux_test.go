@@ -56,6 +56,7 @@ func TestSQLiteFileOfAnotherUser(t *testing.T) {
 	expect(other, "lockctl hold x -- true", cmdutil.ExitDenied, `^lockctl: .*cannot write to \S+/locks.db: permission denied: .*\n$`)
 	expect(other, "lockctl elect x -- true", cmdutil.ExitDenied, "cannot write to")
 	expect(other, "lockctl ls", cmdutil.ExitOK, "^$")
+	expect(other, "lockctl doctor", cmdutil.ExitCritical, "CRITICAL permissions\n  cannot write to")
 	expect(owner, "mkdir private; mkdir -m 700 hidden; cp locks.db private; cp locks.db secret.db; chmod 600 secret.db", 0, "^$")
 	expect(other, "lockctl --backend sqlite:private/new.db hold x -- true", cmdutil.ExitDenied, `cannot create files in \S+/private`)
 	expect(other, "lockctl --backend sqlite:private/locks.db ls", cmdutil.ExitOK, "^$")
@@ -79,5 +80,12 @@ func TestSQLiteFileOfAnotherUser(t *testing.T) {
 	expect(owner, strings.Repeat("lockctl hold z -- true && ", soak.Or(20, 500))+"true", cmdutil.ExitOK, "^$")
 	startLoggedCommand(t, command(owner, "exec lockctl hold last"))
 	watch.awaitOutput(t, "last")
+
+	// The same user can read the tables for recipes, but cannot create or write them.
+	expect(other, "lockctl set config 1", cmdutil.ExitDenied, `"lockctl schema"`)
+	expect(owner, "lockctl set config 7", cmdutil.ExitOK, "")
+	expect(other, "lockctl get config", cmdutil.ExitOK, "^7\n$")
+	expect(other, "lockctl hold x -- true", cmdutil.ExitDenied, "cannot write to")
+	watch.awaitOutput(t, "config")
 	require.NotContains(t, watch.output(), "unreachable")
 }

@@ -23,13 +23,13 @@ import (
 var commandAdvice = map[string][]struct{ words, advice string }{
 	"lockctl": {
 		{"run exec", `use "lockctl hold NAME -- CMD" to run a command under a lock, or "lockctl job" to run it on a schedule`},
-		{"acquire take mutex flock trylock", `use "lockctl hold NAME -- CMD" to acquire a lock`},
+		{"take mutex flock trylock", `use "lockctl hold NAME -- CMD" to acquire a lock`},
 		{"status state info", `use "lockctl ls" to list locks, "lockctl show NAME" to inspect one, or "lockctl problems" to check health`},
-		{"unlock release free", `a lock is released when its holder exits; use "lockctl ask NAME" to request a release, ` +
-			`or "lockctl break NAME" to force one`},
+		{"unlock free", `a lock is released when its holder exits, or by "lockctl release KEY" after acquire; ` +
+			`use "lockctl ask NAME" to request a release, or "lockctl break NAME" to force one`},
 		{"kill steal force force-unlock revoke", `use "lockctl break NAME" to force the release of a lock`},
 		{"delete del remove destroy clear", `use "lockctl rm NAME" to delete a stored object, or "lockctl break NAME" to force the release of a lock`},
-		{"renew extend refresh", `"lockctl hold" renews its lock automatically`},
+		{"extend refresh", `"lockctl hold" renews its lock automatically; after acquire, use "lockctl renew KEY"`},
 		{"leader election campaign observe", `use "lockctl elect NAME" to campaign, or "lockctl elect NAME --observe" to see the leader`},
 		{"resign", `use "lockctl ask NAME" to ask the leader to resign`},
 		{"cron schedule", `use "lockctl job NAME --cron EXPRESSION -- CMD" to run a command on a schedule`},
@@ -40,16 +40,22 @@ var commandAdvice = map[string][]struct{ words, advice string }{
 		{"locks ps", `use "lockctl ls" to list locks`},
 		{"describe inspect who", `use "lockctl show NAME" to inspect a lock or another object`},
 		{"top monitor", `use "lockctl watch" to follow changes`},
-		{"health check alerts doctor", `use "lockctl problems" to check for problems`},
+		{"health check alerts", `use "lockctl problems" to check the locks, or "lockctl doctor" to check the backend`},
 		{"rate rate-limit throttle", `use "lockctl limit" for rate limits`},
 		{"enqueue push worker", `use "lockctl queue" for work queues`},
 		{"put write", `use "lockctl set" to write a register, or "lockctl queue put" to add an item to a queue`},
+		{"config ctx use use-context profile", `use "lockctl context" to manage named backends`},
 		{"demo", `use "lockctl dev --demo" to start a local backend with sample activity`},
 	},
 	"lockctl queue": {
 		{"add push enqueue send", `use "lockctl queue put" to add an item`},
 		{"get pop dequeue claim work worker run", `use "lockctl queue take" to process an item`},
 		{"retry", `use "lockctl queue requeue" to retry a dead letter`},
+	},
+	"lockctl context": {
+		{"create set new", `use "lockctl context add" to add a context, or "lockctl context use" to select one`},
+		{"switch select", `use "lockctl context use" to select a context`},
+		{"current show get", `use "lockctl context ls" to see the contexts, and which one is active`},
 	},
 	"lockctl limit": {
 		{"create", `use "lockctl limit set" to create a limiter`},
@@ -149,7 +155,7 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 	}
 	if invalid := (*pflag.InvalidValueError)(nil); errors.As(err, &invalid) {
 		flag, value, separator := invalid.GetFlag(), invalid.GetValue(), " "
-		if kind := flag.Value.Type(); kind == "duration" || kind == "bool" {
+		if kind := flag.Value.Type(); kind == "duration" || kind == ttlType || kind == "bool" {
 			if value == "" || strings.ContainsAny(value, " \t\n") {
 				value = fmt.Sprintf("%q", value)
 			}
@@ -176,6 +182,8 @@ func flagAdvice(cmd *cobra.Command, err error) string {
 	switch name := unknown.GetSpecifiedName(); {
 	case (name == "force" || name == "f" || name == "y") && cmd.Flags().Lookup("yes") != nil:
 		return "; use --yes to skip the confirmation prompt"
+	case (name == "ttl" || name == "duration" || name == "expires") && cmd.Flags().Lookup("for") != nil:
+		return "; use --for DURATION"
 	case name == "wait" && cmd.Flags().Lookup("timeout") != nil:
 		return "; use --timeout DURATION to limit the wait"
 	}

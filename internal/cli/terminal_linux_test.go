@@ -175,12 +175,9 @@ func TestWaitIsReportedOnTerminal(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, lead.Resign(t.Context())) }()
 
-	for args, want := range map[string]string{
-		"hold main":  `waiting for lock "main", held by`,
-		"elect main": `campaigning in election "main", led by`,
-	} {
+	for i, args := range []string{"hold main", "elect main"} {
 		wait := term.start(args)
-		term.await(want, 1)
+		term.await("waiting for main: 1st in line; led by", i+1)
 		term.Type(t, ctrlC)
 		require.Equal(t, cmdutil.ExitSignal+int(syscall.SIGINT), wait())
 	}

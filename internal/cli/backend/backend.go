@@ -33,11 +33,13 @@ const (
 
 // A Backend is one configured instance of a store.
 type Backend struct {
-	Alias string // the name that the user gave it with ALIAS=URL, or ""
-	Store Store
+	Alias   string // the name that the user gave it with ALIAS=URL or as a context, or ""
+	Context string // the name of the context that selected it, or ""
+	Store   Store
 
 	url       string // may contain a password
 	isDefault bool
+	exports   []string
 	warn      func(problem string)
 }
 
@@ -58,6 +60,17 @@ func (b Backend) Name() string {
 		}
 	}
 	return name
+}
+
+// DisplayName is like [Backend.Name], for a URL that need not be valid.
+func DisplayName(backendURL string) string {
+	return Backend{url: backendurl.Canonical(backendURL)}.Name()
+}
+
+// user returns the user name before the URL's host, or "".
+func (b Backend) user() string {
+	_, user := backendurl.CutUserinfo(b.url)
+	return user.Username()
 }
 
 // Scheme returns the scheme of the backend's URL.
@@ -83,40 +96,6 @@ func (b Backend) SameAs(other Backend) bool {
 	servers, rest := parts(b)
 	others, otherRest := parts(other)
 	return b.Store.Schemes[0] == other.Store.Schemes[0] && slices.Equal(servers, others) && rest == otherRest
-}
-
-// Configured reports whether the user selected a backend, with --backend or LOCKCTL_BACKEND.
-func Configured(env *cmdutil.Env) bool {
-	return len(env.Backends) > 0 || env.Getenv("LOCKCTL_BACKEND") != ""
-}
-
-// One returns the backend for a command that accepts only one.
-func One(env *cmdutil.Env) (Backend, error) {
-	all, err := All(env)
-	if err != nil {
-		return Backend{}, err
-	}
-	if len(all) > 1 {
-		return Backend{}, cmdutil.UsageErrorf("--backend was specified %d times; only console, problems and backends accept more than one", len(all))
-	}
-	return all[0], nil
-}
-
-// All returns the backends in the --backend flags, or else the one in LOCKCTL_BACKEND, or else the default backend.
-func All(env *cmdutil.Env) ([]Backend, error) {
-	urls := env.Backends
-	if variable := env.Getenv("LOCKCTL_BACKEND"); len(urls) == 0 && variable != "" {
-		urls = []string{variable}
-	}
-	isDefault := len(urls) == 0
-	if isDefault {
-		urls = []string{DefaultURL}
-	}
-	all, err := ParseList(env, urls, len(env.Backends) > 0, "--backend", "LOCKCTL_BACKEND")
-	for i := range all {
-		all[i].isDefault = isDefault
-	}
-	return all, err
 }
 
 // ParseList parses backend URLs, each with an optional "ALIAS=" prefix. Other users can see command-line arguments, so
@@ -164,11 +143,11 @@ func Parse(backendURL string) (Backend, error) {
 		return Backend{}, cmdutil.UsageErrorf("backend URL %s", problem)
 	}
 	backendURL = backendurl.Canonical(backendURL)
+	if store := storeFor(backendURL); store.Name != "" {
+		return Backend{url: backendURL, Store: store}, checkURL(backendURL)
+	}
 	var schemes []string
 	for _, store := range stores {
-		if slices.Contains(store.Schemes, Scheme(backendURL)) {
-			return Backend{url: backendURL, Store: store}, checkURL(backendURL)
-		}
 		schemes = append(schemes, store.Schemes...)
 	}
 	slices.Sort(schemes)

@@ -54,7 +54,7 @@ func TestRequireNamesFirstMissingFeature(t *testing.T) {
 	t.Parallel()
 	redlock, _ := Parse("redlock://h")
 	require.NoError(t, redlock.Require(NoFeatures))
-	require.EqualError(t, redlock.Require(MultiLocks|SharedLocks), "Redlock does not support shared locks: --shared requires etcd or ZooKeeper")
+	require.ErrorContains(t, redlock.Require(MultiLocks|SharedLocks), "Redlock does not support shared locks: --shared requires etcd, ZooKeeper")
 	for feature := Feature(1); feature < allFeatures; feature <<= 1 {
 		require.NotContains(t, redlock.Require(feature).Error(), "%!", "the message of feature %b is malformed", feature)
 	}

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"io"
 	"iter"
-	"slices"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -28,17 +28,30 @@ type Client interface {
 	Objects(ctx context.Context, filter recipes.Filter) ([]recipes.Object, error)
 	Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error]
 	Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error]
+	AcquireDetached(ctx context.Context, name string, d time.Duration, opts *recipes.DetachedOptions) (recipes.DetachedHold, error)
+	RenewDetached(ctx context.Context, key recipes.HoldKey, d time.Duration) (recipes.DetachedHold, error)
+	ReleaseDetached(ctx context.Context, key recipes.HoldKey) (released bool, err error)
 	io.Closer
 }
 
 // Options configure a connection. Zero values select the setting in the URL, or the driver's default.
 type Options struct {
 	Require  Feature // features without which the command cannot run
-	TTL      time.Duration
+	Flags    Feature // features that the command's flags and arguments select
+	TTL      parse.TTL
 	Owner    recipes.Owner
-	NoCreate bool // fail instead of creating a missing lock table or database file
-	// AllowMissing, with NoCreate, treats a missing lock table or database file as empty, and logs a note.
+	NoCreate bool // fail instead of creating missing tables or a database file
+	// AllowMissing, with NoCreate, treats missing tables or a missing database file as empty, and logs a note.
 	AllowMissing bool
+	// Writes declares that the command acquires or breaks locks. On a database, it then gets the full client only if that
+	// client can open a session.
+	Writes bool
+	// LeasesOnly selects the lease client of a database.
+	LeasesOnly bool
+	// RetryFor is how long ConnectWith keeps trying to reach the backend. By default, it tries once.
+	RetryFor time.Duration
+	// Trace receives the client's events, if it is not nil.
+	Trace *recipes.Trace
 
 	warn  func(problem string)
 	trace *recipes.Trace
@@ -46,58 +59,35 @@ type Options struct {
 
 // A Conn is a connection to a backend.
 type Conn struct {
-	Backend Backend
+	Backend Backend // has the features of Client
 	Client  Client
-	Recipes *recipes.Client // the same client, if the store supports Recipes; otherwise nil
+	// Recipes is the same client if Backend supports Recipes, and otherwise nil. See also [ConnectReader].
+	Recipes *recipes.Client
 
-	monitor *monitor
+	// RecipesDenied means that Client is the lease client of a database because the user may not use the full one.
+	RecipesDenied bool
+
+	monitor    *monitor
+	noTablesAt time.Time                            // when a database had no tables for recipes
+	openFull   func(context.Context) (*Conn, error) // nil unless noTablesAt is set
 
 	ctx  context.Context // the context that ConnectWith returned
 	stop func()          // releases ctx
-}
-
-// Open connects to the backend. The caller closes the connection's Client.
-func (b Backend) Open(ctx context.Context, o Options) (*Conn, error) {
-	if err := b.checkCommand(o.Require); err != nil {
-		return nil, err
-	}
-	m := &monitor{logged: map[string]time.Time{}}
-	o.warn, o.trace = b.warn, m.trace(b)
-	client, err := b.dial(ctx, o)
-	switch {
-	case b.isDefault && errors.Is(err, recipes.ErrUnavailable) && ctx.Err() == nil:
-		return nil, cmdutil.Errorf(cmdutil.ExitUnavailable,
-			`%w; start a local backend with "lockctl dev", or set --backend or LOCKCTL_BACKEND`, err)
-	case err != nil:
-		return nil, err
-	}
-	all, _ := client.(*recipes.Client)
-	return &Conn{Backend: b, Client: client, Recipes: all, monitor: m}, nil
-}
-
-// dial connects to the backend. It first requires the lock table in any case, so that it can report a missing one,
-// which may be due to a typo in the URL.
-func (b Backend) dial(ctx context.Context, o Options) (Client, error) {
-	strict := o
-	strict.AllowMissing = false
-	client, err := b.Store.dial(ctx, b.url, strict)
-	if !o.AllowMissing || !errors.Is(err, recipes.ErrNoStore) {
-		return client, err
-	}
-	if client, err = b.Store.dial(ctx, b.url, o); err == nil && b.warn != nil {
-		missing := "lock table"
-		if slices.Contains(b.Store.Schemes, "sqlite") {
-			missing += " or database file"
-		}
-		b.warn("no " + missing + " exists yet; it is created when the first lock is acquired")
-	}
-	return client, err
 }
 
 // Connect calls ConnectWith for a command that uses Conn.Recipes.
 func Connect(ctx context.Context, env *cmdutil.Env, policy TimeoutPolicy) (context.Context, *Conn, error) {
 	return ConnectWith(ctx, env, policy, Options{Require: Recipes})
 }
+
+// ConnectReader is like Connect, for a command that only reads. It creates nothing. If a database has no tables for
+// recipes, Conn.Recipes is a client of an empty backend.
+func ConnectReader(ctx context.Context, env *cmdutil.Env, policy TimeoutPolicy) (context.Context, *Conn, error) {
+	return ConnectWith(ctx, env, policy, Options{Require: Recipes, NoCreate: true, AllowMissing: true})
+}
+
+// A Connector is [Connect] or [ConnectReader].
+type Connector func(ctx context.Context, env *cmdutil.Env, policy TimeoutPolicy) (context.Context, *Conn, error)
 
 // ConnectAny calls ConnectWith for a command that works with existing locks on any store.
 func ConnectAny(ctx context.Context, env *cmdutil.Env, policy TimeoutPolicy) (context.Context, *Conn, error) {
@@ -111,8 +101,11 @@ func ConnectWith(ctx context.Context, env *cmdutil.Env, policy TimeoutPolicy, o 
 	if err != nil {
 		return nil, nil, err
 	}
+	if env.Destructive {
+		b.announce(env)
+	}
 	ctx, cancel := interrupt.Context(ctx)
-	c, err := b.Open(ctx, o)
+	c, err := b.openRetrying(ctx, env, o)
 	if err != nil {
 		defer cancel()
 		return nil, nil, interrupt.Cause(ctx, err)
@@ -133,12 +126,34 @@ func (c *Conn) Close(err *error) {
 // with the store's default settings.
 func (c *Conn) Timeout() time.Duration { return max(RequestTimeout, c.Backend.Store.timeout) }
 
+// noticeTimeout is how much longer a break can take if the holder learns of it only from a renewal.
+const noticeTimeout = 10 * time.Second
+
+// BreakTimeout returns how long to wait for a lock to be broken, including the time that its holder gets to stop.
+func (c *Conn) BreakTimeout() time.Duration {
+	timeout := c.Timeout() + RequestTimeout
+	if d := c.Backend.Store.database; d != nil && d.slowNotices && c.Recipes != nil {
+		timeout += noticeTimeout
+	}
+	return timeout
+}
+
 // OpenSession opens the client's session, unless it is already open or the store has no sessions.
 func (c *Conn) OpenSession(ctx context.Context) error {
 	if c.Recipes == nil {
 		return nil
 	}
 	return c.Recipes.Connect(ctx)
+}
+
+// PrefetchFreezes starts the read that a client's first lock needs, so that it overlaps with opening the session. On a
+// database, that would take a second connection.
+func (c *Conn) PrefetchFreezes(ctx context.Context) {
+	if c.Recipes != nil && c.Backend.Store.database == nil {
+		ctx, cancel := context.WithCancel(ctx)
+		cancel() // the read continues in the background
+		_, _ = c.Recipes.Frozen(ctx, recipes.KindLock, "")
+	}
 }
 
 // SessionID returns the ID of the client's session, or "" if it has none.

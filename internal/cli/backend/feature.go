@@ -2,9 +2,11 @@ package backend
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/human"
 )
 
 // A Feature is a set of capabilities that only some stores have. Every store supports exclusive locks.
@@ -17,6 +19,7 @@ const (
 	CustomPaths             // locks at a path that other programs also use
 	Priorities              // election candidates with priorities
 	ReleaseRequests         // "lockctl ask"
+	Deadlocks               // deadlock detection
 	MultiLocks              // several locks that are acquired together
 	Elections
 	WaitQueue // waiters are stored, in order, and can be listed
@@ -28,6 +31,8 @@ const (
 	// fencedFeatures are the features that require only fencing tokens.
 	fencedFeatures = MultiLocks | Elections
 	allFeatures    = Recipes<<1 - 1
+	// databaseFeatures are the features of a SQL database or Redis. Its lease client has only fencedFeatures.
+	databaseFeatures = allFeatures &^ CustomPaths
 )
 
 // unsupportedFormats are the messages of [Backend.Require]. The arguments are the name of the store and the names of
@@ -38,8 +43,19 @@ var unsupportedFormats = map[Feature]string{
 	CustomPaths:     "%s uses the lock name as the key: --path requires %s",
 	Priorities:      "%s has no wait queue: --priority requires %s",
 	ReleaseRequests: "%s does not support release requests: --release-when-asked requires %s",
+	Deadlocks:       "%s does not detect deadlocks: --fail-on-deadlock requires %s",
 	MultiLocks:      "%[1]s does not support holding several locks at once because it has no fencing tokens",
 	Elections:       "%[1]s does not support elections because it has no fencing tokens to use as terms",
+}
+
+// workarounds end the messages about a missing feature.
+var workarounds = map[Feature]string{
+	Semaphores:      `; on this store, give each permit its own lock name, and try each with "lockctl hold --try"`,
+	SharedLocks:     "; on this store, omit --shared so that readers take turns",
+	Priorities:      "; on this store, start the preferred candidate first",
+	ReleaseRequests: `; on this store, stop the holder or use "lockctl break"`,
+	Deadlocks:       "; on this store, use --timeout, or give all names to one hold",
+	Recipes:         `; to run a scheduled job on this store, call "lockctl hold --try --min-hold DURATION" from cron`,
 }
 
 // If returns f if used is true, and no features otherwise.
@@ -50,11 +66,12 @@ func (f Feature) If(used bool) Feature {
 	return NoFeatures
 }
 
-// Supports reports whether the backend's store has all of the given features.
+// Supports reports whether the backend's store has all of the given features. For Conn.Backend, it reports on the
+// connection's client, which has fewer features if it is the lease client of a database.
 func (b Backend) Supports(features Feature) bool { return b.Store.features&features == features }
 
 // Require returns a usage error if the store lacks any of the features that a command's flags and arguments select.
-// A command that always needs a feature sets Options.Require instead.
+// [Backend.Open] calls it for Options.Flags.
 func (b Backend) Require(features Feature) error {
 	missing := features &^ b.Store.features
 	if missing == 0 {
@@ -62,7 +79,7 @@ func (b Backend) Require(features Feature) error {
 	}
 	first := missing & -missing
 	format := cmp.Or(unsupportedFormats[first], "%s supports only locks and elections: this command requires %s")
-	return cmdutil.UsageErrorf(format, b.Store.Name, storesWith(first))
+	return cmdutil.UsageErrorf("%s%s", fmt.Sprintf(format, b.Store.Name, storesWith(first)), workarounds[first])
 }
 
 // checkCommand returns a usage error if the store lacks a feature without which the command cannot run at all.
@@ -70,11 +87,11 @@ func (b Backend) checkCommand(features Feature) error {
 	if b.Supports(features) {
 		return nil
 	}
-	problem := "supports only locks and elections"
+	problem := "supports only " + strings.Replace(b.Store.Recipes(), ", ", " and ", 1)
 	if features == ReleaseRequests {
 		problem = "does not support release requests"
 	}
-	return cmdutil.UsageErrorf("%s %s: this command requires %s", b.Name(), problem, storesWith(features))
+	return cmdutil.UsageErrorf("%s %s: this command requires %s%s", b.Store.Name, problem, storesWith(features), workarounds[features])
 }
 
 // storesWith names the stores that have the given features, such as "etcd or ZooKeeper".
@@ -85,5 +102,5 @@ func storesWith(features Feature) string {
 			names = append(names, s.Name)
 		}
 	}
-	return strings.Join(names, " or ")
+	return human.JoinWords(names, "or")
 }

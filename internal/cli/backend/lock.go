@@ -21,12 +21,15 @@ type LockOptions struct {
 	Path      string        // "" derives the path from the name
 
 	ReleaseWhenAsked bool // the caller honors release requests
+
+	OverrideFreeze string // the reason to ignore a freeze, or ""
+	FailOnDeadlock bool
 }
 
-// features returns the features that the options need.
-func (o LockOptions) features() Feature {
+// Features returns the features that the options need.
+func (o LockOptions) Features() Feature {
 	return Semaphores.If(o.Semaphore) | SharedLocks.If(o.Shared) | CustomPaths.If(o.Path != "") |
-		ReleaseRequests.If(o.ReleaseWhenAsked) | MultiLocks.If(len(o.Names) > 1)
+		ReleaseRequests.If(o.ReleaseWhenAsked) | MultiLocks.If(len(o.Names) > 1) | Deadlocks.If(o.FailOnDeadlock)
 }
 
 // Locks are one or more locks that are held together.
@@ -44,7 +47,7 @@ type Hold interface {
 
 // Lock acquires all of the named locks, or none.
 func (c *Conn) Lock(ctx context.Context, o LockOptions) (Locks, error) {
-	if err := c.Backend.Require(o.features()); err != nil {
+	if err := c.Backend.Require(o.Features()); err != nil {
 		return Locks{}, err
 	}
 	if client, ok := c.Client.(*recipes.UnfencedClient); ok {
@@ -94,7 +97,9 @@ func (c *Conn) locker(name string, o LockOptions) (recipes.Locker[*recipes.Hold]
 	if client, ok := c.Client.(*recipes.LeaseClient); ok {
 		return client.Mutex(name, &recipes.LeaseMutexOptions{MinHold: o.MinHold, MaxHold: o.MaxHold})
 	}
-	options := &recipes.MutexOptions{Path: o.Path, MinHold: o.MinHold, MaxHold: o.MaxHold}
+	options := &recipes.MutexOptions{
+		Path: o.Path, MinHold: o.MinHold, MaxHold: o.MaxHold, OverrideFreeze: o.OverrideFreeze, FailOnDeadlock: o.FailOnDeadlock,
+	}
 	switch {
 	case o.Semaphore:
 		s, err := c.Recipes.Semaphore(name, o.Limit, options)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -23,27 +24,26 @@ const (
 type monitor struct {
 	mu       sync.Mutex
 	log      func(message string) // nil unless a caller is waiting
-	op       string               // the type of request that the caller is waiting for
+	ops      []string             // the types of requests that the caller is waiting for
 	failures int                  // consecutive failed attempts
 	reported bool                 // a failure was logged, but no recovery yet
 	logged   map[string]time.Time // by cause, without digits such as port numbers
 
-	renewErr error     // from the last failed renewal
-	staleAt  time.Time // when renewErr is too old to explain an expiry
+	ttl      time.Duration // of the last renewal; 0 before the first
+	renewErr error         // from the last failed renewal
+	staleAt  time.Time     // when renewErr is too old to explain an expiry
 }
 
-// trace returns the hooks for a client of b. On stores with a wait queue, a call returns the error if it cannot join.
-func (m *monitor) trace(b Backend) *recipes.Trace {
-	t := &recipes.Trace{SessionRenewed: m.renewed}
-	if !b.Supports(WaitQueue) {
-		t.Requested = m.requested
-	}
-	return t
+func newMonitor() *monitor { return &monitor{logged: map[string]time.Time{}} }
+
+func (m *monitor) trace() *recipes.Trace {
+	return &recipes.Trace{SessionRenewed: m.renewed, Requested: m.requested}
 }
 
 func (m *monitor) renewed(info recipes.SessionInfo) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.ttl = info.TTL
 	if info.Err != nil {
 		m.renewErr, m.staleAt = info.Err, time.Now().Add(info.TTL+2*RequestTimeout)
 	}
@@ -55,7 +55,7 @@ func (m *monitor) requested(ctx context.Context, r recipes.RequestInfo) {
 	}
 	m.mu.Lock()
 	log, message := m.log, ""
-	if log != nil && r.Op == m.op {
+	if log != nil && slices.Contains(m.ops, r.Op) {
 		message = m.attempted(r.Err)
 	}
 	m.mu.Unlock()
@@ -91,24 +91,41 @@ func (m *monitor) attempted(err error) string {
 }
 
 // ReportRetries logs why attempts to acquire a lock fail, until stop is called. A lease store's client retries them for
-// as long as the caller waits, so that it outlasts a failover.
-func (c *Conn) ReportRetries(log func(message string)) (stop func()) { return c.report("acquire", log) }
+// as long as the caller waits, so that it outlasts a failover. On stores with a wait queue, a call returns the error if it
+// cannot join.
+func (c *Conn) ReportRetries(log func(message string)) (stop func()) { return c.report(log, "acquire") }
 
 // ReportBreakRetries is like ReportRetries, for attempts to break a lock.
 func (c *Conn) ReportBreakRetries(log func(message string)) (stop func()) {
-	return c.report("release", log)
+	return c.report(log, "release")
 }
 
-func (c *Conn) report(op string, log func(message string)) (stop func()) {
+// ReportLimiterRetries is like ReportRetries, for attempts to take tokens from a rate limiter.
+func (c *Conn) ReportLimiterRetries(log func(message string)) (stop func()) {
+	return c.report(log, "list", "swap")
+}
+
+func (c *Conn) report(log func(message string), ops ...string) (stop func()) {
 	set := func(log func(string)) {
 		if m := c.monitor; m != nil {
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			m.op, m.log = op, log
+			m.ops, m.log = ops, log
 		}
 	}
 	set(log)
 	return func() { set(nil) }
+}
+
+// TTL returns the TTL with which a session or lease was last renewed, or 0 if there has been no renewal.
+func (c *Conn) TTL() time.Duration {
+	m := c.monitor
+	if m == nil {
+		return 0
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ttl
 }
 
 // RenewalError returns the last error from renewing a session or lease, or nil if none has failed recently.

@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9/logging"
@@ -10,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/kubeapi"
 	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
@@ -26,10 +28,50 @@ type Store struct {
 	Name       string   // for messages
 	Schemes    []string // URL schemes; the first identifies the store in output
 	Guarantees Guarantees
+	Caveat     string // what a user must know before choosing the store; may be empty
 
-	features Feature
-	timeout  time.Duration // replaces RequestTimeout if a failover takes longer than that
-	dial     func(ctx context.Context, url string, o Options) (Client, error)
+	features  Feature
+	timeout   time.Duration // replaces RequestTimeout if a failover takes longer than that
+	dial      dialFunc
+	diagnose  func(ctx context.Context, url string, r *checkup.Report) error
+	hasVoters bool      // Guarantees.Failover depends on the number of members, which diagnose reports
+	database  *database // nil unless the store has both a lease client, which dial returns, and a full client
+}
+
+type dialFunc func(ctx context.Context, url string, o Options) (Client, error)
+
+// A database describes the full client of a SQL database or Redis, which needs more storage than the lease client.
+type database struct {
+	dial        dialFunc                  // returns a *recipes.Client
+	ddl         func(table string) string // nil if the store has no schema
+	missing     string                    // says that the full client's storage does not exist
+	leaseWakeUp string                    // Guarantees.WakeUp of the lease client
+	slowNotices bool                      // a holder learns of a break only when it renews its session
+}
+
+// missingTables is database.missing for a SQL database.
+const missingTables = "the tables for recipes do not exist yet"
+
+// Recipes summarizes which recipes the store runs.
+func (s Store) Recipes() string {
+	switch {
+	case s.features&Recipes != 0:
+		return "all"
+	case s.features&Elections != 0:
+		return "locks, elections"
+	}
+	return "locks"
+}
+
+// HasLeases reports whether the store's locks are leases, with or without a wait queue.
+func (s Store) HasLeases() bool { return s.database != nil || s.features&WaitQueue == 0 }
+
+// leasesOnly returns the store as its lease client sees it.
+func (s Store) leasesOnly() Store {
+	if s.database != nil {
+		s.features, s.Guarantees.Order, s.Guarantees.WakeUp = fencedFeatures, "unordered", s.database.leaseWakeUp
+	}
+	return s
 }
 
 // Guarantees summarize a store for a user who is choosing one.
@@ -45,27 +87,27 @@ type Guarantees struct {
 func Stores() []Store { return slices.Clone(stores) }
 
 // stores is the only place that lists the stores and their features. To support another store, add an entry. A store
-// with Recipes must dial a *recipes.Client.
+// with Recipes must dial a *recipes.Client, or have a database that does.
 var stores = []Store{
 	{
-		Name: "etcd", Schemes: []string{"etcd"}, features: allFeatures,
+		Name: "etcd", Schemes: []string{"etcd"}, features: allFeatures, diagnose: etcd.Diagnose, hasVoters: true,
 		Guarantees: Guarantees{"consensus", "FIFO", "yes", "next waiter", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
-			return asClient(etcd.Dial(ctx, url, &etcd.Options{TTL: o.TTL, FailFast: true, Warn: o.warn, Client: o.client()}))
+			return asClient(etcd.Dial(ctx, url, &etcd.Options{TTL: o.TTL.Min, MaxTTL: o.TTL.Max, FailFast: true, Warn: o.warn, Client: o.client()}))
 		},
 	},
 	{
-		Name: "ZooKeeper", Schemes: []string{"zk"}, features: allFeatures,
+		Name: "ZooKeeper", Schemes: []string{"zk"}, features: allFeatures, diagnose: zk.Diagnose, hasVoters: true,
 		timeout:    zk.DefaultDialTTL / 2,
 		Guarantees: Guarantees{"consensus", "FIFO", "yes", "next waiter", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			client := o.client()
 			client.ConnectTimeout = 0 // the driver's default outlasts a failover, but not a wrong address
-			return asClient(zk.Dial(ctx, url, &zk.Options{TTL: o.TTL, Warn: o.warn, Client: client}))
+			return asClient(zk.Dial(ctx, url, &zk.Options{TTL: o.TTL.Min, MaxTTL: o.TTL.Max, Warn: o.warn, Client: client}))
 		},
 	},
 	{
-		Name: "Kubernetes", Schemes: []string{"k8s"}, features: fencedFeatures,
+		Name: "Kubernetes", Schemes: []string{"k8s"}, features: fencedFeatures, diagnose: diagnoseKubernetes,
 		Guarantees: Guarantees{"consensus", "unordered", "yes", "all waiters (watch)", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			if err := backendurl.CheckTypos(url, o.warn); err != nil { // the driver has no Warn option
@@ -76,22 +118,34 @@ var stores = []Store{
 		},
 	},
 	{
-		Name: "PostgreSQL", Schemes: []string{"postgres", "postgresql"}, features: fencedFeatures,
-		Guarantees: Guarantees{"single primary", "unordered", "yes", "all waiters (NOTIFY)", "unreplicated writes"},
+		Name: "PostgreSQL", Schemes: []string{"postgres", "postgresql"}, features: databaseFeatures, diagnose: postgres.Diagnose,
+		Guarantees: Guarantees{"single primary", "FIFO", "yes", "next waiter (NOTIFY)", "unreplicated writes"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			return asClient(postgres.Dial(ctx, url, &postgres.Options{Options: o.database()}))
 		},
+		database: &database{
+			ddl: postgres.RecipesDDL, missing: missingTables, leaseWakeUp: "all waiters (NOTIFY)", slowNotices: true,
+			dial: func(ctx context.Context, url string, o Options) (Client, error) {
+				return asClient(postgres.DialRecipes(ctx, url, &postgres.Options{Options: o.database()}))
+			},
+		},
 	},
 	{
-		Name: "MySQL", Schemes: []string{"mysql"}, features: fencedFeatures,
-		Guarantees: Guarantees{"single primary", "unordered", "yes", "polling", "unreplicated writes"},
+		Name: "MySQL", Schemes: []string{"mysql"}, features: databaseFeatures, diagnose: mysql.Diagnose,
+		Guarantees: Guarantees{"single primary", "FIFO", "yes", "polling", "unreplicated writes"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			options := o.database()
 			return asClient(mysql.Dial(ctx, url, &options))
 		},
+		database: &database{
+			ddl: mysql.RecipesDDL, missing: missingTables, leaseWakeUp: "polling", slowNotices: true,
+			dial: func(ctx context.Context, url string, o Options) (Client, error) {
+				return asClient(mysql.DialRecipes(ctx, url, new(o.database())))
+			},
+		},
 	},
 	{
-		Name: "DynamoDB", Schemes: []string{"dynamodb"}, features: fencedFeatures,
+		Name: "DynamoDB", Schemes: []string{"dynamodb"}, features: fencedFeatures, diagnose: diagnoseDynamoDB,
 		Guarantees: Guarantees{"strong per item", "unordered", "yes", "polling", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			if err := backendurl.CheckTypos(url, o.warn); err != nil { // the driver has no Warn option
@@ -101,28 +155,59 @@ var stores = []Store{
 		},
 	},
 	{
-		Name: "Redis", Schemes: []string{"redis", "rediss"}, features: fencedFeatures,
-		Guarantees: Guarantees{"single server", "unordered", "yes", "all waiters (pub/sub)", "unreplicated writes"},
+		Name: "Redis", Schemes: []string{"redis", "rediss"}, features: databaseFeatures, diagnose: diagnoseRedis,
+		Guarantees: Guarantees{"single server", "FIFO", "yes", "next waiter (pub/sub)", "acknowledged writes"},
+		Caveat: "On Redis, a failover or restart can undo acknowledged writes: a job can run twice, a queue item can vanish, " +
+			"and a lock can have two holders. Redis Cluster supports only unordered locks and elections.",
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			options := o.redis()
 			return asClient(redis.Dial(ctx, url, &options))
 		},
+		database: &database{
+			missing: "no recipes have been used with this database and prefix yet", leaseWakeUp: "all waiters (pub/sub)",
+			dial: func(ctx context.Context, url string, o Options) (Client, error) {
+				options := o.redis()
+				options.Existing = o.NoCreate
+				return asClient(redis.DialRecipes(ctx, url, &options))
+			},
+		},
 	},
 	{
-		Name: "Redlock", Schemes: []string{"redlock", "redlocks"},
+		Name: "Redlock", Schemes: []string{"redlock", "redlocks"}, diagnose: diagnoseRedis,
 		Guarantees: Guarantees{"server majority", "unordered", "no", "all waiters (pub/sub)", "unpersisted writes"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			return asClient(redis.DialRedlock(ctx, url, &redis.RedlockOptions{Options: o.redis()}))
 		},
 	},
 	{
-		Name: "SQLite", Schemes: []string{"sqlite"}, features: fencedFeatures,
-		Guarantees: Guarantees{"local file", "unordered", "yes", "polling", "no failover"},
+		Name: "SQLite", Schemes: []string{"sqlite"}, features: databaseFeatures, diagnose: sqlite.Diagnose,
+		Guarantees: Guarantees{"local file", "FIFO", "yes", "polling", "no failover"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			options := o.database()
 			return asClient(sqlite.Dial(ctx, url, &options))
 		},
+		database: &database{
+			ddl: sqlite.RecipesDDL, missing: missingTables, leaseWakeUp: "polling",
+			dial: func(ctx context.Context, url string, o Options) (Client, error) {
+				return asClient(sqlite.DialRecipes(ctx, url, new(o.database())))
+			},
+		},
 	},
+}
+
+// storeFor returns the store that a URL selects, or the zero Store.
+func storeFor(url string) Store {
+	for _, store := range stores {
+		if !slices.Contains(store.Schemes, Scheme(url)) {
+			continue
+		}
+		if redis.IsClusterURL(url) {
+			store = store.leasesOnly()
+			store.Name, store.database = "Redis Cluster", nil
+		}
+		return store
+	}
+	return Store{}
 }
 
 // asClient converts the results of a driver's Dial, so that a nil pointer does not become a non-nil interface.
@@ -141,11 +226,14 @@ func (o Options) database() sqldb.Options {
 	return sqldb.Options{Existing: o.NoCreate, AllowMissing: o.AllowMissing, Warn: o.warn, Lease: o.lease()}
 }
 
+// disableRedisLogging keeps go-redis from logging errors that the driver also returns, with more context.
+var disableRedisLogging = sync.OnceFunc(logging.Disable)
+
 func (o Options) redis() redis.Options {
-	logging.Disable() // go-redis would log errors that the driver also returns, with more context
+	disableRedisLogging()
 	return redis.Options{Lease: o.lease(), Warn: o.warn}
 }
 
 func (o Options) lease() recipes.LeaseOptions {
-	return recipes.LeaseOptions{TTL: o.TTL, Client: o.client()}
+	return recipes.LeaseOptions{TTL: o.TTL.Min, MaxTTL: o.TTL.Max, Client: o.client()}
 }

@@ -104,7 +104,7 @@ func checkURL(backendURL string) error {
 	if err != nil {
 		return nil // the driver reports it
 	}
-	ttl, err := parse.Duration(values.Get("ttl"))
+	ttl, err := ParseTTL(values.Get("ttl"))
 	if err != nil {
 		return nil // absent, or the driver reports it
 	}
@@ -117,10 +117,21 @@ const (
 	maxTTL = 24 * time.Hour
 )
 
+// ParseTTL parses a TTL or a range of TTLs. It leaves it to CheckTTL to reject a duration that is not positive.
+func ParseTTL(text string) (parse.TTL, error) {
+	if !parse.IsRange(text) {
+		fixed, err := parse.Duration(text)
+		return parse.TTL{Min: fixed}, err
+	}
+	return parse.TTLRange(text)
+}
+
 // CheckTTL returns a usage error if ttl is out of range. what names the flag or parameter that set it.
-func CheckTTL(what string, ttl time.Duration) error {
-	if ttl < MinTTL || ttl > maxTTL {
-		return cmdutil.UsageErrorf("%s must be between %v and 24h, not %v", what, MinTTL, ttl)
+func CheckTTL(what string, ttl parse.TTL) error {
+	for _, end := range []time.Duration{ttl.Min, max(ttl.Min, ttl.Max)} {
+		if end < MinTTL || end > maxTTL {
+			return cmdutil.UsageErrorf("%s must be between %v and 24h, not %v", what, MinTTL, end)
+		}
 	}
 	return nil
 }

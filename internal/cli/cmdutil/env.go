@@ -30,7 +30,11 @@ type Env struct {
 	Environ               []string // environment variables, as "name=value"
 	Stdin, Stdout, Stderr *os.File
 
+	SystemContexts string // path of the system's contexts file, or "" for none
+	Destructive    bool   // the command names its context before it connects
+
 	Backends []string // the values of --backend
+	Contexts []string // the values of --context
 	Format   string   // the value of --output
 
 	logMu sync.Mutex // keeps concurrent messages on separate lines

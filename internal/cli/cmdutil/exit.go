@@ -16,9 +16,9 @@ import (
 // follow shells.
 const (
 	ExitOK          = 0
-	ExitWarning     = 1   // "problems" found only warnings
-	ExitCritical    = 2   // "problems" found a critical problem
-	ExitUnknown     = 3   // "problems --nagios" could not complete the check
+	ExitWarning     = 1   // "problems" or "doctor" found only warnings
+	ExitCritical    = 2   // "problems", "doctor" or "backends" found a critical problem
+	ExitUnknown     = 3   // a check with --nagios could not be completed
 	ExitUsage       = 64  // unknown flag or command, or an invalid name, URL or value
 	ExitDeadLetters = 65  // "queue take --drain" left dead letters
 	ExitUnavailable = 69  // the backend is unreachable or did not respond
@@ -45,6 +45,8 @@ func ExitCode(err error) int {
 		return exit.Code
 	case errors.As(err, &interrupted):
 		return ExitSignal + interrupt.SignalNumber(interrupted.Signal)
+	case errors.As(err, new(*recipes.DeadlockError)):
+		return ExitNotAcquired
 	case errors.Is(err, recipes.ErrInvalid), errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrDeadlock),
 		errors.Is(err, recipes.ErrSessionFull):
 		return ExitUsage

@@ -12,6 +12,29 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+// longWait is how long a wait lasts before it is reported.
+const longWait = 2 * time.Second
+
+// Attended reports whether a person is likely to be waiting for the command: it runs on a terminal or in CI.
+func (e *Env) Attended() bool {
+	switch strings.ToLower(e.Getenv("CI")) {
+	case "", "0", "false":
+		return IsTerminal(e.Stderr)
+	}
+	return true
+}
+
+// ReportLongWait logs what an attended command is waiting for, unless stop is called within two seconds. Waits for locks
+// have more detailed reports.
+func (e *Env) ReportLongWait(what string) (stop func()) {
+	timer := time.AfterFunc(longWait, func() {
+		if e.Attended() {
+			e.Logf("waiting for %s", what)
+		}
+	})
+	return func() { timer.Stop() }
+}
+
 // Wait calls wait with a timeout, or without one if timeout is 0. It translates the error for the user: a timeout
 // exits with ExitNotAcquired if the object was contended, and with ExitUnavailable if the backend was unavailable.
 // what describes the object in messages, such as `lock "jobs/daily"`.

@@ -24,7 +24,7 @@ func AddGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
 	root.AddCommand(commands...)
 }
 
-// AltUsage is the key of the command annotation that holds the arguments of a second usage line.
+// AltUsage is the key of the command annotation that holds the arguments of further usage lines, one per line.
 const AltUsage = "lockctl_other_usage"
 
 // Write writes the text that "lockctl help" and --help show for a command.
@@ -48,8 +48,8 @@ func WriteUsage(cmd *cobra.Command) error {
 	if cmd.HasAvailableSubCommands() {
 		usage = "  " + cmd.CommandPath() + " COMMAND"
 	}
-	if other, ok := cmd.Annotations[AltUsage]; ok {
-		usage += "\n  " + cmd.CommandPath() + " " + other
+	for other := range strings.Lines(cmd.Annotations[AltUsage]) {
+		usage += "\n  " + cmd.CommandPath() + " " + strings.TrimSpace(other)
 	}
 	section("Usage:", usage)
 	if len(cmd.Aliases) > 0 {

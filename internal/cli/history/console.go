@@ -42,13 +42,15 @@ type consoleClient struct {
 	base       *url.URL
 	displayURL string // base without credentials
 	token      string // "" for none
+	tokenFrom  string // the variable or file that has the token
 	client     *http.Client
 }
 
 // consoleTokenVariable is the environment variable that holds the console's API token.
 const consoleTokenVariable = "LOCKCTL_CONSOLE_TOKEN"
 
-// newConsoleClient returns a client for the console at address. It authenticates with the API token in LOCKCTL_CONSOLE_TOKEN.
+// newConsoleClient returns a client for the console at address. It authenticates with the API token in
+// LOCKCTL_CONSOLE_TOKEN, or else with that of the context.
 func newConsoleClient(env *cmdutil.Env, address string) (*consoleClient, error) {
 	base, err := url.Parse(address)
 	if err != nil || base.Host == "" || base.RawQuery != "" || base.Fragment != "" {
@@ -58,7 +60,10 @@ func newConsoleClient(env *cmdutil.Env, address string) (*consoleClient, error) 
 	transport.ResponseHeaderTimeout = responseTimeout
 	shown := *base
 	shown.User = nil
-	c := &consoleClient{base: base, displayURL: shown.String(), token: strings.TrimSpace(env.Getenv(consoleTokenVariable))}
+	c := &consoleClient{base: base, displayURL: shown.String()}
+	if c.token, c.tokenFrom, err = consoleToken(env, address); err != nil {
+		return nil, err
+	}
 	c.client = &http.Client{Transport: transport, CheckRedirect: c.checkRedirect}
 	return c, nil
 }
@@ -268,13 +273,13 @@ func (c *consoleClient) statusError(response *http.Response) error {
 		problem = cmp.Or(strings.TrimSpace(oneline.Text(line)), problem)
 	}
 	if response.StatusCode == http.StatusNotFound && strings.HasPrefix(problem, "This console does not record history") {
-		return cmdutil.UsageErrorf("the console at %s does not record history; start it with --record", c.displayURL)
+		return cmdutil.UsageErrorf("the console at %s %w; start it with --record", c.displayURL, errNotRecording)
 	}
 	if response.StatusCode == http.StatusUnauthorized {
 		if c.token == "" {
 			problem += " (set " + consoleTokenVariable + " to an API token of this console)"
 		} else {
-			problem += " (the API token is from " + consoleTokenVariable + ")"
+			problem += " (the API token is from " + c.tokenFrom + ")"
 		}
 	}
 	code := cmdutil.ExitUnavailable

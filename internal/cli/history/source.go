@@ -29,10 +29,16 @@ type Source struct {
 	Close func(err *error)
 }
 
-// Open opens the history in --record, whose value is from, or else in EnvVar. Without either, it falls back to what the
-// backend itself retains. The command uses the returned context for all requests, and defers Close.
+// Open opens the history in --record, whose value is from, or else in EnvVar, or else that of the context's console.
+// Without any, it falls back to what the backend itself retains. The command uses the returned context for all
+// requests, and defers Close.
 func Open(ctx context.Context, env *cmdutil.Env, from string) (context.Context, *Source, error) {
 	url, err := configuredURL(env, from)
+	// LOCKCTL_BACKEND and the current context are not filters, because they are usually set for other commands.
+	filter := url != "" && len(env.Backends)+len(env.Contexts) > 0
+	if url == "" && err == nil {
+		url, err = contextConsole(ctx, env)
+	}
 	if err != nil {
 		return nil, nil, err
 	}
@@ -44,7 +50,7 @@ func Open(ctx context.Context, env *cmdutil.Env, from string) (context.Context, 
 		return ctx, &Source{Source: backendSource{c}, Conn: c, Close: c.Close}, nil
 	}
 	name := ""
-	if len(env.Backends) > 0 { // LOCKCTL_BACKEND is not a filter, because it is usually set for other commands
+	if filter {
 		b, err := backend.One(env)
 		if err != nil {
 			return nil, nil, err

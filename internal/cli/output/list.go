@@ -64,7 +64,7 @@ func objectsTable(b backend.Backend, objects []recipes.Object, now time.Time) te
 	}
 	for _, o := range objects {
 		held, waiting, token := "", "", ""
-		if isLock(o) && len(o.Entries) > 0 {
+		if isLock(o) && o.Holding > 0 {
 			held, token = Age(o.HeldSince, now), statejson.Token(o.Entries[0].Token)
 		}
 		switch {
@@ -84,7 +84,7 @@ func isLock(o recipes.Object) bool { return o.Kind.Family() == recipes.KindLock 
 
 // summary describes the state of an object, escaped for a terminal.
 func summary(o recipes.Object, now time.Time) string {
-	if isLock(o) && len(o.Entries) > 0 && o.Entries[0].Kind == "" {
+	if isLock(o) && o.Holding > 0 && o.Entries[0].Kind == "" {
 		return "held by " + Owner(o.Entries[0])
 	}
 	return termtext.Escape(human.Summary(o, now))

@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/job"
@@ -99,12 +100,19 @@ func lockTitle(b backend.Backend, name string, o recipes.Object, now time.Time) 
 	text := name + " is free"
 	switch {
 	case len(o.Entries) == 0:
+	case o.Entries[0].Frozen() != nil:
+		text = fmt.Sprintf("%s is %s; %s", name, termtext.Escape(FreezeText(*o.Entries[0].Frozen(), o.Name, now)), human.Count(len(o.Entries), "waiter"))
 	case o.Kind == recipes.KindElection:
 		return electionTitle(b, name, o)
+	case o.Holding == 0: // a handoff from a lease client, or a transaction that still guards the lock
+		text += ", " + human.Count(len(o.Waiters()), "waiter")
 	case !b.Supports(backend.WaitQueue):
 		text = name + " is held, waiters unknown (this backend has no wait queue)"
 	default:
 		text = fmt.Sprintf("%s is held, %s", name, human.Count(len(o.Waiters()), "waiter"))
+	}
+	if o.Holding > 0 && o.Entries[0].IsDetached() {
+		return text + "\ndetached, " + UntilText(o.Entries[0].Expires(), now, "")
 	}
 	if _, ok := o.State.(recipes.SemaphoreState); ok {
 		return text + "\n" + summary(o, now)
@@ -181,6 +189,14 @@ func entryColumns(o recipes.Object) (columns []column[entryRow]) {
 	})
 	if isLock(o) {
 		add("TOKEN", right, func(e entryRow) string { return statejson.Token(e.Token) })
+	}
+	if slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.TTL != 0 }) {
+		add("TTL", right, func(e entryRow) string {
+			if e.TTL == 0 {
+				return "" // a fixed TTL is not stored
+			}
+			return parse.FormatDuration(e.TTL)
+		})
 	}
 	add("SESSION", left, func(e entryRow) string { return termtext.Escape(e.Session) })
 	if slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Owner.Link != "" }) {

@@ -19,14 +19,15 @@ type Viewer interface {
 }
 
 // NewViewer returns the Viewer for the output format: JSON lines, a live table on a terminal, or else lines of text.
-func NewViewer(env *cmdutil.Env, c *backend.Conn) Viewer {
+// conn returns the current connection.
+func NewViewer(env *cmdutil.Env, conn func() *backend.Conn) Viewer {
 	switch {
 	case env.JSON():
-		return &jsonViewer{env: env, conn: c}
+		return &jsonViewer{env: env, conn: conn}
 	case cmdutil.IsTerminal(env.Stdout):
-		return newScreen(env, c.Backend)
+		return newScreen(env, conn)
 	}
-	return &lineViewer{env: env, backend: c.Backend, holders: map[string]string{}}
+	return &lineViewer{env: env, conn: conn, holders: map[string]string{}}
 }
 
 // watchEventJSON is a line of "lockctl watch -o json".
@@ -43,14 +44,14 @@ type watchEventJSON struct {
 // jsonViewer writes each change as a JSON object.
 type jsonViewer struct {
 	env  *cmdutil.Env
-	conn *backend.Conn
+	conn func() *backend.Conn
 }
 
 func (v *jsonViewer) Change(c recipes.Change) error {
-	event := watchEventJSON{Time: time.Now().UTC(), Backend: v.conn.Backend.Name(), Engine: v.conn.Client.Engine()}
+	event := watchEventJSON{Time: time.Now().UTC(), Backend: v.conn().Backend.Name(), Engine: v.conn().Client.Engine()}
 	switch c.Kind {
 	case recipes.ObjectChanged:
-		object := newObjectJSON(v.conn, c.Object)
+		object := newObjectJSON(v.conn(), c.Object)
 		if isLock(c.Object) {
 			event.Event, event.Lock = "lock", &object
 		} else {
@@ -72,7 +73,7 @@ func (v *jsonViewer) Close()               {}
 // lineViewer writes each change as a line of text.
 type lineViewer struct {
 	env     *cmdutil.Env
-	backend backend.Backend
+	conn    func() *backend.Conn
 	holders map[string]string // ID of the last reported holder's entry, by lock name
 	synced  bool              // the initial state is complete, so further events are changes
 	lost    bool
@@ -82,12 +83,12 @@ func (v *lineViewer) Change(c recipes.Change) error {
 	switch c.Kind {
 	case recipes.WatchLost:
 		if !v.lost {
-			v.env.Logf("%s is unreachable, retrying: %v", v.backend.Name(), c.Err)
+			v.env.Logf("%s is unreachable, retrying: %v", v.conn().Backend.Name(), c.Err)
 		}
 		v.lost = true
 	case recipes.WatchSynced:
 		if v.lost {
-			v.env.Logf("%s is reachable again", v.backend.Name())
+			v.env.Logf("%s is reachable again", v.conn().Backend.Name())
 		}
 		v.synced, v.lost = true, false
 	case recipes.ObjectChanged:
@@ -107,12 +108,16 @@ func (v *lineViewer) Change(c recipes.Change) error {
 
 // describeLock describes the state of a lock, distinguishing a new holder from one that was already reported.
 func (v *lineViewer) describeLock(lock recipes.Object) string {
-	if len(lock.Entries) == 0 {
-		if _, known := v.holders[lock.Name]; !known {
-			return "free"
+	if lock.Holding == 0 {
+		text := "free"
+		if _, known := v.holders[lock.Name]; known {
+			text = "released"
 		}
 		delete(v.holders, lock.Name)
-		return "released"
+		if n := len(lock.Waiters()); n > 0 {
+			text += fmt.Sprintf("  %d waiting", n)
+		}
+		return text
 	}
 	holder := lock.Entries[0]
 	verb := "acquired"
@@ -129,7 +134,7 @@ func (v *lineViewer) describeLock(lock recipes.Object) string {
 		token = "token " + statejson.Token(holder.Token)
 	}
 	waiting := fmt.Sprintf("%d waiting", len(lock.Waiters()))
-	if !v.backend.Supports(backend.WaitQueue) {
+	if !v.conn().Backend.Supports(backend.WaitQueue) {
 		waiting = "waiters unknown"
 	}
 	return fmt.Sprintf("%s by %s%s  %s  %s", verb, Owner(holder), more, token, waiting)

@@ -21,7 +21,7 @@ const RejoinDelay = time.Second
 func Acquire[T any](ctx context.Context, r *Runner, what string, wait func(context.Context) (T, error)) (T, error) {
 	r.Env.NotifyStatus("waiting: " + what)
 	defer r.Conn.ReportRetries(func(message string) { r.Env.Logf("%s: %s", what, message) })()
-	return cmdutil.Wait(ctx, r.Timeout, what, func(ctx context.Context) (got T, err error) {
+	return cmdutil.Wait(r.WithEnclosing(ctx), r.Timeout, what, func(ctx context.Context) (got T, err error) {
 		for wasQueued, logged := false, false; ; retry.Sleep(ctx, retry.Jitter(RejoinDelay)) {
 			if err = r.Conn.OpenSession(ctx); err == nil {
 				session := r.Conn.SessionID()

@@ -54,6 +54,18 @@ func (r *Runner) CheckNested(ctx context.Context, names []string, shares bool) e
 	return nil
 }
 
+// WithEnclosing returns a context that declares which enclosing lockctl processes wait for this one.
+func (r *Runner) WithEnclosing(ctx context.Context) context.Context {
+	var ids []string
+	for session := range strings.FieldsSeq(r.Env.Getenv(sessionsVariable)) {
+		owner, id, _ := strings.Cut(session, ":")
+		if pid, err := strconv.Atoi(owner); err == nil && id != "" && sameSession(pid) {
+			ids = append(ids, id)
+		}
+	}
+	return recipes.WithEnclosingSessions(ctx, ids...)
+}
+
 // sessionsValue returns the value of sessionsVariable for a command that runs under l.
 func (r *Runner) sessionsValue(l Lease) string {
 	sessions := strings.Fields(r.Env.Getenv(sessionsVariable))

@@ -48,6 +48,9 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 		Log:          func(message string) { r.Env.Logf("%s", r.explainLeaseLoss(l.explain(message))) },
 		OnUnkillable: r.warnUnkillable,
 	}
+	if r.Conn != nil {
+		c.TTL = r.Conn.TTL
+	}
 	if r.Verbose {
 		c.Trace = c.Log
 	}
@@ -72,6 +75,9 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 // and the cause of the loss if the lease is lost first.
 func (r *Runner) WaitForSignal(ctx context.Context, l Lease) (lost error) {
 	r.Env.NotifyReady("holding " + l.What)
+	if r.Stdio {
+		return r.waitForParent(ctx, l)
+	}
 	select {
 	case <-r.Signals:
 		return nil
@@ -124,17 +130,21 @@ func (l Lease) lossCause(why error) error {
 // leaseVariables are the environment variables that describe the lease to the command.
 var leaseVariables = []string{
 	"LOCKCTL_NAME", "LOCKCTL_NAMES", "LOCKCTL_TOKEN", "LOCKCTL_TOKENS", "LOCKCTL_TERM", "LOCKCTL_OWNER",
-	"LOCKCTL_DEADLINE", "LOCKCTL_ID", "LOCKCTL_ITEM", "LOCKCTL_ATTEMPT", "LOCKCTL_TICK", "LOCKCTL_MISSED",
+	"LOCKCTL_DEADLINE", "LOCKCTL_ID", "LOCKCTL_ITEM", "LOCKCTL_ATTEMPT", "LOCKCTL_TICK", "LOCKCTL_MISSED", "LOCKCTL_MANUAL",
 }
 
 // commandEnv returns the command's environment: lockctl's own, with the variables that describe l in place of those
-// from an enclosing lockctl.
+// from an enclosing lockctl, and with those that select the same backend.
 func (r *Runner) commandEnv(l Lease) []string {
 	_, unlimited := l.Lease.(Unlimited)
 	env := slices.DeleteFunc(slices.Clone(r.Env.Environ), func(e string) bool {
 		name, _, _ := strings.Cut(e, "=")
 		return slices.Contains(leaseVariables, name) || (name == pidsVariable || name == sessionsVariable) && !unlimited
 	})
+	for _, export := range r.Conn.Backend.Exports() {
+		name, _, _ := strings.Cut(export, "=")
+		env = append(slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, name+"=") }), export)
+	}
 	env = append(env, l.Env...)
 	if unlimited {
 		return env

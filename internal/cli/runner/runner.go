@@ -25,6 +25,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/runner/supervise"
+	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -38,13 +39,15 @@ type Options struct {
 	Name       string        // name of the object
 	Command    []string      // the child's command line; may be empty
 	Timeout    time.Duration // limits Acquire; 0 for no limit
-	TTL        time.Duration // 0 uses the backend's TTL
+	TTL        parse.TTL     // the zero value uses the backend's TTL
 	Label      string
 	Link       string
 	LinkSet    bool // use Link even if it is empty, instead of detecting a CI job
 	Verbose    bool
 	Quiet      bool
+	Features   backend.Feature // that the flags and arguments select
 
+	Stdio        bool // a parent process does the work, and closes standard input when it is done
 	AllProcesses bool // see supervise.Command
 	HoldsNothing bool // the child runs without a lease that could be lost
 }
@@ -91,9 +94,13 @@ func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Fea
 	}
 	r.handleSignals()
 	connecting, stop := interrupt.OnSignal(ctx, r.Signals)
-	r.Conn, err = b.Open(connecting, backend.Options{Require: require, TTL: o.TTL, Owner: owner})
+	options := backend.Options{Require: require, Flags: o.Features, Writes: true, TTL: o.TTL, Owner: owner}
+	if r.ReportsWaits() {
+		options.Trace = (&waitReporter{log: env.Logf}).trace()
+	}
+	r.Conn, err = b.Open(connecting, options)
 	stop()
-	if err = cmp.Or(interrupt.Err(connecting), err); err != nil {
+	if err = cmp.Or(interrupt.Err(connecting), interrupt.Cause(connecting, err)); err != nil {
 		r.Close(&err)
 		return nil, err
 	}
@@ -195,11 +202,6 @@ func (r *Runner) Verbosef(format string, args ...any) {
 	if r.Verbose {
 		r.Env.Logf(format, args...)
 	}
-}
-
-// ReportsWaits reports whether to log what lockctl is waiting for. On a terminal, silence would look like a hang.
-func (r *Runner) ReportsWaits() bool {
-	return r.Verbose || !r.Quiet && cmdutil.IsTerminal(r.Env.Stderr)
 }
 
 // explainLeaseLoss describes a loss in terms of the lease if the store has no queue entries.

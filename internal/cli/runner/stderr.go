@@ -1,9 +1,13 @@
 package runner
 
 import (
+	"errors"
 	"io"
 	"os"
+	"os/exec"
+	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
@@ -37,10 +41,21 @@ func NewStderrTail(stdout, stderr *os.File) *StderrTail {
 	t := &StderrTail{pr: pr, pw: pw, merged: sameFile(stdout, stderr), done: make(chan struct{})}
 	go func() {
 		defer close(t.done)
-		_, _ = io.Copy(io.MultiWriter(stderr, t), pr)
+		if _, err := io.Copy(io.MultiWriter(stderr, t), pr); errors.Is(err, os.ErrDeadlineExceeded) { // see Detach
+			forwardDetached(pr, stderr)
+		}
 		_ = pr.Close() // further writes fail instead of blocking
 	}()
 	return t
+}
+
+// forwardDetached starts a process that copies from to to, until all writers have closed from.
+func forwardDetached(from, to *os.File) {
+	cat := exec.Command("cat") //nolint:noctx // it must outlive lockctl
+	cat.Stdin, cat.Stdout, cat.Dir, cat.SysProcAttr = from, to, "/", &syscall.SysProcAttr{Setsid: true}
+	if cat.Start() == nil { // an image without cat has no daemons that outlive lockctl
+		_ = cat.Process.Release()
+	}
 }
 
 // Write implements io.Writer.
@@ -84,6 +99,44 @@ func (t *StderrTail) Text() (text string, closed bool) {
 func (t *StderrTail) Stop() {
 	_ = t.pr.Close()
 	<-t.done
+}
+
+// Tails holds the StderrTails whose pipes are still held open by daemons of earlier commands.
+type Tails []*StderrTail
+
+// Finish returns the text of a tail whose command has exited, and keeps the tail if its pipe is still open.
+func (ts *Tails) Finish(t *StderrTail) string {
+	text, closed := t.Text()
+	*ts = slices.DeleteFunc(*ts, func(earlier *StderrTail) bool {
+		select {
+		case <-earlier.done:
+			return true
+		default:
+			return false
+		}
+	})
+	if !closed {
+		*ts = append(*ts, t)
+	}
+	return text
+}
+
+// Stop stops all of the tails.
+func (ts *Tails) Stop() {
+	for _, t := range *ts {
+		t.Stop()
+	}
+}
+
+// Detach is like Stop, but leaves the forwarding to other processes, so that the daemons are not killed by SIGPIPE after
+// lockctl has exited.
+func (ts *Tails) Detach() {
+	for _, t := range *ts {
+		if t.pr.SetReadDeadline(time.Now()) != nil {
+			t.Stop()
+		}
+		<-t.done
+	}
 }
 
 func sameFile(a, b *os.File) bool {

@@ -30,7 +30,7 @@ func (r *Runner) warnUnkillable(what string) {
 func (r *Runner) rerunCommand() string {
 	call := "lockctl " + r.Subcommand + " … -- …"
 	var keep []string // variables that sudo and similar programs would drop
-	for _, name := range []string{"LOCKCTL_BACKEND", "LOCKCTL_PASSWORD", "LOCKCTL_SENTINEL_PASSWORD"} {
+	for _, name := range []string{"LOCKCTL_BACKEND", "LOCKCTL_CONTEXT", "LOCKCTL_CONFIG", "LOCKCTL_PASSWORD", "LOCKCTL_SENTINEL_PASSWORD"} {
 		if r.Env.Getenv(name) != "" {
 			keep = append(keep, name)
 		}

@@ -50,9 +50,8 @@ func actionBackends(env *cmdutil.Env, o ConsoleOptions, monitored []backend.Back
 
 // enableActions makes the console perform the actions on shown through b. recorder may be nil.
 func enableActions(shown *console.Backend, b backend.Backend, recorder *history.Recorder) {
-	shown.LocksOnly = !b.Supports(backend.Recipes)
 	shown.Act = func(ctx context.Context, by recipes.Owner) (*operate.Client, error) {
-		c, err := b.Open(ctx, backend.Options{NoCreate: true, Owner: by})
+		c, err := b.Open(ctx, backend.Options{NoCreate: true, Writes: true, Owner: by})
 		if err != nil {
 			return nil, err
 		}

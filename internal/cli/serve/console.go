@@ -81,10 +81,10 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 	var shown []console.Backend
 	for i, name := range consoleNames(backends) {
 		defer watchers[i].Close()
-		if lazy, ok := watchers[i].(*lazyWatcher); ok && lazy.noStore { // the console logs unreachable backends itself
+		if watchers[i].noStore { // the console logs unreachable backends itself
 			env.Logf("%s has no lock table or database file yet; retrying in the background", backends[i].Name())
 		}
-		b := console.Backend{Name: name, Client: watchers[i], Recorded: backends[i].Name()}
+		b := console.Backend{Name: name, Client: watchers[i], Recorded: backends[i].Name(), LocksOnly: watchers[i].locksOnly()}
 		if alias := backends[i].Alias; alias != "" {
 			b.Name, b.Former = alias, name
 		}

@@ -164,7 +164,7 @@ func startServer(ctx context.Context, env *cmdutil.Env, o DevOptions, dir string
 // writeWelcome prints the addresses of the servers, and some commands to try.
 func writeWelcome(env *cmdutil.Env, o DevOptions, dir string) error {
 	export := ""
-	if o.Listen != backend.DevAddress {
+	if o.Listen != backend.DevAddress || backend.Configured(env) {
 		export = "export LOCKCTL_BACKEND=etcd://" + o.Listen + "\n    "
 	}
 	_, err := fmt.Fprintf(env.Stdout, `lockctl dev is running:

@@ -1,10 +1,8 @@
 package serve
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"io"
 	"iter"
 	"slices"
 	"sync"
@@ -17,48 +15,29 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// A watcher is the part of a client that the console uses to monitor a backend.
-type watcher interface {
-	console.Watcher
-	record.Follower
-	io.Closer
-}
-
-// openWatchers connects to the backends concurrently, and fails unless at least one of them responds. For a backend
-// that is unreachable or has no lock table yet, it returns a *lazyWatcher.
-func openWatchers(ctx context.Context, backends []backend.Backend) ([]watcher, error) {
-	clients := make([]watcher, len(backends))
+// openWatchers connects to the backends concurrently, and fails unless at least one of them responds. The watcher of a
+// backend that is unreachable or has no lock table yet connects later.
+func openWatchers(ctx context.Context, backends []backend.Backend) ([]*lazyWatcher, error) {
+	watchers := make([]*lazyWatcher, len(backends))
 	errs := make([]error, len(backends))
 	var wg sync.WaitGroup
 	for i, b := range backends {
+		watchers[i] = &lazyWatcher{backend: b, ready: make(chan struct{})}
 		wg.Go(func() {
-			var c *backend.Conn
-			if c, errs[i] = b.Open(ctx, backend.Options{NoCreate: true}); errs[i] == nil {
-				clients[i] = c.Client
-			}
+			_, errs[i] = watchers[i].connect(ctx)
+			watchers[i].noStore = errors.Is(errs[i], recipes.ErrNoStore)
 		})
 	}
 	wg.Wait()
 	responded := slices.ContainsFunc(errs, func(err error) bool { return err == nil || errors.Is(err, recipes.ErrNoStore) })
-	var failed error
-	for i, err := range errs {
-		switch {
-		case err == nil:
-		case responded && isTemporary(err):
-			clients[i] = &lazyWatcher{backend: backends[i], noStore: errors.Is(err, recipes.ErrNoStore), ready: make(chan struct{})}
-		default:
-			failed = cmp.Or(failed, err)
-		}
+	failed := slices.IndexFunc(errs, func(err error) bool { return err != nil && (!responded || !isTemporary(err)) })
+	if failed < 0 {
+		return watchers, nil
 	}
-	if failed == nil {
-		return clients, nil
+	for _, w := range watchers {
+		w.Close()
 	}
-	for _, client := range clients {
-		if client != nil {
-			client.Close()
-		}
-	}
-	return nil, failed
+	return nil, errs[failed]
 }
 
 // isTemporary reports whether a connection error may go away while the console runs.
@@ -66,24 +45,28 @@ func isTemporary(err error) bool {
 	return errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrNoStore)
 }
 
-// A lazyWatcher connects to its backend when it is watched or followed, and retries until it succeeds. A backend without
-// a lock table or database file appears to have no locks.
+// A lazyWatcher monitors a backend for the console. Unless it is connected, it connects when it is watched or followed, and
+// retries until it succeeds. A backend without a lock table or database file appears to have no locks.
 type lazyWatcher struct {
 	backend backend.Backend
 	noStore bool // at startup, the backend was reachable but had no lock table or database file
 
 	once   sync.Once
-	client backend.Client // the first client to connect; shared by all callers
-	ready  chan struct{}  // closed once client is set
+	conn   *backend.Conn     // the first connection to succeed; shared by all callers
+	client *backend.Upgrader // of conn
+	ready  chan struct{}     // closed once conn and client are set
 }
 
-var _ console.LateWatcher = (*lazyWatcher)(nil)
+var (
+	_ console.LateWatcher = (*lazyWatcher)(nil)
+	_ record.Follower     = (*lazyWatcher)(nil)
+)
 
 // redialInterval is the delay between attempts to connect to an unreachable backend.
 const redialInterval = 2 * time.Second
 
 // current returns the client, or nil if it has not connected yet.
-func (w *lazyWatcher) current() backend.Client {
+func (w *lazyWatcher) current() *backend.Upgrader {
 	select {
 	case <-w.ready:
 		return w.client
@@ -92,22 +75,34 @@ func (w *lazyWatcher) current() backend.Client {
 	}
 }
 
-// Connected waits until Watch or Follow has connected.
+// locksOnly reports whether the console must start by treating the backend as a lease store.
+func (w *lazyWatcher) locksOnly() bool {
+	if client := w.current(); client != nil {
+		return !client.Conn().Backend.Supports(backend.Recipes)
+	}
+	return w.backend.Store.HasLeases()
+}
+
+// Connected waits until Watch or Follow has connected. On a database, it also waits for the tables for recipes.
 func (w *lazyWatcher) Connected(ctx context.Context) (console.Watcher, error) {
 	select {
 	case <-w.ready:
-		return w.client, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+	c, err := w.client.Final(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.Client, nil
 }
 
-// Close closes the client, if there is one. Call it after Watch and Follow have returned.
-func (w *lazyWatcher) Close() error {
+// Close closes the connection, if there is one. Call it after Watch and Follow have returned.
+func (w *lazyWatcher) Close() {
 	if client := w.current(); client != nil {
-		return client.Close()
+		client.Close()
+		_ = w.conn.Client.Close() // it has only read
 	}
-	return nil
 }
 
 // Engine returns the name of the store, or the URL's scheme until the backend has responded.
@@ -120,7 +115,7 @@ func (w *lazyWatcher) Engine() string {
 
 // connect returns the client, dialing once if there is none. Callers dial concurrently, because a dial can be slow to
 // fail.
-func (w *lazyWatcher) connect(ctx context.Context) (backend.Client, error) {
+func (w *lazyWatcher) connect(ctx context.Context) (*backend.Upgrader, error) {
 	if client := w.current(); client != nil {
 		return client, nil
 	}
@@ -129,10 +124,10 @@ func (w *lazyWatcher) connect(ctx context.Context) (backend.Client, error) {
 		return nil, err
 	}
 	w.once.Do(func() {
-		w.client = c.Client
+		w.conn, w.client = c, backend.NewUpgrader(c)
 		close(w.ready)
 	})
-	if c.Client != w.client {
+	if c != w.conn {
 		c.Client.Close()
 	}
 	return w.client, nil
@@ -140,7 +135,7 @@ func (w *lazyWatcher) connect(ctx context.Context) (backend.Client, error) {
 
 // awaitClient dials until the backend responds. It passes each temporary error to report, and returns nil, nil as soon as
 // report returns false.
-func (w *lazyWatcher) awaitClient(ctx context.Context, report func(err error) bool) (backend.Client, error) {
+func (w *lazyWatcher) awaitClient(ctx context.Context, report func(err error) bool) (*backend.Upgrader, error) {
 	for {
 		client, err := w.connect(ctx)
 		if !isTemporary(err) || ctx.Err() != nil {

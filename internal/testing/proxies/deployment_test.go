@@ -87,7 +87,8 @@ func newDeployment(t *testing.T, prefix string) *deployment {
 		consoleAddr: must(freeport.Addr()), oauthAddr: must(freeport.Addr()), port: fmt.Sprint(must(freeport.Port())),
 	}
 	require.NoError(t, os.Symlink(must(os.Executable()), filepath.Join(d.dir, "lockctl")))
-	d.env = []string{"PATH=" + d.dir + ":" + os.Getenv("PATH"), "LOCKCTL_BACKEND=sqlite:" + filepath.Join(d.dir, "locks.db")}
+	d.env = []string{"PATH=" + d.dir + ":" + os.Getenv("PATH"), "LOCKCTL_BACKEND=sqlite:" + filepath.Join(d.dir, "locks.db"),
+		"LOCKCTL_CONFIG=" + os.DevNull} // not the machine's contexts
 	return d
 }
 

@@ -29,3 +29,21 @@ func TestCommandSurvivesOutageOfHalfTheTTL(t *testing.T) {
 	}
 	require.Less(t, outagesim.Simulate(t, opts, outagesim.Failures["silent"], interval, ttl/2+time.Nanosecond), grace, "the figure is exact")
 }
+
+// TestGraceFollowsAdaptiveTTL checks that the grace period of a long TTL does not terminate a healthy command once the
+// TTL has shrunk, and that a longer TTL counts only when the deadline reflects it.
+func TestGraceFollowsAdaptiveTTL(t *testing.T) {
+	var ttl time.Duration
+	s := &supervisor{cmd: Command{TTL: func() time.Duration { return ttl }}}
+	for _, step := range []struct{ ttl, remaining, want time.Duration }{
+		{0, 56 * time.Second, 16 * time.Second},
+		{64 * time.Second, 40 * time.Second, 16 * time.Second},
+		{8 * time.Second, 7 * time.Second, 2 * time.Second},
+		{64 * time.Second, 7 * time.Second, 2 * time.Second},
+		{64 * time.Second, 56 * time.Second, 16 * time.Second},
+	} {
+		ttl = step.ttl
+		s.updateGrace(step.remaining)
+		require.Equal(t, step.want, s.grace, "%+v", step)
+	}
+}

@@ -47,6 +47,10 @@ type Command struct {
 	// default is a quarter of the TTL.
 	Grace time.Duration
 
+	// TTL, if not nil, returns the lease's current TTL, or 0 if that is unknown. The default of Grace never exceeds a
+	// quarter of it, so that it follows an adaptive TTL that shrinks.
+	TTL func() time.Duration
+
 	// Log reports what Run has done to the command, and Trace reports the signals that it has forwarded. Both are
 	// optional and are called from one goroutine. If they block, the command is still terminated in time, but later
 	// messages may be dropped.
@@ -230,13 +234,24 @@ func timeLeft(t, now time.Time) time.Duration {
 // defaultGrace returns the default of Command.Grace for a lease that has just been renewed.
 func defaultGrace(remaining time.Duration) time.Duration { return max(remaining/7*2, minGrace) }
 
+// updateGrace updates the estimate of the default of Command.Grace.
+func (s *supervisor) updateGrace(remaining time.Duration) {
+	s.grace = max(s.grace, defaultGrace(remaining))
+	if s.cmd.TTL == nil {
+		return
+	}
+	if ttl := s.cmd.TTL(); ttl > 0 {
+		s.grace = min(s.grace, max(ttl/4, minGrace))
+	}
+}
+
 // checkLease terminates or kills the command if the state of the lease requires it. It returns the time until the next
 // check.
 func (s *supervisor) checkLease(now time.Time) time.Duration {
 	ctx, deadline := s.lease.Context(), s.lease.Deadline()
 	remaining := timeLeft(deadline, now)
 	if s.cmd.Grace == 0 {
-		s.grace = max(s.grace, defaultGrace(remaining))
+		s.updateGrace(remaining)
 	}
 	lead := min(s.grace/8, killLead)
 	if s.termDenied && ctx.Err() == nil && remaining > s.grace {
