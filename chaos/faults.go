@@ -27,7 +27,7 @@ func workerName(i int) string                     { return fmt.Sprintf("w%d", i+
 func pairName(a, b int) string                    { return fmt.Sprintf("servers %d and %d", a+1, b+1) }
 func oneOf[T any](r *rand.Rand, choices ...T) T   { return choices[r.IntN(len(choices))] }
 
-// faults returns every kind of fault.
+// faults returns the fast profile's faults for an ensemble. databaseFaults derives its list from this one.
 func faults() []fault {
 	return []fault{
 		{"kill-leader", onLeader(killMember), short},
@@ -88,8 +88,11 @@ func killMember(in *injection, i int) (string, error) {
 // verifies its leadership only if its clock has not ticked recently, and the clock ticks immediately after a pause.
 func pauseMember(in *injection, i int) (string, error) {
 	in.onHeal(func() error {
-		in.log.Add(history.Event{Type: history.ServerResumed, Name: memberName(i)})
-		return in.cluster.Server(i).Resume()
+		// A container engine can take seconds to resume a server.
+		since := history.Now()
+		err := in.cluster.Server(i).Resume()
+		in.log.Add(history.Event{Type: history.ServerResumed, Name: memberName(i), Since: since})
+		return err
 	})
 	return memberName(i), in.cluster.Server(i).Pause()
 }
@@ -117,7 +120,7 @@ func isolateLeader(ctx context.Context, in *injection) (string, error) {
 func majorityRing(ctx context.Context, in *injection) (string, error) {
 	a, b := in.leader(ctx), in.follower(ctx)
 	if a == b {
-		b = (a + 1) % cluster.Size
+		b = (a + 1) % cluster.EnsembleSize
 	}
 	in.local.Network.Peers(a, b).Stall(faultlink.Both)
 	return pairName(a, b) + " are partitioned from each other", nil
@@ -136,7 +139,7 @@ func disconnectClient(in *injection, i int) (string, error) {
 func oneWayMembers(ctx context.Context, in *injection) (string, error) {
 	i := oneOf(in.rand, in.leader(ctx), in.randomMember())
 	canReceive := in.rand.IntN(2) == 0
-	for other := range cluster.Size {
+	for other := range cluster.EnsembleSize {
 		switch {
 		case other == i:
 		case canReceive:
@@ -208,10 +211,10 @@ func resetLinks(_ context.Context, in *injection) (string, error) {
 	i := in.randomWorker()
 	m := in.randomMember()
 	path, name := n.OfClient(i), "connections from "+workerName(i)
-	switch in.rand.IntN(3) {
-	case 0:
+	switch choice := in.rand.IntN(3); {
+	case choice == 0:
 		path, name = n.ToMember(m), "client connections to "+memberName(m)
-	case 1:
+	case choice == 1 && in.cluster.Size() > 1:
 		path, name = n.AllPeers(), "connections between servers"
 	}
 	path.Reset()
@@ -257,7 +260,7 @@ func compact(ctx context.Context, in *injection) (string, error) {
 
 func rollingRestart(ctx context.Context, in *injection) (string, error) {
 	in.background.Go(func() {
-		for i := range cluster.Size {
+		for i := range cluster.EnsembleSize {
 			_ = in.cluster.Server(i).Stop(syscall.SIGTERM) // Stop kills the server if it times out
 			if in.cluster.Server(i).Start() != nil || in.cluster.Admin().AwaitHealth(ctx) != nil {
 				return // the recovery after the fault reports any problem
@@ -270,7 +273,7 @@ func rollingRestart(ctx context.Context, in *injection) (string, error) {
 // newAddresses imitates a rolling update on Kubernetes, after which none of the servers' old addresses works.
 func newAddresses(ctx context.Context, in *injection) (string, error) {
 	in.background.Go(func() {
-		for i := 0; i < cluster.Size && in.err == nil; i++ {
+		for i := 0; i < in.cluster.Size() && in.err == nil; i++ {
 			if in.err = in.cluster.Server(i).Recreate(); in.err == nil {
 				in.err = in.cluster.Admin().AwaitHealth(ctx)
 			}
@@ -281,13 +284,13 @@ func newAddresses(ctx context.Context, in *injection) (string, error) {
 
 func fullRestart(_ context.Context, in *injection) (string, error) {
 	var all sync.WaitGroup
-	for i := range cluster.Size {
+	for i := range cluster.EnsembleSize {
 		all.Go(func() { _ = in.cluster.Server(i).Stop(syscall.SIGKILL) })
 	}
 	all.Wait()
 	in.onHeal(func() error {
 		var err error
-		for i := range cluster.Size {
+		for i := range cluster.EnsembleSize {
 			err = errors.Join(err, in.cluster.Server(i).Start())
 		}
 		return err

@@ -70,7 +70,7 @@ func (in *injection) repeat(minDelay, maxDelay time.Duration, f func()) {
 	})
 }
 
-func (in *injection) randomMember() int { return in.rand.IntN(cluster.Size) }
+func (in *injection) randomMember() int { return in.rand.IntN(in.cluster.Size()) }
 func (in *injection) randomWorker() int { return in.rand.IntN(len(in.pool.workers)) }
 
 // holder returns a random worker, usually after making it hold a lock for longer than the session TTL. A fault reveals
@@ -103,5 +103,5 @@ func (in *injection) leader(ctx context.Context) int {
 
 // follower returns a random member other than the leader.
 func (in *injection) follower(ctx context.Context) int {
-	return (in.leader(ctx) + 1 + in.rand.IntN(cluster.Size-1)) % cluster.Size
+	return (in.leader(ctx) + 1 + in.rand.IntN(cluster.EnsembleSize-1)) % cluster.EnsembleSize
 }

@@ -1,7 +1,7 @@
 //go:build linux
 
-// Command chaos runs the chaos tests. It starts three etcd or ZooKeeper servers and several clients, as processes or
-// in containers, and injects faults into the servers, the clients and the network. It then checks the recorded history
+// Command chaos runs the chaos tests. It starts three etcd or ZooKeeper servers, or one PostgreSQL or Redis server, and
+// several clients. It injects faults into the servers, the clients and the network, and then checks the recorded history
 // against the guarantees of the recipes. See docs/design/testing.md.
 //
 //	go run ./chaos -engine etcd -duration 10m -seed 1 -report chaos.html
@@ -22,6 +22,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
 	"github.com/lockctl/lockctl/chaos/internal/mutant"
@@ -62,6 +64,7 @@ func main() {
 // runIfChild runs the internal subcommand in args, if there is one, and reports whether it did.
 func runIfChild(args []string, stdin io.Reader, stderr io.Writer) bool {
 	process.UseNameServer()
+	logging.Disable() // go-redis would log every connection that a fault prevents
 	var err error
 	switch {
 	case len(args) == 2 && args[0] == workerCommand:

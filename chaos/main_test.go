@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"slices"
@@ -15,8 +16,10 @@ import (
 
 	"github.com/lockctl/lockctl/chaos/internal/check"
 	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/chaos/internal/process"
 	"github.com/lockctl/lockctl/chaos/internal/worker"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
@@ -35,6 +38,10 @@ func testOptions(t *testing.T, engine, profile string) Options {
 	}
 	if engine == "zookeeper" {
 		zkserver.ClassPath(t) // skips the test, or fails in CI, if ZooKeeper is not installed
+	}
+	if find := map[string]func() (string, error){"postgres": process.FindPostgres, "redis": process.FindRedis}[engine]; find != nil {
+		program, _ := find()
+		testserver.Find(t, cmp.Or(program, engine+"-server")) // likewise
 	}
 	o, err := defaultOptions(engine, profile)
 	require.NoError(t, err)
@@ -100,11 +107,53 @@ func TestShortRunFindsNoViolations(t *testing.T) {
 	}
 }
 
+// This is a smoke test of the harness on a database. The server crashes while lease clients and queue clients contend.
+func TestShortRunOnDatabases(t *testing.T) {
+	t.Parallel()
+	for _, engine := range []string{"postgres", "redis"} {
+		t.Run(engine, func(t *testing.T) {
+			t.Parallel()
+			o := testOptions(t, engine, fastProfile)
+			o.Seed, o.Workers = 1, 2
+			o.Loops = []worker.Loop{
+				{Kind: history.Mutex, Name: "mixed", Yield: true}, {Kind: history.Lease, Name: "mixed", Yield: true}, {Kind: history.Queue, Name: "work"},
+			}
+			o.Faults, o.Each = []string{"crash-server", history.ExpireSession}, true
+			o.Margin = 2 * time.Minute // other tests share the machine
+			out := runToCompletion(t, o)
+			require.Empty(t, out.Result.Violations, "history and logs are in %s", o.Dir)
+			for _, kind := range []string{history.Mutex, history.Lease, history.Queue} {
+				require.Positive(t, out.Result.Counts.Grants[kind], kind)
+			}
+			for _, name := range o.Faults {
+				require.Positive(t, out.Result.Counts.Faults[name], name)
+			}
+		})
+	}
+}
+
+// Every fault of an ensemble either runs on a database or is reported as omitted.
+func TestDatabaseFaultsAreDeclared(t *testing.T) {
+	t.Parallel()
+	applied := faultNames(databaseFaults())
+	require.Subset(t, faultNames(faults()), ensembleOnlyFaults)
+	for _, name := range faultNames(faults()) {
+		require.NotEqual(t, slices.Contains(applied, name), slices.Contains(ensembleOnlyFaults, name), name)
+	}
+	out := exampleOutcome()
+	out.Omitted = ensembleOnlyFaults
+	path := t.TempDir() + "/page.html"
+	require.NoError(t, writeReport(path, out))
+	page, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Contains(t, string(page), "do not apply to a single server: kill-leader, kill-follower,")
+}
+
 // TestFaults injects every fault at least once. It repeats a run that is inconclusive because a server lost data.
 func TestFaults(t *testing.T) {
 	soak.Only(t)
 	const runs = 3
-	for _, engine := range []string{"etcd", "zookeeper"} {
+	for _, engine := range []string{"etcd", "zookeeper", "postgres", "redis"} {
 		t.Run(engine, func(t *testing.T) {
 			var o Options
 			var out *Outcome
@@ -120,7 +169,7 @@ func TestFaults(t *testing.T) {
 			for _, name := range check.Checks {
 				require.Positive(t, out.Result.Counts.Cases[name], "check %s examined no cases", name)
 			}
-			for _, f := range faults() {
+			for _, f := range o.allFaults() {
 				if unsupported := strings.Contains(strings.Join(out.Left, " "), f.name); !unsupported {
 					require.Positive(t, out.Result.Counts.Faults[f.name], f.name)
 				}
@@ -133,26 +182,30 @@ func TestFaults(t *testing.T) {
 // on timing, so a mutation gets several runs.
 func TestMutants(t *testing.T) {
 	soak.Only(t)
-	const runs = 3
-	for _, tc := range mutationTests() {
-		t.Run(tc.mutation, func(t *testing.T) {
-			for i := range runs {
-				o := testOptions(t, "etcd", fastProfile)
-				o.Seed = testSeed(t) + uint64(i)
-				out := runToCompletion(t, tc.options(o))
-				if len(tc.wantChecks) == 0 {
-					require.Empty(t, out.Result.Violations)
-					return
-				}
-				if slices.ContainsFunc(out.Result.Violations, func(v check.Violation) bool {
-					return slices.Contains(tc.wantChecks, v.Check)
-				}) {
-					return
-				}
-			}
-			t.Errorf("none of the checks %v detected the bug in %d runs", tc.wantChecks, runs)
-		})
+	for _, engine := range []string{"etcd", "postgres", "redis"} {
+		for _, tc := range mutationTests(engine) {
+			t.Run(engine+"/"+tc.mutation, func(t *testing.T) { testMutation(t, engine, tc) })
+		}
 	}
+}
+
+func testMutation(t *testing.T, engine string, tc mutationTest) {
+	const runs = 3
+	for i := range runs {
+		o := testOptions(t, engine, fastProfile)
+		o.Seed = testSeed(t) + uint64(i)
+		out := runToCompletion(t, tc.options(o))
+		if len(tc.wantChecks) == 0 {
+			require.Empty(t, out.Result.Violations)
+			return
+		}
+		if slices.ContainsFunc(out.Result.Violations, func(v check.Violation) bool {
+			return slices.Contains(tc.wantChecks, v.Check)
+		}) {
+			return
+		}
+	}
+	t.Errorf("none of the checks %v detected the bug in %d runs", tc.wantChecks, runs)
 }
 
 func TestReportShowsViolationAndCommand(t *testing.T) {
@@ -172,6 +225,8 @@ func TestBadFlagsExitWithCode2(t *testing.T) {
 		{"-engine"}, {"-faults", "bogus"}, {"-mutant", "bogus"}, {"-engine", "bogus"}, {"-margin", "-1s"}, {"-loops", "bogus"}, {"extra"},
 		{"-profile", "bogus"}, {"-cluster", "bogus"}, {"-cluster", "compose", "-profile", "fast"}, {"-profile", "stock", "-faults", "disk-full"},
 		{"-cluster", "compose", "-faults", "isolate-leader"}, {"-profile", "stock", "-workers", "1"},
+		{"-engine", "postgres", "-profile", "stock"}, {"-engine", "redis", "-faults", "kill-leader"}, {"-faults", "crash-server"},
+		{"-engine", "redis", "-mutant", "key-twice"}, {"-mutant", "volatile"}, {"-loops", "lease"},
 	} {
 		var stderr strings.Builder
 		dir := t.TempDir()

@@ -35,7 +35,7 @@ func writeMalformed(ctx context.Context, in *injection) (string, error) {
 	in.repeat(5*time.Millisecond, 20*time.Millisecond, func() {
 		for range 5 {
 			queue, form, value := g.next(in)
-			_ = foreign.Write(ctx, worker.Root+"/"+queue, form, value) // a concurrent fault may make it fail
+			_ = foreign.Write(ctx, worker.Root, queue, form, value) // a concurrent fault may make it fail
 		}
 	})
 	return fmt.Sprintf("malformed data, including corrupted copies of %d stored values", len(samples)), nil
@@ -55,7 +55,7 @@ type target struct {
 }
 
 // next returns the destination, form and value of the next write.
-func (g *malformedGenerator) next(in *injection) (queue string, form cluster.Form, value []byte) {
+func (g *malformedGenerator) next(in *injection) (queue driver.Queue, form cluster.Form, value []byte) {
 	g.count++
 	name := fmt.Sprintf("rubbish-%d", g.count%2000)
 	dest := target{oneOf(g.rand, spaces...), oneOf(g.rand, name, name+driver.PartSeparator+"7"), cluster.Form(g.rand.IntN(3))}
@@ -81,13 +81,14 @@ func (g *malformedGenerator) next(in *injection) (queue string, form cluster.For
 	return dest.queue(), dest.form, g.invalidValue()
 }
 
-func (t target) queue() string { return t.space + "/" + driver.Escape(t.name) }
+func (t target) queue() driver.Queue { return driver.Queue{Space: t.space, Name: t.name} }
 
 // spaces lists the key spaces that clients use, and one that they don't.
 var spaces = []string{
 	driver.SpaceLock, driver.SpaceRegister, driver.SpaceCounter, driver.SpaceLimit, driver.SpaceLatch, driver.SpaceBarrier,
 	driver.SpaceGroup, driver.SpaceOnce, driver.SpaceResult, driver.SpaceJob, driver.SpaceRate, driver.SpaceRefused, driver.SpaceItem, driver.SpaceClaim,
 	driver.SpaceTurn, driver.SpaceInbox, driver.SpaceDoubleBarrier, driver.SpaceRound, driver.SpacePartition, driver.SpaceShard,
+	driver.SpaceWait, driver.SpaceFreeze, driver.SpaceHoldTime, driver.SpaceJobControl,
 	"tail", "dedup", "void", "nobody-knows-this",
 }
 

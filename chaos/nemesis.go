@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"hash/fnv"
@@ -45,6 +46,9 @@ func newNemesis(r *run, seed uint64, only []string) *nemesis {
 	}
 	if r.options.Engine != cluster.Etcd {
 		n.markUnsupported("compact")
+	}
+	if r.options.Engine == cluster.Redis {
+		n.markUnsupported("rubbish")
 	}
 	if !wallclock.Supported() {
 		n.markUnsupported("shift-clock")
@@ -173,6 +177,8 @@ func (n *nemesis) heal(injections []*injection) error {
 		r.local.Network.Heal() // first, because background work such as a rolling restart needs the network
 	}
 	var all error
+	// Undoing a client fault may need the servers.
+	slices.SortStableFunc(injections, func(a, b *injection) int { return cmp.Compare(healOrder(a), healOrder(b)) })
 	for _, in := range injections {
 		if err := in.heal(); err != nil {
 			r.log.note("cannot undo fault %s: %v", in.name, err)
@@ -189,6 +195,13 @@ func (n *nemesis) heal(injections []*injection) error {
 	return n.unlessConcurrent(all)
 }
 
+func healOrder(in *injection) int {
+	if slices.Contains(clientFaults, in.name) {
+		return 1
+	}
+	return 0
+}
+
 // recover heals the network and restarts or resumes all processes. It then waits for a quorum, and for every loop to be
 // granted something.
 func (n *nemesis) recover(ctx context.Context) error {
@@ -197,7 +210,7 @@ func (n *nemesis) recover(ctx context.Context) error {
 		r.local.Network.Heal()
 	}
 	var err error
-	for i := range cluster.Size {
+	for i := range r.cluster.Size() {
 		err = errors.Join(err, r.cluster.Server(i).Resume())
 	}
 	for i := range r.pool.workers {

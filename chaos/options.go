@@ -20,7 +20,7 @@ import (
 
 // Options configure a run.
 type Options struct {
-	Engine     string        // "etcd" or "zookeeper"
+	Engine     string        // one of the stores in package cluster
 	Profile    string        // fastProfile (the default) or stockProfile
 	Duration   time.Duration // how long to inject faults
 	Seed       uint64
@@ -29,7 +29,7 @@ type Options struct {
 	Dir        string        // the directory for data, logs and the history
 	TTL        time.Duration // in the stock profile, the driver's default
 	Workers    int
-	Mutant     string        // the mutation to test; see package mutant
+	Mutant     string        // the mutation to test; see mutationTests
 	Long       int           // one in every Long holds is a long hold; the default is 20
 	LongFor    time.Duration // the maximum duration of a long hold; the default is 1.2 s
 	Margin     time.Duration // extra time allowed for recovery after a fault; the default is 10 s
@@ -76,6 +76,8 @@ func defaultOptions(engine, profile string) (Options, error) {
 
 func (o *Options) stock() bool { return o.Profile == stockProfile }
 
+func (o *Options) database() bool { return cluster.IsDatabase(o.Engine) }
+
 func (o *Options) applyDefaults() {
 	if o.Loops == nil {
 		o.Loops = o.allLoops()
@@ -87,14 +89,16 @@ func (o *Options) applyDefaults() {
 
 func (o *Options) validate() error {
 	switch {
-	case o.Engine != cluster.Etcd && o.Engine != cluster.ZooKeeper:
-		return fmt.Errorf("unknown store %q: use etcd, zookeeper or all", o.Engine)
+	case o.Engine != cluster.Etcd && o.Engine != cluster.ZooKeeper && !o.database():
+		return fmt.Errorf("unknown store %q: use etcd, zookeeper, postgres, redis or all", o.Engine)
 	case !slices.Contains([]string{"", fastProfile, stockProfile}, o.Profile):
 		return fmt.Errorf("unknown profile %q: use fast or stock", o.Profile)
 	case !slices.Contains([]string{"", processCluster, composeCluster}, o.Cluster):
 		return fmt.Errorf("unknown cluster %q: use process or compose", o.Cluster)
 	case o.Cluster == composeCluster && !o.stock():
 		return errors.New("the compose cluster supports only the stock profile")
+	case o.stock() && o.database():
+		return fmt.Errorf("the stock profile tests failover, but %s runs as one local server: use the fast profile", o.Engine)
 	case o.stock() && o.Mutant != "":
 		return errors.New("-mutant requires the fast profile")
 	case o.stock() && o.Workers < 2:
@@ -102,27 +106,32 @@ func (o *Options) validate() error {
 	}
 	for _, name := range o.Faults {
 		if names := faultNames(o.allFaults()); !slices.Contains(names, name) {
-			return fmt.Errorf("unknown fault %q for this profile and cluster: use one of %s", name, strings.Join(names, ", "))
+			return fmt.Errorf("unknown fault %q for this store, profile and cluster: use one of %s", name, strings.Join(names, ", "))
 		}
 	}
 	return nil
 }
 
-// allFaults returns the faults that the profile and the cluster offer.
+// allFaults returns the faults that the store, the profile and the cluster offer.
 func (o *Options) allFaults() []fault {
 	switch {
 	case o.Cluster == composeCluster:
 		return portableStockFaults(o.Engine)
 	case o.stock():
 		return stockFaults(o.Engine)
+	case o.database():
+		return databaseFaults()
 	}
 	return faults()
 }
 
 // allLoops returns the profile's workloads.
 func (o *Options) allLoops() []worker.Loop {
-	if o.stock() {
+	switch {
+	case o.stock():
 		return stockLoops()
+	case o.database():
+		return databaseLoops()
 	}
 	return defaultLoops()
 }
@@ -154,6 +163,10 @@ func defaultLoops() []worker.Loop {
 		{Kind: history.Latch, Name: "ready"},
 		{Kind: history.LatchWait, Name: "ready"},
 		{Kind: history.Job, Name: "nightly"},
+		{Kind: history.Freezer, Name: history.FrozenPrefix},
+		{Kind: history.Mutex, Name: history.FrozenPrefix + "kept", Times: 2, Retain: 200 * time.Millisecond, Pause: 600 * time.Millisecond},
+		{Kind: history.Semaphore, Name: history.FrozenPrefix + "sem", Pause: 600 * time.Millisecond},
+		{Kind: history.Nested, Name: "nested/", Times: 2},
 	}
 }
 

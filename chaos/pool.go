@@ -52,6 +52,9 @@ func newWorkerPool(c cluster.Cluster, log *recorder) *workerPool {
 // add adds a worker that runs as the given client of the cluster, and returns its index in the pool.
 func (p *workerPool) add(client int, config worker.Config) int {
 	config.URL = p.cluster.URL(client)
+	if config.LeaseURL = config.URL; config.Mutant == splitLeases {
+		config.LeaseURL = otherNamespace(config.URL)
+	}
 	p.workers = append(p.workers, &workerProcess{index: client, config: config})
 	return len(p.workers) - 1
 }
@@ -168,14 +171,14 @@ func (p *workerPool) proc(i int) string {
 	return ""
 }
 
-// loops returns either the steady or the other loops of all running workers.
+// loops returns either the steady or the other loops of all running workers. It omits those that record no grants.
 func (p *workerPool) loops(steady bool) []loopKey {
 	var keys []loopKey
 	for i, w := range p.workers {
 		proc := p.proc(i)
 		for _, l := range w.config.Loops {
 			for n := range max(1, l.Times) {
-				if proc != "" && l.Steady == steady {
+				if proc != "" && l.Steady == steady && l.Kind != history.Freezer && l.Kind != history.Nested {
 					keys = append(keys, loopKey{proc, worker.LoopName(l, n)})
 				}
 			}

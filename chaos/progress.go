@@ -83,6 +83,9 @@ func (r *run) recoveryTimeout(loop string) time.Duration {
 	if strings.HasPrefix(loop, history.Job+"/") {
 		d += time.Duration(r.options.Workers)*worker.TickEvery + jobClockCheck
 	}
+	if strings.Contains(loop, history.FrozenPrefix) {
+		d += worker.FreezePeriod / 2
+	}
 	return d
 }
 

@@ -44,6 +44,10 @@ type recorder struct {
 // A loopKey identifies a loop in one process.
 type loopKey struct{ proc, loop string }
 
+// isLease reports whether the loop is a lease client. Those are served in no particular order, so a grant to any process
+// counts as progress.
+func (k loopKey) isLease() bool { return strings.HasPrefix(k.loop, history.Lease+"/") }
+
 // A gap is a period in which no process was granted anything in a loop.
 type gap struct {
 	loop   string
@@ -101,6 +105,8 @@ func (r *recorder) Add(e history.Event) {
 		r.err = err
 	}
 	switch key := (loopKey{e.Proc, e.Loop}); e.Type {
+	case history.Called:
+		r.kindGrants[e.Kind] += 0 // so that belowMinGrants also reports a kind without grants
 	case history.Granted:
 		r.lastGrant[key] = e.T
 		r.grants[key]++
@@ -165,7 +171,11 @@ func (r *recorder) idleSince(loops []loopKey, since time.Duration) []loopKey {
 	defer r.mu.Unlock()
 	var idle []loopKey
 	for _, l := range loops {
-		if r.lastGrant[l] <= since {
+		last := r.lastGrant[l]
+		if l.isLease() {
+			last = r.lastServed[l.loop]
+		}
+		if last <= since {
 			idle = append(idle, l)
 		}
 	}
@@ -204,7 +214,7 @@ func (r *recorder) belowMinGrants(loops []loopKey, perLoop, perKind int) []loopK
 		}
 	}
 	for _, l := range loops {
-		if r.grants[l] < perLoop {
+		if r.grants[l] < perLoop && !l.isLease() {
 			lagging = append(lagging, l)
 		}
 	}

@@ -20,7 +20,8 @@ import (
 func writeReport(path string, out *Outcome) error {
 	o := out.Options
 	page := report.Page{
-		Engine: o.Engine, Seed: o.Seed, Duration: o.Duration, Result: out.Result, Unsupported: out.Left, Facts: append(machineFacts(), report.Fact{Name: "Servers", Value: out.Service}),
+		Engine: o.Engine, Seed: o.Seed, Duration: o.Duration, Result: out.Result, Unsupported: out.Left, Omitted: out.Omitted,
+		Facts:   append(machineFacts(), report.Fact{Name: "Servers", Value: out.Service}),
 		Command: o.command(),
 		Events:  out.History,
 	}
@@ -84,7 +85,8 @@ func machineFacts() []report.Fact {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, dep := range info.Deps {
 			switch dep.Path {
-			case "go.etcd.io/etcd/client/v3", "github.com/go-zookeeper/zk", "github.com/anishathalye/porcupine":
+			case "go.etcd.io/etcd/client/v3", "github.com/go-zookeeper/zk", "github.com/jackc/pgx/v5", "github.com/redis/go-redis/v9",
+				"github.com/anishathalye/porcupine":
 				facts = append(facts, report.Fact{Name: dep.Path, Value: dep.Version})
 			}
 		}

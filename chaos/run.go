@@ -30,6 +30,7 @@ type Outcome struct {
 	Registers map[string]vault.Register
 	Result    check.Result `json:"-"`
 	Left      []string     // faults that the machine or store does not support
+	Omitted   []string     // the ensembles' faults that do not apply to the store
 	Steps     int
 }
 
@@ -87,7 +88,7 @@ func (o *Outcome) check() {
 	limit := worker.LimiterConfig("") // all limiters have the same rate and burst
 	o.Result = check.Run(o.History, check.Options{
 		Limit: worker.SemaphoreLimit, RoundSize: worker.RoundSize, TTL: o.Options.TTL, MinGrants: minKindGrants,
-		StaleReads: o.Options.Engine == cluster.ZooKeeper, Survival: o.Options.stock(),
+		StaleReads: o.Options.Engine == cluster.ZooKeeper, JointTokens: o.Options.database(), Survival: o.Options.stock(),
 		Rate: float64(limit.Rate.Tokens) / limit.Rate.Per.Seconds(), Burst: float64(limit.Burst + limit.Slack),
 	})
 }
@@ -106,6 +107,9 @@ func (r *run) execute(ctx context.Context, out *Outcome) error {
 		return err
 	}
 	if err := out.save(); err != nil {
+		return err
+	}
+	if err := r.prepareDatabase(ctx); err != nil {
 		return err
 	}
 	if err := r.startClients(ctx); err != nil {
@@ -139,6 +143,7 @@ func (r *run) startCluster(ctx context.Context) error {
 	}
 	c, err := process.Start(ctx, process.Options{
 		Engine: o.Engine, Dir: o.Dir, Clients: o.cliClient() + 1, StockTimings: o.stock(), Program: o.Program, Output: o.Log,
+		Volatile: o.Mutant == volatileServer,
 	})
 	if err == nil {
 		r.cluster, r.local, r.admin = c, c, c.Admin()
@@ -191,7 +196,9 @@ func (r *run) injectFaults(ctx context.Context, out *Outcome) error {
 	if len(n.unsupported) == len(n.faults) {
 		return fmt.Errorf("this machine or store supports none of the selected faults: %s", strings.Join(n.unsupported, ", "))
 	}
-	out.Left = n.unsupported
+	if out.Left = n.unsupported; r.options.database() {
+		out.Omitted = ensembleOnlyFaults
+	}
 	for begin := time.Now(); time.Since(begin) < r.options.Duration || r.options.Each && !n.injectedAll(); {
 		if r.log.hasFailed() {
 			r.logf("stopping the faults early because of a violation")
@@ -243,6 +250,9 @@ func (r *run) finish(ctx context.Context) error {
 func (r *run) leftovers(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+	if err := r.reapSessions(ctx); err != nil {
+		return nil, err
+	}
 	return r.admin.Leftovers(ctx, worker.Root)
 }
 

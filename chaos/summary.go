@@ -39,6 +39,9 @@ func printOutcome(w io.Writer, out *Outcome) {
 	if len(out.Left) > 0 {
 		faults += fmt.Sprintf(", not supported here: %v", out.Left)
 	}
+	if len(out.Omitted) > 0 {
+		faults += fmt.Sprintf(", not applicable to one server: %v", out.Omitted)
+	}
 	fmt.Fprintln(w, faults)
 	for _, v := range out.Result.Violations[:min(len(out.Result.Violations), 20)] {
 		fmt.Fprintf(w, "VIOLATION %s at %v: %s\n", v.Check, v.At, v.Text)

@@ -60,6 +60,8 @@ type Options struct {
 	// StaleReads permits stale reads while servers are partitioned. A ZooKeeper leader that has not yet
 	// detected a partition still confirms to its clients that it is up to date.
 	StaleReads bool
+	// JointTokens declares that the store's locks have clock-based fencing tokens, driver.JointTokens per queue entry.
+	JointTokens bool
 	// Survival requires that faults interrupt no process other than their target.
 	Survival bool
 	// SearchTimeout is the timeout for each linearizability check. The default is one minute.
@@ -70,7 +72,7 @@ type Options struct {
 // whose cases occur only by chance.
 var Checks = []string{
 	"exclusion", "tokens", "terms", "items", "limits", "counter", "once", "group", "round", "barrier",
-	"latch", "ticks", "asked", "seized", "broken", "model",
+	"latch", "ticks", "asked", "seized", "broken", "freeze", "deadlock", "model",
 }
 
 // Run sorts events by time, in place, and runs all checks on them.
@@ -78,7 +80,7 @@ func Run(events []history.Event, o Options) Result {
 	if o.SearchTimeout == 0 {
 		o.SearchTimeout = time.Minute
 	}
-	c := &checker{timeline: newTimeline(events, o.TTL), opts: o, permitted: map[*op]bool{}, reported: map[*op]bool{}}
+	c := &checker{timeline: newTimeline(events, o.TTL, o.JointTokens), opts: o, permitted: map[*op]bool{}, reported: map[*op]bool{}}
 	c.count()
 	c.checkActivity()
 	c.checkExclusion()
@@ -97,6 +99,8 @@ func Run(events []history.Event, o Options) Result {
 	c.checkTicks()
 	c.checkReleaseRequests()
 	c.checkBreaks()
+	c.checkFreezes()
+	c.countSearches()
 	c.checkSurvival()
 	c.checkSelfReported()
 	c.checkLinearizability()

@@ -374,7 +374,7 @@ func TestChecksOnSampleHistories(t *testing.T) {
 			1 a.1 1 called mutex m
 			2 a.1 1 granted mutex m token=5
 			3 b.1 1 called mutex m
-			4 x 0 woken
+			4 x 0 woken since=4
 			5 b.1 1 granted mutex m token=6
 			9 a.1 1 ended mutex m err=the_backend_ended_the_session`},
 		"violation recorded by the harness": {[]string{"goroutines"}, `

@@ -67,7 +67,13 @@ func parseNumber(t *testing.T, text string) int {
 // failedChecks returns the names of the checks that find violations in a history, in order and without repeats.
 func failedChecks(t *testing.T, text string) []string {
 	t.Helper()
-	result := check.Run(parseHistory(t, text), check.Options{Limit: 3, RoundSize: 2, TTL: 3 * time.Second, Rate: 100, Burst: 3})
+	return failedChecksOn(t, false, text)
+}
+
+// failedChecksOn is like failedChecks, but also sets Options.JointTokens.
+func failedChecksOn(t *testing.T, jointTokens bool, text string) []string {
+	t.Helper()
+	result := check.Run(parseHistory(t, text), check.Options{Limit: 3, RoundSize: 2, TTL: 3 * time.Second, Rate: 100, Burst: 3, JointTokens: jointTokens})
 	names := []string{}
 	for _, v := range result.Violations {
 		if len(names) == 0 || names[len(names)-1] != v.Check {

@@ -19,7 +19,8 @@ type holdInterval struct {
 
 // lockKinds groups the kinds that refer to the same lock when they have the same name.
 var lockKinds = [][]string{
-	{history.Mutex}, {history.Election}, {history.Writer, history.Reader}, {history.Semaphore}, {history.Shard}, {history.Seized}, {history.Round}, {history.Job},
+	{history.Mutex, history.Lease, history.Writer, history.Reader},
+	{history.Election}, {history.Semaphore}, {history.Shard}, {history.Seized}, {history.Round}, {history.Job},
 }
 
 // exclusiveUnits is the number of units that an exclusive hold takes, which is the lock's entire capacity.
@@ -167,7 +168,7 @@ func (c *checker) checkFencing() {
 // without any response from the servers.
 func (c *checker) checkExpiries() {
 	for _, o := range c.ops {
-		for _, at := range c.expireConfirmed[o.key.proc] {
+		for _, at := range c.expireConfirmed[o.sessionOwner()] {
 			end, last := o.observedEnd(), at+c.opts.TTL
 			if o.granted > at || end < at || end == never {
 				continue

@@ -13,8 +13,8 @@ import (
 )
 
 // isTarget reports whether the Breaking event b refers to o's entry.
-func (o *op) isTarget(b history.Event) bool {
-	return o.kind == history.Seized && o.token>>localHandoffBits == b.Token>>localHandoffBits
+func (t *timeline) isTarget(o *op, b history.Event) bool {
+	return o.kind == history.Seized && t.entryIssues(b.Token, o.token)
 }
 
 // The errors that a worker receives when its entry is broken, without and with the operator and reason. False reports
@@ -43,7 +43,7 @@ func (c *checker) matchesBreak(e history.Event) bool {
 		if o.granted == never {
 			return b.ID == e.Proc && o.called <= b.T && b.T <= e.T
 		}
-		return o.isTarget(b) && b.T <= e.T
+		return c.isTarget(o, b) && b.T <= e.T
 	})
 }
 
@@ -59,7 +59,7 @@ func (c *checker) checkBreaks() {
 			c.countCase("seized")
 			last := operator.granted + c.opts.TTL
 			for _, o := range holds {
-				if o.isTarget(b) && o.observedEnd() > last && c.ranThroughout(o, b.T, last) && c.faultFree(b.Proc, b.T, last) {
+				if c.isTarget(o, b) && o.observedEnd() > last && c.ranThroughout(o, b.T, last) && c.faultFree(b.Proc, b.T, last) {
 					c.violation("seized", operator.granted, "%v was still held more than %v after an operator broke it", o, c.opts.TTL)
 				}
 			}

@@ -75,5 +75,5 @@ func (t *timeline) faultAt(at time.Duration) (fault history.Event) {
 
 // followsResume reports whether a former etcd leader could have revoked a session at the given time.
 func (t *timeline) followsResume(at time.Duration) bool {
-	return slices.ContainsFunc(t.serverResumed, func(resumed time.Duration) bool { return resumed <= at && at <= resumed+revokeWindow })
+	return slices.ContainsFunc(t.revocations, func(s span) bool { return s.from <= at && at <= s.to })
 }

@@ -36,10 +36,12 @@ func TestSurvival(t *testing.T) {
 		"holder had already recovered":      {"6 a.1 0 begin clients isolate-client\n7 - 0 served\n" + lost, false, 1},
 		"holder was not running":            {"8500 a.1 0 stalled since=7000\n" + lost, false, 1},
 		"command exits":                     {"9000 cli 0 interrupted err=76", false, 1},
-		"former etcd leader revokes":        {"8500 - 0 woken\n" + lost + "\n9001 cli 0 interrupted err=76", false, 0},
-		"lost long after the pause":         {"6000 - 0 woken\n" + lost, false, 1},
-		"lost after a follower's pause":     {"6 - 0 begin servers pause-follower\n8500 - 0 woken\n" + lost, false, 1},
-		"ZooKeeper expires after a pause":   {"8500 - 0 woken\n" + lost, true, 1},
+		"former etcd leader revokes":        {"8500 - 0 woken since=8500\n" + lost + "\n9001 cli 0 interrupted err=76", false, 0},
+		"lost long after the pause":         {"6000 - 0 woken since=6000\n" + lost, false, 1},
+		"resuming takes seconds":            {"8500 - 0 woken since=6000\n" + lost, false, 0},
+		"lost during the pause":             {lost + "\n9600 - 0 woken since=9500", false, 1},
+		"lost after a follower's pause":     {"6 - 0 begin servers pause-follower\n8500 - 0 woken since=8500\n" + lost, false, 1},
+		"ZooKeeper expires after a pause":   {"8500 - 0 woken since=8500\n" + lost, true, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

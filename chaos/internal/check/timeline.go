@@ -20,10 +20,6 @@ const expireTime = 2 * time.Second
 // replyTime is how long a reply may take while no fault is active.
 const replyTime = 250 * time.Millisecond
 
-// localHandoffBits is the number of low bits in a fencing token that count the handoffs within a process. It must match
-// package recipes.
-const localHandoffBits = 12
-
 // revokeWindow is how long after a pause a former etcd leader can still revoke live sessions.
 const revokeWindow = 2 * time.Second
 
@@ -38,27 +34,28 @@ const never = time.Duration(math.MaxInt64)
 
 // An op is one operation on a recipe, from the call to the release. Steps that did not occur have the time never.
 type op struct {
-	key         opKey
-	loop        string
-	kind        string
-	name        string
-	n           int
-	token       uint64
-	id          string   // an item, a member, an action, a tick, or a Once's key and result
-	ids         []string // the members that a group read returned
-	value       int64    // an item's outcome, or the value of a counter or latch
-	called      time.Duration
-	granted     time.Duration
-	failed      time.Duration
-	lost        time.Duration // when the process detected the loss
-	downgrading time.Duration // when the downgrade was requested
-	downgraded  time.Duration
-	release     time.Duration
-	released    time.Duration
-	abandoned   bool // it failed after its own context had ended
-	failErr     string
-	releaseErr  string
-	lostErr     string
+	key          opKey
+	loop         string
+	kind         string
+	name         string
+	n            int
+	token        uint64
+	id           string   // an item, a member, an action, a tick, or a Once's key and result
+	ids          []string // the members that a group read returned
+	value        int64    // an item's outcome, or the value of a counter or latch
+	called       time.Duration
+	granted      time.Duration
+	failed       time.Duration
+	lost         time.Duration // when the process detected the loss
+	downgrading  time.Duration // when the downgrade was requested
+	downgraded   time.Duration
+	release      time.Duration
+	released     time.Duration
+	abandoned    bool // it failed after its own context had ended
+	localHandoff bool // the grant came from the previous holder in the same process, without a request
+	failErr      string
+	releaseErr   string
+	lostErr      string
 }
 
 type opKey struct {
@@ -74,12 +71,12 @@ type span struct{ from, to time.Duration }
 
 // A timeline is a sorted history, indexed for the checks.
 type timeline struct {
-	events        []history.Event
-	ops           []*op // sorted by grant time, so those without a grant come last
-	byKey         map[opKey]*op
-	down          map[string][]span        // stalls and pauses, by process, sorted by end time
-	killed        map[string]time.Duration // by process
-	serverResumed []time.Duration
+	events      []history.Event
+	ops         []*op // sorted by grant time, so those without a grant come last
+	byKey       map[opKey]*op
+	down        map[string][]span        // stalls and pauses, by process, sorted by end time
+	killed      map[string]time.Duration // by process
+	revocations []span                   // periods in which a former etcd leader can revoke live sessions
 	// The sorted times, by process, at which the harness requested the termination of its session, the servers
 	// confirmed that, and the process opened a new session.
 	expireSent, expireConfirmed, sessionOpened map[string][]time.Duration
@@ -88,15 +85,16 @@ type timeline struct {
 	breaking                                   map[string][]history.Event // Breaking events, by lock
 	resets                                     map[string][]time.Duration // times of Resetting events, by job
 	ttl                                        time.Duration
+	jointTokens                                bool // see Options.JointTokens
 }
 
-func newTimeline(events []history.Event, ttl time.Duration) *timeline {
+func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *timeline {
 	t := &timeline{
 		events: events, byKey: map[opKey]*op{},
 		down: map[string][]span{}, killed: map[string]time.Duration{},
 		breaking: map[string][]history.Event{}, resets: map[string][]time.Duration{},
 		expireSent: map[string][]time.Duration{}, expireConfirmed: map[string][]time.Duration{}, sessionOpened: map[string][]time.Duration{},
-		ttl: ttl,
+		ttl: ttl, jointTokens: jointTokens,
 	}
 	slices.SortStableFunc(t.events, func(a, b history.Event) int { return cmp.Compare(a.T, b.T) })
 	begun := map[string]history.Event{}
@@ -127,7 +125,7 @@ func newTimeline(events []history.Event, ttl time.Duration) *timeline {
 		case history.Resetting:
 			t.resets[e.Name] = append(t.resets[e.Name], e.T)
 		case history.ServerResumed:
-			t.serverResumed = append(t.serverResumed, e.T)
+			t.revocations = append(t.revocations, span{e.Since, e.T + revokeWindow})
 		case history.Expire:
 			t.expireSent[e.Proc] = append(t.expireSent[e.Proc], e.T)
 		case history.Expired:
@@ -145,6 +143,7 @@ func newTimeline(events []history.Event, ttl time.Duration) *timeline {
 		}
 	}
 	slices.SortStableFunc(t.ops, func(a, b *op) int { return cmp.Compare(a.granted, b.granted) })
+	t.markHandoffs()
 	return t
 }
 
@@ -176,6 +175,14 @@ func (o *op) apply(e history.Event) {
 	}
 }
 
+// sessionOwner returns the process whose session o depends on, or "" for a lease, which must outlast that session.
+func (o *op) sessionOwner() string {
+	if o.kind == history.Lease {
+		return ""
+	}
+	return o.key.proc
+}
+
 // holdEnd returns the end of the period in which o's process rightly considered itself the holder. A terminated session
 // or a break ends a hold before the process can detect it.
 func (t *timeline) holdEnd(o *op) time.Duration {
@@ -183,7 +190,7 @@ func (t *timeline) holdEnd(o *op) time.Duration {
 	if at, ok := t.killed[o.key.proc]; ok {
 		end = min(end, at)
 	}
-	for _, at := range t.expireSent[o.key.proc] {
+	for _, at := range t.expireSent[o.sessionOwner()] {
 		if at >= o.granted {
 			end = min(end, at)
 		}
@@ -192,13 +199,13 @@ func (t *timeline) holdEnd(o *op) time.Duration {
 		return o.granted
 	}
 	for _, b := range t.breaking[o.name] {
-		if o.isTarget(b) {
+		if t.isTarget(o, b) {
 			end = min(end, max(b.T, o.granted))
 		}
 	}
-	for _, at := range t.serverResumed {
-		if strings.Contains(o.lostErr, sessionLostText) && at <= o.lost && o.lost <= at+revokeWindow {
-			end = min(end, max(at, o.granted))
+	for _, s := range t.revocations {
+		if strings.Contains(o.lostErr, sessionLostText) && s.from <= o.lost && o.lost <= s.to {
+			end = min(end, max(s.from, o.granted))
 		}
 	}
 	return end
@@ -209,8 +216,7 @@ func (t *timeline) holdEnd(o *op) time.Duration {
 // gets through. A grant by the servers is excused only while a reply could still be in flight, because any later read
 // that finds no predecessor also finds that the caller's own entry is gone.
 func (t *timeline) grantedAfterExpiry(o *op) bool {
-	localHandoff := o.token&(1<<localHandoffBits-1) != 0
-	for _, at := range t.expireSent[o.key.proc] {
+	for _, at := range t.expireSent[o.sessionOwner()] {
 		noticeBy := at + expireTime + t.ttl
 		for _, opened := range t.sessionOpened[o.key.proc] {
 			if opened > at {
@@ -218,7 +224,7 @@ func (t *timeline) grantedAfterExpiry(o *op) bool {
 			}
 		}
 		for _, expired := range t.expireConfirmed[o.key.proc] {
-			if arrived := expired + replyTime; !localHandoff && expired >= at && t.faultFree(o.key.proc, at, arrived) {
+			if arrived := expired + replyTime; !o.localHandoff && expired >= at && t.faultFree(o.key.proc, at, arrived) {
 				noticeBy = min(noticeBy, arrived)
 			}
 		}
@@ -233,7 +239,7 @@ func (t *timeline) grantedAfterExpiry(o *op) bool {
 // for replyTime, or for up to one TTL during a fault.
 func (t *timeline) grantedAfterBreak(o *op) bool {
 	return slices.ContainsFunc(t.breaking[o.name], func(b history.Event) bool {
-		if !o.isTarget(b) || b.T >= o.granted {
+		if !t.isTarget(o, b) || b.T >= o.granted {
 			return false
 		}
 		operator := t.byKey[opKey{b.Proc, b.Op}]

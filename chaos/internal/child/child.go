@@ -4,10 +4,12 @@
 package child
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -20,14 +22,22 @@ const stopTimeout = 15 * time.Second
 type Process struct {
 	io.Writer
 	cmd    *exec.Cmd
+	family bool // see StartFamily
 	exited chan struct{}
-	err    error // set before exited is closed
+	mu     sync.Mutex // serializes signals
+	err    error      // set before exited is closed
 }
 
 // Start starts cmd, and sends both of its output streams to output.
-func Start(cmd *exec.Cmd, output io.Writer) (*Process, error) {
+func Start(cmd *exec.Cmd, output io.Writer) (*Process, error) { return start(cmd, output, false) }
+
+// StartFamily is like [Start], for a server that forks. Pause, Resume and SIGKILL also apply to the server's children.
+func StartFamily(cmd *exec.Cmd, output io.Writer) (*Process, error) { return start(cmd, output, true) }
+
+func start(cmd *exec.Cmd, output io.Writer, family bool) (*Process, error) {
 	cmd.Stdout, cmd.Stderr = output, output
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+	cmd.SysProcAttr = cmp.Or(cmd.SysProcAttr, &syscall.SysProcAttr{})
+	cmd.SysProcAttr.Pdeathsig, cmd.SysProcAttr.Setpgid = syscall.SIGKILL, true
 	cmd.WaitDelay = time.Second // its own children may keep the output open
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
@@ -36,7 +46,7 @@ func Start(cmd *exec.Cmd, output io.Writer) (*Process, error) {
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
-	p := &Process{Writer: stdin, cmd: cmd, exited: make(chan struct{})}
+	p := &Process{Writer: stdin, cmd: cmd, family: family, exited: make(chan struct{})}
 	go func() {
 		p.err = cmd.Wait()
 		close(p.exited)
@@ -79,6 +89,11 @@ func (p *Process) signal(sig syscall.Signal) error {
 	if !p.Running() {
 		return nil
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.family && (sig == syscall.SIGSTOP || sig == syscall.SIGCONT || sig == syscall.SIGKILL) {
+		p.signalChildren(sig)
+	}
 	return p.cmd.Process.Signal(sig)
 }
 
@@ -97,7 +112,7 @@ func (p *Process) AwaitExit() error {
 	case <-p.exited:
 		return nil
 	case <-time.After(stopTimeout):
-		_ = p.cmd.Process.Kill() // it may have just exited
+		_ = p.signal(syscall.SIGKILL) // it may have just exited
 		<-p.exited
 		return fmt.Errorf("%s (process %d) did not exit within %v", filepath.Base(p.cmd.Path), p.PID(), stopTimeout)
 	}

@@ -19,9 +19,10 @@ const (
 // ErrUnsupported means that the store or the machine does not support an operation.
 var ErrUnsupported = errors.New("not supported by this store or machine")
 
-// A store implements the operations that differ between etcd and ZooKeeper.
+// A store implements the operations that differ between stores.
 type store interface {
-	// isLeader reports whether member i is the leader. It returns an error if the member is not ready.
+	// isLeader reports whether member i is the leader. A single server always is. It returns an error if the
+	// member is not ready.
 	isLeader(ctx context.Context, i int) (leader bool, err error)
 	// version returns the store's name and member i's version.
 	version(ctx context.Context, i int) (string, error)
@@ -44,22 +45,35 @@ func NewAdmin(engine string, servers []Server) (*Admin, error) {
 	for _, s := range servers {
 		addrs = append(addrs, s.Addr())
 	}
-	a := &Admin{servers: servers, store: &zkStore{addrs}, url: URL(engine, addrs)}
-	if engine == Etcd {
+	a := &Admin{servers: servers, url: URL(engine, addrs)}
+	switch engine {
+	case Etcd:
 		var err error
 		if a.store, err = newEtcdStore(addrs); err != nil {
 			return nil, err
 		}
+	case ZooKeeper:
+		a.store = &zkStore{addrs}
+	case Postgres:
+		a.store = &postgresStore{a.url}
+	case Redis:
+		a.store = &redisStore{addrs[0]}
+	default:
+		return nil, fmt.Errorf("store %q: %w", engine, ErrUnsupported)
 	}
 	return a, nil
 }
 
 // URL returns the backend URL for the servers at the given addresses.
 func URL(engine string, addrs []string) string {
-	if engine == ZooKeeper {
-		engine = "zk"
+	hosts := strings.Join(addrs, ",")
+	switch engine {
+	case ZooKeeper:
+		return "zk://" + hosts
+	case Postgres:
+		return "postgres://" + PostgresUser + "@" + hosts + "/postgres?sslmode=disable"
 	}
-	return engine + "://" + strings.Join(addrs, ",")
+	return engine + "://" + hosts
 }
 
 // URL returns a backend URL for use within the harness.
@@ -82,10 +96,10 @@ func (a *Admin) Leader(ctx context.Context) (int, error) {
 }
 
 // AwaitHealth starts any stopped servers, and waits until all servers are ready and exactly one is the leader.
-func (a *Admin) AwaitHealth(ctx context.Context) error { return a.await(ctx, Size) }
+func (a *Admin) AwaitHealth(ctx context.Context) error { return a.await(ctx, len(a.servers)) }
 
 // AwaitQuorum is like [Admin.AwaitHealth], but requires only a majority of the servers to be ready.
-func (a *Admin) AwaitQuorum(ctx context.Context) error { return a.await(ctx, Size/2+1) }
+func (a *Admin) AwaitQuorum(ctx context.Context) error { return a.await(ctx, len(a.servers)/2+1) }
 
 func (a *Admin) await(ctx context.Context, minReady int) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
@@ -140,7 +154,21 @@ func (a *Admin) checkHealth(ctx context.Context, minReady int) error {
 	return errors.Join(err, fmt.Errorf("ready servers: %d, leaders: %d", serving, leaders))
 }
 
-// Leftovers returns the queue entries, sessions and items that clients have left behind under root.
+// An expirer is a store that can terminate a session through its client port.
+type expirer interface {
+	expire(ctx context.Context, session string) error
+}
+
+// Expire terminates a live session as if it had timed out. On ZooKeeper, it returns [ErrUnsupported].
+func (a *Admin) Expire(ctx context.Context, session string) error {
+	if e, ok := a.store.(expirer); ok {
+		return e.expire(ctx, session)
+	}
+	return ErrUnsupported
+}
+
+// Leftovers returns the queue entries, sessions, leases and items that clients have left behind under root. A database
+// has no root, so the whole database is searched.
 func (a *Admin) Leftovers(ctx context.Context, root string) ([]string, error) {
 	return a.store.leftovers(ctx, root)
 }

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package cluster defines the environment of a chaos run: three servers of one store, their clients, and a console.
+// Package cluster defines the environment of a chaos run: the servers of one store, their clients, and a console.
 // Package process implements it with local processes, and package compose with containers. An [Admin] inspects the
 // servers of either.
 package cluster
@@ -10,14 +10,28 @@ import (
 	"syscall"
 )
 
-// Size is the number of servers in a cluster.
-const Size = 3
+// EnsembleSize is the number of servers in an etcd or ZooKeeper cluster.
+const EnsembleSize = 3
 
 // The supported stores.
 const (
 	Etcd      = "etcd"
 	ZooKeeper = "zookeeper"
+	Postgres  = "postgres"
+	Redis     = "redis"
 )
+
+// IsDatabase reports whether a store runs as one durable server, whose locks are shared with lease clients. The other
+// stores run as ensembles.
+func IsDatabase(engine string) bool { return engine == Postgres || engine == Redis }
+
+// Size returns the number of servers in a store's cluster.
+func Size(engine string) int {
+	if IsDatabase(engine) {
+		return 1
+	}
+	return EnsembleSize
+}
 
 // Subcommands of the chaos program that a [Cluster] may run.
 const (
@@ -25,11 +39,13 @@ const (
 	IdleCommand = "chaos-idle"    // runs until it receives a signal
 )
 
-// A Cluster runs three servers, and clients that find them by name. A server's name does not resolve while the server
+// A Cluster runs servers, and clients that find them by name. A server's name does not resolve while the server
 // is stopped or disconnected. Implementations are safe for concurrent use.
 type Cluster interface {
 	// Admin returns the harness's own connection to the servers.
 	Admin() *Admin
+	// Size returns the number of servers.
+	Size() int
 	// Server returns server i, counted from 0.
 	Server(i int) Server
 	// URL returns the backend URL for client i.

@@ -60,14 +60,14 @@ func readEach(conns []memberConn, f func(i int, conn *gozk.Conn) error) error {
 }
 
 // czxids holds a node's creation zxid on each member, or 0 where the node does not exist.
-type czxids [Size]int64
+type czxids [EnsembleSize]int64
 
 func (c czxids) agree() bool { return c[0] == c[1] && c[1] == c[2] }
 
 // outlier returns the member that disagrees with the other two.
 func (c czxids) outlier() int {
 	for i := range c {
-		if c[(i+1)%Size] == c[(i+2)%Size] {
+		if c[(i+1)%EnsembleSize] == c[(i+2)%EnsembleSize] {
 			return i
 		}
 	}

@@ -44,12 +44,8 @@ func (e *etcdStore) version(ctx context.Context, i int) (string, error) {
 	return "etcd " + status.Version, nil
 }
 
-// RevokeLease revokes the etcd lease with the given hexadecimal ID. On ZooKeeper, it returns [ErrUnsupported].
-func (a *Admin) RevokeLease(ctx context.Context, session string) error {
-	e, ok := a.store.(*etcdStore)
-	if !ok {
-		return ErrUnsupported
-	}
+// expire revokes the etcd lease with the given hexadecimal ID.
+func (e *etcdStore) expire(ctx context.Context, session string) error {
 	id, err := strconv.ParseInt(session, 16, 64)
 	if err != nil {
 		return err
@@ -58,7 +54,7 @@ func (a *Admin) RevokeLease(ctx context.Context, session string) error {
 	return err
 }
 
-// Compact compacts etcd's revision history. On ZooKeeper, it returns [ErrUnsupported].
+// Compact compacts etcd's revision history. On other stores, it returns [ErrUnsupported].
 func (a *Admin) Compact(ctx context.Context) error {
 	e, ok := a.store.(*etcdStore)
 	if !ok {

@@ -14,6 +14,8 @@ import (
 
 	gozk "github.com/go-zookeeper/zk"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A Form determines how lockctl clients interpret data that a [ForeignWriter] has written.
@@ -30,8 +32,8 @@ const (
 type ForeignWriter interface {
 	// Values returns a sample of the values that are stored under root.
 	Values(ctx context.Context, root string) ([][]byte, error)
-	// Write stores a value in the queue at the given path.
-	Write(ctx context.Context, queue string, form Form, value []byte) error
+	// Write stores a value in a queue under root.
+	Write(ctx context.Context, root string, queue driver.Queue, form Form, value []byte) error
 	// Close removes everything that the program has stored.
 	Close(ctx context.Context) error
 }
@@ -42,9 +44,15 @@ const foreignTTL = 20 * time.Second
 // maxSamples is the maximum number of values that Values returns.
 const maxSamples = 200
 
-// NewForeignWriter returns a writer that connects to the servers directly, so network faults don't affect it.
+// NewForeignWriter returns a writer that connects to the servers directly, so network faults don't affect it. On
+// Redis, it returns [ErrUnsupported].
 func (a *Admin) NewForeignWriter(ctx context.Context) (ForeignWriter, error) {
 	return a.store.foreign(ctx)
+}
+
+// queuePath returns the path of a queue on etcd and ZooKeeper.
+func queuePath(root string, q driver.Queue) string {
+	return root + "/" + q.Space + "/" + driver.Escape(q.Name)
 }
 
 type etcdForeign struct {
@@ -73,7 +81,8 @@ func (f *etcdForeign) Values(ctx context.Context, root string) ([][]byte, error)
 	return values, nil
 }
 
-func (f *etcdForeign) Write(ctx context.Context, queue string, form Form, value []byte) error {
+func (f *etcdForeign) Write(ctx context.Context, root string, q driver.Queue, form Form, value []byte) error {
+	queue := queuePath(root, q)
 	key := queue + "/" + strings.ToLower(rand.Text())
 	var opts []clientv3.OpOption
 	switch form {
@@ -137,7 +146,8 @@ func (f *zkForeign) Values(_ context.Context, root string) ([][]byte, error) {
 	return values, err
 }
 
-func (f *zkForeign) Write(_ context.Context, queue string, form Form, value []byte) error {
+func (f *zkForeign) Write(_ context.Context, root string, q driver.Queue, form Form, value []byte) error {
+	queue := queuePath(root, q)
 	if err := f.ensureNode(queue, nil); err != nil {
 		return err
 	}

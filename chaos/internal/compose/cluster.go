@@ -23,7 +23,7 @@ type Cluster struct {
 // Cluster returns the cluster of the given store. The project must be running.
 func (p *Project) Cluster(engine string) (*Cluster, error) {
 	c := &Cluster{project: p, engine: engine, network: p.Name + "_" + engine}
-	for i := range cluster.Size {
+	for i := range cluster.EnsembleSize {
 		s := &server{container: container{cluster: c}, service: serviceName(engine, i)}
 		if err := s.find(); err != nil {
 			return nil, err
@@ -47,6 +47,9 @@ func serviceName(engine string, i int) string {
 // Admin implements [cluster.Cluster].
 func (c *Cluster) Admin() *cluster.Admin { return c.admin }
 
+// Size implements [cluster.Cluster].
+func (c *Cluster) Size() int { return len(c.servers) }
+
 // Server implements [cluster.Cluster].
 func (c *Cluster) Server(i int) cluster.Server { return c.servers[i] }
 
@@ -54,7 +57,7 @@ func (c *Cluster) Server(i int) cluster.Server { return c.servers[i] }
 func (c *Cluster) URL(int) string {
 	port := map[string]string{cluster.Etcd: "2379", cluster.ZooKeeper: "2181"}[c.engine]
 	var addrs []string
-	for i := range cluster.Size {
+	for i := range cluster.EnsembleSize {
 		addrs = append(addrs, serviceName(c.engine, i)+":"+port)
 	}
 	return cluster.URL(c.engine, addrs)

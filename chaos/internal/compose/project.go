@@ -71,7 +71,7 @@ func New(o Options) (*Project, error) {
 	}
 	p.env = append(os.Environ(), "COMPOSE_PROJECT_NAME="+p.Name, "LOCKCTL_IMAGE="+p.image())
 	services := []string{"console"}
-	for i := range cluster.Size {
+	for i := range cluster.EnsembleSize {
 		services = append(services, serviceName(cluster.Etcd, i), serviceName(cluster.ZooKeeper, i))
 	}
 	for _, service := range services {

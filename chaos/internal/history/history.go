@@ -61,6 +61,10 @@ const (
 	Asking   EventType = "asking"   // an operator is about to send a release request
 	Breaking EventType = "breaking" // an operator is about to break the entry with Token; ID is the owner's process
 
+	Frozen     EventType = "frozen"     // the freeze of target Name has returned
+	Unfreezing EventType = "unfreezing" // the freeze of target Name is about to be ended
+	Searched   EventType = "searched"   // a search for deadlocks has ended, and there were about N nested waits
+
 	Resetting EventType = "resetting" // a job is about to be reset; ID is its next tick
 
 	Putting EventType = "putting" // item ID is about to be put into a queue
@@ -83,7 +87,7 @@ const (
 	Paused        EventType = "paused"  // the process was paused from Since until T
 	Expire        EventType = "expire"  // the harness is about to terminate the process's session
 	Expired       EventType = "expired" // the backend confirmed the termination before T
-	ServerResumed EventType = "woken"   // a server resumed after a pause; see pauseMember
+	ServerResumed EventType = "woken"   // a paused server resumed between Since and T; see pauseMember
 	Resynced      EventType = "renewed" // a server that had lost data was resynchronized; Err describes the difference
 	Healed        EventType = "healed"  // all faults have ended, and a majority of the servers is ready
 	Recovered     EventType = "served"  // every loop has made progress since Healed
@@ -94,6 +98,7 @@ const (
 // The kinds of objects.
 const (
 	Mutex       = "mutex"
+	Lease       = "lease"  // a mutex of a lease client, which has no session
 	Writer      = "writer" // a writer of a read-write lock
 	Reader      = "reader" // a reader of a read-write lock
 	Semaphore   = "semaphore"
@@ -114,6 +119,8 @@ const (
 	LatchWait   = "awaiter" // a wait for a latch to open
 	Job         = "job"
 	Register    = "register"
+	Freezer     = "freezer" // an operator who freezes the locks under FrozenPrefix; it records no operations
+	Nested      = "nested"  // locks that are acquired within each other; it records no operations
 )
 
 // The operations on barriers and latches, which are stored in an event's ID.
@@ -132,6 +139,9 @@ const ExpireSession = "expire-session"
 
 // SteadyPrefix starts the names of the locks that one worker holds throughout, while the others wait.
 const SteadyPrefix = "steady-"
+
+// FrozenPrefix starts the names of the locks that are frozen periodically.
+const FrozenPrefix = "zero-degrees/"
 
 // PauseLeader is the name of the fault that pauses the leader.
 const PauseLeader = "pause-leader"

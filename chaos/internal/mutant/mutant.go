@@ -29,13 +29,14 @@ const (
 	LeftBehind     = "left-behind"      // leaves the queue entry behind when a waiter gives up
 	MissingWatch   = "missing-watch"    // watches the predecessor without checking that it still exists
 	KeyTwice       = "key-twice"        // uses the same key for all of a session's entries in a queue
+	IgnoreFreeze   = "ignore-freeze"    // reports that nothing is frozen
 )
 
 const dialTimeout = 2 * time.Second
 
 // Names returns the names of all mutations, starting with [None].
 func Names() []string {
-	return []string{None, NoRecheck, UnlockByName, NoSessionCheck, LateDeadline, LeftBehind, MissingWatch, KeyTwice}
+	return []string{None, NoRecheck, UnlockByName, NoSessionCheck, LateDeadline, LeftBehind, MissingWatch, KeyTwice, IgnoreFreeze}
 }
 
 // Open returns a client that uses the driver with the given mutation.
@@ -76,7 +77,11 @@ func (s *store) Connect(ctx context.Context) (driver.Session, error) {
 	}, nil
 }
 
-func (s *store) List(context.Context, driver.Scope) ([]driver.Entry, error) {
+// List reports no freezes. That is true in every mutation test but the one for IgnoreFreeze, which has a freezer.
+func (s *store) List(_ context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	if scope.Space == driver.SpaceFreeze {
+		return nil, nil
+	}
 	return nil, errUnsupported
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/lockctl/lockctl/internal/freeport"
 )
 
-// A store implements the operations that differ between etcd and ZooKeeper.
+// A store implements the operations that differ between stores.
 type store interface {
 	// command returns the command that runs member i.
 	command(i int) *exec.Cmd
@@ -29,6 +29,14 @@ type store interface {
 	expire(ctx context.Context, session string) error
 	// purge removes member i's old snapshots and logs if its data exceeds maxBytes.
 	purge(ctx context.Context, i int, maxBytes int64) error
+}
+
+// A stopper is a store whose servers need more than a signal to stop.
+type stopper interface {
+	// shutdownSignal returns the signal that replaces SIGTERM.
+	shutdownSignal() syscall.Signal
+	// remove stops the server for good, and releases what it uses outside the cluster's directory.
+	remove() error
 }
 
 // A Cluster is a [cluster.Cluster] of local processes. It supports more faults than that interface.
@@ -48,13 +56,15 @@ type Cluster struct {
 
 // Options configure a [Cluster].
 type Options struct {
-	Engine  string // [cluster.Etcd] or [cluster.ZooKeeper]
+	Engine  string // one of the stores in package cluster
 	Dir     string // the directory for data and logs
 	Clients int    // the number of clients, each of which gets its own links to the servers
 	// StockTimings gives ZooKeeper its usual timeouts instead of shorter ones. etcd always has its defaults.
 	StockTimings bool
-	Program      string    // the chaos program
-	Output       io.Writer // receives the output of the clients and the console
+	// Volatile makes a database acknowledge writes that a crash undoes, for mutation tests.
+	Volatile bool
+	Program  string    // the chaos program
+	Output   io.Writer // receives the output of the clients and the console
 }
 
 // startAttempts is how many times Start tries if other processes take the servers' ports.
@@ -98,7 +108,7 @@ func (o Options) start(ctx context.Context, dir string) (_ *Cluster, err error) 
 func (c *Cluster) prepare(dir string) (err error) {
 	var servers []cluster.Server
 	var addrs []string
-	for i := range cluster.Size {
+	for i := range cluster.Size(c.options.Engine) {
 		port, err := freeport.Port()
 		if err != nil {
 			return err
@@ -109,7 +119,7 @@ func (c *Cluster) prepare(dir string) (err error) {
 		}
 		c.servers, servers, addrs = append(c.servers, s), append(servers, s), append(addrs, s.addr)
 	}
-	if last := cluster.Size - 1; mountDisk(c.servers[last].dir) == nil {
+	if last := len(c.servers) - 1; last > 0 && mountDisk(c.servers[last].dir) == nil {
 		c.Disk = last
 	}
 	if c.Network, err = newNetwork(addrs, len(c.clients)); err != nil {
@@ -118,10 +128,15 @@ func (c *Cluster) prepare(dir string) (err error) {
 	if c.admin, err = cluster.NewAdmin(c.options.Engine, servers); err != nil {
 		return err
 	}
-	if c.options.Engine == cluster.Etcd {
+	switch c.options.Engine {
+	case cluster.Etcd:
 		c.store, err = newEtcd(c)
-	} else {
+	case cluster.ZooKeeper:
 		c.store, err = newZooKeeper(c)
+	case cluster.Postgres:
+		c.store, err = newPostgres(c)
+	case cluster.Redis:
+		c.store, err = newRedis(c)
 	}
 	return err
 }
@@ -151,6 +166,9 @@ func (c *Cluster) awaitStart(ctx context.Context) error {
 
 // Admin implements [cluster.Cluster].
 func (c *Cluster) Admin() *cluster.Admin { return c.admin }
+
+// Size implements [cluster.Cluster].
+func (c *Cluster) Size() int { return len(c.servers) }
 
 // Server implements [cluster.Cluster].
 func (c *Cluster) Server(i int) cluster.Server { return c.servers[i] }
@@ -224,7 +242,7 @@ func (c *Cluster) Expire(ctx context.Context, session string) error {
 // Purge removes old snapshots and transaction logs from servers whose data takes up much of a small disk.
 func (c *Cluster) Purge(ctx context.Context) error {
 	var err error
-	for i := range cluster.Size {
+	for i := range c.servers {
 		err = errors.Join(err, c.store.purge(ctx, i, purgeThreshold))
 	}
 	return err
@@ -246,6 +264,9 @@ func (c *Cluster) Close() error {
 	var err error
 	if console := c.clients[c.options.Clients]; console != nil {
 		err = console.Stop(syscall.SIGKILL)
+	}
+	if s, ok := c.store.(stopper); ok {
+		err = errors.Join(err, s.remove())
 	}
 	for _, s := range c.servers {
 		err = errors.Join(err, s.current().Stop(syscall.SIGKILL))

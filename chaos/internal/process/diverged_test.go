@@ -38,7 +38,7 @@ func TestDivergedFindsLostDataAndResyncRepairsIt(t *testing.T) {
 	require.NoError(t, create(conn, "/lost"))
 	require.NoError(t, create(conn, "/lost/too"))
 
-	victim := (leader + 1) % cluster.Size
+	victim := (leader + 1) % cluster.EnsembleSize
 	require.NoError(t, c.servers[victim].Stop(syscall.SIGKILL))
 	reply, err := cluster.FourLetterWord(ctx, c.servers[leader].addr, "srvr")
 	require.NoError(t, err)

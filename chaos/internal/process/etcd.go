@@ -65,7 +65,7 @@ type etcdStore struct {
 func newEtcd(c *Cluster) (store, error) {
 	e := &etcdStore{cluster: c}
 	public := map[string]string{}
-	for i := range cluster.Size {
+	for i := range cluster.EnsembleSize {
 		peer, err := freeport.Addr()
 		if err != nil {
 			return nil, err
@@ -74,7 +74,7 @@ func newEtcd(c *Cluster) (store, error) {
 		if err != nil {
 			return nil, err
 		}
-		for from := range cluster.Size {
+		for from := range cluster.EnsembleSize {
 			if from != i {
 				c.Network.peers[from][i] = []*faultlink.Link{faultlink.NewWithoutListener(peer)}
 			}
@@ -98,7 +98,7 @@ func (e *etcdStore) command(i int) *exec.Cmd {
 }
 
 func (e *etcdStore) expire(ctx context.Context, session string) error {
-	return e.cluster.admin.RevokeLease(ctx, session)
+	return e.cluster.admin.Expire(ctx, session)
 }
 
 func (e *etcdStore) purge(context.Context, int, int64) error { return nil } // etcd purges automatically

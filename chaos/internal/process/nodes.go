@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"github.com/lockctl/lockctl/chaos/internal/child"
+	"github.com/lockctl/lockctl/chaos/internal/cluster"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 
@@ -49,7 +50,11 @@ func (s *server) Start() error {
 		return err
 	}
 	defer log.Close() // the child has its own descriptor
-	started, err := child.Start(s.cluster.store.command(s.index), log)
+	start := child.Start
+	if cluster.IsDatabase(s.cluster.options.Engine) {
+		start = child.StartFamily
+	}
+	started, err := start(s.cluster.store.command(s.index), log)
 	if err != nil {
 		return fmt.Errorf("start server %d: %w", s.index+1, err)
 	}
@@ -59,6 +64,9 @@ func (s *server) Start() error {
 }
 
 func (s *server) Stop(sig syscall.Signal) error {
+	if store, ok := s.cluster.store.(stopper); ok && sig == syscall.SIGTERM {
+		sig = store.shutdownSignal()
+	}
 	err := s.current().Stop(sig)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -43,7 +43,7 @@ type zkStore struct {
 	classPath     string
 	timings       string
 	members       []zkMember
-	quorumProxies [cluster.Size][cluster.Size]string // addresses, by the connecting member and then the target member
+	quorumProxies [cluster.EnsembleSize][cluster.EnsembleSize]string // addresses, by the connecting member and then the target member
 
 	mu       sync.Mutex
 	sessions map[string]handshake // by ID
@@ -58,7 +58,7 @@ func newZooKeeper(c *Cluster) (store, error) {
 	if c.options.StockTimings {
 		z.timings = zkStockTimings
 	}
-	for i := range cluster.Size {
+	for i := range cluster.EnsembleSize {
 		m := zkMember{dir: c.servers[i].dir, client: c.servers[i].addr}
 		for _, addr := range []*string{&m.quorum, &m.election} {
 			if *addr, err = freeport.Addr(); err != nil {
@@ -85,7 +85,7 @@ func newZooKeeper(c *Cluster) (store, error) {
 
 // connect creates the quorum and election links between the servers.
 func (z *zkStore) connect(n *Network) error {
-	for from := range cluster.Size {
+	for from := range cluster.EnsembleSize {
 		for to, m := range z.members {
 			if from == to {
 				continue
@@ -108,7 +108,7 @@ func (z *zkStore) connect(n *Network) error {
 		}
 	}
 	for from, m := range z.members {
-		for to := range cluster.Size {
+		for to := range cluster.EnsembleSize {
 			if from == to {
 				continue
 			}

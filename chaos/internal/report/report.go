@@ -27,6 +27,7 @@ type Page struct {
 	Result      check.Result
 	Registers   []Fact
 	Unsupported []string // faults that the machine or store does not support
+	Omitted     []string // faults that do not apply to a single server
 }
 
 // A Fact is a table row with a name and a value.

@@ -185,7 +185,7 @@ func (v *view) addToColumns(shares []time.Duration, from, to time.Duration) {
 }
 
 // queuedKinds are the kinds that have a wait queue.
-var queuedKinds = []string{history.Mutex, history.Writer, history.Reader, history.Semaphore, history.Election, history.Seized}
+var queuedKinds = []string{history.Mutex, history.Lease, history.Writer, history.Reader, history.Semaphore, history.Election, history.Seized}
 
 // endsWait reports whether a grant ends a wait that the statistics include. Waits for steady locks are long by design.
 func endsWait(grant history.Event) bool {

@@ -21,8 +21,8 @@ import (
 // history, a case here, and a check in package check.
 func (p *process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGroup) (action, error) {
 	switch spec.Kind {
-	case history.Mutex:
-		return p.newMutexAction(spec)
+	case history.Mutex, history.Lease:
+		return p.newMutexAction(ctx, spec)
 	case history.Writer:
 		m, err := p.client.RWMutex(spec.Name, nil)
 		return func(ctx context.Context, l *loop) { l.readOrWrite(ctx, m) }, err
@@ -63,6 +63,28 @@ func (p *process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGrou
 		return func(ctx context.Context, l *loop) { l.holdSeized(ctx, m) }, err
 	case history.Operator:
 		return func(ctx context.Context, l *loop) { l.operate(ctx, spec.Name) }, nil
+	case history.Round, history.Barrier, history.BarrierWait, history.Latch, history.LatchWait:
+		return p.newBarrierAction(spec)
+	case history.Job:
+		j, err := job.New(p.client, spec.Name, &jobOptions)
+		if err == nil {
+			loops.Go(func() { p.superviseJob(ctx, spec.Name) })
+		}
+		return func(ctx context.Context, l *loop) { l.runTick(ctx, j) }, err
+	case history.Freezer:
+		return p.newFreezerAction(ctx)
+	case history.Nested:
+		return p.newNestedAction(spec.Name)
+	case history.Group:
+		g, err := p.client.Group(spec.Name)
+		return func(ctx context.Context, l *loop) { l.joinGroup(ctx, g) }, err
+	}
+	return nil, errors.New("unknown loop kind")
+}
+
+// newBarrierAction returns the action for a barrier, a double barrier or a latch.
+func (p *process) newBarrierAction(spec Loop) (action, error) {
+	switch spec.Kind {
 	case history.Round:
 		b, err := p.client.DoubleBarrier(spec.Name, RoundSize)
 		return func(ctx context.Context, l *loop) { l.crossBarrier(ctx, b) }, err
@@ -72,31 +94,32 @@ func (p *process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGrou
 			return func(ctx context.Context, l *loop) { l.awaitBarrier(ctx, b) }, err
 		}
 		return func(ctx context.Context, l *loop) { l.setAndLift(ctx, b) }, err
-	case history.Latch, history.LatchWait:
+	default:
 		latch, err := p.client.Latch(spec.Name, latchCount)
 		if spec.Kind == history.LatchWait {
 			return func(ctx context.Context, l *loop) { l.awaitLatch(ctx, latch) }, err
 		}
 		return func(ctx context.Context, l *loop) { l.countDown(ctx, latch) }, err
-	case history.Job:
-		j, err := job.New(p.client, spec.Name, &jobOptions)
-		if err == nil {
-			loops.Go(func() { p.superviseJob(ctx, spec.Name) })
-		}
-		return func(ctx context.Context, l *loop) { l.runTick(ctx, j) }, err
-	case history.Group:
-		g, err := p.client.Group(spec.Name)
-		return func(ctx context.Context, l *loop) { l.joinGroup(ctx, g) }, err
 	}
-	return nil, errors.New("unknown loop kind")
 }
 
-func (p *process) newMutexAction(spec Loop) (action, error) {
+func (p *process) newMutexAction(ctx context.Context, spec Loop) (action, error) {
+	if spec.Kind == history.Lease {
+		return p.newLeaseAction(ctx, spec.Name)
+	}
 	if spec.Redial {
 		return func(ctx context.Context, l *loop) { l.dialAndLock(ctx, spec.Name) }, nil
 	}
 	m, err := p.client.Mutex(spec.Name, &recipes.MutexOptions{Retain: spec.Retain})
 	return func(ctx context.Context, l *loop) { l.lock(ctx, history.Mutex, spec.Name, 0, m.Lock) }, err
+}
+
+func (p *process) newLeaseAction(ctx context.Context, name string) (action, error) {
+	if err := p.openLeases(ctx); err != nil {
+		return nil, err
+	}
+	m, err := p.leases.Mutex(name, nil)
+	return func(ctx context.Context, l *loop) { l.lock(ctx, history.Lease, name, 0, m.Lock) }, err
 }
 
 // Timeouts of a loop's calls.
@@ -248,6 +271,9 @@ func (l *loop) hold(ctx context.Context, e history.Event, lock lockFunc, use fun
 // lock, as much real code does. Only the fencing token then prevents a stale write.
 func (l *loop) fencedWrite(held context.Context, e history.Event) {
 	register := e.Kind + "/" + e.Name
+	if e.Kind == history.Lease || e.Kind == history.Writer { // they share a lock with the mutex of the same name
+		register = history.Mutex + "/" + e.Name
+	}
 	value, err := l.vault.Open(e, register, e.Token)
 	if e.Kind != history.Shard && err == nil { // shards are held for a long time anyway
 		if keep := time.Duration(l.nextHold.Swap(0)); keep > 0 {

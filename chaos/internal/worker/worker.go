@@ -1,7 +1,7 @@
 //go:build linux
 
 // Package worker implements the client processes of a chaos run. Each worker has one client and several
-// loops. A loop repeatedly acquires a lock or another object, does some work and releases it, and records
+// loops, and on a database also a lease client. A loop repeatedly acquires a lock or another object, does some work and releases it, and records
 // each step in the history.
 //
 // A worker shuts down on SIGTERM, or when its standard input is closed. Until then, it accepts these commands, one per line:
@@ -39,7 +39,6 @@ import (
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/testing/wallclock"
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/zk"
 )
 
 // Root is the key prefix for all data that a run stores. It is the drivers' default, which the compose console shows.
@@ -61,6 +60,9 @@ type Loop struct {
 	Pause time.Duration
 	// Steady makes a mutex's holder or an election's leader keep it until the worker stops, while the others wait.
 	Steady bool
+	// Yield makes the loop rest periodically, at the same time in all processes, so that the other kind of client gets
+	// the lock. Lease clients and queue clients rest at different times.
+	Yield bool
 	// Redial opens a new client for each hold of a mutex, as short commands do.
 	Redial bool
 }
@@ -69,13 +71,15 @@ type Loop struct {
 type Config struct {
 	Proc string
 	URL  string
+	// LeaseURL is the backend URL for loops of the kind [history.Lease].
+	LeaseURL string
 	// TTL and CloseTimeout are options of the client, where 0 selects the driver's default.
 	TTL, CloseTimeout time.Duration
 	Seed              uint64
 	Events            string // the Unix socket of the history recorder
 	Vault             string // the Unix socket of the vault
 	Loops             []Loop
-	Mutant            string // the mutation to test, or "" to use the real driver
+	Mutant            string // the mutation to test, if any; on etcd, it replaces the real driver
 	// On average, one in every Long holds is a long hold, which lasts up to LongFor.
 	Long    int
 	LongFor time.Duration
@@ -96,6 +100,7 @@ type process struct {
 	log      *history.Log
 	vault    *vault.Client
 	client   *recipes.Client
+	leases   *recipes.LeaseClient // nil unless a loop needs it
 	ops      atomic.Int64
 	closers  []func(context.Context) error // run before the client is closed
 	nextHold atomic.Int64                  // requested duration of the next exclusive hold, or 0
@@ -211,34 +216,10 @@ func (p *process) work(ctx context.Context, mutant Opener) error {
 			err = errors.Join(err, closeErr)
 		}
 	}
+	if p.leases != nil {
+		err = errors.Join(err, p.leases.Close())
+	}
 	return errors.Join(err, p.client.Close())
-}
-
-// open creates the client, retrying until the backend is reachable.
-func (p *process) open(ctx context.Context, mutant Opener) error {
-	for {
-		var err error
-		if c := p.config; c.Mutant != "" {
-			p.client, err = mutant(ctx, c.Mutant, c.URL, c.TTL, c.clientOptions())
-		} else {
-			p.client, err = Dial(ctx, c)
-		}
-		if err == nil || !errors.Is(err, recipes.ErrUnavailable) || ctx.Err() != nil {
-			return err
-		}
-	}
-}
-
-// Dial returns a client for c.URL that uses the real driver.
-func Dial(ctx context.Context, c Config) (*recipes.Client, error) {
-	if strings.HasPrefix(c.URL, "etcd:") {
-		return etcd.Dial(ctx, c.URL, &etcd.Options{TTL: c.TTL, Client: c.clientOptions()})
-	}
-	return zk.Dial(ctx, c.URL, &zk.Options{TTL: c.TTL, Client: c.clientOptions()})
-}
-
-func (c Config) clientOptions() recipes.ClientOptions {
-	return recipes.ClientOptions{Owner: recipes.Owner{Label: c.Proc}, CloseTimeout: c.CloseTimeout}
 }
 
 func (p *process) start(ctx context.Context, loops *sync.WaitGroup) error {
@@ -268,6 +249,8 @@ type loop struct {
 	rand     *rand.Rand
 	maxPause time.Duration // see Loop.Pause
 	steady   bool          // see Loop.Steady
+	yield    bool          // see Loop.Yield
+	lease    bool          // the loop's kind is history.Lease
 	giveUpAt time.Duration // when the current operation's context expires; see history.Now
 	skipPut  bool          // the loop's previous item is still in the queue
 }
@@ -276,11 +259,25 @@ func newLoop(p *process, l Loop, i int) *loop {
 	name := LoopName(l, i)
 	hash := fnv.New64a()
 	_, _ = hash.Write([]byte(name)) // never fails
-	return &loop{process: p, name: name, steady: l.Steady, maxPause: cmp.Or(l.Pause, 60*time.Millisecond), rand: rand.New(rand.NewPCG(p.config.Seed, hash.Sum64()))}
+	return &loop{process: p, name: name, steady: l.Steady, yield: l.Yield, lease: l.Kind == history.Lease, maxPause: cmp.Or(l.Pause, 60*time.Millisecond), rand: rand.New(rand.NewPCG(p.config.Seed, hash.Sum64()))}
 }
 
 // LoopName returns the name of a loop's i-th goroutine, as it appears in the history.
 func LoopName(l Loop, i int) string { return fmt.Sprintf("%s/%s/%d", l.Kind, l.Name, i) }
+
+// A loop that yields rests for yieldTime in each yieldPeriod.
+const yieldTime, yieldPeriod = 3 * time.Second, 9 * time.Second
+
+// restTime returns how much longer the loop must rest. The result is not positive if it may run.
+func (l *loop) restTime() time.Duration {
+	switch {
+	case !l.yield:
+		return 0
+	case l.lease:
+		return yieldTime - (history.Now()+yieldPeriod/2)%yieldPeriod
+	}
+	return yieldTime - history.Now()%yieldPeriod
+}
 
 // An action is one iteration of a loop.
 type action func(ctx context.Context, l *loop)
@@ -288,6 +285,9 @@ type action func(ctx context.Context, l *loop)
 func (l *loop) run(ctx context.Context, act action) {
 	for ctx.Err() == nil {
 		l.pause(ctx, 5*time.Millisecond, l.maxPause)
+		if rest := l.restTime(); rest > 0 {
+			l.pause(ctx, rest, rest+l.maxPause)
+		}
 		if ctx.Err() == nil {
 			l.recordSession()
 			act(ctx, l)
