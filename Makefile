@@ -13,8 +13,9 @@ TIMEOUT ?= 15m
 # Tests spend most of their time waiting, so run more of them than there are CPUs.
 PARALLEL ?= 8
 TESTS    = ./tools/tests.sh -modfile=$(MODFILE) -timeout $(TIMEOUT) -parallel $(PARALLEL)
-# go-zookeeper has a data race on lastZxid when it reconnects, so exclude it from the race detector.
-RACE     = -race -gcflags=github.com/go-zookeeper/zk=-race=false
+# The race detector skips go-zookeeper, which has a data race on lastZxid when it reconnects, and the SQLite engine,
+# which it slows down so much that sessions expire.
+RACE     = -race -gcflags=github.com/go-zookeeper/zk=-race=false -gcflags=modernc.org/...=-race=false
 # "make test" uses the race detector where it is cheap: for the in-memory recipes, and for the drivers'
 # concurrency tests. "make soak" uses it everywhere.
 RECIPES  = ./recipes/... ./election/... ./job/...
@@ -67,12 +68,12 @@ test: setup lint generated modules api ## run the tests against real servers, wi
 	$(TESTS) $(RACE) -short ./ratelimit
 	$(TESTS) $(RACE) -run '$(RACY)' ./etcd ./zk
 	$(GO) -C tools test ./versions
-	$(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .
 
 test-current: override MODFILE = current.mod
-test-current: setup ## vet everything and test the drivers, the CLI and the console with the dependencies of a release
+test-current: setup ## vet everything and test the drivers, the CLI, the console and the packages with the dependencies of a release
 	$(GO) vet $(CURRENT) ./...
 	$(TESTS) $(CLIENTS)
+	$(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .
 
 soak: $(if $(filter ./... ./k8s% ./internal/cli%,$(PKG)),kubernetes) $(if $(filter ./... ./internal/testing/proxies ./internal/testing/...,$(PKG)),oauth2-proxy)
 soak: setup vet ## run the long tests with the race detector; PKG='./etcd ./chaos' selects packages
@@ -139,8 +140,10 @@ bench: ## benchmark against other libraries, and write the reports into bin/
 	$(BENCH) -nodes 1,3 -o bin/performance.md
 	$(BENCH) rates -o bin/performance-rates.md
 	$(BENCH) growth -o bin/performance-growth.md
+	$(BENCH) recipes -o bin/performance-recipes.md
+	$(BENCH) ttl >bin/performance-ttl.md
 
-chaos: setup ## inject faults into an ENGINE cluster (etcd or zookeeper) with a PROFILE (fast or stock) for DURATION, and write REPORT
+chaos: setup ## inject faults into an ENGINE (etcd, zookeeper, postgres or redis) with a PROFILE (fast or stock) for DURATION, and write REPORT
 	$(GO) run -modfile=$(MODFILE) ./chaos -engine $(ENGINE) -profile $(PROFILE) -duration $(DURATION) -seed $(SEED) -report $(REPORT)
 
 cluster-up: ## start etcd and ZooKeeper clusters and the console in containers

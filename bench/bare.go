@@ -154,7 +154,7 @@ func (r *ring) measure(ctx context.Context, d time.Duration) ([]time.Duration, e
 		})
 	}
 	err := g.Wait()
-	r.holderChanges = holderChangePercent(times)
+	r.grants = times
 	return sorted(slices.Concat(times...)), err
 }
 

@@ -74,14 +74,15 @@ type clientSet struct {
 	// Durations from the last measure call. They are recorded only for a single client.
 	lockTimes, unlockTimes []time.Duration
 	roundTrips             []report.Count // requests per cycle, if counted
-	// holderChanges is the percentage of grants in the last measure call that went to a different client.
-	holderChanges float64
+	// Each client's grant times in the last measure call, and that call's duration.
+	grants [][]time.Duration
+	window time.Duration
 }
 
 // stats returns the breakdown of a cycle for a single client, or the percentage of holder changes for several.
 func (c *clientSet) stats() []report.Count {
 	if len(c.cycles) != 1 {
-		return []report.Count{{Name: "holder changes, %", Value: c.holderChanges}}
+		return []report.Count{{Name: "holder changes, %", Value: holderChangePercent(c.grants)}}
 	}
 	micros := func(latencies []time.Duration) float64 {
 		return math.Round(float64(report.Quantile(latencies, 0.5))/float64(time.Microsecond)*100) / 100
@@ -124,7 +125,7 @@ func (c *clientSet) measure(ctx context.Context, d time.Duration) ([]time.Durati
 	defer limit.Stop()
 	select {
 	case err := <-done:
-		c.holderChanges = holderChangePercent(times)
+		c.grants, c.window = times, d
 		return sorted(slices.Concat(times...)), err
 	case <-limit.C:
 		return nil, fmt.Errorf("some clients are still waiting after %v", d+2*cycleTimeout)

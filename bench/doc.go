@@ -7,6 +7,8 @@
 //	go run ./bench -run etcd/handoff       run only the matching scenarios
 //	go run ./bench rates                   benchmark shared rate limits, which have a separate report
 //	go run ./bench growth                  run each recipe at several sizes, to show how its cost grows
+//	go run ./bench recipes                 compare the recipes on databases and Redis with simpler alternatives
+//	go run ./bench ttl                     compare fixed TTLs with an adaptive one, under growing stalls
 //
 // docs/design/performance.md publishes the main figures. Update it from a new report.
 //
@@ -25,4 +27,5 @@
 // scale.go defines the scenarios with many waiters, many held locks or many console viewers. stores.go defines
 // the scenarios for lease stores, and storepeers.go has the other libraries for those stores. recipepeers.go compares
 // the work queue and the semaphore with other libraries. growth.go lists the workloads of the growth subcommand.
+// recipes.go lists the scenarios of the recipes subcommand, which accepts the same flags except for -nodes.
 package main

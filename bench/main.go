@@ -34,6 +34,10 @@ func main() {
 		exitOn(runGrowth(ctx, os.Args[2:], os.Stdout, os.Stderr))
 		return
 	}
+	if len(os.Args) > 1 && os.Args[1] == ttlCommand {
+		exitOn(runTTL(ctx, os.Args[2:], os.Stdout, os.Stderr))
+		return
+	}
 	s, err := parseFlags(os.Args[1:], os.Stderr)
 	exitOn(err)
 	exitOn(run(ctx, s, os.Stdout, os.Stderr))
@@ -51,6 +55,8 @@ func exitOn(err error) {
 
 // settings holds the parsed flags.
 type settings struct {
+	recipes    bool // whether this is the recipes subcommand
+	quick      bool
 	rounds     int
 	duration   time.Duration // per contender and round
 	nodes      []int         // cluster sizes
@@ -79,20 +85,25 @@ func parseFlags(args []string, usage io.Writer) (settings, error) {
 	s := settings{command: commandLine(args)}
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.SetOutput(usage)
+	duration, nodes := 2*time.Second, "1"
+	if s.recipes = len(args) > 0 && args[0] == recipesCommand; s.recipes {
+		args, duration = args[1:], 500*time.Millisecond
+	} else {
+		flags.StringVar(&nodes, "nodes", nodes, "comma-separated etcd and ZooKeeper cluster `SIZES`, such as 1,3")
+	}
 	flags.IntVar(&s.rounds, "rounds", 5, "number of measured rounds; each contender runs once per round")
-	flags.DurationVar(&s.duration, "duration", 2*time.Second, "measurement time per contender and round")
-	nodes := flags.String("nodes", "1", "comma-separated etcd and ZooKeeper cluster `SIZES`, such as 1,3")
+	flags.DurationVar(&s.duration, "duration", duration, "measurement time per contender and round")
 	scenarios := flags.String("run", "", "run only the scenarios that match `REGEXP`")
 	contenders := flags.String("contenders", "", "run only the contenders that match `REGEXP`")
 	flags.StringVar(&s.output, "o", "", "write a Markdown report to `FILE`, and charts to its directory")
 	flags.StringVar(&s.dir, "dir", "", "store the servers' data in `DIR` (default: the temporary directory)")
 	flags.StringVar(&s.cpuProfile, "cpuprofile", "", "write a CPU profile of the in-process clients to `FILE`")
 	flags.StringVar(&s.memProfile, "memprofile", "", "write an allocation profile of the in-process clients to `FILE`")
-	quick := flags.Bool("quick", false, "run 2 rounds of 200 ms, as a smoke test")
+	flags.BoolVar(&s.quick, "quick", false, "run 2 rounds of 200 ms, as a smoke test")
 	if err := flags.Parse(args); err != nil {
 		return s, err
 	}
-	if *quick {
+	if s.quick {
 		s.rounds, s.duration = 2, 200*time.Millisecond
 	}
 	switch {
@@ -103,7 +114,15 @@ func parseFlags(args []string, usage io.Writer) (settings, error) {
 	case s.duration < 10*time.Millisecond:
 		return s, fmt.Errorf("-duration must be at least 10ms, not %v", s.duration)
 	}
-	return s, s.parseSelectors(*nodes, *scenarios, *contenders)
+	return s, s.parseSelectors(nodes, *scenarios, *contenders)
+}
+
+// groups returns all scenarios of the selected subcommand.
+func (s settings) groups() []group {
+	if s.recipes {
+		return recipeGroups(s.quick)
+	}
+	return groups(s.nodes)
 }
 
 func (s *settings) parseSelectors(nodes, scenarios, contenders string) error {

@@ -111,19 +111,27 @@ func (r *queueRunner) measure(ctx context.Context, d time.Duration) (times []tim
 	if err := warmUpWorkers(ctx, r.queues[0], r.queues); err != nil { // they stop watching between rounds
 		return nil, err
 	}
+	times, err = processItems(ctx, d, queueBacklog/2, len(r.queues), func(ctx context.Context, worker int) error {
+		return takeAndAck(ctx, r.queues[worker])
+	})
+	r.missing = len(times)
+	return times, err
+}
+
+// processItems has the workers call process for about d, but at most limit times. It returns the completion times.
+func processItems(ctx context.Context, d time.Duration, limit, workers int, process func(ctx context.Context, worker int) error) (times []time.Duration, err error) {
 	var mu sync.Mutex
 	start := time.Now()
-	err = forEach(ctx, queueBacklog/2, len(r.queues), func(ctx context.Context, worker, i int) error {
+	err = forEach(ctx, limit, workers, func(ctx context.Context, worker, i int) error {
 		if i >= minCycles && time.Since(start) > d {
 			return nil
 		}
-		err := takeAndAck(ctx, r.queues[worker])
+		err := process(ctx, worker)
 		mu.Lock()
 		defer mu.Unlock()
 		times = append(times, time.Since(start))
 		return err
 	})
-	r.missing = len(times)
 	return times, err
 }
 

@@ -35,7 +35,7 @@ func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, stop()) }()
 	b := &bench{settings: s, workspace: w, progress: progress}
-	page := report.Page{Command: s.command}
+	page := report.Page{Command: s.command, Recipes: s.recipes}
 	facts, err := machineFacts(w.dir)
 	if err != nil {
 		return err
@@ -43,7 +43,7 @@ func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
 	if busy := loadWarning(); busy != "" {
 		b.logf("warning: the results will be unreliable because %s", busy)
 	}
-	for _, g := range groups(s.nodes) {
+	for _, g := range s.groups() {
 		group, versions, err := b.runGroup(ctx, g)
 		if err != nil {
 			return err
@@ -58,7 +58,7 @@ func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
 		}
 	}
 	if !b.matched {
-		return fmt.Errorf("no scenario matches -run %v; the scenarios are %s", s.scenarios, strings.Join(scenarioNames(s.nodes), ", "))
+		return fmt.Errorf("no scenario matches -run %v; the scenarios are %s", s.scenarios, strings.Join(scenarioNames(s.groups()), ", "))
 	}
 	page.Facts = append(facts, report.Fact{
 		Name:  "Rounds",
@@ -157,6 +157,9 @@ func (b *bench) runScenario(ctx context.Context, store backend, group string, s 
 		}
 	}
 	err = b.runRound(ctx, active, 0, func(e *activeContender) error {
+		if _, ok := e.runner.(*isolatedRunner); ok { // it warms up before each round
+			return nil
+		}
 		_, err := e.runner.measure(ctx, b.duration)
 		return err
 	})
@@ -231,6 +234,10 @@ const (
 
 // countCosts measures the server and client costs per operation.
 func (b *bench) countCosts(ctx context.Context, e *activeContender) error {
+	if r, ok := e.runner.(*isolatedRunner); ok { // it has counted during the rounds
+		e.result.Counts = r.stats()
+		return nil
+	}
 	before, err := settledCounts(ctx, e.env.backend)
 	if err != nil {
 		return err

@@ -45,9 +45,9 @@ func groups(nodes []int) []group {
 	return append(all, storeGroups()...)
 }
 
-func scenarioNames(nodes []int) []string {
+func scenarioNames(groups []group) []string {
 	var all []string
-	for _, g := range groups(nodes) {
+	for _, g := range groups {
 		for _, s := range g.scenarios {
 			all = append(all, g.name+"/"+s.name)
 		}

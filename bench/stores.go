@@ -4,18 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
 	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
-	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/kubeserver"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
@@ -260,57 +257,4 @@ func onLeaseStore(dial storeDial) func(context.Context, benchEnv) (runner, error
 		}
 		return c, nil
 	}
-}
-
-// countRoundTrips returns the mean number of requests to lock and to unlock, using a separate client behind a proxy. A
-// request is counted whenever the client sends data after the server did.
-func countRoundTrips(ctx context.Context, env benchEnv, dial storeDial) (_ []report.Count, err error) {
-	const cycles = 8
-	var mu sync.Mutex
-	var requests int
-	type connID struct{ link, conn int }
-	lastDir := map[connID]faultlink.Direction{} // the direction of each connection's latest data
-	var addrs []string
-	for i, target := range env.backend.addrs() {
-		link, err := faultlink.New(target)
-		if err != nil {
-			return nil, err
-		}
-		defer link.Close()
-		link.Observe(func(conn int, dir faultlink.Direction, _ []byte) {
-			mu.Lock()
-			defer mu.Unlock()
-			if dir == faultlink.Requests && lastDir[connID{i, conn}] != dir {
-				requests++
-			}
-			lastDir[connID{i, conn}] = dir
-		})
-		addrs = append(addrs, link.Addr())
-	}
-	requestCount := func() int {
-		mu.Lock()
-		defer mu.Unlock()
-		return requests
-	}
-	c := &clientSet{}
-	defer func() { err = errors.Join(err, c.close()) }()
-	env.name += "-counted"
-	cycle, err := dial(ctx, c, env, addrs)
-	if err != nil {
-		return nil, err
-	}
-	if err := cycle(ctx, func() {}); err != nil { // open connections and prepare statements
-		return nil, err
-	}
-	var locks, unlocks int
-	for range cycles {
-		began := requestCount()
-		granted := began
-		if err := cycle(ctx, func() { granted = requestCount() }); err != nil {
-			return nil, err
-		}
-		locks, unlocks = locks+granted-began, unlocks+requestCount()-granted
-	}
-	each := func(n int) float64 { return math.Round(float64(n)/cycles*10) / 10 }
-	return []report.Count{{Name: report.RequestsToLock, Value: each(locks)}, {Name: report.RequestsToUnlock, Value: each(unlocks)}}, nil
 }

@@ -55,6 +55,20 @@ func AtMost(limit float64, other string) Goal {
 	}
 }
 
+// PairAtMost returns a goal that one named contender takes at most limit times as long as another.
+func PairAtMost(name string, limit float64, other string) Goal {
+	return Goal{
+		Text: fmt.Sprintf("%s: at most %.3g × the time of %s", name, limit, other),
+		check: func(s *Scenario) Outcome {
+			subject := s.resultOf(name)
+			if subject == nil {
+				return Outcome{}
+			}
+			return atMost(limit, subject, s.resultOf(other))
+		},
+	}
+}
+
 // AtMostBest returns a goal that lockctl takes at most limit times as long as the fastest [Peer].
 func AtMostBest(limit float64) Goal {
 	return Goal{

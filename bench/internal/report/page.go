@@ -20,6 +20,7 @@ type Group struct {
 // A Page is a complete report.
 type Page struct {
 	Command string // the command that generated the report
+	Recipes bool   // whether the report is about recipes on databases and Redis, which has its own introduction
 	Facts   []Fact
 	Groups  []Group
 }
@@ -94,7 +95,11 @@ the servers count the commits and reads.
 // Markdown writes the report as Markdown.
 func (p Page) Markdown(w io.Writer) error {
 	b := &strings.Builder{}
-	fmt.Fprintf(b, pageIntro, p.Command)
+	if p.Recipes {
+		fmt.Fprintf(b, recipesIntro, p.Command)
+	} else {
+		fmt.Fprintf(b, pageIntro, p.Command)
+	}
 	b.WriteString("\n")
 	facts := Table{Header: []string{"", ""}, Left: []int{1}}
 	for _, f := range p.Facts {

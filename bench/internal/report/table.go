@@ -82,6 +82,9 @@ func (s *Scenario) Table() Table {
 	counted := s.countNames()
 	t.Header = append(t.Header, counted...)
 	ours := s.Ours()
+	if ours != nil && !strings.HasPrefix(ours.Name, "lockctl") {
+		t.Header[5] = "× " + ours.Name
+	}
 	for _, r := range s.Results {
 		row := make([]string, len(t.Header))
 		row[0] = r.Name
