@@ -135,6 +135,7 @@ linters:
           files: ["**/ratelimit/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/lifetime
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/recipes$
@@ -173,6 +174,7 @@ linters:
           files: ["**/lockctl/etcd/*.go", "**/etcd/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/checkup
             - github.com/lockctl/lockctl/internal/lifetime
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/recipes$
@@ -190,6 +192,7 @@ linters:
           files: ["**/zk/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/checkup
             - github.com/lockctl/lockctl/internal/lifetime
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/parse
@@ -225,24 +228,38 @@ linters:
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/reload
             - github.com/lockctl/lockctl/internal/scratch
+            - github.com/lockctl/lockctl/internal/txstore
+            - github.com/lockctl/lockctl/recipes$
+            - github.com/lockctl/lockctl/recipes/driver
+        txstore:
+          list-mode: strict
+          files: ["**/internal/txstore/*.go", "!$test"]
+          allow:
+            - $gostd
+            - github.com/lockctl/lockctl/internal/oneline
+            - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
         databases:
           list-mode: strict
-          files: ["**/sqldb/postgres/*.go", "**/sqldb/mysql/*.go", "**/sqldb/sqlite/*.go", "!$test"]
+          files: ["**/sqldb/internal/routines/*.go", "**/sqldb/postgres/*.go", "**/sqldb/mysql/*.go", "**/sqldb/sqlite/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/checkup
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/pooler
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/sparepool
             - github.com/lockctl/lockctl/internal/sqlitefile
             - github.com/lockctl/lockctl/internal/tlsconfig
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
+            - github.com/lockctl/lockctl/internal/txstore
             - github.com/lockctl/lockctl/sqldb$
+            - github.com/lockctl/lockctl/sqldb/internal/routines
             - github.com/go-sql-driver/mysql
             - github.com/jackc/pgx/v5
             - modernc.org/sqlite
@@ -261,6 +278,7 @@ linters:
           files: ["**/redis/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/checkup
             - github.com/lockctl/lockctl/internal/lifetime
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/parse
@@ -272,12 +290,14 @@ linters:
             - github.com/lockctl/lockctl/internal/reload
             - github.com/lockctl/lockctl/internal/scratch
             - github.com/lockctl/lockctl/internal/tlsconfig
+            - github.com/lockctl/lockctl/internal/txstore
             - github.com/redis/go-redis/v9
         dynamodb:
           list-mode: strict
           files: ["**/dynamodb/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/checkup
             - github.com/lockctl/lockctl/internal/authgrace
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/envproxy
@@ -294,6 +314,7 @@ linters:
           files: ["**/k8s/*.go", "**/internal/kubeapi/*.go", "**/internal/cli/runner/podlabel/*.go", "!$test"]
           allow:
             - $gostd
+            - github.com/lockctl/lockctl/internal/checkup
             - github.com/lockctl/lockctl/internal/authgrace
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/kubeapi
@@ -346,6 +367,7 @@ linters:
             - github.com/lockctl/lockctl/internal/human
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/parse
+            - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$
         problems:
@@ -515,6 +537,7 @@ linters:
             - github.com/lockctl/lockctl/internal/cli/backend
             - github.com/lockctl/lockctl/internal/cli/cmdutil
             - github.com/lockctl/lockctl/internal/cli/interrupt
+            - github.com/lockctl/lockctl/internal/cli/output
             - github.com/lockctl/lockctl/internal/cli/runner/
           deny: *cli-layers
         cli-history-output:
@@ -523,6 +546,7 @@ linters:
           allow:
             - github.com/lockctl/lockctl/internal/cli/backend
             - github.com/lockctl/lockctl/internal/cli/cmdutil
+            - github.com/lockctl/lockctl/internal/cli/contexts
             - github.com/lockctl/lockctl/internal/cli/interrupt
           deny: *cli-layers
         cli-backend:
@@ -530,7 +554,14 @@ linters:
           files: ["**/internal/cli/backend/*.go", "!$test"]
           allow:
             - github.com/lockctl/lockctl/internal/cli/cmdutil
+            - github.com/lockctl/lockctl/internal/cli/contexts
             - github.com/lockctl/lockctl/internal/cli/interrupt
+          deny: *cli-layers
+        cli-contexts:
+          list-mode: lax
+          files: ["**/internal/cli/contexts/*.go", "!$test"]
+          allow:
+            - github.com/lockctl/lockctl/internal/cli/cmdutil
           deny: *cli-layers
         cli-base:
           list-mode: lax
@@ -566,7 +597,10 @@ linters:
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$
+            - github.com/lockctl/lockctl/redis$
+            - github.com/lockctl/lockctl/sqldb/mysql$
             - github.com/lockctl/lockctl/sqldb/postgres$
+            - github.com/lockctl/lockctl/sqldb/sqlite$
             - github.com/lockctl/lockctl/zk$
             - github.com/go-zookeeper/zk
             - github.com/jackc/pgx/v5

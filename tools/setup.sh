@@ -2,9 +2,9 @@
 # Installs the test dependencies that are missing:
 #
 #   - Debian packages: ZooKeeper's jars, a JDK, Chromium, PostgreSQL, PgBouncer, MariaDB, Redis, nginx,
-#     Prometheus, Alertmanager, Node.js, mmdebstrap, docker-compose (without a container engine), and the other
-#     lock clients that the tests compare with. This step requires root. For other users, the script only lists
-#     the missing packages.
+#     Prometheus, Alertmanager, Node.js, Python, mmdebstrap, docker-compose (without a container engine), and
+#     the other lock clients that the tests compare with. This step requires root. For other users, the script only
+#     lists the missing packages.
 #   - dynalite, a DynamoDB emulator, from npm into the user's cache directory.
 #   - The Kubernetes API server and oauth2-proxy. See kubernetes.sh and oauth2-proxy.sh.
 set -eu
@@ -34,6 +34,7 @@ need mmdebstrap command -v mmdebstrap
 need systemd command -v systemd-analyze
 need jq command -v jq
 need docker-compose command -v docker-compose
+need python3 command -v python3
 need nodejs command -v node
 need npm command -v npm
 need etcd-client command -v etcdctl

@@ -17,22 +17,24 @@ type store struct {
 
 var (
 	recipeSuites = []string{"TestConformance", "TestElection", "TestJob", "TestRateLimit"}
-	redisSuites  = []string{"TestConformance", "TestConformanceCluster", "TestRedlockConformance", "TestHoldSurvivesSentinelFailover"}
+	redisSuites  = []string{"TestConformance", "TestConformanceCluster", "TestRedlockConformance", "TestHoldSurvivesSentinelFailover", "TestRecipes"}
 	leaseSuite   = []string{"TestConformance"}
+	sqlSuites    = []string{"TestConformance", "TestRecipes"}
+	wholeSuite   = []string{"SOAK=1"} // for the stores on which "make test" runs only a part
 
 	etcd       = store{name: "etcd", pkg: "./etcd", suite: append([]string{"TestConformanceCluster"}, recipeSuites...), variable: "TEST_ETCD"}
 	zookeeper  = store{name: "zookeeper", pkg: "./zk", suite: append([]string{"TestConformanceEnsemble"}, recipeSuites...), variable: "ZOOKEEPER_JARS"}
 	kubernetes = store{name: "kubernetes", pkg: "./k8s", suite: leaseSuite, variable: "TEST_KUBE_APISERVER"}
-	postgresql = store{name: "postgresql", pkg: "./sqldb/postgres", suite: leaseSuite, variable: "TEST_POSTGRES"}
-	mysql      = store{name: "mysql", pkg: "./sqldb/mysql", suite: leaseSuite, variable: "TEST_MYSQLD"}
-	mariadb    = store{name: "mariadb", pkg: "./sqldb/mysql", suite: leaseSuite, variable: "TEST_MYSQLD"}
-	sqlite     = store{name: "sqlite", pkg: "./sqldb/sqlite", suite: []string{"TestConformance", "TestLibraryVersion"}}
+	postgresql = store{name: "postgresql", pkg: "./sqldb/postgres", suite: sqlSuites, variable: "TEST_POSTGRES"}
+	mysql      = store{name: "mysql", pkg: "./sqldb/mysql", suite: sqlSuites, variable: "TEST_MYSQLD", env: wholeSuite}
+	mariadb    = store{name: "mariadb", pkg: "./sqldb/mysql", suite: sqlSuites, variable: "TEST_MYSQLD", env: wholeSuite}
+	sqlite     = store{name: "sqlite", pkg: "./sqldb/sqlite", suite: []string{"TestConformance", "TestRecipes", "TestLibraryVersion"}}
 	redis      = store{name: "redis", pkg: "./redis", suite: redisSuites, variable: "TEST_REDIS"}
 	valkey     = store{name: "valkey", pkg: "./redis", suite: redisSuites, variable: "TEST_REDIS"}
 	dynamodb   = store{name: "dynamodb", pkg: "./dynamodb", suite: leaseSuite}
 	pgbouncer  = store{
-		name: "pgbouncer", pkg: "./sqldb/postgres", suite: []string{"TestConformanceThroughPgBouncer"}, variable: "TEST_POSTGRES",
-		env: []string{"SOAK=1"}, // otherwise only part of the suite runs
+		name: "pgbouncer", pkg: "./sqldb/postgres", suite: []string{"TestConformanceThroughPgBouncer", "TestRecipesThroughPgBouncer"},
+		variable: "TEST_POSTGRES", env: wholeSuite,
 	}
 )
 

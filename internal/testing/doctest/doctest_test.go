@@ -85,6 +85,7 @@ func newUser(t *testing.T, bin string) shell {
 	}
 	return shell{dir: t.TempDir(), bin: bin, env: []string{
 		"PATH=" + bin + string(filepath.ListSeparator) + os.Getenv("PATH"), "HOSTNAME=laptop", "USER=ann", "user=ann",
+		"LOCKCTL_CONFIG=" + os.DevNull, "LOCKCTL_CONTEXT=", "LOCKCTL_PARENT=", // not the developer's contexts
 	}}
 }
 

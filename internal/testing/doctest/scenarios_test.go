@@ -14,6 +14,7 @@ type scenario struct {
 var scenarios = []scenario{
 	// README.md
 	{match: "lockctl watch -o json | jq '.lock", want: `"kind": `},
+	{match: "lockctl doctor", want: `WARNING single-member`},
 	{match: "lockctl elect billing", want: `\./serve runs`},
 	{match: "lockctl job reports --cron", poll: "lockctl ls", want: `reports +job .* next `},
 	{match: "lockctl queue take emails --follow -- ./send.sh", want: `\./send\.sh runs`},
