@@ -68,7 +68,8 @@ func TestDoctorEtcdQuota(t *testing.T) {
 			if status.DbSize >= size {
 				return
 			}
-			if _, err = client.Put(ctx, "filler", strings.Repeat("x", 128<<10)); err != nil {
+			// A write copies several neighboring values, so large ones could grow the file past the quota in one step.
+			if _, err = client.Put(ctx, "filler", strings.Repeat("x", 16<<10)); err != nil {
 				require.ErrorIs(t, err, rpctypes.ErrNoSpace)
 				return
 			}
