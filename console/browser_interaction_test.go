@@ -29,7 +29,7 @@ func openList(t *testing.T, path string, entries ...driver.Event) (c *Console, p
 // TestBrowserKeepsSelectionAndClickDuringUpdates selects text in a row and clicks the row while it changes.
 func TestBrowserKeepsSelectionAndClickDuringUpdates(t *testing.T) {
 	t.Parallel()
-	_, page, url, s := openList(t, "", putEntry("hot", "1", 1, program("first")))
+	_, page, url, s := openList(t, "/locks", putEntry("hot", "1", 1, program("first")))
 	hot := rowElement("etcd/lock/hot")
 	turn := 1
 	next := func() { // hands the lock to a new holder
@@ -57,7 +57,7 @@ func TestBrowserKeepsSelectionAndClickDuringUpdates(t *testing.T) {
 // TestBrowserKeepsRowsInPlace checks that rows are not reordered while the pointer is over the table.
 func TestBrowserKeepsRowsInPlace(t *testing.T) {
 	t.Parallel()
-	c, page, _, s := openList(t, "/?sort=queue", putEntry("a", "1", 1, program("p")), putEntry("b", "2", 2, program("p")), putEntry("c", "3", 3, program("p")))
+	c, page, _, s := openList(t, "/locks?sort=queue", putEntry("a", "1", 1, program("p")), putEntry("b", "2", 2, program("p")), putEntry("c", "3", 3, program("p")))
 	page.mouse(input.DispatchMouseEventTypeMouseMoved, rowElement("etcd/lock/b"))
 	testwait.Eventually(t, "the server to learn that the pointer is over the table", func() bool {
 		return c.model.Stats().PinnedWindows > 0
@@ -83,7 +83,7 @@ func TestBrowserBackRestoresFilter(t *testing.T) {
 	t.Parallel()
 	url, _ := startWithAllKinds(t)
 	list := startBrowser(t).openTab()
-	list.openLive(url + "/?sort=-name")
+	list.openLive(url + "/locks?sort=-name")
 	all := list.eval(shownNames)
 	list.click("#kinds [data-kind=queue]")
 	list.waitForRows("mail")
@@ -96,7 +96,7 @@ func TestBrowserBackRestoresFilter(t *testing.T) {
 	require.Equal(t, "?sort=-name", list.eval("location.search"))
 
 	// The second tab stop skips to the rows.
-	list.openLive(url)
+	list.openLive(url + "/locks")
 	list.press(kb.Tab, kb.Tab, kb.Enter, kb.Tab)
 	require.Equal(t, "api", list.eval("document.activeElement.closest('tr').dataset.name"))
 }
@@ -107,7 +107,7 @@ func TestBrowserShowsClockSkewAndFreezesStaleTimes(t *testing.T) {
 	t.Parallel()
 	ahead := putEntry("ahead", "1", 1, program("p"))
 	ahead.Entry.Value = []byte(strings.Replace(string(ahead.Entry.Value), time.Now().Format(`"since":"2006`), `"since":"2999`, 1))
-	_, page, _, s := openList(t, "", ahead, putEntry("held", "2", 2, program("p")))
+	_, page, _, s := openList(t, "/locks", ahead, putEntry("held", "2", 2, program("p")))
 	const timeText, timeTitle = ".querySelector('time').innerText", ".querySelector('time').title"
 	require.Regexp(t, `^clock \+\d+d$`, page.eval(rowElement("etcd/lock/ahead")+timeText))
 	require.Contains(t, page.eval(rowElement("etcd/lock/ahead")+timeTitle), "a clock that is ahead")
@@ -129,7 +129,7 @@ func TestBrowserDoesNotTruncateNumbers(t *testing.T) {
 	for i := range 3 {
 		waiting = append(waiting, putEntry(fmt.Sprintf("%s/step-0%d", strings.Repeat("long", 20), i), "1", 1, program("p")))
 	}
-	_, page, _, _ := openList(t, "", waiting...)
+	_, page, _, _ := openList(t, "/locks", waiting...)
 	// visibleText returns an element's text, or "cut" if the element overflows its cell.
 	const visibleText = `((text) => { const [box, cell] = [text, text.closest('td, th')].map((e) => e.getBoundingClientRect());
 		return box.left >= cell.left && box.right <= cell.right ? text.innerText : 'cut'; })`
@@ -153,7 +153,7 @@ func TestBrowserDoesNotTruncateNumbers(t *testing.T) {
 // TestBrowserShowsPendingSearch checks that the page does not report an empty result before the server has responded.
 func TestBrowserShowsPendingSearch(t *testing.T) {
 	t.Parallel()
-	c, page, _, _ := openList(t, "", putEntry("a", "1", 1, program("p")), putEntry("b", "2", 2, program("p")))
+	c, page, _, _ := openList(t, "/locks", putEntry("a", "1", 1, program("p")), putEntry("b", "2", 2, program("p")))
 	const nothing = "document.querySelector('#nomatch').checkVisibility()"
 	c.model.View(func(live.Tx) { // blocks the server
 		page.press("/", "q") // matches no object

@@ -27,7 +27,7 @@ func TestBrowserFiltersByKind(t *testing.T) {
 	t.Parallel()
 	url, s := startWithAllKinds(t)
 	list := startBrowser(t).openTab()
-	list.openLive(url)
+	list.openLive(url + "/locks")
 	list.waitFor(selectedKind + " === 'All 13'")
 
 	// Select a kind with the keyboard.
@@ -77,7 +77,7 @@ func TestBrowserFiltersByKind(t *testing.T) {
 	list.waitFor(selectedKind + " === 'latch 1' && document.querySelector('.chips [data-kind=latch]') && !document.querySelector('.menu[open]')")
 	require.Equal(t, "1", list.eval("String(new Set([...document.querySelectorAll('.chips a')].map((a) => a.offsetTop)).size)"), "the links fit on one line")
 
-	list.openLive(url + "/?kind=queue")
+	list.openLive(url + "/locks?kind=queue")
 	list.waitForRows("mail")
 	list.waitFor(selectedKind + " === 'queue 1'")
 	list.press("j", kb.Enter)
@@ -91,7 +91,7 @@ func TestBrowserFiltersByKindWithoutScript(t *testing.T) {
 	t.Parallel()
 	url, _ := startWithAllKinds(t)
 	page := startBrowser(t).openTab(withoutScript())
-	page.open(url)
+	page.open(url + "/locks")
 	page.click("#kinds [data-kind=queue]")
 	page.waitFor("location.search === '?kind=queue' && document.querySelectorAll('#rows tr').length === 1")
 	page.click("#rows a")
@@ -104,7 +104,7 @@ func TestBrowserFiltersByKindWithoutScript(t *testing.T) {
 
 // kindPages returns the paths of the list and of an existing and an absent object of each kind.
 func kindPages() []string {
-	pages := []string{"/"}
+	pages := []string{"/locks"}
 	for kind, name := range map[string]string{
 		"semaphore": "pool", "election": "main", "mutex": "job", "group": "web", "queue": "mail", "register": "config",
 		"counter": "builds", "latch": "ready", "barrier": "frozen", "limiter": "api", "double-barrier": "phase", "once": "pay",
@@ -140,7 +140,7 @@ func TestBrowserOverdueTick(t *testing.T) {
 	s.emit(t, putMember(driver.SpaceLock, "nightly", "n1", 90, recipes.KindJob, "", appOn("ctl-1")),
 		putValue(driver.SpaceJob, "nightly", 91, `{"schedule":"CRON_TZ=UTC 0 3 * * *","settled":"2020-03-01T03:00:00Z"}`, appOn("ctl-1")))
 	page := startBrowser(t).openTab()
-	for _, path := range []string{"/?q=nightly", "/object?backend=etcd&kind=job&name=nightly"} {
+	for _, path := range []string{"/locks?q=nightly", "/object?backend=etcd&kind=job&name=nightly"} {
 		page.openLive(url + path)
 		const tick = "document.querySelector('time[data-soon]')"
 		page.waitFor("/^overdue by \\d+d/.test(" + tick + ".innerText)")

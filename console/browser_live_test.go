@@ -36,7 +36,7 @@ func TestBrowserFollowsALock(t *testing.T) {
 	c, _, url := runOnEtcd(t)
 	web := newRestartableServer(t, c)
 	list, lock := browser.openTab(), browser.openTab()
-	list.open(web.url())
+	list.open(web.url() + "/locks")
 	lock.open(web.url() + "/lock?backend=etcd&name=jobs/daily")
 	list.waitFor(isLive)
 	list.waitFor(isEmpty)
@@ -82,7 +82,7 @@ func TestBrowserReconnects(t *testing.T) {
 	c, _, url := runOnEtcd(t)
 	web := newRestartableServer(t, c)
 	list := browser.openTab()
-	list.openLive(web.url())
+	list.openLive(web.url() + "/locks")
 	first := startContender(t, url, "jobs/daily", "first")
 	list.waitFor(rowElement(dailyKey))
 
@@ -119,7 +119,7 @@ func TestBrowserShowsUnreachableBackend(t *testing.T) {
 	c, server, url := runOnEtcd(t)
 	web := newRestartableServer(t, c)
 	list, lock := browser.openTab(), browser.openTab()
-	list.open(web.url())
+	list.open(web.url() + "/locks")
 	lock.open(web.url() + "/lock?backend=etcd&name=jobs/daily")
 	startContender(t, url+"?ttl=60s", "jobs/daily", "first") // the entry must outlive the outage
 	list.waitFor(rowElement(dailyKey))
@@ -150,7 +150,7 @@ func TestBrowserShowsEtcdAndZooKeeper(t *testing.T) {
 	c := must(New([]Backend{{Name: "etcd", Client: etcdClient}, {Name: "zk", Client: onZK}}, nil))
 	list := browser.openTab()
 	url := serve(t, c)
-	list.openLive(url)
+	list.openLive(url + "/locks")
 	list.waitFor("document.querySelectorAll('#backends li[data-state=live]').length === 2")
 
 	for name, client := range map[string]*recipes.Client{"etcd": etcdClient, "zk": onZK} {
@@ -174,7 +174,7 @@ func TestBrowserReconnectsWithoutHeartbeats(t *testing.T) {
 	c.stream.Timing.Heartbeat, c.stream.Timing.Pong = time.Hour, time.Hour
 	url := serve(t, c)
 	list := startBrowser(t).openTab()
-	list.openLive(url)
+	list.openLive(url + "/locks")
 	list.expect("document.querySelector('#link-word').innerText !== 'live'")()
 	list.waitFor(isLive)
 }
@@ -183,7 +183,7 @@ func TestBrowserKeyboard(t *testing.T) {
 	t.Parallel()
 	_, url, s := startWithLocks(t)
 	list := startBrowser(t).openTab()
-	list.openLive(url)
+	list.openLive(url + "/locks")
 	const focus = "document.activeElement.closest('tr')?.dataset.name || document.activeElement.id"
 
 	list.press("j")
@@ -230,11 +230,11 @@ func TestBrowserKeyboard(t *testing.T) {
 	list.press("j", "j")
 	require.Equal(t, "2", list.eval("document.activeElement.dataset.key"))
 	list.press("u")
-	list.waitFor("location.pathname === '/' && " + isLive)
+	list.waitFor("location.pathname === '/locks' && " + isLive)
 	require.Equal(t, "?sort=-queue", list.eval("location.search"), "the sort order is restored")
 	require.Equal(t, "jobs/daily", list.eval(focus))
 
-	list.openLive(url)
+	list.openLive(url + "/locks")
 	list.press(kb.Tab)
 	require.Equal(t, "skip", list.eval("document.activeElement.className"))
 
@@ -257,7 +257,7 @@ func TestBrowserHighlightsWithoutAnimation(t *testing.T) {
 	t.Parallel()
 	_, url, s := startWithLocks(t)
 	list := startBrowser(t).openTab()
-	list.openLive(url)
+	list.openLive(url + "/locks")
 	highlighted := rowElement("etcd/lock/billing%2Fcharge") + ".matches('.changed, .fresh')"
 	waitForStaticHighlight := list.expect(highlighted + " && document.getAnimations().length === 0")
 	s.emit(t, putEntry("billing/charge", "9", 99, program("next")))

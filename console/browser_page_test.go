@@ -14,7 +14,7 @@ func TestBrowserWithoutScript(t *testing.T) {
 	t.Parallel()
 	_, url, s := startWithLocks(t)
 	page := startBrowser(t).openTab(withoutScript())
-	page.open(url)
+	page.open(url + "/locks")
 	text := collapseSpace(page.eval("document.body.innerText"))
 	require.Contains(t, text, "JavaScript is disabled, so this page shows the state as of")
 	require.Contains(t, text, "jobs/daily")
@@ -40,11 +40,11 @@ func TestBrowserOnAPhone(t *testing.T) {
 	long := fmt.Sprintf("%0200d", 7)
 	s.emit(t, putEntry("long/"+long, "8", 98, recipes.Owner{Program: long, Host: long, Label: long, User: long}))
 	page := startBrowser(t).openTab(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
-	for _, path := range []string{"/", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=long/" + long, "/nothing"} {
+	for _, path := range []string{"/locks", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=long/" + long, "/nothing"} {
 		page.open(url + path)
 		require.Equal(t, "390", page.eval("String(document.documentElement.scrollWidth)"), "%s fits the screen", path)
 	}
-	page.openLive(url)
+	page.openLive(url + "/locks")
 	// The cells of each row are stacked, and all are on the screen.
 	require.Equal(t, "ok", page.eval(`[...document.querySelectorAll('#rows tr')].every((tr) => {
 		const box = (name) => tr.querySelector('.c-' + name).getBoundingClientRect();
@@ -58,7 +58,7 @@ func TestBrowserVirtualizesLongList(t *testing.T) {
 	t.Parallel()
 	url, s := startWithManyLocks(t)
 	page := startBrowser(t).openTab()
-	page.openLive(url)
+	page.openLive(url + "/locks")
 	const (
 		first = "document.querySelector('#rows tr').dataset.name"
 		last  = "[...document.querySelectorAll('#rows tr')].at(-1).dataset.name"
@@ -79,7 +79,7 @@ func TestBrowserVirtualizesLongList(t *testing.T) {
 	page.press("\r")
 	page.waitFor("location.pathname === '/object' && " + isLive)
 	page.press("u")
-	page.waitFor("location.pathname === '/' && document.activeElement.closest('tr')?.dataset.name === 'lock-209'")
+	page.waitFor("location.pathname === '/locks' && document.activeElement.closest('tr')?.dataset.name === 'lock-209'")
 	s.emit(t, putEntry("lock-210", "b", 998, program("q")))
 	page.waitFor(rowElement("etcd/lock/lock-210") + ".dataset.depth === '1'")
 
@@ -102,7 +102,7 @@ func TestBrowserColorSchemes(t *testing.T) {
 	t.Parallel()
 	_, url, _ := startWithLocks(t)
 	page := startBrowser(t).openTab()
-	for _, path := range []string{"/", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=free"} {
+	for _, path := range []string{"/locks", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=free"} {
 		page.openLive(url + path)
 		page.requireContrast(path)
 	}
@@ -148,12 +148,12 @@ func (b *tab) requireContrast(what string) {
 
 func TestBrowserEscapesUntrustedText(t *testing.T) {
 	t.Parallel()
-	_, page, _, s := openList(t, "")
+	_, page, _, s := openList(t, "/locks")
 	const evil = "\u202e" + `"><img src=x onerror="document.title='evil'"><script>document.title='evil'</script>`
 	s.emit(t, putEntry(evil, evil, 5, recipes.Owner{Program: evil, Label: evil, User: evil, Host: evil}))
 	page.waitFor("document.querySelectorAll('#rows tr').length === 1")
 	require.Equal(t, "0 0", page.eval("document.images.length + ' ' + document.querySelectorAll('tbody script').length"))
-	require.Equal(t, "Objects · lockctl", page.eval("document.title"))
+	require.Equal(t, "Locks · lockctl", page.eval("document.title"))
 	require.Contains(t, page.eval("document.querySelector('#rows').innerText"), `\u202e`)
 	page.click("#rows a")
 	page.waitFor("location.pathname === '/object' && document.querySelectorAll('.queue tbody tr').length === 1")
@@ -164,7 +164,7 @@ func TestBrowserEnforcesContentSecurityPolicy(t *testing.T) {
 	t.Parallel()
 	_, url, _ := startWithLocks(t)
 	page := startBrowser(t).openTab()
-	page.openLive(url)
+	page.openLive(url + "/locks")
 	require.Empty(t, page.consoleErrors())
 	page.eval("document.body.setAttribute('style', 'color: red'), ''")
 	page.eval("(() => { try { document.body.innerHTML = '<b>'; } catch (e) { return String(e); } return ''; })()")

@@ -45,7 +45,7 @@ func sendRaw(t *testing.T, url, request string) net.Conn {
 func TestStalledClientIsDisconnected(t *testing.T) {
 	t.Parallel()
 	url, inFlight := serveManyLocks(t, func(c *Console) { c.stallTimeout = 100 * time.Millisecond })
-	for _, path := range []string{"/?show=all", "/api/objects"} {
+	for _, path := range []string{"/locks?show=all", "/api/objects"} {
 		sendRaw(t, url, "GET "+path+" HTTP/1.1\r\nHost: localhost\r\n\r\n")
 		eventually(t, "the request should arrive", func() bool { return inFlight.Load() > 0 })
 		eventually(t, "the stalled client should be disconnected", func() bool { return inFlight.Load() == 0 })

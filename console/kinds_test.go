@@ -115,7 +115,7 @@ func TestPartitionAndJobPages(t *testing.T) {
 		putValue(driver.SpaceJob, "broken", 15, `7`, appOn("ctl-1")),
 	)
 	awaitLive(t, c)
-	_, page := get(t, url)
+	_, page := get(t, url+"/locks")
 	row := rowCells(t, page, "ingest")
 	require.Equal(t, "partition", row["kind"])
 	require.Equal(t, "1 waiting", row["queue"])
@@ -161,7 +161,7 @@ func rowCells(t *testing.T, page, name string) map[string]string {
 func TestListOfAllKinds(t *testing.T) {
 	t.Parallel()
 	url, _ := startWithAllKinds(t)
-	_, page := get(t, url)
+	_, page := get(t, url+"/locks")
 	for name, want := range map[string]struct{ kind, holder, host, queue string }{
 		"pool":   {"semaphore", "app", "web-1 7", "–"},
 		"main":   {"election", "app 10.0.0.1:80", "ctl-1 7", "1 waiting"},
@@ -210,7 +210,7 @@ func kindLinks(page string) (all []string, current string) {
 func TestListFiltersByKind(t *testing.T) {
 	t.Parallel()
 	url, _ := startWithAllKinds(t)
-	_, page := get(t, url)
+	_, page := get(t, url+"/locks")
 	all, current := kindLinks(page)
 	require.Equal(t, []string{
 		" 13", "lock 4", "mutex 1", "semaphore 1", "election 1", "group 1", "queue 1", "register 1", "counter 1",
@@ -222,20 +222,20 @@ func TestListFiltersByKind(t *testing.T) {
 		"kind=rwmutex": "", "kind=lock&q=ctl-2": "main", "kind=queue&q=taken-1": "mail", "q=double": "phase", "q=mail-1": "mail",
 		"kind=%22%3E%3Cscript%3E": "", "q=order/2": "pay", "q=adm-1": "config",
 	} {
-		_, page := get(t, url+"/?"+query)
+		_, page := get(t, url+"/locks?"+query)
 		require.Equal(t, want, strings.Join(listedNames(page), " "), query)
 		require.NotContains(t, page, `"><script>`)
 	}
-	_, page = get(t, url+"/?kind=rwmutex&q=a&sort=kind")
+	_, page = get(t, url+"/locks?kind=rwmutex&q=a&sort=kind")
 	all, current = kindLinks(page)
 	require.Contains(t, all, "rwmutex 0", "the selected kind is listed even if it has no objects")
 	require.Equal(t, "rwmutex!", current)
-	require.Contains(t, page, `href="/?kind=queue&amp;q=a&amp;sort=kind"`, "links keep the search text and the sort order")
+	require.Contains(t, page, `href="/locks?kind=queue&amp;q=a&amp;sort=kind"`, "links keep the search text and the sort order")
 	require.Contains(t, page, `<input type="hidden" name="kind" value="rwmutex">`)
 	require.Contains(t, page, ">0 of 13 objects<")
-	_, page = get(t, url+"/?sort=kind")
+	_, page = get(t, url+"/locks?sort=kind")
 	require.Equal(t, "frozen boss builds phase main web ready api job pay mail config pool", strings.Join(listedNames(page), " "))
-	_, page = get(t, url+"/?sort=held")
+	_, page = get(t, url+"/locks?sort=held")
 	require.Equal(t, []string{"api", "builds", "config", "frozen", "pay", "phase", "ready"}, listedNames(page)[:7], "stored values tie, and are older than the locks")
 	require.Equal(t, []string{"mail", "web"}, listedNames(page)[11:], "objects without a time come last")
 }
@@ -389,8 +389,8 @@ func TestAllKindsEscapeUntrustedText(t *testing.T) {
 		putValue(driver.SpaceResult, "pay", 96, fmt.Sprintf(`[{"key":%s}]`, quoted), hostile("")),
 		event(driver.Synced))
 	awaitLive(t, c)
-	pages := []string{"/", "/?kind=lock"}
-	_, list := get(t, url)
+	pages := []string{"/locks", "/locks?kind=lock"}
+	_, list := get(t, url+"/locks")
 	for _, m := range regexp.MustCompile(`href="(/object\?[^"]*)"`).FindAllStringSubmatch(list, -1) {
 		pages = append(pages, strings.ReplaceAll(m[1], "&amp;", "&"))
 	}

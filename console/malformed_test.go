@@ -113,7 +113,7 @@ func TestMalformedDataIsDisplayedSafely(t *testing.T) {
 	awaitLive(t, c)
 
 	const broken = "malformed data"
-	_, page := get(t, baseURL+"/?show=all")
+	_, page := get(t, baseURL+"/locks?show=all")
 	require.True(t, utf8.ValidString(page))
 	require.NotContains(t, page, broken)
 	require.Contains(t, rowCells(t, page, "config")["holder"], "20")
@@ -195,7 +195,7 @@ func TestPanicIsConfined(t *testing.T) {
 	url := serve(t, c)
 	awaitLive(t, c)
 	for _, sort := range []string{"", "queue", "holder", "held"} {
-		_, page := get(t, url+"/?sort="+sort)
+		_, page := get(t, url+"/locks?sort="+sort)
 		require.Contains(t, rowCells(t, page, "bad")["holder"], "malformed data")
 		require.Equal(t, "42", rowCells(t, page, "good")["holder"])
 	}

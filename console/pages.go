@@ -4,28 +4,17 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/a-h/templ"
 	"github.com/labstack/echo/v4"
 
-	"github.com/lockctl/lockctl/console/access"
-	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/recipes"
-)
-
-const (
-	itemTimeout     = 10 * time.Second // for reading an item from its backend
-	lastHoldTimeout = 2 * time.Second  // for an optional hint from the history
-	maxErrorClass   = 1000             // bytes; no dead letter has a longer error
 )
 
 // renderer returns the renderer for a request that is answered with a page.
@@ -99,97 +88,19 @@ func findBackend(ec echo.Context, name string) (live.Backend, error) {
 	return b, nil
 }
 
-// parseObjectView returns the object that a request selects, if the user may see it. The kind defaults to lock.
-func parseObjectView(ec echo.Context) (ui.View, error) {
-	b, err := findBackend(ec, ec.FormValue("backend"))
-	if err != nil {
-		return ui.View{}, err
-	}
-	o := recipes.Object{Kind: cmp.Or(recipes.Kind(ec.FormValue("kind")), recipes.KindLock), Name: ec.FormValue("name")}
-	if o.Name == "" || len(o.Name) > live.MaxName || len(o.Kind) > live.MaxKind {
-		return ui.View{}, echo.NewHTTPError(http.StatusNotFound, "An object name must be 1 to 512 bytes long.")
-	}
-	if refusal := principalOf(ec).check(access.See, b.Name, o.Name); refusal != "" {
-		return ui.View{}, echo.NewHTTPError(http.StatusForbidden, "You do not have permission to see this object. "+refusal)
-	}
-	if err := checkKind(o.Kind, func(kind recipes.Kind) bool {
-		return !principalOf(ec).pages.Model.Object(b.Name, recipes.Object{Kind: kind, Name: o.Name}).Object.Gone()
-	}); err != nil {
-		return ui.View{}, err
-	}
-	class := ec.QueryParam("error")
-	return ui.View{Backend: b.Name, Object: o, ShowAll: ec.QueryParam("show") == "all", ErrorClass: class[:min(len(class), maxErrorClass)]}, nil
-}
-
-func (c *Console) objectPage(ec echo.Context) error {
-	v, err := parseObjectView(ec)
-	if err != nil {
-		return err
-	}
-	user := principalOf(ec)
-	opts := ui.ObjectOptions{Query: ec.QueryParams(), Refusal: func(a *action.Action) string {
-		if c.backends[v.Backend].Act == nil || !c.allowsActions() {
-			return "" // the button leads to the equivalent command
+// panelPage returns the handler of a section that consists of the panel with the given name.
+func (c *Console) panelPage(section ui.Section, name string) echo.HandlerFunc {
+	return func(ec echo.Context) error {
+		backend, err := parseBackendFilter(ec)
+		if err != nil {
+			return err
 		}
-		return user.check(a.Permission, v.Backend, v.Object.Name)
-	}}
-	if c.opts.Record != nil {
-		opts.LastHold = func() (last recipes.HoldRecord) {
-			ctx, cancel := context.WithTimeout(ec.Request().Context(), lastHoldTimeout)
-			defer cancel()
-			q := c.objectQuery(v)
-			q.Limit = 1
-			for h, err := range c.historyFor(user).Holds(ctx, q) {
-				if err == nil {
-					last = h.HoldRecord
-				}
-			}
-			return last
-		}
+		return writePage(ec, http.StatusOK, c.renderer(ec).Panel(section, ui.Panel{Name: name, Backend: backend}))
 	}
-	return writePage(ec, http.StatusOK, c.renderer(ec).Object(v, opts))
 }
 
 func (c *Console) problemsPage(ec echo.Context) error {
 	return writePage(ec, http.StatusOK, c.renderer(ec).Problems())
-}
-
-// itemPage reads an item from its backend, because the model contains neither the values nor the output of work.
-func (c *Console) itemPage(ec echo.Context) error {
-	user, backend, name, id := principalOf(ec), ec.QueryParam("backend"), ec.QueryParam("name"), ec.QueryParam("id")
-	b, ok := user.pages.Model.Backend(backend)
-	if !ok || name == "" || len(name) > live.MaxName || id == "" || len(id) > live.MaxName || !user.may(access.See, backend, name) {
-		return echo.NewHTTPError(http.StatusNotFound, "Item not found.")
-	}
-	r := c.renderer(ec)
-	var item recipes.QueuedItem[json.RawMessage]
-	if refusal := user.check(access.SeeValues, b.Name, name); refusal != "" {
-		return writePage(ec, http.StatusOK, r.Item(b.Name, name, id, item, "The item's value and errors are hidden. "+refusal))
-	}
-	ctx, cancel := context.WithTimeout(ec.Request().Context(), itemTimeout)
-	defer cancel()
-	var watcher Watcher
-	var err error
-	if !b.Leases { // a LateWatcher may stay with its lease client
-		if watcher, err = awaitClient(ctx, c.backends[b.Name].Client); err != nil {
-			return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: the console has not connected to its backend yet.")
-		}
-	}
-	client, ok := watcher.(*recipes.Client)
-	if !ok {
-		return writePage(ec, http.StatusOK, r.Item(b.Name, name, id, item, "The console cannot read individual items from this backend."))
-	}
-	q, err := recipes.NewQueue[json.RawMessage](client, name, nil)
-	if err != nil {
-		return echo.NewHTTPError(http.StatusNotFound, "Item not found.")
-	}
-	switch item, err = q.Item(ctx, id); {
-	case errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrInvalid):
-		return echo.NewHTTPError(http.StatusNotFound, "This item is no longer in the queue. It was completed or removed.")
-	case err != nil:
-		return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: "+human.Escape(err.Error(), 300))
-	}
-	return writePage(ec, http.StatusOK, r.Item(b.Name, name, id, item, ""))
 }
 
 func (c *Console) asset(ec echo.Context) error {

@@ -55,11 +55,11 @@ func listedNames(page string) []string {
 func TestListPage(t *testing.T) {
 	t.Parallel()
 	_, url, _ := startWithLocks(t)
-	response, page := get(t, url+"/")
+	response, page := get(t, url+"/locks")
 	require.Equal(t, http.StatusOK, response.code)
 	require.Equal(t, []string{"billing/charge", "deploy/prod", "jobs/daily", "legacy"}, listedNames(page))
 	for _, want := range []string{
-		"<title>Objects · Locks of &lt;us&gt;</title>", "lockctl v9", "read-only", "<noscript>", "Reload the page",
+		"<title>Locks · Locks of &lt;us&gt;</title>", "lockctl v9", "read-only", "<noscript>", "Reload the page",
 		`href="/object?backend=etcd&amp;kind=mutex&amp;name=jobs/daily"`, "report", "nightly", "ann", "web-1", "another program", "10.0.0.9",
 		`data-depth="1"`, ">4 objects<", `aria-sort="ascending"`,
 	} {
@@ -74,10 +74,10 @@ func TestListPageFiltersWithoutScript(t *testing.T) {
 		"jobs": {"jobs/daily"}, "WEB-2": {"jobs/daily"}, "zookeeper": {"deploy/prod", "legacy"},
 		"ann+nightly": {"jobs/daily"}, "ann+charge": nil, "session-3": {"billing/charge"}, "%20": {"billing/charge", "deploy/prod", "jobs/daily", "legacy"},
 	} {
-		_, page := get(t, url+"/?q="+query)
+		_, page := get(t, url+"/locks?q="+query)
 		require.Equal(t, want, listedNames(page), query)
 	}
-	_, page := get(t, url+"/?q=%22%3E%3Cscript%3E")
+	_, page := get(t, url+"/locks?q=%22%3E%3Cscript%3E")
 	require.NotContains(t, page, `"><script>`)
 	require.Contains(t, page, ">0 of 4 objects<")
 	require.Regexp(t, `<p class="empty" id="nomatch">`, page)
@@ -94,12 +94,12 @@ func TestListPageSortsWithoutScript(t *testing.T) {
 		"-queue":  "billing/charge deploy/prod legacy jobs/daily",
 		"nothing": "billing/charge deploy/prod jobs/daily legacy",
 	} {
-		_, page := get(t, url+"/?sort="+sort)
+		_, page := get(t, url+"/locks?sort="+sort)
 		require.Equal(t, want, strings.Join(listedNames(page), " "), sort)
 	}
-	_, page := get(t, url+"/?sort=held&q=o")
+	_, page := get(t, url+"/locks?sort=held&q=o")
 	require.Equal(t, "deploy/prod", listedNames(page)[0])
-	require.Regexp(t, `class="c-held num" aria-sort="descending"><a class="sort" href="/\?q=o&amp;sort=-held"`, page)
+	require.Regexp(t, `class="c-held num" aria-sort="descending"><a class="sort" href="/locks\?q=o&amp;sort=-held"`, page)
 	require.Contains(t, page, `<input type="hidden" name="sort" value="held">`)
 }
 
@@ -118,24 +118,24 @@ func TestListFiltersByBackend(t *testing.T) {
 	z.load(t, putValue(driver.SpaceBarrier, "frozen", 33, "{}", program("p")))
 	awaitLive(t, c)
 
-	_, page := get(t, url)
-	require.Contains(t, page, `<a href="/?cluster=etcd+b" data-cluster="etcd b" aria-current="false">`)
+	_, page := get(t, url+"/locks")
+	require.Contains(t, page, `<a href="/locks?cluster=etcd+b" data-cluster="etcd b" aria-current="false">`)
 	require.Contains(t, page, ">4 objects<")
 	for cluster, want := range map[string]string{"prod": "jobs/daily", "etcd+10.0.0.1:2379": "jobs/daily", "etcd+b": "jobs/daily jobs/nightly", "zk": "frozen"} {
-		_, page = get(t, url+"/?sort=kind&cluster="+cluster)
+		_, page = get(t, url+"/locks?sort=kind&cluster="+cluster)
 		require.Equal(t, want, strings.Join(listedNames(page), " "), cluster)
 		n := len(listedNames(page))
 		require.Contains(t, page, fmt.Sprintf(">%d object", n))
 		all, _ := kindLinks(page)
 		require.Equal(t, fmt.Sprint(" ", n), all[0])
-		require.Contains(t, page, `<a href="/?sort=kind" data-cluster="" aria-current="false">`)
+		require.Contains(t, page, `<a href="/locks?sort=kind" data-cluster="" aria-current="false">`)
 		require.Contains(t, page, `class="list single"`)
 	}
-	_, page = get(t, url+"/?cluster=prod&q=x")
+	_, page = get(t, url+"/locks?cluster=prod&q=x")
 	require.Contains(t, textOf(page), "Locks held 1 Lock waiters 1")
 	require.Contains(t, page, `<input type="hidden" name="cluster" value="prod">`)
-	require.Contains(t, page, `href="/?cluster=prod&amp;kind=mutex&amp;q=x"`)
-	response, page := get(t, url+"/?cluster=nope")
+	require.Contains(t, page, `href="/locks?cluster=prod&amp;kind=mutex&amp;q=x"`)
+	response, page := get(t, url+"/locks?cluster=nope")
 	require.Equal(t, http.StatusNotFound, response.code)
 	require.Contains(t, page, "Backend “nope” not found.")
 	_, page = get(t, url+"/api/objects?cluster=zk")
@@ -143,9 +143,9 @@ func TestListFiltersByBackend(t *testing.T) {
 	require.NotContains(t, page, "jobs/")
 
 	// An object's page accepts the backend's former name, and links back to the filtered list.
-	from := http.Header{"Referer": {url + "/?cluster=prod&kind=mutex&q=da&sort=held"}}
+	from := http.Header{"Referer": {url + "/locks?cluster=prod&kind=mutex&q=da&sort=held"}}
 	_, page = fetch(t, http.MethodGet, url+"/object?backend=etcd+10.0.0.1:2379&kind=mutex&name=jobs/daily", from)
-	require.Contains(t, page, `<a href="/?cluster=prod&amp;kind=mutex&amp;q=da&amp;sort=held" id="up">`)
+	require.Contains(t, page, `<a href="/locks?cluster=prod&amp;kind=mutex&amp;q=da&amp;sort=held" id="up">`)
 	require.Contains(t, page, "<bdi>prod</bdi>")
 	require.Contains(t, page, ">holder</span>")
 	for _, name := range []string{"prod", "etcd 10.0.0.1:2379", "etcd://a:2379"} {
@@ -169,14 +169,14 @@ func startWithManyLocks(t *testing.T) (string, *fakeStore) {
 func TestListPageIsTruncated(t *testing.T) {
 	t.Parallel()
 	url, _ := startWithManyLocks(t)
-	_, page := get(t, url)
+	_, page := get(t, url+"/locks")
 	require.Len(t, listedNames(page), maxListed)
 	require.Contains(t, page, ">310 objects<")
 	require.Contains(t, page, "Showing the first 100 of 310 objects.")
-	_, page = get(t, url+findAttr(t, page, `<a href="(/\?[^"]*show=all[^"]*)"`))
+	_, page = get(t, url+findAttr(t, page, `<a href="(/locks\?[^"]*show=all[^"]*)"`))
 	require.Len(t, listedNames(page), 310)
 	require.NotContains(t, page, "Showing the first")
-	_, page = get(t, url+"/?q=lock-305")
+	_, page = get(t, url+"/locks?q=lock-305")
 	require.Equal(t, []string{"lock-305"}, listedNames(page))
 }
 
@@ -211,7 +211,7 @@ func TestSharedHolders(t *testing.T) {
 	s.emit(t, putEntry("index", "build-1", 4, recipes.Owner{Program: "rebuild", Host: "build-1"}))
 	s.emit(t, event(driver.Synced))
 	awaitLive(t, c)
-	_, page := get(t, url+"/")
+	_, page := get(t, url+"/locks")
 	require.Contains(t, page, "and 2 other holders")
 	_, page = get(t, url+"/lock?backend=etcd&name=index")
 	require.Equal(t, 3, strings.Count(page, ">holder</span>"))
@@ -234,7 +234,7 @@ func TestLockPageOfALongQueue(t *testing.T) {
 	f := subscribe(t, url, findAttr(t, page, `data-view="([^"]*)"`))
 	f.next()
 	require.Contains(t, f.parts["object"], "node-249.")
-	_, page = get(t, url+"/?q=node-249.")
+	_, page = get(t, url+"/locks?q=node-249.")
 	require.Equal(t, []string{"hot"}, listedNames(page), "the filter matches waiters beyond the row limit")
 }
 
@@ -283,7 +283,7 @@ func TestErrorPages(t *testing.T) {
 		require.Equal(t, http.StatusNotFound, response.code, path)
 		require.Contains(t, page, want, path)
 		require.Contains(t, page, "All objects")
-		require.NotContains(t, page, "<script", "error pages have no live updates")
+		require.NotContains(t, page, "console.js", "error pages have no live updates")
 	}
 	response, _ := fetch(t, http.MethodPost, url+"/", nil)
 	require.Equal(t, http.StatusMethodNotAllowed, response.code)
@@ -318,7 +318,7 @@ func TestPagesSetSecurityHeaders(t *testing.T) {
 	_, url, _ := startWithLocks(t)
 	inline := regexp.MustCompile(`(?i)<style|\sstyle=|\son[a-z]+=|<script[^>]*>[^<]|javascript:`)
 	seen := map[string]bool{}
-	for _, path := range []string{"/", "/?q=x", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=free", "/nothing"} {
+	for _, path := range []string{"/", "/locks?q=x", "/lock?backend=etcd&name=jobs/daily", "/lock?backend=etcd&name=free", "/nothing"} {
 		response, page := get(t, url+path)
 		policy := response.header.Get("Content-Security-Policy")
 		nonce := regexp.MustCompile(`script-src 'nonce-([A-Z0-9]{26})'`).FindStringSubmatch(policy)
@@ -340,9 +340,9 @@ func TestPagesSetSecurityHeaders(t *testing.T) {
 func TestAssetsAreCacheable(t *testing.T) {
 	t.Parallel()
 	_, url, _ := startWithLocks(t)
-	_, page := get(t, url)
+	_, page := get(t, url+"/locks")
 	files := regexp.MustCompile(`(?:href|src)="(/assets/[^"]+)"`).FindAllStringSubmatch(page, -1)
-	require.Len(t, files, 4)
+	require.Len(t, files, 5)
 	for _, file := range files {
 		response, body := get(t, url+file[1])
 		require.Equal(t, http.StatusOK, response.code)
@@ -394,7 +394,7 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	s.load(t, hostile, foreign)
 	awaitLive(t, c)
 
-	_, list := get(t, url)
+	_, list := get(t, url+"/locks")
 	response, detail := get(t, url+findAttr(t, list, `href="(/object\?backend=etcd&amp;kind=mutex&amp;name=evil[^"]*)"`))
 	require.Equal(t, http.StatusOK, response.code)
 	require.Contains(t, detail, ">holder</span>", "the link preserves the lock's name")
@@ -422,15 +422,15 @@ func TestEmptyListReflectsBackendState(t *testing.T) {
 	t.Parallel()
 	s := newFakeStore("etcd")
 	c, url := startConsole(t, nil, s)
-	_, page := get(t, url)
+	_, page := get(t, url+"/locks")
 	require.Contains(t, page, "is connecting. Its objects have not been loaded yet.")
 	require.Contains(t, page, "No objects to show yet.")
 	s.load(t)
 	awaitLive(t, c)
-	_, page = get(t, url)
+	_, page = get(t, url+"/locks")
 	require.Contains(t, page, "lockctl hold NAME -- CMD")
 	s.emit(t, connectionLost("connection refused"))
-	eventually(t, "the outage should be reported", func() bool { _, page = get(t, url); return strings.Contains(page, "is unreachable") })
+	eventually(t, "the outage should be reported", func() bool { _, page = get(t, url+"/locks"); return strings.Contains(page, "is unreachable") })
 	require.Contains(t, page, "connection refused")
 	require.Contains(t, page, "No objects to show yet.")
 }
@@ -441,7 +441,7 @@ func TestListShowsRejectedCredentials(t *testing.T) {
 	c, url := startConsole(t, nil, s)
 	s.emit(t, driver.Event{Err: driver.ErrDenied})
 	eventually(t, "the backend should be marked as lost", func() bool { return c.model.Backends()[0].State == live.StateLost })
-	_, page := get(t, url)
+	_, page := get(t, url+"/locks")
 	require.Contains(t, page, "access denied")
 }
 
@@ -497,14 +497,14 @@ func TestMalformedQueryParameters(t *testing.T) {
 	for query, want := range map[string]int{
 		"caf%E9": 1, `caf\xe9`: 1, long: 1, "caf%09%0D%0A%20": 1, "%FF": 0, "%00": 0, "%E2%80%AE": 0, strings.Repeat("%F0%9F%98%80", 5000): 0,
 	} {
-		response, page := get(t, url+"/?q="+query)
+		response, page := get(t, url+"/locks?q="+query)
 		require.Equal(t, http.StatusOK, response.code)
 		require.Len(t, listedNames(page), want, "%.20s", query)
 		require.True(t, utf8.ValidString(page))
 	}
 	strange := []string{"%FF", "%00", "%E2%80%AE", "%22%3E%3Cscript%3E", strings.Repeat("x", 50_000)}
 	for _, value := range strange {
-		for _, address := range []string{"/?sort=", "/?kind=", "/?show=", "/api/objects?kind=", "/object?kind=mutex&name=x&backend=", "/object?backend=etcd&name=", "/object?backend=etcd&name=x&kind="} {
+		for _, address := range []string{"/locks?sort=", "/locks?kind=", "/locks?show=", "/api/objects?kind=", "/object?kind=mutex&name=x&backend=", "/object?backend=etcd&name=", "/object?backend=etcd&name=x&kind="} {
 			response, page := get(t, url+address+value)
 			require.Contains(t, []int{http.StatusOK, http.StatusBadRequest, http.StatusNotFound}, response.code, address)
 			require.True(t, utf8.ValidString(page), address)

@@ -45,12 +45,13 @@ var (
 
 	listParams = paramSpec{single: []string{"q", "cluster", "backend"}, repeatable: []string{"kind"}}.
 			mistaking("q", "name", "prefix", "search", "query", "filter").mistaking("kind", "type")
+	backendParams     = paramSpec{single: []string{"backend", "cluster"}} // see parseBackendFilter
 	objectParams      = paramSpec{single: []string{"backend", "kind", "name", "error"}}.mistaking("kind", "type")
 	acknowledgeParams = paramSpec{single: []string{"do", "reason", "for", "hours"}, repeatable: []string{"id"}}.mistaking("for", expiryNames...)
 
 	// queryParams holds the specs of GET routes by path. parseHistoryQuery also refuses all unknown parameters.
 	queryParams = map[string]paramSpec{
-		"/": listParams, apiPath + "objects": listParams, apiPath + "locks": listParams,
+		"/": listParams, "/locks": listParams, apiPath + "objects": listParams, apiPath + "locks": listParams,
 		"/object": objectParams, "/lock": objectParams,
 		"/item":        {single: []string{"backend", "name", "id"}},
 		"/acknowledge": {repeatable: []string{"id"}},
@@ -122,11 +123,7 @@ func (s paramSpec) checkEncoding(query string) error {
 }
 
 // checkQuery wraps the handler of a GET route, so that it refuses a query that it would misread.
-func checkQuery(path string, next echo.HandlerFunc) echo.HandlerFunc {
-	spec, ok := queryParams[path]
-	if !ok {
-		return next
-	}
+func checkQuery(spec paramSpec, next echo.HandlerFunc) echo.HandlerFunc {
 	return func(ec echo.Context) error {
 		if err := spec.checkEncoding(ec.QueryString()); err != nil {
 			return err

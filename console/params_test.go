@@ -38,7 +38,7 @@ func TestListFiltersApplyOrAreRefused(t *testing.T) {
 			names = append(names, o.Name)
 		}
 		require.Equal(t, want, names, query)
-		_, page := get(t, s.url+"/?"+query)
+		_, page := get(t, s.url+"/locks?"+query)
 		require.ElementsMatch(t, want, listedNames(page), query)
 	}
 	require.Len(t, *getJSON[Snapshot](t, s.url+"/api/locks?kind=mutex", nil).Locks, 1)
@@ -61,7 +61,7 @@ func TestListFiltersApplyOrAreRefused(t *testing.T) {
 		"/api/history?name=a&since=2027-01-01;limit=1":     "%3B",
 		"/api/history?name=a&name=b":                       "several values",
 		"/api/stats?prefix=a%":                             "%25",
-		"/?q=%zz":                                          "%25",
+		"/locks?q=%zz":                                     "%25",
 		"/object?backend=mem&name=mails&kind=Queue":        "use “queue”",
 		"/history?backend=mem&name=deploy&from=2026-12-01": "Use “since”",
 	} {

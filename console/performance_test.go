@@ -74,7 +74,7 @@ func TestPageAllocationsAreBounded(t *testing.T) { //nolint:paralleltest // meas
 	} {
 		t.Run(test.name, func(t *testing.T) { //nolint:paralleltest // as above
 			c, _, _ := startSynced(t, nil, test.events...)
-			bytes, page := measureAllocs(t, c, "/")
+			bytes, page := measureAllocs(t, c, "/locks")
 			require.Contains(t, page, `data-name="`+test.name+`"`)
 			require.Less(t, bytes, uint64(1<<20))
 			bytes, page = measureAllocs(t, c, fmt.Sprintf("/object?backend=etcd&kind=%s&name=%s", test.kind, url.QueryEscape(test.name)))

@@ -148,7 +148,7 @@ func TestStreamClosesWhenRightsChange(t *testing.T) {
 	require.NoError(t, c.SetAccess(policy))
 	waitForClose(t, narrowed)
 	waitForClose(t, removed)
-	_, page := fetch(t, http.MethodGet, url+"/", userHeader("eve", "auditors"))
+	_, page := fetch(t, http.MethodGet, url+"/locks", userHeader("eve", "auditors"))
 	require.Equal(t, []string{"jobs/daily"}, listedNames(page))
 	response, _ := fetch(t, http.MethodGet, url+"/", userHeader("bob", "billing"))
 	require.Equal(t, http.StatusForbidden, response.code)

@@ -263,7 +263,13 @@ func perObject(path string) func(crawler) string {
 }
 
 var probes = map[string]probe{
-	"GET /": {getPath("/?show=all"), "job failure register leader key foreign"},
+	"GET /":      {getPath("/?show=all"), "job failure register leader key foreign"},
+	"GET /locks": {getPath("/locks?show=all"), "job failure register leader key foreign"},
+
+	"GET /jobs": {getPath("/jobs"), ""},
+
+	"GET /queues": {getPath("/queues"), ""},
+
 	"GET /object": {func(c crawler) string {
 		return perObject("/object")(c) + c.get("/object?backend=prod&kind=limiter&name=api/s")
 	}, "job failure register leader key member"},
@@ -389,7 +395,7 @@ func checkFilters(t *testing.T, d *deployment) {
 	volatile := regexp.MustCompile(`nonce="[^"]*"|[0-9]+`)
 	confirmed := map[string]bool{}
 	for _, request := range []string{
-		"/?q=%s", "/api/objects?q=%s", "/api/locks?q=%s", "view=rows&count=100&q=%s", "/api/problems?prefix=api/%s",
+		"/locks?q=%s", "/api/objects?q=%s", "/api/locks?q=%s", "view=rows&count=100&q=%s", "/api/problems?prefix=api/%s",
 		"/api/history?acts=true&prefix=api/%s", "/api/history?acts=true&name=api/%s", "/api/stats?prefix=api/%s",
 		"/object?backend=prod&kind=limiter&name=api/%s", "/history?backend=prod&kind=limiter&name=api/%s",
 		"/act?do=limit&backend=prod&kind=limiter&name=api/%s", "/object?backend=prod&kind=queue&name=mails&error=%s:+secret-output",

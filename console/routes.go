@@ -3,6 +3,7 @@ package console
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -36,6 +37,13 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.router.ServeHTTP(dw, r)
 }
 
+// A route is a page or another resource of a section, for GET and HEAD requests.
+type route struct {
+	path    string
+	params  paramSpec
+	handler echo.HandlerFunc
+}
+
 func (c *Console) routes() *echo.Echo {
 	e := echo.New()
 	e.HTTPErrorHandler = c.handleError
@@ -45,28 +53,32 @@ func (c *Console) routes() *echo.Echo {
 		MinLength: stream.MinCompressed,
 	}))
 	if c.opts.BasePath != "" {
-		e.GET(c.opts.BasePath, func(ec echo.Context) error { return ec.Redirect(http.StatusMovedPermanently, c.site().List()) })
+		e.GET(c.opts.BasePath, func(ec echo.Context) error { return ec.Redirect(http.StatusMovedPermanently, c.site().Home()) })
 	}
 	for path, handler := range map[string]echo.HandlerFunc{
-		"/":                    c.listPage,
-		"/object":              c.objectPage,
-		"/lock":                c.objectPage,
-		"/history":             c.historyPage,
-		"/item":                c.itemPage,
-		"/problems":            c.problemsPage,
-		"/acknowledge":         c.acknowledgePage,
-		apiPath + "locks":      c.apiLocks,
-		apiPath + "objects":    c.apiObjects,
-		apiPath + "problems":   requireVisiblePrefix(c.apiProblems),
-		apiPath + "history":    c.apiHistory,
-		apiPath + "stats":      c.apiStats,
-		ui.DiagnosePath:        c.diagnose,
-		healthPath:             c.health,
-		readyPath:              c.ready,
-		metricsPath:            requireSeeAll(c.metrics()),
-		ui.AssetPath + ":name": c.asset,
+		"/":                     c.listPage,
+		string(ui.SectionLocks): c.listPage,
+		"/object":               c.objectPage,
+		"/lock":                 c.objectPage,
+		"/history":              c.historyPage,
+		"/item":                 c.itemPage,
+		"/problems":             c.problemsPage,
+		"/acknowledge":          c.acknowledgePage,
+		apiPath + "locks":       c.apiLocks,
+		apiPath + "objects":     c.apiObjects,
+		apiPath + "problems":    requireVisiblePrefix(c.apiProblems),
+		apiPath + "history":     c.apiHistory,
+		apiPath + "stats":       c.apiStats,
+		ui.DiagnosePath:         c.diagnose,
+		healthPath:              c.health,
+		readyPath:               c.ready,
+		metricsPath:             requireSeeAll(c.metrics()),
+		ui.AssetPath + ":name":  c.asset,
 	} {
-		g.Match([]string{http.MethodGet, http.MethodHead}, path, checkQuery(path, handler))
+		g.Match([]string{http.MethodGet, http.MethodHead}, path, checkQuery(queryParams[path], handler))
+	}
+	for _, r := range slices.Concat(c.jobRoutes(), c.queueRoutes(), c.contentionRoutes(), c.auditRoutes()) {
+		g.Match([]string{http.MethodGet, http.MethodHead}, r.path, checkQuery(r.params, r.handler))
 	}
 	g.GET(ui.SocketPath, c.socket)
 	g.GET(ui.ActionPath, c.actionPage)

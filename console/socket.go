@@ -27,10 +27,16 @@ func (c *Console) socket(ec echo.Context) error {
 		revision, _ = strconv.ParseUint(query.Get("revision"), 10, 64)
 	}
 	var client stream.Client
-	switch name := query.Get("view"); name {
-	case "rows":
+	switch name := query.Get("view"); {
+	case ui.IsPanel(name):
+		backend, err := parseBackendFilter(ec)
+		if err != nil {
+			return err
+		}
+		client.Feed = stream.NewPanelFeed(user.pages, ui.Panel{Name: name, Backend: backend, Host: query.Get("host")})
+	case name == "rows":
 		client.Feed = stream.NewWindowFeed(user.pages, stream.ParseQuery(query))
-	case "object":
+	case name == "object":
 		v, err := parseObjectView(ec)
 		if err != nil {
 			return err

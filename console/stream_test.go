@@ -142,7 +142,7 @@ func TestStreamFromSnapshotToChanges(t *testing.T) {
 		require.Contains(t, f.parts["summary"], `Lock waiters</dt><dd class="num">1<`)
 	}
 	require.Equal(t, first.rows[key], second.rows[key])
-	_, page := get(t, url)
+	_, page := get(t, url+"/locks")
 	require.Contains(t, page, first.rows[key], "the page and the stream render the same row")
 
 	s.emit(t, deleteEntry("jobs/daily", "a"))

@@ -5,7 +5,7 @@
 #     Prometheus, Alertmanager, Node.js, Python, mmdebstrap, docker-compose (without a container engine), and
 #     the other lock clients that the tests compare with. This step requires root. For other users, the script only
 #     lists the missing packages.
-#   - dynalite, a DynamoDB emulator, from npm into the user's cache directory.
+#   - dynalite, a DynamoDB emulator, and axe-core, an accessibility checker, from npm into the user's cache directory.
 #   - The Kubernetes API server and oauth2-proxy. See kubernetes.sh and oauth2-proxy.sh.
 set -eu
 
@@ -64,23 +64,21 @@ debian() {
 	apt-get install -y -qq --no-install-recommends $missing >/dev/null
 }
 
-dynalite=4.0.0
-npm_dir="${XDG_CACHE_HOME:-$HOME/.cache}/lockctl/npm" # where internal/testing/dynaserver finds dynalite
+npm_dir="${XDG_CACHE_HOME:-$HOME/.cache}/lockctl/npm" # where the tests find these packages
 
-has_dynalite() { grep -q "\"version\": \"$dynalite\"" "$npm_dir/node_modules/dynalite/package.json"; }
-
-npm_packages() {
-	! has_dynalite 2>/dev/null || return 0
+npm_package() { # npm_package NAME VERSION
+	! grep -qs "\"version\": \"$2\"" "$npm_dir/node_modules/$1/package.json" || return 0
 	if ! command -v npm >/dev/null; then
-		echo "cannot install dynalite without npm, so the tests that need it will be skipped" >&2
+		echo "cannot install $1 without npm, so the tests that need it will be skipped" >&2
 		return 0
 	fi
-	echo "installing: dynalite $dynalite" >&2
+	echo "installing: $1 $2" >&2
 	mkdir -p "$npm_dir"
-	npm install --prefix "$npm_dir" --no-audit --no-fund --loglevel error "dynalite@$dynalite" >/dev/null
+	npm install --prefix "$npm_dir" --save-exact --no-audit --no-fund --loglevel error "$1@$2" >/dev/null
 }
 
 debian
-npm_packages
+npm_package dynalite 4.0.0
+npm_package axe-core 4.14.1
 "$(dirname "$0")/kubernetes.sh" quick
 "$(dirname "$0")/oauth2-proxy.sh" quick

@@ -58,6 +58,33 @@ func (f *viewFeed) Next() (*Update, ui.Signals) {
 	return u, c.Signals
 }
 
+// A panelFeed follows a panel.
+type panelFeed struct {
+	cursor
+	panel ui.Panel
+	parts []*ui.Part // what the client has
+}
+
+// NewPanelFeed returns a feed that starts with all parts of a panel's page.
+func NewPanelFeed(pages *ui.Pages, panel ui.Panel) Feed {
+	return &panelFeed{cursor: cursor{pages: pages}, panel: panel}
+}
+
+// Next implements [Feed].
+func (f *panelFeed) Next() (*Update, ui.Signals) {
+	c := f.pages.Panel(f.panel, false)
+	u := &Update{header: header{Type: "changes", Revision: c.Revision}}
+	for _, part := range c.Parts {
+		if !slices.ContainsFunc(f.parts, part.Equal) { // most changes to the model don't affect a given panel
+			u.parts = append(u.parts, part)
+		}
+	}
+	if f.at, f.parts = c.Revision, c.Parts; u.parts == nil {
+		return nil, c.Signals
+	}
+	return u, c.Signals
+}
+
 // A Query is a client's request for a window of the list. A page sends one whenever the user scrolls or filters.
 type Query struct {
 	Number  int    `json:"number"` // repeated in the answer

@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-//go:embed assets/console.css assets/console.js assets/history.js assets/markup.js assets/icon.svg
+//go:embed assets
 var assetFiles embed.FS
 
 // Assets holds the static files. Each is served under a name that contains a hash of its content, so that browsers can
@@ -36,30 +36,55 @@ func (a *Assets) Lookup(hashed string) (Asset, bool) {
 	return file, ok
 }
 
+// stylesheet is the name of the file that contains the design tokens. It is served together with all other stylesheets.
+const stylesheet = "console.css"
+
+var contentTypes = map[string]string{
+	".css": "text/css; charset=utf-8",
+	".js":  "text/javascript; charset=utf-8",
+	".svg": "image/svg+xml",
+}
+
 // LoadAssets reads the embedded files.
 func LoadAssets() (*Assets, error) {
-	types := map[string]string{
-		"console.css": "text/css; charset=utf-8",
-		"console.js":  "text/javascript; charset=utf-8",
-		"history.js":  "text/javascript; charset=utf-8",
-		"markup.js":   "text/javascript; charset=utf-8",
-		"icon.svg":    "image/svg+xml",
+	contents, err := readAssets()
+	if err != nil {
+		return nil, err
 	}
 	a := &Assets{names: map[string]string{}, files: map[string]Asset{}}
 	all := sha256.New()
-	for _, name := range slices.Sorted(maps.Keys(types)) {
-		data, err := assetFiles.ReadFile("assets/" + name)
-		if err != nil {
-			return nil, err
-		}
+	for _, name := range slices.Sorted(maps.Keys(contents)) {
+		data, ext := contents[name], path.Ext(name)
 		all.Write(data)
 		sum := sha256.Sum256(data)
 		hash := hex.EncodeToString(sum[:6])
-		ext := path.Ext(name)
 		hashed := strings.TrimSuffix(name, ext) + "." + hash + ext
 		a.names[name] = hashed
-		a.files[hashed] = Asset{ContentType: types[name], ETag: `"` + hash + `"`, Data: data}
+		a.files[hashed] = Asset{ContentType: contentTypes[ext], ETag: `"` + hash + `"`, Data: data}
 	}
 	a.Version = hex.EncodeToString(all.Sum(nil)[:6])
 	return a, nil
+}
+
+// readAssets returns the content of the files by name, with all stylesheets combined into one.
+func readAssets() (map[string][]byte, error) {
+	entries, err := assetFiles.ReadDir("assets")
+	if err != nil {
+		return nil, err
+	}
+	contents := map[string][]byte{}
+	var styles []byte
+	for _, entry := range entries {
+		data, err := assetFiles.ReadFile("assets/" + entry.Name())
+		if err != nil {
+			return nil, err
+		}
+		if name := entry.Name(); name != stylesheet && path.Ext(name) == ".css" {
+			styles = append(styles, data...)
+		} else {
+			contents[name] = data
+		}
+	}
+	contents[stylesheet] = append(contents[stylesheet], styles...)
+	return contents, nil
 }

@@ -11,14 +11,12 @@
 package ui
 
 import (
-	"context"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/console/internal/alerts"
 	"github.com/lockctl/lockctl/console/internal/live"
-	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -42,6 +40,8 @@ type Pages struct {
 	Model *live.Model
 	// SummaryInterval is the minimum time between updates to the summary and the problems on open list pages.
 	SummaryInterval time.Duration
+	// PanelInterval is the minimum time between updates to a [Panel].
+	PanelInterval time.Duration
 
 	config Config
 	rows   rowCache
@@ -51,7 +51,9 @@ type Pages struct {
 	summaries summaries  // as of summaryAt
 	summaryAt uint64     // the model's ObjectsRevision
 	throttled *throttledSummaries
+	fleet     *fleetState
 	problems  problemState
+	badges    map[string]badge // by backend
 }
 
 // NewPages returns the pages of a model.
@@ -63,7 +65,7 @@ func NewPages(model *live.Model, config Config) *Pages {
 	if config.MayAcknowledge == nil {
 		config.MayAcknowledge = all
 	}
-	return &Pages{Model: model, SummaryInterval: 500 * time.Millisecond, config: config}
+	return &Pages{Model: model, SummaryInterval: 500 * time.Millisecond, PanelInterval: time.Second, config: config, badges: map[string]badge{}}
 }
 
 // MaySee reports whether the users of p may see a problem.
@@ -149,7 +151,7 @@ func (p *Pages) Since(v View, revision uint64) (c Content) {
 func (p *Pages) Window(w *live.Window) (c Content, v live.Viewport) {
 	p.read(func(tx live.Tx) {
 		if p.throttled == nil || p.throttled.isDue() {
-			p.throttled = p.newThrottledSummaries(tx)
+			p.throttled = &throttledSummaries{summaries{}, p.newThrottle(tx, p.SummaryInterval)}
 		}
 		key := summaryKey{w.Filter().Backend, w.Filter().Kind}
 		summary := p.throttled.get(key, func() []*Part { return p.listParts(tx, key) })
@@ -223,41 +225,8 @@ func (s summaries) get(key summaryKey, create func() []*Part) []*Part {
 	return s[key]
 }
 
-// throttledSummaries holds the summaries that open list pages receive. Nearly every change affects them, so updating
-// them each time would wake all browsers for every change.
+// throttledSummaries holds the summaries that open list pages receive.
 type throttledSummaries struct {
 	summaries
-	outdated  Signals
-	notBefore time.Time
-	expired   chan struct{} // closed when isDue becomes true
-}
-
-func (p *Pages) newThrottledSummaries(tx live.Tx) *throttledSummaries {
-	t := &throttledSummaries{
-		summaries: summaries{}, outdated: Signals{tx.Changed, p.problems.result.Replaced()},
-		notBefore: time.Now().Add(p.SummaryInterval), expired: make(chan struct{}),
-	}
-	go func(ctx context.Context) {
-		select {
-		case <-t.outdated.Model:
-		case <-t.outdated.Parts:
-		case <-ctx.Done():
-			return
-		}
-		if retry.Sleep(ctx, time.Until(t.notBefore)) == nil {
-			close(t.expired)
-		}
-	}(p.Model.Context())
-	return t
-}
-
-// isDue reports whether the summaries are both outdated and old enough to be replaced.
-func (t *throttledSummaries) isDue() bool {
-	select {
-	case <-t.outdated.Model:
-	case <-t.outdated.Parts:
-	default:
-		return false
-	}
-	return !time.Now().Before(t.notBefore)
+	*throttle
 }

@@ -20,14 +20,12 @@ const (
 	maxTopProblems = 5    // groups above the rows of the list page
 	maxProblems    = 1000 // groups on the problems page
 	enoughHolds    = 5    // completed holds that are needed to report a typical duration
-
-	// MaxReason is the maximum length of an acknowledgement's reason, in characters.
-	MaxReason = 200
 )
 
 // problemState is an evaluator's result as the users of a [Pages] may see it.
 type problemState struct {
 	result               *alerts.Result
+	groups               []alerts.Group
 	active, acknowledged []alerts.Group
 	top, all             problemList // for the list page and the problems page
 }
@@ -50,6 +48,9 @@ func (p *Pages) syncProblems() {
 		result: result, top: problemList{id: "needs", limit: maxTopProblems}, all: problemList{id: "problems", limit: maxProblems},
 	}
 	for _, g := range result.Groups {
+		if p.MaySee(g.Problems[0]) {
+			p.problems.groups = append(p.problems.groups, g)
+		}
 		switch {
 		case !p.MaySee(g.Problems[0]):
 		case g.Acknowledged():
@@ -92,31 +93,6 @@ func firstGroups(tx live.Tx, all []alerts.Group, limit int) (groups []alerts.Gro
 // Problems returns the page of all problems.
 func (r Renderer) Problems() templ.Component {
 	return problemsPage(r.livePage("Problems", View{Problems: true}, "view=problems"))
-}
-
-// An AcknowledgeForm is the state of the form that acknowledges problems.
-type AcknowledgeForm struct {
-	Problems []problems.Problem // never empty
-	Reason   string
-	Refusal  string // why the user may not submit the form, or ""
-	Error    string // why the submitted form was rejected, or ""
-}
-
-type acknowledgeModel struct {
-	pageModel
-	AcknowledgeForm
-	Group problemView
-}
-
-// Acknowledge returns the page with an acknowledgement form.
-func (r Renderer) Acknowledge(form AcknowledgeForm) templ.Component {
-	groups := r.Pages.config.Alerts.Group(form.Problems)
-	g := groups[max(0, slices.IndexFunc(groups, func(g alerts.Group) bool { return !g.Acknowledged() }))]
-	var s *live.Snapshot
-	if b, ok := r.Pages.Model.Backend(g.Problems[0].Backend); ok && g.Object().Name != "" {
-		s = r.Pages.Model.Object(b.Name, g.Object())
-	}
-	return acknowledgePage(acknowledgeModel{r.page("Acknowledge"), form, r.Pages.newProblemView(g, s)})
 }
 
 // problemsModel is the data of a list of problems.

@@ -33,7 +33,7 @@ type Site struct {
 }
 
 // List returns the URL of the unfiltered list.
-func (s Site) List() string { return s.Base + "/" }
+func (s Site) List() string { return s.Base + string(SectionLocks) }
 
 // Object returns the URL of an object's page, or "" if its name is too long for a URL.
 func (s Site) Object(backend string, o recipes.Object) string {

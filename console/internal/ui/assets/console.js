@@ -308,6 +308,7 @@
     initTimes(content);
     patchChildren(part, content);
     if (id === 'kinds') updateFilterLinks();
+    if (id === 'attention') updateTitle();
   }
 
   // ---- The stream
@@ -421,7 +422,10 @@
 
   // ---- Connection status
 
-  const title = document.title;
+  function updateTitle() {
+    const problems = byID('attention').querySelector('[data-count]')?.dataset.count;
+    document.title = `${state === 'stale' ? '▲ stale · ' : ''}${problems ? `(${problems}) ` : ''}${page.title}`;
+  }
 
   function setState(next) {
     if (next !== state) {
@@ -429,7 +433,7 @@
       byID('link').dataset.state = state;
       byID('link-word').textContent = state;
       document.documentElement.dataset.link = state;
-      document.title = state === 'stale' ? `▲ stale · ${title}` : title;
+      updateTitle();
     }
     const healthy = state === 'live' || state === 'connecting';
     byID('link-since').textContent = healthy ? '' : `last update ${formatDuration(Date.now() - lastMessageAt)} ago`;
@@ -457,7 +461,7 @@
 
   // moveRow moves the focus to the next or previous row. If no row has the focus, it starts at a visible one.
   function moveRow(step) {
-    const all = [...document.querySelectorAll('tbody:not(.beyond) tr')];
+    const all = [...document.querySelectorAll('table:not(.plain) tbody:not(.beyond) tr')];
     let at = all.findIndex((tr) => tr.contains(document.activeElement));
     if (at < 0) {
       at = (step > 0 ? all.findIndex(isVisible) : all.findLastIndex(isVisible)) - step;
@@ -477,7 +481,7 @@
     ArrowRight: () => tbody && moveKind(1),
     t: () => tbody && (chips().find((link) => link.dataset.kind === kind) || chips()[0]).focus(),
     Escape: () => closeMenus() || filter && clearFilter(),
-    u: () => !tbody && byID('up').click(),
+    u: () => byID('up')?.click(),
   };
 
   function clearFilter() {
@@ -493,7 +497,7 @@
       if (event.key === 'Escape') filter.value || kind ? clearFilter() : filter.blur();
       else if (event.key === 'ArrowDown') moveRow(1);
       else return;
-    } else if (!shortcuts[event.key]) {
+    } else if (!shortcuts[event.key] || event.target.matches('input:not([type="checkbox"]), select, textarea')) {
       return;
     } else {
       // Arrow keys scroll as usual unless they moved the focus.
@@ -603,7 +607,6 @@
 
   if (tbody) startList();
   else restoreListLink(), clearActionResult();
-  initTimes(document);
   byID('keys').hidden = false;
   setState('connecting');
   document.addEventListener('keydown', onKeyDown);

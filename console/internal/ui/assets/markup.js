@@ -91,6 +91,14 @@ function updateTimes(root) {
   for (const time of root.querySelectorAll('time[data-until]')) setText(time, formatCountdown(time, Number(time.dataset.until) - nowFor(time)));
 }
 
+const momentFormats = {
+  time: (t) => `${pad2(t.getHours())}:${pad2(t.getMinutes())}`,
+  second: (t) => `${momentFormats.time(t)}:${pad2(t.getSeconds())}`,
+  day: (t) => t.toLocaleDateString('en-GB', { day: 'numeric', month: 'short' }),
+  full: (t) => `${t.getFullYear()}-${pad2(t.getMonth() + 1)}-${pad2(t.getDate())} ${momentFormats.second(t)}`,
+};
+const zoneName = Intl.DateTimeFormat().resolvedOptions().timeZone || 'your time zone';
+
 // initTimes prepares the time elements in new markup: it adds tooltips, and shows ages and local times.
 function initTimes(root) {
   for (const time of root.querySelectorAll('time[data-ms]')) {
@@ -105,5 +113,12 @@ function initTimes(root) {
     const today = date.toDateString() === new Date().toDateString();
     time.textContent = today ? date.toLocaleTimeString() : date.toLocaleString();
   }
+  for (const element of root.querySelectorAll('[data-moment]:not(input)')) {
+    const { moment, form = 'full', after = '' } = element.dataset;
+    element.textContent = momentFormats[form](new Date(Number(moment))) + after;
+  }
+  for (const element of root.querySelectorAll('[data-zone]')) element.textContent = zoneName;
   updateTimes(root);
 }
+
+initTimes(document);

@@ -1,0 +1,181 @@
+package ui
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/human"
+)
+
+// plotHeight is the height of a chart's coordinate system. Its width is the number of intervals.
+const plotHeight = 100
+
+// A chart shows values for consecutive intervals of time, as lines or as stacked bars. timeChart renders it.
+type chart struct {
+	Title  string // must be unique within its part of the page
+	Start  time.Time
+	Step   time.Duration // the length of an interval
+	Series []series      // all have the same number of values
+	Bars   bool
+	Format func(float64) string // for a value; defaults to human.Number
+	Small  bool
+}
+
+// A series is a named sequence of values. NaN stands for an unknown value, which is drawn as a gap.
+type series struct {
+	Name   string
+	Tone   tone
+	Dashed bool // distinguishes a line without relying on color
+	Values []float64
+}
+
+// A tone is the color of a series, as a CSS class.
+type tone string
+
+const (
+	toneAccent tone = "tone-accent"
+	toneOK     tone = "tone-ok"
+	toneWarn   tone = "tone-warn"
+	toneBad    tone = "tone-bad"
+	toneMuted  tone = "tone-muted"
+)
+
+// formatSeconds is a [chart.Format] for durations in seconds.
+func formatSeconds(seconds float64) string {
+	if seconds == 0 {
+		return "0"
+	}
+	return human.Duration(time.Duration(seconds * float64(time.Second)))
+}
+
+func (c chart) length() int {
+	if len(c.Series) == 0 {
+		return 0
+	}
+	return len(c.Series[0].Values)
+}
+
+func (c chart) at(i int) time.Time { return c.Start.Add(time.Duration(i) * c.Step) }
+
+func (c chart) format(value float64) string {
+	switch {
+	case math.IsNaN(value):
+		return "–"
+	case c.Format == nil:
+		return human.Number(value)
+	}
+	return c.Format(value)
+}
+
+// known reports whether any series has a value for an interval.
+func (c chart) known(i int) bool {
+	for _, s := range c.Series {
+		if !math.IsNaN(s.Values[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+// peak returns the largest value, or the tallest stack of bars. It is NaN if no value is known.
+func (c chart) peak() float64 {
+	peak := math.NaN()
+	for i := range c.length() {
+		height := 0.0
+		for _, s := range c.Series {
+			if v := s.Values[i]; v > 0 && c.Bars {
+				height += v
+			} else if v > height {
+				height = v
+			}
+		}
+		if c.known(i) && !(height <= peak) {
+			peak = height
+		}
+	}
+	return peak
+}
+
+// top returns the value at the top of the plot: a round number that is at least the peak.
+func (c chart) top() float64 {
+	peak := c.peak()
+	if !(peak > 0) {
+		return 1
+	}
+	unit := math.Pow(10, math.Floor(math.Log10(peak)))
+	for _, factor := range []float64{1, 2, 4, 6, 8} {
+		if factor*unit >= peak {
+			return factor * unit
+		}
+	}
+	return 10 * unit
+}
+
+func (c chart) viewBox() string { return fmt.Sprintf("0 0 %d %d", max(c.length(), 1), plotHeight) }
+
+// paths returns the SVG path of each series.
+func (c chart) paths() []string {
+	scale, base := plotHeight/c.top(), make([]float64, c.length())
+	paths := make([]string, len(c.Series))
+	for n, s := range c.Series {
+		var d strings.Builder
+		for i, v := range s.Values {
+			switch height := v * scale; {
+			case math.IsNaN(v), c.Bars && v <= 0:
+			case c.Bars:
+				height = max(height, 1) // a small value must not look like zero
+				base[i] += height
+				fmt.Fprintf(&d, "M%d.1 %sh.8v%sh-.8z", i, decimal(plotHeight-base[i]), decimal(height))
+			case i == 0 || math.IsNaN(s.Values[i-1]): // the empty segment draws an isolated value as a dot
+				fmt.Fprintf(&d, "M%d.5 %sh0", i, decimal(plotHeight-height))
+			default:
+				fmt.Fprintf(&d, "L%d.5 %s", i, decimal(plotHeight-height))
+			}
+		}
+		paths[n] = d.String()
+	}
+	return paths
+}
+
+// describe returns the values of an interval, for its tooltip.
+func (c chart) describe(i int) string {
+	var values []string
+	for _, s := range c.Series {
+		values = append(values, s.Name+": "+c.format(s.Values[i]))
+	}
+	return " · " + strings.Join(values, ", ")
+}
+
+// summary is the chart's text alternative. The table has the details.
+func (c chart) summary() string {
+	if peak := c.peak(); !math.IsNaN(peak) {
+		return c.Title + ": the peak is " + c.format(peak)
+	}
+	return c.Title + ": no data"
+}
+
+// axisTimes returns the start, middle and end of the chart.
+func (c chart) axisTimes() []time.Time {
+	end := c.at(c.length())
+	return []time.Time{c.Start, c.Start.Add(end.Sub(c.Start) / 2), end}
+}
+
+// axisFormat returns how the time axis is labeled: the name of a format in markup.js, and its equivalent layout.
+func (c chart) axisFormat() (name, layout string) {
+	switch span := c.at(c.length()).Sub(c.Start); {
+	case span > 48*time.Hour:
+		return "day", "2 Jan"
+	case span < 10*time.Minute:
+		return "second", time.TimeOnly
+	}
+	return "time", "15:04"
+}
+
+// column returns the left edge and the width of an interval, as percentages of the plot.
+func (c chart) column(i int) (x, width string) {
+	percent := func(n int) string { return strconv.FormatFloat(100*float64(n)/float64(c.length()), 'f', 2, 64) + "%" }
+	return percent(i), percent(1)
+}
