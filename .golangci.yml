@@ -377,6 +377,7 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/election$
             - github.com/lockctl/lockctl/internal/backendurl
+            - github.com/lockctl/lockctl/internal/errorclass
             - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/yamlfile
             - github.com/lockctl/lockctl/job$
@@ -465,6 +466,7 @@ linters:
             - github.com/lockctl/lockctl/console/access$
             - github.com/lockctl/lockctl/console/internal/live$
             - github.com/lockctl/lockctl/console/internal/redact
+            - github.com/lockctl/lockctl/internal/errorclass
             - github.com/lockctl/lockctl/internal/human
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/statejson
