@@ -150,13 +150,7 @@ func (r Rule) findWaiting(o recipes.Object) (finding, bool) {
 
 func (r Rule) findQueue(s recipes.QueueState) (finding, bool) {
 	if r.When == DeadLetters {
-		dead := 0
-		for i := len(s.Items) - 1; i >= 0 && s.Items[i].Dead != ""; i-- { // dead letters sort last
-			dead++
-		}
-		return finding{text: func() string {
-			return fmt.Sprintf("%s; latest reason: %s", pluralize(dead, "dead letter"), clip(s.Items[len(s.Items)-1].Dead))
-		}}, dead > 0 && dead >= r.AtLeast
+		return r.findDeadLetters(s)
 	}
 	var oldest time.Time
 	for _, item := range s.Items {

@@ -280,7 +280,7 @@ func TestEvaluate(t *testing.T) {
 		"lock-held held: held for more than 4h by ann@a",
 		"job-late late: the run scheduled for 2026-03-01T05:00:00Z has not started: no process is running the job",
 		"job-failed new: last run (scheduled for 2026-03-01T07:59:00Z) failed: full",
-		"dead-letters queue: 1 dead letter; latest reason: attempt 2 failed: no disk",
+		"dead-letters queue: 1 dead letter; reason: attempt 2 failed: no disk",
 		"queue-old queue: an item is still unfinished more than 1h after it became due",
 	}, texts(Evaluate(config.Rules, etcd, objects, now)))
 }

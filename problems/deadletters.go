@@ -1,0 +1,63 @@
+package problems
+
+import (
+	"fmt"
+
+	"github.com/lockctl/lockctl/internal/errorclass"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// findDeadLetters evaluates DeadLetters.
+func (r Rule) findDeadLetters(s recipes.QueueState) (finding, bool) {
+	first := len(s.Items)
+	for first > 0 && s.Items[first-1].Dead != "" { // dead letters sort last
+		first--
+	}
+	dead := s.Items[first:]
+	return finding{text: func() string { return describeDeadLetters(dead) }}, len(dead) > 0 && len(dead) >= r.AtLeast
+}
+
+// describeDeadLetters counts dead letters and gives their most common reason.
+func describeDeadLetters(dead []*recipes.ItemInfo) string {
+	reason, n := commonReason(dead)
+	if n == len(dead) {
+		return fmt.Sprintf("%s; reason: %s", pluralize(n, "dead letter"), clip(reason))
+	}
+	return fmt.Sprintf("%s; most common reason (%d of %d): %s", pluralize(len(dead), "dead letter"), n, len(dead), clip(reason))
+}
+
+// commonReason returns the largest group of similar reasons and its size. It replaces the parts in which they differ
+// with "…". A tie goes to the group whose last item is last in the queue.
+func commonReason(dead []*recipes.ItemInfo) (reason string, n int) {
+	type group struct {
+		reason string
+		size   int
+	}
+	byClass, byReason, largest := map[string]*group{}, map[string]*group{}, &group{}
+	for _, item := range dead {
+		reason := reasonOf(item)
+		g := byReason[reason]
+		if g == nil {
+			class := errorclass.Of(reason)
+			if g = byClass[class]; g == nil {
+				g = &group{reason: reason}
+			} else {
+				g.reason = class
+			}
+			byClass[class], byReason[reason] = g, g
+		}
+		if g.size++; g.size >= largest.size {
+			largest = g
+		}
+	}
+	return largest.reason, largest.size
+}
+
+// reasonOf returns why an item is a dead letter. LastError is more specific than Dead, because it includes the last line
+// of the output, but it can be from an earlier attempt unless Dead reports a failure.
+func reasonOf(item *recipes.ItemInfo) string {
+	if item.LastError != "" && item.WithoutError().Dead != item.Dead {
+		return item.LastError
+	}
+	return item.Dead
+}
