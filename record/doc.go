@@ -12,8 +12,8 @@
 // to [Options.Log]. It never deletes a hold that has not ended.
 //
 // A million holds take about 115 MB in SQLite and 160 MB in PostgreSQL, plus about 120 bytes for each
-// distinct process that has held something. Follow also maintains rollups for [Record.Stats], which add about
-// 16 MB, or more if most holds have distinct names.
+// distinct process that has held something. Follow also maintains rollups for [Record.Stats] and
+// [Record.Contention], which add about 16 MB, or more if most holds have distinct names.
 //
 // # SQLite
 //

@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"math"
 	"math/bits"
 	"slices"
@@ -23,6 +24,7 @@ type histogram struct {
 	total          float64
 	samples        []int64
 	buckets        []int64 // counts by bucket; nil while samples has every value
+	limit          int     // replaces maxSamples if it is not zero
 }
 
 func (h *histogram) add(micros int64) {
@@ -34,8 +36,23 @@ func (h *histogram) add(micros int64) {
 		h.buckets[bucketOf(micros)]++
 		return
 	}
-	if h.samples = append(h.samples, micros); len(h.samples) >= maxSamples {
+	if h.samples = append(h.samples, micros); len(h.samples) >= cmp.Or(h.limit, maxSamples) {
 		h.useBuckets()
+	}
+}
+
+// merge adds the durations of another histogram.
+func (h *histogram) merge(other *histogram) {
+	if other.buckets == nil {
+		for _, sample := range other.samples {
+			h.add(sample)
+		}
+		return
+	}
+	h.useBuckets()
+	h.count, h.total, h.longest = h.count+other.count, h.total+other.total, max(h.longest, other.longest)
+	for bucket, n := range other.buckets {
+		h.buckets[bucket] += n
 	}
 }
 

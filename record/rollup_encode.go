@@ -287,32 +287,62 @@ func (d *decoder) nullable(flag int64) int64 {
 	return d.int()
 }
 
-// addDetails adds the holds of a block that match, except those whose since is in changed.
-func (t *tally) addDetails(details []byte, m *matcher, changed *timeSet) error {
-	d := decoder{data: details}
-	matches := make([]bool, d.upTo(len(details)))
-	for i := range matches {
-		matches[i] = m.group(d.group())
+// A run reads the holds in a block that have the same object and group.
+type run struct {
+	name  []byte
+	group *group
+	hold  interval // its object is set before the first call to next
+	holds decoder
+}
+
+// next advances to the next hold, and reports whether there is one.
+func (r *run) next() bool {
+	if !r.holds.more() {
+		return false
 	}
-	var name []byte
-	var first interval
+	r.holds.interval(&r.hold)
+	return !r.holds.failed
+}
+
+// eachRun calls read for each run in a block's details whose group matches. The run is valid only during the call.
+func eachRun(details []byte, match func(group) bool, read func(*run) error) error {
+	d := decoder{data: details}
+	groups := make([]*group, d.upTo(len(details))) // nil unless the group matches
+	for i := range groups {
+		if g := d.group(); match(g) {
+			groups[i] = &g
+		}
+	}
+	var r run
+	var object, since int64
 	for d.more() {
-		name = append(name[:d.upTo(len(name))], d.bytes()...)
-		first.object += d.int()
-		index := d.upTo(len(matches) - 1)
-		first.since += d.int()
-		run := decoder{data: d.bytes()}
-		if d.failed || !matches[index] || !m.name(name) {
+		r.name = append(r.name[:d.upTo(len(r.name))], d.bytes()...)
+		object += d.int()
+		index := d.upTo(len(groups) - 1)
+		since += d.int()
+		r.holds = decoder{data: d.bytes()}
+		if d.failed || groups[index] == nil {
 			continue
 		}
-		for s := first; run.more(); {
-			if run.interval(&s); run.failed {
-				return run.err()
-			}
-			if s.since < m.before && s.end() >= m.since && !changed.has(s.since) {
-				t.add(&s)
-			}
+		r.group, r.hold.object, r.hold.since = groups[index], object, since
+		if err := read(&r); err != nil {
+			return err
+		}
+		if r.holds.failed {
+			d.fail()
 		}
 	}
 	return d.err()
+}
+
+// addDetails adds the holds of a block that match, except those whose since is in changed.
+func (t *tally) addDetails(details []byte, m *matcher, changed *timeSet) error {
+	return eachRun(details, m.group, func(r *run) error {
+		for matches := m.name(r.name); matches && r.next(); {
+			if m.interval(&r.hold) && !changed.has(r.hold.since) {
+				t.add(&r.hold)
+			}
+		}
+		return nil
+	})
 }

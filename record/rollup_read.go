@@ -48,6 +48,8 @@ func (m *matcher) name(name []byte) bool {
 	return bytes.HasPrefix(name, m.prefix) && (len(m.exact) == 0 || bytes.Equal(name, m.exact))
 }
 
+func (m *matcher) interval(s *interval) bool { return s.since < m.before && s.end() >= m.since }
+
 // overlaps reports whether any of a block's names and end times can match.
 func (m *matcher) overlaps(b *block) bool {
 	lowest := m.prefix
@@ -95,7 +97,18 @@ type rollupQuery struct {
 
 // tallyRollups tallies the matching holds of all usable segments, and returns the spans that are left.
 func (r *Record) tallyRollups(ctx context.Context, q *Query) (t *tally, rest []span, err error) {
-	t, rest = &tally{}, []span{allTime}
+	t = &tally{}
+	rest, err = r.readRollups(ctx, q, func(rollups rollupQuery, segments []segment) error {
+		rollups.tally, rollups.exactBelow = t, r.sizes.exact
+		return rollups.run(ctx, segments)
+	})
+	return t, rest, err
+}
+
+// readRollups calls read with the usable segments, unless this login cannot read rollups. It returns the spans that the
+// segments do not cover.
+func (r *Record) readRollups(ctx context.Context, q *Query, read func(rollupQuery, []segment) error) (rest []span, err error) {
+	rest = []span{allTime}
 	err = r.snapshot(ctx, func(db reader) error {
 		if status, err := checkRollups(ctx, db); err != nil || !status.readable {
 			return err
@@ -110,9 +123,9 @@ func (r *Record) tallyRollups(ctx context.Context, q *Query) (t *tally, rest []s
 		}
 		segments = slices.DeleteFunc(segments, func(s segment) bool { return s.changes >= maxChanges })
 		rest = gaps(segments)
-		return rollupQuery{m, db, t, r.sizes.exact}.run(ctx, segments)
+		return read(rollupQuery{matcher: m, db: db}, segments)
 	})
-	return t, rest, err
+	return rest, err
 }
 
 // gaps returns the spans that the sorted segments do not cover. The last one is unbounded.
@@ -138,7 +151,7 @@ func (q rollupQuery) run(ctx context.Context, segments []segment) error {
 	}
 	changed := &timeSet{times: map[int64]bool{}}
 	for _, s := range changedSpans(segments) {
-		if err := q.addChanges(ctx, s, changed); err != nil {
+		if err := q.readChanges(ctx, s, changed, q.tally.add); err != nil {
 			return err
 		}
 	}
@@ -215,8 +228,8 @@ func changedSpans(segments []segment) (spans []span) {
 	return spans
 }
 
-// addChanges tallies the current rows of the holds that have changed within a span, and adds their times to changed.
-func (q rollupQuery) addChanges(ctx context.Context, s span, changed *timeSet) error {
+// readChanges yields the current rows of the holds that have changed within a span, and adds their times to changed.
+func (q rollupQuery) readChanges(ctx context.Context, s span, changed *timeSet, yield func(*interval)) error {
 	const times = "SELECT DISTINCT since AS id FROM lockctl_changes WHERE since >= ? AND since < ?"
 	bounds := []any{s.start, min(s.stop, q.before)}
 	err := q.db.each(ctx, times, bounds, func(rows *sql.Rows) error {
@@ -235,7 +248,7 @@ func (q rollupQuery) addChanges(ctx context.Context, s span, changed *timeSet) e
 	return q.db.each(ctx, statement, append(bounds, w.args...), func(rows *sql.Rows) error {
 		hold, _, err := scanInterval(rows)
 		if err == nil {
-			q.tally.add(&hold)
+			yield(&hold)
 		}
 		return err
 	})

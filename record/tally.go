@@ -155,6 +155,17 @@ func (c *counter) add(key, n int64) {
 	c.last[key&(1<<counterPageBits-1)] += n
 }
 
+func (c *counter) get(key int64) int64 {
+	page := c.last
+	if index := key >> counterPageBits; page == nil || index != c.lastIndex {
+		if page = c.pages[index]; page == nil {
+			return 0
+		}
+		c.last, c.lastIndex = page, index
+	}
+	return page[key&(1<<counterPageBits-1)]
+}
+
 // each calls yield for each key whose count is not zero, in ascending order.
 func (c *counter) each(yield func(key, n int64)) {
 	for _, index := range slices.Sorted(maps.Keys(c.pages)) {
