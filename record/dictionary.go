@@ -63,6 +63,7 @@ type dictionary struct {
 	rows   map[int64][]any // rows whose IDs are not cached
 	ids    map[int64]int64 // the IDs of all added rows; complete after store
 	stored map[int64]int64 // the IDs that store returned, to be cached after the commit
+	links  bool            // the table has the column link
 }
 
 func newDictionary(cache *idCache, table string, columns ...string) *dictionary {
@@ -105,8 +106,14 @@ func (dict *dictionary) store(ctx context.Context, tx *sql.Tx, d Dialect) error 
 func (dict *dictionary) committed() { dict.cache.put(dict.stored) }
 
 func (dict *dictionary) owner(session string, o recipes.Owner) int64 {
-	return dict.add(hash(session, o.Program, o.Host, intBytes(o.PID), o.User, o.Label),
-		blob(session), blob(o.Program), blob(o.Host), int64(o.PID), blob(o.User), blob(o.Label))
+	identity := []string{session, o.Program, o.Host, intBytes(o.PID), o.User, o.Label}
+	columns := []any{blob(session), blob(o.Program), blob(o.Host), int64(o.PID), blob(o.User), blob(o.Label)}
+	if dict.links {
+		if columns = append(columns, blobOrNull(o.Link)); o.Link != "" { // other owners keep the hash of earlier releases
+			identity = append(identity, o.Link)
+		}
+	}
+	return dict.add(hash(identity...), columns...)
 }
 
 func (dict *dictionary) object(backend int64, kind recipes.Kind, name string) int64 {

@@ -29,7 +29,8 @@
 // A writer needs the SELECT, INSERT, UPDATE and DELETE privileges on all tables. On first use, it also needs
 // the CREATE privilege on the schema. A reader needs only SELECT. The tables do not shrink, but the space of
 // deleted rows is reused. Only the owner of the tables can add rollups to a history that has none. A login without
-// privileges on the rollup tables can still read and write, but its statistics are slower.
+// privileges on the rollup tables can still read and write, but its statistics are slower. Likewise,
+// only the owner can add the column for [recipes.Owner.Link]. Until then, links are not recorded.
 //
 // # Format
 //
@@ -39,7 +40,7 @@
 //	lockctl_record    the format version
 //	lockctl_backends  backends by name, and the position up to which each is fully recorded
 //	lockctl_objects   the backend, kind and name of each object
-//	lockctl_owners    processes and their sessions
+//	lockctl_owners    processes, their sessions and their links
 //	lockctl_holds     one row per hold or wait
 //	lockctl_acts      one row per operator action
 //

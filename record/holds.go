@@ -54,7 +54,7 @@ func (r *Record) Holds(ctx context.Context, q Query) iter.Seq2[Hold, error] {
 		}
 		left := q.limit()
 		for _, p := range plans {
-			for h, err := range readAll(ctx, r, newCursor(p, holdColumns, holdTables, left, pageSize, scanHold)) {
+			for h, err := range readAll(ctx, r, newCursor(p, holdColumns+r.linkColumns(), holdTables, left, pageSize, scanHold)) {
 				if !yield(h, err) || err != nil {
 					return
 				}
@@ -186,7 +186,7 @@ func scanHold(rows *sql.Rows) (h Hold, k key, err error) {
 	var broken bool
 	err = rows.Scan(&k.time, &k.id, &backend, &kind, &name, &part, &ident, &session, &owner.program, &owner.host, &owner.pid, &owner.user, &owner.label,
 		&token, &mode, &permits, &granted, &grantedGap, &ended, &endedGap, &ending, &reason,
-		&by.program, &by.host, &by.pid, &by.user, &by.label, &broken)
+		&by.program, &by.host, &by.pid, &by.user, &by.label, &broken, &owner.link, &by.link)
 	if err != nil {
 		return h, k, err
 	}

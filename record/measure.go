@@ -29,7 +29,7 @@ func (r *Record) measure(ctx context.Context) (u usage, err error) {
 	if err := r.queryRow(ctx, others, nil, &u.permanent); err != nil {
 		return u, err
 	}
-	m := meter{record: r, objects: newReferences(objectsTable), owners: newReferences(ownersTable)}
+	m := meter{record: r, objects: newReferences(objectsTable), owners: newReferences(r.measuredOwners())}
 	err = withDBTimeout(ctx, func(ctx context.Context) (err error) {
 		m.rollupBytes, err = r.rollupBytesPerHold(ctx)
 		return err

@@ -47,6 +47,7 @@ type Record struct {
 	dialect         Dialect
 	options         Options
 	objects, owners idCache
+	links           bool // lockctl_owners has the column link
 	trimmer         trimmer
 	roller          roller
 	sortLimit       int         // from sortLimits; tests override it
@@ -84,6 +85,7 @@ func Open(ctx context.Context, db *sql.DB, d Dialect, opts *Options) (*Record, e
 		return nil, oneline.Error(err)
 	}
 	r := &Record{db: db, dialect: d, options: o, sortLimit: sortLimits[d], sizes: defaultRollupSizes}
+	r.links = prepareLinks(ctx, db, d, &o)
 	r.trimmer.opened, r.trimmer.log = time.Now(), newTrimLog(&o)
 	return r, nil
 }

@@ -234,9 +234,10 @@ func scanAct(rows *sql.Rows) (a Act, k key, err error) {
 // A storedOwner holds the columns of an owner.
 type storedOwner struct {
 	program, host, user, label []byte
+	link                       []byte // not stored for audit entries
 	pid                        int64
 }
 
 func (o *storedOwner) decode() recipes.Owner {
-	return recipes.Owner{Program: string(o.program), Host: string(o.host), PID: int(o.pid), User: string(o.user), Label: string(o.label)}
+	return recipes.Owner{Program: string(o.program), Host: string(o.host), PID: int(o.pid), User: string(o.user), Label: string(o.label), Link: string(o.link)}
 }

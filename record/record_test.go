@@ -47,6 +47,7 @@ var suite = map[string]func(t *testing.T, d database){
 	"FollowBackfillsRollups":          testFollowBackfillsRollups,
 	"HalvedSizeKeepsHalf":             testHalvedSizeKeepsHalf,
 	"HoldLifecycle":                   testHoldLifecycle,
+	"Links":                           testLinks,
 	"MalformedData":                   testMalformedData,
 	"MeasurementSchedule":             testMeasurementSchedule,
 	"NewerFormatIsRejected":           testNewerFormatIsRejected,

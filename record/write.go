@@ -61,7 +61,7 @@ func (r *Record) tryWrite(ctx context.Context, backend string, b *batch) error {
 		return err
 	}
 	objects := newDictionary(&r.objects, "lockctl_objects", "backend", "kind", "name")
-	owners := newDictionary(&r.owners, "lockctl_owners", "session", "program", "host", "pid", "login", "label")
+	owners := r.ownerDictionary()
 	if err := r.writeHolds(ctx, tx, canonical, b, objects, owners); err != nil {
 		return err
 	}
