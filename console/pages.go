@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"strings"
 
 	"github.com/a-h/templ"
 	"github.com/labstack/echo/v4"
@@ -14,7 +13,6 @@ import (
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/human"
-	"github.com/lockctl/lockctl/recipes"
 )
 
 // renderer returns the renderer for a request that is answered with a page.
@@ -37,36 +35,6 @@ func writePage(ec echo.Context, code int, content templ.Component) error {
 		return err
 	}
 	return w.Flush()
-}
-
-func (c *Console) listPage(ec echo.Context) error {
-	query, err := parseListQuery(ec)
-	if err != nil {
-		return err
-	}
-	return writePage(ec, http.StatusOK, c.renderer(ec).List(query))
-}
-
-// parseListQuery reads the filters of the object list. Unlike ui.ParseListQuery, it refuses invalid ones.
-func parseListQuery(ec echo.Context) (q ui.ListQuery, err error) {
-	q = ui.ParseListQuery(ec.QueryParams())
-	if q.Backend, err = parseBackendFilter(ec); err != nil {
-		return q, err
-	}
-	if text := strings.Join(ec.QueryParams()["kind"], ""); text != "" && q.Kind == "" {
-		return q, badParameter("kind", text, expectedKinds)
-	}
-	selects := func(kind recipes.Kind) bool {
-		found := 0
-		principalOf(ec).pages.Model.View(func(tx live.Tx) { _, found = tx.Find(live.NewFilter("", kind, q.Backend, live.ByName), 1) })
-		return found > 0
-	}
-	for kind := range strings.SplitSeq(string(q.Kind), ",") {
-		if err := checkKind(recipes.Kind(kind), selects); err != nil {
-			return q, err
-		}
-	}
-	return q, nil
 }
 
 // parseBackendFilter returns the name of the backend that the parameter cluster or backend selects, or "" for all.
@@ -97,10 +65,6 @@ func (c *Console) panelPage(section ui.Section, name string) echo.HandlerFunc {
 		}
 		return writePage(ec, http.StatusOK, c.renderer(ec).Panel(section, ui.Panel{Name: name, Backend: backend}))
 	}
-}
-
-func (c *Console) problemsPage(ec echo.Context) error {
-	return writePage(ec, http.StatusOK, c.renderer(ec).Problems())
 }
 
 func (c *Console) asset(ec echo.Context) error {

@@ -283,7 +283,7 @@ func TestErrorPages(t *testing.T) {
 		require.Equal(t, http.StatusNotFound, response.code, path)
 		require.Contains(t, page, want, path)
 		require.Contains(t, page, "All objects")
-		require.NotContains(t, page, "console.js", "error pages have no live updates")
+		require.NotRegexp(t, `<script[^>]*/console\.`, page, "error pages have no live updates")
 	}
 	response, _ := fetch(t, http.MethodPost, url+"/", nil)
 	require.Equal(t, http.StatusMethodNotAllowed, response.code)

@@ -51,7 +51,7 @@ var (
 
 	// queryParams holds the specs of GET routes by path. parseHistoryQuery also refuses all unknown parameters.
 	queryParams = map[string]paramSpec{
-		"/": listParams, "/locks": listParams, apiPath + "objects": listParams, apiPath + "locks": listParams,
+		apiPath + "objects": listParams, apiPath + "locks": listParams,
 		"/object": objectParams, "/lock": objectParams,
 		"/item":        {single: []string{"backend", "name", "id"}},
 		"/acknowledge": {repeatable: []string{"id"}},

@@ -263,8 +263,13 @@ func perObject(path string) func(crawler) string {
 }
 
 var probes = map[string]probe{
-	"GET /":      {getPath("/?show=all"), "job failure register leader key foreign"},
-	"GET /locks": {getPath("/locks?show=all"), "job failure register leader key foreign"},
+	"GET /":         {getPath("/?show=all"), "job failure register leader key foreign"},
+	"GET /overview": {getPath("/overview?backend=prod"), "job failure"},
+	"GET /search":   {getPath("/search?q=e"), ""},
+	"GET /host":     {getPath("/host?name=open-host"), ""},
+	"GET /waits":    {getPath("/waits"), ""},
+	"GET /freeze":   {getPath("/freeze"), ""},
+	"GET /locks":    {getPath("/locks?show=all"), "job failure register leader key foreign"},
 
 	"GET /jobs": {getPath("/jobs"), ""},
 
@@ -302,6 +307,7 @@ var probes = map[string]probe{
 	}, "job failure"},
 	"GET /socket": {func(c crawler) string {
 		return c.socket("view=list") + c.socket("view=problems") + c.socket("view=rows&count=100") +
+			c.socket("view=overview") + c.socket("view=waits") + c.socket("view=host&host=open-host") + c.socket("view=jobs") + c.socket("view=queues") +
 			c.eachObject(func(_ recipes.Object, query string) string { return c.socket("view=object&" + query) })
 	}, "job failure register leader key member"},
 }

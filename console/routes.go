@@ -56,28 +56,25 @@ func (c *Console) routes() *echo.Echo {
 		e.GET(c.opts.BasePath, func(ec echo.Context) error { return ec.Redirect(http.StatusMovedPermanently, c.site().Home()) })
 	}
 	for path, handler := range map[string]echo.HandlerFunc{
-		"/":                     c.listPage,
-		string(ui.SectionLocks): c.listPage,
-		"/object":               c.objectPage,
-		"/lock":                 c.objectPage,
-		"/history":              c.historyPage,
-		"/item":                 c.itemPage,
-		"/problems":             c.problemsPage,
-		"/acknowledge":          c.acknowledgePage,
-		apiPath + "locks":       c.apiLocks,
-		apiPath + "objects":     c.apiObjects,
-		apiPath + "problems":    requireVisiblePrefix(c.apiProblems),
-		apiPath + "history":     c.apiHistory,
-		apiPath + "stats":       c.apiStats,
-		ui.DiagnosePath:         c.diagnose,
-		healthPath:              c.health,
-		readyPath:               c.ready,
-		metricsPath:             requireSeeAll(c.metrics()),
-		ui.AssetPath + ":name":  c.asset,
+		"/object":              c.objectPage,
+		"/lock":                c.objectPage,
+		"/history":             c.historyPage,
+		"/item":                c.itemPage,
+		"/acknowledge":         c.acknowledgePage,
+		apiPath + "locks":      c.apiLocks,
+		apiPath + "objects":    c.apiObjects,
+		apiPath + "problems":   requireVisiblePrefix(c.apiProblems),
+		apiPath + "history":    c.apiHistory,
+		apiPath + "stats":      c.apiStats,
+		ui.DiagnosePath:        c.diagnose,
+		healthPath:             c.health,
+		readyPath:              c.ready,
+		metricsPath:            requireSeeAll(c.metrics()),
+		ui.AssetPath + ":name": c.asset,
 	} {
 		g.Match([]string{http.MethodGet, http.MethodHead}, path, checkQuery(queryParams[path], handler))
 	}
-	for _, r := range slices.Concat(c.jobRoutes(), c.queueRoutes(), c.contentionRoutes(), c.auditRoutes()) {
+	for _, r := range slices.Concat(c.overviewRoutes(), c.lockRoutes(), c.jobRoutes(), c.queueRoutes(), c.contentionRoutes(), c.auditRoutes()) {
 		g.Match([]string{http.MethodGet, http.MethodHead}, r.path, checkQuery(r.params, r.handler))
 	}
 	g.GET(ui.SocketPath, c.socket)

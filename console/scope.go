@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/problems"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 const (
@@ -61,6 +62,10 @@ func (s *scopes) pagesFor(r access.Rights) *ui.Pages {
 		config.MayAcknowledge = func(p problems.Problem) bool { return mayAcknowledge(r, p) }
 		config.MaySee = func(p problems.Problem) bool {
 			return p.Name == "" && r.MayIn(access.See, p.Backend) || p.Name != "" && r.May(access.See, p.Backend, p.Name)
+		}
+		config.MaySeeFreeze = func(backend string, f recipes.Freeze) bool {
+			prefix, isPrefix := f.Prefix()
+			return isPrefix && r.MayAny(access.See, backend, prefix) || r.May(access.See, backend, prefix)
 		}
 		mirror := live.NewMirror(model, backends, redact.For(model, r))
 		sc = &scope{pages: ui.NewPages(mirror.Model, config)}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/labstack/echo/v4"
 
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/stream"
 	"github.com/lockctl/lockctl/console/internal/ui"
 )
@@ -27,13 +28,15 @@ func (c *Console) socket(ec echo.Context) error {
 		revision, _ = strconv.ParseUint(query.Get("revision"), 10, 64)
 	}
 	var client stream.Client
+	selected, _ := user.pages.Model.Backend(query.Get("cluster")) // the backend menu of a page that shows a view
 	switch name := query.Get("view"); {
 	case ui.IsPanel(name):
 		backend, err := parseBackendFilter(ec)
 		if err != nil {
 			return err
 		}
-		client.Feed = stream.NewPanelFeed(user.pages, ui.Panel{Name: name, Backend: backend, Host: query.Get("host")})
+		host := strings.Clone(query.Get("host"))
+		client.Feed = stream.NewPanelFeed(user.pages, ui.Panel{Name: name, Backend: backend, Host: host[:min(len(host), live.MaxName)]})
 	case name == "rows":
 		client.Feed = stream.NewWindowFeed(user.pages, stream.ParseQuery(query))
 	case name == "object":
@@ -41,9 +44,10 @@ func (c *Console) socket(ec echo.Context) error {
 		if err != nil {
 			return err
 		}
+		v.Selected = selected.Name
 		client.Feed, client.LargeUpdate = stream.NewViewFeed(user.pages, v, revision), v.ShowAll
 	default:
-		client.Feed = stream.NewViewFeed(user.pages, ui.View{Problems: name == "problems"}, revision)
+		client.Feed = stream.NewViewFeed(user.pages, ui.View{Problems: name == "problems", Selected: selected.Name}, revision)
 	}
 	if user.policy != nil {
 		client.Allowed = user.hasSameScope

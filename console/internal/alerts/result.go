@@ -24,6 +24,7 @@ type Group struct {
 	Key        string             // the object's key in the model
 	Problems   []problems.Problem // never empty
 	Contention bool               // it concerns who holds a lock and for how long
+	Deadlock   bool               // it reports the object's part in a deadlock
 	Event      bool               // it reports a past event instead of an ongoing condition
 }
 
@@ -47,7 +48,7 @@ func (e *Evaluator) Group(found []problems.Problem) (groups []Group) {
 	contended := map[string]int{} // indexes into groups, by key
 	for _, p := range found {
 		when := e.conditions[p.Rule]
-		g := Group{Key(p), []problems.Problem{p}, when == problems.Held || when == problems.Waiting, when == problems.Lost}
+		g := Group{Key(p), []problems.Problem{p}, when == problems.Held || when == problems.Waiting, when == problems.Deadlock, when == problems.Lost}
 		if i, ok := contended[g.Key]; ok && g.Contention {
 			groups[i].Problems = append(groups[i].Problems, p)
 			continue

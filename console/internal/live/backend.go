@@ -53,6 +53,8 @@ type Backend struct {
 	Since  time.Time // when State last changed
 	Synced bool      // it has been live at least once
 	Error  string    // why State is StateLost, escaped for display
+
+	freezes *[]recipes.Freeze // nil if unknown; see ActiveFreezes
 }
 
 // NotLive returns the backends that are connecting or lost.

@@ -16,18 +16,22 @@ type Filter struct {
 	Kind    recipes.Kind // a comma-separated list, or "" for all kinds; KindLock selects all kinds of lock
 	Backend string       // "" for all backends
 	words   string       // in lower case, separated by single spaces
+	terms   terms
 	order   Order
 }
 
-// NewFilter returns a filter for the objects whose search text contains all words of text.
+// NewFilter returns a filter for the objects that match search text; see [ParseSearch].
 func NewFilter(text string, kind recipes.Kind, backend string, order Order) Filter {
 	if order.IsDefault() {
 		order = ByName
 	}
-	return Filter{kind, backend, strings.Join(strings.Fields(strings.ToLower(text)), " "), order}
+	search := ParseSearch(text)
+	return Filter{kind, backend, strings.Join(search.Words, " "), joinTerms(search.Terms), order}
 }
 
-func (f Filter) matchesAll() bool { return f.words == "" && f.Kind == "" && f.Backend == "" }
+func (f Filter) matchesAll() bool {
+	return f.words == "" && f.terms == "" && f.Kind == "" && f.Backend == ""
+}
 
 // narrows reports whether f selects a subset of what other selects, in the same order.
 func (f Filter) narrows(other Filter) bool {
@@ -36,7 +40,8 @@ func (f Filter) narrows(other Filter) bool {
 			return false
 		}
 	}
-	return f.order == other.order && (other.Kind == "" || other.Kind == f.Kind) && (other.Backend == "" || other.Backend == f.Backend)
+	return f.order == other.order && (other.terms == "" || other.terms == f.terms) &&
+		(other.Kind == "" || other.Kind == f.Kind) && (other.Backend == "" || other.Backend == f.Backend)
 }
 
 func (f Filter) matchesKind(kind recipes.Kind) bool {
@@ -60,7 +65,7 @@ func (f Filter) matches(s *Snapshot) bool {
 			return false
 		}
 	}
-	return true
+	return f.terms == "" || f.terms.match(s.Object)
 }
 
 // Find returns up to limit existing objects that match the filter, and the total number of matches.

@@ -84,6 +84,7 @@ func (w *Watcher) Run(ctx context.Context) {
 			return
 		}
 		wg.Go(func() { resubscribe(ctx, w.followHolds) })
+		wg.Go(func() { w.watchFreezes(ctx, client) })
 		w.watchAuditLog(ctx, client)
 	})
 	resubscribe(ctx, w.watchObjects)

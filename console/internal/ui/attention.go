@@ -23,13 +23,11 @@ func (a attention) titlePrefix() string {
 
 // attention counts the problems of one backend, or of all if backend is "".
 func (s *problemState) attention(backend string) (a attention) {
-	seen := map[string]bool{}
-	for _, g := range s.active {
-		if first := g.Problems[0]; backend == "" || first.Backend == backend {
-			seen[g.Key], a.Critical = true, a.Critical || first.Severity == problems.Critical
+	for _, groups := range s.active {
+		if worst := groups[0].Problems[0]; backend == "" || worst.Backend == backend {
+			a.Count, a.Critical = a.Count+1, a.Critical || worst.Severity == problems.Critical
 		}
 	}
-	a.Count = len(seen)
 	return a
 }
 

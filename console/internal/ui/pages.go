@@ -7,7 +7,8 @@
 //
 // The package applies no access control to objects. A user with restricted rights gets a Pages on a restricted model.
 //
-// To add a page, write its template and a Renderer method, and add a route in package console.
+// To add a page, write its template and a Renderer method, and add a route in package console. Live content that depends
+// on many objects is a [Panel] (panel.go).
 package ui
 
 import (
@@ -33,6 +34,8 @@ type Config struct {
 	// MaySee reports whether users may see a problem, and MayAcknowledge whether they may acknowledge it. A nil function
 	// accepts all problems.
 	MaySee, MayAcknowledge func(problems.Problem) bool
+	// MaySeeFreeze reports whether users may see a freeze on a backend. A nil function accepts all freezes.
+	MaySeeFreeze func(backend string, f recipes.Freeze) bool
 }
 
 // Pages provides the changing content of all pages for the users of one model. It is safe for concurrent use.
@@ -46,14 +49,15 @@ type Pages struct {
 	config Config
 	rows   rowCache
 
-	mu        sync.Mutex // acquired before the model's lock; see read
-	status    []*Part    // the parts that show the status of the backends
-	summaries summaries  // as of summaryAt
-	summaryAt uint64     // the model's ObjectsRevision
-	throttled *throttledSummaries
-	fleet     *fleetState
-	problems  problemState
-	badges    map[string]badge // by backend
+	mu           sync.Mutex // acquired before the model's lock; see read
+	status       []*Part    // the parts that show the status of the backends
+	summaries    summaries  // as of summaryAt
+	summaryAt    uint64     // the model's ObjectsRevision
+	throttled    *throttledSummaries
+	fleet        *fleetState
+	problems     problemState
+	problemLists map[problemQuery]*problemList
+	badges       map[string]badge // by backend
 }
 
 // NewPages returns the pages of a model.
@@ -65,7 +69,10 @@ func NewPages(model *live.Model, config Config) *Pages {
 	if config.MayAcknowledge == nil {
 		config.MayAcknowledge = all
 	}
-	return &Pages{Model: model, SummaryInterval: 500 * time.Millisecond, PanelInterval: time.Second, config: config, badges: map[string]badge{}}
+	if config.MaySeeFreeze == nil {
+		config.MaySeeFreeze = func(string, recipes.Freeze) bool { return true }
+	}
+	return &Pages{Model: model, SummaryInterval: 500 * time.Millisecond, PanelInterval: time.Second, config: config, badges: map[string]badge{}, problemLists: map[problemQuery]*problemList{}}
 }
 
 // MaySee reports whether the users of p may see a problem.
@@ -79,6 +86,8 @@ type View struct {
 	ErrorClass string         // if set, only the dead letters with this error are shown
 
 	Problems bool
+
+	Selected string // the backend in the page's menu, which filters its problems; "" for all
 }
 
 // Content is the content of a view at one revision, or the difference from an earlier revision.
@@ -119,18 +128,24 @@ func (p *Pages) Since(v View, revision uint64) (c Content) {
 		if tx.StatusRevision > revision {
 			c.Parts = slices.Clone(p.statusParts(tx))
 		}
+		addIfNewer := func(parts ...*Part) {
+			c.Parts = append(c.Parts, slices.DeleteFunc(parts, func(part *Part) bool { return part.revision <= revision })...)
+			c.Signals.Parts = p.problems.result.Replaced()
+		}
 		switch {
 		case v.Problems:
-			c.Signals.Parts = p.problems.result.Replaced()
-			if part := p.problemsPart(tx, &p.problems.all); part.revision > revision {
-				c.Parts = append(c.Parts, part)
-			}
+			addIfNewer(p.attentionPart(tx, v.Selected), p.problemsPart(tx, problemQuery{id: "problems", limit: maxProblems, backend: v.Selected}))
 		case v.Object.Name != "":
 			// The page of an unknown object changes only with the status of its backend.
-			s := tx.Get(live.Key(v.Backend, v.Object))
+			key := live.Key(v.Backend, v.Object)
+			s := tx.Get(key)
 			if s == nil && tx.StatusRevision > revision || s != nil && s.Revision > revision {
 				c.Parts = append(c.Parts, p.objectPart(tx, v))
 			}
+			if tx.StatusRevision > revision {
+				c.Parts = append(c.Parts, p.freezesPart(tx, v))
+			}
+			addIfNewer(p.attentionPart(tx, v.Selected), p.problemsPart(tx, problemQuery{id: "object-problems", limit: 1, key: key}))
 		default:
 			c.Rows = slices.DeleteFunc(tx.Since(revision), func(s *live.Snapshot) bool {
 				return s.RowRevision <= revision || c.Full && s.Object.Gone()
@@ -188,7 +203,8 @@ func (p *Pages) objectPart(tx live.Tx, v View) *Part {
 
 // listParts returns the parts above the rows of the list page.
 func (p *Pages) listParts(tx live.Tx, key summaryKey) []*Part {
-	return append(slices.Clip(p.summaryParts(tx, key)), p.problemsPart(tx, &p.problems.top))
+	top := p.problemsPart(tx, problemQuery{id: "needs", limit: maxTopProblems, backend: key.backend})
+	return append(slices.Clip(p.summaryParts(tx, key)), top, p.attentionPart(tx, key.backend))
 }
 
 // summaryParts returns the totals and the links that filter by kind.

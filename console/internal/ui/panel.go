@@ -22,10 +22,16 @@ type Panel struct {
 	Host    string // for the host panel
 }
 
+// panelOverview is the panel of the overview. Its page also has the summary and the problems.
+const panelOverview = "overview"
+
 // panels holds the function that renders each panel.
 var panels = map[string]func(*fleet) templ.Component{
-	"jobs":   jobsPanel,
-	"queues": queuesPanel,
+	panelOverview: freezesPanel,
+	"host":        hostPanel,
+	"waits":       waitsPanel,
+	"jobs":        jobsPanel,
+	"queues":      queuesPanel,
 }
 
 // IsPanel reports whether name is a valid [Panel.Name].
@@ -79,18 +85,28 @@ type fleetState struct {
 // Panel returns all parts of a panel's page. They may be up to PanelInterval old, unless fresh is set.
 func (p *Pages) Panel(panel Panel, fresh bool) (c Content) {
 	p.read(func(tx live.Tx) {
-		if p.fleet == nil || p.fleet.isDue() || fresh && p.fleet.isOutdated() {
-			p.fleet = &fleetState{
-				throttle: p.newThrottle(tx, p.PanelInterval), revision: tx.Revision, objects: tx.All(), backends: tx.Backends(),
-				problems: p.problems.groups, incomplete: p.problems.result.Incomplete, parts: map[Panel]*Part{},
-			}
-		}
+		state := p.fleetState(tx, fresh)
 		c = Content{
-			Revision: p.fleet.revision, Signals: Signals{Parts: p.fleet.expired},
-			Parts: append(slices.Clone(p.statusParts(tx)), p.attentionPart(tx, panel.Backend), p.panelPart(p.fleet, panel)),
+			Revision: state.revision, Signals: Signals{Parts: state.expired},
+			Parts: append(slices.Clone(p.statusParts(tx)), p.attentionPart(tx, panel.Backend), p.panelPart(state, panel)),
+		}
+		if panel.Name == panelOverview {
+			c.Parts = append(c.Parts, p.summaryParts(tx, summaryKey{backend: panel.Backend})[0],
+				p.problemsPart(tx, problemQuery{id: "needs", limit: maxOverviewProblems, backend: panel.Backend}))
 		}
 	})
 	return c
+}
+
+// fleetState returns the input of all panels. It must be called from within read.
+func (p *Pages) fleetState(tx live.Tx, fresh bool) *fleetState {
+	if p.fleet == nil || p.fleet.isDue() || fresh && p.fleet.isOutdated() {
+		p.fleet = &fleetState{
+			throttle: p.newThrottle(tx, p.PanelInterval), revision: tx.Revision, objects: tx.All(), backends: tx.Backends(),
+			problems: p.problems.groups, incomplete: p.problems.result.Incomplete, parts: map[Panel]*Part{},
+		}
+	}
+	return p.fleet
 }
 
 func (p *Pages) panelPart(state *fleetState, panel Panel) *Part {

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"net/url"
 	"strconv"
 	"time"
@@ -57,7 +58,11 @@ func (r Renderer) page(title string) pageModel {
 
 // livePage returns a page that contains a view and resumes it from the stream with the given parameters.
 func (r Renderer) livePage(title string, v View, parameters string) pageModel {
-	m, c := r.page(title), r.Pages.Since(v, 0)
+	m := r.page(title)
+	if v.Selected = cmp.Or(v.Selected, m.List.Backend); v.Selected != "" {
+		parameters += "&cluster=" + url.QueryEscape(v.Selected)
+	}
+	c := r.Pages.Since(v, 0)
 	m.parts, m.View, m.Epoch, m.Revision = c.Parts, parameters, r.Pages.Model.Epoch, strconv.FormatUint(c.Revision, 10)
 	return m
 }

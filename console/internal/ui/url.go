@@ -46,6 +46,10 @@ func (s Site) Object(backend string, o recipes.Object) string {
 func (s Site) problems() string    { return s.Base + "/problems" }
 func (s Site) acknowledge() string { return s.Base + "/acknowledge" }
 
+func (s Site) problemsOf(backend string) string {
+	return s.page("/problems", url.Values{"backend": {backend}})
+}
+
 func (s Site) history(backend string, o recipes.Object) string {
 	return s.Base + "/history?" + objectQuery(backend, o)
 }

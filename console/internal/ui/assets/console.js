@@ -287,6 +287,7 @@
     const kindChanged = url.searchParams.get('kind') !== new URLSearchParams(location.search).get('kind');
     if (url.href !== location.href) history[kindChanged ? 'pushState' : 'replaceState'](null, '', url);
     updateFilterLinks();
+    document.dispatchEvent(new Event('filterchange'));
   }
 
   // restoreFromURL applies the URL's filter and order after the user has navigated back or forward.
@@ -471,8 +472,10 @@
     return true;
   }
 
+  const searchField = filter || byID('find');
+
   const shortcuts = {
-    '/': () => filter && (filter.focus(), filter.select()),
+    '/': () => searchField && (searchField.focus(), searchField.select()),
     j: () => moveRow(1),
     k: () => moveRow(-1),
     ArrowDown: () => moveMenu(1) || moveRow(1),
@@ -547,6 +550,7 @@
   }
 
   function startList() {
+    history.replaceState(null, '', new URL(byID('filter').action).pathname + location.search + location.hash); // it is also served at /
     for (const tr of tbody.rows) rows.set(tr.dataset.key, tr);
     filter.addEventListener('input', search);
     addEventListener('scroll', scheduleWindowCheck, { passive: true });

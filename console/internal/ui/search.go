@@ -1,0 +1,59 @@
+package ui
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/a-h/templ"
+
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// SearchPath is the path of the page that searches hosts and the history, relative to [Site.Base].
+const SearchPath = "/search"
+
+// PastNames is the result of searching the history for objects that no longer exist.
+type PastNames struct {
+	Found   []PastName
+	More    bool   // there are further matches
+	Problem string // why the result is missing or incomplete, or ""
+}
+
+// A PastName is an object that exists only in the history.
+type PastName struct {
+	Backend string
+	Last    recipes.HoldRecord
+}
+
+func (n PastName) object() recipes.Object {
+	return recipes.Object{Kind: n.Last.Kind, Name: n.Last.Name}
+}
+
+// searchModel is the data of the search page. The list page shows its content below its own rows.
+type searchModel struct {
+	pageModel
+	PastNames
+	Hosts     []string
+	MoreHosts int
+	Single    bool
+}
+
+// Search returns the page with the matches of a query that the list lacks: hosts and past names.
+func (r Renderer) Search(q ListQuery, past PastNames) templ.Component {
+	m := searchModel{pageModel: r.page("Search"), PastNames: past, Single: q.Backend != "" || len(r.Pages.Model.BackendNames()) == 1}
+	m.Section, m.List = SectionLocks, q
+	search := live.ParseSearch(q.Text)
+	f := &fleet{Panel: Panel{Backend: q.Backend}}
+	r.Pages.read(func(tx live.Tx) { f.state = r.Pages.fleetState(tx, true) })
+	m.Hosts, m.MoreHosts = f.hosts(func(host string) bool {
+		return slices.Contains(search.Terms, live.Term{Field: live.FieldHost, Value: host}) ||
+			len(search.Words) > 0 && !slices.ContainsFunc(search.Words, func(word string) bool { return !strings.Contains(host, word) })
+	})
+	return searchPage(m)
+}
+
+// searchURL returns the URL of the search page for the list's query.
+func (m pageModel) searchURL() string {
+	return m.Site.Base + SearchPath + strings.TrimPrefix(m.Site.query(m.List), m.Site.List())
+}
