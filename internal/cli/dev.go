@@ -15,7 +15,7 @@ func newDevCommand(env *cmdutil.Env, startServer serve.StartServerFunc) *cobra.C
 		Use:   "dev",
 		Short: "Run a local etcd server and the web console for development",
 		Long: `Run an etcd server and the web console for local development until interrupted. Both listen on the
-loopback interface only. Data is kept between runs in your user cache directory.
+loopback interface only. Data and history are kept between runs in your user cache directory.
 
 The server is in a separate executable, lockctl-dev, which must be in the same directory as lockctl or
 in PATH.`,
@@ -39,8 +39,9 @@ in PATH.`,
 	flags.StringVar(&o.Listen, "listen", backend.DevAddress, "loopback `ADDRESS` of the etcd server")
 	flags.StringVar(&o.ConsoleListen, "console-listen", serve.ConsoleAddress, "loopback `ADDRESS` of the console")
 	flags.StringVar(&o.DataDir, "data-dir", "", "data `DIRECTORY` (default: lockctl/dev in your user cache directory)")
-	flags.BoolVar(&o.Fresh, "fresh", false, "delete the data from previous runs before starting")
+	flags.BoolVar(&o.Fresh, "fresh", false, "delete the data and history from previous runs before starting")
 	flags.BoolVar(&o.Demo, "demo", false, "run simulated workers that generate sample activity")
-	help.MarkAdvanced(flags, "listen", "console-listen", "data-dir")
+	flags.BoolVar(&o.NoHistory, "no-history", false, "do not record history in the data directory")
+	help.MarkAdvanced(flags, "listen", "console-listen", "data-dir", "no-history")
 	return cmd
 }

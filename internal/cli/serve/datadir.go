@@ -3,6 +3,7 @@ package serve
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 
@@ -14,6 +15,14 @@ import (
 func logFile(dir string) string { return filepath.Join(dir, "etcd.log") }
 
 func serverDir(dir string) string { return filepath.Join(dir, "etcd") }
+
+// historyFile is not named history.db, because --fresh must not delete a database that the user keeps in --data-dir.
+func historyFile(dir string) string { return filepath.Join(dir, "lockctl-dev-history.db") }
+
+// historyURL returns the URL of the history database. The size limit is lower than the default, as suits a cache directory.
+func historyURL(dir string) string {
+	return "sqlite:" + url.PathEscape(historyFile(dir)) + "?size=256MiB"
+}
 
 // markerFile identifies a data directory of "lockctl dev", which locks the file while it runs.
 const markerFile = "lockctl-dev.lock"
@@ -51,12 +60,23 @@ func claimDataDir(o DevOptions) (dir string, release func(), err error) {
 		return "", nil, fmt.Errorf("lock the data directory: %w", err)
 	}
 	if o.Fresh {
-		if err := os.RemoveAll(serverDir(dir)); err != nil {
+		if err := deleteData(dir); err != nil {
 			release()
 			return "", nil, fmt.Errorf("delete the data from previous runs: %w", err)
 		}
 	}
 	return dir, release, nil
+}
+
+// deleteData deletes the server's data and the history database, including its write-ahead log.
+func deleteData(dir string) error {
+	db := historyFile(dir)
+	for _, path := range []string{serverDir(dir), db + "-wal", db + "-shm", db} {
+		if err := os.RemoveAll(path); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 var errFileLocked = errors.New("locked by another process")

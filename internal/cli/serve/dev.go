@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/console"
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/history"
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/serve/demo"
 )
@@ -55,6 +57,7 @@ type DevOptions struct {
 	DataDir       string
 	Fresh         bool
 	Demo          bool
+	NoHistory     bool
 	Version       string // lockctl's version, to show in the console
 
 	StartServer StartServerFunc // if nil, Dev replaces this process with lockctl-dev
@@ -80,6 +83,13 @@ func Dev(ctx context.Context, env *cmdutil.Env, o DevOptions) (err error) {
 		return err
 	}
 	defer func() { _ = listener.Close() }() // already closed after a normal shutdown
+	var recorder *history.Recorder
+	if !o.NoHistory {
+		if recorder, err = history.OpenRecorder(ctx, env, historyURL(dir)); err != nil {
+			return interrupt.Cause(ctx, fmt.Errorf("%w; start over with --fresh, or use --no-history", err))
+		}
+		defer recorder.Close()
+	}
 
 	server, err := startServer(ctx, env, o, dir)
 	if err != nil {
@@ -106,12 +116,29 @@ func Dev(ctx context.Context, env *cmdutil.Env, o DevOptions) (err error) {
 	if err := writeWelcome(env, o, dir); err != nil {
 		return err
 	}
-	shown := console.Backend{Name: "dev", Client: c.Client, Recorded: b.Name()}
-	enableActions(&shown, b, nil)
-	site, err := console.New([]console.Backend{shown}, &console.Options{Version: o.Version, AllowChanges: true, Warn: warner(env)})
+	site, err := newDevConsole(env, o, b, c.Client, recorder)
 	if err != nil {
 		return err
 	}
+	return serveDev(ctx, listener, site, server, dir)
+}
+
+// newDevConsole returns a console that allows all actions. recorder may be nil.
+func newDevConsole(env *cmdutil.Env, o DevOptions, b backend.Backend, client console.Watcher, recorder *history.Recorder) (*console.Console, error) {
+	shown := console.Backend{Name: "dev", Client: client, Recorded: b.Name()}
+	enableActions(&shown, b, recorder)
+	options := console.Options{Version: o.Version, AllowChanges: true, Warn: warner(env)}
+	if recorder != nil {
+		options.Record = recorder
+	}
+	if o.Demo {
+		options.Rules = demo.Rules()
+	}
+	return console.New([]console.Backend{shown}, &options)
+}
+
+// serveDev serves the console until ctx is canceled or the etcd server fails.
+func serveDev(ctx context.Context, listener net.Listener, site *console.Console, server Server, dir string) error {
 	serving, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	go func() {
@@ -121,7 +148,7 @@ func Dev(ctx context.Context, env *cmdutil.Env, o DevOptions) (err error) {
 		case <-serving.Done():
 		}
 	}()
-	err = serveConsole(serving, listener, site)
+	err := serveConsole(serving, listener, site)
 	if err == nil && ctx.Err() == nil {
 		err = context.Cause(serving)
 	}

@@ -42,7 +42,7 @@ func lockWorkers() []lockWorker {
 			[]string{"deploy/production"}, 18 * time.Second, 10 * time.Second},
 		{recipes.Owner{Program: "deploy.sh", Host: "build-4", PID: 30977, User: "ci", Label: "release 1.14.3"},
 			[]string{"deploy/staging", "deploy/production"}, 14 * time.Second, 6 * time.Second},
-		{recipes.Owner{Program: "terraform", Host: "laptop-mira", PID: 5120, User: "mira", Label: "add NAT gateway"},
+		{recipes.Owner{Program: "terraform", Host: "bastion-1", PID: 5120, User: "platform", Label: "add NAT gateway"},
 			[]string{"deploy/production", "infra/network"}, 20 * time.Second, 12 * time.Second},
 		{recipes.Owner{Program: "catalog-worker", Host: "worker-1", PID: 402, User: "app"},
 			[]string{"shards/catalog/07", "shards/catalog/12", "shards/catalog/31"}, 4 * time.Second, time.Second},
@@ -186,11 +186,13 @@ func webActors() []actor {
 	})
 }
 
+const mailQueue = "mail/outgoing"
+
 // mailActors produce and consume a work queue. Some deliveries fail.
 func mailActors() []actor {
 	senders := fleet("mailer", "mail", []string{"mail-1", "mail-2", "mail-3"}, func(int) func(sim) error {
 		return func(s sim) error {
-			queue, err := recipes.NewQueue[string](s.client, "mail/outgoing", &recipes.QueueOptions{MaxAttempts: 2})
+			queue, err := recipes.NewQueue[string](s.client, mailQueue, &recipes.QueueOptions{MaxAttempts: 2})
 			if err != nil {
 				return err
 			}
@@ -209,7 +211,7 @@ func mailActors() []actor {
 		}
 	})
 	shop := actor{recipes.Owner{Program: "shop", Host: "app-1", PID: 3120, User: "app"}, func(s sim) error {
-		queue, err := recipes.NewQueue[string](s.client, "mail/outgoing", nil)
+		queue, err := recipes.NewQueue[string](s.client, mailQueue, nil)
 		if err != nil {
 			return err
 		}
@@ -237,7 +239,7 @@ func mailActors() []actor {
 	return append(senders, shop)
 }
 
-// releaseActors count down a latch as hosts become ready for a release, and periodically set a deployment freeze.
+// releaseActors count down a latch as hosts become ready for a release, and periodically set a barrier for deployments.
 func releaseActors() []actor {
 	ready := fleet("deploy-agent", "root", []string{"web-1", "web-2", "web-3"}, func(int) func(sim) error {
 		return func(s sim) error {
@@ -254,8 +256,8 @@ func releaseActors() []actor {
 			return latch.Remove(s.ctx)
 		}
 	})
-	freeze := actor{recipes.Owner{Program: "change-freeze", Host: "laptop-mira", PID: 6011, User: "mira", Label: "month-end close"}, func(s sim) error {
-		barrier, err := s.client.Barrier("deploy/freeze")
+	gate := actor{recipes.Owner{Program: "change-gate", Host: "bastion-1", PID: 6011, User: "release-manager", Label: "maintenance window"}, func(s sim) error {
+		barrier, err := s.client.Barrier("deploy/gate")
 		if err != nil {
 			return err
 		}
@@ -269,7 +271,7 @@ func releaseActors() []actor {
 		s.idle(10 * time.Second)
 		return nil
 	}}
-	return append(ready, freeze)
+	return append(ready, gate)
 }
 
 // batchActors synchronize the phases of a batch job with a double barrier.

@@ -1,4 +1,5 @@
-// Package demo simulates a small fleet that uses every recipe, so that "lockctl dev --demo" has activity to show.
+// Package demo simulates a small fleet that uses every recipe, so that "lockctl dev --demo" has activity to show. The
+// fleet also has faults for an operator to investigate: a failing job, a deadlock, a stuck lock and dead letters.
 package demo
 
 import (
@@ -42,7 +43,8 @@ func allActors() []actor {
 	}
 	for _, more := range [][]actor{
 		searchActors(), paymentActors(), schedulerActors(), webActors(), mailActors(), releaseActors(), batchActors(),
-		ingestActors(), reportActors(), gatewayActors(),
+		ingestActors(), reportActors(), gatewayActors(), deadlockActors(), chainActors(), runnerActors(), coordinatorActors(),
+		{nightlyActor()}, webhookActors(), operatorActors(),
 	} {
 		actors = append(actors, more...)
 	}
@@ -105,8 +107,17 @@ func (s sim) holdLock(lock recipes.Locker[*recipes.Hold], hold, pause time.Durat
 
 // work sleeps for about t, or until parent is canceled or the demo stops.
 func (s sim) work(parent context.Context, t time.Duration) {
-	ctx, cancel := context.WithCancel(parent)
+	ctx, cancel := s.within(parent)
 	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
 	retry.Sleep(ctx, s.jitter(t))
+}
+
+// within returns a child of parent that is also canceled when the demo stops.
+func (s sim) within(parent context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(parent)
+	stop := context.AfterFunc(s.ctx, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
 }
