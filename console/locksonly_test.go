@@ -104,7 +104,7 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 func TestLeaseStorePages(t *testing.T) {
 	t.Parallel()
 	s, _ := startOnSQLite(t, func(*Backend) {})
-	_, page := get(t, s.url)
+	_, page := get(t, s.url+"/locks")
 	require.Contains(t, textOf(page), "Locks held 1 Lock waiters unknown")
 	require.Equal(t, "waiters unknown", rowCells(t, page, "deploy")["queue"])
 	_, page = get(t, s.url+"/object?backend=db&name=deploy")

@@ -342,7 +342,7 @@ func TestAssetsAreCacheable(t *testing.T) {
 	_, url, _ := startWithLocks(t)
 	_, page := get(t, url+"/locks")
 	files := regexp.MustCompile(`(?:href|src)="(/assets/[^"]+)"`).FindAllStringSubmatch(page, -1)
-	require.Len(t, files, 5)
+	require.Len(t, files, 6)
 	for _, file := range files {
 		response, body := get(t, url+file[1])
 		require.Equal(t, http.StatusOK, response.code)

@@ -62,7 +62,7 @@ func TestUsersSeeOnlyPermittedObjects(t *testing.T) {
 		"billing,others": {"billing/charge", "billing/key"},
 		"auditors":       {"billing/charge", "billing/key", "billing/old", "jobs/daily"},
 	} {
-		response, page := fetch(t, http.MethodGet, url+"/", userHeader("ann", groups))
+		response, page := fetch(t, http.MethodGet, url+"/locks", userHeader("ann", groups))
 		require.Equal(t, http.StatusOK, response.code)
 		require.Equal(t, want, listedNames(page), groups)
 		require.Equal(t, groups == "sre", strings.Contains(page, "s3cr3t-value"), groups)

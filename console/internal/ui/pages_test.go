@@ -157,7 +157,7 @@ func TestChartUpdateDoesNotResendRow(t *testing.T) {
 	require.Eventually(t, func() bool { return h.Object(view.Backend, view.Object).Revision > base }, time.Minute, 10*time.Millisecond)
 	require.True(t, h.list(base).Empty())
 	u := h.pages.Since(view, base)
-	require.Len(t, u.Parts, 1)
+	require.Equal(t, "object", u.Parts[0].ID)
 	require.Equal(t, []string{"api"}, livetest.Names(h.list(base-1).Rows), "a client that lacks the latest row should get it")
 }
 
@@ -165,7 +165,9 @@ func TestAbsentLockIsUnknownWhileBackendIsUnreachable(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
 	free := View{Backend: "etcd", Object: recipes.Object{Kind: recipes.KindMutex, Name: "free"}}
-	body := func(u Content) string { return string(u.Parts[len(u.Parts)-1].HTML()) }
+	body := func(u Content) string {
+		return string(u.Parts[slices.IndexFunc(u.Parts, func(p *Part) bool { return p.ID == "object" })].HTML())
+	}
 	require.Contains(t, body(h.pages.Since(free, 0)), "This console has not seen any mutex with this name.")
 	base := h.Revision()
 	h.Lost(errors.New("gone"))
