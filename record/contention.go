@@ -56,6 +56,8 @@ type Activity struct {
 	Holds  int64 // the number of holds granted
 	GaveUp int64 // the number of waits that ended without a hold
 	Lost   int64 // the number of holds that were broken or ended with their session
+	// Unknown is the number of holds and waits that ended in an unknown way, and can be missing from GaveUp and Lost.
+	Unknown int64
 	// Waited is the time that all clients together spent waiting during the period, in waits of at least MinWait. It
 	// includes waits that were abandoned or have not ended.
 	Waited time.Duration

@@ -30,8 +30,8 @@ type contentionTally struct {
 }
 
 type activityTally struct {
-	holds, gaveUp, lost, waited int64
-	waits, held                 histogram
+	holds, gaveUp, lost, unknown, waited int64
+	waits, held                          histogram
 }
 
 // objectWaits accumulates the waits for one object. Its durations are in microseconds.
@@ -101,6 +101,8 @@ func (t *contentionTally) add(s *interval) bool {
 	if a := t.at(ended); a != nil {
 		if end := endingOf(s.ending); end == recipes.EndBroken || end == recipes.EndSession {
 			a.lost++
+		} else if end == recipes.EndUnknown {
+			a.unknown++
 		}
 		if s.grantedGap == null && s.endedGap == null {
 			a.held.add(ended - granted)
@@ -116,7 +118,11 @@ func (t *contentionTally) addUngranted(s *interval, ended int64) {
 		return
 	}
 	t.addWait(s, ended)
-	if a := t.at(ended); a != nil && endingOf(s.ending) != recipes.EndUnknown { // otherwise the waiter may have held briefly
+	switch a := t.at(ended); {
+	case a == nil:
+	case endingOf(s.ending) == recipes.EndUnknown: // the waiter may have held briefly
+		a.unknown++
+	default:
 		a.gaveUp++
 		if ended >= t.start {
 			t.waitsFor(s.object).gaveUp++
@@ -165,7 +171,8 @@ func (t *contentionTally) contention() Contention {
 	for i := range t.steps {
 		a := &t.steps[i]
 		c.Steps = append(c.Steps, a.activity())
-		total.holds, total.gaveUp, total.lost, total.waited = total.holds+a.holds, total.gaveUp+a.gaveUp, total.lost+a.lost, sum(total.waited, a.waited)
+		total.holds, total.gaveUp, total.lost = total.holds+a.holds, total.gaveUp+a.gaveUp, total.lost+a.lost
+		total.unknown, total.waited = total.unknown+a.unknown, sum(total.waited, a.waited)
 		total.waits.merge(&a.waits)
 		total.held.merge(&a.held)
 	}
@@ -182,5 +189,7 @@ func (t *contentionTally) contention() Contention {
 }
 
 func (a *activityTally) activity() Activity {
-	return Activity{Holds: a.holds, GaveUp: a.gaveUp, Lost: a.lost, Waited: duration(a.waited), Waits: a.waits.times(), Held: a.held.times()}
+	return Activity{
+		Holds: a.holds, GaveUp: a.gaveUp, Lost: a.lost, Unknown: a.unknown, Waited: duration(a.waited), Waits: a.waits.times(), Held: a.held.times(),
+	}
 }

@@ -44,7 +44,7 @@ func testContention(t *testing.T, d database) {
 	h := d.history(t)
 	require.Equal(t, record.Contention{Steps: make([]record.Activity, 2)}, contention(t, h, twoMinutes))
 	broken, unobserved := released(mutex, "a", 50, 70, 74), released("custom", "b", 1, 50, 55)
-	broken.End, unobserved.Granted.After = recipes.EndBroken, at(4)
+	broken.End, unobserved.End, unobserved.Granted.After = recipes.EndBroken, recipes.EndUnknown, at(4)
 	recordHolds(t, h, "prod",
 		released(mutex, "a", -30, 10, 12), broken, unobserved,
 		recipes.HoldRecord{Kind: mutex, Name: "a", Since: at(61), Ended: exactly(66), End: recipes.EndReleased},
@@ -65,7 +65,7 @@ func testContention(t *testing.T, d database) {
 		Held:  record.Times{Count: 1, Mean: 4 * s, P50: 4 * s, P99: 4 * s, Most: 4 * s},
 	}, got.Steps[1])
 	require.Equal(t, []time.Duration{83 * s, 148 * s, 160 * s}, []time.Duration{got.Steps[0].Waited, got.Total.Waited, got.Previous.Waited})
-	require.Equal(t, []int64{4, 3, 1}, []int64{got.Total.Holds, got.Total.Waits.Count, got.Previous.Holds})
+	require.Equal(t, []int64{4, 1, 3, 1}, []int64{got.Total.Holds, got.Total.Unknown, got.Total.Waits.Count, got.Previous.Holds})
 	require.Equal(t, record.Times{Count: 3, Mean: 2333333 * time.Microsecond, P50: 2 * s, P99: 4 * s, Most: 4 * s}, got.Total.Held)
 	require.Equal(t, at(-80), got.Recorded, "a wait that started earlier does not extend the history")
 
