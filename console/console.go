@@ -129,7 +129,8 @@ func (b Backend) recordedName() string { return cmp.Or(b.Recorded, b.Name) }
 // A Recorder is a history database that the console reads and writes, usually a [*record.Record].
 //
 // A Recorder may also have a method Problem() error that returns the reason why writes are currently failing. The
-// console uses it for the lockctl_console_recorded metric.
+// console uses it for the lockctl_console_recorded metric. The contention page and the overview's charts require a
+// method like [record.Record.Contention].
 type Recorder interface {
 	record.Source
 	// Follow records the events of a backend until ctx is done.
@@ -202,6 +203,7 @@ type Console struct {
 	scopes   *scopes   // for all other users
 	stream   *stream.Server
 	actions  *action.Runner
+	trends   trendCache
 
 	refusals   *refusalLog
 	handshakes refusedHandshakes
@@ -395,6 +397,7 @@ func (c *Console) Run(ctx context.Context) error {
 	c.stream.Close()
 	c.model.Close() // ends the streams and the scopes
 	c.scopes.wait()
+	c.trends.wait()
 	c.stream.Wait()
 	return nil
 }

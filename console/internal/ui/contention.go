@@ -1,0 +1,272 @@
+package ui
+
+import (
+	"fmt"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/a-h/templ"
+
+	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
+)
+
+// MaxContendedLocks is the number of locks that the contention page lists.
+const MaxContendedLocks = 25
+
+// A ContentionPeriod is a period that the contention page offers. It ends with the current minute.
+type ContentionPeriod struct {
+	Step  time.Duration
+	Steps int
+
+	value, label   string // in URLs and on its button
+	name, stepName string // in sentences
+}
+
+// Length returns the duration of the period.
+func (p ContentionPeriod) Length() time.Duration { return p.Step * time.Duration(p.Steps) }
+
+var (
+	// DayPeriod is the default period, and the period of the overview.
+	DayPeriod = ContentionPeriod{30 * time.Minute, 48, "24h", "24 h", "24 hours", "30 minutes"}
+	// ContentionPeriods lists all periods, shortest first.
+	ContentionPeriods = []ContentionPeriod{
+		{time.Minute, 60, "1h", "1 h", "hour", "minute"},
+		DayPeriod,
+		{3 * time.Hour, 56, "7d", "7 d", "7 days", "3 hours"},
+		{12 * time.Hour, 60, "30d", "30 d", "30 days", "12 hours"},
+	}
+)
+
+// minWait is record.MinWait for sentences.
+var minWait = fmt.Sprint(record.MinWait.Milliseconds(), " ms")
+
+// A ContentionFilter holds the parameters of the contention page.
+type ContentionFilter struct {
+	Period                ContentionPeriod
+	Backend, Name, Prefix string // "" for all
+}
+
+func (f ContentionFilter) parameters() url.Values {
+	return url.Values{"period": {f.Period.value}, "backend": {f.Backend}, "name": {f.Name}, "prefix": {f.Prefix}}
+}
+
+func (f ContentionFilter) withPeriod(p ContentionPeriod) ContentionFilter {
+	f.Period = p
+	return f
+}
+
+func (f ContentionFilter) withAllLocks() ContentionFilter {
+	f.Name, f.Prefix = "", ""
+	return f
+}
+
+func (s Site) contention(f ContentionFilter) templ.SafeURL {
+	return templ.SafeURL(s.page(string(SectionContention), f.parameters()))
+}
+
+// A ContentionReport is the contention of the locks that a user may see. It calls backends by their names in the console.
+type ContentionReport struct {
+	record.Contention
+	Filter      ContentionFilter
+	Since       time.Time // the start of the period
+	Unavailable string    // why there are no figures, or ""
+
+	LeaseStores  []string // the selected backends that have no wait queue
+	NotRecording []string // the selected backends that this console is not recording now
+}
+
+// Contention returns the contention page.
+func (r Renderer) Contention(report ContentionReport) templ.Component {
+	return contentionPage(contentionModel{r.sectionPage(SectionContention, report.Filter.Backend, report.Filter.parameters()), report})
+}
+
+// Trends returns the part of the overview that shows a report as small charts.
+func (r Renderer) Trends(report ContentionReport) templ.Component { return trends(r.Site, report) }
+
+type contentionModel struct {
+	pageModel
+	ContentionReport
+}
+
+func isIdle(a record.Activity) bool { return a == record.Activity{} }
+
+// isComparable reports whether the previous period was recorded. Its first step may be missing, because a retention limit
+// of twice the period is always deleting it.
+func (r ContentionReport) isComparable() bool {
+	p := r.Filter.Period
+	return !isIdle(r.Previous) && !r.Recorded.IsZero() && !r.Recorded.After(r.Since.Add(p.Step-p.Length()))
+}
+
+// A direction is how a total wait has changed. Its value is a CSS class.
+type direction string
+
+const (
+	directionUp     direction = "worse"
+	directionDown   direction = "better"
+	directionSteady direction = "steady"
+)
+
+// directionOf ignores changes of less than a tenth or less than a second.
+func directionOf(now, before time.Duration) direction {
+	switch {
+	case (now - before).Abs() < max(before/10, time.Second):
+		return directionSteady
+	case now > before:
+		return directionUp
+	}
+	return directionDown
+}
+
+// formatChange returns the relative change of a total wait, such as "+42%" or "×12".
+func formatChange(now, before time.Duration) string {
+	switch ratio := float64(now) / float64(before); {
+	case before == 0:
+		return "new"
+	case ratio >= 10:
+		return "×" + human.Number(ratio)
+	case ratio >= 1:
+		return fmt.Sprintf("+%.0f%%", 100*(ratio-1))
+	default:
+		return fmt.Sprintf("−%.0f%%", 100*(1-ratio))
+	}
+}
+
+func formatWait(d time.Duration) string {
+	if d == 0 {
+		return "0 s"
+	}
+	return human.Duration(d)
+}
+
+// formatWhole is like human.Number, but shows a small count without a decimal.
+func formatWhole(n float64) string {
+	if n < 10 {
+		return strconv.FormatFloat(n, 'f', 0, 64)
+	}
+	return human.Number(n)
+}
+
+// assessment states whether contention is getting worse, and on which lock.
+func (m contentionModel) assessment() (s sentence) {
+	period, now, before := m.Filter.Period.name, m.Total.Waited, m.Previous.Waited
+	waited := "clients waited " + formatWait(now) + " in total in the last " + period
+	if now == 0 {
+		waited = "no waits were recorded in the last " + period
+	}
+	switch trend := directionOf(now, before); {
+	case !m.isComparable() || now+before == 0:
+		s = s.text("%s.", human.Capitalize(waited))
+	case trend == directionSteady:
+		s = s.text("Contention is steady: %s, compared with %s in the previous %s.", waited, formatWait(before), period)
+	case trend == directionDown:
+		s = s.text("Contention is easing: %s, down from %s in the previous %s.", waited, formatWait(before), period)
+	default:
+		s = s.text("Contention is getting worse: %s, up from %s in the previous %s.", waited, formatWait(before), period)
+	}
+	if m.Filter.Name != "" || len(m.Locks) == 0 {
+		return s
+	}
+	worst := m.Locks[0]
+	for _, l := range m.Locks {
+		if l.Waited-l.Previous > worst.Waited-worst.Previous {
+			worst = l
+		}
+	}
+	if m.isComparable() && directionOf(worst.Waited, worst.Previous) == directionUp {
+		return append(s.text(" Of the locks below, "), m.lockPhrase(worst)).text(" has the largest increase (%s more).", formatWait(worst.Waited-worst.Previous))
+	}
+	return append(s.text(" The most contended lock is "), m.lockPhrase(m.Locks[0])).text(".")
+}
+
+func (m contentionModel) lockPhrase(l record.ContendedLock) phrase {
+	return phrase{Quote: newText(l.Name), IsActor: true, Href: m.Site.Object(l.Backend, recipes.Object{Kind: l.Kind, Name: l.Name})}
+}
+
+// missingComparison explains why the previous period is not shown, or returns nil if it is.
+func (r ContentionReport) missingComparison() (s sentence) {
+	switch period := r.Filter.Period.name; {
+	case r.isComparable():
+		return nil
+	case isIdle(r.Previous) || r.Recorded.IsZero():
+		return s.text("There is no comparison, because no holds of these locks are recorded for the previous %s.", period)
+	default:
+		return s.text("There is no comparison, because the history of these locks starts at ").on(r.Recorded).text(" and does not cover the previous %s.", period)
+	}
+}
+
+// caveats lists the reasons why the figures may be too low.
+func (r ContentionReport) caveats() (all []sentence) {
+	for _, name := range r.NotRecording {
+		all = append(all, sentence{}.text("This console is not recording ").quote(name).text(" at the moment, so recent holds may be missing."))
+	}
+	for _, name := range r.LeaseStores {
+		all = append(all, sentence{}.quote(name).text(" has no wait queue. Its abandoned waits and short holds are not recorded, and its wait times are lower bounds."))
+	}
+	return all
+}
+
+// A contentionFact is a figure for the period and, unless Previous is "", for the previous one.
+type contentionFact struct{ Title, Value, Previous string }
+
+func (r ContentionReport) facts() (facts []contentionFact) {
+	add := func(title string, format func(record.Activity) string) {
+		f := contentionFact{Title: title, Value: format(r.Total)}
+		if r.isComparable() {
+			f.Previous = format(r.Previous)
+		}
+		facts = append(facts, f)
+	}
+	percentile := func(t record.Times, d time.Duration) string {
+		if t.Count == 0 {
+			return "unknown"
+		}
+		return formatWait(d)
+	}
+	outcomes := func(n, unknown int64) string {
+		switch {
+		case unknown == 0:
+			return formatWhole(float64(n))
+		case n == 0:
+			return "unknown"
+		}
+		return "≥ " + formatWhole(float64(n))
+	}
+	add("Total wait", func(a record.Activity) string { return formatWait(a.Waited) })
+	add("Wait time, p50", func(a record.Activity) string { return percentile(a.Waits, a.Waits.P50) })
+	add("Wait time, p99", func(a record.Activity) string { return percentile(a.Waits, a.Waits.P99) })
+	add("Hold time, p50", func(a record.Activity) string { return percentile(a.Held, a.Held.P50) })
+	add("Hold time, p99", func(a record.Activity) string { return percentile(a.Held, a.Held.P99) })
+	add("Holds", func(a record.Activity) string { return formatWhole(float64(a.Holds)) })
+	add("Abandoned waits", func(a record.Activity) string { return outcomes(a.GaveUp, a.Unknown) })
+	add("Lost holds", func(a record.Activity) string { return outcomes(a.Lost, a.Unknown) })
+	return facts
+}
+
+// A contendedRow is a row of the table of locks.
+type contendedRow struct {
+	record.ContendedLock
+	Label                  safeText
+	Share                  string        // of the longest total wait in the table, as a percentage
+	Object, History, Trend templ.SafeURL // empty if the name is too long for a URL
+}
+
+func (m contentionModel) rows() (rows []contendedRow) {
+	for _, l := range m.Locks {
+		o := recipes.Object{Kind: l.Kind, Name: l.Name}
+		row := contendedRow{
+			ContendedLock: l, Label: newText(l.Name), Object: templ.SafeURL(m.Site.Object(l.Backend, o)),
+			Share: decimal(max(100*float64(l.Waited)/float64(m.Locks[0].Waited), 2)) + "%",
+		}
+		if row.Object != "" {
+			row.History = templ.SafeURL(m.Site.history(l.Backend, o) + "&span=" + m.Filter.Period.value)
+			row.Trend = m.Site.contention(ContentionFilter{Period: m.Filter.Period, Backend: l.Backend, Name: l.Name})
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func (m contentionModel) showsBackends() bool { return len(m.Pages.Model.BackendNames()) > 1 }

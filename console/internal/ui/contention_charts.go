@@ -1,0 +1,77 @@
+package ui
+
+import (
+	"math"
+	"time"
+
+	"github.com/lockctl/lockctl/record"
+)
+
+func (r ContentionReport) chart(title string, all ...series) chart {
+	return chart{Title: title, Start: r.Since, Step: r.Filter.Period.Step, Series: all}
+}
+
+// series returns a value for each step. The steps before the start of the history are unknown rather than zero.
+func (r ContentionReport) series(name string, t tone, value func(record.Activity) float64) series {
+	s := series{Name: name, Tone: t}
+	for i, a := range r.Steps {
+		v, end := value(a), r.Since.Add(time.Duration(i+1)*r.Filter.Period.Step)
+		if isIdle(a) && (r.Recorded.IsZero() || !end.After(r.Recorded)) {
+			v = math.NaN()
+		}
+		s.Values = append(s.Values, v)
+	}
+	return s
+}
+
+func (r ContentionReport) percentileChart(title string, times func(record.Activity) record.Times) chart {
+	percentile := func(of func(record.Times) time.Duration) func(record.Activity) float64 {
+		return func(a record.Activity) float64 {
+			if times(a).Count == 0 {
+				return math.NaN()
+			}
+			return of(times(a)).Seconds()
+		}
+	}
+	median := r.series("p50", toneMuted, percentile(func(t record.Times) time.Duration { return t.P50 }))
+	median.Dashed = true
+	c := r.chart(title, median, r.series("p99", toneAccent, percentile(func(t record.Times) time.Duration { return t.P99 })))
+	c.Format = formatSeconds
+	return c
+}
+
+func (r ContentionReport) waitChart() chart {
+	return r.percentileChart("Wait time", func(a record.Activity) record.Times { return a.Waits })
+}
+
+func (r ContentionReport) holdChart() chart {
+	return r.percentileChart("Hold time", func(a record.Activity) record.Times { return a.Held })
+}
+
+func (r ContentionReport) barChart(title string, format func(float64) string, all ...series) chart {
+	c := r.chart(title+" per "+r.Filter.Period.stepName, all...)
+	c.Bars, c.Small, c.Format = true, true, format
+	return c
+}
+
+func (r ContentionReport) totalWaitChart() chart {
+	return r.barChart("Total wait", formatSeconds, r.series("Total wait", toneWarn, func(a record.Activity) float64 { return a.Waited.Seconds() }))
+}
+
+func (r ContentionReport) holdsChart() chart {
+	return r.barChart("Holds", formatWhole, r.series("Holds", toneAccent, func(a record.Activity) float64 { return float64(a.Holds) }))
+}
+
+func (r ContentionReport) failuresChart() chart {
+	outcomes := func(n, unknown int64) float64 {
+		if n == 0 && unknown > 0 {
+			return math.NaN()
+		}
+		return float64(n)
+	}
+	c := r.barChart("", formatWhole,
+		r.series("Lost holds", toneBad, func(a record.Activity) float64 { return outcomes(a.Lost, a.Unknown) }),
+		r.series("Abandoned waits", toneMuted, func(a record.Activity) float64 { return outcomes(a.GaveUp, a.Unknown) }))
+	c.Title = "Failures"
+	return c
+}
