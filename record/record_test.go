@@ -58,6 +58,7 @@ var suite = map[string]func(t *testing.T, d database){
 	"RollupsMatchRows":                testRollupsMatchRows,
 	"RollupsObeyLimits":               testRollupsObeyLimits,
 	"RollupsReplaceRows":              testRollupsReplaceRows,
+	"SearchNames":                     testSearchNames,
 	"SizeIgnoresDeadSpace":            testSizeIgnoresDeadSpace,
 	"SizeKeepsLastEnded":              testSizeKeepsLastEnded,
 	"Stats":                           testStats,

@@ -1,0 +1,49 @@
+package console
+
+import (
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/problems"
+)
+
+func TestProblemsAreGroupedAndFiltered(t *testing.T) {
+	t.Parallel()
+	f := startFleet(t, true,
+		problems.Rule{ID: "long-hold", When: problems.Held, LongerThan: time.Millisecond, Severity: problems.Warning},
+		problems.Rule{ID: "deadlock", When: problems.Deadlock, Severity: problems.Critical})
+	f.hold(f.process("staging", "seed@db-2"), "a-slow")
+	f.deadlock("prod", "billing/account", "ledger")
+	f.await("sre", "/object?backend=prod&name=ledger", "deadlock:")
+	f.await("sre", "/", "(3) Overview", "prod billing/account deadlock:", "prod ledger deadlock:", "staging a-slow held")
+
+	_, page := fetch(t, http.MethodGet, f.url+"/", userHeader("ann", "sre"))
+	require.Equal(t, []string{`class="is-critical"`, `class="is-critical"`, `class="is-warning"`}, regexp.MustCompile(`class="is-\w+"`).FindAllString(page, -1))
+	require.Equal(t, 5, strings.Count(page, `class="need"`), "each deadlocked lock is also held for too long")
+	require.Contains(t, page, `href="/overview?backend=staging"`)
+
+	for _, path := range []string{"/overview?backend=staging", "/problems?backend=staging", "/locks?cluster=staging", "/?cluster=staging"} {
+		text := f.text("sre", path)
+		require.Contains(t, text, "(1) ", path)
+		require.Contains(t, text, "staging a-slow held", path)
+		require.NotContains(t, text, "ledger", path)
+	}
+	require.NotContains(t, f.text("sre", "/object?backend=staging&name=a-slow"), "deadlock")
+	text := f.await("billing", "/", "(1) Overview", "billing/account deadlock:")
+	require.NotContains(t, text, "ledger")
+	require.NotContains(t, text, "staging")
+}
+
+func TestListStaysAtItsOldURLs(t *testing.T) {
+	t.Parallel()
+	_, url, _ := startWithLocks(t)
+	for _, query := range []string{"q=daily", "kind=mutex", "cluster=etcd", "sort=-held", "show=all"} {
+		_, page := get(t, url+"/?"+query)
+		require.Contains(t, listedNames(page), "jobs/daily", query)
+	}
+}
