@@ -73,13 +73,16 @@ func (c *Console) actionPage(ec echo.Context) error {
 }
 
 // submitAction performs an action and redirects to its object. With the field "preview", it shows the form instead,
-// because the checked items of a queue may not fit into a URL.
+// because the checked items of a queue may not fit into a URL. With "preview=command", it responds with only the
+// equivalent command, which action.js requests as the user types.
 func (c *Console) submitAction(ec echo.Context) error {
 	r, err := c.parseAction(ec)
 	if err != nil {
 		return err
 	}
-	if r.Form.Get("preview") != "" {
+	if preview := r.Form.Get("preview"); preview == "command" {
+		return ec.JSON(http.StatusOK, map[string]string{"command": r.Command()})
+	} else if preview != "" {
 		return c.actionPage(ec)
 	}
 	outcome, failure := c.perform(r)
@@ -102,7 +105,7 @@ func (c *Console) apiAction(ec echo.Context) error {
 		}
 		return ec.JSON(errorStatus[failure.Code], failure)
 	}
-	return ec.JSON(http.StatusOK, actionResult{r.Action.Name, outcome.Count, outcome.Remaining, outcome.Skipped})
+	return ec.JSON(http.StatusOK, actionResult{r.Action.Name, outcome.Count, outcome.Remaining, outcome.Skipped, outcome.Pending})
 }
 
 // actionResult is the response of /api/act. See action.Outcome.
@@ -111,6 +114,7 @@ type actionResult struct {
 	Count   int    `json:"count,omitempty"`
 	Left    int    `json:"left,omitempty"`
 	Skipped int    `json:"passed,omitempty"`
+	Pending bool   `json:"pending,omitempty"`
 }
 
 // An auditLog stores the audit entries of backends that have no audit log of their own. [*record.Record] implements it.

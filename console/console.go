@@ -198,6 +198,7 @@ type Console struct {
 	writers  map[string]*history.Writer // by backend name; empty if history is disabled
 	model    *live.Model
 	counters *metrics.Counters
+	leaders  live.PastLeaders
 	alerts   *alerts.Evaluator
 	pages    *ui.Pages // for users who may see everything
 	scopes   *scopes   // for all other users
@@ -265,6 +266,7 @@ func (c *Console) build(backends []Backend) {
 	})
 
 	hooks := live.Hooks{OnChange: c.counters.OnChange, OnAuditLog: c.alerts.ApplyAuditLog, Log: o.Warn}
+	hooks.OnChange = c.leaders.Observe(hooks.OnChange)
 	if c.alerts.NeedsHolds() {
 		hooks.OnHold = c.alerts.ApplyHold
 	}

@@ -66,7 +66,7 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 			for _, a := range action.All() {
 				if a.Name != "break" {
 					form := validForm(a.Name, "db", recipes.Object{Kind: a.Kinds[0], Name: "deploy"})
-					if a.Kinds[0] == recipes.KindSemaphore { // semaphores share a namespace with locks
+					if a.Kinds[0] == recipes.KindSemaphore || a.Kinds[0] == recipes.KindJob { // they share a namespace with locks
 						form.Set("name", "pool")
 					}
 					for _, path := range []string{"/act", "/api/act"} {

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	lastHoldTimeout = 2 * time.Second // for an optional hint from the history
-	maxErrorClass   = 1000            // bytes; no dead letter has a longer error
+	recentHoldsTimeout = 2 * time.Second // an object's page works without its history
+	maxRecentHolds     = 256
+	maxErrorClass      = 1000 // bytes; no dead letter has a longer error
 )
 
 // parseObjectView returns the object that a request selects, if the user may see it. The kind defaults to lock.
@@ -47,26 +48,47 @@ func (c *Console) objectPage(ec echo.Context) error {
 	if err != nil {
 		return err
 	}
-	user := principalOf(ec)
-	opts := ui.ObjectOptions{Query: ec.QueryParams(), Refusal: func(a *action.Action) string {
-		if c.backends[v.Backend].Act == nil || !c.allowsActions() {
-			return "" // the button leads to the equivalent command
-		}
-		return user.check(a.Permission, v.Backend, v.Object.Name)
-	}}
-	if c.opts.Record != nil {
-		opts.LastHold = func() (last recipes.HoldRecord) {
-			ctx, cancel := context.WithTimeout(ec.Request().Context(), lastHoldTimeout)
-			defer cancel()
-			q := c.objectQuery(v)
-			q.Limit = 1
-			for h, err := range c.historyFor(user).Holds(ctx, q) {
-				if err == nil {
-					last = h.HoldRecord
-				}
+	v.Viewer = c.newViewer(ec, v)
+	return writePage(ec, http.StatusOK, c.renderer(ec).Object(v, ec.QueryParams()))
+}
+
+// newViewer returns the viewer for a request for an object's page or its update stream.
+func (c *Console) newViewer(ec echo.Context, v ui.View) *ui.Viewer {
+	user, ctx := principalOf(ec), ec.Request().Context()
+	options := ui.ViewerOptions{
+		Leaders: &c.leaders,
+		Refusal: func(a *action.Action) string {
+			if c.backends[v.Backend].Act == nil || !c.allowsActions() {
+				return "" // the button leads to the equivalent command
 			}
-			return last
-		}
+			return user.check(a.Permission, v.Backend, v.Object.Name)
+		},
 	}
-	return writePage(ec, http.StatusOK, c.renderer(ec).Object(v, opts))
+	switch refusal := user.check(access.SeeValues, v.Backend, v.Object.Name); {
+	case refusal == "":
+	case user.policy == nil:
+		options.HiddenOutput = "The output of runs is hidden because this console does not authenticate its users. " +
+			"To show it, start the console with --access or --allow-changes."
+	default:
+		options.HiddenOutput = "The errors and the output of runs are hidden. " + refusal
+	}
+	if c.opts.Record != nil {
+		options.History = func() ([]recipes.HoldRecord, error) { return c.recentHolds(ctx, user, v) }
+	}
+	return user.pages.NewViewer(v, options)
+}
+
+// recentHolds reads the latest holds and waits of the view's object from the history.
+func (c *Console) recentHolds(ctx context.Context, user principal, v ui.View) (holds []recipes.HoldRecord, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, recentHoldsTimeout)
+	defer cancel()
+	q := c.objectQuery(v)
+	q.Limit = maxRecentHolds
+	for h, err := range c.historyFor(user).Holds(ctx, q) {
+		if err != nil {
+			return nil, err
+		}
+		holds = append(holds, h.HoldRecord)
+	}
+	return holds, nil
 }

@@ -45,6 +45,7 @@ func (c *Console) socket(ec echo.Context) error {
 			return err
 		}
 		v.Selected = selected.Name
+		v.Viewer = c.newViewer(ec, v)
 		client.Feed, client.LargeUpdate = stream.NewViewFeed(user.pages, v, revision), v.ShowAll
 	default:
 		client.Feed = stream.NewViewFeed(user.pages, ui.View{Problems: name == "problems", Selected: selected.Name}, revision)

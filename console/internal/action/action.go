@@ -2,8 +2,8 @@
 //
 // Each action is one [Action] value that contains everything about it: when it is offered, its confirmation form, how
 // it is performed, and its equivalent command. No other code depends on an action's name. To add an action, append a
-// value to the list in lock.go, queue.go or state.go. Its button, form, API call, permission check and result message
-// follow from that value. A [Runner] performs actions (runner.go).
+// value to the list in lock.go, job.go, queue.go or state.go. Its button, form, API call, permission check and result
+// message follow from that value. A [Runner] performs actions (runner.go).
 package action
 
 import (
@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/live"
@@ -36,6 +37,13 @@ type Action struct {
 	// Params lists the single-valued fields that the action reads, apart from those that all actions have.
 	Params []string
 
+	// Unavailable explains why the action makes no sense in the object's current state, or returns "". It is optional.
+	// An unavailable action has no button, and its form shows the explanation. It is not refused, because the state may
+	// be out of date.
+	Unavailable func(o recipes.Object, now time.Time) string
+	// KeepsButton disables the button of an unavailable action instead of removing it, because users look for it.
+	KeepsButton bool
+
 	// Describe explains on the form what will happen.
 	Describe func(r *Request) string
 	// Fields returns the form's fields, except for the reason, which all actions require. It is optional.
@@ -55,7 +63,7 @@ type Action struct {
 }
 
 // All returns all actions in the order in which they are offered.
-func All() []*Action { return slices.Concat(lockActions, queueActions, stateActions) }
+func All() []*Action { return slices.Concat(jobActions, lockActions, queueActions, stateActions) }
 
 // For returns the actions that are offered for objects of a kind on a backend.
 func For(kind recipes.Kind, b live.Backend) []*Action {
@@ -84,10 +92,19 @@ func (a *Action) Title(kind recipes.Kind) string {
 	return a.Label
 }
 
-// AuditPhrase returns the phrase that an action defines for a type of audit entry, or "".
-func AuditPhrase(do recipes.Action) string {
-	for _, a := range All() {
-		if phrase, ok := a.Audit[do]; ok {
+// WhyUnavailable returns the result of [Action.Unavailable], or "" if the action makes sense in every state.
+func (a *Action) WhyUnavailable(o recipes.Object, now time.Time) string {
+	if a.Unavailable == nil {
+		return ""
+	}
+	return a.Unavailable(o, now)
+}
+
+// AuditPhrase returns the phrase that an action defines for an audit entry, or "". It prefers the actions for the
+// entry's kind.
+func AuditPhrase(entry recipes.Act) string {
+	for _, a := range slices.Concat(For(entry.Kind, live.Backend{}), All()) {
+		if phrase, ok := a.Audit[entry.Do]; ok {
 			return phrase
 		}
 	}
@@ -100,6 +117,7 @@ type Outcome struct {
 	Remaining int  // items that remained when the action timed out
 	Skipped   int  // items that had been changed by others
 	Waiter    bool // a waiter was removed instead of a holder
+	Pending   bool // the action takes effect later, if at all
 
 	task *task // the part of the action that continues in the background, or nil
 }
@@ -109,6 +127,9 @@ func (o Outcome) Query(a *Action) string {
 	q := url.Values{"done": {a.Name}}
 	if o.Waiter {
 		q.Set("waiter", "1")
+	}
+	if o.Pending {
+		q.Set("pending", "1")
 	}
 	for name, n := range map[string]int{"count": o.Count, "left": o.Remaining, "passed": o.Skipped} {
 		if n > 0 {
@@ -130,7 +151,17 @@ func DoneMessage(q url.Values, kind recipes.Kind) string {
 		n, _ := strconv.Atoi(q.Get(name))
 		return max(n, 0)
 	}
-	return a.Done(Outcome{Count: number("count"), Remaining: number("left"), Skipped: number("passed"), Waiter: q.Get("waiter") != ""})
+	return a.Done(Outcome{
+		Count: number("count"), Remaining: number("left"), Skipped: number("passed"), Waiter: q.Get("waiter") != "", Pending: q.Get("pending") != "",
+	})
+}
+
+// unless returns the explanation for [Action.Unavailable] if the action's precondition is not met.
+func unless(met bool, explanation string) string {
+	if met {
+		return ""
+	}
+	return explanation
 }
 
 // fixed returns a function for [Action.Describe] or [Action.Done] that always returns text.

@@ -26,6 +26,9 @@ type Participants struct {
 	Selectable bool
 }
 
+// CurrentState summarizes the request's object.
+type CurrentState struct{}
+
 // SelectedItems submits the items that the user has checked as the field "item".
 type SelectedItems struct{ IDs []string }
 
@@ -42,5 +45,6 @@ type DeadLetterGroup struct {
 func (Input) field()         {}
 func (Document) field()      {}
 func (Participants) field()  {}
+func (CurrentState) field()  {}
 func (SelectedItems) field() {}
 func (DeadLetters) field()   {}

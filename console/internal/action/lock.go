@@ -30,6 +30,7 @@ var lockActions = []*Action{
 		Name: "ask", Label: "Request release", Permission: access.Ask, Kinds: []recipes.Kind{recipes.KindLock},
 		Params:         []string{"for"},
 		NotifiesHolder: true,
+		Unavailable:    whyNoRequest,
 		Describe: fixed[*Request]("The lock's holders receive your release request and decide whether to honor it. " +
 			"The request stays active until they release the lock or the timeout expires."),
 		Fields: func(r *Request) []Field {
@@ -83,6 +84,9 @@ var lockActions = []*Action{
 		Name: "break", Label: "Break", Permission: access.Break, Kinds: []recipes.Kind{recipes.KindLock},
 		Params:   []string{"entry", "token", "typed"},
 		OnLeases: true, Destructive: true, NotifiesHolder: true,
+		Unavailable: func(o recipes.Object, _ time.Time) string {
+			return unless(len(o.Entries) > 0, "The lock has no holder or waiter to remove.")
+		},
 		Describe: describeBreak,
 		Fields: func(r *Request) []Field {
 			if r.DeniedReason != "" {
@@ -108,6 +112,19 @@ var lockActions = []*Action{
 		},
 		Audit: map[recipes.Action]string{recipes.ActBreak: "broke the lock or removed a waiter"},
 	},
+}
+
+// whyNoRequest explains why no process would receive a release request.
+func whyNoRequest(o recipes.Object, _ time.Time) string {
+	switch holders := o.Holders(); {
+	case len(holders) == 0:
+		return "The lock is not held, so no process would receive a release request."
+	case holders[0].IsDetached():
+		return "The hold is detached, so no process would receive a release request. Wait until the lock is released or expires, or break it."
+	case holders[0].IsLease():
+		return "The holder uses a lease client, which cannot receive release requests. Wait for the holder to finish, or break the lock."
+	}
+	return ""
 }
 
 // requestRelease asks the holders of a lock to release it. A request lasts only while its sender waits, so the waiting

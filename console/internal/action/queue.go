@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/human"
@@ -23,8 +24,12 @@ var queueActions = []*Action{
 		Name: "requeue", Label: "Requeue", Permission: access.Requeue, Kinds: []recipes.Kind{recipes.KindQueue},
 		Params:       []string{"error"},
 		SelectsItems: true,
-		Describe:     fixed[*Request]("The dead letters are returned to the queue, and their attempt counts are reset."),
-		Fields:       itemFields,
+		Unavailable: func(o recipes.Object, _ time.Time) string {
+			isDead := func(item *recipes.ItemInfo) bool { return item.Dead != "" }
+			return unless(slices.ContainsFunc(queueState(o).Items, isDead), "This queue has no dead letters.")
+		},
+		Describe: fixed[*Request]("The dead letters are returned to the queue, and their attempt counts are reset."),
+		Fields:   itemFields,
 		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 			ids, err := selectedItems(ctx, c, r)
 			if err != nil {
@@ -40,6 +45,9 @@ var queueActions = []*Action{
 		Name: "delete", Label: "Delete items", Permission: access.Delete, Kinds: []recipes.Kind{recipes.KindQueue},
 		Params:       []string{"error"},
 		SelectsItems: true, Destructive: true,
+		Unavailable: func(o recipes.Object, _ time.Time) string {
+			return unless(len(queueState(o).Items) > 0, "This queue has no items.")
+		},
 		Describe: fixed[*Request]("The items are deleted permanently. Items that a worker has claimed are not deleted."),
 		Fields:   itemFields,
 		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
@@ -57,7 +65,10 @@ var queueActions = []*Action{
 	},
 	{
 		Name: "pause", Label: "Pause", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindQueue},
-		Params:   []string{"for"},
+		Params: []string{"for"},
+		Unavailable: func(o recipes.Object, now time.Time) string {
+			return unless(!queueState(o).Paused(now), "This queue is already paused. Pausing it again replaces the duration and the reason.")
+		},
 		Describe: fixed[*Request]("Workers stop receiving items, but can finish the items that they have claimed. Producers can still add items."),
 		Fields: func(*Request) []Field {
 			return []Field{Input{
@@ -72,17 +83,15 @@ var queueActions = []*Action{
 			}
 			return Outcome{}, c.Pause(ctx, r.Object.Name, recipes.PauseOptions{For: d, Reason: r.reason()})
 		},
-		Command: func(r *Request) string {
-			if d := r.value("for"); d != "" {
-				return r.command("queue pause", r.withReason("--for", d))
-			}
-			return r.command("queue pause", r.withReason())
-		},
-		Done:  fixed[Outcome]("The queue was paused."),
-		Audit: map[recipes.Action]string{recipes.ActPause: "paused the queue"},
+		Command: func(r *Request) string { return r.command("queue pause", r.withReason(r.optionalFlag("for")...)) },
+		Done:    fixed[Outcome]("The queue was paused."),
+		Audit:   map[recipes.Action]string{recipes.ActPause: "paused the queue"},
 	},
 	{
 		Name: "resume", Label: "Resume", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindQueue},
+		Unavailable: func(o recipes.Object, now time.Time) string {
+			return unless(queueState(o).Paused(now), "This queue is not paused.")
+		},
 		Describe: fixed[*Request]("Workers start receiving items again immediately."),
 		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 			pause, err := c.Resume(ctx, r.Object.Name, r.reason())
@@ -97,6 +106,11 @@ var queueActions = []*Action{
 	},
 }
 
+func queueState(o recipes.Object) recipes.QueueState {
+	s, _ := o.State.(recipes.QueueState)
+	return s
+}
+
 // itemFields confirms the checked items, or lets the user choose dead letters if no item was checked.
 func itemFields(r *Request) []Field {
 	const maxGroups = 50
@@ -104,8 +118,7 @@ func itemFields(r *Request) []Field {
 		return []Field{SelectedItems{ids}}
 	}
 	groups, counts := []DeadLetterGroup{{}}, map[string]int{}
-	s, _ := r.Object.State.(recipes.QueueState)
-	for _, item := range s.Items {
+	for _, item := range queueState(r.Object).Items {
 		if item.Dead != "" {
 			groups[0].Count++
 			counts[ErrorClass(item.LastError)]++
@@ -115,14 +128,17 @@ func itemFields(r *Request) []Field {
 		return []Field{DeadLetters{groups}}
 	}
 	delete(counts, "")
-	if wanted := r.Form.Get("error"); wanted != "" && counts[wanted] == 0 {
+	wanted := r.Form.Get("error")
+	if wanted != "" && counts[wanted] == 0 {
 		counts[wanted] = len(matchingLetters(r))
 	}
 	largest := slices.SortedFunc(maps.Keys(counts), func(a, b string) int {
 		return cmp.Or(cmp.Compare(counts[b], counts[a]), strings.Compare(a, b))
 	})
-	for _, class := range largest[:min(len(largest), maxGroups)] {
-		groups = append(groups, DeadLetterGroup{class, counts[class]})
+	for i, class := range largest {
+		if i < maxGroups || class == wanted { // without its option, the form would submit "all dead letters"
+			groups = append(groups, DeadLetterGroup{class, counts[class]})
+		}
 	}
 	return []Field{DeadLetters{groups}}
 }
@@ -149,8 +165,7 @@ func selectedItems(ctx context.Context, c *operate.Client, r *Request) ([]string
 
 // matchingLetters returns the IDs of the dead letters that match the field "error".
 func matchingLetters(r *Request) (ids []string) {
-	s, _ := r.Object.State.(recipes.QueueState)
-	for _, item := range s.Items {
+	for _, item := range queueState(r.Object).Items {
 		if item.Dead != "" && ErrorMatches(item.LastError, r.Form.Get("error")) {
 			ids = append(ids, item.ID)
 		}
@@ -193,10 +208,9 @@ func sweepMessage(verb string, o Outcome) string {
 	return text
 }
 
-// itemsCommand returns a command that lists a few checked items, or else a pipeline that selects dead letters with jq.
+// itemsCommand returns a command that lists the checked items, or else a pipeline that selects dead letters with jq.
 func itemsCommand(r *Request, subcommand string) string {
-	const maxListed = 20
-	if ids := r.Form["item"]; len(ids) > 0 && len(ids) <= maxListed {
+	if ids := r.Form["item"]; len(ids) > 0 {
 		return r.command(subcommand, r.withReason(), ids...)
 	}
 	condition := `.state == "dead"`

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -38,6 +40,34 @@ type Request struct {
 	Connect func(ctx context.Context) (*operate.Client, error)
 	// StillAllowed reports whether the user still has the action's permission under the current access policy.
 	StillAllowed func() bool
+}
+
+// Command returns the lockctl command that is equivalent to the form as it is displayed: a field that has not been
+// submitted counts with its initial value.
+func (r *Request) Command() string {
+	shown := *r
+	shown.Form = url.Values{}
+	for _, field := range r.Fields() {
+		switch f := field.(type) {
+		case Input:
+			shown.Form.Set(f.Name, f.Default)
+		case Document:
+			shown.Form.Set("version", strconv.FormatUint(f.Version, 10))
+			if f.Current != "" {
+				shown.Form.Set(f.Name, f.Current)
+			}
+		}
+	}
+	maps.Copy(shown.Form, r.Form)
+	return r.Action.Command(&shown)
+}
+
+// Fields returns the fields of the request's form, except for the reason.
+func (r *Request) Fields() []Field {
+	if r.Action.Fields == nil {
+		return nil
+	}
+	return r.Action.Fields(r)
 }
 
 // update replaces the request's object with a newer state from the backend.
@@ -84,6 +114,14 @@ func (r *Request) command(subcommand string, flags []string, args ...string) str
 // withReason returns the --reason flag followed by the other flags. Not all commands accept a reason.
 func (r *Request) withReason(flags ...string) []string {
 	return append([]string{"--reason", cmp.Or(r.reason(), "TEXT")}, flags...)
+}
+
+// optionalFlag returns the flag that is named after a field, with the field's value, or nil if the field is empty.
+func (r *Request) optionalFlag(field string) []string {
+	if r.value(field) == "" {
+		return nil
+	}
+	return []string{"--" + field, r.value(field)}
 }
 
 // A Code classifies an [Error] for API clients.

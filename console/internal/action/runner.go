@@ -1,6 +1,7 @@
 package action
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -29,6 +30,8 @@ type task struct {
 	pluralNoun string // what such tasks are called in messages
 	timeout    time.Duration
 	run        func(ctx context.Context) error
+	// grace replaces taskGrace if it is set. The outcome is then pending unless the task finishes within that time.
+	grace time.Duration
 }
 
 // A Runner performs actions. They don't depend on the HTTP request, so they complete even if the user disconnects.
@@ -122,12 +125,14 @@ func (rn *Runner) perform(ctx context.Context, r *Request) (outcome Outcome, err
 		return outcome, errorf(Unreachable, "The console already has %d pending %s. Try again later.", maxTasks, outcome.task.pluralNoun)
 	}
 	detached = true
-	return outcome, rn.start(outcome.task, client, r.StillAllowed)
+	finished, err := rn.start(outcome.task, client, r.StillAllowed)
+	outcome.Pending = !finished && outcome.task.grace > 0
+	return outcome, err
 }
 
-// start runs a task in the background, and returns its error if it fails within taskGrace. When the task returns, start
-// closes the client and decrements rn.tasks.
-func (rn *Runner) start(t *task, client *operate.Client, allowed func() bool) error {
+// start runs a task in the background, and returns its result if it finishes within its grace period. When the task
+// returns, start closes the client and decrements rn.tasks.
+func (rn *Runner) start(t *task, client *operate.Client, allowed func() bool) (finished bool, _ error) {
 	ctx, cancel := context.WithTimeout(rn.ctx, t.timeout)
 	result := make(chan error, 1)
 	rn.running.Go(func() {
@@ -145,8 +150,8 @@ func (rn *Runner) start(t *task, client *operate.Client, allowed func() bool) er
 	})
 	select {
 	case err := <-result:
-		return err
-	case <-time.After(taskGrace):
-		return nil
+		return true, err
+	case <-time.After(cmp.Or(t.grace, taskGrace)):
+		return false, nil
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf16"
 	"unicode/utf8"
 
@@ -30,14 +31,15 @@ var stateActions = []*Action{
 		Fields:   limitFields,
 		Run:      setLimit,
 		Command: func(r *Request) string {
-			return r.command("limit set", r.withReason("--rate", cmp.Or(r.value("rate"), "RATE"), "--burst", cmp.Or(r.value("burst"), "TOKENS")))
+			return r.command("limit set", append(r.withReason("--rate", cmp.Or(r.value("rate"), "RATE")), r.optionalFlag("burst")...))
 		},
 		Done:  fixed[Outcome]("The limit was changed."),
 		Audit: map[recipes.Action]string{recipes.ActLimit: "changed the limit"},
 	},
 	{
 		Name: "lift", Label: "Lift barrier", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindBarrier},
-		Describe: fixed[*Request]("All waiters pass the barrier, and processes that arrive later do not wait."),
+		Unavailable: func(o recipes.Object, _ time.Time) string { return unless(o.State != nil, "This barrier is not set.") },
+		Describe:    fixed[*Request]("All waiters pass the barrier, and processes that arrive later do not wait."),
 		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 			return Outcome{}, c.SetBarrier(ctx, r.Object.Name, false, r.reason())
 		},
@@ -46,6 +48,9 @@ var stateActions = []*Action{
 	},
 	{
 		Name: "set", Label: "Set barrier", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindBarrier},
+		Unavailable: func(o recipes.Object, _ time.Time) string {
+			return unless(o.State == nil, "This barrier is already set.")
+		},
 		Describe: fixed[*Request]("Processes that reach the barrier wait until it is lifted."),
 		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 			return Outcome{}, c.SetBarrier(ctx, r.Object.Name, true, r.reason())
@@ -69,8 +74,7 @@ var stateActions = []*Action{
 		},
 		Run: setValue,
 		Command: func(r *Request) string {
-			w, _ := recipes.WrittenOf(r.Object.State)
-			return r.command("cas", nil, strconv.FormatUint(w.Version, 10), cmp.Or(r.value("value"), "VALUE"))
+			return r.command("cas", nil, cmp.Or(r.value("version"), "VERSION"), valueArgument(r))
 		},
 		Done: fixed[Outcome]("The value was written."),
 	},
@@ -86,11 +90,10 @@ var stateActions = []*Action{
 			}
 			return "Remove " + string(kind)
 		},
-		Describe: func(r *Request) string {
-			return "The object's stored state is removed permanently, unless the object is in use. Current state: " +
-				human.Escape(human.Summary(r.Object, r.Now), human.Short)
-		},
-		Run: removeObject,
+		Unavailable: whyNoRemoval,
+		Describe:    fixed[*Request]("The object's stored state is removed permanently, unless the object is in use."),
+		Fields:      func(*Request) []Field { return []Field{CurrentState{}} },
+		Run:         removeObject,
 		Command: func(r *Request) string {
 			if r.Object.Kind == recipes.KindLatch {
 				return r.command("latch rm", nil)
@@ -158,6 +161,26 @@ func editableValue(r *Request) string {
 	return out.String()
 }
 
+// enteredValue returns the field "value". Browsers submit line breaks as CRLF.
+func enteredValue(r *Request) []byte {
+	return []byte(strings.ReplaceAll(r.Form.Get("value"), "\r\n", "\n"))
+}
+
+// valueArgument returns the argument with which "lockctl cas" stores the entered value.
+func valueArgument(r *Request) string {
+	var compact bytes.Buffer
+	switch value := enteredValue(r); {
+	case !r.Form.Has("value"):
+		return "VALUE"
+	case json.Compact(&compact, value) == nil:
+		return compact.String()
+	case string(value) == "-": // which would select the standard input
+		return `"-"`
+	default:
+		return string(value)
+	}
+}
+
 func setValue(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 	version, err := strconv.ParseUint(r.Form.Get("version"), 10, 64)
 	if err != nil {
@@ -166,8 +189,7 @@ func setValue(ctx context.Context, c *operate.Client, r *Request) (Outcome, erro
 	if !r.Form.Has("value") {
 		return Outcome{}, invalid("value", "The value field is required. To store an empty string, send an empty field.")
 	}
-	// Browsers submit line breaks as CRLF.
-	value, err := operate.ParseValue([]byte(strings.ReplaceAll(r.Form.Get("value"), "\r\n", "\n")), false)
+	value, err := operate.ParseValue(enteredValue(r), false)
 	if err != nil {
 		return Outcome{}, err
 	}
@@ -179,6 +201,17 @@ func setValue(ctx context.Context, c *operate.Client, r *Request) (Outcome, erro
 		return Outcome{}, errorf(Conflict, "The value has changed since you loaded the page, so nothing was written. Submit again to overwrite the current value.")
 	}
 	return Outcome{}, err
+}
+
+// whyNoRemoval explains why an object's stored state can't be removed.
+func whyNoRemoval(o recipes.Object, _ time.Time) string {
+	switch latch, isLatch := o.State.(recipes.LatchState); {
+	case o.State == nil:
+		return "This object has no stored state to remove."
+	case isLatch:
+		return unless(latch.Left == 0, "This latch cannot be removed until it is open.")
+	}
+	return unless(len(o.Entries) == 0, "This object cannot be removed while it is in use.")
 }
 
 func removeObject(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {

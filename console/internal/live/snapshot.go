@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -68,6 +69,11 @@ func (s *Snapshot) refreshAfter(now time.Time) (d time.Duration, ok bool) {
 	}
 	if hasRecentRefusals(s.Object, now) {
 		return now.Truncate(refusalDecay).Add(refusalDecay).Sub(now), true
+	}
+	if stored, isJob := s.Object.State.(recipes.JobState); isJob && stored.Control != nil {
+		if j, _ := job.StateOf(s.Object); j.Pause != nil && !j.Pause.Until.IsZero() {
+			return time.Until(j.Pause.Until), true // package job reads the system clock
+		}
 	}
 	var at time.Time
 	queue, _ := s.Object.State.(recipes.QueueState)

@@ -3,12 +3,11 @@ package ui
 import (
 	"cmp"
 	"fmt"
-	"slices"
+	"time"
 
 	"github.com/a-h/templ"
 
 	"github.com/lockctl/lockctl/console/internal/action"
-	"github.com/lockctl/lockctl/internal/human"
 )
 
 const shownWaiters = 20 // waiters on an action's form
@@ -32,6 +31,7 @@ func (r Renderer) Action(req *action.Request, failure *action.Error, hasHistory 
 		pageModel: r.page(label + ": " + name.Shown), Request: req, Err: failure, Name: name, Label: label,
 		Object: r.Site.Object(req.Backend.Name, req.Object), ReasonHint: "Saved in the audit log.",
 	}
+	m.Section = sectionOf(req.Object.Kind)
 	switch {
 	case req.Backend.Leases && !hasHistory:
 		m.ReasonHint = "The holder does not see the reason, and it is not saved because this console does not record history."
@@ -41,13 +41,6 @@ func (r Renderer) Action(req *action.Request, failure *action.Error, hasHistory 
 		m.ReasonHint = "Sent to the holder and saved in the audit log."
 	}
 	return actionPage(m)
-}
-
-func (m actionModel) fields() []action.Field {
-	if m.Request.Action.Fields == nil {
-		return nil
-	}
-	return m.Request.Action.Fields(m.Request)
 }
 
 // value returns the submitted value of a field, or initial if the field was not submitted.
@@ -71,7 +64,7 @@ type participant struct {
 	Value    string
 	Owner    ownerView
 	Holds    bool
-	Since    string
+	Since    time.Time // zero if unknown
 	Selected bool
 }
 
@@ -80,13 +73,9 @@ func (m actionModel) participants() (all []participant) {
 	o := m.Request.Object
 	id, token := m.Request.Entry()
 	for i, e := range o.Entries[:min(len(o.Entries), o.Holding+shownWaiters)] {
-		p := participant{Value: action.EntryValue(e), Owner: entryOwner(e), Holds: i < o.Holding, Since: "since an unknown time"}
-		since := e.Since
+		p := participant{Value: action.EntryValue(e), Owner: entryOwner(e), Holds: i < o.Holding, Since: e.Since}
 		if p.Holds && i < len(o.HoldingSince) {
-			since = o.HoldingSince[i]
-		}
-		if !since.IsZero() {
-			p.Since = fmt.Sprintf("since %s UTC (%s)", human.Timestamp(since), human.Duration(m.Now.Sub(since)))
+			p.Since = o.HoldingSince[i]
 		}
 		p.Selected = p.Value == id+" "+token || id == "" && p.Holds && o.Holding == 1
 		all = append(all, p)
@@ -96,40 +85,4 @@ func (m actionModel) participants() (all []participant) {
 
 func letterGroupLabel(g action.DeadLetterGroup) string {
 	return fmt.Sprintf("%s (%d)", cmp.Or(newText(g.Error).Shown, "All dead letters"), g.Count)
-}
-
-// An actionBar holds the action buttons of an object's page for one user.
-type actionBar struct {
-	Buttons   []actionButton
-	ItemsForm string   // the URL that receives the checked items; "" if items can't be checked
-	Refusals  []string // the distinct refusals of the buttons
-	Done      string   // the confirmation of the action that led to this page, or ""
-}
-
-type actionButton struct {
-	*action.Action
-	Text    string
-	Href    string
-	Refusal string // why the button is disabled, or ""
-}
-
-func (r Renderer) newActionBar(v View, opts ObjectOptions) actionBar {
-	s := r.Pages.Model.Object(v.Backend, v.Object)
-	o := s.Object
-	if o.Gone() {
-		o.Kind = v.Object.Kind
-	}
-	base, object := r.Site.Base+ActionPath, objectQuery(v.Backend, o)
-	bar := actionBar{Done: action.DoneMessage(opts.Query, o.Kind)}
-	for _, a := range action.For(o.Kind, *s.Backend) {
-		b := actionButton{a, a.Title(o.Kind), base + "?do=" + a.Name + "&" + object, opts.Refusal(a)}
-		if b.Refusal != "" && !slices.Contains(bar.Refusals, b.Refusal) {
-			bar.Refusals = append(bar.Refusals, b.Refusal)
-		}
-		if a.SelectsItems && b.Refusal == "" {
-			bar.ItemsForm = base + "?preview=1&" + object + errorQuery(v.ErrorClass)
-		}
-		bar.Buttons = append(bar.Buttons, b)
-	}
-	return bar
 }

@@ -41,7 +41,7 @@ var otherPhrases = map[recipes.Action]string{
 // describeAuditEntry states who performed an action, when and why.
 func describeAuditEntry(a recipes.Act) sentence {
 	s := sentence{}.person(a.By)
-	if phrase := cmp.Or(action.AuditPhrase(a.Do), otherPhrases[a.Do]); phrase != "" {
+	if phrase := cmp.Or(action.AuditPhrase(a), otherPhrases[a.Do]); phrase != "" {
 		s = s.text(" %s", phrase)
 	} else {
 		s = s.text(": ").quote(string(a.Do))

@@ -51,6 +51,7 @@ type rowMessage struct {
 // A snapshotCache holds what has been rendered from a snapshot. It is stored in live.Snapshot.Cache.
 type snapshotCache struct {
 	row          atomic.Pointer[cachedRow] // reset by rowCache
+	job          atomic.Pointer[jobStatus] // see statusOf
 	detail, full *Part                     // the object's page with and without truncation; Pages.mu guards them
 }
 

@@ -193,22 +193,6 @@ func (m detailModel) showAllURL() templ.SafeURL {
 // waiterCount returns the number of waiters, including those beyond the limit.
 func (m detailModel) waiterCount() string { return strconv.Itoa(len(m.Waiters())) }
 
-// holdStatsTitle returns the heading of the statistics on completed holds.
-func (m detailModel) holdStatsTitle() string {
-	if m.Kind == recipes.KindElection {
-		return "Completed terms"
-	}
-	return "Completed holds"
-}
-
-// holdStatsEmpty returns the empty state below holdStatsTitle.
-func (m detailModel) holdStatsEmpty() string {
-	if m.Kind == recipes.KindElection {
-		return "No completed terms yet. A term is counted if the console sees it start and end."
-	}
-	return "No completed holds yet. A hold is counted if the console sees it start and end."
-}
-
 // memberCount returns the number of a partition's members.
 func (m detailModel) memberCount() (n int) {
 	for i := range m.Entries {

@@ -1,5 +1,59 @@
 package ui
 
-import "github.com/a-h/templ"
+import (
+	"slices"
 
-func jobsPanel(*fleet) templ.Component { return templ.NopComponent }
+	"github.com/a-h/templ"
+
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/job"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+const maxJobs = 500 // rows in the list of jobs
+
+// jobsModel is the data of the list of jobs.
+type jobsModel struct {
+	Rows    []jobRow
+	Total   int
+	Counts  map[jobState]int // a job can count toward several states
+	Single  bool
+	AllJobs string         // the URL of the object list for jobs, which has no limit
+	NotLive []live.Backend // backends whose jobs may be missing
+	Leases  []live.Backend // backends that can't have jobs
+}
+
+// A jobRow is a job in the list of jobs.
+type jobRow struct {
+	*live.Snapshot
+	Name   safeText
+	Href   string
+	Status jobStatus
+	Job    job.State // zero if the status is jobUnknown
+}
+
+// jobsPanel lists all jobs, starting with those that need attention.
+func jobsPanel(f *fleet) templ.Component {
+	jobs := f.Objects(func(o recipes.Object) bool { return o.Kind == recipes.KindJob })
+	slices.SortStableFunc(jobs, func(a, b *live.Snapshot) int { return statusOf(a).rank() - statusOf(b).rank() })
+	m := jobsModel{
+		Total: len(jobs), Counts: map[jobState]int{}, Single: f.Single(), NotLive: live.NotLive(f.Backends),
+		AllJobs: f.Site.query(ListQuery{Kind: recipes.KindJob, Backend: f.Backend}),
+		Leases:  slices.DeleteFunc(slices.Clone(f.Backends), func(b live.Backend) bool { return !b.Leases }),
+	}
+	for i, s := range jobs {
+		row := jobRow{Snapshot: s, Status: statusOf(s)}
+		m.Counts[row.Status.state]++
+		for _, state := range row.Status.also {
+			m.Counts[state]++
+		}
+		if i >= maxJobs {
+			continue
+		}
+		if row.Name, row.Href = newText(s.Object.Name), f.Site.Object(s.Backend.Name, s.Object); row.Status.state != jobUnknown {
+			row.Job, _ = job.StateOf(s.Object) // statusOf has decoded the same state
+		}
+		m.Rows = append(m.Rows, row)
+	}
+	return jobList(m)
+}

@@ -61,8 +61,19 @@ func newObjectView(o recipes.Object, now time.Time) objectView {
 // family returns the family of the object's kind, which selects the layout.
 func (v objectView) family() recipes.Kind { return v.Kind.Family() }
 
-// backendStateLabel returns the state as one word, which is also used in CSS classes.
-func (v objectView) stateWord() string { return statejson.Status(v.Object) }
+// isJob reports whether the object is a job with a valid stored state.
+func (v objectView) isJob() bool { return v.job.Schedule != "" }
+
+// stateWord returns the state as one word, which is also used in CSS classes.
+func (v objectView) stateWord() string {
+	switch {
+	case v.isJob():
+		return string(newJobStatus(v.job).state)
+	case v.Kind == recipes.KindElection && !v.hasLeader:
+		return "leaderless"
+	}
+	return statejson.Status(v.Object)
+}
 
 // stateLabel returns the state for display.
 func (v objectView) stateLabel() string {

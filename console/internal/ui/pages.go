@@ -84,6 +84,7 @@ type View struct {
 	Object     recipes.Object // only Kind and Name are set
 	ShowAll    bool           // the object's tables are not truncated
 	ErrorClass string         // if set, only the dead letters with this error are shown
+	Viewer     *Viewer        // if set, the content includes the parts of an object's page that depend on the user
 
 	Problems bool
 
@@ -140,7 +141,7 @@ func (p *Pages) Since(v View, revision uint64) (c Content) {
 			key := live.Key(v.Backend, v.Object)
 			s := tx.Get(key)
 			if s == nil && tx.StatusRevision > revision || s != nil && s.Revision > revision {
-				c.Parts = append(c.Parts, p.objectPart(tx, v))
+				c.Parts = append(append(c.Parts, p.objectPart(tx, v)), p.viewerParts(tx, v)...)
 			}
 			if tx.StatusRevision > revision {
 				c.Parts = append(c.Parts, p.freezesPart(tx, v))

@@ -14,16 +14,17 @@ type sentence []phrase
 
 // A phrase is one element of a sentence. Only one of Text, Quote, For, Ago, In and On is set.
 type phrase struct {
-	Text     string    // fixed text, including its surrounding spaces
-	Quote    safeText  // untrusted text
-	IsActor  bool      // Quote names a process or a user, and is emphasized
-	Title    string    // the tooltip for Quote
-	Href     string    // the URL that Quote links to
-	For      time.Time // shown as "for 5 s"
-	Ago      time.Time // shown as "5 s ago"
-	In       time.Time // shown as "in 5 s"
-	InPrefix string    // precedes In until that time has passed
-	On       time.Time // shown as a date and time
+	Text      string    // fixed text, including its surrounding spaces
+	Quote     safeText  // untrusted text
+	IsActor   bool      // Quote names a process or a user, and is emphasized
+	Title     string    // the tooltip for Quote
+	Href      string    // the URL that Quote links to
+	For       time.Time // shown as "for 5 s"
+	Ago       time.Time // shown as "5 s ago"
+	In        time.Time // shown as "in 5 s"
+	InPrefix  string    // precedes In until that time has passed
+	On        time.Time // shown as a date and time
+	NamesZone bool      // On is followed by "UTC" unless the browser converts it
 }
 
 func (s sentence) text(format string, args ...any) sentence {
@@ -46,6 +47,20 @@ func (s sentence) in(t time.Time) sentence  { return append(s, phrase{In: t}) }
 func (s sentence) due(t time.Time) sentence { return append(s, phrase{In: t, InPrefix: "due "}) }
 
 func (s sentence) on(t time.Time) sentence { return append(s, phrase{On: t}) }
+
+// moment is like on, for pages that don't state their time zone.
+func (s sentence) moment(t time.Time) sentence { return append(s, phrase{On: t, NamesZone: true}) }
+
+// suspension appends who paused or froze an object, until when and why. until may be zero.
+func (s sentence) suspension(participle string, by recipes.Owner, until time.Time, reason string) sentence {
+	if s = s.text("%s by ", participle).person(by); !until.IsZero() {
+		s = s.text(" until ").moment(until)
+	}
+	if reason != "" {
+		s = s.text(" (reason: ").quote(reason).text(")")
+	}
+	return s
+}
 
 // plain returns the sentence as plain text, without its times.
 func (s sentence) plain() string {
@@ -137,7 +152,7 @@ func (m detailModel) describe() sentence {
 }
 
 func (m detailModel) describeLock() sentence {
-	if m.job.Schedule != "" {
+	if m.isJob() {
 		return m.describeJob()
 	}
 	if len(m.Entries) == 0 {
@@ -147,11 +162,12 @@ func (m detailModel) describeLock() sentence {
 	var s sentence
 	switch {
 	case first.Frozen() != nil:
-		return m.describeWaiters(s.text("The lock is %s.", first.Frozen().String()))
-	case m.Holding == 0: // on a database, the first waiter has not joined the lock's lease yet
-		return m.describeWaiters(s.text("The lock has no holder at the moment."))
+		f := first.Frozen()
+		return m.describeWaiters(s.text("The lock is ").suspension("frozen", f.By, f.Until, f.Reason).text("."))
 	case m.Kind == recipes.KindElection && !m.hasLeader:
 		return m.describeWaiters(s.text("No leader yet. The first candidate is ").owner(first).text("."))
+	case m.Holding == 0: // on a database, the first waiter has not joined the lock's lease yet
+		return m.describeWaiters(s.text("The lock has no holder at the moment."))
 	case m.hasLeader:
 		return m.describeWaiters(s.text("Led ").since(m.leader.Since).text(" by ").owner(first).text(" in term %d.", m.leader.Term))
 	}
@@ -159,37 +175,6 @@ func (m detailModel) describeLock() sentence {
 		s = s.text(" and %s", human.Plural(m.otherHolders(), "other holder", "other holders"))
 	}
 	return m.describeWaiters(s.text("."))
-}
-
-// describeJob reports a job's current run, next tick and last run.
-func (m detailModel) describeJob() (s sentence) {
-	j := m.job
-	switch {
-	case j.Running:
-		if s = s.owner(*j.Holder).text(" has been running this job ").since(j.Current.Started); j.Current.Attempt > 1 {
-			s = s.text(" (attempt %d)", j.Current.Attempt)
-		}
-	case j.RunningManually():
-		s = s.owner(*j.Holder).text(" has been running this job on request ").since(j.Manual.Started)
-	case j.Pause != nil:
-		s = s.text("The job is %s", j.Pause.String())
-	case j.Frozen != nil:
-		s = s.text("The job is %s", j.Frozen.String())
-	case j.Holder != nil:
-		s = s.text("Idle. The job's lock is held by ").owner(*j.Holder)
-	default:
-		s = s.text("No process is running this job")
-	}
-	if s = s.text("."); !j.Next.IsZero() {
-		s = s.text(" The next tick is ").due(j.Next).text(".")
-	}
-	if last := j.Last; last != nil {
-		s = s.text(" Last run: ").quote(string(last.Outcome)).text(" (scheduled ").ago(last.Tick).text(").")
-	}
-	if j.Waiting > 0 {
-		s = s.text(" %s on standby.", human.Plural(j.Waiting, "other process is", "other processes are"))
-	}
-	return s
 }
 
 // describeQueue reports a queue's ready items and its workers.

@@ -17,8 +17,8 @@ type hint struct {
 	LastHolder sentence   // the last holder in the history, or nil
 }
 
-// newHint returns the hint for the view's object, or nil if the object is known. lastHold may be nil.
-func (r Renderer) newHint(v View, lastHold func() recipes.HoldRecord) (h *hint) {
+// newHint returns the hint for the view's object, or nil if the object is known.
+func (r Renderer) newHint(v View) (h *hint) {
 	var all []*live.Snapshot
 	r.Pages.Model.View(func(tx live.Tx) {
 		if _, unseen := tx.Unseen(v.Backend, v.Object); unseen {
@@ -28,10 +28,11 @@ func (r Renderer) newHint(v View, lastHold func() recipes.HoldRecord) (h *hint) 
 	for _, s := range similarObjects(v.Object.Name, all) {
 		h.Similar = append(h.Similar, newGoneRow(r.Site, s))
 	}
-	if h == nil || lastHold == nil {
+	if h == nil || v.Object.Kind == recipes.KindElection { // the part "past" names the last leader
 		return h
 	}
-	if last := lastHold(); !last.Granted.IsZero() {
+	holds, _ := v.Viewer.history() // the hint is optional
+	if last := lastGranted(holds); !last.Granted.IsZero() {
 		by := recipes.Entry{Kind: last.Kind, Owner: last.Owner}
 		h.LastHolder = sentence{}.text("The last recorded holder was ").owner(by).text(", which acquired it ").ago(last.Granted.At).text(".")
 	}

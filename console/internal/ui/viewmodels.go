@@ -137,16 +137,22 @@ func newGoneRow(site Site, s *live.Snapshot) rowModel {
 		Backend: *s.Backend, SinceKey: strconv.FormatInt(s.SinceKey(), 10), Gone: "no longer exists",
 	}
 	r.Object.Kind = s.Object.Kind
-	if live.IsLock(s.Object.Kind) {
+	switch kind := s.Object.Kind; {
+	case kind == recipes.KindElection:
+		r.Gone = "no leader"
+	case live.IsLock(kind) && kind != recipes.KindJob:
 		r.Gone = "free"
 	}
 	return r
 }
 
-// backendStateLabel returns the row's state for its mark and for screen readers.
+// stateWord returns the row's state for its mark and for screen readers.
 func (r rowModel) stateWord() string {
-	if r.Gone != "" {
+	if r.Gone == "free" {
 		return r.Gone
+	}
+	if r.Gone != "" {
+		return "gone"
 	}
 	if r.Malformed != "" {
 		return "unknown"
@@ -190,7 +196,7 @@ type sparkBar struct {
 
 const sparkHeight = 32
 
-func (m detailModel) sparks() []sparkBar {
+func (m pastModel) sparks() []sparkBar {
 	recent := m.Holds.Recent[max(0, len(m.Holds.Recent)-maxSparks):]
 	var longest time.Duration
 	for _, d := range recent {
@@ -210,7 +216,7 @@ func (m detailModel) sparks() []sparkBar {
 	return bars
 }
 
-func (m detailModel) sparkViewBox() string { return fmt.Sprintf("0 0 %d %d", 5*maxSparks, sparkHeight) }
+func (m pastModel) sparkViewBox() string { return fmt.Sprintf("0 0 %d %d", 5*maxSparks, sparkHeight) }
 
 func millis(t time.Time) string { return strconv.FormatInt(t.UnixMilli(), 10) }
 

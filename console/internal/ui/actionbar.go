@@ -1,0 +1,48 @@
+package ui
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/console/internal/action"
+	"github.com/lockctl/lockctl/console/internal/live"
+)
+
+// An actionBar holds the action buttons of an object's page for one user.
+type actionBar struct {
+	Buttons   []actionButton
+	ItemsForm string   // the URL that receives the checked items; "" if items can't be checked
+	Refusals  []string // the distinct permissions that the buttons lack
+}
+
+type actionButton struct {
+	*action.Action
+	Text     string
+	Href     string
+	Disabled string // why the button is disabled, or ""
+}
+
+// newActionBar returns the buttons of the actions that make sense in the snapshot's state.
+func newActionBar(site Site, v View, s *live.Snapshot, now time.Time) (bar actionBar) {
+	o := v.objectOf(s)
+	base, object := site.Base+ActionPath, objectQuery(v.Backend, o)
+	for _, a := range action.For(o.Kind, *s.Backend) {
+		refusal, unavailable := v.Viewer.Refusal(a), a.WhyUnavailable(o, now)
+		if a.SelectsItems && refusal == "" {
+			bar.ItemsForm = base + "?preview=1&" + object + errorQuery(v.ErrorClass)
+		}
+		if unavailable != "" && (!a.KeepsButton || o.Gone()) {
+			continue
+		}
+		if refusal != "" && !slices.Contains(bar.Refusals, refusal) {
+			bar.Refusals = append(bar.Refusals, refusal)
+		}
+		bar.Buttons = append(bar.Buttons, actionButton{a, a.Title(o.Kind), base + "?do=" + a.Name + "&" + object, cmp.Or(refusal, unavailable)})
+	}
+	return bar
+}
+
+func (b actionBar) equal(other actionBar) bool {
+	return slices.Equal(b.Buttons, other.Buttons) && b.ItemsForm == other.ItemsForm && slices.Equal(b.Refusals, other.Refusals)
+}
