@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/a-h/templ"
@@ -30,19 +31,25 @@ type jobRow struct {
 	Href   string
 	Status jobStatus
 	Job    job.State // zero if the status is jobUnknown
+	freeze *recipes.Freeze
 }
 
 // jobsPanel lists all jobs, starting with those that need attention.
 func jobsPanel(f *fleet) templ.Component {
 	jobs := f.Objects(func(o recipes.Object) bool { return o.Kind == recipes.KindJob })
-	slices.SortStableFunc(jobs, func(a, b *live.Snapshot) int { return statusOf(a).rank() - statusOf(b).rank() })
+	rows := make([]jobRow, len(jobs))
+	for i, s := range jobs {
+		freeze := f.Pages.jobFreeze(f.Backends, s)
+		rows[i] = jobRow{Snapshot: s, Status: statusOf(s).withFreeze(freeze), freeze: freeze}
+	}
+	slices.SortStableFunc(rows, func(a, b jobRow) int { return a.Status.rank() - b.Status.rank() })
 	m := jobsModel{
 		Total: len(jobs), Counts: map[jobState]int{}, Single: f.Single(), NotLive: live.NotLive(f.Backends),
 		AllJobs: f.Site.query(ListQuery{Kind: recipes.KindJob, Backend: f.Backend}),
 		Leases:  slices.DeleteFunc(slices.Clone(f.Backends), func(b live.Backend) bool { return !b.Leases }),
 	}
-	for i, s := range jobs {
-		row := jobRow{Snapshot: s, Status: statusOf(s)}
+	for i, row := range rows {
+		s := row.Snapshot
 		m.Counts[row.Status.state]++
 		for _, state := range row.Status.also {
 			m.Counts[state]++
@@ -52,6 +59,7 @@ func jobsPanel(f *fleet) templ.Component {
 		}
 		if row.Name, row.Href = newText(s.Object.Name), f.Site.Object(s.Backend.Name, s.Object); row.Status.state != jobUnknown {
 			row.Job, _ = job.StateOf(s.Object) // statusOf has decoded the same state
+			row.Job.Frozen = cmp.Or(row.freeze, row.Job.Frozen)
 		}
 		m.Rows = append(m.Rows, row)
 	}

@@ -63,6 +63,17 @@ func statusOf(s *live.Snapshot) jobStatus {
 	return *cached.Load()
 }
 
+// withFreeze returns the status of the job if the freeze, which may be nil, covers it.
+func (s jobStatus) withFreeze(freeze *recipes.Freeze) jobStatus {
+	switch {
+	case freeze == nil || s.state == jobUnknown || s.has(jobFrozen):
+		return s
+	case s.state == jobIdle:
+		return jobStatus{state: jobFrozen}
+	}
+	return jobStatus{s.state, append(slices.Clip(s.also), jobFrozen)}
+}
+
 func (s jobStatus) has(state jobState) bool {
 	return s.state == state || slices.Contains(s.also, state)
 }

@@ -137,10 +137,10 @@ func (p *Pages) Since(v View, revision uint64) (c Content) {
 		case v.Problems:
 			addIfNewer(p.attentionPart(tx, v.Selected), p.problemsPart(tx, problemQuery{id: "problems", limit: maxProblems, backend: v.Selected}))
 		case v.Object.Name != "":
-			// The page of an unknown object changes only with the status of its backend.
+			// The page of an unknown object changes only with the status of its backend, which includes a job's freeze.
 			key := live.Key(v.Backend, v.Object)
 			s := tx.Get(key)
-			if s == nil && tx.StatusRevision > revision || s != nil && s.Revision > revision {
+			if (s == nil || s.Object.Kind == recipes.KindJob) && tx.StatusRevision > revision || s != nil && s.Revision > revision {
 				c.Parts = append(append(c.Parts, p.objectPart(tx, v)), p.viewerParts(tx, v)...)
 			}
 			if tx.StatusRevision > revision {
@@ -199,7 +199,11 @@ func (p *Pages) objectPart(tx live.Tx, v View) *Part {
 	if since, unseen := tx.Unseen(v.Backend, v.Object); unseen {
 		return newPart("object", tx.Revision, unseenDetail(newText(v.Object.Name), newKindView(v.Object.Kind), since))
 	}
-	return p.detailPart(tx.Object(v.Backend, v.Object), v)
+	s := tx.Object(v.Backend, v.Object)
+	if freeze := p.jobFreeze(tx.Backends(), s); freeze != nil {
+		return p.frozenJobPart(tx.Revision, s, freeze)
+	}
+	return p.detailPart(s, v)
 }
 
 // listParts returns the parts above the rows of the list page.

@@ -1,0 +1,38 @@
+package ui
+
+import (
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// jobFreeze returns the longest freeze that covers the snapshot's object if that is a job, or nil. The job's own state
+// mentions a freeze only once a run is due.
+func (p *Pages) jobFreeze(backends []live.Backend, s *live.Snapshot) (longest *recipes.Freeze) {
+	for _, b := range backends {
+		if b.Name != s.Backend.Name || s.Object.Kind != recipes.KindJob {
+			continue
+		}
+		freezes, _ := p.freezes(b)
+		for _, f := range freezes {
+			longer := longest == nil || f.Until.IsZero() || !longest.Until.IsZero() && f.Until.After(longest.Until)
+			if longer && f.Covers(recipes.KindJob, s.Object.Name) {
+				longest = &f
+			}
+		}
+	}
+	return longest
+}
+
+// frozenJobPart is like detailPart for a job that a freeze covers. It is not cached, because the freeze is not a part of
+// the snapshot.
+func (p *Pages) frozenJobPart(revision uint64, s *live.Snapshot, freeze *recipes.Freeze) *Part {
+	return newLazyPart("object", revision, func() []byte {
+		return live.Recover(func() []byte {
+			m := newDetailModel(p.config.Site, s, p.Model.Now(), maxTableRows, "")
+			m.job.Frozen = freeze
+			return render(objectDetail(m))
+		}, func(message string) []byte {
+			return render(malformedDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
+		})
+	})
+}
