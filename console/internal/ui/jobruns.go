@@ -105,9 +105,9 @@ func (r run) trigger() (s sentence) {
 	case r.Manual == nil:
 		return s.text("schedule")
 	case r.Manual.Reason == "":
-		return s.person(r.Manual.By)
+		return s.text("requested by ").person(r.Manual.By)
 	}
-	return s.person(r.Manual.By).text(": ").quote(r.Manual.Reason)
+	return s.text("requested by ").person(r.Manual.By).text(": ").quote(r.Manual.Reason)
 }
 
 // problem returns the run's error, unless it only repeats the exit code.
