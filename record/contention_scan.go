@@ -1,16 +1,18 @@
 package record
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"slices"
+	"sync"
 )
 
 const (
 	// scanBlocks is how many blocks a scan reads at once, and scanRows how many rows. They limit the work that is wasted
 	// if the scan stops early.
-	scanBlocks = 128
+	scanBlocks = 64
 	scanRows   = 5000
 )
 
@@ -58,15 +60,32 @@ func (scan holdScan) rollups(ctx context.Context, q rollupQuery, segments []segm
 	blocks := append(covered, partial...)
 	slices.Sort(blocks)
 	slices.Reverse(blocks) // a search for an earlier hold usually succeeds in the newest blocks
-	var details sql.RawBytes
-	for ids := range slices.Chunk(blocks, scanBlocks) {
-		err := q.db.each(ctx, "SELECT details FROM lockctl_rollups WHERE id {ids}", idList(ids), func(rows *sql.Rows) error {
-			if err := rows.Scan(&details); err != nil {
-				return err
-			}
-			return scan.details(details, q.matcher, changed)
-		})
-		if err != nil {
+	return readAhead(ctx, q.db, blocks, func(details []byte) error { return scan.details(details, q.matcher, changed) })
+}
+
+// readAhead calls decode with the details of each block. It reads the next batch of blocks meanwhile, which takes about
+// as long as decoding one.
+func readAhead(ctx context.Context, db reader, blocks []int64, decode func(details []byte) error) error {
+	var current, next encoder // each block is a length-prefixed string; the buffers are reused
+	for ; len(blocks) > 0 || len(current) > 0; current, next = next, current[:0] {
+		var reading sync.WaitGroup
+		var readErr, err error
+		if ids := blocks[:min(len(blocks), scanBlocks)]; len(ids) > 0 {
+			blocks = blocks[len(ids):]
+			reading.Go(func() {
+				var details sql.RawBytes
+				readErr = db.each(ctx, "SELECT details FROM lockctl_rollups WHERE id {ids}", idList(ids), func(rows *sql.Rows) error {
+					err := rows.Scan(&details)
+					next.bytes(details)
+					return err
+				})
+			})
+		}
+		for batch := (decoder{data: current}); err == nil && batch.more(); {
+			err = decode(batch.bytes())
+		}
+		reading.Wait()
+		if err := cmp.Or(err, readErr); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"math/bits"
 	"slices"
 )
 
@@ -90,12 +91,15 @@ func (e *encoder) histogram(h *histogram) {
 // A decoder reads what an encoder wrote. After an error, it is empty and returns zeros.
 type decoder struct {
 	data   []byte
+	offset int // advancing data instead would need a write barrier for each number
 	failed bool
 }
 
-func (d *decoder) fail() { d.data, d.failed = nil, true }
+func (d *decoder) fail() { d.offset, d.failed = len(d.data), true }
 
-func (d *decoder) more() bool { return len(d.data) > 0 }
+func (d *decoder) remaining() int { return len(d.data) - d.offset }
+
+func (d *decoder) more() bool { return d.remaining() > 0 }
 
 func (d *decoder) err() error {
 	if d.failed {
@@ -104,20 +108,33 @@ func (d *decoder) err() error {
 	return nil
 }
 
+// uint reads a varint. Queries decode tens of millions of them, with unpredictable lengths, so it avoids a branch per byte.
 func (d *decoder) uint() int64 {
-	n, size := binary.Uvarint(d.data)
+	data := d.data[d.offset:]
+	if cap(data) >= 8 {
+		word := binary.LittleEndian.Uint64(data[:8])
+		last := ^word & 0x8080808080808080 // a bit for each byte that can end the number
+		if size := bits.TrailingZeros64(last)/8 + 1; last != 0 && size <= len(data) {
+			d.offset += size
+			word &= last ^ (last - 1)
+			word = word&0x007f007f007f007f | word&0x7f007f007f007f00>>1
+			word = word&0x00003fff00003fff | word&0x3fff00003fff0000>>2
+			return int64(word&0x000000000fffffff | word&0x0fffffff00000000>>4)
+		}
+	}
+	n, size := binary.Uvarint(data)
 	if size <= 0 {
 		d.fail()
 		return 0
 	}
-	d.data = d.data[size:]
+	d.offset += size
 	return int64(n)
 }
 
-func (d *decoder) int() int64 {
-	n := uint64(d.uint())
-	return int64(n>>1) ^ -int64(n&1)
-}
+func (d *decoder) int() int64 { return unzigzag(d.uint()) }
+
+// unzigzag converts an unsigned varint to the signed number that it encodes.
+func unzigzag(n int64) int64 { return int64(uint64(n)>>1) ^ -(n & 1) }
 
 // upTo reads a number from 0 to limit.
 func (d *decoder) upTo(limit int) int {
@@ -130,21 +147,20 @@ func (d *decoder) upTo(limit int) int {
 }
 
 func (d *decoder) bytes() []byte {
-	size := d.upTo(len(d.data))
-	if size > len(d.data) {
+	size := d.upTo(d.remaining())
+	if size > d.remaining() {
 		d.fail()
 		return nil
 	}
-	b := d.data[:size]
-	d.data = d.data[size:]
-	return b
+	d.offset += size
+	return d.data[d.offset-size : d.offset]
 }
 
 func (d *decoder) group() group { return group{d.uint(), string(d.bytes()), string(d.bytes())} }
 
 func (d *decoder) counts(add func(key, n int64)) {
 	var key int64
-	for range d.upTo(len(d.data)) {
+	for range d.upTo(d.remaining()) {
 		key += d.uint()
 		add(key, d.uint())
 	}
@@ -277,6 +293,10 @@ func (d *decoder) interval(s *interval) {
 	s.since += d.uint()
 	flags := d.uint()
 	s.ending = flags >> nullableColumns
+	if flags&(1<<nullableColumns-1) == 1|4 { // most holds have ended, with exact times
+		s.granted, s.grantedGap, s.ended, s.endedGap = unzigzag(d.uint()), null, unzigzag(d.uint()), null
+		return
+	}
 	s.granted, s.grantedGap, s.ended, s.endedGap = d.nullable(flags&1), d.nullable(flags&2), d.nullable(flags&4), d.nullable(flags&8)
 }
 
