@@ -401,8 +401,10 @@ linters:
             - github.com/lockctl/lockctl/console/access$
             - github.com/lockctl/lockctl/console/internal/
             - github.com/lockctl/lockctl/internal/human
+            - github.com/lockctl/lockctl/internal/recordlist
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/spelling
+            - github.com/lockctl/lockctl/internal/statecsv
             - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/internal/termtext
             - github.com/lockctl/lockctl/internal/parse

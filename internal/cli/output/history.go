@@ -6,6 +6,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/statecsv"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
@@ -15,19 +16,19 @@ import (
 // WriteHolds writes up to limit of the holds that q selected, or all of them if limit is 0. It reports whether there
 // were any.
 func WriteHolds(env *cmdutil.Env, holds iter.Seq2[record.Hold, error], q record.Query, limit int) (bool, error) {
-	return writeRows(env, holds, limit, holdTable(q, time.Now()), statejson.NewHold, holdCSV)
+	return writeRows(env, holds, limit, holdTable(q, time.Now()), statejson.NewHold, statecsv.Holds)
 }
 
 // WriteAuditLog is like WriteHolds, for audit entries.
 func WriteAuditLog(env *cmdutil.Env, entries iter.Seq2[record.Act, error], q record.Query, limit int) (bool, error) {
-	return writeRows(env, entries, limit, auditTable(q), statejson.NewAct, auditCSV)
+	return writeRows(env, entries, limit, auditTable(q), statejson.NewAct, statecsv.Acts)
 }
 
 // writeRows writes up to limit rows in the selected output format, and reports whether there were any.
-func writeRows[T, J any](env *cmdutil.Env, all iter.Seq2[T, error], limit int, t table[T], toJSON func(T) J, layout csvLayout[J]) (bool, error) {
-	var w csvWriter
+func writeRows[T, J any](env *cmdutil.Env, all iter.Seq2[T, error], limit int, t table[T], toJSON func(T) J, layout statecsv.Layout[J]) (bool, error) {
+	var w statecsv.Writer
 	if env.Format == cmdutil.FormatCSV {
-		w = newCSVWriter(env, layout.header...)
+		w = statecsv.NewWriter(env.Stdout, layout.Header...)
 	}
 	rows, more := 0, false
 	for row, err := range all {
@@ -40,7 +41,7 @@ func writeRows[T, J any](env *cmdutil.Env, all iter.Seq2[T, error], limit int, t
 		case env.Format == cmdutil.FormatJSON:
 			err = WriteJSON(env, toJSON(row))
 		case env.Format == cmdutil.FormatCSV:
-			err = w.write(layout.row(toJSON(row)))
+			err = w.Write(layout.Row(toJSON(row)))
 		default:
 			t.rows = append(t.rows, row)
 		}
@@ -51,7 +52,7 @@ func writeRows[T, J any](env *cmdutil.Env, all iter.Seq2[T, error], limit int, t
 	var err error
 	switch env.Format {
 	case cmdutil.FormatCSV:
-		err = w.flush()
+		err = w.Flush()
 	case cmdutil.FormatText:
 		if len(t.rows) > 0 {
 			err = t.render().Write(env.Stdout)

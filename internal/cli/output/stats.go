@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/statecsv"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/record"
@@ -81,8 +82,8 @@ func markedPercentile(t record.Times, value time.Duration, minSamples int64) str
 
 // WriteStatsCSV writes statistics as CSV, with one figure per row.
 func WriteStatsCSV(env *cmdutil.Env, s statejson.Stats) error {
-	w := newCSVWriter(env, "figure", "backend", "kind", "name", "hour", "value")
-	figure := func(name, value string) { _ = w.write([]string{name, "", "", "", "", value}) } // flush returns the error
+	w := statecsv.NewWriter(env.Stdout, "figure", "backend", "kind", "name", "hour", "value")
+	figure := func(name, value string) { _ = w.Write([]string{name, "", "", "", "", value}) } // Flush returns the error
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
 	figure("holds", number(s.Holds))
 	figure("gave_up", number(s.GaveUp))
@@ -97,7 +98,7 @@ func WriteStatsCSV(env *cmdutil.Env, s statejson.Stats) error {
 			name  string
 			value statejson.Seconds
 		}{{"mean", t.Mean}, {"p50", t.P50}, {"p99", t.P99}, {"most", t.Most}} {
-			figure(t.name+"_"+f.name, secondsCell(f.value))
+			figure(t.name+"_"+f.name, statecsv.Seconds(f.value))
 		}
 	}
 	figure("unknown", number(s.Unknown))
@@ -108,10 +109,10 @@ func WriteStatsCSV(env *cmdutil.Env, s statejson.Stats) error {
 		figure("held_approximate", "1")
 	}
 	for _, h := range s.Hours {
-		_ = w.write([]string{"hour", "", "", "", timeCell(h.Start), number(h.Holds)})
+		_ = w.Write([]string{"hour", "", "", "", statecsv.Time(h.Start), number(h.Holds)})
 	}
 	for _, n := range s.Names {
-		_ = w.write([]string{"name", n.Backend, n.Kind, n.Name, "", number(n.Holds)})
+		_ = w.Write([]string{"name", n.Backend, n.Kind, n.Name, "", number(n.Holds)})
 	}
-	return w.flush()
+	return w.Flush()
 }
