@@ -120,6 +120,13 @@ func (r *Record) Acts(ctx context.Context, q Query) iter.Seq2[Act, error] {
 	if q.User != "" {
 		w.equals("a.login", q.User)
 	}
+	if len(q.Actions) > 0 {
+		var args []any
+		for _, action := range q.Actions {
+			args = append(args, blob(string(action)))
+		}
+		w.and("a.action IN (?"+strings.Repeat(", ?", len(args)-1)+")", args...)
+	}
 	if !q.Since.IsZero() {
 		w.and("a.at >= ?", micros(q.Since))
 	}

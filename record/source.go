@@ -30,6 +30,9 @@ type Query struct {
 	Kinds   []recipes.Kind // KindLock matches all kinds of locks
 	Backend string
 	User    string // the login name of the holder, waiter or operator
+	// Actions restricts audit entries to these actions. It does not apply to holds. An implementation of Source
+	// that predates this field ignores it.
+	Actions []recipes.Action
 	// Since and Until match the holds and waits that overlap this time range, and the actions within it.
 	Since, Until time.Time
 	// Limit is the maximum number of results. A negative value means no limit. Defaults to DefaultLimit.

@@ -34,6 +34,9 @@ func (l *List) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold,
 func (l *List) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
 	var found []record.Act
 	for _, a := range l.AuditEntries {
+		if len(q.Actions) > 0 && !slices.Contains(q.Actions, a.Do) {
+			continue
+		}
 		if matches(q, a.Backend, a.Kind, a.Name, a.By.User) && !a.At.Before(q.Since) && (q.Until.IsZero() || !a.At.After(q.Until)) {
 			found = append(found, a)
 		}
