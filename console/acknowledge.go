@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -43,7 +44,8 @@ func (c *Console) writeAcknowledgeForm(ec echo.Context, code int, selected []pro
 		return echo.NewHTTPError(http.StatusNotFound, "This problem has been resolved.")
 	}
 	return writePage(ec, code, c.renderer(ec).Acknowledge(ui.AcknowledgeForm{
-		Problems: selected, Reason: ec.FormValue("reason"), Refusal: principalOf(ec).checkAcknowledge(selected), Error: invalid,
+		Problems: selected, Reason: ec.FormValue("reason"), Hours: cmp.Or(ec.FormValue("hours"), strconv.Itoa(int(defaultAck.Hours()))),
+		Storage: c.ackStorage(selected[0]), Refusal: principalOf(ec).checkAcknowledge(selected), Error: invalid,
 	}))
 }
 
@@ -109,10 +111,16 @@ func (c *Console) acknowledge(ctx context.Context, selected []problems.Problem, 
 		if a := p.Acknowledged; a != nil && !act.At.After(a.At) { // another console's clock is ahead
 			act.At = a.At.Add(time.Millisecond)
 		}
-		if err := c.storeAct(ctx, c.backends[p.Backend], act); err != nil {
+		store := c.storeAct
+		// A removal must reach the backend, or else consoles without the history would restore the acknowledgement.
+		if act.Do == recipes.ActAcknowledge && c.ackStorage(p) == ui.AckInHistoryDuringOutage {
+			store = c.storeInHistory
+		}
+		if err := store(ctx, c.backends[p.Backend], act); err != nil {
 			return err
 		}
 		c.alerts.ApplyAuditLog(p.Backend, []recipes.Act{act})
+		act.At = act.At.Add(time.Microsecond) // the history database would merge entries that differ only in their backend
 	}
 	return nil
 }
@@ -128,28 +136,6 @@ func parseExpiry(form url.Values, now time.Time) (until time.Time, invalid strin
 		return until, "Enter a duration of up to 30 days."
 	}
 	return until, ""
-}
-
-// storeAct writes an audit entry to the backend or else to the history database, so that it survives a restart and
-// reaches other consoles. If neither is possible, it does nothing.
-func (c *Console) storeAct(ctx context.Context, b Backend, act recipes.Act) error {
-	if act.Name == "" { // the problem is that the backend is unreachable
-		return nil
-	}
-	if status, _ := c.model.Backend(b.Name); b.Act != nil && !status.Leases {
-		client, err := b.open(ctx, act.By)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = client.Close() }() // an error does not undo the write
-		if client.Recipes != nil {
-			return client.Recipes.NoteAct(ctx, act)
-		}
-	}
-	if log, ok := c.opts.Record.(auditLog); ok {
-		return log.Note(ctx, b.recordedName(), act)
-	}
-	return nil
 }
 
 // storeResolutions writes resolutions until the context is canceled, and retries while a backend is unreachable. A

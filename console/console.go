@@ -389,6 +389,9 @@ func (c *Console) Run(ctx context.Context) error {
 		background.Go(func() { w.Run(ctx) })
 		background.Go(func() { w.Restore(ctx, c.opts.Rules, c.catchUpTimeout) })
 	}
+	for _, b := range c.backends {
+		background.Go(func() { c.restoreAcknowledgements(ctx, b) })
+	}
 	background.Go(func() { c.alerts.Run(ctx) })
 	background.Go(func() { c.storeResolutions(ctx) })
 

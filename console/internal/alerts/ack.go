@@ -1,7 +1,6 @@
 package alerts
 
 import (
-	"maps"
 	"time"
 
 	"github.com/lockctl/lockctl/problems"
@@ -106,14 +105,29 @@ func (e *Evaluator) trackOccurrences(changes []problems.Change, now time.Time) {
 			continue
 		}
 		delete(e.acks.opened, s)
-		if a, ok := e.acks.latest[s]; ok && !a.ended {
-			if a.ended = true; a.Until.After(now) {
-				e.acks.resolutions = append(e.acks.resolutions, newResolution(c, a.At))
-				signal(e.resolved)
-			}
+		if a, ok := e.acks.latest[s]; ok {
+			e.resolve(a, c, now)
 		}
 	}
-	maps.DeleteFunc(e.acks.latest, func(_ subject, a *ack) bool { return a.At.Add(MaxAck).Before(now) })
+	for s, a := range e.acks.latest {
+		_, open := e.acks.opened[s]
+		reached := e.firstSynced[s.backend]
+		switch {
+		case a.At.Add(MaxAck).Before(now):
+			delete(e.acks.latest, s)
+		case s.name == "" && !open && reached.After(a.At): // the outage ended before this console could report it
+			e.resolve(a, problems.Change{Problem: problems.Problem{Backend: s.backend, Rule: s.rule}, Over: reached}, now)
+		}
+	}
+}
+
+// resolve ends an acknowledgement because its problem is over.
+func (e *Evaluator) resolve(a *ack, c problems.Change, now time.Time) {
+	if !a.ended && a.Until.After(now) {
+		e.acks.resolutions = append(e.acks.resolutions, newResolution(c, a.At))
+		signal(e.resolved)
+	}
+	a.ended = true
 }
 
 // addNotifications adds acknowledgements to the monitor's changes: it marks new problems that are already acknowledged,

@@ -106,6 +106,9 @@ func (e *Evaluator) sameCause(a *ack, p problems.Problem) bool {
 			return slices.Contains(a.causes, c.id) || a.causes == nil && !c.since.After(a.At)
 		})
 	}
+	if when == problems.BackendAway && e.firstSynced[p.Backend].IsZero() { // Since is when this console started
+		return true
+	}
 	// The store does not record when a leader or a job went missing, so Since is when this console first noticed.
 	missing := when == problems.Leaderless || when == problems.JobLate && e.monitor.Subject(p).Gone()
 	return !p.Since.After(a.At) || missing && (!p.Since.After(e.firstSynced[p.Backend]) || p.Since.Equal(e.expectedSince))

@@ -60,7 +60,8 @@ func (w *Writer) retryRead(ctx context.Context, what string, read func() error) 
 
 func (w *Writer) restoreActs(ctx context.Context, since time.Time) error {
 	var acts []recipes.Act
-	for a, err := range w.Database.Acts(ctx, record.Query{Backend: w.HistoryName, Since: since, Limit: maxRestored}) {
+	q := record.Query{Backend: w.HistoryName, Actions: []recipes.Action{recipes.ActAcknowledge, recipes.ActUnacknowledge}, Since: since, Limit: -1}
+	for a, err := range w.Database.Acts(ctx, q) {
 		if err != nil {
 			return err
 		}

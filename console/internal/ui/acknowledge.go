@@ -17,8 +17,37 @@ const MaxReason = 200
 type AcknowledgeForm struct {
 	Problems []problems.Problem // never empty
 	Reason   string
+	Hours    string // the text of the duration field
+	Storage  AckStorage
 	Refusal  string // why the user may not submit the form, or ""
 	Error    string // why the submitted form was rejected, or ""
+}
+
+// An AckStorage is where the console would store an acknowledgement.
+type AckStorage int
+
+// The places.
+const (
+	AckInBackend AckStorage = iota
+	AckInHistory
+	AckInHistoryDuringOutage // instead of the backend, which is unreachable
+	AckBlockedByOutage       // nowhere, because the backend is unreachable and there is no history database
+	AckInMemory
+)
+
+// caveat returns what a user should know before relying on the acknowledgement, or "".
+func (s AckStorage) caveat() string {
+	switch s {
+	case AckInHistoryDuringOutage:
+		return "The backend is unreachable, so this acknowledgement will be saved only in the history database. " +
+			"Other consoles that use the database apply it when they restart."
+	case AckBlockedByOutage:
+		return "The backend is unreachable, and this console has no history database. An acknowledgement cannot be saved until the backend is reachable again."
+	case AckInMemory:
+		return "The backend cannot store this acknowledgement, so it will be lost when the console restarts, and other consoles will not see it. " +
+			"To keep such acknowledgements, start the console with a history database (--record)."
+	}
+	return ""
 }
 
 type acknowledgeModel struct {
