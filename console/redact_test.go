@@ -273,6 +273,9 @@ var probes = map[string]probe{
 
 	"GET /jobs": {getPath("/jobs"), ""},
 
+	"GET /audit":     {getPath("/audit"), "removed before after"},
+	"GET /audit.csv": {getPath("/audit.csv"), "removed before after"},
+
 	"GET /queues": {getPath("/queues"), ""},
 
 	"GET /object": {func(c crawler) string {

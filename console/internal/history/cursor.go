@@ -50,8 +50,13 @@ func ReadHolds[J any](ctx context.Context, s record.Source, q record.Query, from
 	return readPage(q, from, limit, read, func(h record.Hold) time.Time { return statejson.Earliest(h.HoldRecord) }, convert)
 }
 
+// An ActSource is the part of a [record.Source] that reads audit entries.
+type ActSource interface {
+	Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error]
+}
+
 // ReadActs is like [ReadHolds] for audit entries.
-func ReadActs[J any](ctx context.Context, s record.Source, q record.Query, from Cursor, limit int, convert func(record.Act) J) ([]J, string, error) {
+func ReadActs[J any](ctx context.Context, s ActSource, q record.Query, from Cursor, limit int, convert func(record.Act) J) ([]J, string, error) {
 	read := func(q record.Query) iter.Seq2[record.Act, error] { return s.Acts(ctx, q) }
 	return readPage(q, from, limit, read, func(a record.Act) time.Time { return a.At }, convert)
 }

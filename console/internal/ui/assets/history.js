@@ -13,6 +13,19 @@
     button.value = morning.toISOString();
     button.hidden = false;
   }
+  // A link to a calendar day selects that day in the user's time zone. Such a day need not have 24 hours.
+  const midnight = (daysAgo) => {
+    const now = new Date();
+    return new Date(now.getFullYear(), now.getMonth(), now.getDate() - daysAgo).toISOString().replace('.000', '');
+  };
+  for (const link of document.querySelectorAll('a[data-days-ago]')) {
+    const [target, current] = [new URL(link.href), new URLSearchParams(location.search)];
+    const daysAgo = Number(link.dataset.daysAgo);
+    target.searchParams.set('since', midnight(daysAgo));
+    target.searchParams.set('until', midnight(daysAgo - 1));
+    link.href = target.href;
+    link.setAttribute('aria-current', ['since', 'until'].every((name) => current.get(name) === target.searchParams.get(name)));
+  }
   for (const form of document.querySelectorAll('form')) {
     form.addEventListener('formdata', (event) => {
       for (const field of form.querySelectorAll('input[type="datetime-local"]')) {
