@@ -1,11 +1,11 @@
 package live
 
 import (
+	"encoding/json"
 	"slices"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/human"
-	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -17,10 +17,11 @@ const (
 	maxSamples = 512 // samples retained per limiter
 )
 
-// Activity is what the console has observed of an object's recent past. It is immutable.
+// Activity is what the console has observed of an object's recent past. It is immutable, except for Trend.
 type Activity struct {
 	Holds   Holds
 	Traffic Traffic
+	Trend   *Trend        // of a queue, or of a limiter that is not a key; otherwise nil
 	Acts    []recipes.Act // audit entries, newest first
 }
 
@@ -71,6 +72,7 @@ func (h Holds) Quantile(q float64) time.Duration {
 
 // Traffic records a limiter's counters over the last [TrafficSeconds].
 type Traffic struct {
+	Limiter string   // if the object is one key of a limiter, the name of that limiter
 	samples []sample // oldest first
 }
 
@@ -79,13 +81,13 @@ type sample struct {
 	admitted, denied int64
 }
 
-// add returns a copy of t with the current counters of o, if o is a limiter.
+// add returns a copy of t with the current counters of a limiter.
 func (t Traffic) add(o recipes.Object, now time.Time) Traffic {
-	if o.Kind != recipes.KindLimiter {
-		return t
+	var s struct { // ratelimit.StateOf would also decode the processes and the refused keys
+		Of               string
+		Admitted, Denied int64
 	}
-	s, err := ratelimit.StateOf(o)
-	if err != nil || !s.Set {
+	if stored, ok := o.State.(recipes.LimiterState); !ok || json.Unmarshal(stored.Record, &s) != nil {
 		return Traffic{}
 	}
 	keep := t.samples
@@ -96,7 +98,24 @@ func (t Traffic) add(o recipes.Object, now time.Time) Traffic {
 	for len(keep) > 1 && (now.Sub(keep[1].at) > TrafficSeconds*time.Second || len(keep) >= maxSamples) {
 		keep = keep[1:]
 	}
-	return Traffic{slices.Concat(keep, []sample{{now, s.Admitted, s.Denied}})}
+	return Traffic{s.Of, slices.Concat(keep, []sample{{now, s.Admitted, s.Denied}})}
+}
+
+// lastIncrease returns the tokens that the last sample added. The counters of a new limiter start at 0.
+func (t Traffic) lastIncrease() Outcomes {
+	var before, last sample
+	for _, s := range t.samples[max(0, len(t.samples)-2):] {
+		before, last = last, s
+	}
+	return Outcomes{max(last.admitted-before.admitted, 0), max(last.denied-before.denied, 0)}
+}
+
+// Since returns the time from which the traffic is known, or the zero time if none of it is.
+func (t Traffic) Since() time.Time {
+	if len(t.samples) == 0 {
+		return time.Time{}
+	}
+	return t.samples[0].at
 }
 
 // active reports whether the limiter had traffic during the period.

@@ -61,9 +61,20 @@ func (s *Snapshot) clone() *Snapshot {
 	return &Snapshot{Key: s.Key, Object: s.Object, Activity: s.Activity, Stale: s.Stale}
 }
 
-// refreshAfter returns when the object will look different without having changed: a limiter's chart moves or its
-// recent refusals decay, a delayed item becomes due, or a pause expires.
+// refreshAfter returns when the object will look different without having changed.
 func (s *Snapshot) refreshAfter(now time.Time) (d time.Duration, ok bool) {
+	d, ok = s.stateChangesAfter(now)
+	if t := s.Activity.Trend; t != nil {
+		if moves := t.refreshAfter(now); !ok || moves < d {
+			return moves, true
+		}
+	}
+	return d, ok
+}
+
+// stateChangesAfter returns when a limiter's traffic moves or its recent refusals decay, a delayed item becomes due, or
+// a pause expires.
+func (s *Snapshot) stateChangesAfter(now time.Time) (d time.Duration, ok bool) {
 	if s.Activity.Traffic.active(now) && !s.Stale {
 		return time.Second, true
 	}

@@ -62,6 +62,7 @@ type Watcher struct {
 	listed map[string]bool
 	// inOutage is true if an outage has been logged, but not its end. Only watchObjects uses it.
 	inOutage bool
+	trends   trendRecorder
 }
 
 // NewWatcher returns a watcher for the named backend of m.
@@ -219,6 +220,7 @@ func (w *Watcher) followHolds(ctx context.Context) error {
 		return errFinished
 	}
 	for event, err := range journal.Follow(ctx, recipes.Position{}) {
+		w.trends.recordEvent(w.backend.Name, event, w.model.Now())
 		switch {
 		case err != nil:
 			return err
@@ -263,8 +265,8 @@ func (w *Watcher) Apply(o recipes.Object) {
 		for _, d := range change.EndedHolds {
 			activity.Holds = activity.Holds.add(d)
 		}
-		activity.Traffic = activity.Traffic.add(o, change.At)
 	}
+	activity = w.record(change, activity)
 	w.hooks.OnChange(change)
 	m.put(b, &Snapshot{Key: key, Object: o, Activity: activity})
 }
@@ -278,7 +280,9 @@ func (w *Watcher) Synced() {
 		for _, s := range m.log.forBackend(b) {
 			switch {
 			case w.listed != nil && !w.listed[s.Key] && !s.Object.Gone():
-				w.hooks.OnChange(Change{Key: s.Key, Backend: b.Name, At: m.Now(), Before: s.Object, After: absent(s.Object)})
+				change := Change{Key: s.Key, Backend: b.Name, At: m.Now(), Before: s.Object, After: absent(s.Object)}
+				w.hooks.OnChange(change)
+				w.record(change, s.Activity)
 				m.remove(b, s)
 			case s.Stale:
 				m.put(b, &Snapshot{Key: s.Key, Object: s.Object, Activity: s.Activity})
@@ -286,6 +290,7 @@ func (w *Watcher) Synced() {
 		}
 	})
 	w.listed = nil
+	w.trends.setLive(true, m.Now())
 	if status := &b.status; status.State != StateLive {
 		status.State, status.Since, status.Synced, status.Error = StateLive, m.Now(), true, ""
 		m.statusChanged()
@@ -298,6 +303,7 @@ func (w *Watcher) Lost(err error) {
 	m, b := w.model, w.backend
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	w.trends.setLive(false, m.Now())
 	if b.status.State != StateLost {
 		b.status.State, b.status.Since = StateLost, m.Now()
 	} else if b.status.Error == reason {
