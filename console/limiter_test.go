@@ -25,8 +25,8 @@ func TestLimiterPageShowsUsage(t *testing.T) {
 		driver.Event{Type: driver.Delete, Entry: old.Entry})
 	viewer.readUntil(func() bool {
 		part := viewer.parts["object"]
-		return strings.Contains(textOf(part), "900 admitted") && strings.Contains(part, `class="admitted"`) &&
-			strings.Contains(part, `class="denied"`) && strings.Contains(textOf(part), "degraded")
+		return strings.Contains(textOf(part), "900 admitted") && strings.Contains(part, "Tokens per second, last minute") &&
+			strings.Contains(textOf(part), "degraded")
 	})
 	s.emit(t, putValue(driver.SpaceRate, "api", 60, "7", appOn("api-1")), driver.Event{Type: driver.Delete, Entry: putValue(driver.SpaceRate, "api", 50, "", appOn("")).Entry})
 	viewer.waitForText("The stored state of this limiter is malformed.")

@@ -140,6 +140,13 @@ func (t *Trend) last(r Resolution, n int64, now time.Time) []Interval {
 // Since returns when the console began to record the object.
 func (t *Trend) Since() time.Time { return t.since }
 
+// Changed returns when the console last saw the object change.
+func (t *Trend) Changed() time.Time {
+	t.recorder.mu.Lock()
+	defer t.recorder.mu.Unlock()
+	return t.changed
+}
+
 // Keyed reports whether a limiter's outcomes include those of its keys.
 func (t *Trend) Keyed() bool {
 	t.recorder.mu.Lock()

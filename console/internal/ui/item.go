@@ -2,16 +2,29 @@ package ui
 
 import (
 	"encoding/json"
+	"net/url"
 	"slices"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/a-h/templ"
 
+	"github.com/lockctl/lockctl/console/internal/action"
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
+
+// An ItemPage is the content of a work queue item's page.
+type ItemPage struct {
+	Backend   live.Backend
+	Queue, ID string
+	Item      recipes.QueuedItem[json.RawMessage] // not set if Refusal is
+	Refusal   string                              // why the item is not shown, or ""
+	// ActionRefusal returns why the button for an action is disabled, or "".
+	ActionRefusal func(*action.Action) string
+}
 
 // itemModel is the data of a work queue item's page.
 type itemModel struct {
@@ -20,11 +33,19 @@ type itemModel struct {
 	Backend  string
 	Object   string // the URL of the queue's page
 	ID       safeText
-	Item     itemView
+	Item     itemView // its State is "" if the item is unknown
 	Value    string
 	Attempts []attemptView // failed attempts, newest first
-	Refusal  string        // why the item is not shown, or ""
+	Refusal  string        // why the value and the attempts are not shown, or ""
 	Command  string        // the CLI command that prints the item
+	Actions  []itemAction
+}
+
+// An itemAction is a button that opens an action's form for one item.
+type itemAction struct {
+	Text, Href  string
+	Destructive bool
+	Refusal     string // why the button is disabled, or ""
 }
 
 // An attemptView is a failed attempt, ready for display.
@@ -34,20 +55,41 @@ type attemptView struct {
 	Output string
 }
 
-// Item returns the page of a queue's item. If refusal is set, the page shows that message instead of the item.
-func (r Renderer) Item(backend, queue, id string, item recipes.QueuedItem[json.RawMessage], refusal string) templ.Component {
+// Item returns the page of a queue's item.
+func (r Renderer) Item(p ItemPage) templ.Component {
+	queue := recipes.Object{Kind: recipes.KindQueue, Name: p.Queue}
 	m := itemModel{
-		pageModel: r.page("Item " + newText(id).Shown), Queue: newText(queue), Backend: backend, ID: newText(id), Refusal: refusal,
-		Object:  r.Site.Object(backend, recipes.Object{Kind: recipes.KindQueue, Name: queue}),
-		Command: "lockctl queue show " + termtext.ShellQuote(queue) + " " + termtext.ShellQuote(id),
+		pageModel: r.page("Item " + newText(p.ID).Shown), Queue: newText(p.Queue), Backend: p.Backend.Name, ID: newText(p.ID), Refusal: p.Refusal,
+		Object:  r.Site.Object(p.Backend.Name, queue),
+		Command: "lockctl queue show " + termtext.ShellQuote(p.Queue) + " " + termtext.ShellQuote(p.ID),
 	}
-	if refusal == "" {
-		m.Item, m.Value = newItemView(&item.ItemInfo, r.Now), formatValue(item.Raw)
-		for _, f := range slices.Backward(item.Failures) {
+	m.Section = SectionQueues
+	if p.Refusal == "" {
+		m.Item, m.Value = newItemView(&p.Item.ItemInfo, r.Now), formatValue(p.Item.Raw)
+		for _, f := range slices.Backward(p.Item.Failures) {
 			m.Attempts = append(m.Attempts, attemptView{f, newText(f.Error), escapeLines(f.Output)})
 		}
+	} else { // the user's model has what the queue's page shows
+		s, _ := r.Pages.Model.Object(p.Backend.Name, queue).Object.State.(recipes.QueueState)
+		if i := slices.IndexFunc(s.Items, func(item *recipes.ItemInfo) bool { return item.ID == p.ID }); i >= 0 {
+			m.Item = newItemView(s.Items[i], r.Now)
+		}
+	}
+	if m.Item.State == string(recipes.ItemDead) && m.Item.RawID != "" {
+		m.Actions = r.deadLetterActions(p, queue)
 	}
 	return itemPage(m)
+}
+
+// deadLetterActions returns a button for each action that applies to selected items.
+func (r Renderer) deadLetterActions(p ItemPage, queue recipes.Object) (all []itemAction) {
+	for _, a := range action.For(queue.Kind, p.Backend) {
+		if a.SelectsItems {
+			href := r.Site.Base + ActionPath + "?do=" + a.Name + "&" + objectQuery(p.Backend.Name, queue) + "&item=" + url.QueryEscape(p.ID)
+			all = append(all, itemAction{strings.TrimSuffix(a.Label, " items"), href, a.Destructive, p.ActionRefusal(a)})
+		}
+	}
+	return all
 }
 
 // formatValue indents a JSON value and truncates it to maxValue characters.

@@ -1,7 +1,8 @@
 package ui
 
 import (
-	"fmt"
+	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -35,76 +36,59 @@ func (v objectView) level() meter {
 	return meter{Value: int(min(max(full, 0), 100)), Total: 100}
 }
 
-// A trafficBar is a bar of a limiter's traffic chart, in the units of its view box.
-type trafficBar struct {
-	X, Y, Height string
-	Class        string
-	Title        string
-}
+// keyed reports whether the limiter's trend includes the traffic of its keys, which its own counters do not.
+func (m detailModel) keyed() bool { return m.Trend != nil && m.Trend.Keyed() }
 
-const trafficHeight = 64
-
-// trafficBars returns the chart's bars. For each second, the denied tokens are stacked on the admitted tokens.
-func (m detailModel) trafficBars() []trafficBar {
+// minuteChart returns the traffic of the limiter's own budget in each second of the last minute.
+func (m detailModel) minuteChart() chart {
 	admitted, denied := m.Traffic.PerSecond(m.now)
-	peak := m.trafficMax()
-	var bars []trafficBar
+	c := chart{Title: "Tokens per second, last minute", Start: m.now.Add(-live.TrafficSeconds * time.Second), Step: time.Second, Format: formatRate}
+	if m.keyed() {
+		c.Title = "Tokens per second without a key, last minute"
+	}
+	rate := m.limiter.Config.Rate
+	limit := slices.Repeat([]float64{float64(rate.Tokens) / rate.Per.Seconds()}, live.TrafficSeconds)
 	for i := range admitted {
-		title := fmt.Sprintf("%s ago: %s admitted, %s rejected", time.Duration(live.TrafficSeconds-i)*time.Second, human.Number(admitted[i]), human.Number(denied[i]))
-		low := trafficHeight * admitted[i] / peak
-		high := trafficHeight * denied[i] / peak
-		for _, bar := range []struct {
-			class      string
-			at, height float64
-		}{{"admitted", trafficHeight - low, low}, {"denied", trafficHeight - low - high, high}} {
-			if bar.height > 0 {
-				bars = append(bars, trafficBar{strconv.Itoa(5 * i), decimal(bar.at), decimal(max(bar.height, 0.5)), bar.class, title})
-			}
+		if since, end := m.Traffic.Since(), c.at(i+1); since.IsZero() || !end.After(since) || m.Stale && end.After(m.Backend.Since) {
+			admitted[i], denied[i], limit[i] = math.NaN(), math.NaN(), math.NaN()
 		}
 	}
-	return bars
-}
-
-// trafficMax returns the top of the chart's scale: the traffic in the busiest second, or the rate if that is higher.
-func (m detailModel) trafficMax() float64 {
-	admitted, denied := m.Traffic.PerSecond(m.now)
-	peak := 1.0
-	if s := m.limiter; s.Set {
-		peak = max(peak, float64(s.Config.Rate.Tokens)/s.Config.Rate.Per.Seconds())
+	c.Series = []series{
+		{Name: "Admitted", Tone: toneAccent, Values: admitted[:]},
+		{Name: "Rejected", Tone: toneWarn, Values: denied[:]},
+		{Name: "Limit", Tone: toneMuted, Dashed: true, Values: limit},
 	}
-	for i := range admitted {
-		peak = max(peak, admitted[i]+denied[i])
+	return c
+}
+
+// trafficCharts returns the charts that are always visible on a limiter's page.
+func (m detailModel) trafficCharts() (all []chart) {
+	if !m.keyed() || m.limiter.Admitted+m.limiter.Denied > 0 {
+		all = append(all, m.minuteChart())
 	}
-	return peak
-}
-
-// rateLineY returns the y coordinate of the line that marks the configured rate, or "" if there is none.
-func (m detailModel) rateLineY() string {
-	s := m.limiter
-	if !s.Set {
-		return ""
+	if m.Trend != nil {
+		all = append(all, m.recentPeriod().tokenChart())
 	}
-	return decimal(trafficHeight - trafficHeight*float64(s.Config.Rate.Tokens)/s.Config.Rate.Per.Seconds()/m.trafficMax())
+	return all
 }
 
-func (m detailModel) trafficViewBox() string {
-	return fmt.Sprintf("0 0 %d %d", 5*live.TrafficSeconds, trafficHeight)
-}
-
-// recentRates returns the tokens that were admitted and denied per second, averaged over the last five full seconds.
+// recentRates returns the tokens that were admitted and denied per second, averaged over the last five full seconds, or
+// over the last minute if they include the limiter's keys.
 func (m detailModel) recentRates() (admitted, denied string) {
+	const seconds = 5
+	if m.keyed() {
+		recent := m.Trend.Recent(m.now)
+		observed := max(recent.Observed.Seconds(), seconds)
+		return formatRate(float64(recent.Succeeded) / observed), formatRate(float64(recent.Failed) / observed)
+	}
 	a, d := m.Traffic.PerSecond(m.now)
 	var sums [2]float64
-	const seconds = 5
 	for i := live.TrafficSeconds - 1 - seconds; i < live.TrafficSeconds-1; i++ {
 		sums[0] += a[i] / seconds
 		sums[1] += d[i] / seconds
 	}
-	return human.Number(sums[0]), human.Number(sums[1])
+	return formatRate(sums[0]), formatRate(sums[1])
 }
-
-func (m detailModel) admittedRate() string { a, _ := m.recentRates(); return a }
-func (m detailModel) deniedRate() string   { _, d := m.recentRates(); return d }
 
 // rejectedKeyView is a row in the table of a limiter's most rejected keys.
 type rejectedKeyView struct {

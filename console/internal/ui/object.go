@@ -16,6 +16,7 @@ type objectModel struct {
 	Done    string // the confirmation of the action that led to this page, or ""
 	Picks   bool   // the user can select items for an action
 	Hint    *hint  // nil if the object is known
+	Script  templ.Component
 }
 
 // Object returns the page of an object, which need not exist. The view must have a Viewer. The request's query may
@@ -29,6 +30,7 @@ func (r Renderer) Object(v View, query url.Values) templ.Component {
 		pageModel: r.livePage(newText(v.Object.Name).Shown, v, parameters+errorQuery(v.ErrorClass)),
 		Backend:   v.Backend, Hint: r.newHint(v),
 	}
+	m.Script = m.itemScript(v)
 	s := r.Pages.Model.Object(v.Backend, v.Object)
 	kind := v.objectOf(s).Kind
 	m.Section, m.Done, m.Picks = sectionOf(kind), action.DoneMessage(query, kind), newActionBar(r.Site, v, s, r.Now).ItemsForm != ""

@@ -13,7 +13,7 @@ import (
 type ViewerOptions struct {
 	// Refusal returns why the user can't perform an action, or "".
 	Refusal func(*action.Action) string
-	// HiddenOutput explains why the user may not see the output of a job's runs. It is "" if the user may.
+	// HiddenOutput explains why the user may not see the output of a job's runs. It is "" if the user may see values.
 	HiddenOutput string
 	// History reads the object's latest holds and waits, newest first. It is nil if history is disabled.
 	History func() ([]recipes.HoldRecord, error)
