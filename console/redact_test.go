@@ -275,10 +275,8 @@ var probes = map[string]probe{
 
 	"GET /audit":     {getPath("/audit"), "removed before after"},
 	"GET /audit.csv": {getPath("/audit.csv"), "removed before after"},
-
-	"GET /queues":   {getPath("/queues"), ""},
-	"GET /queues":   {getPath("/queues"), ""},
-	"GET /previews": {getPath("/previews?backend=prod&name=mails&id=open-item&id=undecodable"), "item undecodable"},
+	"GET /queues":    {getPath("/queues"), ""},
+	"GET /previews":  {getPath("/previews?backend=prod&name=mails&id=open-item&id=undecodable"), "item undecodable"},
 
 	"GET /object": {func(c crawler) string {
 		return perObject("/object")(c) + c.get("/object?backend=prod&kind=limiter&name=api/s")

@@ -16,7 +16,7 @@ import (
 func (f testFleet) campaign(owner, name string) {
 	c := f.process("prod", owner)
 	before := len(must(c.Inspect(f.t.Context(), name)).Entries)
-	e := must(election.New[string](c, name, nil))
+	e := must(election.New(c, name, nil))
 	f.run(f.t.Context(), func(ctx context.Context) { _, _ = e.Campaign(ctx, "") }) // fails if the test ends first
 	eventually(f.t, "the candidate should have joined", func() bool { return len(must(c.Inspect(f.t.Context(), name)).Entries) > before })
 }
