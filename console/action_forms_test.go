@@ -22,9 +22,7 @@ import (
 func (s fixture) offered(kind recipes.Kind, name string) (names []string) {
 	_, page := get(s.t, s.url+"/object?backend=mem&kind="+string(kind)+"&name="+name)
 	for _, m := range regexp.MustCompile(`data-key="([a-z]+)">[^<]*…<`).FindAllStringSubmatch(page, -1) {
-		if !strings.HasSuffix(m[1], "freeze") {
-			names = append(names, m[1])
-		}
+		names = append(names, m[1])
 	}
 	return names
 }
@@ -38,11 +36,11 @@ func TestActionsAreOfferedOnlyWhereTheyMakeSense(t *testing.T) {
 	}
 	operator := operate.New(s.client)
 
-	offers(recipes.KindMutex, "deploy", "")
+	offers(recipes.KindMutex, "deploy", "freeze")
 	must(must(s.client.Mutex("deploy", nil)).Lock(ctx))
-	offers(recipes.KindMutex, "deploy", "ask break")
+	offers(recipes.KindMutex, "deploy", "ask break freeze")
 	must(s.client.AcquireDetached(ctx, "detached", time.Hour, nil))
-	offers(recipes.KindMutex, "detached", "break")
+	offers(recipes.KindMutex, "detached", "break freeze")
 	require.Contains(t, s.readText("/act?do=ask&backend=mem&name=detached", nil), "The hold is detached, so no process would receive")
 
 	offers(recipes.KindQueue, "mails", "pause")
@@ -58,7 +56,7 @@ func TestActionsAreOfferedOnlyWhereTheyMakeSense(t *testing.T) {
 	require.NoError(t, operator.SetBarrier(ctx, "gate", true, ""))
 	offers(recipes.KindBarrier, "gate", "lift")
 	require.NoError(t, operator.SetPermits(ctx, "pool", 2, ""))
-	offers(recipes.KindSemaphore, "pool", "permits remove")
+	offers(recipes.KindSemaphore, "pool", "permits freeze remove")
 }
 
 func TestEquivalentCommandFollowsTheForm(t *testing.T) {

@@ -3,12 +3,14 @@ package console
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/labstack/echo/v4"
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/action"
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -29,30 +31,61 @@ func (c *Console) parseAction(ec echo.Context) (*action.Request, error) {
 		}
 		return nil, errMalformedForm
 	}
-	v, err := parseObjectView(ec)
+	r, err := parseActionTarget(ec)
 	if err != nil {
 		return nil, err
 	}
-	user, backend, form := principalOf(ec), c.backends[v.Backend], ec.Request().Form
-	s := user.pages.Model.Object(v.Backend, v.Object)
-	o := s.Object
-	if o.Gone() {
-		o.Kind = v.Object.Kind // the requested kind is more specific than that of a free lock
-	}
-	a := action.Find(form.Get("do"), o.Kind, *s.Backend)
-	if a == nil {
-		return nil, echo.NewHTTPError(http.StatusNotFound, "This action is not available for this object.")
-	}
-	r := &action.Request{
-		Action: a, Backend: *s.Backend, Object: o, Stale: s.Stale, Form: form, Now: c.opts.Now(), HistoryName: backend.recordedName(),
-		DeniedReason: user.check(a.Permission, v.Backend, o.Name), SeesValues: user.may(access.SeeValues, v.Backend, o.Name),
-		Connect:      func(ctx context.Context) (*operate.Client, error) { return c.connect(ctx, backend, user.owner()) },
-		StillAllowed: func() bool { return user.reauthenticated().may(a.Permission, v.Backend, o.Name) },
-	}
+	user, backend := principalOf(ec), c.backends[r.Backend.Name]
+	r.Form, r.Now, r.HistoryName = ec.Request().Form, c.opts.Now(), backend.recordedName()
+	r.Freezes, _ = user.pages.Freezes(r.Backend)
+	r.DeniedReason, r.SeesValues = user.checkAction(r), user.may(access.SeeValues, r.Backend.Name, r.Object.Name)
+	r.Connect = func(ctx context.Context) (*operate.Client, error) { return c.connect(ctx, backend, user.owner()) }
+	target := *r // Run may update r while a task checks the permission
+	r.StillAllowed = func() bool { return user.reauthenticated().checkAction(&target) == "" }
 	if r.DeniedReason == "" && backend.Act == nil {
 		r.DeniedReason = "The console has read-only access to this backend."
 	}
 	return r, nil
+}
+
+// parseActionTarget returns a request with the action and with the object or prefix that it applies to.
+func parseActionTarget(ec echo.Context) (*action.Request, error) {
+	b, err := findBackend(ec, ec.FormValue("backend"))
+	if err != nil {
+		return nil, err
+	}
+	do := ec.FormValue("do")
+	r := &action.Request{Action: action.Find(do, recipes.KindLock, b), Backend: b, Object: recipes.Object{Kind: recipes.KindLock, Name: ec.FormValue("name")}}
+	if r.Action != nil && len(r.Object.Name) <= live.MaxName {
+		if _, ok := r.Prefix(); ok { // a prefix has no state that the user might not be allowed to see
+			return r, nil
+		}
+	}
+	v, err := parseObjectView(ec)
+	if err != nil {
+		return nil, err
+	}
+	s := principalOf(ec).pages.Model.Object(v.Backend, v.Object)
+	if r.Object, r.Stale = s.Object, s.Stale; r.Object.Gone() {
+		r.Object.Kind = v.Object.Kind // the requested kind is more specific than that of a free lock
+	}
+	if r.Action = action.Find(do, r.Object.Kind, b); r.Action == nil {
+		return nil, echo.NewHTTPError(http.StatusNotFound, "This action is not available for this object.")
+	}
+	return r, nil
+}
+
+// checkAction returns why the principal may not perform an action, or "".
+func (p principal) checkAction(r *action.Request) string {
+	verb := r.Action.Permission
+	prefix, isPrefix := r.Prefix()
+	switch {
+	case !isPrefix || p.policy == nil:
+		return p.check(verb, r.Backend.Name, r.Object.Name)
+	case p.mayAll(verb, r.Backend.Name, prefix):
+		return ""
+	}
+	return fmt.Sprintf("This requires the “%s” permission for all names that the prefix covers.", verb)
 }
 
 // perform performs an action, unless that would ignore a part of its form.
@@ -89,7 +122,7 @@ func (c *Console) submitAction(ec echo.Context) error {
 	if failure != nil {
 		return writePage(ec, errorStatus[failure.Code], c.renderer(ec).Action(r, failure, c.opts.Record != nil))
 	}
-	return ec.Redirect(http.StatusSeeOther, c.site().Object(r.Backend.Name, r.Object)+"&"+outcome.Query(r.Action))
+	return ec.Redirect(http.StatusSeeOther, c.site().ActionTarget(r)+"&"+outcome.Query(r.Action))
 }
 
 // apiAction performs an action and responds with JSON.
@@ -105,16 +138,17 @@ func (c *Console) apiAction(ec echo.Context) error {
 		}
 		return ec.JSON(errorStatus[failure.Code], failure)
 	}
-	return ec.JSON(http.StatusOK, actionResult{r.Action.Name, outcome.Count, outcome.Remaining, outcome.Skipped, outcome.Pending})
+	return ec.JSON(http.StatusOK, actionResult{r.Action.Name, outcome.Count, outcome.Remaining, outcome.Skipped, outcome.Ignoring, outcome.Pending})
 }
 
 // actionResult is the response of /api/act. See action.Outcome.
 type actionResult struct {
-	Done    string `json:"done"`
-	Count   int    `json:"count,omitempty"`
-	Left    int    `json:"left,omitempty"`
-	Skipped int    `json:"passed,omitempty"`
-	Pending bool   `json:"pending,omitempty"`
+	Done     string `json:"done"`
+	Count    int    `json:"count,omitempty"`
+	Left     int    `json:"left,omitempty"`
+	Skipped  int    `json:"passed,omitempty"`
+	Ignoring int    `json:"ignoring,omitempty"`
+	Pending  bool   `json:"pending,omitempty"`
 }
 
 // An auditLog stores the audit entries of backends that have no audit log of their own. [*record.Record] implements it.

@@ -31,7 +31,7 @@ func (c *Console) overviewPage(ec echo.Context) error {
 	if err != nil {
 		return err
 	}
-	return writePage(ec, http.StatusOK, c.renderer(ec).Overview(backend, c.overviewTrends(ec, backend)))
+	return writePage(ec, http.StatusOK, c.renderer(ec).Overview(backend, ec.QueryParams(), c.overviewTrends(ec, backend)))
 }
 
 func (c *Console) problemsPage(ec echo.Context) error {

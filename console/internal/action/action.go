@@ -2,8 +2,8 @@
 //
 // Each action is one [Action] value that contains everything about it: when it is offered, its confirmation form, how
 // it is performed, and its equivalent command. No other code depends on an action's name. To add an action, append a
-// value to the list in lock.go, job.go, queue.go or state.go. Its button, form, API call, permission check and result
-// message follow from that value. A [Runner] performs actions (runner.go).
+// value to the list in lock.go, job.go, freeze.go, queue.go or state.go. Its button, form, API call, permission check
+// and result message follow from that value. A [Runner] performs actions (runner.go).
 package action
 
 import (
@@ -33,6 +33,8 @@ type Action struct {
 	Destructive    bool // it takes something away from others, or can't be undone
 	SelectsItems   bool // it applies to the items that are checked on a queue's page
 	NotifiesHolder bool // the holder receives the reason
+	AcceptsPrefix  bool // a name that ends in "/" or "*" selects all names with that prefix; see [Request.Prefix]
+	NoButton       bool // the object's page has no button for it
 
 	// Params lists the single-valued fields that the action reads, apart from those that all actions have.
 	Params []string
@@ -63,7 +65,9 @@ type Action struct {
 }
 
 // All returns all actions in the order in which they are offered.
-func All() []*Action { return slices.Concat(jobActions, lockActions, queueActions, stateActions) }
+func All() []*Action {
+	return slices.Concat(jobActions, lockActions, freezeActions, queueActions, stateActions)
+}
 
 // For returns the actions that are offered for objects of a kind on a backend.
 func For(kind recipes.Kind, b live.Backend) []*Action {
@@ -92,6 +96,13 @@ func (a *Action) Title(kind recipes.Kind) string {
 	return a.Label
 }
 
+// HasButton reports whether the page of an object offers the action. It does not if the action would mistake the
+// object's name for a prefix.
+func (a *Action) HasButton(o recipes.Object) bool {
+	_, isPrefix := recipes.Freeze{Target: o.Name}.Prefix()
+	return !a.NoButton && (!a.AcceptsPrefix || !isPrefix)
+}
+
 // WhyUnavailable returns the result of [Action.Unavailable], or "" if the action makes sense in every state.
 func (a *Action) WhyUnavailable(o recipes.Object, now time.Time) string {
 	if a.Unavailable == nil {
@@ -113,8 +124,9 @@ func AuditPhrase(entry recipes.Act) string {
 
 // An Outcome describes what an action has done.
 type Outcome struct {
-	Count     int  // items that were changed
-	Remaining int  // items that remained when the action timed out
+	Count     int  // items that were changed, or frozen locks that are still held
+	Remaining int  // items that remained when the action timed out, or freezes that still cover the name
+	Ignoring  int  // processes that ignore the freeze
 	Skipped   int  // items that had been changed by others
 	Waiter    bool // a waiter was removed instead of a holder
 	Pending   bool // the action takes effect later, if at all
@@ -131,7 +143,7 @@ func (o Outcome) Query(a *Action) string {
 	if o.Pending {
 		q.Set("pending", "1")
 	}
-	for name, n := range map[string]int{"count": o.Count, "left": o.Remaining, "passed": o.Skipped} {
+	for name, n := range map[string]int{"count": o.Count, "left": o.Remaining, "passed": o.Skipped, "ignoring": o.Ignoring} {
 		if n > 0 {
 			q.Set(name, strconv.Itoa(n))
 		}
@@ -152,7 +164,8 @@ func DoneMessage(q url.Values, kind recipes.Kind) string {
 		return max(n, 0)
 	}
 	return a.Done(Outcome{
-		Count: number("count"), Remaining: number("left"), Skipped: number("passed"), Waiter: q.Get("waiter") != "", Pending: q.Get("pending") != "",
+		Count: number("count"), Remaining: number("left"), Skipped: number("passed"), Ignoring: number("ignoring"),
+		Waiter: q.Get("waiter") != "", Pending: q.Get("pending") != "",
 	})
 }
 

@@ -31,6 +31,8 @@ type Request struct {
 	Stale  bool // Object may be out of date
 	Form   url.Values
 	Now    time.Time
+	// Freezes lists the backend's active freezes that the user may see.
+	Freezes []recipes.Freeze
 
 	DeniedReason string // why the user can't perform the action; "" if it is allowed
 	SeesValues   bool   // the user may see the object's values and errors

@@ -19,7 +19,7 @@ type actionModel struct {
 	Err        *action.Error // why the submitted form failed, or nil
 	Name       safeText
 	Label      string
-	Object     string // the URL of the object's page
+	Object     string // see Site.ActionTarget
 	ReasonHint string
 }
 
@@ -29,9 +29,12 @@ func (r Renderer) Action(req *action.Request, failure *action.Error, hasHistory 
 	name, label := newText(req.Object.Name), req.Action.Title(req.Object.Kind)
 	m := actionModel{
 		pageModel: r.page(label + ": " + name.Shown), Request: req, Err: failure, Name: name, Label: label,
-		Object: r.Site.Object(req.Backend.Name, req.Object), ReasonHint: "Saved in the audit log.",
+		Object: r.Site.ActionTarget(req), ReasonHint: "Saved in the audit log.",
 	}
 	m.Section = sectionOf(req.Object.Kind)
+	if _, ok := req.Prefix(); ok {
+		m.Section = SectionOverview
+	}
 	switch {
 	case req.Backend.Leases && !hasHistory:
 		m.ReasonHint = "The holder does not see the reason, and it is not saved because this console does not record history."
@@ -41,6 +44,14 @@ func (r Renderer) Action(req *action.Request, failure *action.Error, hasHistory 
 		m.ReasonHint = "Sent to the holder and saved in the audit log."
 	}
 	return actionPage(m)
+}
+
+// ActionTarget returns the URL of the page that shows the effect of a request. The URL has a query.
+func (s Site) ActionTarget(r *action.Request) string {
+	if _, ok := r.Prefix(); ok {
+		return s.Section(SectionOverview, r.Backend.Name)
+	}
+	return s.Object(r.Backend.Name, r.Object)
 }
 
 // value returns the submitted value of a field, or initial if the field was not submitted.

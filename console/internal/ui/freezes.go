@@ -38,7 +38,7 @@ func freezesPanel(f *fleet) templ.Component {
 		if b.Leases {
 			continue
 		}
-		freezes, ok := f.Pages.freezes(b)
+		freezes, ok := f.Pages.Freezes(b)
 		if m.CanAdd = true; !ok {
 			m.Unknown = append(m.Unknown, b)
 		}
@@ -49,8 +49,8 @@ func freezesPanel(f *fleet) templ.Component {
 	return freezeList(m)
 }
 
-// freezes returns the active freezes of a backend that the users of p may see. ok is false if they are unknown.
-func (p *Pages) freezes(b live.Backend) (visible []recipes.Freeze, ok bool) {
+// Freezes returns the active freezes of a backend that the users of p may see. ok is false if they are unknown.
+func (p *Pages) Freezes(b live.Backend) (visible []recipes.Freeze, ok bool) {
 	all, ok := b.ActiveFreezes(p.Model.Now())
 	for _, f := range all {
 		if p.config.MaySeeFreeze(b.Name, f) {
@@ -68,7 +68,7 @@ func (p *Pages) freezesPart(tx live.Tx, v View) *Part {
 		if b.Name != v.Backend || !live.IsLock(o.Kind) {
 			continue
 		}
-		freezes, _ := p.freezes(b)
+		freezes, _ := p.Freezes(b)
 		for _, f := range freezes {
 			if f.Covers(o.Kind, o.Name) {
 				covering = append(covering, freezeView{Freeze: f, Backend: b})

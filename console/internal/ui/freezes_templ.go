@@ -442,7 +442,7 @@ func freezePage(m pageModel, backends []string) templ.Component {
 						return templ_7745c5c3_Err
 					}
 				}
-				templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 39, "</select></div><div class=\"field\"><label for=\"typed\">Name or prefix</label> <input id=\"typed\" name=\"name\" required autofocus autocomplete=\"off\" autocapitalize=\"off\" spellcheck=\"false\" aria-describedby=\"target-hint\"> <small id=\"target-hint\">A prefix ends in / or *, such as deploy/. A single * covers all names.</small></div><div class=\"buttons\"><button type=\"submit\">Continue</button> <a class=\"button\" href=\"")
+				templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 39, "</select></div><div class=\"field\"><label for=\"typed\">Name or prefix</label> <input id=\"typed\" name=\"name\" required pattern=\"\\S(.*\\S)?\" title=\"A name or prefix without spaces around it\" autofocus autocomplete=\"off\" autocapitalize=\"off\" spellcheck=\"false\" aria-describedby=\"target-hint\"> <small id=\"target-hint\">A prefix ends in / or *, such as deploy/. A single * covers all names.</small></div><div class=\"buttons\"><button type=\"submit\">Continue</button> <a class=\"button\" href=\"")
 				if templ_7745c5c3_Err != nil {
 					return templ_7745c5c3_Err
 				}

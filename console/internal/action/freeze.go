@@ -1,0 +1,155 @@
+package action
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// freezeActions are the actions whose name is the target of a freeze.
+var freezeActions = []*Action{
+	{
+		Name: "freeze", Label: "Freeze", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindLock},
+		AcceptsPrefix: true,
+		Params:        []string{"for"},
+		Describe:      describeFreeze,
+		Fields: func(*Request) []Field {
+			return []Field{Input{
+				Name: "for", Label: "Duration", Size: "8",
+				Hint: "For example 15m, 2h or 1d. Leave empty to freeze until an operator ends the freeze.",
+			}}
+		},
+		Validate: func(r *Request) error {
+			if name := r.Object.Name; name != strings.TrimSpace(name) && r.Object.Gone() {
+				return invalid("name", "The name starts or ends with white space, so the freeze would not cover “%s”.", escapeName(strings.TrimSpace(name)))
+			}
+			_, err := r.duration("for")
+			return err
+		},
+		Run:     freeze,
+		Command: func(r *Request) string { return r.command("freeze", r.withReason(r.optionalFlag("for")...)) },
+		Done:    freezeDone,
+		Audit:   map[recipes.Action]string{recipes.ActFreeze: "froze this name"},
+	},
+	{
+		Name: "unfreeze", Label: "Unfreeze", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindLock},
+		AcceptsPrefix: true, NoButton: true, // each freeze has its own link
+		Describe: func(r *Request) string {
+			const effect = "Waiters continue immediately and in order, unless another freeze covers their lock."
+			if f, ok := r.currentFreeze(); ok {
+				return "This ends the freeze that " + describeAuthor(f) + ". " + effect
+			}
+			return "The console knows of no freeze with exactly this name or prefix. " + effect
+		},
+		Run:     unfreeze,
+		Command: func(r *Request) string { return r.command("unfreeze", r.withReason()) },
+		Done: func(o Outcome) string {
+			if o.Remaining > 0 {
+				return "The freeze has ended, but a wider freeze still covers these names."
+			}
+			return "The freeze has ended."
+		},
+		Audit: map[recipes.Action]string{recipes.ActUnfreeze: "ended the freeze"},
+	},
+}
+
+// Prefix returns the prefix that a request applies to. ok is false if it applies to one object.
+func (r *Request) Prefix() (prefix string, ok bool) {
+	prefix, ok = recipes.Freeze{Target: r.Object.Name}.Prefix()
+	return prefix, ok && r.Action.AcceptsPrefix
+}
+
+// currentFreeze returns the freeze whose target is the request's name.
+func (r *Request) currentFreeze() (recipes.Freeze, bool) {
+	name, isPrefix := r.Prefix()
+	i := slices.IndexFunc(r.Freezes, func(f recipes.Freeze) bool {
+		other, ok := f.Prefix()
+		return other == name && ok == isPrefix
+	})
+	if i < 0 {
+		return recipes.Freeze{}, false
+	}
+	return r.Freezes[i], true
+}
+
+func escapeName(name string) string { return human.Escape(name, human.Short) }
+
+func describeAuthor(f recipes.Freeze) string {
+	text := escapeName(f.By.String()) + " set"
+	if f.Reason != "" {
+		text += " (reason: " + human.Escape(f.Reason, 300) + ")"
+	}
+	return text
+}
+
+// describeFreeze spells out the scope, because a freeze that covers less than intended fails silently.
+func describeFreeze(r *Request) string {
+	name, isPrefix := r.Prefix()
+	var text string
+	switch {
+	case isPrefix && name == "":
+		text = "No lock, semaphore or job run on this backend is granted during the freeze. Elections are not affected."
+	case isPrefix:
+		text = fmt.Sprintf("No lock, semaphore or job run whose name starts with “%s” is granted during the freeze. Elections are not affected.", escapeName(name))
+	case r.Object.Kind == recipes.KindElection:
+		text = "No new leader is elected during the freeze."
+	default:
+		text = fmt.Sprintf("Nothing with exactly the name “%[1]s” is granted during the freeze. It does not cover names such as “%[1]s/x”.", escapeName(name))
+	}
+	text += " Current holders finish, and new requests wait. The freeze takes about 5 seconds to take effect."
+	if f, ok := r.currentFreeze(); ok {
+		text += " It replaces the freeze that " + describeAuthor(f) + "."
+	}
+	return text
+}
+
+func freeze(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
+	d, err := r.duration("for")
+	if err != nil {
+		return Outcome{}, err
+	}
+	options := &recipes.FreezeOptions{Reason: r.reason()}
+	if d > 0 {
+		options.Until = time.Now().Add(d)
+	}
+	result, err := c.Recipes.Freeze(ctx, r.Object.Name, options)
+	if errors.Is(err, recipes.ErrFull) {
+		return Outcome{}, errorf(Conflict, "Nothing was frozen, because the backend has too many freezes. End some of them, or freeze “*”.")
+	}
+	return Outcome{Count: len(result.Held), Ignoring: len(result.IgnoredBy)}, err
+}
+
+func freezeDone(o Outcome) string {
+	text := "The freeze is in effect."
+	if o.Count > 0 {
+		text += " " + human.Plural(o.Count, "lock that it covers is", "locks that it covers are") + " still held."
+	}
+	if o.Ignoring > 0 {
+		text += " Warning: " + human.Plural(o.Ignoring, "process ignores", "processes ignore") + " freezes, because older versions and lease clients do not support them."
+	}
+	return text
+}
+
+func unfreeze(ctx context.Context, c *operate.Client, r *Request) (outcome Outcome, _ error) {
+	ended, err := c.Recipes.Unfreeze(ctx, r.Object.Name, r.reason())
+	if err != nil {
+		return outcome, err
+	} else if ended == nil {
+		return outcome, errorf(Gone, "No freeze has exactly this name or prefix. It may have ended already.")
+	}
+	name, _ := r.Prefix()
+	for _, f := range r.Freezes {
+		if f.Target != ended.Target && f.Covers(r.Object.Kind, name) {
+			outcome.Remaining++
+		}
+	}
+	return outcome, nil
+}
