@@ -130,7 +130,7 @@ func (b Backend) recordedName() string { return cmp.Or(b.Recorded, b.Name) }
 //
 // A Recorder may also have a method Problem() error that returns the reason why writes are currently failing. The
 // console uses it for the lockctl_console_recorded metric. The contention page and the overview's charts require a
-// method like [record.Record.Contention].
+// method like [record.Record.Contention], and the search of past names requires one like [record.Record.SearchNames].
 type Recorder interface {
 	record.Source
 	// Follow records the events of a backend until ctx is done.

@@ -55,6 +55,9 @@ func (c *Console) findPastNames(ctx context.Context, user principal, q ui.ListQu
 	switch {
 	case len(search.Words) == 0 || len(search.Terms) > 0: // terms describe current owners
 		return past, nil
+	case c.opts.Record != nil && !ok:
+		past.Problem = "Only current objects were searched, because this console's history database does not support searching."
+		return past, nil
 	case !ok:
 		past.Problem = "Only current objects were searched, because this console does not record history. To enable history, start it with --record."
 		return past, nil

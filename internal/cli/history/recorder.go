@@ -151,6 +151,24 @@ func (r *Recorder) Stats(ctx context.Context, q record.Query) (record.Stats, err
 	return db.Stats(ctx, q)
 }
 
+// Contention implements the optional method of console.Recorder that the contention page requires.
+func (r *Recorder) Contention(ctx context.Context, q record.ContentionQuery) (record.Contention, error) {
+	db, err := r.open(ctx)
+	if err != nil {
+		return record.Contention{}, err
+	}
+	return db.Contention(ctx, q)
+}
+
+// SearchNames implements the optional method of console.Recorder that the search requires.
+func (r *Recorder) SearchNames(ctx context.Context, q record.Query, words ...string) iter.Seq2[record.Name, error] {
+	db, err := r.open(ctx)
+	if err != nil {
+		return errorSeq[record.Name](err)
+	}
+	return db.SearchNames(ctx, q, words...)
+}
+
 // AuditWriter returns a function for operate.Client.Keep that records the named backend's actions in the history
 // database in EnvVar. It returns nil if that variable does not name a database.
 func AuditWriter(env *cmdutil.Env, backendName string) func(context.Context, recipes.Act, recipes.HoldRecord) error {
