@@ -182,7 +182,7 @@ func (b *browserRunner) browse(ctx context.Context, d time.Duration) ([]time.Dur
 	}
 	b.pageKB = append(b.pageKB, float64(size)/1000)
 	start := time.Now()
-	if err := chromedp.Do(b.tab, chromedp.Navigate("http://"+b.addr+"/")); err != nil {
+	if err := chromedp.Do(b.tab, chromedp.Navigate("http://"+b.addr+"/locks")); err != nil {
 		return nil, err
 	}
 	if err := b.awaitCondition(`document.querySelector('#link').dataset.state === 'live' && document.querySelectorAll('#rows tr').length > 0`); err != nil {
@@ -360,7 +360,7 @@ func (b *browserRunner) firstPageBytes(ctx context.Context) (int64, error) {
 		body, err := io.ReadAll(response.Body)
 		return string(body), err
 	}
-	page, err := get("/")
+	page, err := get("/locks")
 	if err != nil {
 		return 0, err
 	}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -25,10 +26,11 @@ import (
 
 // A fixture is a running console that can perform actions, together with a client of its backend.
 type fixture struct {
-	t      *testing.T
-	c      *Console
-	url    string
-	client *recipes.Client
+	t       *testing.T
+	c       *Console
+	url     string
+	client  *recipes.Client
+	backend string // the name of the client's backend; defaults to "mem"
 }
 
 // openMemory returns a client of an in-memory store.
@@ -61,7 +63,7 @@ func (s fixture) waitForObject(kind recipes.Kind, name string, condition func(re
 	s.t.Helper()
 	var o recipes.Object
 	eventually(s.t, "the object should reach the expected state", func() bool {
-		o = s.c.model.Object("mem", recipes.Object{Kind: kind, Name: name}).Object
+		o = s.c.model.Object(cmp.Or(s.backend, "mem"), recipes.Object{Kind: kind, Name: name}).Object
 		return condition(o)
 	})
 	return o
@@ -363,7 +365,7 @@ func TestBrowserPerformsActions(t *testing.T) {
 	s.waitForObject(recipes.KindLimiter, "api", hasState)
 
 	page := startBrowser(t).openTab()
-	page.openLive(s.url)
+	page.openLive(s.url + "/locks")
 	page.click("tr[data-name='deploy/prod'] th a")
 	page.waitFor("location.pathname === '/object' && " + isLive)
 	page.click("a[href*='do=ask']")

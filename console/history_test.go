@@ -213,7 +213,7 @@ func TestBrowserHistory(t *testing.T) {
 	c.watchers[0].Apply(recipes.Object{Kind: "mutex", Name: "deploy/production", Entries: []recipes.Entry{{ID: "1", Kind: "mutex"}}, Holding: 1, HoldingSince: []time.Time{baseTime}})
 	require.Equal(t, "etcd a", at.Name)
 	page := startBrowser(t).openTab(command(emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"}))
-	page.open(serve(t, c))
+	page.open(serve(t, c) + "/locks")
 	page.waitFor("document.querySelector('#rows a')")
 	page.click("#rows a")
 	page.waitFor("document.querySelector('.crumbs .past')")

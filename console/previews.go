@@ -57,7 +57,7 @@ func (c *Console) previewHandler() echo.HandlerFunc {
 		defer cancel()
 		q, err := c.openQueue(ctx, b, name)
 		if errors.Is(err, errNoItemReads) {
-			return echo.NewHTTPError(http.StatusNotImplemented, noItemReadsMessage)
+			return echo.NewHTTPError(http.StatusNotFound, noItemReadsMessage)
 		} else if err != nil {
 			return err
 		}

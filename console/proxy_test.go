@@ -42,7 +42,7 @@ rules:
 	browser := startBrowser(t)
 
 	b := browser.openTab()
-	b.openLive(startProxy(t, s.url, "bob", "billing"))
+	b.openLive(startProxy(t, s.url, "bob", "billing") + "/locks")
 	require.Equal(t, "deploy/prod", b.eval("[...document.querySelectorAll('#rows th a')].map(a => a.innerText).join()"))
 	b.click("#rows th a")
 	b.waitFor(isLive + " && document.querySelector('#object')")

@@ -271,7 +271,8 @@ var probes = map[string]probe{
 	"GET /freeze":   {getPath("/freeze"), ""},
 	"GET /locks":    {getPath("/locks?show=all"), "job failure register leader key foreign"},
 
-	"GET /jobs": {getPath("/jobs"), ""},
+	"GET /jobs":       {getPath("/jobs"), ""},
+	"GET /contention": {getPath("/contention"), ""},
 
 	"GET /audit":     {getPath("/audit"), "removed before after"},
 	"GET /audit.csv": {getPath("/audit.csv"), "removed before after"},

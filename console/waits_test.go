@@ -39,6 +39,7 @@ func TestWaitGraph(t *testing.T) {
 	require.Contains(t, text, "transfer on app-1 holds billing/account and waits for ledger")
 	require.Contains(t, text, "refund on app-2 holds ledger and waits for billing/account")
 	require.Equal(t, 1, strings.Count(text, "Deadlock:"))
+	require.Equal(t, 1, strings.Count(text, "deploy on ci-3 has waited"), "a nested wait and its entry are one waiter")
 	require.Equal(t, 10, strings.Count(text, "hotfix"))
 	require.Contains(t, text, "and 2 more")
 	require.IsIncreasing(t, []int{strings.Index(text, "Deadlock:"), strings.Index(text, "schema"), strings.Index(text, "small")})

@@ -34,12 +34,3 @@ func (w NestedWait) ID() string {
 	}
 	return w.record.id
 }
-
-// EntryID returns the ID of the waiter's entry in the queue of the lock that it waits for. It is "" if the waiter has
-// no entry, as for a goroutine that waits for another one on a shared [Mutex].
-func (w NestedWait) EntryID() string {
-	if w.record == nil {
-		return ""
-	}
-	return w.record.Entry
-}

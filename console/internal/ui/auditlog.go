@@ -2,7 +2,6 @@ package ui
 
 import (
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"time"
@@ -154,17 +153,8 @@ func (m auditModel) objectURL(a record.Act) string {
 	return m.Site.Object(a.Backend, recipes.Object{Kind: a.Kind, Name: a.Name})
 }
 
-// A changePart is text, followed by a time unless that is zero.
-type changePart struct {
-	Text string
-	Time time.Time
-}
-
-var rfc3339 = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z`)
-
-// describeChange states what an action changed. It separates the times in the stored text, so that they appear in the
-// user's time zone like all others.
-func describeChange(a recipes.Act) (parts []changePart) {
+// describeChange states what an action changed.
+func describeChange(a recipes.Act) sentence {
 	text := human.Change(a)
 	switch {
 	case a.Do == recipes.ActAcknowledge:
@@ -178,16 +168,8 @@ func describeChange(a recipes.Act) (parts []changePart) {
 		text = "item " + a.Part
 	}
 	text = human.Escape(text, human.Long)
-	start := 0
-	if a.Do != recipes.ActRemove && a.Do != recipes.ActSet { // those quote stored values, which must appear unchanged
-		for _, match := range rfc3339.FindAllStringIndex(text, -1) {
-			if t, err := time.Parse(time.RFC3339, text[match[0]:match[1]]); err == nil && !t.IsZero() {
-				parts, start = append(parts, changePart{text[start:match[0]], t}), match[1]
-			}
-		}
+	if a.Do == recipes.ActRemove || a.Do == recipes.ActSet { // those quote stored values, which must appear unchanged
+		return sentence{}.escaped(text)
 	}
-	if start < len(text) {
-		parts = append(parts, changePart{Text: text[start:]})
-	}
-	return parts
+	return sentence{}.withTimes(text, sentence.on)
 }

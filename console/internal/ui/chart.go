@@ -3,6 +3,7 @@ package ui
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -31,6 +32,8 @@ type series struct {
 	Dashed bool // distinguishes a line without relying on color
 	Values []float64
 }
+
+func (s series) known(i int) bool { return i >= 0 && i < len(s.Values) && !math.IsNaN(s.Values[i]) }
 
 // A tone is the color of a series, as a CSS class.
 type tone string
@@ -72,12 +75,7 @@ func (c chart) format(value float64) string {
 
 // known reports whether any series has a value for an interval.
 func (c chart) known(i int) bool {
-	for _, s := range c.Series {
-		if !math.IsNaN(s.Values[i]) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c.Series, func(s series) bool { return s.known(i) })
 }
 
 // peak returns the largest value, or the tallest stack of bars. It is NaN if no value is known.
@@ -129,8 +127,10 @@ func (c chart) paths() []string {
 				height = max(height, 1) // a small value must not look like zero
 				base[i] += height
 				fmt.Fprintf(&d, "M%d.1 %sh.8v%sh-.8z", i, decimal(plotHeight-base[i]), decimal(height))
-			case i == 0 || math.IsNaN(s.Values[i-1]): // the empty segment draws an isolated value as a dot
-				fmt.Fprintf(&d, "M%d.5 %sh0", i, decimal(plotHeight-height))
+			case !s.known(i-1) && !s.known(i+1): // an isolated value spans its interval, because a dot is easy to miss
+				fmt.Fprintf(&d, "M%d %sh1", i, decimal(plotHeight-height))
+			case !s.known(i - 1):
+				fmt.Fprintf(&d, "M%d.5 %s", i, decimal(plotHeight-height))
 			default:
 				fmt.Fprintf(&d, "L%d.5 %s", i, decimal(plotHeight-height))
 			}

@@ -12,7 +12,7 @@ func (p *Pages) jobFreeze(backends []live.Backend, s *live.Snapshot) (longest *r
 		if b.Name != s.Backend.Name || s.Object.Kind != recipes.KindJob {
 			continue
 		}
-		freezes, _ := p.freezes(b)
+		freezes, _ := p.Freezes(b)
 		for _, f := range freezes {
 			longer := longest == nil || f.Until.IsZero() || !longest.Until.IsZero() && f.Until.After(longest.Until)
 			if longer && f.Covers(recipes.KindJob, s.Object.Name) {

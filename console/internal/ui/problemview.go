@@ -96,7 +96,10 @@ func describeAcknowledgement(a problems.Acknowledgement) sentence {
 // describeProblem returns the text of a problem's rule, followed by its age.
 func describeProblem(p problems.Problem, event bool) sentence {
 	words := human.Escape(p.Text, human.Long)
-	s := sentence{phrase{Quote: safeText{words, words}}}
+	s := sentence{}.escaped(words)
+	if finding, _, _ := strings.Cut(words, ": "); rfc3339.MatchString(finding) { // an error may follow, which must appear unchanged
+		s = sentence{}.withTimes(finding, sentence.moment).escaped(words[len(finding):])
+	}
 	switch {
 	case p.Since.IsZero():
 		return s

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -50,6 +51,28 @@ func (s sentence) on(t time.Time) sentence { return append(s, phrase{On: t}) }
 
 // moment is like on, for pages that don't state their time zone.
 func (s sentence) moment(t time.Time) sentence { return append(s, phrase{On: t, NamesZone: true}) }
+
+// escaped appends untrusted text that the caller has already escaped and truncated.
+func (s sentence) escaped(words string) sentence {
+	if words == "" {
+		return s
+	}
+	return append(s, phrase{Quote: safeText{words, words}})
+}
+
+var rfc3339 = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z`)
+
+// withTimes is like escaped, but appends the UTC times in words with format, so that they appear in the user's time
+// zone like all others.
+func (s sentence) withTimes(words string, format func(sentence, time.Time) sentence) sentence {
+	start := 0
+	for _, match := range rfc3339.FindAllStringIndex(words, -1) {
+		if t, err := time.Parse(time.RFC3339, words[match[0]:match[1]]); err == nil && !t.IsZero() {
+			s, start = format(s.escaped(words[start:match[0]]), t), match[1]
+		}
+	}
+	return s.escaped(words[start:])
+}
 
 // suspension appends who paused or froze an object, until when and why. until may be zero.
 func (s sentence) suspension(participle string, by recipes.Owner, until time.Time, reason string) sentence {

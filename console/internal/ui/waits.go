@@ -51,6 +51,7 @@ type waiter struct {
 	Holds []*waitLock // the locks with waiters that it can't release until it is served
 	Stuck bool        // it is part of a deadlock
 
+	owner       recipes.Owner
 	entry, wait string // IDs; either may be empty
 }
 
@@ -125,22 +126,31 @@ func newWaitLock(s *live.Snapshot) *waitLock {
 	l := &waitLock{Snapshot: s}
 	for _, e := range s.Object.Waiters() {
 		if isBlocked(e) {
-			l.Waiters = append(l.Waiters, &waiter{Owner: entryOwner(e), Since: e.Since, entry: e.ID})
+			l.Waiters = append(l.Waiters, &waiter{Owner: entryOwner(e), Since: e.Since, owner: e.Owner, entry: e.ID})
 		}
 	}
 	return l
 }
 
-// waiterOf returns the lock's waiter for a nested wait, and adds it if it has no entry.
-func (l *waitLock) waiterOf(n recipes.NestedWait) *waiter {
+// waiterOf returns the lock's waiter for a nested wait. The wait does not name an entry, so it is matched with the
+// owner's entry that is closest in time. It is added if there is none, as for a goroutine that waits for another one
+// on a shared Mutex.
+func (l *waitLock) waiterOf(n recipes.NestedWait) (found *waiter) {
+	distance := func(w *waiter) time.Duration { return w.Since.Sub(n.Since).Abs() }
 	for _, w := range l.Waiters {
-		if w.wait == n.ID() || w.entry != "" && w.entry == n.EntryID() {
+		if w.wait == n.ID() {
 			return w
 		}
+		if w.wait == "" && w.owner == n.Waiter && (found == nil || distance(w) < distance(found)) {
+			found = w
+		}
 	}
-	w := &waiter{Owner: newOwnerView(n.Waiter), Since: n.Since, wait: n.ID()}
-	l.Waiters = append(l.Waiters, w)
-	return w
+	if found == nil {
+		found = &waiter{Owner: newOwnerView(n.Waiter), Since: n.Since}
+		l.Waiters = append(l.Waiters, found)
+	}
+	found.wait = n.ID()
+	return found
 }
 
 // visit turns the graph below l into a tree by dropping the edges to locks that were reached before, and counts its
@@ -222,7 +232,7 @@ func describeDeadlock(d recipes.Deadlock) (s sentence) {
 		s = s.text("; and %s", human.Plural(more, "more wait follows", "more waits follow"))
 	}
 	if len(d.Waits) == 1 {
-		return s.text(". It waits for itself, so it can't continue until it is stopped or the lock is broken.")
+		return s.text(". It waits for itself, so it cannot continue until it is stopped or the lock is broken.")
 	}
 	return s.text(". None of them can continue until one is stopped or one of these locks is broken.")
 }

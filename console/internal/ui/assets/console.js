@@ -460,12 +460,14 @@
     return box.bottom > HEADER_HEIGHT && box.top < innerHeight;
   }
 
-  // moveRow moves the focus to the next or previous row. If no row has the focus, it starts at a visible one.
+  // moveRow moves the focus to the next or previous row. If no row has the focus, it starts at a visible one,
+  // or else at the nearest one in that direction.
   function moveRow(step) {
     const all = [...document.querySelectorAll('table:not(.plain) tbody:not(.beyond) tr')];
     let at = all.findIndex((tr) => tr.contains(document.activeElement));
     if (at < 0) {
-      at = (step > 0 ? all.findIndex(isVisible) : all.findLastIndex(isVisible)) - step;
+      const box = (tr) => tr.getBoundingClientRect();
+      at = (step > 0 ? all.findIndex((tr) => box(tr).bottom > HEADER_HEIGHT) : all.findLastIndex((tr) => box(tr).top < innerHeight)) - step;
     }
     if (!all[at + step]) return false;
     focusTarget(all[at + step]).focus();
@@ -611,7 +613,7 @@
 
   if (tbody) startList();
   else restoreListLink(), clearActionResult();
-  byID('keys').hidden = false;
+  byID('keys').hidden = !document.querySelector('#object, table:not(.plain)');
   setState('connecting');
   document.addEventListener('keydown', onKeyDown);
   document.addEventListener('click', (event) => closeMenus(event.target));
