@@ -16,8 +16,17 @@
 //
 // # Routes
 //
-//	/                            open problems and all objects; filter with ?q=, ?kind= and ?cluster= (a backend),
-//	                             and sort with ?sort=; without JavaScript, ?show=all removes the limit of 100 rows
+//	/                            the overview; with one of the parameters of /locks, the list instead
+//	/overview, /waits, /jobs, /queues
+//	                             the live sections; ?backend= selects one backend
+//	/locks                       all objects; filter with ?q=, ?kind= and ?cluster= (a backend), and sort with ?sort=;
+//	                             without JavaScript, ?show=all removes the limit of 100 rows
+//	/search?q=Q                  the hosts, and the names in the history, that match
+//	/host?name=H                 what the processes on a host hold, lead and wait for
+//	/contention                  waits and holds over time, if history is enabled; select with ?period= and ?prefix=
+//	/audit, /audit.csv           the audit log of all objects, see docs/reference/console/audit.md
+//	/freeze                      the form that selects the name or prefix to freeze
+//	/previews                    the start of the values of queue items; for the console's own script
 //	/object?backend=B&kind=K&name=N
 //	                             one object, even if it does not exist yet; kind defaults to lock; ?show=all removes
 //	                             the limit of 200 rows per table; ?error=E selects a queue's dead letters by error
@@ -47,13 +56,14 @@
 // # Update stream
 //
 // The console assigns a revision number to each change. Revisions are comparable only within an epoch, which
-// identifies one run of the console. A client subscribes to one of four views:
+// identifies one run of the console. A client subscribes to one of these views:
 //
 //	/socket?view=list                                 all objects, for programs
 //	/socket?view=object&backend=B&kind=K&name=N       one object
 //	/socket?view=problems                             all problems
 //	/socket?view=rows&q=&kind=&cluster=&sort=&first=&count=
-//	                                                  a window of the list, as shown on the main page
+//	                                                  a window of the list, as shown on /locks
+//	/socket?view=overview&backend=B                   a section; likewise waits, jobs, queues, and host with &host=H
 //
 // To resume one of the first three views, a client connects with epoch=E&revision=R and receives the changes since
 // that revision. If the console no longer has those changes, it sends a snapshot instead. Each server message is a
@@ -87,8 +97,8 @@
 // # Guarantees
 //
 //   - The console uses one watch per backend, regardless of the number of clients. It uses one more if history is
-//     enabled, one more to learn how holds end (except on ZooKeeper and with a lease client), and a watch on a single
-//     entry if the backend has an audit log.
+//     enabled, one more to learn how holds end (except on ZooKeeper and with a lease client), and watches on two
+//     single entries for the audit log and the freezes.
 //   - Memory use is bounded by the existing objects, the recently removed objects (up to 1,000 or one eighth of all
 //     objects, whichever is more), and a constant amount per client.
 //   - Data that may be out of date is marked as stale. This applies to the objects of an unreachable backend and to
@@ -105,8 +115,8 @@
 //   - Authentication is disabled unless [Options.Access] is set. Anyone who can reach the console then sees all
 //     names, holders, member metadata and register values, but not the values of queue items. Listen on a loopback
 //     address, or run the console behind an authenticating proxy.
-//   - The hold durations on an object's page are kept in memory and cover only the holds that this console saw start
-//     and end. Set [Options.Record] to keep a persistent history.
+//   - Without [Options.Record], the hold durations on an object's page cover only the holds that this console saw start
+//     and end. The charts of queues and limiters are always kept in memory, in at most 7 KB per object.
 //   - A lease client sees no wait queue, so pages show the number of waiters as unknown. JSON and metrics report 0. On a
 //     SQL database or Redis, the full client sees all waiters except those that use a lease client.
 //   - The history database does not store when a backend was observed. The history page therefore reports a lock

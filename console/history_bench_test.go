@@ -66,7 +66,7 @@ func BenchmarkHistoryPages(b *testing.B) {
 		{"contention-30d", "/contention?period=30d"},
 		{"contention-30d-name", "/contention?period=30d&name=" + benchLock},
 		{"audit", "/audit"},
-		{"search", "/locks?q=customer-10"},
+		{"search", "/search?q=customer-10"},
 		{"object", "/object" + object + benchLock},
 		{"history", "/history" + object + benchLock},
 		{"history-30d", "/history" + object + benchLock + "&span=30d"},
