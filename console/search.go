@@ -22,6 +22,8 @@ import (
 const (
 	maxPastNames  = 20
 	searchTimeout = 5 * time.Second
+	// lastHoldsTimeout keeps a search fast, because finding a name's latest hold can sort all of its holds.
+	lastHoldsTimeout = 700 * time.Millisecond
 )
 
 // A nameSearcher is a history database that can search the names of objects. [*record.Record] implements it.
@@ -44,7 +46,7 @@ func (c *Console) searchPage(ec echo.Context) error {
 	case err != nil:
 		past.Problem = "Cannot search the history: " + human.Escape(err.Error(), 300)
 	}
-	slices.SortStableFunc(past.Found, func(a, b ui.PastName) int { return b.Last.Since.Compare(a.Last.Since) })
+	c.addLastHolds(ctx, principalOf(ec), past.Found)
 	return writePage(ec, http.StatusOK, c.renderer(ec).Search(q, past))
 }
 
@@ -85,15 +87,25 @@ func (c *Console) findPastNames(ctx context.Context, user principal, q ui.ListQu
 				past.More = true
 				return past, nil
 			}
-			last := c.objectQuery(v)
-			last.Limit = 1
-			for h, err := range c.historyFor(user).Holds(ctx, last) {
-				if err != nil {
-					return past, err
-				}
-				past.Found = append(past.Found, ui.PastName{Backend: backend, Last: h.HoldRecord})
-			}
+			past.Found = append(past.Found, ui.PastName{Backend: backend, Last: recipes.HoldRecord{Kind: n.Kind, Name: n.Name}})
 		}
 	}
 	return past, nil
+}
+
+// addLastHolds reads the latest hold of each name for at most lastHoldsTimeout, and sorts the names by it. A name whose
+// hold it does not read is still a valid result.
+func (c *Console) addLastHolds(ctx context.Context, user principal, names []ui.PastName) {
+	ctx, cancel := context.WithTimeout(ctx, lastHoldsTimeout)
+	defer cancel()
+	for i, n := range names {
+		q := c.objectQuery(ui.View{Backend: n.Backend, Object: recipes.Object{Kind: n.Last.Kind, Name: n.Last.Name}})
+		q.Limit = 1
+		for h, err := range c.historyFor(user).Holds(ctx, q) {
+			if err == nil {
+				names[i].Last = h.HoldRecord
+			}
+		}
+	}
+	slices.SortStableFunc(names, func(a, b ui.PastName) int { return b.Last.Since.Compare(a.Last.Since) })
 }

@@ -23,7 +23,7 @@ type PastNames struct {
 // A PastName is an object that exists only in the history.
 type PastName struct {
 	Backend string
-	Last    recipes.HoldRecord
+	Last    recipes.HoldRecord // only Kind and Name are set if the hold is unknown
 }
 
 func (n PastName) object() recipes.Object {
