@@ -77,7 +77,6 @@ type Entry struct {
 	Session string    // the entry's session ID, as shown by the store's own tools
 	Kind    Kind      // the recipe that created the entry, or "" if another program did
 	Part    string    // the ID of a queue item, the key of a Once, or the shard of a partition
-	Shared  bool      // whether the entry can hold the lock together with other shared entries
 	Permits int       // the number of permits for a semaphore; 0 for other kinds
 	Owner   Owner     // the owner's self-reported identity
 	Since   time.Time // when the entry was created, by the owner's clock or else the backend's
@@ -92,15 +91,18 @@ type Entry struct {
 	// TTL is the owner's current TTL if it is adaptive, and otherwise 0. Only the entries of locks, semaphores,
 	// elections and jobs have one. It is updated once a change is complete, and for a waiter only after the grant.
 	TTL time.Duration
+	// Shared reports whether the entry can hold the lock together with other shared entries.
+	Shared bool
 
-	acquired  time.Time // see acquiredTime
-	expires   int64     // of a detached hold, in Unix seconds; otherwise 0
-	frozen    *Freeze   // set for a parked waiter; see lock_freeze.go
+	// The flags are adjacent to Shared, which keeps an Entry in a smaller size class.
 	current   bool      // the entry has entryVersion or later
 	withdrawn bool      // see entryMeta.Withdrawn
 	pausable  bool      // the entry belongs to a worker that honors pauses
 	plain     bool      // see driver.Entry.Plain
 	pending   bool      // see driver.Entry.Pending
+	acquired  time.Time // see acquiredTime
+	expires   int64     // of a detached hold, in Unix seconds; otherwise 0
+	frozen    *Freeze   // set for a parked waiter; see lock_freeze.go
 	admission admission // set only for semaphores
 	*source             // set only if a recipe needs it, to save memory
 }
