@@ -20,7 +20,8 @@ const auditPageSize = 100
 
 var auditParams = paramSpec{single: []string{"user", "action", "name", "kind", "backend", "cluster", "since", "until"}}.
 	mistaking("user", "operator", "by").mistaking("action", "act", "do").mistaking("name", "prefix", "q", "search").
-	mistaking("kind", "type").mistaking("since", "from", "start", "span", "period").mistaking("until", "to", "end")
+	mistaking("kind", "type").mistaking("since", "from", "start", "span", "period").mistaking("until", "to", "end").
+	mistaking("", "reason", "host")
 
 func (c *Console) auditRoutes() []route {
 	paged := auditParams
@@ -58,12 +59,17 @@ func (c *Console) selectAudit(ctx context.Context, ec echo.Context) (ui.AuditFil
 		return f, auditSource{}, err
 	}
 	source := c.openAudit(ctx, principalOf(ec), f.Backend)
-	return f, source, checkKind(f.Kind, func(kind recipes.Kind) bool {
-		for _, err := range source.Acts(ctx, record.Query{Kinds: []recipes.Kind{kind}}) {
+	selects := func(q record.Query) bool {
+		for _, err := range source.Acts(ctx, q) {
 			return err == nil // the caller's own query reports the error
 		}
 		return false
-	})
+	}
+	// Applications can define actions, so an unknown one is refused only if it selects nothing.
+	if f.Action != "" && !slices.Contains(ui.AuditActions, f.Action) && !selects(record.Query{Actions: []recipes.Action{f.Action}}) {
+		return f, source, badParameter("action", string(f.Action), "expected an action in lower case, such as “break” or “pause”")
+	}
+	return f, source, checkKind(f.Kind, func(kind recipes.Kind) bool { return selects(record.Query{Kinds: []recipes.Kind{kind}}) })
 }
 
 func parseAuditFilter(ec echo.Context, now time.Time) (f ui.AuditFilter, err error) {

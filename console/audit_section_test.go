@@ -123,6 +123,7 @@ func TestAuditLogRefusesBadParameters(t *testing.T) {
 	address := startWithActs(t, Options{}, sampleActs())
 	for query, want := range map[string]string{
 		"?since=soon": "Invalid since", "?since=1h&until=2h": "must be later", "?cursor=x": "Invalid cursor", "?operator=dba": "Use “user”",
+		"?action=Break": "in lower case", ".csv?action=paus": "in lower case", "?reason=why": "not supported",
 		"?kind=Queues": "use “queue”", "?action=break,ask": "a single action", "?user=a&user=b": "several values", ".csv?limit=5": "not supported",
 	} {
 		response, page := get(t, address+"/audit"+query)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/a-h/templ"
@@ -51,7 +52,7 @@ func (c *Console) contentionPage(ec echo.Context) error {
 }
 
 func parseContentionFilter(ec echo.Context) (f ui.ContentionFilter, err error) {
-	f = ui.ContentionFilter{Period: ui.DayPeriod, Name: ec.QueryParam("name"), Prefix: ec.QueryParam("prefix")}
+	f = ui.ContentionFilter{Period: ui.DayPeriod, Name: ec.QueryParam("name"), Prefix: strings.TrimSuffix(strings.TrimSpace(ec.QueryParam("prefix")), "*")}
 	if text := ec.QueryParam("period"); text != "" {
 		length, err := parse.PositiveDuration(text)
 		i := slices.IndexFunc(ui.ContentionPeriods, func(p ui.ContentionPeriod) bool { return p.Length() == length })
@@ -82,7 +83,7 @@ func (c *Console) contentionUnavailable() string {
 // locks and reads the previous period.
 func (c *Console) readContention(ctx context.Context, user principal, f ui.ContentionFilter, full bool) (report ui.ContentionReport, err error) {
 	now := c.opts.Now()
-	report = ui.ContentionReport{Filter: f, Since: now.Truncate(time.Minute).Add(time.Minute - f.Period.Length())}
+	report = ui.ContentionReport{Filter: f, Until: now, Since: now.Truncate(time.Minute).Add(time.Minute - f.Period.Length())}
 	q := record.ContentionQuery{Since: report.Since, Step: f.Period.Step, Steps: f.Period.Steps, Now: now, Name: f.Name, Prefix: f.Prefix}
 	if full {
 		q.Compare, q.Top = true, ui.MaxContendedLocks
@@ -94,6 +95,7 @@ func (c *Console) readContention(ctx context.Context, user principal, f ui.Conte
 		}
 		recorded := c.names.recorded(b.Name)
 		shown[recorded], q.Backends = b.Name, append(q.Backends, recorded)
+		report.Coverage = append(report.Coverage, c.writers[b.Name].Coverage(now))
 		if b.Leases {
 			report.LeaseStores = append(report.LeaseStores, b.Name)
 		}

@@ -113,6 +113,7 @@ func TestContentionComparesPeriods(t *testing.T) {
 		"?name=steady":     {"Contention is steady", "Only the lock steady"},
 		"?period=7d":       {"Clients waited 2m 02s in total in the last 7 days. The most contended lock is steady", "no holds of these locks are recorded for the previous 7 days"},
 		"?prefix=gr":       {"the history of these locks starts at 2026-11-29 21:00:11 and does not cover the previous 24 hours", "growing prod 30.0 s 25.0 s 2 2"},
+		"?prefix=gr*":      {"growing prod 30.0 s"},
 		"?backend=staging": {"Clients waited 2.00 s in total"},
 		"?prefix=lead":     {"No holds or waits are recorded for the last 24 hours."},
 	} {
@@ -202,6 +203,16 @@ func (h *slowHistory) Contention(ctx context.Context, _ record.ContentionQuery) 
 	case <-ctx.Done():
 		return record.Contention{}, ctx.Err()
 	}
+}
+
+func TestContentionDoesNotShowZeroForUnobservedTime(t *testing.T) {
+	t.Parallel()
+	unseen := waitedHold("a", 10*time.Minute, time.Second)
+	unseen.End = recipes.EndUnknown
+	_, text, _ := contentionText(contentionConsole(t, historyOf(t, pastHolds{waitedHold("a", 30*time.Minute, time.Second), unseen}, nil)), "ann", "?period=1h")
+	require.Contains(t, text, "The end of 1 hold or wait was not observed, so the totals may be too low.")
+	require.Contains(t, text, baseTime.Add(-30*time.Minute).Format(time.DateTime))
+	require.NotContains(t, text, baseTime.Add(-20*time.Minute).Format(time.DateTime))
 }
 
 func TestTrendsDoNotHoldUpTheOverview(t *testing.T) {

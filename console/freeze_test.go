@@ -34,10 +34,10 @@ func TestFreezeAndUnfreeze(t *testing.T) {
 	freezes := must(s.client.Freezes(ctx))
 	require.Len(t, freezes, 1)
 	require.WithinDuration(t, time.Now().Add(2*time.Hour), freezes[0].Until, time.Minute)
-	require.Contains(t, s.readText("/act?do=freeze&backend=mem&name=deploy/*", nil), "It replaces the freeze that console")
+	require.Contains(t, s.readText("/act?do=freeze&backend=mem&name=deploy/*", nil), "set (reason: because).")
 	require.Contains(t, s.readText("/object?backend=mem&name=deploy/api", nil), "deploy/ was frozen")
 
-	for name, want := range map[string]int{"deploy/api": http.StatusGone, "de*/": http.StatusBadRequest} {
+	for name, want := range map[string]int{"deploy/api": http.StatusConflict, "other/": http.StatusGone, "de*/": http.StatusBadRequest} {
 		response, page := s.postForm("/act", s.loadForm("unfreeze", recipes.KindLock, name))
 		require.Equal(t, want, response.code, page)
 	}

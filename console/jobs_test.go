@@ -151,7 +151,7 @@ func TestJobActions(t *testing.T) {
 		return s.Pause != nil && !s.Pause.Until.IsZero() && s.Pause.Reason == "because"
 	})
 	eventually(t, "the page should show the audit entry", func() bool { return strings.Contains(s.readText(jobPath(j.name), nil), "paused the job") })
-	require.Equal(t, []string{"run", "resume", "ask", "break"}, s.offered(recipes.KindJob, j.name))
+	require.Equal(t, []string{"run", "resume", "ask", "break", "freeze"}, s.offered(recipes.KindJob, j.name))
 	require.Equal(t, "The job was resumed.", s.submit(form("resume")))
 
 	must(s.client.Freeze(t.Context(), j.name, nil))

@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/problems"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 func TestProblemsAreGroupedAndFiltered(t *testing.T) {
@@ -46,4 +48,23 @@ func TestListStaysAtItsOldURLs(t *testing.T) {
 		_, page := get(t, url+"/?"+query)
 		require.Contains(t, listedNames(page), "jobs/daily", query)
 	}
+}
+
+func TestUnloadedBackendHasNoFigures(t *testing.T) {
+	t.Parallel()
+	c := must(New([]Backend{{Name: "down", Client: newWatchClient(t, newFakeStore("etcd"))}}, nil))
+	t.Cleanup(c.model.Close)
+	text := func(path string) string {
+		response := httptest.NewRecorder()
+		c.ServeHTTP(response, requestAs("", path))
+		return textOf(response.Body.String())
+	}
+	require.Contains(t, text("/"), "Locks held unknown Lock waiters unknown")
+	for _, kind := range recipes.Kinds() {
+		page := text("/object?backend=down&name=x&kind=" + string(kind))
+		require.Contains(t, page, "is unknown. It will appear here", kind)
+		require.NotRegexp(t, `free|empty|exists| 0 `, page, kind)
+	}
+	c.watchers[0].Synced()
+	require.Contains(t, text("/"), "Locks held 0 Lock waiters 0")
 }

@@ -59,7 +59,7 @@ func TestListPage(t *testing.T) {
 	require.Equal(t, http.StatusOK, response.code)
 	require.Equal(t, []string{"billing/charge", "deploy/prod", "jobs/daily", "legacy"}, listedNames(page))
 	for _, want := range []string{
-		"<title>Locks · Locks of &lt;us&gt;</title>", "lockctl v9", "read-only", "<noscript>", "Reload the page",
+		"Locks · Locks of &lt;us&gt;</title>", "lockctl v9", "read-only", "<noscript>", "Reload the page",
 		`href="/object?backend=etcd&amp;kind=mutex&amp;name=jobs/daily"`, "report", "nightly", "ann", "web-1", "another program", "10.0.0.9",
 		`data-depth="1"`, ">4 objects<", `aria-sort="ascending"`,
 	} {

@@ -70,6 +70,10 @@ func TestSearchFindsPastNames(t *testing.T) {
 	require.Contains(t, f.text("sre", "/search?q=export&kind=queue"), "Hosts:")
 	require.NotContains(t, f.text("sre", "/search?q=export&kind=queue"), "billing/")
 
+	for _, group := range []string{"sre", "billing"} {
+		require.NotContains(t, f.await(group, "/object?backend=prod&name=billing/Export", "The last recorded holder was export on night-1"), "has not seen")
+	}
+
 	text = f.await("billing", "/search?q=export", "billing/Export")
 	for _, hidden := range []string{"hr/", "export-copy", "exporter-1"} {
 		require.NotContains(t, text, hidden)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -75,4 +76,12 @@ func TestBrowserWaitGraphFollowsChanges(t *testing.T) {
 	page.checkAccessibility()
 	require.NoError(t, hold.Unlock(t.Context()))
 	page.waitFor("!document.querySelector('.chain') && document.title === 'Wait graph · lockctl'")
+}
+
+func TestWaitGraphMarksPartlyVisibleDeadlock(t *testing.T) {
+	t.Parallel()
+	f := startFleet(t, true, problems.Rule{ID: "deadlock", When: problems.Deadlock, Severity: problems.Critical})
+	f.deadlock("prod", "billing/account", "ledger")
+	require.NotContains(t, f.await("billing", "/waits", "Deadlock: the cycle includes locks that you may not see"), "ledger")
+	require.NotContains(t, f.await("sre", "/waits", "waits for ledger"), "may not see")
 }

@@ -1,6 +1,7 @@
 package action
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,7 +84,7 @@ func (r *Request) currentFreeze() (recipes.Freeze, bool) {
 func escapeName(name string) string { return human.Escape(name, human.Short) }
 
 func describeAuthor(f recipes.Freeze) string {
-	text := escapeName(f.By.String()) + " set"
+	text := escapeName(cmp.Or(f.By.User, f.By.String())) + " set"
 	if f.Reason != "" {
 		text += " (reason: " + human.Escape(f.Reason, 300) + ")"
 	}
@@ -138,18 +139,19 @@ func freezeDone(o Outcome) string {
 	return text
 }
 
-func unfreeze(ctx context.Context, c *operate.Client, r *Request) (outcome Outcome, _ error) {
+func unfreeze(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 	ended, err := c.Recipes.Unfreeze(ctx, r.Object.Name, r.reason())
 	if err != nil {
-		return outcome, err
-	} else if ended == nil {
-		return outcome, errorf(Gone, "No freeze has exactly this name or prefix. It may have ended already.")
+		return Outcome{}, err
 	}
 	name, _ := r.Prefix()
-	for _, f := range r.Freezes {
-		if f.Target != ended.Target && f.Covers(r.Object.Kind, name) {
-			outcome.Remaining++
-		}
+	own, _ := r.currentFreeze()
+	wider := slices.DeleteFunc(slices.Clone(r.Freezes), func(f recipes.Freeze) bool { return f == own || !f.Covers(r.Object.Kind, name) })
+	switch {
+	case ended != nil:
+		return Outcome{Remaining: len(wider)}, nil
+	case len(wider) > 0:
+		return Outcome{}, errorf(Conflict, "Nothing was unfrozen. The freeze of “%s” covers this name, and can only be ended as a whole.", escapeName(wider[0].Target))
 	}
-	return outcome, nil
+	return Outcome{}, errorf(Gone, "No freeze has exactly this name or prefix. It may have ended already.")
 }

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -37,7 +38,9 @@ func ParseSearch(text string) (s Search) {
 		}
 	}
 	slices.SortFunc(s.Terms, func(a, b Term) int { return strings.Compare(a.String(), b.String()) })
-	s.Words = strings.Fields(termPattern.ReplaceAllString(text, " "))
+	for word := range strings.FieldsSeq(termPattern.ReplaceAllString(text, " ")) {
+		s.Words = append(s.Words, cmp.Or(strings.Trim(word, `"“”„`), word)) // users quote names that contain spaces
+	}
 	return s
 }
 

@@ -18,6 +18,7 @@ func TestParseSearch(t *testing.T) {
 		`label:"release 1.2"`:       {Terms: label},
 		`label:“release 1.2”`:       {Terms: label},
 		`label:'release  1.2`:       {Terms: label},
+		`"live one" "`:              {Words: []string{"live", "one", `"`}},
 		"a host:":                   {Words: []string{"a"}},
 		"localhost:2379 user:42":    {Words: []string{"localhost:2379", "user:42"}},
 		"host:fe80::1 label:a:b\nc": {Words: []string{"c"}, Terms: []Term{{FieldHost, "fe80::1"}, {FieldLabel, "a:b"}}},

@@ -42,6 +42,7 @@ func (c *Counts) add(o recipes.Object, sign int) {
 type Totals struct {
 	Counts
 	Longest *Snapshot // the lock with the oldest hold, excluding elections and jobs; may be nil
+	Partial bool      // a backend has not been loaded yet, so all counts are lower bounds
 	Leases  bool      // a lease store is included, so Waiting is a lower bound
 }
 
@@ -58,7 +59,7 @@ func (tx Tx) Totals(backend string) Totals {
 		for kind, n := range b.counts.Kinds {
 			t.Kinds[kind] += n
 		}
-		t.Leases = t.Leases || b.status.Leases
+		t.Leases, t.Partial = t.Leases || b.status.Leases, t.Partial || !b.status.Synced
 		if s, ok := b.longest.Min(); ok && (t.Longest == nil || byAge.less(s, t.Longest)) {
 			t.Longest = s
 		}

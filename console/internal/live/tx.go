@@ -78,16 +78,14 @@ func (tx Tx) Object(backend string, o recipes.Object) *Snapshot {
 }
 
 // Unseen reports whether a live backend has shown no trace of the object, and since when the model has been watching.
-// The time is zero if the object may have been evicted. The backend must exist.
+// The time is zero if the object may have been evicted or omitted. The backend must exist.
 func (tx Tx) Unseen(backend string, o recipes.Object) (since time.Time, unseen bool) {
 	b, key := tx.m.backend(backend), Key(backend, o)
 	switch {
 	case tx.Get(key) != nil || b.status.State != StateLive || len(b.acts[key]) > 0:
 		return since, false
-	case tx.m.log.evicted:
+	case tx.m.log.evicted, tx.m.started.After(b.status.Since): // a mirror omits what was removed before it started
 		return since, true
-	case tx.m.started.After(b.status.Since): // a mirror is younger than its source
-		return tx.m.started, true
 	}
 	return b.status.Since, true
 }

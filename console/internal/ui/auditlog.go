@@ -112,7 +112,8 @@ func (m auditModel) periods() []auditPeriod {
 	}
 }
 
-var auditActions = []recipes.Action{
+// AuditActions lists the actions that lockctl writes to the audit log.
+var AuditActions = []recipes.Action{
 	recipes.ActAcknowledge, recipes.ActAsk, recipes.ActBreak, recipes.ActFreeze, recipes.ActLift, recipes.ActLimit, recipes.ActOverride,
 	recipes.ActPause, recipes.ActRemove, recipes.ActRequeue, recipes.ActReset, recipes.ActResume, recipes.ActRun, recipes.ActSet,
 	recipes.ActUnacknowledge, recipes.ActUnfreeze,

@@ -326,7 +326,7 @@ func auditFilterForm(m auditModel) templ.Component {
 		if templ_7745c5c3_Err != nil {
 			return templ_7745c5c3_Err
 		}
-		templ_7745c5c3_Err = auditSelect("Action", "action", auditChoices(auditActions, m.Filter.Action), string(m.Filter.Action)).Render(ctx, templ_7745c5c3_Buffer)
+		templ_7745c5c3_Err = auditSelect("Action", "action", auditChoices(AuditActions, m.Filter.Action), string(m.Filter.Action)).Render(ctx, templ_7745c5c3_Buffer)
 		if templ_7745c5c3_Err != nil {
 			return templ_7745c5c3_Err
 		}

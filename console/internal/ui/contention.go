@@ -8,6 +8,7 @@ import (
 
 	"github.com/a-h/templ"
 
+	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
@@ -76,6 +77,9 @@ type ContentionReport struct {
 
 	LeaseStores  []string // the selected backends that have no wait queue
 	NotRecording []string // the selected backends that this console is not recording now
+	// Coverage holds, for each selected backend, when this console observed it. Until is the time of the query.
+	Coverage []history.Coverage
+	Until    time.Time
 }
 
 // Contention returns the contention page.
@@ -197,10 +201,14 @@ func (r ContentionReport) missingComparison() (s sentence) {
 	}
 }
 
-// caveats lists the reasons why the figures may be too low.
+// caveats lists the reasons why the figures may be wrong.
 func (r ContentionReport) caveats() (all []sentence) {
 	for _, name := range r.NotRecording {
-		all = append(all, sentence{}.text("This console is not recording ").quote(name).text(" at the moment, so recent holds may be missing."))
+		all = append(all, sentence{}.text("This console is not recording ").quote(name).text(" at the moment. Recent holds may be missing, and waits that have ended may still count as ongoing."))
+	}
+	if r.Total.Unknown > 0 && len(r.LeaseStores) == 0 {
+		all = append(all, sentence{}.text("The end of %s was not observed, so the totals may be too low.",
+			human.Plural(int(r.Total.Unknown), "hold or wait", "holds or waits")))
 	}
 	for _, name := range r.LeaseStores {
 		all = append(all, sentence{}.quote(name).text(" has no wait queue. Its abandoned waits and short holds are not recorded, and its wait times are lower bounds."))

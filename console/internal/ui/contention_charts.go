@@ -2,8 +2,10 @@ package ui
 
 import (
 	"math"
+	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/record"
 )
 
@@ -11,17 +13,26 @@ func (r ContentionReport) chart(title string, all ...series) chart {
 	return chart{Title: title, Start: r.Since, Step: r.Filter.Period.Step, Series: all}
 }
 
-// series returns a value for each step. The steps before the start of the history are unknown rather than zero.
+// series returns a value for each step. A step is unknown rather than zero if it precedes the history, or if nothing
+// is recorded for it and this console did not observe it.
 func (r ContentionReport) series(name string, t tone, value func(record.Activity) float64) series {
 	s := series{Name: name, Tone: t}
 	for i, a := range r.Steps {
 		v, end := value(a), r.Since.Add(time.Duration(i+1)*r.Filter.Period.Step)
-		if isIdle(a) && (r.Recorded.IsZero() || !end.After(r.Recorded)) {
+		if isIdle(a) && (r.Recorded.IsZero() || !end.After(r.Recorded) || !r.observed(end.Add(-r.Filter.Period.Step), end)) {
 			v = math.NaN()
 		}
 		s.Values = append(s.Values, v)
 	}
 	return s
+}
+
+// observed reports whether the console observed all selected backends during the elapsed part of a period.
+func (r ContentionReport) observed(from, until time.Time) bool {
+	if until.After(r.Until) {
+		until = r.Until
+	}
+	return !slices.ContainsFunc(r.Coverage, func(c history.Coverage) bool { return len(c.Gaps(history.Period{From: from, Until: until})) > 0 })
 }
 
 func (r ContentionReport) percentileChart(title string, times func(record.Activity) record.Times) chart {

@@ -36,6 +36,12 @@ func (v objectView) level() meter {
 	return meter{Value: int(min(max(full, 0), 100)), Total: 100}
 }
 
+// rejectedRecently reports whether the limiter's list of rejected keys has recent entries. Unlike its counters, the list
+// includes the rejections by ratelimit.Take.
+func (v objectView) rejectedRecently(now time.Time) bool {
+	return slices.ContainsFunc(v.limiter.Refused, func(r ratelimit.Refused) bool { return r.Lately(now) > 0 })
+}
+
 // keyed reports whether the limiter's trend includes the traffic of its keys, which its own counters do not.
 func (m detailModel) keyed() bool { return m.Trend != nil && m.Trend.Keyed() }
 

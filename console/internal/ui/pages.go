@@ -214,8 +214,8 @@ func (p *Pages) listParts(tx live.Tx, key summaryKey) []*Part {
 
 // summaryParts returns the totals and the links that filter by kind.
 func (p *Pages) summaryParts(tx live.Tx, key summaryKey) []*Part {
-	if p.summaries == nil || p.summaryAt != tx.ObjectsRevision {
-		p.summaries, p.summaryAt = summaries{}, tx.ObjectsRevision
+	if at := max(tx.ObjectsRevision, tx.StatusRevision); p.summaries == nil || p.summaryAt != at {
+		p.summaries, p.summaryAt = summaries{}, at
 	}
 	return p.summaries.get(key, func() []*Part {
 		site, totals := p.config.Site, tx.Totals(key.backend)

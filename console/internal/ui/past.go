@@ -26,12 +26,13 @@ type pastVersion struct {
 	kind       recipes.Kind
 	holds      int
 	unseen     bool
+	free       bool
 	leaderless bool
 	revision   uint64 // of a job, whose runs are in its state, and of an election without a leader
 }
 
 func newPastVersion(o recipes.Object, s *live.Snapshot, unseen bool) pastVersion {
-	v := pastVersion{kind: o.Kind, holds: s.Activity.Holds.Count, unseen: unseen}
+	v := pastVersion{kind: o.Kind, holds: s.Activity.Holds.Count, unseen: unseen, free: o.Holding == 0 && !s.Stale && !unseen}
 	if o.Kind == recipes.KindElection && !s.Stale {
 		_, hasLeader := election.LeaderOf(o)
 		v.leaderless = !hasLeader
@@ -46,7 +47,7 @@ func newPastVersion(o recipes.Object, s *live.Snapshot, unseen bool) pastVersion
 type pastModel struct {
 	Kind       recipes.Kind
 	Unseen     bool
-	LastLeader sentence // nil unless the object is an election without a leader
+	LastHolder sentence // nil unless the object is a free lock or an election without a leader
 	Holds      live.Holds
 
 	hasHistory  bool
@@ -70,7 +71,9 @@ func (p *Pages) past(v View, s *live.Snapshot, version pastVersion) templ.Compon
 		m.Holds, m.fromHistory = live.Holds{Count: len(durations), Recent: durations}, true
 	}
 	if version.leaderless {
-		m.LastLeader = m.describeLastLeader(w.Leaders, s.Key, recorded)
+		m.LastHolder = m.describeLastLeader(w.Leaders, s.Key, recorded)
+	} else if last := lastGranted(recorded); version.free && !last.Ended.IsZero() && s.Activity.Holds.Count == w.observed {
+		m.LastHolder = describeLastHolder(last)
 	}
 	return lockPast(m)
 }
@@ -93,6 +96,11 @@ func lastGranted(holds []recipes.HoldRecord) (last recipes.HoldRecord) {
 		}
 	}
 	return last
+}
+
+func describeLastHolder(h recipes.HoldRecord) sentence {
+	by := recipes.Entry{Kind: h.Kind, Owner: h.Owner}
+	return sentence{}.text("The last recorded holder was ").owner(by).text(", which acquired it ").ago(h.Granted.At).text(".")
 }
 
 // describeLastLeader names the last leader that the console observed, or else the last one in the history.

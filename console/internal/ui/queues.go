@@ -80,11 +80,26 @@ func queuesPanel(f *fleet) templ.Component {
 		m.Limiters[i].Keys = keys[limiterName{l.Backend.Name, l.Object.Name}]
 		m.OrphanKeys -= m.Limiters[i].Keys
 	}
-	slices.SortFunc(m.Queues, func(a, b queueRow) int { return a.compare(b.flowRow) })
-	slices.SortFunc(m.Limiters, func(a, b limiterRow) int { return a.compare(b.flowRow) })
-	m.MoreQueues, m.MoreLimiters = max(0, len(m.Queues)-maxTableRows), max(0, len(m.Limiters)-maxTableRows)
-	m.Queues, m.Limiters = m.Queues[:len(m.Queues)-m.MoreQueues], m.Limiters[:len(m.Limiters)-m.MoreLimiters]
+	m.Queues, m.MoreQueues = selectRows(m.Queues)
+	m.Limiters, m.MoreLimiters = selectRows(m.Limiters)
 	return queuesAndLimiters(m)
+}
+
+func (r flowRow) flow() flowRow { return r }
+
+// selectRows returns the rows to show in their order, and the number of the others. If there are too many, it keeps
+// those with problems, and then the busiest and the fullest.
+func selectRows[R interface{ flow() flowRow }](rows []R) (shown []R, more int) {
+	if more = max(0, len(rows)-maxTableRows); more > 0 {
+		slices.SortFunc(rows, func(x, y R) int {
+			a, b := x.flow(), y.flow()
+			return cmp.Or(cmp.Compare(max(b.urgency, urgencyFlagged), max(a.urgency, urgencyFlagged)),
+				cmp.Compare(b.succeeded+b.failed, a.succeeded+a.failed), len(b.view.items())-len(a.view.items()), a.compare(b))
+		})
+	}
+	shown = rows[:len(rows)-more]
+	slices.SortFunc(shown, func(a, b R) int { return a.flow().compare(b.flow()) })
+	return shown, more
 }
 
 type limiterName struct{ backend, name string }
@@ -170,6 +185,7 @@ func newLimiterRow(row flowRow) limiterRow {
 	r.flagIf(!r.view.limiter.Set, urgencyProblem, "malformed", "tag-dead")
 	r.flagIf(r.view.limiter.Degraded(), urgencyProblem, "degraded", "tag-dead")
 	r.flagIf(r.measured && r.failed > 0, urgencyFlagged, "rejecting", "tag-paused")
+	r.flagIf(r.failed == 0 && r.view.rejectedRecently(r.view.now), urgencyFlagged, "rejected recently", "tag-paused")
 	return r
 }
 

@@ -240,6 +240,8 @@ func (m detailModel) describeLimiter() (s sentence) {
 		return s.text("Some processes cannot reach the backend and are making rate-limit decisions locally.")
 	case denied != "0":
 		return s.text("Demand exceeds the limit, so some requests are being rejected.")
+	case m.rejectedRecently(m.now):
+		return s.text("Some requests were rejected in the last few minutes.")
 	case admitted != "0":
 		return s.text("All requests are being admitted.")
 	}

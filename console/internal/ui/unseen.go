@@ -33,8 +33,7 @@ func (r Renderer) newHint(v View) (h *hint) {
 	}
 	holds, _ := v.Viewer.history() // the hint is optional
 	if last := lastGranted(holds); !last.Granted.IsZero() {
-		by := recipes.Entry{Kind: last.Kind, Owner: last.Owner}
-		h.LastHolder = sentence{}.text("The last recorded holder was ").owner(by).text(", which acquired it ").ago(last.Granted.At).text(".")
+		h.LastHolder = describeLastHolder(last)
 	}
 	return h
 }

@@ -31,7 +31,11 @@ type waitsModel struct {
 type waitChain struct {
 	Root      *waitLock
 	Deadlocks []recipes.Deadlock // that the root is part of
+	// Reported is set if a problem reports a deadlock for one of its locks. The user may see only a part of the cycle.
+	Reported bool
 }
+
+func (c *waitChain) deadlocked() bool { return len(c.Deadlocks) > 0 || c.Reported }
 
 // A waitLock is a lock that has waiters.
 type waitLock struct {
@@ -70,11 +74,21 @@ func waitsPanel(f *fleet) templ.Component {
 	for _, s := range f.Objects(hasBlockedWaiters) {
 		byBackend[s.Backend.Name] = append(byBackend[s.Backend.Name], s)
 	}
+	reported := map[string]bool{}
+	for _, g := range f.state.problems {
+		reported[g.Key] = reported[g.Key] || g.Deadlock
+	}
 	for _, b := range f.Backends {
-		m.Chains = append(m.Chains, findChains(byBackend[b.Name])...)
+		m.Chains = append(m.Chains, findChains(byBackend[b.Name], reported)...)
 	}
 	slices.SortStableFunc(m.Chains, func(a, b *waitChain) int {
-		return cmp.Or(min(len(b.Deadlocks), 1)-min(len(a.Deadlocks), 1), b.Root.Blocks-a.Root.Blocks)
+		switch {
+		case a.deadlocked() == b.deadlocked():
+			return b.Root.Blocks - a.Root.Blocks
+		case a.deadlocked():
+			return -1
+		}
+		return 1
 	})
 	if len(m.Chains) > maxChains {
 		m.Chains, m.More = m.Chains[:maxChains], len(m.Chains)-maxChains
@@ -85,8 +99,9 @@ func waitsPanel(f *fleet) templ.Component {
 	return waitGraph(m)
 }
 
-// findChains arranges the locks of one backend as trees, so that each waiter appears once.
-func findChains(snapshots []*live.Snapshot) (chains []*waitChain) {
+// findChains arranges the locks of one backend as trees, so that each waiter appears once. reported holds the keys of
+// the locks that have a deadlock problem.
+func findChains(snapshots []*live.Snapshot, reported map[string]bool) (chains []*waitChain) {
 	objects, locks := make([]recipes.Object, len(snapshots)), map[string]*waitLock{}
 	for i, s := range snapshots {
 		objects[i], locks[s.Object.Name] = s.Object, newWaitLock(s)
@@ -99,7 +114,7 @@ func findChains(snapshots []*live.Snapshot) (chains []*waitChain) {
 	start := func(root *waitLock) {
 		if !root.visited {
 			c := &waitChain{Root: root}
-			if root.visit(func(l *waitLock) { owners[l] = c }); root.Blocks > 0 {
+			if root.visit(func(l *waitLock) { owners[l], c.Reported = c, c.Reported || reported[l.Key] }); root.Blocks > 0 {
 				chains = append(chains, c)
 			}
 		}

@@ -103,15 +103,15 @@ const zoneName = Intl.DateTimeFormat().resolvedOptions().timeZone || 'your time 
 function initTimes(root) {
   for (const time of root.querySelectorAll('time[data-ms]')) {
     const ahead = Number(time.dataset.ms) - nowFor(time) > MAX_SKEW;
-    time.title = `since ${new Date(Number(time.dataset.ms)).toLocaleString()}${ahead ? ' (reported by a clock that is ahead of the console’s)' : ''}`;
+    time.title = `since ${momentFormats.full(new Date(Number(time.dataset.ms)))}${ahead ? ' (reported by a clock that is ahead of the console’s)' : ''}`;
   }
   for (const time of root.querySelectorAll('time[data-until]')) {
-    time.title = new Date(Number(time.dataset.until)).toLocaleString();
+    time.title = momentFormats.full(new Date(Number(time.dataset.until)));
   }
   for (const time of root.querySelectorAll('time[data-at]')) {
     const date = new Date(Number(time.dataset.at));
     const today = date.toDateString() === new Date().toDateString();
-    time.textContent = today ? date.toLocaleTimeString() : date.toLocaleString();
+    time.textContent = momentFormats[today ? 'second' : 'full'](date);
   }
   for (const element of root.querySelectorAll('[data-moment]:not(input)')) {
     const { moment, form = 'full', after = '' } = element.dataset;
