@@ -444,6 +444,7 @@ linters:
             - github.com/lockctl/lockctl/problems$
             - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$
+            - github.com/lockctl/lockctl/record$
             - github.com/a-h/templ
         console-metrics:
           list-mode: strict
@@ -474,6 +475,7 @@ linters:
             - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/internal/termtext
             - github.com/lockctl/lockctl/internal/parse
+            - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/operate$
             - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$
@@ -519,6 +521,7 @@ linters:
             - github.com/lockctl/lockctl/internal/human
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/statejson
+            - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$
             - github.com/tidwall/btree

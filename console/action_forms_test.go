@@ -78,10 +78,11 @@ func TestEquivalentCommandFollowsTheForm(t *testing.T) {
 
 		"do=delete&kind=queue&reason=r" + strings.Repeat("&item=i", 30): "queue rm x" + strings.Repeat(" i", 30) + " --reason r",
 	} {
-		request := must(http.PostForm(s.url+"/act", must(url.ParseQuery("preview=command&backend=mem&name=x&"+fields))))
+		response, err := http.PostForm(s.url+"/act", must(url.ParseQuery("preview=command&backend=mem&name=x&"+fields)))
+		require.NoError(t, err)
 		var result struct{ Command string }
-		require.NoError(t, json.NewDecoder(request.Body).Decode(&result), fields)
-		require.NoError(t, request.Body.Close())
+		require.NoError(t, json.NewDecoder(response.Body).Decode(&result), fields)
+		require.NoError(t, response.Body.Close())
 		require.Equal(t, "lockctl "+want+" --backend etcd://h:1", result.Command)
 	}
 	require.Empty(t, must(s.client.Objects(t.Context(), recipes.Filter{})), "a preview changes nothing")

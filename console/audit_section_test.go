@@ -201,7 +201,8 @@ func TestFailedAuditExportDoesNotLookComplete(t *testing.T) {
 			if encoding == "" {
 				request.Header.Del("Accept-Encoding")
 			}
-			response := must(http.DefaultClient.Do(request))
+			response, err := http.DefaultClient.Do(request)
+			require.NoError(t, err)
 			file, err := io.ReadAll(response.Body)
 			require.NoError(t, response.Body.Close())
 			require.ErrorIs(t, err, io.ErrUnexpectedEOF)

@@ -32,7 +32,7 @@ var freezeActions = []*Action{
 			if name := r.Object.Name; name != strings.TrimSpace(name) && r.Object.Gone() {
 				return invalid("name", "The name starts or ends with white space, so the freeze would not cover “%s”.", escapeName(strings.TrimSpace(name)))
 			}
-			_, err := r.duration("for")
+			_, err := r.duration()
 			return err
 		},
 		Run:     freeze,
@@ -113,7 +113,7 @@ func describeFreeze(r *Request) string {
 }
 
 func freeze(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
-	d, err := r.duration("for")
+	d, err := r.duration()
 	if err != nil {
 		return Outcome{}, err
 	}

@@ -157,7 +157,7 @@ func runJob(ctx context.Context, c *operate.Client, r *Request) (Outcome, error)
 }
 
 func pauseJob(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
-	d, err := r.duration("for")
+	d, err := r.duration()
 	if err != nil {
 		return Outcome{}, err
 	}

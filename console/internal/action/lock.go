@@ -43,7 +43,7 @@ var lockActions = []*Action{
 			}}
 		},
 		Validate: func(r *Request) error {
-			timeout, err := r.duration("for")
+			timeout, err := r.duration()
 			if timeout > maxAskTimeout {
 				return invalid("for", "The timeout must not exceed %d hours.", maxAskTimeout/time.Hour)
 			}
@@ -146,7 +146,7 @@ func requestRelease(ctx context.Context, c *operate.Client, r *Request) (Outcome
 		return Outcome{}, errorf(Conflict, "No request was sent, because the holder uses a lease client, which cannot receive release requests. "+
 			"Wait for the holder to finish, or break the lock.")
 	}
-	timeout, _ := r.duration("for") // checked by Validate
+	timeout, _ := r.duration() // checked by Validate
 	if timeout == 0 {
 		timeout, _ = time.ParseDuration(defaultAskTimeout)
 	}

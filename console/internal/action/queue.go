@@ -77,7 +77,7 @@ var queueActions = []*Action{
 			}}
 		},
 		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
-			d, err := r.duration("for")
+			d, err := r.duration()
 			if err != nil {
 				return Outcome{}, err
 			}

@@ -84,8 +84,9 @@ func (r *Request) value(field string) string { return strings.TrimSpace(r.Form.G
 
 func (r *Request) reason() string { return r.value("reason") }
 
-// duration parses a field as a duration. It returns 0 if the field is empty.
-func (r *Request) duration(field string) (time.Duration, error) {
+// duration parses the field "for". It returns 0 if the field is empty.
+func (r *Request) duration() (time.Duration, error) {
+	const field = "for"
 	text := r.value(field)
 	if text == "" {
 		return 0, nil
