@@ -23,6 +23,8 @@ type chart struct {
 	Bars   bool
 	Format func(float64) string // for a value; defaults to human.Number
 	Small  bool
+	// Seconds is set if the values are durations in seconds. It replaces Format.
+	Seconds bool
 }
 
 // A series is a named sequence of values. NaN stands for an unknown value, which is drawn as a gap.
@@ -46,7 +48,6 @@ const (
 	toneMuted  tone = "tone-muted"
 )
 
-// formatSeconds is a [chart.Format] for durations in seconds.
 func formatSeconds(seconds float64) string {
 	if seconds == 0 {
 		return "0"
@@ -67,6 +68,8 @@ func (c chart) format(value float64) string {
 	switch {
 	case math.IsNaN(value):
 		return "–"
+	case c.Seconds:
+		return formatSeconds(value)
 	case c.Format == nil:
 		return human.Number(value)
 	}
@@ -103,7 +106,13 @@ func (c chart) top() float64 {
 	if !(peak > 0) {
 		return 1
 	}
-	unit := math.Pow(10, math.Floor(math.Log10(peak)))
+	base := 1.0
+	if c.Seconds && peak > 3600 {
+		base = 3600
+	} else if c.Seconds && peak > 60 {
+		base = 60
+	}
+	unit := base * math.Pow(10, math.Floor(math.Log10(peak/base)))
 	for _, factor := range []float64{1, 2, 4, 6, 8} {
 		if factor*unit >= peak {
 			return factor * unit

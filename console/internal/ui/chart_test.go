@@ -27,4 +27,11 @@ func TestChartStacksBars(t *testing.T) {
 	require.Equal(t, []string{"M0.1 40h.8v60h-.8z", "M0.1 0h.8v40h-.8zM1.1 99h.8v1h-.8z"}, c.paths(), "a small value is visible")
 }
 
+func TestChartRoundsDurationsInTheirUnit(t *testing.T) {
+	t.Parallel()
+	for peak, want := range map[float64]float64{35: 40, 900: 20 * 60, 30_000: 10 * 3600} {
+		require.InDelta(t, want, chart{Seconds: true, Series: []series{{Values: []float64{peak}}}}.top(), 1e-9)
+	}
+}
+
 func countRows(c chart) int { return bytes.Count(render(chartTable(c)), []byte(`<th scope="row">`)) }

@@ -47,7 +47,7 @@ func (r ContentionReport) percentileChart(title string, times func(record.Activi
 	median := r.series("p50", toneMuted, percentile(func(t record.Times) time.Duration { return t.P50 }))
 	median.Dashed = true
 	c := r.chart(title, median, r.series("p99", toneAccent, percentile(func(t record.Times) time.Duration { return t.P99 })))
-	c.Format = formatSeconds
+	c.Seconds = true
 	return c
 }
 
@@ -59,18 +59,20 @@ func (r ContentionReport) holdChart() chart {
 	return r.percentileChart("Hold time", func(a record.Activity) record.Times { return a.Held })
 }
 
-func (r ContentionReport) barChart(title string, format func(float64) string, all ...series) chart {
+func (r ContentionReport) barChart(title string, all ...series) chart {
 	c := r.chart(title+" per "+r.Filter.Period.stepName, all...)
-	c.Bars, c.Small, c.Format = true, true, format
+	c.Bars, c.Small, c.Format = true, true, formatWhole
 	return c
 }
 
 func (r ContentionReport) totalWaitChart() chart {
-	return r.barChart("Total wait", formatSeconds, r.series("Total wait", toneWarn, func(a record.Activity) float64 { return a.Waited.Seconds() }))
+	c := r.barChart("Total wait", r.series("Total wait", toneWarn, func(a record.Activity) float64 { return a.Waited.Seconds() }))
+	c.Seconds = true
+	return c
 }
 
 func (r ContentionReport) holdsChart() chart {
-	return r.barChart("Holds", formatWhole, r.series("Holds", toneAccent, func(a record.Activity) float64 { return float64(a.Holds) }))
+	return r.barChart("Holds", r.series("Holds", toneAccent, func(a record.Activity) float64 { return float64(a.Holds) }))
 }
 
 func (r ContentionReport) failuresChart() chart {
@@ -80,7 +82,7 @@ func (r ContentionReport) failuresChart() chart {
 		}
 		return float64(n)
 	}
-	c := r.barChart("", formatWhole,
+	c := r.barChart("",
 		r.series("Lost holds", toneBad, func(a record.Activity) float64 { return outcomes(a.Lost, a.Unknown) }),
 		r.series("Abandoned waits", toneMuted, func(a record.Activity) float64 { return outcomes(a.GaveUp, a.Unknown) }))
 	c.Title = "Failures"
