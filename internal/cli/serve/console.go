@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
-	"runtime/debug"
 	"strconv"
 	"strings"
 	"time"
@@ -29,10 +28,6 @@ const ConsoleAddress = "127.0.0.1:8700"
 
 // shutdownTimeout limits how long open requests can delay the console's shutdown.
 const shutdownTimeout = 5 * time.Second
-
-// consoleGCPercent replaces the default of GOGC. Most of the console's heap is the long-lived model, so the default of
-// 100 would double it.
-const consoleGCPercent = 75
 
 // ConsoleOptions configure Console. Most fields are the values of flags.
 type ConsoleOptions struct {
@@ -55,9 +50,6 @@ type ConsoleOptions struct {
 func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 	ctx, cancel := interrupt.Context(ctx)
 	defer cancel()
-	if env.Getenv("GOGC") == "" {
-		defer debug.SetGCPercent(debug.SetGCPercent(consoleGCPercent))
-	}
 	sender, err := newWebhookSender(env, o)
 	auth := &accessConfig{file: o.AccessFile, proxies: o.TrustedProxies}
 	hosts, hostsErr := listItems("--allow-host", o.AllowedHosts)
