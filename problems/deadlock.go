@@ -54,13 +54,13 @@ type nestedWaits struct {
 
 // trackWaits schedules a search for deadlocks if a change to s can start or end one.
 func (m *Monitor) trackWaits(s *objectState, now time.Time) {
-	w, nested := m.waits[s.source.Name], len(s.object.NestedWaits()) > 0
+	w, nested := m.waits[s.source.Value().Name], len(s.object.NestedWaits()) > 0
 	switch {
 	case !nested && (w == nil || !w.locks[s]):
 		return
 	case w == nil:
 		w = &nestedWaits{locks: map[*objectState]bool{}}
-		m.waits[s.source.Name] = w
+		m.waits[s.source.Value().Name] = w
 	}
 	if w.locks[s] = true; !nested {
 		delete(w.locks, s)

@@ -3,6 +3,7 @@ package problems
 import (
 	"container/heap"
 	"time"
+	"unique"
 
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -56,12 +57,13 @@ type Monitor struct {
 // An objectState is the monitor's state for one object, or for a backend.
 type objectState struct {
 	key    string
-	source Source
+	source unique.Handle[Source] // interned, because there can be many objects
 	object recipes.Object
 	round  int                        // the Resync round in which the object was last reported
 	open   map[string]*trackedProblem // by rule ID
 
 	stale       bool                // object may be out of date, so evaluation is suspended
+	seen        bool                // the object has existed
 	hadLeader   bool                // the election is known to have had a leader
 	resigned    bool                // the last leader's term was ended deliberately
 	token       uint64              // the last leader's fencing token
@@ -70,7 +72,6 @@ type objectState struct {
 	cycle       *cycle              // nil unless the lock is part of a deadlock
 	outage      *outage             // nil unless this is an unreachable backend
 	expected    recipes.Kind        // the kind of object that a rule expects here, or ""
-	seen        bool                // the object has existed
 
 	next  time.Time // when the next evaluation is due
 	index int       // position in Monitor.due, or -1
@@ -101,7 +102,7 @@ func (m *Monitor) stateFor(source Source, key string) *objectState {
 	key = source.Name + "\x00" + key
 	s := m.states[key]
 	if s == nil {
-		s = &objectState{key: key, source: source, index: -1}
+		s = &objectState{key: key, source: unique.Make(source), index: -1}
 		m.states[key] = s
 	}
 	return s
@@ -223,7 +224,7 @@ func (m *Monitor) Resync(now time.Time, report func()) {
 	report()
 	for _, s := range m.states {
 		if s.round != m.round && !s.object.Gone() {
-			m.Object(s.source, recipes.Object{Kind: s.object.Kind, Name: s.object.Name}, false, now)
+			m.Object(s.source.Value(), recipes.Object{Kind: s.object.Kind, Name: s.object.Name}, false, now)
 		}
 	}
 }
@@ -348,7 +349,7 @@ func (m *Monitor) Undecided(now time.Time) []Problem {
 		for _, rule := range m.rules {
 			f, ok := s.find(rule)
 			if ok && f.since.Equal(began.At) && s.open[rule.ID] == nil && !began.After.Add(f.rule.LongerThan).After(now) {
-				all = append(all, f.problem(s.source, now))
+				all = append(all, f.problem(s.source.Value(), now))
 			}
 		}
 	}
@@ -411,7 +412,7 @@ func (s *objectState) find(rule Rule) (f finding, ok bool) {
 		if s.outage == nil {
 			return finding{}, false
 		}
-		return rule.findUnreachable(s.source.Name, s.outage.since, s.outage.reason)
+		return rule.findUnreachable(s.source.Value().Name, s.outage.since, s.outage.reason)
 	case rule.When == Lost:
 		return rule.findLost(s.lost)
 	case s.object.Name == "":
@@ -434,7 +435,7 @@ func (s *objectState) find(rule Rule) (f finding, ok bool) {
 
 // raise starts a problem for a finding, or updates the existing one.
 func (m *Monitor) raise(s *objectState, f finding, now time.Time) {
-	found := f.problem(s.source, now)
+	found := f.problem(s.source.Value(), now)
 	if open := s.open[found.Rule]; open != nil {
 		if !open.clearedAt.IsZero() || !open.Since.Equal(found.Since) || open.Text != found.Text {
 			m.revision++

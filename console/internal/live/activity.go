@@ -72,13 +72,21 @@ func (h Holds) Quantile(q float64) time.Duration {
 
 // Traffic records a limiter's counters over the last [TrafficSeconds].
 type Traffic struct {
-	Limiter string   // if the object is one key of a limiter, the name of that limiter
 	samples []sample // oldest first
 }
 
 type sample struct {
 	at               time.Time
 	admitted, denied int64
+	limiter          string // not in Traffic, which is part of the snapshot of every object
+}
+
+// Limiter returns the name of the limiter that the object is a key of, or "".
+func (t Traffic) Limiter() string {
+	if len(t.samples) == 0 {
+		return ""
+	}
+	return t.samples[len(t.samples)-1].limiter
 }
 
 // add returns a copy of t with the current counters of a limiter.
@@ -98,7 +106,7 @@ func (t Traffic) add(o recipes.Object, now time.Time) Traffic {
 	for len(keep) > 1 && (now.Sub(keep[1].at) > TrafficSeconds*time.Second || len(keep) >= maxSamples) {
 		keep = keep[1:]
 	}
-	return Traffic{s.Of, slices.Concat(keep, []sample{{now, s.Admitted, s.Denied}})}
+	return Traffic{slices.Concat(keep, []sample{{now, s.Admitted, s.Denied, s.Of}})}
 }
 
 // lastIncrease returns the tokens that the last sample added. The counters of a new limiter start at 0.

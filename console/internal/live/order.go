@@ -175,6 +175,9 @@ func (s *Snapshot) searchText() string {
 		words = append(words, "stale")
 	}
 	details := human.Clip(strings.Join(words, " "), maxLength)
+	if len(o.Entries) <= maxEntries && len(details) < maxLength { // it includes all owners
+		return strings.ToLower(details)
+	}
 	return strings.ToLower(strings.Join(append(ownerNames(o.Entries), details), " "))
 }
 

@@ -139,7 +139,7 @@ func (r *trendRecorder) recordLimiter(c Change, a Activity) (_ Activity, outdate
 		if a.Trend != nil {
 			a.Trend.gone = true
 		}
-	case a.Traffic.Limiter == "":
+	case a.Traffic.Limiter() == "":
 		a.Trend = r.trend(c.Key, c.At)
 		a.Trend.gone = false
 		a.Trend.count(c.At, tokens)
@@ -147,7 +147,7 @@ func (r *trendRecorder) recordLimiter(c Change, a Activity) (_ Activity, outdate
 		if a.Trend != nil { // an operator configured the key before its first use
 			a.Trend.gone, a.Trend = true, nil
 		}
-		key := Key(c.Backend, recipes.Object{Kind: recipes.KindLimiter, Name: a.Traffic.Limiter})
+		key := Key(c.Backend, recipes.Object{Kind: recipes.KindLimiter, Name: a.Traffic.Limiter()})
 		t := r.trend(key, c.At)
 		if TenMinutes.slot(t.changed) < TenMinutes.slot(c.At) || !t.keyed {
 			outdated = key

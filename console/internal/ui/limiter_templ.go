@@ -333,7 +333,7 @@ func limiterTraffic(m detailModel) templ.Component {
 			if templ_7745c5c3_Err != nil {
 				return templ_7745c5c3_Err
 			}
-		} else if name := m.Traffic.Limiter; name != "" {
+		} else if name := m.Traffic.Limiter(); name != "" {
 			templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 11, "Longer periods are recorded only for all keys together, on the page of <a href=\"")
 			if templ_7745c5c3_Err != nil {
 				return templ_7745c5c3_Err

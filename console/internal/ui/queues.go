@@ -69,8 +69,8 @@ func queuesPanel(f *fleet) templ.Component {
 		case o.Kind == recipes.KindQueue && (!o.Gone() || wasRecentlyUsed(s, f.Now)):
 			m.Queues = append(m.Queues, newQueueRow(m.newFlowRow(s), open[s.Key]))
 		case o.Gone():
-		case s.Activity.Traffic.Limiter != "":
-			keys[limiterName{s.Backend.Name, s.Activity.Traffic.Limiter}]++
+		case s.Activity.Traffic.Limiter() != "":
+			keys[limiterName{s.Backend.Name, s.Activity.Traffic.Limiter()}]++
 			m.OrphanKeys++
 		default:
 			m.Limiters = append(m.Limiters, newLimiterRow(m.newFlowRow(s)))
