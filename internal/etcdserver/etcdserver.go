@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -171,8 +172,11 @@ func (o Options) config() (*embed.Config, error) {
 	if o.LogFile != "" {
 		logging := zap.NewProductionConfig()
 		logging.Level = zap.NewAtomicLevelAt(zapcore.WarnLevel)
-		logging.OutputPaths, logging.ErrorOutputPaths = []string{o.LogFile}, []string{o.LogFile}
-		var err error
+		file, err := filepath.Abs(o.LogFile) // zap would parse a relative path as a URL
+		if err != nil {
+			return nil, err
+		}
+		logging.OutputPaths, logging.ErrorOutputPaths = []string{file}, []string{file}
 		if logger, err = logging.Build(); err != nil {
 			return nil, err
 		}
