@@ -102,8 +102,8 @@ func TestConsoleRunnerOnEtcd(t *testing.T) {
 	t.Parallel()
 	latencies, stats := runScaledDown(t, startEtcd, openConsoleRunner(60, dialEtcdClient, etcdURL, etcdWatchers))
 	require.NotEmpty(t, latencies)
-	// The console has one watch each for the objects, the history and the audit log.
-	require.LessOrEqual(t, stats[consoleWatches], 3.0, "the number of watches must not depend on the number of locks")
+	// The console has one watch each for the objects, the history, the audit log and the freezes.
+	require.LessOrEqual(t, stats[consoleWatches], 4.0, "the number of watches must not depend on the number of locks")
 	require.Zero(t, stats[missedChanges])
 }
 

@@ -55,7 +55,7 @@ func testInitProcess(t *testing.T, n *namespace) {
 
 	console := n.createPod(t, "lockctl-console", "console", "")
 	awaitStatus(t, console.addr, "GET /readyz", http.StatusOK)
-	require.Contains(t, awaitStatus(t, console.addr, "GET /", http.StatusOK), "node node-a")
+	require.Contains(t, awaitStatus(t, console.addr, "GET /locks", http.StatusOK), "node node-a")
 	n.awaitEndpoints(t, "lockctl-console", "console")
 	requireConsoleService(t, n, console)
 

@@ -29,7 +29,7 @@ func TestNginxAsDocumented(t *testing.T) {
 			// Unlike an allowed host name, an IP address works only if the Host header keeps its port.
 			openTab(t, strings.Replace(d.url("/"), publicName, "127.0.0.1", 1)).waitForLive()
 
-			page := openTab(t, d.url("/"))
+			page := openTab(t, d.url("/locks"))
 			page.waitForLive()
 			d.hold("deploy")
 			page.waitForText("#rows", "deploy")

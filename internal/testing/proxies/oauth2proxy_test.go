@@ -86,7 +86,7 @@ func TestOAuth2ProxyInBrowser(t *testing.T) {
 			t.Parallel()
 			s := startSSO(t, prefix)
 			s.provider.next.Store(&bob)
-			page := openTab(t, s.url("/"))
+			page := openTab(t, s.url("/locks"))
 			page.waitForLive()
 			page.waitForText(".visitor", bob.email)
 			s.hold("deploy")
