@@ -243,6 +243,11 @@ func (p *process) state() job.State {
 // loss only after another process can acquire the lock, so its run is exempt from the overlap check.
 func (p *process) expire() {
 	p.fleet.t.Helper()
+	// The Started event precedes the call of the work function, which would undo the exemption.
+	started := len(p.waitEvents(job.Started, 0))
+	testwait.Eventually(p.fleet.t, p.label+" should have entered its run", func() bool {
+		return len(slices.DeleteFunc(p.fleet.calls(), func(c call) bool { return c.by != p.label })) >= started
+	})
 	p.fleet.leave(p)
 	p.fleet.env.Server.Expire(p.fleet.t, p.client.SessionID())
 }
