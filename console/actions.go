@@ -88,6 +88,16 @@ func (p principal) checkAction(r *action.Request) string {
 	return fmt.Sprintf("This requires the “%s” permission for all names that the prefix covers.", verb)
 }
 
+// buttonRefusal returns a function that explains why the button for an action on an object is disabled, or returns "".
+func (c *Console) buttonRefusal(user principal, backend, name string) func(*action.Action) string {
+	return func(a *action.Action) string {
+		if c.backends[backend].Act == nil || !c.allowsActions() {
+			return "" // the button leads to the equivalent command
+		}
+		return user.check(a.Permission, backend, name)
+	}
+}
+
 // perform performs an action, unless that would ignore a part of its form.
 func (c *Console) perform(r *action.Request) (action.Outcome, *action.Error) {
 	if failure := checkActionForm(r); failure != nil && r.DeniedReason == "" {

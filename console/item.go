@@ -10,7 +10,6 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/lockctl/lockctl/console/access"
-	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/human"
@@ -33,12 +32,7 @@ func (c *Console) itemPage(ec echo.Context) error {
 	if !ok || name == "" || len(name) > live.MaxName || id == "" || len(id) > live.MaxName || !user.may(access.See, b.Name, name) {
 		return errItemNotFound
 	}
-	page := ui.ItemPage{Backend: b, Queue: name, ID: id, ActionRefusal: func(a *action.Action) string {
-		if c.backends[b.Name].Act == nil || !c.allowsActions() {
-			return "" // the button leads to the equivalent command
-		}
-		return user.check(a.Permission, b.Name, name)
-	}}
+	page := ui.ItemPage{Backend: b, Queue: name, ID: id, ActionRefusal: c.buttonRefusal(user, b.Name, name)}
 	if refusal := user.check(access.SeeValues, b.Name, name); refusal != "" {
 		page.Refusal = "The item's value and errors are hidden. " + refusal
 		return writePage(ec, http.StatusOK, c.renderer(ec).Item(page))

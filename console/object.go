@@ -9,7 +9,6 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/lockctl/lockctl/console/access"
-	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/recipes"
@@ -55,15 +54,7 @@ func (c *Console) objectPage(ec echo.Context) error {
 // newViewer returns the viewer for a request for an object's page or its update stream.
 func (c *Console) newViewer(ec echo.Context, v ui.View) *ui.Viewer {
 	user, ctx := principalOf(ec), ec.Request().Context()
-	options := ui.ViewerOptions{
-		Leaders: &c.leaders,
-		Refusal: func(a *action.Action) string {
-			if c.backends[v.Backend].Act == nil || !c.allowsActions() {
-				return "" // the button leads to the equivalent command
-			}
-			return user.check(a.Permission, v.Backend, v.Object.Name)
-		},
-	}
+	options := ui.ViewerOptions{Leaders: &c.leaders, Refusal: c.buttonRefusal(user, v.Backend, v.Object.Name)}
 	switch refusal := user.check(access.SeeValues, v.Backend, v.Object.Name); {
 	case refusal == "":
 	case user.policy == nil:

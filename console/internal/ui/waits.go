@@ -44,7 +44,8 @@ type waitLock struct {
 	Blocks  int // the waiters in its subtree
 	Hidden  int // how many of those are not shown
 
-	nested  bool // a waiter for another lock holds it
+	byOwner map[recipes.Owner][]*waiter // so that matching a nested wait does not scan the queue
+	nested  bool                        // a waiter for another lock holds it
 	visited bool
 }
 
@@ -55,7 +56,6 @@ type waiter struct {
 	Holds []*waitLock // the locks with waiters that it can't release until it is served
 	Stuck bool        // it is part of a deadlock
 
-	owner       recipes.Owner
 	entry, wait string // IDs; either may be empty
 }
 
@@ -138,13 +138,17 @@ func findChains(snapshots []*live.Snapshot, reported map[string]bool) (chains []
 }
 
 func newWaitLock(s *live.Snapshot) *waitLock {
-	l := &waitLock{Snapshot: s}
+	l := &waitLock{Snapshot: s, byOwner: map[recipes.Owner][]*waiter{}}
 	for _, e := range s.Object.Waiters() {
 		if isBlocked(e) {
-			l.Waiters = append(l.Waiters, &waiter{Owner: entryOwner(e), Since: e.Since, owner: e.Owner, entry: e.ID})
+			l.add(e.Owner, &waiter{Owner: entryOwner(e), Since: e.Since, entry: e.ID})
 		}
 	}
 	return l
+}
+
+func (l *waitLock) add(owner recipes.Owner, w *waiter) {
+	l.Waiters, l.byOwner[owner] = append(l.Waiters, w), append(l.byOwner[owner], w)
 }
 
 // waiterOf returns the lock's waiter for a nested wait. The wait does not name an entry, so it is matched with the
@@ -152,17 +156,17 @@ func newWaitLock(s *live.Snapshot) *waitLock {
 // on a shared Mutex.
 func (l *waitLock) waiterOf(n recipes.NestedWait) (found *waiter) {
 	distance := func(w *waiter) time.Duration { return w.Since.Sub(n.Since).Abs() }
-	for _, w := range l.Waiters {
+	for _, w := range l.byOwner[n.Waiter] {
 		if w.wait == n.ID() {
 			return w
 		}
-		if w.wait == "" && w.owner == n.Waiter && (found == nil || distance(w) < distance(found)) {
+		if w.wait == "" && (found == nil || distance(w) < distance(found)) {
 			found = w
 		}
 	}
 	if found == nil {
 		found = &waiter{Owner: newOwnerView(n.Waiter), Since: n.Since}
-		l.Waiters = append(l.Waiters, found)
+		l.add(n.Waiter, found)
 	}
 	found.wait = n.ID()
 	return found
