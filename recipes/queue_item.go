@@ -283,7 +283,7 @@ func (i *Item[T]) lost() error {
 
 // itemRecord is the stored form of an item.
 type itemRecord struct {
-	Write    string          `json:"write"` // unique per write, so that a writer can recognize its own
+	Write    string          `json:"write"` // unique per write, so that a writer can recognize its own; see putID
 	By       Owner           `json:"by"`    // the producer
 	At       time.Time       `json:"at"`    // the time of the Put, by the producer's clock
 	Priority int             `json:"priority,omitempty"`
@@ -302,7 +302,7 @@ func (r *itemRecord) encode() []byte {
 	if r == nil {
 		return nil
 	}
-	r.Write = rand.Text()
+	r.Write = r.putID() + rand.Text()
 	rest := *r
 	rest.Value = nil
 	data, err := marshal(rest)

@@ -1,11 +1,14 @@
 package recipes
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/retry"
@@ -88,7 +91,7 @@ func (q *Queue[T]) put(ctx context.Context, value T, opts *PutOptions, describe 
 		return result, err
 	}
 	now := time.Now().UTC()
-	rec := itemRecord{By: q.client.opts.Owner, At: now, Priority: opts.Priority, Value: data}
+	rec := itemRecord{Write: newPutID(), By: q.client.opts.Owner, At: now, Priority: opts.Priority, Value: data}
 	if opts.Delay > 0 {
 		rec.Due = now.Add(opts.Delay)
 	}
@@ -223,11 +226,28 @@ func (q *Queue[T]) itemInfo(ctx context.Context, e driver.Entry) (*ItemInfo, err
 	return info, nil
 }
 
-// samePut reports whether e originates from the same Put as r. Workers rewrite items, but never change By or At.
+// newPutID returns a random ID for one call of Put. It only has to differ from other calls with the same item ID.
+func newPutID() string { return rand.Text()[:13] + "." }
+
+// putID returns the prefix of Write that identifies the item's Put, and that workers preserve when they rewrite the
+// item. It is empty if a process of 1f72a4b6 or earlier has written or rewritten the item.
+func (r *itemRecord) putID() string { return r.Write[:strings.IndexByte(r.Write, '.')+1] }
+
+// samePut reports whether e originates from the same Put as r.
 func (r *itemRecord) samePut(e driver.Entry) bool {
 	if e.ID == "" {
 		return false
 	}
 	stored := readRecord(e)
-	return r.By == stored.By && r.At.Equal(stored.At)
+	if id := stored.putID(); id != "" {
+		return id == r.putID()
+	}
+	// Compare everything that older workers preserve, because two calls can have the same owner and timestamp.
+	return r.By == stored.By && r.At.Equal(stored.At) && r.Priority == stored.Priority && sameJSON(r.Value, stored.Value)
+}
+
+// sameJSON reports whether a and b are equal apart from whitespace, which workers of 33a9585 remove.
+func sameJSON(a, b []byte) bool {
+	var x, y bytes.Buffer
+	return bytes.Equal(a, b) || json.Compact(&x, a) == nil && json.Compact(&y, b) == nil && bytes.Equal(x.Bytes(), y.Bytes())
 }
