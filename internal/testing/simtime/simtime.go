@@ -1,0 +1,45 @@
+// Package simtime runs the conformance suites in simulated time, on stores that do no I/O.
+package simtime
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// InProcess is embedded in a suite's Server to declare that the store works under [testing/synctest].
+type InProcess struct{}
+
+func (InProcess) inProcess() {}
+
+// Run calls test with server. If server embeds [InProcess], the test runs in a synctest bubble instead, with a new server
+// from start, because bubbles cannot share timers or channels.
+func Run[S any](t *testing.T, server S, start func(testing.TB) S, test func(*testing.T, S)) {
+	t.Helper()
+	if _, ok := any(server).(interface{ inProcess() }); !ok {
+		test(t, server)
+		return
+	}
+	synctest.Test(t, func(t *testing.T) { test(t, start(t)) })
+}
+
+// Active reports whether the caller runs in a synctest bubble, whose clock starts in the year 2000.
+func Active() bool { return time.Now().Year() == 2000 }
+
+// Subtest is like t.Run. A bubble cannot have subtests, so there it logs the name and calls test with t.
+func Subtest(t *testing.T, name string, test func(*testing.T)) {
+	t.Helper()
+	if !Active() {
+		t.Run(name, test)
+		return
+	}
+	t.Log("subtest", name)
+	test(t)
+}
+
+// Parallel is like t.Parallel, but does nothing in a bubble.
+func Parallel(t *testing.T) {
+	if !Active() {
+		t.Parallel()
+	}
+}
