@@ -75,7 +75,7 @@ func (h *holder) suspended(ctx context.Context) (bool, error) {
 		h.suspension = cause
 		h.emit(e)
 	}
-	if r := h.known.Value; e.Freeze != nil && (r.Frozen == nil || !r.Frozen.At.Equal(e.Freeze.At)) {
+	if r := h.known.Value; e.Freeze != nil && (r.Frozen == nil || !r.Frozen.Equal(*e.Freeze)) {
 		r.Frozen = e.Freeze
 		if err := h.write(r); !errors.Is(err, errChanged) {
 			return true, err

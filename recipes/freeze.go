@@ -41,6 +41,12 @@ func (f Freeze) Covers(kind Kind, name string) bool {
 	return name == f.Target || isPrefix && kind != KindElection && strings.HasPrefix(name, prefix)
 }
 
+// Equal reports whether f and other have equal fields. At alone does not identify a freeze, because concurrent calls
+// can have the same timestamp.
+func (f Freeze) Equal(other Freeze) bool {
+	return f.Target == other.Target && f.Until.Equal(other.Until) && f.Reason == other.Reason && f.By == other.By && f.At.Equal(other.At)
+}
+
 // String returns a human-readable description of who set the freeze, until when and why. It includes text
 // from other processes without escaping it.
 func (f Freeze) String() string {

@@ -42,7 +42,7 @@ func (w WaitInfo) sameCause(other WaitInfo) bool {
 	sameID := func(a, b Entry) bool { return a.ID == b.ID }
 	return w.Position == other.Position && slices.EqualFunc(w.Lock.Holders(), other.Lock.Holders(), sameID) &&
 		(w.Deadlock == nil) == (other.Deadlock == nil) &&
-		(w.Freeze == nil) == (other.Freeze == nil) && (w.Freeze == nil || w.Freeze.At.Equal(other.Freeze.At))
+		(w.Freeze == nil) == (other.Freeze == nil) && (w.Freeze == nil || w.Freeze.Equal(*other.Freeze))
 }
 
 // report calls Trace.Blocked whenever the cause of the wait changes, until ctx is done.
