@@ -233,6 +233,9 @@ func readOnly(err error) bool { return sqlState(err) == "25006" }
 // conflict reports whether err is a serialization failure or a deadlock.
 func conflict(err error) bool { return sqlState(err) == "40001" || sqlState(err) == "40P01" }
 
+// uniqueViolation is the SQLSTATE code for a duplicate key.
+const uniqueViolation = "23505"
+
 // wrongPassword is the SQLSTATE code for a wrong password or an unknown user.
 const wrongPassword = "28P01"
 

@@ -128,6 +128,16 @@ func newStore(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, owned bool) (s *sto
 
 // Acquire implements driver.Leaser.
 func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+	got, err := s.acquireOnce(ctx, want, ttl)
+	if sqlState(err) == uniqueViolation {
+		// ON CONFLICT (name) does not cover UNIQUE (name, token), which two clients violate if they insert a lock's row in
+		// the same microsecond. The winner has committed by now, so one retry finds its row.
+		return s.acquireOnce(ctx, want, ttl)
+	}
+	return got, err
+}
+
+func (s *store) acquireOnce(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	if !s.setConfigDenied.Load() {
 		got, err := s.Store.Acquire(ctx, want, ttl)
 		if !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), "set_config") {
