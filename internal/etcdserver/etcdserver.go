@@ -60,9 +60,10 @@ type Options struct {
 
 // A Server is a running etcd member.
 type Server struct {
-	etcd *embed.Etcd
-	addr string
-	grpc *atomic.Pointer[grpc.Server]
+	etcd    *embed.Etcd
+	addr    string
+	grpc    atomic.Pointer[grpc.Server]
+	clients *trackingListener // nil only if Start fails
 }
 
 // Start starts a server and waits until it is ready or ctx is canceled. A member of a cluster becomes ready
@@ -79,29 +80,40 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("etcd server: %w", err)
 	}
-	var grpcServer atomic.Pointer[grpc.Server]
-	config.ServiceRegister = grpcServer.Store
-	etcd, err := embed.StartEtcd(config)
-	if err != nil {
+	s, tracking := &Server{addr: o.Listen}, make(chan struct{})
+	config.ServiceRegister = func(server *grpc.Server) { // etcd calls this on another goroutine, before it accepts clients
+		s.grpc.Store(server)
+		<-tracking
+	}
+	if s.etcd, err = embed.StartEtcd(config); err != nil {
 		return nil, fmt.Errorf("etcd server on %s: %w", o.Listen, err)
 	}
-	select {
-	case <-etcd.Server.ReadyNotify():
-		s := &Server{etcd: etcd, addr: o.Listen, grpc: &grpcServer}
-		if o.Retention == 0 {
-			return s, nil
-		}
-		if err = s.compactAtStartup(ctx); err == nil {
-			return s, nil
-		}
-	case err = <-etcd.Err():
-	case <-etcd.Server.StopNotify():
-		err = errors.New("stopped during startup")
-	case <-ctx.Done():
-		err = ctx.Err()
+	s.clients, err = trackConnections(s.etcd.Clients[0])
+	close(tracking)
+	if err == nil {
+		err = s.awaitReady(ctx)
 	}
-	etcd.Close()
-	return nil, fmt.Errorf("etcd server on %s: %w", o.Listen, err)
+	if err == nil && o.Retention != 0 {
+		err = s.compactAtStartup(ctx)
+	}
+	if err != nil {
+		s.Kill() // Close would wait for the server to become ready
+		return nil, fmt.Errorf("etcd server on %s: %w", o.Listen, err)
+	}
+	return s, nil
+}
+
+func (s *Server) awaitReady(ctx context.Context) error {
+	select {
+	case <-s.etcd.Server.ReadyNotify():
+		return nil
+	case err := <-s.etcd.Err():
+		return err
+	case <-s.etcd.Server.StopNotify():
+		return errors.New("stopped during startup")
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }
 
 func (o Options) withDefaults() (Options, error) {
@@ -220,8 +232,12 @@ func (s *Server) MendPeer(other *Server) {
 }
 
 // Close stops the server and waits for it to exit. It disconnects the clients first, because etcd would
-// otherwise wait several seconds for their watches to finish.
+// otherwise wait several seconds for their watches to finish, and indefinitely for a silent client. It waits up to a
+// second for connections to the peer port.
 func (s *Server) Close() {
+	if s.clients != nil {
+		s.clients.disconnect()
+	}
 	if server := s.grpc.Load(); server != nil {
 		server.Stop()
 	}
