@@ -14,6 +14,8 @@ import (
 
 	"github.com/lockctl/lockctl/internal/freeport"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
+	"github.com/lockctl/lockctl/internal/testing/worktree"
 )
 
 const checkout = "../../.."
@@ -32,6 +34,8 @@ func TestMain(m *testing.M) {
 // TestDocs installs the binaries and starts the server by following the README, and then runs every page against that
 // server.
 func TestDocs(t *testing.T) {
+	tier.Long(t)
+	worktree.Track(t)
 	readme := readPage(t, filepath.Join(checkout, "README.md"))
 	lines := readme.commands()
 	bin := t.TempDir()
