@@ -119,18 +119,19 @@ func TestDialWithBadCredentialsIsDenied(t *testing.T) {
 	}{
 		{"wrong password", url + "/team", &etcd.Options{User: "team", Password: "wrong"}, "invalid user ID or password"},
 		{"unknown user", url + "/team", &etcd.Options{User: "unknown", Password: "secret"}, "invalid user ID or password"},
-		{"no credentials", url + "/team", nil, "user name is empty"},
+		{"no credentials", url + "/team", &etcd.Options{}, "user name is empty"},
 		{"another root", url + "/other", &etcd.Options{User: "team", Password: "secret"}, "permission denied: the user needs permission for the prefix /other/"},
 	}
 	for _, c := range cases {
-		start := time.Now()
-		_, err := etcd.Dial(context.Background(), c.url, c.opts)
+		c.opts.Client.ConnectTimeout = time.Hour
+		ctx := testwait.Context(t)
+		_, err := etcd.Dial(ctx, c.url, c.opts)
 		require.ErrorIs(t, err, recipes.ErrDenied, c.name)
 		require.NotErrorIs(t, err, recipes.ErrUnavailable, c.name)
 		require.ErrorContains(t, err, c.wantErr)
 		require.ErrorContains(t, err, server.Addr())
 		require.NotContains(t, err.Error(), "secret")
-		require.Less(t, time.Since(start), 5*time.Second, c.name)
+		require.NoError(t, ctx.Err(), "%s: Dial must not retry", c.name)
 	}
 }
 

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +62,7 @@ func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:            conn.servers,
 		BackoffWaitBetween:   readRetryDelay,
-		DialKeepAliveTime:    pingInterval,
+		DialKeepAliveTime:    cmp.Or(o.pingInterval, pingInterval),
 		DialKeepAliveTimeout: pingTimeout,
 		DialOptions:          options,
 		TLS:                  o.tls.Config(),

@@ -14,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/suite"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -48,8 +49,8 @@ func TestDialUnreachableServerTimesOut(t *testing.T) {
 			addr, wantErr := start()
 			for _, opts := range withAndWithoutPassword() {
 				opts.Client.ConnectTimeout = 500 * time.Millisecond
-				start := time.Now()
-				_, err := etcd.Dial(context.Background(), "etcd://"+addr, opts)
+				ctx, start := testwait.Context(t), time.Now()
+				_, err := etcd.Dial(ctx, "etcd://"+addr, opts)
 				took := time.Since(start)
 				require.ErrorIs(t, err, recipes.ErrUnavailable)
 				require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -57,7 +58,7 @@ func TestDialUnreachableServerTimesOut(t *testing.T) {
 				require.ErrorContains(t, err, wantErr)
 				require.NotContains(t, err.Error(), "rpc error")
 				require.GreaterOrEqual(t, took, 500*time.Millisecond, "Dial retries until the timeout")
-				require.Less(t, took, 4*time.Second, "the default is 5 s")
+				require.NoError(t, ctx.Err(), "Dial must time out by itself")
 			}
 		})
 	}
@@ -68,23 +69,25 @@ func TestDialHonorsContext(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			addr, _ := start()
 			for _, opts := range withAndWithoutPassword() {
-				opts.Client.ConnectTimeout = time.Minute
+				opts.Client.ConnectTimeout = time.Hour
+				dialErr := func(ctx context.Context) (err error) {
+					done := make(chan struct{})
+					go func() {
+						defer close(done)
+						_, err = etcd.Dial(ctx, "etcd://"+addr, opts)
+					}()
+					testwait.Await(t, done, "Dial to return")
+					return err
+				}
 				ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-				start := time.Now()
-				_, err := etcd.Dial(ctx, "etcd://"+addr, opts)
-				require.ErrorIs(t, err, context.DeadlineExceeded, "the context's deadline is earlier")
-				require.Less(t, time.Since(start), 30*time.Second)
+				require.ErrorIs(t, dialErr(ctx), context.DeadlineExceeded, "the context's deadline is earlier")
 				cancel()
 
 				ctx, cancel = context.WithCancel(context.Background())
 				time.AfterFunc(100*time.Millisecond, cancel)
-				start = time.Now()
-				_, err = etcd.Dial(ctx, "etcd://"+addr, opts)
-				require.ErrorIs(t, err, context.Canceled)
-				require.Less(t, time.Since(start), 30*time.Second)
+				require.ErrorIs(t, dialErr(ctx), context.Canceled)
 
-				_, err = etcd.Dial(ctx, "etcd://"+addr, opts)
-				require.ErrorIs(t, err, context.Canceled, "already canceled")
+				require.ErrorIs(t, dialErr(ctx), context.Canceled, "already canceled")
 			}
 			awaitNoClientGoroutines(t)
 		})
@@ -113,15 +116,14 @@ func TestClientOutlivesDialContext(t *testing.T) {
 
 func TestCloseTimesOutWhileServerIsUnreachable(t *testing.T) {
 	link := newLink(t, etcdtest.Start(t).Addr())
-	opts := &etcd.Options{TTL: 2 * time.Second}
+	opts := &etcd.Options{TTL: time.Hour}
 	opts.Client.CloseTimeout = 500 * time.Millisecond
 	c, err := etcd.Dial(context.Background(), "etcd://"+link.Addr(), opts)
 	require.NoError(t, err)
 	hold := lock(t, c, "job")
 	link.Stall(faultlink.Both)
-	start := time.Now()
 	require.ErrorIs(t, c.Close(), recipes.ErrUnavailable)
-	require.Less(t, time.Since(start), 4*time.Second, "the default is 5 s")
+	require.Equal(t, 500*time.Millisecond, c.CloseTimeout()) // TestCloseIsBounded in recipes checks the duration
 	require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrClosed)
 	link.Cut()
 	awaitNoClientGoroutines(t)
@@ -170,6 +172,7 @@ func TestOpenFailsForUnreachableOrClosedClient(t *testing.T) {
 	_, err = etcd.Open(context.Background(), user, opts)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorContains(t, err, addr)
+	require.ErrorContains(t, err, "no response within 300ms")
 	require.NoError(t, user.Close())
 	_, err = etcd.Open(context.Background(), user, nil)
 	require.ErrorIs(t, err, recipes.ErrClosed)
@@ -181,8 +184,11 @@ func TestClosingUserClientEndsAllOperations(t *testing.T) {
 	server := etcdtest.Start(t)
 	user, err := clientv3.New(clientv3.Config{Endpoints: []string{server.Addr()}, Logger: zap.NewNop()})
 	require.NoError(t, err)
-	ctx := context.Background()
-	c := openWithClient(t, user, 4*time.Second)
+	ctx := testwait.Context(t)
+	c, err := etcd.Open(ctx, user, &etcd.Options{
+		TTL: 4 * time.Second, Client: recipes.ClientOptions{ConnectTimeout: waitTimeout, CloseTimeout: waitTimeout},
+	})
+	require.NoError(t, err)
 	hold, waiter := contend(t, c, c)
 	watched, live := make(chan error, 1), make(chan struct{}, 100)
 	go func() {
@@ -196,7 +202,6 @@ func TestClosingUserClientEndsAllOperations(t *testing.T) {
 		}
 	}()
 	<-live
-	start := time.Now()
 	require.NoError(t, user.Close())
 
 	_, err = c.Objects(ctx, recipes.Filter{})
@@ -204,13 +209,13 @@ func TestClosingUserClientEndsAllOperations(t *testing.T) {
 	_, err = mutex(t, c, "other").Lock(ctx)
 	require.Error(t, err)
 	require.ErrorIs(t, <-watched, recipes.ErrClosed)
-	<-hold.Context().Done()
+	testwait.Await(t, hold.Context().Done(), "the hold to end")
 	require.ErrorIs(t, hold.Unlock(ctx), recipes.ErrLost)
 	waiter.Wait(t)
 	require.Error(t, waiter.Err)
 	require.NotErrorIs(t, waiter.Err, recipes.ErrHeld)
 	require.ErrorIs(t, c.Close(), recipes.ErrClosed)
-	require.Less(t, time.Since(start), 10*time.Second)
+	require.NoError(t, ctx.Err(), "no operation may wait for a timeout")
 }
 
 // TestCloseRemovesSession checks that a held lock is free by the time Close returns, and that a session without locks

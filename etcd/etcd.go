@@ -64,6 +64,8 @@ type Options struct {
 
 	tls      *tlsconfig.Loader // set by Dial from the TLS field or the URL; nil if TLS is off
 	password *reload.Password  // set by Dial from the Password field or the URL
+
+	pingInterval time.Duration // overrides the constant in tests
 }
 
 func (o *Options) withDefaults() (Options, error) {

@@ -23,3 +23,9 @@ func SetContentionWindow(s driver.Store, d time.Duration) { s.(*store).contentio
 
 // SetNotifyDelay overrides notifyDelay for a store from NewStore.
 func SetNotifyDelay(s driver.Store, d time.Duration) { s.(*store).notifyDelay = d }
+
+// WithoutKeepalive returns options under which gRPC keeps a silent connection open, so only the driver can replace it.
+func WithoutKeepalive(o Options) *Options {
+	o.pingInterval = time.Hour
+	return &o
+}

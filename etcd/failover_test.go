@@ -26,9 +26,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// keepaliveDelay is when gRPC would close a silent connection by itself.
-const keepaliveDelay = 13 * time.Second
-
 // A frontedServer is one server behind several links, which a client takes for the members of a cluster.
 type frontedServer struct {
 	*etcdtest.Server
@@ -61,30 +58,25 @@ func TestWaiterLeavesSilentMember(t *testing.T) {
 	t.Parallel()
 	f := startFronted(t, etcdtest.Start(t))
 	holder := dial(t, "etcd://"+f.Addr(), nil)
-	hold, waiter := contend(t, holder, dial(t, f.url(), &etcd.Options{TTL: 10 * time.Second}))
+	hold, waiter := contend(t, holder, dial(t, f.url(), etcd.WithoutKeepalive(etcd.Options{TTL: 10 * time.Second})))
 	eventually(t, "the watches of both clients", func() bool { return f.Calls()["Watch"] >= 5 })
 	f.links[f.latest.Load()].Stall(faultlink.Both)
-	start := time.Now()
 	unlock(t, hold)
-	next := waiter.Granted(t)
-	require.Less(t, time.Since(start), keepaliveDelay-3*time.Second)
-	unlock(t, next)
+	unlock(t, waiter.Granted(t))
 }
 
 // TestShortRequestsLeaveSilentMember uses timeouts like those of a rate limiter, which end before a request is stalled.
 func TestShortRequestsLeaveSilentMember(t *testing.T) {
 	t.Parallel()
 	f := startFronted(t, etcdtest.Start(t))
-	c := dial(t, f.url(), nil)
+	c := dial(t, f.url(), etcd.WithoutKeepalive(etcd.Options{}))
 	f.links[f.latest.Load()].Stall(faultlink.Both)
-	start := time.Now()
 	eventually(t, "a reply", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 250*time.Millisecond)
 		defer cancel()
 		_, err := c.Objects(ctx, recipes.Filter{})
 		return err == nil
 	})
-	require.Less(t, time.Since(start), keepaliveDelay-3*time.Second)
 }
 
 // TestClientLeavesUnusableMember covers members that respond, but cannot serve the client.
@@ -265,14 +257,12 @@ func TestClientFollowsNameToNewAddress(t *testing.T) {
 			serveAt(t, "127.0.0.2:"+port, server.Addr())
 			host := name + ".test"
 			hosts.Store(host, "127.0.0.1")
-			c := dial(t, "etcd://"+host+":"+port+others, &etcd.Options{TTL: time.Minute})
+			c := dial(t, "etcd://"+host+":"+port+others, etcd.WithoutKeepalive(etcd.Options{TTL: time.Minute}))
 			hold := lock(t, c, "job")
 
 			hosts.Store(host, "127.0.0.2")
 			old.Stall(faultlink.Both)
-			start := time.Now()
 			unlock(t, hold)
-			require.Less(t, time.Since(start), keepaliveDelay-3*time.Second)
 		})
 	}
 }

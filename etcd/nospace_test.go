@@ -29,16 +29,16 @@ func TestNoSpaceRejectsNewEntriesButAllowsHandoff(t *testing.T) {
 	server := startSmallServer(t)
 	client, ctx := server.Client(t), testwait.Context(t)
 	url := "etcd://" + server.Addr()
-	a, b := dial(t, url, nil), dial(t, url, nil)
+	opts := &etcd.Options{TTL: time.Hour, Client: recipes.ClientOptions{ConnectTimeout: time.Hour}}
+	a, b := dial(t, url, opts), dial(t, url, opts)
 	hold, waiter := contend(t, a, b)
 	fillQuota(t, client)
 
-	start := time.Now()
 	_, err := mutex(t, a, "other").Lock(ctx)
 	requireNoSpace(t, err)
-	_, err = mutex(t, dial(t, url, nil), "other").Lock(ctx) // opening a session fails too
+	_, err = mutex(t, dial(t, url, opts), "other").Lock(ctx) // opening a session fails too
 	requireNoSpace(t, err)
-	require.Less(t, time.Since(start), 10*time.Second)
+	require.NoError(t, ctx.Err(), "Lock must not retry")
 
 	unlock(t, hold)
 	unlock(t, waiter.Granted(t))

@@ -1,6 +1,7 @@
 package etcd_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -51,15 +53,16 @@ func TestDialRejectsInvalidOptions(t *testing.T) {
 		{url: url, opts: etcd.Options{Client: recipes.ClientOptions{CloseTimeout: -1}}, field: "ClientOptions.CloseTimeout", wantErr: "negative"},
 	}
 	for _, c := range cases {
-		start := time.Now()
-		client, err := etcd.Dial(context.Background(), c.url, &c.opts)
+		c.opts.Client.ConnectTimeout = cmp.Or(c.opts.Client.ConnectTimeout, time.Hour)
+		ctx := testwait.Context(t)
+		client, err := etcd.Dial(ctx, c.url, &c.opts)
 		require.Nil(t, client)
 		require.ErrorIs(t, err, recipes.ErrInvalid, "%+v", c)
 		var invalid *recipes.InvalidError
 		require.ErrorAs(t, err, &invalid)
 		require.Equal(t, c.field, invalid.Field, "%+v", c)
 		require.ErrorContains(t, err, c.wantErr)
-		require.Less(t, time.Since(start), 4*time.Second, "Dial must not try to connect: %+v", c)
+		require.NoError(t, ctx.Err(), "Dial must not try to connect: %+v", c)
 	}
 }
 
@@ -75,18 +78,20 @@ func TestOptionsOverrideURL(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	url := "etcd://" + server.Addr() + "/from-url?ttl=30s"
-	c := dial(t, url, &etcd.Options{Root: "/from-options", TTL: 3500 * time.Millisecond})
+	start := time.Now()
+	c := dial(t, url, &etcd.Options{Root: "/from-options", TTL: 15500 * time.Millisecond})
 	hold := lock(t, c, "job")
 	require.NotEmpty(t, keys(t, server, "/from-options/lock/job/"))
 	require.Empty(t, keys(t, server, "/from-url/"))
-	require.LessOrEqual(t, time.Until(hold.Deadline()), 4*time.Second, "the TTL is rounded up to a second")
-	require.Greater(t, time.Until(hold.Deadline()), 2*time.Second)
+	const lifetime = 16 * time.Second * 7 / 8 // the TTL is rounded up to a second
+	require.WithinRange(t, hold.Deadline(), start.Add(lifetime), time.Now().Add(lifetime))
 	unlock(t, hold)
 
+	start = time.Now()
 	byURL := dial(t, url, nil)
 	hold = lock(t, byURL, "job")
 	require.NotEmpty(t, keys(t, server, "/from-url/lock/job/"))
-	require.Greater(t, time.Until(hold.Deadline()), 20*time.Second)
+	require.Greater(t, hold.Deadline().Sub(start), 20*time.Second)
 	unlock(t, hold)
 
 	_, err := etcd.Dial(context.Background(), "etcd://"+server.DirectAddr(), &etcd.Options{

@@ -78,14 +78,12 @@ func (v *viewer) until(t testing.TB, what string, condition func() bool) {
 func TestWatchReportsOutage(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	c := dial(t, "etcd://"+server.Addr(), &etcd.Options{TTL: time.Minute})
+	c := dial(t, "etcd://"+server.Addr(), etcd.WithoutKeepalive(etcd.Options{TTL: time.Hour})) // only the watch can detect the outage
 	v := startViewer(t, c)
 	hold := lock(t, c, "job")
 	v.until(t, "the lock", func() bool { return v.locks["job"] == 1 })
 	server.Stop()
-	stopped := time.Now()
 	v.until(t, "the watch to report the outage", func() bool { return v.lost > 0 })
-	require.Less(t, time.Since(stopped), 15*time.Second)
 	synced := v.synced
 	server.Start(t)
 	v.until(t, "the watch to be live again", func() bool { return v.synced > synced })
