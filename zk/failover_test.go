@@ -85,6 +85,7 @@ func startRoles(t *testing.T, s *zkserver.Server, first int) (check func()) {
 
 	hold := lock(t, active, "held")
 	running.Go(func() {
+		// This bound is in real time, because it compares the default TTL with the failover of real servers.
 		grace := effectiveTTL(DefaultDialTTL) / 4 // lockctl sends SIGTERM this long before the deadline
 		for hold.Context().Err() == nil && assert.Greater(t, time.Until(hold.Deadline()), grace) {
 			retry.Sleep(hold.Context(), 50*time.Millisecond)
@@ -168,11 +169,14 @@ func TestDialWaitsOnlyForLiveEnsemble(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer silent.Close()
-	start := time.Now()
 	_, err = Dial(testCtx(t), "zk://"+silent.Addr().String(), nil)
 	require.EqualError(t, err, silent.Addr().String()+" accepts connections but does not respond")
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
-	require.Less(t, time.Since(start), maxClientTimeout)
+
+	// TestDownTimeout in internal/reach checks that DownTimeout aborts the attempt.
+	require.Equal(t, minClientTimeout, dialTarget(nil, false, nil).DownTimeout)
+	require.Equal(t, minClientTimeout, dialTarget(nil, false, &Options{}).DownTimeout)
+	require.Zero(t, dialTarget(nil, false, withLongTimeouts(nil)).DownTimeout, "an explicit timeout applies in full")
 }
 
 // TestReaderLeavesSilentServer uses a client without a session of its own, which sends no renewals.

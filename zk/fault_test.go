@@ -33,12 +33,12 @@ func TestPausedServerTimesOut(t *testing.T) {
 		"by the options":      {waitTimeout, &Options{Client: recipes.ClientOptions{ConnectTimeout: 300 * time.Millisecond}}},
 		"with a long timeout": {300 * time.Millisecond, withLongTimeouts(&Options{TTL: time.Hour})},
 	} {
-		ctx, cancel := context.WithTimeout(context.Background(), bound.ctx)
-		start := time.Now()
+		limit := testCtx(t) // expires before the longer timeout
+		ctx, cancel := context.WithTimeout(limit, bound.ctx)
 		_, err := Dial(ctx, url, bound.opts)
 		cancel()
 		require.ErrorIs(t, err, recipes.ErrUnavailable, name)
-		require.Less(t, time.Since(start), waitTimeout/2, name)
+		require.NoError(t, limit.Err(), "%s: the shorter timeout must apply", name)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
@@ -78,9 +78,8 @@ func TestCloseTimesOutOnPausedServer(t *testing.T) {
 	require.NoError(t, err)
 	lock(t, c, "held")
 	s.Pause(t, 0)
-	start := time.Now()
 	require.ErrorIs(t, c.Close(), recipes.ErrUnavailable)
-	require.Less(t, time.Since(start), 4*time.Second, "the default is 20 s")
+	require.Equal(t, 500*time.Millisecond, c.CloseTimeout()) // TestCloseIsBounded in recipes checks the duration
 	s.Resume(t, 0)
 }
 
@@ -98,6 +97,7 @@ func TestSessionSurvivesServerFailures(t *testing.T) {
 		return i
 	}
 	// renewWhile renews the session as recipes does, and fails the test if no renewal succeeds for a whole TTL.
+	// The bound is in real time, because ZooKeeper's elections and session expiry cannot be simulated.
 	renewWhile := func(while func() bool) {
 		t.Helper()
 		for renewed := time.Now(); while(); {
@@ -128,6 +128,7 @@ func TestSessionSurvivesServerFailures(t *testing.T) {
 
 // TestRenewalAfterPauseReachesLeader renews a session that was idle for half its timeout, through a follower that
 // crashes before it reports the renewal to the leader. The session must still last for a whole TTL.
+// The bound is in real time, because ZooKeeper's elections and session expiry cannot be simulated.
 func TestRenewalAfterPauseReachesLeader(t *testing.T) {
 	t.Parallel()
 	s := zkserver.Start(t, 3, "tickTime=2000") // followers report to the leader once per second

@@ -185,12 +185,13 @@ func testTTLFollowsGrantedTimeout(t *testing.T, s *zkserver.Server) {
 
 // testDeadlineCountsFromFirstLock takes the first lock on a connection that was opened earlier.
 func testDeadlineCountsFromFirstLock(t *testing.T, s *zkserver.Server) {
-	c := dial(t, urlFor(s, rootFor(t))+"?ttl=2s", nil)
+	c := dial(t, urlFor(s, rootFor(t))+"?ttl=20s", nil)
 	_, err := c.Objects(testCtx(t), recipes.Filter{}) // opens the connection
 	require.NoError(t, err)
 	start := time.Now()
 	hold := lock(t, c, "late")
-	require.WithinRange(t, hold.Deadline(), start.Add(time.Second), start.Add(2*time.Second))
+	lifetime := effectiveTTL(20*time.Second) * 7 / 8
+	require.WithinRange(t, hold.Deadline(), start.Add(lifetime), time.Now().Add(lifetime))
 	require.NoError(t, hold.Unlock(testCtx(t)))
 }
 
@@ -265,12 +266,12 @@ func watchedPaths(t *testing.T, s *zkserver.Server, session string) (paths []str
 
 func testDialReportsUnusableServer(t *testing.T, s *zkserver.Server) {
 	closedAddr := unusedAddr(t)
-	start := time.Now()
-	_, err := Dial(testCtx(t), "zk://"+closedAddr, withLongTimeouts(nil))
+	ctx := testCtx(t)
+	_, err := Dial(ctx, "zk://"+closedAddr, &Options{Client: recipes.ClientOptions{ConnectTimeout: time.Hour}})
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorContains(t, err, closedAddr)
 	require.ErrorContains(t, err, "refused")
-	require.Less(t, time.Since(start), waitTimeout/2, "a refused connection must fail fast")
+	require.NoError(t, ctx.Err(), "a refused connection must fail without waiting for the timeout")
 
 	_, err = Dial(testCtx(t), urlFor(s, "")+"?tls=true", nil)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)

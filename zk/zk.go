@@ -226,12 +226,17 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 	if err != nil {
 		return nil, err
 	}
-	target := reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"}
+	client, err := open(ctx, newStore(nil, u.Servers, o), o, dialTarget(u.Servers, o.tls != nil, opts))
+	return client, o.tls.Explain(err)
+}
+
+// dialTarget describes the servers that Dial connects to. opts are the caller's options, without defaults.
+func dialTarget(servers []string, useTLS bool, opts *Options) reach.Service {
+	target := reach.Service{Servers: servers, TLS: useTLS, TLSParam: "tls=true"}
 	if opts == nil || opts.Client.ConnectTimeout == 0 { // a wrong address must not take as long as a failover
 		target.DownTimeout = minClientTimeout
 	}
-	client, err := open(ctx, newStore(nil, u.Servers, o), o, target)
-	return client, o.tls.Explain(err)
+	return target
 }
 
 // resolveURL parses a URL, merges it with opts, and reports any warnings about the result.
