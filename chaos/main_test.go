@@ -87,6 +87,15 @@ func runToCompletion(t *testing.T, o Options) *Outcome {
 	return out
 }
 
+// requireNoViolations fails the test if the run found violations, even if a server's data loss may explain them.
+func requireNoViolations(t *testing.T, out *Outcome) {
+	t.Helper()
+	if out.Inconclusive() {
+		t.Errorf("a %s server lost committed data, which may have caused the violations; see docs/reference/stores.md#zookeeper-versions", out.Options.Engine)
+	}
+	require.Empty(t, out.Result.Violations, "history and logs are in %s", out.Options.Dir)
+}
+
 // This is a smoke test of the harness, for use between soak runs. It kills a server, pauses a holder and writes
 // malformed data.
 func TestShortRunFindsNoViolations(t *testing.T) {
@@ -98,7 +107,7 @@ func TestShortRunFindsNoViolations(t *testing.T) {
 	o.Faults, o.Each = []string{"kill-leader", "pause-client", "rubbish"}, true
 	o.Margin = 2 * time.Minute // other tests share the machine
 	out := runToCompletion(t, o)
-	require.Empty(t, out.Result.Violations, "history and logs are in %s", o.Dir)
+	requireNoViolations(t, out)
 	for _, name := range []string{"exclusion", "tokens", "model", "items"} {
 		require.Positive(t, out.Result.Counts.Cases[name], "check %s examined no cases", name)
 	}
@@ -121,7 +130,7 @@ func TestShortRunOnDatabases(t *testing.T) {
 			o.Faults, o.Each = []string{"crash-server", history.ExpireSession}, true
 			o.Margin = 2 * time.Minute // other tests share the machine
 			out := runToCompletion(t, o)
-			require.Empty(t, out.Result.Violations, "history and logs are in %s", o.Dir)
+			requireNoViolations(t, out)
 			for _, kind := range []string{history.Mutex, history.Lease, history.Queue} {
 				require.Positive(t, out.Result.Counts.Grants[kind], kind)
 			}
@@ -149,23 +158,15 @@ func TestDatabaseFaultsAreDeclared(t *testing.T) {
 	require.Contains(t, string(page), "do not apply to a single server: kill-leader, kill-follower,")
 }
 
-// TestFaults injects every fault at least once. It repeats a run that is inconclusive because a server lost data.
+// TestFaults injects every fault at least once.
 func TestFaults(t *testing.T) {
 	soak.Only(t)
-	const runs = 3
 	for _, engine := range []string{"etcd", "zookeeper", "postgres", "redis"} {
 		t.Run(engine, func(t *testing.T) {
-			var o Options
-			var out *Outcome
-			for i := range runs {
-				o = testOptions(t, engine, fastProfile)
-				o.Each = true
-				o.Seed = testSeed(t) + uint64(i)
-				if out = runToCompletion(t, o); !out.Inconclusive() {
-					break
-				}
-			}
-			require.Empty(t, out.Result.Violations, "history and logs are in %s", o.Dir)
+			o := testOptions(t, engine, fastProfile)
+			o.Seed, o.Each = testSeed(t), true
+			out := runToCompletion(t, o)
+			requireNoViolations(t, out)
 			for _, name := range check.Checks {
 				require.Positive(t, out.Result.Counts.Cases[name], "check %s examined no cases", name)
 			}

@@ -18,7 +18,7 @@ func requireSurvival(t *testing.T, o Options) {
 	t.Helper()
 	o.Each = true
 	out := runToCompletion(t, o)
-	require.Empty(t, out.Result.Violations, "history and logs are in %s", o.Dir)
+	requireNoViolations(t, out)
 	require.Positive(t, out.Result.Counts.Cases["survival"])
 	want := o.Faults
 	if want == nil {
