@@ -79,11 +79,12 @@ func mainAhead() {
 
 func requireSkewFound(t *testing.T, url string, env ...string) {
 	t.Helper()
-	if !wallclock.Supported() {
-		t.Log("the clock cannot be shifted here")
-		return
-	}
-	doctorProcess(t, "lockctl-ahead", url, env...).finds(checkup.ClockSkew, checkup.Warning, "behind this machine's")
+	t.Run("clock skew", func(t *testing.T) {
+		if !wallclock.Supported() {
+			t.Skip(wallclock.ErrUnsupported)
+		}
+		doctorProcess(t, "lockctl-ahead", url, env...).finds(checkup.ClockSkew, checkup.Warning, "behind this machine's")
+	})
 }
 
 func (d diagnosis) has(id checkup.ID, severity checkup.Severity, text string) bool {

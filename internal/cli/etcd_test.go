@@ -73,22 +73,20 @@ func TestUncontendedHoldRequestCount(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	client := server.Client(t)
-	var writes, reads int
-	for range 3 { // on a busy machine, a request can time out and be sent again
-		before := server.Counts(t)
-		code, stderr := runSubprocess(t, "etcd://"+server.Addr(), "hold", "a", "--", "true")
-		require.Zero(t, code, stderr)
-		require.Eventually(t, func() bool { // lockctl exits without waiting for its session to be revoked
-			leases, err := client.Leases(t.Context())
-			return err == nil && len(leases.Leases) == 0
-		}, waitTimeout, 10*time.Millisecond)
-		after := server.Counts(t)
-		if writes, reads = after.Proposals-before.Proposals, after.Calls["Range"]-before.Calls["Range"]; writes <= 4 && reads <= 4 {
-			break
-		}
-	}
-	require.Equal(t, 4, writes, "open the session, acquire, release, close the session")
-	require.LessOrEqual(t, reads, 4, "including the concurrent check for a freeze")
+	before, start := server.Counts(t), time.Now()
+	code, stderr := runSubprocess(t, "etcd://"+server.Addr(), "hold", "a", "--", "true")
+	require.Zero(t, code, stderr)
+	// The driver resends a request only after 500 ms without a reply, so the counts are exact for a faster run.
+	resends := int(time.Since(start) / (500 * time.Millisecond))
+	require.Eventually(t, func() bool { // lockctl exits without waiting for its session to be revoked
+		leases, err := client.Leases(t.Context())
+		return err == nil && len(leases.Leases) == 0
+	}, waitTimeout, 10*time.Millisecond)
+	after := server.Counts(t)
+	writes, reads := after.Proposals-before.Proposals, after.Calls["Range"]-before.Calls["Range"]
+	require.GreaterOrEqual(t, writes, 4)
+	require.LessOrEqual(t, writes, 4+resends, "open the session, acquire, release, close the session")
+	require.LessOrEqual(t, reads, 4+resends, "including the concurrent check for a freeze")
 }
 
 // TestDev runs the scripts that start their own servers.

@@ -36,12 +36,19 @@ func Ignore(err error) error {
 // A termination signal that immediately repeats the previous one is dropped; see [RepeatWindow].
 // SIGHUP is delayed by 100 ms, and dropped if SIGTERM arrives in that time.
 func Notify() (signals <-chan os.Signal, stop func()) {
-	received, admitted := make(chan os.Signal, 16), make(chan os.Signal, 16)
+	received := make(chan os.Signal, 16)
 	for _, sig := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2} {
 		if !signal.Ignored(sig) {
 			signal.Notify(received, sig)
 		}
 	}
+	return dropRepeats(received, func() { signal.Stop(received) })
+}
+
+// dropRepeats relays the received signals, except repeats, until stop is called. After that, it calls unregister as soon
+// as no repeat can arrive.
+func dropRepeats(received <-chan os.Signal, unregister func()) (signals <-chan os.Signal, stop func()) {
+	admitted := make(chan os.Signal, cap(received))
 	filter, done := repeatFilter{}, make(chan struct{})
 	var relay sync.WaitGroup
 	relay.Go(func() { filter.relay(received, admitted, done) })
@@ -49,10 +56,10 @@ func Notify() (signals <-chan os.Signal, stop func()) {
 		close(done)
 		relay.Wait()
 		if wait := filter.remaining(time.Now()); wait > 0 { // without a handler, a repeat would kill the process
-			time.AfterFunc(wait, func() { signal.Stop(received) })
+			time.AfterFunc(wait, unregister)
 			return
 		}
-		signal.Stop(received)
+		unregister()
 	})
 }
 

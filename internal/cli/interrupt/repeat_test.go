@@ -72,17 +72,26 @@ func TestRelayMergesHangupWithSIGTERM(t *testing.T) {
 	}
 }
 
-// A repeat that arrives while the command exits would otherwise kill the process, here the test binary.
+// Without a handler, a repeat that arrives while the command exits would kill the process.
 func TestRepeatAfterStopIsHarmless(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		received, unregistered := make(chan os.Signal, 1), make(chan time.Time, 1)
+		signals, stop := dropRepeats(received, func() { unregistered <- time.Now() })
+		start := time.Now()
+		received <- syscall.SIGTERM
+		require.Equal(t, syscall.SIGTERM, <-signals)
+		time.Sleep(RepeatWindow / 5)
+		stop()
+		received <- syscall.SIGTERM
+		require.Equal(t, RepeatWindow, (<-unregistered).Sub(start))
+		require.Empty(t, signals)
+	})
+}
+
+func TestNotifyCatchesSIGTERM(t *testing.T) {
 	signals, stop := Notify()
+	defer stop()
 	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
 	require.Equal(t, syscall.SIGTERM, <-signals)
-	received := time.Now()
-	stop()
-	if time.Since(received) > RepeatWindow/5 {
-		t.Skip("the machine is too slow to repeat the signal in time")
-	}
-	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
-	time.Sleep(50 * time.Millisecond) // delivery is asynchronous
-	require.Empty(t, signals)
 }

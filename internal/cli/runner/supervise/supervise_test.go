@@ -88,7 +88,7 @@ func TestRenewedLeaseKeepsCommandRunning(t *testing.T) {
 
 func TestSIGTERMPrecedesDeadline(t *testing.T) {
 	t.Chdir(t.TempDir())
-	const grace = 5 * time.Second
+	const grace = testwait.Timeout
 	l := newLease(grace + time.Second)
 	result, err := supervise.Run(l, shell("trap 'echo bye >trapped; exit 0' TERM; while :; do sleep 0.02; done", grace))
 	left := time.Until(l.Deadline())
@@ -132,6 +132,7 @@ func TestDefaultGraceGrowsAfterLateRenewal(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorIs(t, result.Lost, supervise.ErrExpiring)
 	require.Equal(t, "bye", readFile("trapped"))
+	// This bound is in real time, with 6 s of slack. A longer lease would make Run poll the deadline less often.
 	require.Greater(t, left, time.Second, "the grace period must follow the longest remaining time")
 }
 
@@ -144,6 +145,7 @@ func TestSIGKILLPrecedesDeadline(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorIs(t, result.Lost, supervise.ErrExpiring)
 	require.Equal(t, 128+9, result.Code)
+	// This bound is in real time, because the kernel must have ended real processes by the deadline.
 	require.Positive(t, left, "the group outlived the deadline")
 	pgid, err := strconv.Atoi(readFile("grandchild"))
 	require.NoError(t, err)
