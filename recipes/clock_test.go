@@ -94,10 +94,11 @@ func testForwardJumpRenews(t *testing.T, clock *wallclock.Clock, connect openFun
 	first := h.Deadline()
 	clock.Shift(time.Hour)
 	defer clock.Shift(0)
-	start := time.Now()
 	testwait.Eventually(t, "a renewal", func() bool { return h.Deadline().After(first) || h.Context().Err() != nil })
 	require.NoError(t, context.Cause(h.Context()))
-	require.Less(t, time.Since(start), testTimeout/4, "the renewal should be sent immediately")
+	// The deadlines are as far apart as the requests. The bound is in real time, because synctest cannot shift the wall
+	// clock alone. The jump is detected within TTL/16, which leaves 11 s until the regular renewal.
+	require.Less(t, h.Deadline().Sub(first), testTimeout/4, "the renewal should be sent ahead of schedule")
 	require.NoError(t, h.Unlock(context.Background()))
 }
 
@@ -131,6 +132,7 @@ func testForwardJumpWithoutReplies(t *testing.T, clock *wallclock.Clock, connect
 	defer clock.Shift(0)
 	testwait.Await(t, h.Context().Done(), "the hold to end")
 	requireExpired(t, h)
+	// This bound is in real time, as in testForwardJumpRenews. The hold should end 10 s before its deadline.
 	require.Positive(t, time.Until(h.Deadline()), "the monotonic deadline should not have passed")
 }
 

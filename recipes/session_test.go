@@ -124,16 +124,18 @@ func TestSessionLostWhileEntering(t *testing.T) {
 }
 
 func TestCloseIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server, link := memory.NewServer(), &memory.Link{}
-		c := open(t, server, &memory.Options{TTL: ttl, Link: link})
-		hold := lock(t, c, "a")
-		link.StallBoth()
-		start := time.Now()
-		require.ErrorIs(t, c.Close(), recipes.ErrUnavailable)
-		require.Equal(t, 5*time.Second, time.Since(start), "CloseTimeout")
-		require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrClosed)
-		time.Sleep(ttl)
-		require.Empty(t, server.Left(""), "the remaining entries should expire with the TTL")
-	})
+	for timeout, want := range map[time.Duration]time.Duration{0: 5 * time.Second, time.Second: time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			server, link := memory.NewServer(), &memory.Link{}
+			c := open(t, server, &memory.Options{TTL: ttl, Link: link, Client: recipes.ClientOptions{CloseTimeout: timeout}})
+			hold := lock(t, c, "a")
+			link.StallBoth()
+			start := time.Now()
+			require.ErrorIs(t, c.Close(), recipes.ErrUnavailable)
+			require.Equal(t, want, time.Since(start), "CloseTimeout")
+			require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrClosed)
+			time.Sleep(ttl)
+			require.Empty(t, server.Left(""), "the remaining entries should expire with the TTL")
+		})
+	}
 }

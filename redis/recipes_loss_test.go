@@ -165,10 +165,9 @@ func TestLogIsTrimmed(t *testing.T) {
 	start, log := time.Now(), soleKey(t, admin, "*#log:register")
 	first, recent := admin.XRange(ctx, log, "-", "+").Val()[0].ID, cursorOf(t, ops)
 	for i := 0; len(admin.XRange(ctx, log, first, first).Val()) > 0 || len(admin.Keys(ctx, "*#log:counter").Val()) > 0; i++ {
-		require.Less(t, time.Since(start), 2*time.Minute, "a busy log is trimmed, and an idle one expires")
-		if time.Since(start) < 15*time.Second {
-			_, err := ops.Changes(ctx, everything, stale)
-			require.NoError(t, err)
+		require.Less(t, i, 240, "a busy log is trimmed, and an idle one expires")
+		if _, err := ops.Changes(ctx, everything, stale); err != nil {
+			require.GreaterOrEqual(t, time.Since(start), 15*time.Second, "the cursor expired early: %v", err)
 		}
 		create(t, ops, driver.SpaceRegister, fmt.Sprint(i), 0)
 		batch, err := ops.Changes(ctx, everything, recent)

@@ -5,11 +5,13 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -26,17 +28,21 @@ func TestDownTimeout(t *testing.T) {
 	for name, c := range map[string]struct {
 		other   string
 		timeout time.Duration
-		aborted bool
+		want    error // why the attempt ends
 	}{
-		"all servers are silent": {serveSilence(t), time.Minute, true},
-		"one server responds":    {serveLeaderless(t), 4 * time.Second, false},
+		"all servers are silent": {serveSilence(t), testwait.Timeout, context.Canceled},
+		"one server responds":    {serveLeaderless(t), 4 * time.Second, context.DeadlineExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := reach.Service{Protocol: reach.ZooKeeper, Servers: []string{serveSilence(t), c.other}, DownTimeout: time.Millisecond}
-			start := time.Now()
-			require.ErrorIs(t, s.Connect(t.Context(), c.timeout, blockUntilCanceled), recipes.ErrUnavailable)
-			require.Equal(t, c.aborted, time.Since(start) < c.timeout)
+			var ended error
+			connect := func(ctx context.Context) error {
+				ended = blockUntilCanceled(ctx)
+				return ended
+			}
+			require.ErrorIs(t, s.Connect(t.Context(), c.timeout, connect), recipes.ErrUnavailable)
+			require.ErrorIs(t, ended, c.want)
 		})
 	}
 }
@@ -71,4 +77,15 @@ func TestServersWithSameProblemAreListedTogether(t *testing.T) {
 	a, b := serveSilence(t), serveSilence(t)
 	s := reach.Service{Protocol: reach.ZooKeeper, Servers: []string{a, b}, DownTimeout: time.Millisecond}
 	require.ErrorContains(t, s.Connect(t.Context(), time.Minute, blockUntilCanceled), "each of "+a+", "+b+" accepts connections but")
+}
+
+func TestConnectReturnsAtTimeout(t *testing.T) {
+	t.Parallel()
+	for timeout, want := range map[time.Duration]time.Duration{0: 5 * time.Second, time.Second: time.Second, time.Hour: time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			s, start := reach.Service{Protocol: reach.Etcd, CallerSupplied: true}, time.Now()
+			require.ErrorContains(t, s.Connect(t.Context(), timeout, blockUntilCanceled), "no response within "+want.String())
+			require.Equal(t, want, time.Since(start))
+		})
+	}
 }

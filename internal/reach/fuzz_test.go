@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -23,29 +24,31 @@ func FuzzAnswer(f *testing.F) {
 	known := []Protocol{Etcd, ZooKeeper, PostgreSQL, MySQL, Redis, webServer, tlsServer, unresponsive, closesConn, unknown}
 	f.Fuzz(func(t *testing.T, response []byte, cut uint8) {
 		for _, p := range []probe{httpProbe, zkProbe, postgresProbe} {
-			client, server := net.Pipe()
-			sent := make(chan int, 1)
-			go func() { // exits when the client closes the connection
-				defer server.Close()
-				_, err := io.ReadFull(server, make([]byte, len(p.request)))
-				n, part := 0, response[:min(int(cut), len(response))]
-				for total := 0; err == nil && len(response) > 0; total += n {
-					n, err = server.Write(part)
-					part = response
-					if err != nil {
-						sent <- total + n
-						return
+			synctest.Test(t, func(t *testing.T) {
+				client, server := net.Pipe()
+				sent := make(chan int, 1)
+				go func() { // exits when the client closes the connection
+					defer server.Close()
+					_, err := io.ReadFull(server, make([]byte, len(p.request)))
+					n, part := 0, response[:min(int(cut), len(response))]
+					for total := 0; err == nil && len(response) > 0; total += n {
+						n, err = server.Write(part)
+						part = response
+						if err != nil {
+							sent <- total + n
+							return
+						}
 					}
-				}
-				sent <- 0
-			}()
-			start := time.Now()
-			detected := p.run(t.Context(), client)
-			require.True(t, slices.Contains(known, detected), detected)
-			require.LessOrEqual(t, <-sent, 2*maxResponseSize)
-			require.Less(t, time.Since(start), time.Minute)
-			text, _ := Service{Protocol: Etcd}.problem(detected)
-			require.NotContains(t, text, "\n")
+					sent <- 0
+				}()
+				start := time.Now()
+				detected := p.run(t.Context(), client)
+				require.True(t, slices.Contains(known, detected), detected)
+				require.LessOrEqual(t, <-sent, 2*maxResponseSize)
+				require.LessOrEqual(t, time.Since(start), probeTimeout)
+				text, _ := Service{Protocol: Etcd}.problem(detected)
+				require.NotContains(t, text, "\n")
+			})
 		}
 	})
 }

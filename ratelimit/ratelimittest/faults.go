@@ -1,11 +1,13 @@
 package ratelimittest
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/ratelimit"
@@ -30,7 +32,7 @@ func testColdStart(t *testing.T, env *suite.Env) {
 	set(t, client, name, ratelimit.Config{Rate: ratelimit.PerSecond(100), Burst: 50})
 	f := newFleet(t, env)
 	first := f.join(&ratelimit.Options{Timeout: testwait.Timeout})
-	for until := time.Now().Add(time.Second); time.Now().Before(until); {
+	for until := time.Now().Add(time.Second); time.Now().Before(until); time.Sleep(time.Millisecond) {
 		f.spend(first, 100) // drain the bucket
 	}
 	f.close(first)
@@ -55,13 +57,20 @@ func startOutage(t *testing.T, f *fleet, l *ratelimit.Limiter, link recipetest.L
 	testwait.Eventually(t, "a first decision", func() bool { return f.allow(l, 1).OK })
 	link.StallBoth()
 	testwait.Eventually(t, "the outage to be noticed", func() bool { return f.allow(l, 1).Degraded })
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel() // fails only the calls that would wait
 	waited := 0
 	for range 200 {
-		start := time.Now()
-		require.True(t, f.allow(l, 1).Degraded)
-		if time.Since(start) > 50*time.Millisecond {
+		from := time.Since(f.start)
+		d, err := l.AllowN(canceled, "", 1)
+		if err != nil {
+			require.ErrorIs(t, err, context.Canceled)
 			waited++
+			d = f.allow(l, 1)
+		} else if d.OK {
+			f.record(from, 1)
 		}
+		require.True(t, d.Degraded)
 	}
 	require.Less(t, waited, 20, "decisions should not wait for an unreachable store")
 }
@@ -141,7 +150,7 @@ func testOutageDecay(t *testing.T, env *suite.Env) {
 func testLostReplies(t *testing.T, env *suite.Env) {
 	const burst = 300
 	for _, mode := range modes {
-		t.Run(string(mode), func(t *testing.T) {
+		simtime.Subtest(t, string(mode), func(t *testing.T) {
 			env := *env
 			env.Root += string(mode)
 			f := newFleet(t, &env)

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -89,8 +90,6 @@ func TestHoldSpans(t *testing.T) {
 	} {
 		require.Equal(t, want, parent(name), name)
 	}
-	wait := all["wait mutex"]
-	require.InDelta(t, hold.Waited.Seconds(), wait.EndTime.Sub(wait.StartTime).Seconds(), 1)
 	require.Equal(t, map[string]string{
 		"lockctl.engine": "etcd", "lockctl.kind": "mutex", "lockctl.name": "jobs/daily", "lockctl.owner": "app@db-1:7", "lockctl.token": "4096",
 	}, attributes(all["hold mutex"].Attributes))
@@ -101,6 +100,17 @@ func TestHoldSpans(t *testing.T) {
 	require.Equal(t, "7", attributes(lost.Attributes)["lockctl.item"])
 	require.Equal(t, "lost", attributes(lost.Attributes)["error.type"])
 	require.Equal(t, "expired", attributes(lost.Attributes)["lockctl.reason"])
+}
+
+func TestWaitSpanCoversWait(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		trace, _, spans := newSpanRecorder()
+		trace.Waiting(background, hold)
+		trace.Granted(background, hold)
+		wait := spans()["wait mutex"]
+		require.Equal(t, hold.Waited, wait.EndTime.Sub(wait.StartTime))
+	})
 }
 
 func TestGaveUpSpans(t *testing.T) {
