@@ -78,20 +78,22 @@ func TestOutages(t *testing.T) {
 	} {
 		t.Run("Holder"+code, func(t *testing.T) {
 			t.Parallel()
-			var hold *recipes.Hold
-			var remaining *atomic.Int64
-			testwait.RetryWithLongerTTL(t, 2*time.Second, func(ttl time.Duration) bool {
-				rejections := new(atomic.Int64)
-				hold = lock(t, openRejecting(t, server, ttl, code, func(*http.Request) bool { return rejections.Add(-1) >= 0 }), code+ttl.String())
-				remaining = rejections
-				remaining.Store(5)
-				deadline := hold.Deadline()
-				testwait.Eventually(t, "a renewal", func() bool { return hold.Deadline().After(deadline) || hold.Context().Err() != nil })
-				return hold.Context().Err() == nil
+			lockThenReject := func(name string, requests int64) (*recipes.Hold, *atomic.Int64) {
+				const ttl = 10 * time.Second // leaves more than 3 s after five rejections
+				remaining := new(atomic.Int64)
+				hold := lock(t, openRejecting(t, server, ttl, code, func(*http.Request) bool { return remaining.Add(-1) >= 0 }), name+code)
+				remaining.Store(requests)
+				return hold, remaining
+			}
+			lost, _ := lockThenReject("lost", 1<<30)
+			kept, remaining := lockThenReject("kept", 5)
+			deadline := kept.Deadline()
+			testwait.Eventually(t, "a renewal after the rejections", func() bool {
+				return remaining.Load() < 0 && kept.Deadline().After(deadline) || kept.Context().Err() != nil
 			})
-			remaining.Store(1 << 30)
-			testwait.Await(t, hold.Context().Done(), "the deadline")
-			require.ErrorContains(t, locktest.RequireLost(t, context.Cause(hold.Context()), recipes.LostExpired), text)
+			locktest.Unlock(t, kept)
+			testwait.Await(t, lost.Context().Done(), "the deadline")
+			require.ErrorContains(t, locktest.RequireLost(t, context.Cause(lost.Context()), recipes.LostExpired), text)
 		})
 	}
 	t.Run("TimeoutNamesThrottling", func(t *testing.T) {
@@ -109,3 +111,7 @@ func TestOutages(t *testing.T) {
 		require.ErrorContains(t, err, "DynamoDB is throttling requests")
 	})
 }
+
+// MaxWaiters limits the load of the suite's OwnLoad test. On a busy machine, the emulator falls more than a TTL behind
+// the full load, and the clients of every test lose their locks.
+func (*server) MaxWaiters() int { return 16 }

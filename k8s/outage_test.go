@@ -10,10 +10,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	authentication "k8s.io/api/authentication/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/rest"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
@@ -112,13 +114,18 @@ func intercept(config *rest.Config, f func(next http.RoundTripper, r *http.Reque
 // rejecting returns a client whose requests are rejected, as by API Priority and Fairness, while remaining is positive.
 func (c *cluster) rejecting(t *testing.T, ttl time.Duration, code int, retryAfter string) (client *recipes.LeaseClient, remaining *atomic.Int64) {
 	remaining = new(atomic.Int64)
-	return c.client(t, intercept(c.admin(), func(next http.RoundTripper, r *http.Request) (*http.Response, error) {
+	return c.client(t, reject(c.admin(), remaining, code, retryAfter), leasetest.Options{TTL: ttl, Poll: 10 * time.Millisecond}), remaining
+}
+
+// reject changes config so that requests get the given response while remaining is positive.
+func reject(config *rest.Config, remaining *atomic.Int64, code int, retryAfter string) *rest.Config {
+	return intercept(config, func(next http.RoundTripper, r *http.Request) (*http.Response, error) {
 		if remaining.Add(-1) < 0 {
 			return next.RoundTrip(r)
 		}
 		body := io.NopCloser(strings.NewReader("Too many requests, please try again later.\n"))
 		return &http.Response{StatusCode: code, Header: http.Header{"Retry-After": {retryAfter}}, Body: body}, nil
-	}), leasetest.Options{TTL: ttl, Poll: 10 * time.Millisecond}), remaining
+	})
 }
 
 func testThrottling(t *testing.T, c *cluster) {
@@ -145,21 +152,59 @@ func testThrottling(t *testing.T, c *cluster) {
 	for _, code := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusUnauthorized} {
 		t.Run(fmt.Sprint("Holder", code), func(t *testing.T) {
 			t.Parallel()
-			var hold *recipes.Hold
-			var remaining *atomic.Int64
-			testwait.RetryWithLongerTTL(t, 2*time.Second, func(ttl time.Duration) bool {
-				var client *recipes.LeaseClient
-				client, remaining = c.rejecting(t, ttl, code, "200")
-				hold = lock(t, client, fmt.Sprint("holder-", code, "-", ttl))
-				remaining.Store(3)
-				deadline := hold.Deadline()
-				testwait.Eventually(t, "a renewal", func() bool { return hold.Deadline().After(deadline) || hold.Context().Err() != nil })
-				return hold.Context().Err() == nil && time.Until(deadline) > ttl/4 // before the CLI would terminate its command
-			})
+			const ttl = 10 * time.Second // leaves more than 3 s after three rejections
+			client, remaining := c.rejecting(t, ttl, code, "200")
+			hold := lock(t, client, fmt.Sprint("lost-", code))
 			remaining.Store(many)
+
+			client, remaining = c.rejecting(t, ttl, code, "200")
+			kept := lock(t, client, fmt.Sprint("kept-", code))
+			renewAfterRejections(t, kept, remaining)
+			locktest.Unlock(t, kept)
+
 			testwait.Await(t, hold.Context().Done(), "the deadline")
 			lost := locktest.RequireLost(t, context.Cause(hold.Context()), recipes.LostExpired)
 			require.ErrorContains(t, lost, http.StatusText(code))
+		})
+	}
+}
+
+// renewAfterRejections rejects three requests, and waits for the renewal that follows them.
+func renewAfterRejections(t *testing.T, hold *recipes.Hold, remaining *atomic.Int64) {
+	t.Helper()
+	remaining.Store(3)
+	deadline := hold.Deadline()
+	testwait.Eventually(t, "a renewal after the rejections", func() bool {
+		return remaining.Load() < 0 && hold.Deadline().After(deadline) || hold.Context().Err() != nil
+	})
+	require.NoError(t, context.Cause(hold.Context()))
+}
+
+// acceptWrite responds like an API server that stores every object that it receives.
+func acceptWrite(r *http.Request) (*http.Response, error) {
+	var object unstructured.Unstructured
+	if err := json.NewDecoder(r.Body).Decode(&object.Object); err != nil {
+		return nil, err
+	}
+	object.SetUID("uid")
+	object.SetResourceVersion("1")
+	response := httptest.NewRecorder()
+	err := json.NewEncoder(response).Encode(object.Object)
+	return response.Result(), err
+}
+
+// TestRejectedRenewalPrecedesGracePeriod checks that a holder recovers before the CLI would terminate its command.
+func TestRejectedRenewalPrecedesGracePeriod(t *testing.T) {
+	t.Parallel()
+	const ttl = 15 * time.Second
+	for _, code := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusUnauthorized} {
+		synctest.Test(t, func(t *testing.T) {
+			var remaining atomic.Int64
+			config := reject(&rest.Config{Host: "http://127.0.0.1", Transport: roundTripFunc(acceptWrite)}, &remaining, code, "200")
+			hold := lock(t, new(cluster).client(t, config, leasetest.Options{TTL: ttl}), "held")
+			deadline := hold.Deadline()
+			renewAfterRejections(t, hold, &remaining)
+			require.Greater(t, time.Until(deadline), ttl/4, "status %d", code)
 		})
 	}
 }

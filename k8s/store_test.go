@@ -247,32 +247,45 @@ func testClientGoSeesRenewals(t *testing.T, c *cluster) {
 
 // testDeadConnectionIsReplaced stalls the server behind a load balancer, while new connections reach another.
 func testDeadConnectionIsReplaced(t *testing.T, c *cluster) {
-	testwait.RetryWithLongerTTL(t, 4*time.Second, func(ttl time.Duration) bool {
-		machine := newLink(t, c.Addr)
-		balancer := newLink(t, machine.Addr())
-		client := c.client(t, c.Config(balancer.Addr(), kubeserver.AdminToken), leasetest.Options{TTL: ttl})
-		hold := lock(t, client, ttl.String())
-		balancer.Retarget(c.Addr)
-		machine.Stall(faultlink.Both)
-		defer machine.Resume()
-		due := time.Now().Add(ttl)
-		testwait.Eventually(t, "a renewal", func() bool { return hold.Deadline().After(due) || hold.Context().Err() != nil })
-		return context.Cause(hold.Context()) == nil
-	})
+	const ttl = 12 * time.Second // leaves about 4 s after the first renewal has timed out
+	machine := newLink(t, c.Addr)
+	balancer := newLink(t, machine.Addr())
+	client := c.client(t, c.Config(balancer.Addr(), kubeserver.AdminToken), leasetest.Options{TTL: ttl})
+	hold := lock(t, client, "held")
+	balancer.Retarget(c.Addr)
+	machine.Stall(faultlink.Both)
+	defer machine.Resume()
+	due := time.Now().Add(ttl)
+	testwait.Eventually(t, "a renewal", func() bool { return hold.Deadline().After(due) || hold.Context().Err() != nil })
+	require.NoError(t, context.Cause(hold.Context()))
 }
 
 // testWaiterReplacesDeadConnection is like testDeadConnectionIsReplaced, for a client that has nothing to renew.
 func testWaiterReplacesDeadConnection(t *testing.T, c *cluster) {
 	machine := newLink(t, c.Addr)
 	balancer := newLink(t, machine.Addr())
-	client := c.client(t, c.Config(balancer.Addr(), kubeserver.AdminToken), leasetest.Options{TTL: 4 * time.Second})
+	var dials, failed atomic.Int64
+	config := intercept(c.Config(balancer.Addr(), kubeserver.AdminToken), func(next http.RoundTripper, r *http.Request) (*http.Response, error) {
+		response, err := next.RoundTrip(r)
+		if err != nil && dials.Load() == 0 {
+			failed.Add(1)
+		}
+		return response, err
+	})
+	config.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		dials.Add(1)
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	client := c.client(t, config, leasetest.Options{TTL: 4 * time.Second})
 	locktest.Unlock(t, lock(t, client, "before"))
+	dials.Store(0) // count failures from here until the next connection
 	balancer.Retarget(c.Addr)
 	machine.Stall(faultlink.Both)
 	defer machine.Resume()
-	start := time.Now()
 	lock(t, client, "after")
-	require.Less(t, time.Since(start), 30*time.Second, "client-go's health check replaced the connection")
+	// client-go's health check would replace the connection after 45 s, by which time dozens of requests have timed out.
+	require.Positive(t, failed.Load())
+	require.LessOrEqual(t, failed.Load(), int64(10), "requests that failed on the dead connection")
 }
 
 // testShortDeadlinesKeepConnection checks that callers who give up do not close the connection that renewals use.

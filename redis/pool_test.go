@@ -31,12 +31,7 @@ func openWithOneConn(t *testing.T, ttl time.Duration) (*goredis.Client, *recipes
 // than the TTL.
 func TestOneConnectionServesManyLocks(t *testing.T) {
 	t.Parallel()
-	testwait.RetryWithLongerTTL(t, 2*shortTTL, func(ttl time.Duration) bool { return oneConnKeepsLocks(t, ttl) })
-}
-
-// oneConnKeepsLocks runs the test with the given TTL, and reports whether no lock was lost.
-func oneConnKeepsLocks(t *testing.T, ttl time.Duration) bool {
-	t.Helper()
+	const ttl = 2 * shortTTL
 	holders, waiters := soak.Or(20, 50), soak.Or(10, 20)
 	own, c := openWithOneConn(t, ttl)
 	var holds []*recipes.Hold
@@ -54,23 +49,14 @@ func oneConnKeepsLocks(t *testing.T, ttl time.Duration) bool {
 		require.NoError(t, own.Ping(testContext(t)).Err())
 		time.Sleep(10 * time.Millisecond) // pace the commands
 	}
-	early, kept := len(done), true
-	checkKept := func(err error) {
-		if err != nil {
-			require.ErrorIs(t, err, recipes.ErrLost)
-			kept = false
-		}
-	}
+	require.NoError(t, context.Cause(holds[0].Context()))
+	require.Empty(t, done, "two holders")
 	for _, h := range holds {
-		checkKept(h.Unlock(testContext(t)))
-	}
-	if kept {
-		require.Zero(t, early, "two holders")
+		require.NoError(t, h.Unlock(testContext(t)))
 	}
 	for range waiters {
-		checkKept(<-done)
+		require.NoError(t, <-done)
 	}
-	return kept
 }
 
 // TestExhaustedPoolExpiresHolds occupies the only connection. Holds must end at their deadlines and calls when their

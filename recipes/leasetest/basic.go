@@ -278,33 +278,23 @@ func testHoldTimes(t *testing.T, env *testEnv) {
 }
 
 func testPublish(t *testing.T, env *testEnv) {
-	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) bool {
-		c := env.client(t, Options{TTL: ttl})
-		published := func() string {
-			entries := env.object(t, c, "published").Entries
-			if len(entries) == 0 {
-				return ""
-			}
-			return string(entries[0].Published)
+	c := env.client(t, Options{TTL: keptTTL})
+	published := func() string {
+		entries := env.object(t, c, "published").Entries
+		if len(entries) == 0 {
+			return ""
 		}
-		h := lock(t, env.mutex(t, c, "published"))
-		if err := h.Publish(testwait.Context(t), "step 1"); !errors.Is(err, recipes.ErrLost) {
-			require.NoError(t, err)
-		}
-		testwait.Eventually(t, "the value to be visible, even on lagging servers", func() bool {
-			return published() == `"step 1"` || h.Context().Err() != nil
-		})
-		if !waitForRenewal(t, h, h.Deadline()) {
-			return false
-		}
-		shown := published()
-		if !unlockUnlessLost(t, h) {
-			return false
-		}
-		require.JSONEq(t, `"step 1"`, shown, "renewals preserve the value")
-		require.ErrorIs(t, h.Publish(testwait.Context(t), "step 2"), recipes.ErrLost)
-		return true
+		return string(entries[0].Published)
+	}
+	h := lock(t, env.mutex(t, c, "published"))
+	require.NoError(t, h.Publish(testwait.Context(t), "step 1"))
+	testwait.Eventually(t, "the value to be visible, even on lagging servers", func() bool {
+		return published() == `"step 1"` || h.Context().Err() != nil
 	})
+	waitForRenewal(t, h, h.Deadline())
+	require.JSONEq(t, `"step 1"`, published(), "renewals preserve the value")
+	unlock(t, h)
+	require.ErrorIs(t, h.Publish(testwait.Context(t), "step 2"), recipes.ErrLost)
 }
 
 // testFollow checks the history of a store that is polled. The time of each event is bounded by two polls.

@@ -10,45 +10,43 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
 
+// keptTTL is for holds that must be renewed during a test. A busy machine can delay a renewal by 5 s without losing one.
+const keptTTL = 8 * time.Second
+
 // testRenewalKeeps checks that renewals keep a lock held for longer than its TTL.
 func testRenewalKeeps(t *testing.T, env *testEnv) {
-	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) bool {
-		h := lock(t, env.mutex(t, env.client(t, Options{TTL: ttl}), "kept"))
-		waiter := lockAsync(testwait.Context(t), env.mutex(t, env.client(t, Options{Poll: 50 * time.Millisecond}), "kept"))
-		kept := false
-		select {
-		case <-h.Context().Done():
-		case <-waiter.Done():
-			require.Error(t, h.Context().Err(), "two holders")
-		case <-time.After(5 * ttl / 4):
-			kept = unlockUnlessLost(t, h)
-		}
-		unlock(t, waiter.Granted(t))
-		return kept
-	})
+	h := lock(t, env.mutex(t, env.client(t, Options{TTL: keptTTL}), "kept"))
+	waiter := lockAsync(testwait.Context(t), env.mutex(t, env.client(t, Options{Poll: 50 * time.Millisecond}), "kept"))
+	select {
+	case <-h.Context().Done():
+	case <-waiter.Done():
+		require.Error(t, h.Context().Err(), "two holders")
+	case <-time.After(5 * keptTTL / 4):
+	}
+	unlock(t, h)
+	unlock(t, waiter.Granted(t))
 }
 
 // testBroken checks that a broken lease is not renewed after another client has acquired the lock.
 func testBroken(t *testing.T, env *testEnv) {
-	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) (refused bool) {
-		c, other := env.client(t, Options{TTL: ttl}), env.client(t, Options{})
-		h := lock(t, env.mutex(t, c, "broken"))
-		entry := env.object(t, other, "broken").Entries[0]
-		require.NoError(t, other.Break(testwait.Context(t), env.prefix+"broken", entry))
-		next := lock(t, env.mutex(t, other, "broken"))
-		testwait.Await(t, h.Context().Done(), "the former holder to detect the loss")
-		var lost *recipes.LostError
-		require.ErrorAs(t, context.Cause(h.Context()), &lost)
-		require.ErrorIs(t, h.Unlock(testwait.Context(t)), recipes.ErrLost)
-		require.NoError(t, next.Context().Err())
-		require.Equal(t, next.SessionID(), env.object(t, other, "broken").Entries[0].ID)
-		unlock(t, next)
-		return lost.Reason == recipes.LostUnknown // otherwise the lease expired before the renewal
-	})
+	c, other := env.client(t, Options{TTL: keptTTL}), env.client(t, Options{})
+	h := lock(t, env.mutex(t, c, "broken"))
+	entry := env.object(t, other, "broken").Entries[0]
+	require.NoError(t, other.Break(testwait.Context(t), env.prefix+"broken", entry))
+	next := lock(t, env.mutex(t, other, "broken"))
+	testwait.Await(t, h.Context().Done(), "the former holder to detect the loss")
+	var lost *recipes.LostError
+	require.ErrorAs(t, context.Cause(h.Context()), &lost)
+	require.Equal(t, recipes.LostUnknown, lost.Reason, "the store should refuse the renewal")
+	require.ErrorIs(t, h.Unlock(testwait.Context(t)), recipes.ErrLost)
+	require.NoError(t, next.Context().Err())
+	require.Equal(t, next.SessionID(), env.object(t, other, "broken").Entries[0].ID)
+	unlock(t, next)
 }
 
 // testBreakTouchesNoOther checks that Break with a stale entry does not affect a later hold.
@@ -72,8 +70,8 @@ func testLossComesFirst(t *testing.T, env *testEnv) {
 	for name, stall := range map[string]func(Link){
 		"requests": Link.StallRequests, "replies": Link.StallReplies, "both": Link.StallBoth,
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		simtime.Subtest(t, name, func(t *testing.T) {
+			simtime.Parallel(t)
 			link := env.link(t)
 			h := lock(t, env.mutex(t, env.client(t, Options{TTL: shortTTL, Link: link}), name))
 			other := env.client(t, Options{Poll: 20 * time.Millisecond})
@@ -107,18 +105,17 @@ func testTryLockAfterDeath(t *testing.T, env *testEnv) {
 
 // testShortStall checks that a hold survives a stall that delays a renewal but is shorter than the TTL.
 func testShortStall(t *testing.T, env *testEnv) {
-	testwait.RetryWithLongerTTL(t, 2*shortTTL, func(ttl time.Duration) bool {
-		link := env.link(t)
-		h := lock(t, env.mutex(t, env.client(t, Options{TTL: ttl, Link: link}), "stalled"))
-		before := h.Deadline()
-		link.StallBoth()
-		select {
-		case <-h.Context().Done():
-		case <-time.After(3 * ttl / 8): // a renewal is due after a quarter of the TTL
-		}
-		link.Resume()
-		return waitForRenewal(t, h, before) && unlockUnlessLost(t, h)
-	})
+	link := env.link(t)
+	h := lock(t, env.mutex(t, env.client(t, Options{TTL: keptTTL, Link: link}), "stalled"))
+	before := h.Deadline()
+	link.StallBoth()
+	select {
+	case <-h.Context().Done():
+	case <-time.After(3 * keptTTL / 8): // a renewal is due after a quarter of the TTL
+	}
+	link.Resume()
+	waitForRenewal(t, h, before)
+	unlock(t, h)
 }
 
 // testLostReplyToLock checks that Lock succeeds if the reply to its acquire request is lost.
@@ -227,36 +224,21 @@ func testLostReplyToUnlock(t *testing.T, env *testEnv) {
 
 // testLostReplyToRenewal checks that a hold survives a lost reply to a renewal.
 func testLostReplyToRenewal(t *testing.T, env *testEnv) {
-	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) bool {
-		link := env.link(t)
-		h := lock(t, env.mutex(t, env.client(t, Options{TTL: ttl, Link: link}), "renewal"))
-		for range 2 {
-			before := h.Deadline()
-			link.LoseReply()
-			if !waitForRenewal(t, h, before) {
-				return false
-			}
-		}
-		return unlockUnlessLost(t, h)
-	})
+	link := env.link(t)
+	h := lock(t, env.mutex(t, env.client(t, Options{TTL: keptTTL, Link: link}), "renewal"))
+	for range 2 {
+		before := h.Deadline()
+		link.LoseReply()
+		waitForRenewal(t, h, before)
+	}
+	unlock(t, h)
 }
 
-// waitForRenewal waits until the hold's deadline is later than before. It returns false if the lock is lost.
-func waitForRenewal(t *testing.T, h Hold, before time.Time) bool {
+// waitForRenewal waits until the hold's deadline is later than before. It fails the test if the lock is lost.
+func waitForRenewal(t *testing.T, h Hold, before time.Time) {
 	t.Helper()
 	testwait.Eventually(t, "a renewal", func() bool { return h.Deadline().After(before) || h.Context().Err() != nil })
-	return h.Context().Err() == nil
-}
-
-// unlockUnlessLost releases a hold, and reports whether it was still valid.
-func unlockUnlessLost(t *testing.T, h Hold) bool {
-	t.Helper()
-	err := h.Unlock(testwait.Context(t))
-	if errors.Is(err, recipes.ErrLost) {
-		return false
-	}
-	require.NoError(t, err)
-	return true
+	require.NoError(t, context.Cause(h.Context()))
 }
 
 // testUnlockAfterLoss checks that unlocking an expired hold does not affect the next holder.

@@ -7,39 +7,34 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/require"
-
-	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 // testOwnLoad checks that a client keeps its locks while its own waiters and listings saturate its connections.
 func testOwnLoad(t *testing.T, env *testEnv) {
-	testwait.RetryWithLongerTTL(t, expiringTTL, func(ttl time.Duration) bool { return keepsLocksUnderLoad(t, env, ttl) })
-}
-
-// keepsLocksUnderLoad runs one round of testOwnLoad, and reports whether no lock was lost. The load grows with the TTL,
-// so a longer TTL helps only if the machine was too busy.
-func keepsLocksUnderLoad(t *testing.T, env *testEnv, ttl time.Duration) bool {
-	t.Helper()
+	const ttl = keptTTL
+	waiters := 100
+	if limited, ok := env.server.(interface{ MaxWaiters() int }); ok { // the load must not saturate the server itself
+		waiters = limited.MaxWaiters()
+	}
 	o := Options{TTL: ttl, Poll: ttl / 8, Link: env.server.Link(t)}
 	c := env.client(t, o)
 	holds := make([]Hold, 4)
 	for i := range holds {
-		holds[i] = lock(t, env.mutex(t, c, fmt.Sprint(ttl, "/", i)))
+		holds[i] = lock(t, env.mutex(t, c, fmt.Sprint("load/", i)))
 	}
 	// On a slow link, few requests per second fill the pool, so the test needs little CPU.
 	slow, _ := o.Link.(interface {
 		Delay(delay, jitter time.Duration)
 	})
 	if slow != nil {
-		slow.Delay(25*time.Millisecond, 0)
+		slow.Delay(ttl/80, 0) // in proportion, so that a long TTL does not hide a renewal that queues behind the load
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), ttl)
 	defer cancel()
 	var load sync.WaitGroup
-	for i := range int(ttl / (20 * time.Millisecond)) {
-		m := env.mutex(t, c, fmt.Sprint(ttl, "/", i%len(holds)))
+	for i := range waiters {
+		m := env.mutex(t, c, fmt.Sprint("load/", i%len(holds)))
 		load.Go(func() {
 			_ = m.Do(ctx, func(context.Context, Hold) error { return nil }) // succeeds only after a loss
 		})
@@ -55,12 +50,7 @@ func keepsLocksUnderLoad(t *testing.T, env *testEnv, ttl time.Duration) bool {
 	if slow != nil {
 		slow.Delay(0, 0)
 	}
-	kept := true
 	for _, h := range holds {
-		if err := h.Unlock(testwait.Context(t)); err != nil {
-			require.ErrorIs(t, err, recipes.ErrLost)
-			kept = false
-		}
+		unlock(t, h)
 	}
-	return kept
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/wallclock"
@@ -69,7 +70,7 @@ type childServer struct {
 	url    string
 	open   OpenFunc
 	client Client
-	hold   Hold // the most recent hold
+	holds  map[string]Hold // by lock name
 }
 
 // serve executes requests until EOF.
@@ -88,7 +89,7 @@ func (p *childServer) serve(in io.Reader, out io.Writer) error {
 		} else if err != nil {
 			r.Err = err.Error()
 		} else if req.Command == "lock" {
-			r.Token, _ = token(p.hold)
+			r.Token, _ = token(p.holds[req.Name])
 		}
 		r.Clock = time.Now()
 		if err := responses.Encode(r); err != nil {
@@ -112,6 +113,7 @@ func (p *childServer) handle(req request) (err error) {
 			}
 			clock.Shift(req.Shift)
 		}
+		p.holds = map[string]Hold{}
 		p.client, err = p.open(ctx, p.url, Options{TTL: req.TTL, Poll: req.Poll})
 		return err
 	}
@@ -121,10 +123,10 @@ func (p *childServer) handle(req request) (err error) {
 	}
 	switch req.Command {
 	case "lock":
-		p.hold, err = m.Lock(ctx)
+		p.holds[req.Name], err = m.Lock(ctx)
 		return err
 	case "unlock":
-		return p.hold.Unlock(ctx)
+		return p.holds[req.Name].Unlock(ctx)
 	case "count":
 		for range req.Times {
 			if err := m.Do(ctx, func(_ context.Context, h Hold) error { return incrementFile(req.File, h) }); err != nil {
@@ -236,48 +238,40 @@ func testClocks(t *testing.T, env *testEnv) {
 	}
 	const poll = 50 * time.Millisecond
 	for name, shift := range map[string]time.Duration{"ahead": time.Hour, "behind": -time.Hour} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			for ttl := expiringTTL; ; ttl *= 2 {
-				m := env.mutex(t, env.client(t, Options{TTL: ttl, Poll: poll}), name)
-				other := env.startChild(t, request{Shift: shift, TTL: ttl, Poll: poll})
-				if alternate(t, m, other, env.prefix+name, ttl) {
-					return
-				}
-				require.Less(t, ttl, waitTimeout/2, "a hold was lost in every attempt")
-			}
+		simtime.Subtest(t, name, func(t *testing.T) {
+			simtime.Parallel(t)
+			c := env.client(t, Options{TTL: keptTTL, Poll: poll})
+			swapLocks(t, env, c, env.startChild(t, request{Shift: shift, TTL: keptTTL, Poll: poll}), name)
 		})
 	}
 }
 
-// alternate lets m and then the child hold the lock for longer than the TTL while the other waits. It returns false
-// if either hold was lost, which can happen on a busy machine. It fails the test only if the holds overlap.
-func alternate(t *testing.T, m Mutex, other *child, name string, ttl time.Duration) bool {
+// swapLocks lets c and the child each hold one lock for longer than the TTL, while each waits for the other's lock.
+func swapLocks(t *testing.T, env *testEnv, c Client, other *child, name string) {
 	t.Helper()
-	h := lock(t, m)
-	other.send(t, request{Command: "lock", Name: name})
-	time.Sleep(5 * ttl / 4) // long enough to need a renewal
-	if len(other.responses) > 0 {
-		require.ErrorIs(t, context.Cause(h.Context()), recipes.ErrLost, "two holders")
-	}
-	kept := unlockUnlessLost(t, h)
+	ours, theirs := name+"/parent", name+"/child"
+	h := lock(t, env.mutex(t, c, ours))
+	held := other.call(t, request{Command: "lock", Name: env.prefix + theirs})
+	other.send(t, request{Command: "lock", Name: env.prefix + ours})
+	waiter := lockAsync(testwait.Context(t), env.mutex(t, c, theirs))
+	time.Sleep(5 * keptTTL / 4) // long enough to need a renewal
+	require.NoError(t, context.Cause(h.Context()))
+	require.Empty(t, other.responses, "the child acquired the parent's lock")
+	require.True(t, waiter.Waiting(), "the parent acquired the child's lock")
+
+	unlock(t, h)
 	granted := other.receive(t)
 	if last, ok := token(h); ok {
 		require.Greater(t, granted.Token, last)
 	}
-
-	next := lockAsync(testwait.Context(t), m)
-	time.Sleep(5 * ttl / 4) // long enough to need a renewal
-	early := !next.Waiting()
-	end := other.call(t, request{Command: "unlock", Name: name})
-	if early {
-		require.True(t, end.Lost, "two holders")
+	for _, name := range []string{ours, theirs} {
+		require.False(t, other.call(t, request{Command: "unlock", Name: env.prefix + name}).Lost, "the child lost %s", name)
 	}
-	require.NoError(t, next.Wait(t).Err)
-	if current, ok := token(next.Hold); ok {
-		require.Greater(t, current, granted.Token)
+	next := waiter.Granted(t)
+	if current, ok := token(next); ok {
+		require.Greater(t, current, held.Token)
 	}
-	return unlockUnlessLost(t, next.Hold) && kept && !end.Lost
+	unlock(t, next)
 }
 
 // testProcesses increments a counter file under the lock from several processes.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -93,17 +94,13 @@ func testUnlockAfterLoss(t *testing.T, env *testEnv) {
 }
 
 func testRenewalKeeps(t *testing.T, env *testEnv) {
-	testwait.RetryWithLongerTTL(t, shortTTL, func(ttl time.Duration) bool {
-		c := env.client(t, Options{TTL: ttl})
-		hold := lock(t, mutex(t, c, "renew"))
-		start := time.Now()
-		eventually(t, "two TTLs to pass", func() bool { return hold.Context().Err() != nil || time.Since(start) > 2*ttl })
-		err := hold.Unlock(testContext(t))
-		if !errors.Is(err, recipes.ErrLost) {
-			require.NoError(t, err)
-		}
-		return err == nil
-	})
+	const ttl = 8 * time.Second // a busy machine can delay a renewal by several seconds without losing the lock
+	hold := lock(t, mutex(t, env.client(t, Options{TTL: ttl}), "renew"))
+	select {
+	case <-hold.Context().Done():
+	case <-time.After(5 * ttl / 4):
+	}
+	unlock(t, hold)
 }
 
 // testShortStall checks that a hold survives a stall that is shorter than the TTL.
@@ -148,6 +145,7 @@ func testLossComesFirst(t *testing.T, env *testEnv) {
 		const runs = 50
 		margins := make([]time.Duration, runs)
 		var wg sync.WaitGroup
+		var stalled atomic.Int64 // holds that were still valid when their link stalled
 		contender := env.client(t, Options{})
 		for i := range runs {
 			link := env.server.Link(t)
@@ -158,6 +156,9 @@ func testLossComesFirst(t *testing.T, env *testEnv) {
 			env.waitForWaiterOrLoss(t, contender, name, hold)
 			wg.Go(func() {
 				s.stall(link)
+				if hold.Context().Err() == nil {
+					stalled.Add(1)
+				}
 				lost := testwait.LossTime(hold.Context(), hold.Deadline)
 				<-next.Done()
 				if next.Err != nil {
@@ -176,6 +177,7 @@ func testLossComesFirst(t *testing.T, env *testEnv) {
 			})
 		}
 		wg.Wait()
+		require.Positive(t, stalled.Load(), "%s: every hold expired before its link stalled", s.name)
 		slices.Sort(margins)
 		t.Logf("stalled %s, %d runs, TTL %v: the loss was detected %v to %v before the next grant, median %v",
 			s.name, runs, shortTTL, margins[0].Round(time.Millisecond), margins[runs-1].Round(time.Millisecond), margins[runs/2].Round(time.Millisecond))

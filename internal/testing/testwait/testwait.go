@@ -45,18 +45,6 @@ func Eventually(t testing.TB, what string, condition func() bool) {
 	}
 }
 
-// RetryWithLongerTTL calls do until it reports that its locks outlived their TTL, and doubles the TTL after each failure. A busy
-// machine can miss a renewal occasionally, whereas a bug loses the lock every time and fails the test.
-func RetryWithLongerTTL(t testing.TB, ttl time.Duration, do func(ttl time.Duration) (kept bool)) {
-	t.Helper()
-	for !do(ttl) {
-		if ttl *= 2; ttl >= Timeout {
-			t.Fatal("a lock was lost in every attempt")
-		}
-		t.Logf("a lock was lost; retrying with a TTL of %v", ttl)
-	}
-}
-
 // LossTime waits for a hold's context to be canceled, and returns the time at which the holder could detect the loss.
 // That is at most the hold's deadline, even if a busy machine wakes this goroutine later.
 func LossTime(ctx context.Context, deadline func() time.Time) time.Time {
