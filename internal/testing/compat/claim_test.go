@@ -5,16 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/zk"
 )
 
 // TestWorkersRaceForItems runs workers that claim items in one transaction beside workers that need several steps.
@@ -23,7 +20,7 @@ import (
 func TestWorkersRaceForItems(t *testing.T) {
 	soak.Only(t)
 	const chains, length, spacing = 8, 30, 1_000_000
-	old, current := buildPeer(t, source(t, secondRelease), secondRelease), buildPeer(t, checkout, "now")
+	old, current := buildPeer(t, secondRelease), buildPeer(t, workingTree)
 	for _, name := range []string{"etcd", "ZooKeeper"} {
 		t.Run(name, func(t *testing.T) {
 			url, dir := stores()[name](t)(t), t.TempDir()
@@ -56,16 +53,7 @@ func TestWorkersRaceForItems(t *testing.T) {
 
 // openRelay returns the queue that the peers' "work" command processes.
 func openRelay(t *testing.T, url string) *recipes.Queue[int] {
-	var c *recipes.Client
-	var err error
-	if strings.HasPrefix(url, "etcd:") {
-		c, err = etcd.Dial(t.Context(), url, nil)
-	} else {
-		c, err = zk.Dial(t.Context(), url, nil)
-	}
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	q, err := recipes.NewQueue[int](c, "v1/relay", nil)
+	q, err := recipes.NewQueue[int](dial(t, url), "v1/relay", nil)
 	require.NoError(t, err)
 	return q
 }

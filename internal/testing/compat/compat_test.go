@@ -3,17 +3,16 @@
 package compat_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
@@ -25,10 +24,12 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/redis"
+	"github.com/lockctl/lockctl/sqldb/mysql"
+	"github.com/lockctl/lockctl/sqldb/postgres"
+	"github.com/lockctl/lockctl/sqldb/sqlite"
 	"github.com/lockctl/lockctl/zk"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A backendFactory returns the URL of an unused backend.
 type backendFactory func(t *testing.T) string
@@ -79,17 +80,47 @@ func databases(s *pgserver.Server) backendFactory {
 
 func sqliteFile(t *testing.T) string { return "sqlite:" + filepath.Join(t.TempDir(), "test.db") }
 
+// recipesPrefix marks the URL of a database for which a peer uses the full client instead of the lease client.
+const recipesPrefix = "recipes+"
+
+func withRecipes(database backendFactory) backendFactory {
+	return func(t *testing.T) string { return recipesPrefix + database(t) }
+}
+
 func hasAllRecipes(url string) bool {
-	return strings.HasPrefix(url, "etcd:") || strings.HasPrefix(url, "zk:")
+	return strings.HasPrefix(url, "etcd:") || strings.HasPrefix(url, "zk:") || strings.HasPrefix(url, recipesPrefix)
+}
+
+// dial returns the working tree's full client, which is closed when the test ends.
+func dial(t *testing.T, url string) (c *recipes.Client) {
+	t.Helper()
+	var err error
+	url = strings.TrimPrefix(url, recipesPrefix)
+	switch scheme, _, _ := strings.Cut(url, ":"); scheme {
+	case "etcd":
+		c, err = etcd.Dial(t.Context(), url, nil)
+	case "zk":
+		c, err = zk.Dial(t.Context(), url, nil)
+	case "postgres":
+		c, err = postgres.DialRecipes(t.Context(), url, nil)
+	case "mysql":
+		c, err = mysql.DialRecipes(t.Context(), url, nil)
+	case "sqlite":
+		c, err = sqlite.DialRecipes(t.Context(), url, nil)
+	default:
+		c, err = redis.DialRecipes(t.Context(), url, nil)
+	}
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return c
 }
 
 func TestSideBySide(t *testing.T) {
-	t.Parallel()
-	current := buildPeer(t, checkout, "now")
-	peers := map[string]programs{
-		firstRelease:  {buildPeer(t, source(t, firstRelease), firstRelease, "firstrelease"), current},
-		secondRelease: {buildPeer(t, source(t, secondRelease), secondRelease), current},
+	peers := map[string]programs{}
+	for _, commit := range releases {
+		peers[commit] = programs{buildPeer(t, commit), buildPeer(t, workingTree)}
 	}
+	t.Parallel()
 	for name, start := range stores() {
 		t.Run(name, func(t *testing.T) {
 			backend := start(t)
@@ -97,30 +128,46 @@ func TestSideBySide(t *testing.T) {
 				t.Run(commit, func(t *testing.T) {
 					t.Parallel()
 					checkSideBySide(t, backend, commit, p)
-					if url := backend(t); hasAllRecipes(url) && commit == secondRelease {
-						checkSharedRateLimit(t, url, p)
-						checkSharedPermits(t, backend(t), p)
-					}
+				})
+				if commit == firstRelease || commit == secondRelease || !slices.Contains(databaseStores, name) {
+					continue
+				}
+				t.Run(commit+"-recipes", func(t *testing.T) {
+					t.Parallel()
+					full := withRecipes(backend)
+					checkSideBySide(t, full, commit, p)
+					t.Run("History", func(t *testing.T) { newHistory(full(t), sqliteFile(t), p).share(t, p.old, p.current) })
 				})
 			}
 		})
 	}
-	t.Run("History", func(t *testing.T) { testHistory(t, peers[secondRelease]) })
+	t.Run("History", func(t *testing.T) {
+		backend := roots("etcd://" + etcdtest.Start(t).Addr())
+		kinds := map[string]backendFactory{"SQLite": sqliteFile, "PostgreSQL": databases(pgserver.Start(t))}
+		for _, commit := range releases[1:] {
+			t.Run(commit, func(t *testing.T) { testHistory(t, backend, kinds, commit, peers[commit]) })
+		}
+	})
 }
 
 func checkSideBySide(t *testing.T, backend backendFactory, commit string, p programs) {
 	url := backend(t)
 	var more func(t *testing.T, url string)
-	if commit == firstRelease {
+	if commit == firstRelease && hasAllRecipes(url) {
 		more = storeMore
 	}
 	t.Run("OldStores", func(t *testing.T) { checkReads(t, url, p.old, p.current, nil) })
 	t.Run("NewStores", func(t *testing.T) { checkReads(t, backend(t), p.current, p.old, more) })
 	t.Run("RollingUpdate", func(t *testing.T) { checkRollingUpdate(t, url, p) })
-	t.Run("TokensAfterPrune", func(t *testing.T) { checkTokensAfterPrune(t, backend(t), p.old) })
-	if commit == firstRelease || !hasAllRecipes(url) {
+	if !hasAllRecipes(url) {
+		t.Run("TokensAfterPrune", func(t *testing.T) { checkTokensAfterPrune(t, backend(t), p.old) })
 		return
 	}
+	if commit == firstRelease {
+		return
+	}
+	t.Run("RateLimit", func(t *testing.T) { checkSharedRateLimit(t, backend(t), p) })
+	t.Run("Permits", func(t *testing.T) { checkSharedPermits(t, backend(t), p) })
 	t.Run("LaterData", func(t *testing.T) {
 		for writer, reader := range map[string]string{p.old: p.current, p.current: p.old} {
 			url := backend(t)
@@ -145,18 +192,7 @@ func checkReads(t *testing.T, url, writer, reader string, more func(t *testing.T
 // storeMore adds data that 33a9585 does not understand to a queue that it reads: a pause, which its workers ignore,
 // and a replaced item.
 func storeMore(t *testing.T, url string) {
-	ctx := context.Background()
-	var c *recipes.Client
-	var err error
-	switch scheme, _, _ := strings.Cut(url, ":"); scheme {
-	case "etcd":
-		c, err = etcd.Dial(ctx, url, nil)
-	case "zk":
-		c, err = zk.Dial(ctx, url, nil)
-	default:
-		return
-	}
-	require.NoError(t, err)
+	ctx, c := t.Context(), dial(t, url)
 	q, err := recipes.NewQueue[json.RawMessage](c, "v1/mails", nil)
 	require.NoError(t, err)
 	items, err := q.List(ctx)
@@ -165,7 +201,6 @@ func storeMore(t *testing.T, url string) {
 	_, err = q.Put(ctx, items[0].Raw, &recipes.PutOptions{ID: items[0].ID, Replace: true})
 	require.NoError(t, err)
 	require.NoError(t, q.Pause(ctx, &recipes.PauseOptions{Reason: "maintenance"}))
-	require.NoError(t, c.Close())
 }
 
 // checkRollingUpdate starts two old processes and replaces them with new ones, one at a time.

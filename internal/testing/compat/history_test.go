@@ -7,10 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/recordurl"
-	"github.com/lockctl/lockctl/internal/testing/etcdtest"
-	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -18,21 +15,21 @@ import (
 )
 
 // testHistory checks that both versions can share a history database of each kind, whichever of them created it.
-func testHistory(t *testing.T, p programs) {
-	backend := roots("etcd://" + etcdtest.Start(t).Addr())
-	for name, database := range map[string]backendFactory{"SQLite": sqliteFile, "PostgreSQL": databases(pgserver.Start(t))} {
+func testHistory(t *testing.T, backend backendFactory, kinds map[string]backendFactory, commit string, p programs) {
+	for name, database := range kinds {
 		for order, peers := range map[string][2]string{"OldCreates": {p.old, p.current}, "NewCreates": {p.current, p.old}} {
 			t.Run(name+"/"+order, func(t *testing.T) {
 				t.Parallel()
-				h := &history{backend: backend(t), database: database(t), programs: p, tokens: map[uint64]bool{}}
-				h.share(t, peers[0], peers[1])
+				newHistory(backend(t), database(t), p).share(t, peers[0], peers[1])
 			})
+		}
+		if commit != secondRelease { // later releases maintain the rollups themselves
+			continue
 		}
 		t.Run(name+"/Rollups", func(t *testing.T) {
 			soak.Only(t) // waits for a scheduled pass
 			t.Parallel()
-			h := &history{backend: backend(t), database: database(t), programs: p, tokens: map[uint64]bool{}}
-			h.endRolledUpHold(t)
+			newHistory(backend(t), database(t), p).endRolledUpHold(t)
 		})
 	}
 }
@@ -43,17 +40,24 @@ type history struct {
 	programs          programs
 	client            *recipes.Client
 	reader            *recordurl.Record
-	tokens            map[uint64]bool // whether each hold has ended, by fencing token
+	holds             map[holdKey]bool // whether each hold has ended
 	acts              int
+}
+
+// A holdKey identifies a hold. On databases, different locks can have the same fencing token.
+type holdKey struct {
+	name  string
+	token uint64
+}
+
+func newHistory(backend, database string, p programs) *history {
+	return &history{backend: backend, database: database, programs: p, holds: map[holdKey]bool{}}
 }
 
 // share records with the creator alone, then with both programs, and then with the joiner alone.
 func (h *history) share(t *testing.T, creator, joiner string) {
 	var err error
-	h.client, err = etcd.Dial(t.Context(), h.backend, nil)
-	require.NoError(t, err)
-	defer h.client.Close()
-
+	h.client = dial(t, h.backend)
 	first := h.startRecorder(t, creator, "first")
 	h.reader, err = recordurl.Open(t.Context(), h.database, &recordurl.Options{Options: record.Options{ReadOnly: true}})
 	require.NoError(t, err)
@@ -64,7 +68,10 @@ func (h *history) share(t *testing.T, creator, joiner string) {
 	first.stop(t)
 	h.compareReaders(t)
 
-	second, third := h.startRecorder(t, joiner, "second"), h.startRecorder(t, creator, "third")
+	second := h.startRecorder(t, joiner, "second")
+	h.lock(t, "marker")
+	h.awaitHolds(t) // on SQL databases and Redis, a recorder misses the holds that ended before it started
+	third := h.startRecorder(t, creator, "third")
 	h.traffic(t)
 	third.stop(t)
 
@@ -89,13 +96,13 @@ func (h *history) lock(t *testing.T, name string) *recipes.Hold {
 	require.NoError(t, err)
 	hold, err := m.Lock(t.Context())
 	require.NoError(t, err)
-	h.tokens[hold.Token()] = false
+	h.holds[holdKey{hold.Name(), hold.Token()}] = false
 	return hold
 }
 
 func (h *history) unlock(t *testing.T, hold *recipes.Hold) {
 	require.NoError(t, hold.Unlock(t.Context()))
-	h.tokens[hold.Token()] = true
+	h.holds[holdKey{hold.Name(), hold.Token()}] = true
 }
 
 // traffic adds an audit entry, released holds and an open hold, and waits until they are recorded.
@@ -110,7 +117,7 @@ func (h *history) traffic(t *testing.T) {
 	require.NoError(t, err)
 	hold, err := s.Acquire(t.Context(), 2)
 	require.NoError(t, err)
-	h.tokens[hold.Token()] = false
+	h.holds[holdKey{hold.Name(), hold.Token()}] = false
 	h.awaitHolds(t)
 	testwait.Eventually(t, "the audit entries to be recorded", func() bool {
 		count := 0
@@ -128,11 +135,11 @@ func (h *history) awaitHolds(t *testing.T) {
 		found := 0
 		for hold, err := range h.reader.Holds(t.Context(), record.Query{Backend: "prod"}) {
 			require.NoError(t, err)
-			if ended, ok := h.tokens[hold.Token]; ok && ended == (hold.End == recipes.EndReleased) && ended != hold.Ended.IsZero() {
+			if ended, ok := h.holds[holdKey{hold.Name, hold.Token}]; ok && ended == (hold.End == recipes.EndReleased) && ended != hold.Ended.IsZero() {
 				found++
 			}
 		}
-		return found >= len(h.tokens)
+		return found >= len(h.holds)
 	})
 }
 
@@ -145,6 +152,6 @@ func (h *history) compareReaders(t *testing.T) {
 	}
 	text := read(h.programs.old)
 	require.Equal(t, text, read(h.programs.current))
-	require.Equal(t, len(h.tokens), strings.Count(text, "hold prod "), text)
+	require.Equal(t, len(h.holds), strings.Count(text, "hold prod "), text)
 	require.Equal(t, h.acts, strings.Count(text, "act prod "), text)
 }

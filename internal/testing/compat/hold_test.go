@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -16,14 +15,6 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
-
-// buildCLI compiles the lockctl command in tree.
-func buildCLI(t *testing.T, tree string) string {
-	t.Helper()
-	program := filepath.Join(t.TempDir(), "lockctl")
-	command(t, tree, "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "./cmd/lockctl")
-	return program
-}
 
 // A holder is a way to run a command under a lock. NAME stands for the lock's name.
 type holder struct{ program, args string }
@@ -70,8 +61,8 @@ func requireExcluded(ctx context.Context, t *testing.T, h holder, url, name stri
 // TestReleasedHoldSharesLocksWithRecipes passes a lock back and forth between the released "lockctl hold", which knows
 // only leases, and each kind of holder that needs a database's wait queue.
 func TestReleasedHoldSharesLocksWithRecipes(t *testing.T) {
+	old, current := holder{buildCLI(t, secondRelease), "hold NAME"}, buildCLI(t, workingTree)
 	t.Parallel()
-	old, current := holder{buildCLI(t, source(t, secondRelease)), "hold NAME"}, buildCLI(t, checkout)
 	for _, store := range databaseStores {
 		start, ok := stores()[store]
 		if !ok { // only in soak runs

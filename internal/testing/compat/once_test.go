@@ -8,26 +8,19 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/zk"
 )
 
 // TestOldVersionFindsJournaledResults has 292d0c5 repeat a key just after the current version has recorded it, while the
 // result is only in the journal. Neither version may run an operation that the other has recorded.
 func TestOldVersionFindsJournaledResults(t *testing.T) {
+	old := buildPeer(t, secondRelease)
 	t.Parallel()
-	old := buildPeer(t, source(t, secondRelease), secondRelease)
-	for name, dial := range map[string]func(ctx context.Context, url string) (*recipes.Client, error){
-		"etcd":      func(ctx context.Context, url string) (*recipes.Client, error) { return etcd.Dial(ctx, url, nil) },
-		"ZooKeeper": func(ctx context.Context, url string) (*recipes.Client, error) { return zk.Dial(ctx, url, nil) },
-	} {
+	for _, name := range []string{"etcd", "ZooKeeper"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx, url := t.Context(), stores()[name](t)(t)
-			c, err := dial(ctx, url)
-			require.NoError(t, err)
-			defer func() { require.NoError(t, c.Close()) }()
+			c := dial(t, url)
 			once, err := recipes.NewOnce[string](c, "payments", &recipes.OnceOptions{Keep: 1000})
 			require.NoError(t, err)
 			announced, err := recipes.NewRegister[int](c, "announced")

@@ -18,40 +18,25 @@ import (
 // The released commits, as listed in docs/reference/compatibility.md.
 const (
 	firstRelease  = "33a9585"
-	secondRelease = "292d0c5" // the first with a history database
+	secondRelease = "292d0c5"  // the first with a history database
+	thirdRelease  = "1f72a4b6" // the first with recipes on SQL databases and Redis
 )
+
+var releases = []string{firstRelease, secondRelease, thirdRelease}
+
+// peerTags has the build tags that exclude the parts of the peer for which a release has no API.
+var peerTags = map[string]string{firstRelease: "firstrelease", secondRelease: "secondrelease"}
+
+// workingTree stands for the code in checkout, in place of a released commit.
+const workingTree = "now"
 
 const checkout = "../../.."
 
-// source returns the directory with the source of a commit. The API gate shares it, so tests must not write to it.
-func source(t *testing.T, commit string) string {
-	t.Helper()
-	return strings.TrimSpace(command(t, checkout, "sh", "tools/checkout.sh", commit))
-}
-
-// programs holds the paths of two peer binaries, built from a released commit and from the working tree.
-type programs struct{ old, current string }
-
-// buildPeer compiles the current peer source against the packages in tree.
-func buildPeer(t *testing.T, tree, name string, tags ...string) string {
-	t.Helper()
-	files, err := filepath.Glob("peer/*.go")
-	require.NoError(t, err)
-	replace := map[string]string{}
-	for _, file := range files {
-		replace[filepath.Join(tree, "internal/testing/compat", file)] = file
-	}
-	program := filepath.Join(t.TempDir(), name)
-	command(t, tree, "go", "build", "-overlay", overlay(t, replace), "-tags", strings.Join(tags, ","), "-buildvcs=false", "-ldflags=-s -w",
-		"-o", program, "./internal/testing/compat/peer")
-	return program
-}
-
 // TestReleasedExamplesStillPass runs the examples of the released commits, which users may have copied, against the
-// current packages. It skips packages whose examples are unchanged, because their own tests run them.
+// current packages. It skips packages whose examples are unchanged, because their own tests run them. It is not
+// parallel, so that it compiles before other tests start their servers.
 func TestReleasedExamplesStillPass(t *testing.T) {
-	t.Parallel()
-	for _, commit := range []string{firstRelease, secondRelease} {
+	for _, commit := range releases {
 		t.Run(commit, func(t *testing.T) {
 			tree := source(t, commit)
 			replace, changed := map[string]string{}, map[string]bool{}
@@ -68,7 +53,7 @@ func TestReleasedExamplesStillPass(t *testing.T) {
 			}))
 			require.GreaterOrEqual(t, len(replace), 6)
 			if len(changed) > 0 {
-				args := []string{"test", "-overlay", overlay(t, replace), "-run", "^Example"}
+				args := []string{"test", "-vet=off", "-overlay", overlay(t, replace), "-run", "^Example"}
 				command(t, checkout, "go", slices.AppendSeq(args, maps.Keys(changed))...)
 			}
 		})

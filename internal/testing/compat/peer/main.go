@@ -1,5 +1,6 @@
 // Command peer uses the packages as a user's program would. It is compiled against each released commit and against
-// the working tree, so it may use only the API of 33a9585, and in later.go that of 292d0c5.
+// the working tree, so it may use only the API of 33a9585, in later.go that of 292d0c5, and in recipes.go that of
+// 1f72a4b6. The prefix "recipes+" in a database's URL selects the full client instead of the lease client.
 //
 //	peer store URL                  stores one object of each kind, and holds it until stdin is closed
 //	peer check URL                  verifies what store has stored
@@ -77,6 +78,9 @@ type backend struct {
 }
 
 func open(ctx context.Context, url string) (*backend, error) {
+	if database, ok := strings.CutPrefix(url, "recipes+"); ok {
+		return fromClient(dialRecipes(ctx, database))
+	}
 	scheme, _, _ := strings.Cut(url, ":")
 	switch scheme {
 	case "etcd":
