@@ -19,6 +19,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // TestRelease builds a release of the working tree for this platform, and installs and runs its artifacts.
 func TestRelease(t *testing.T) {
+	trackWorkingTree(t)
 	t.Chdir("../..")
 	r, err := loadRelease("v1.2.3")
 	require.NoError(t, err)
