@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,13 +18,11 @@ func TestNeverShortens(t *testing.T) {
 }
 
 func TestDelivery(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for leases to expire")
-	}
 	soak.Heavy(t)
-	var server LeaseServer
-	delivery.RunLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {
-		var store driver.Leaser = &leaser{&server, &Link{}}
+	var servers sync.Map // by namespace
+	delivery.SimulateLeases(t, func(t testing.TB, o delivery.Options) leasetest.Client {
+		server, _ := servers.LoadOrStore(o.Namespace, &LeaseServer{})
+		var store driver.Leaser = &leaser{server.(*LeaseServer), &Link{}}
 		if o.Gate != nil {
 			store = delivery.Leaser(o.Gate, store)
 		}

@@ -22,7 +22,11 @@
 // Where the TTL can change with each renewal, two scenarios apply the faults to a renewal that shrinks it. They then
 // disconnect the holder, to check that its deadline still precedes the store's expiry.
 //
+// Renewals and polls depend on timing, so a run may not repeat the request that its fault is meant for. Such a run is
+// reported as inconclusive. The test fails if a scenario never gets one of its faults, or if over a fifth of the runs
+// are inconclusive.
+//
 // A driver provides a protocol adapter that presents each request to the gate, and calls [Run], or
-// [RunLeases] for a lease store. "make test" tries every write with every fault, at the steps most
+// [RunLeases] for a lease store. By default, the test tries every write with every fault, at the steps most
 // likely to matter. "make soak" tries every step.
 package delivery

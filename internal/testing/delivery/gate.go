@@ -60,7 +60,6 @@ type Gate struct {
 	target   requestID
 	step     int
 	log      []seenRequest
-	counts   map[bool]int // by Request.Write
 	hit      *seenRequest
 	replay   func()
 	stalled  bool
@@ -71,22 +70,22 @@ type Gate struct {
 	active   time.Time
 }
 
-// A requestID identifies the nth read or the nth write of a scenario.
+// A requestID identifies a request across the runs of a scenario, in which renewals and polls occur at different times.
 type requestID struct {
+	name  string
 	write bool
-	n     int
+	step  int // the scenario step during which it was sent
+	n     int // the number of earlier requests of its kind since that step started
 }
 
 type seenRequest struct {
 	requestID
-	name       string
-	step       int // the scenario step during which it was sent
 	atMostOnce bool
 	routine    bool
 }
 
 func newGate(fault Fault, target requestID) *Gate {
-	return &Gate{fault: fault, target: target, counts: map[bool]int{}, finished: make(chan struct{})}
+	return &Gate{fault: fault, target: target, finished: make(chan struct{})}
 }
 
 // Pass delivers a request, with the fault if it is the chosen one. It returns nil if the client
@@ -126,14 +125,25 @@ func (g *Gate) admit(r Request) Fault {
 	if !g.armed {
 		return None
 	}
-	seen := seenRequest{requestID{r.Write, g.counts[r.Write]}, r.Name, g.step, r.AtMostOnce, r.Routine}
-	g.counts[r.Write]++
+	seen := seenRequest{g.identify(r, g.step), r.AtMostOnce, r.Routine}
+	chosen := g.step >= g.target.step && g.identify(r, g.target.step) == g.target // a background request can slip into a later step
 	g.log = append(g.log, seen)
-	if g.fault == None || seen.requestID != g.target || g.fault == Twice && r.AtMostOnce {
+	if g.fault == None || !chosen || g.fault == Twice && r.AtMostOnce {
 		return None
 	}
 	g.hit = &seen
 	return g.fault
+}
+
+// identify returns the ID of a new request, counting from the start of step. The caller holds g.mu.
+func (g *Gate) identify(r Request, step int) requestID {
+	id := requestID{name: r.Name, write: r.Write, step: step}
+	for _, seen := range g.log {
+		if seen.name == r.Name && seen.write == r.Write && seen.step >= step {
+			id.n++
+		}
+	}
+	return id
 }
 
 // stall blocks the request until the fault's second half.

@@ -88,13 +88,23 @@ func (o Options) Lease() recipes.LeaseOptions {
 
 // RunLeases tests a lease store. open creates a client, which the suite closes.
 func RunLeases(t *testing.T, open func(t testing.TB, o Options) leasetest.Client) {
+	runLeases(t, false, open)
+}
+
+// SimulateLeases is like RunLeases, but runs in simulated time. Each Options.Namespace needs an in-process store of its own.
+func SimulateLeases(t *testing.T, open func(t testing.TB, o Options) leasetest.Client) {
+	runLeases(t, true, open)
+}
+
+func runLeases(t *testing.T, simulated bool, open func(t testing.TB, o Options) leasetest.Client) {
 	all := slices.Concat(leaseScenarios, adaptiveScenarios)
 	for i := range all {
 		all[i].writesPerStep = soak.Or(2, 6)
 	}
 	runAll(t, all, target{
-		ttl:  testwait.Timeout,
-		runs: leaseRuns,
+		ttl:       testwait.Timeout,
+		runs:      leaseRuns,
+		simulated: simulated,
 		open: func(t testing.TB, name string, o Options) client {
 			c := open(t, o)
 			mutex, err := c.Mutex(name, nil)

@@ -142,6 +142,15 @@ var scenarios = []scenario{
 	},
 }
 
+// forRecording returns the scenario for the run without a fault. Its grants must match the script, so its TTL lets a busy
+// machine delay a renewal. An adaptive subject loses its lock in any case.
+func (sc scenario) forRecording() scenario {
+	if sc.ttl != 0 && !sc.adaptive {
+		sc.ttl = max(sc.ttl, 5*time.Second)
+	}
+	return sc
+}
+
 // A step is one line of a script.
 type step struct{ actor, verb, arg string }
 

@@ -12,8 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/soak"
-	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -64,6 +65,7 @@ func runStore(t *testing.T, store Store, scenarios []scenario) {
 type target struct {
 	ttl       time.Duration // the default, which a scenario can override
 	runs      int           // overrides concurrentRuns
+	simulated bool          // each run has a synctest bubble
 	open      func(t testing.TB, name string, o Options) client
 	leftovers func(t testing.TB, namespace string) []string // nil if the store has no sessions
 }
@@ -93,57 +95,68 @@ func (p plan) String() string {
 	if p.request.write {
 		kind = "write"
 	}
-	return fmt.Sprintf("%s %d %s,%s until step %d", kind, p.request.n+1, p.request.name, p.fault, p.finish+1)
+	return fmt.Sprintf("step %d %s %s %d,%s until step %d", p.request.step+1, kind, p.request.name, p.request.n+1, p.fault, p.finish+1)
 }
 
 func runAll(t *testing.T, scenarios []scenario, target target) {
-	slots := make(chan struct{}, cmp.Or(target.runs, concurrentRuns))
+	if !target.simulated {
+		tier.Long(t)
+	}
+	s := &suite{target: target, slots: make(chan struct{}, cmp.Or(target.runs, concurrentRuns))}
 	var all sync.WaitGroup
 	for _, sc := range scenarios {
-		all.Go(func() { t.Run(sc.name, func(t *testing.T) { runScenario(t, sc, target, slots) }) })
+		all.Go(func() { t.Run(sc.name, func(t *testing.T) { s.runScenario(t, sc) }) })
 	}
 	all.Wait()
+	require.NoError(t, s.injections.check())
+}
+
+// A suite runs scenarios on one target.
+type suite struct {
+	target     target
+	slots      chan struct{} // limits the concurrent runs
+	injections injections
 }
 
 // runScenario records the subject's requests in a run without a fault, and then tries each plan.
-func runScenario(t *testing.T, sc scenario, target target, slots chan struct{}) {
-	try := func(name string, p plan, check func(*testing.T, *run)) bool {
-		slots <- struct{}{}
-		defer func() { <-slots }()
-		return t.Run(name, func(t *testing.T) {
-			r := newRun(t, sc, target, p)
-			r.play()
-			check(t, r)
-		})
-	}
+func (s *suite) runScenario(t *testing.T, sc scenario) {
 	var requests []seenRequest
-	for again := true; again; {
-		again = false
-		passed := try("no fault", plan{}, func(t *testing.T, r *run) {
-			grants := strings.Join(r.oracle.grants(), " ")
-			if grants != sc.grants && sc.ttl != 0 && 4*sc.ttl < testwait.Timeout {
-				sc.ttl, again = 2*sc.ttl, true
-				t.Skipf("grants were %q; repeating with a TTL of %v, in case the machine is busy", grants, sc.ttl)
-			}
-			require.Equal(t, sc.grants, grants, "the order of grants")
-			requests, _ = r.gate.requests()
-			require.True(t, slices.ContainsFunc(requests, func(r seenRequest) bool { return r.write }), "the adapter reports no writes")
-		})
-		if !passed {
-			return
-		}
+	passed := s.try(t, "no fault", sc.forRecording(), plan{}, func(t *testing.T, r *run) {
+		require.Equal(t, sc.grants, strings.Join(r.oracle.grants(), " "), "the order of grants")
+		requests, _ = r.gate.requests()
+		require.True(t, slices.ContainsFunc(requests, func(r seenRequest) bool { return r.write }), "the adapter reports no writes")
+	})
+	if !passed {
+		return
 	}
 	var all sync.WaitGroup
 	for _, p := range plans(sc, requests) {
 		all.Go(func() {
-			try(p.String(), p, func(t *testing.T, r *run) {
-				if _, hit := r.gate.requests(); hit == nil { // background requests vary between runs
-					t.Skip("the client did not send that request this time")
+			s.try(t, p.String(), sc, p, func(t *testing.T, r *run) {
+				_, hit := r.gate.requests()
+				s.injections.record(sc.name, p.fault, hit != nil)
+				if hit == nil {
+					tier.NotInjected(t, "a recorded request, such as a renewal or a poll, was not sent again")
 				}
 			})
 		})
 	}
 	all.Wait()
+}
+
+// try plays a scenario in a subtest, calls check, and reports whether the subtest succeeded.
+func (s *suite) try(t *testing.T, name string, sc scenario, p plan, check func(*testing.T, *run)) bool {
+	s.slots <- struct{}{}
+	defer func() { <-s.slots }()
+	play := func(t *testing.T) {
+		r := newRun(t, sc, s.target, p)
+		r.play()
+		check(t, r)
+	}
+	if s.target.simulated {
+		return t.Run(name, func(t *testing.T) { simtime.Test(t, play) })
+	}
+	return t.Run(name, play)
 }
 
 // plans lists the runs for a scenario in which the subject sends these requests.

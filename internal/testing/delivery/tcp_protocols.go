@@ -40,7 +40,7 @@ func Redis(client *bufio.Reader) func() (Frame, error) {
 			}
 		}
 		if command == "EVAL" || command == "EVALSHA" {
-			f.name, f.write = command, true
+			f.name, f.write = "EVAL", true // the choice depends on the server's script cache
 		}
 		f.setup = command == "HELLO" || command == "AUTH" || command == "SELECT"
 		return f, nil

@@ -19,14 +19,14 @@ import (
 
 // testProxy checks how often each fault applies an increment. A proxy that failed to deliver its
 // copies would let every scenario pass.
-func testProxy(t *testing.T, increment func(ctx context.Context, gate *Gate) error, count func() int) {
+func testProxy(t *testing.T, request string, increment func(ctx context.Context, gate *Gate) error, count func() int) {
 	for fault, want := range map[Fault]struct {
 		before, after int // increments before and after the fault's second half
 		fails         bool
 	}{
 		Delayed: {0, 1, false}, ReplyLost: {1, 1, true}, Late: {0, 1, true}, Twice: {1, 2, false},
 	} {
-		start, gate := count(), newGate(fault, requestID{write: true})
+		start, gate := count(), newGate(fault, requestID{name: request, write: true})
 		gate.startStep(0)
 		ctx, done := testwait.Context(t), make(chan error, 1)
 		go func() { done <- increment(ctx, gate) }()
@@ -41,7 +41,7 @@ func testProxy(t *testing.T, increment func(ctx context.Context, gate *Gate) err
 func TestRedisProxyAppliesFaults(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
-	testProxy(t, func(ctx context.Context, gate *Gate) error {
+	testProxy(t, "EVAL", func(ctx context.Context, gate *Gate) error {
 		client := redis.NewClient(&redis.Options{Addr: TCPProxy(t, gate, Redis, server.Addr()), MaxRetries: -1, ReadTimeout: -1})
 		defer func() { _ = client.Close() }() // its connection may be cut
 		return client.Eval(ctx, "return redis.call('INCR', 'n')", nil).Err()
@@ -70,7 +70,7 @@ func testProxySQL(t *testing.T, protocol Protocol, driver, dsn, addr, parameter 
 	defer direct.Close()
 	_, err = direct.Exec("CREATE TABLE counted (n INT)")
 	require.NoError(t, err)
-	testProxy(t, func(ctx context.Context, gate *Gate) error {
+	testProxy(t, "INSERT", func(ctx context.Context, gate *Gate) error {
 		db, err := sql.Open(driver, strings.Replace(dsn, addr, TCPProxy(t, gate, protocol, addr), 1))
 		if err != nil {
 			return err

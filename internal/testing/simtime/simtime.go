@@ -20,7 +20,20 @@ func Run[S any](t *testing.T, server S, start func(testing.TB) S, test func(*tes
 		test(t, server)
 		return
 	}
-	synctest.Test(t, func(t *testing.T) { test(t, start(t)) })
+	Test(t, func(t *testing.T) { test(t, start(t)) })
+}
+
+// Test is like [synctest.Test], which however reports a skipped test as passed.
+func Test(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	var inner *testing.T
+	synctest.Test(t, func(t *testing.T) {
+		inner = t
+		test(t)
+	})
+	if inner.Skipped() {
+		t.SkipNow()
+	}
 }
 
 // Active reports whether the caller runs in a synctest bubble, whose clock starts in the year 2000.

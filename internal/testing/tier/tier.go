@@ -36,5 +36,15 @@ func Unavailable(t testing.TB, reason string) {
 	t.Skipf("%s%s", unavailable, reason)
 }
 
-// unavailable marks the skips that tools/testreport lists.
-const unavailable = "cannot run here: "
+// NotInjected ends a test whose fault never fired. The make targets list it as inconclusive. The caller must fail unless
+// another test has injected an equivalent fault.
+func NotInjected(t testing.TB, reason string) {
+	t.Helper()
+	t.Skipf("%s%s", notInjected, reason)
+}
+
+// The markers by which tools/stages recognizes these skips.
+const (
+	unavailable = "cannot run here: "
+	notInjected = "fault not injected: "
+)
