@@ -228,6 +228,7 @@ func testPruneKeys(t *testing.T, env *suite.Env) {
 
 	removed, stay := 0, []string{name, name + "/explicit", name + "/unused", name + "2/x"}
 	testwait.Eventually(t, "all keys to be removed", func() bool {
+		time.Sleep(200 * time.Millisecond) // each attempt reads every key
 		removed += prune(0)
 		return slices.Equal(stay, stored())
 	})
@@ -250,7 +251,7 @@ func testKeysInUseStay(t *testing.T, env *suite.Env) {
 		select {
 		case <-r.Ready():
 			waiting = false
-		default:
+		case <-time.After(time.Millisecond):
 		}
 	}
 	allow(t, l, "bob")

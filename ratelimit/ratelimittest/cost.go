@@ -27,8 +27,8 @@ func testCostLeased(t *testing.T, env *suite.Env) {
 	until := start.Add(3 * time.Second)
 	concurrently(limiters, func(_ int, l *ratelimit.Limiter) {
 		for time.Now().Before(until) {
-			f.spend(l, 5_000)
-			time.Sleep(time.Millisecond) // simulate work
+			f.spend(l, 1_000)
+			time.Sleep(10 * time.Millisecond) // the demand must not depend on the machine's speed
 		}
 	})
 	cost := env.Server.Cost(t).Sub(before)

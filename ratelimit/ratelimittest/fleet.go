@@ -80,8 +80,9 @@ func (f *fleet) joinWithLink(o *ratelimit.Options) (*ratelimit.Limiter, recipete
 func (f *fleet) spend(l *ratelimit.Limiter, limit int64) (n int64) {
 	f.t.Helper()
 	from := time.Since(f.start)
+	ctx := testwait.Context(f.t)
 	for n < limit {
-		d, err := l.Allow(testwait.Context(f.t), "")
+		d, err := l.Allow(ctx, "")
 		if !assert.NoError(f.t, err) || !d.OK {
 			break
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/ratetrace"
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
@@ -80,7 +81,7 @@ func testGeneratedTraces(t *testing.T, env *suite.Env) {
 		{Rate: ratelimit.Rate{Tokens: 60, Per: 2 * time.Second}, Policy: ratelimit.Window},
 	}
 	for seed := range uint64(soak.Or(1, 24)) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+		simtime.Subtest(t, fmt.Sprint(seed), func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, 1))
 			config := configs[seed%uint64(len(configs))]
 			limit := ratetrace.Limit{Tokens: float64(config.Rate.Tokens), Per: config.Rate.Per, Burst: float64(config.Burst)}

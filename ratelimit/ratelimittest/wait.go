@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/ratelimit"
@@ -123,7 +124,7 @@ func testExactWithWaiters(t *testing.T, env *suite.Env) {
 // testReserveAndCancel checks that canceled reservations return all of their tokens.
 func testReserveAndCancel(t *testing.T, env *suite.Env) {
 	for _, mode := range modes {
-		t.Run(string(mode), func(t *testing.T) {
+		simtime.Subtest(t, string(mode), func(t *testing.T) {
 			const burst = 30
 			env := *env
 			env.Root += string(mode)

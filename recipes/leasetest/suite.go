@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -84,8 +85,11 @@ func Run(t *testing.T, start func(t testing.TB) Server) {
 func RunOnly(t *testing.T, start func(t testing.TB) Server, names ...string) {
 	exclusive, shared := selectTests(t, names)
 	server := start(t)
+	run := func(t *testing.T, tc testCase) {
+		simtime.Run(t, server, start, func(t *testing.T, server Server) { tc.run(t, newTestEnv(server, tc.name)) })
+	}
 	for _, tc := range exclusive {
-		t.Run(tc.name, func(t *testing.T) { tc.run(t, newTestEnv(server, tc.name)) })
+		t.Run(tc.name, func(t *testing.T) { run(t, tc) })
 	}
 	if len(shared) == 0 {
 		return
@@ -94,7 +98,7 @@ func RunOnly(t *testing.T, start func(t testing.TB) Server, names ...string) {
 		for _, tc := range shared {
 			t.Run(tc.name, func(t *testing.T) {
 				t.Parallel()
-				tc.run(t, newTestEnv(server, tc.name))
+				run(t, tc)
 			})
 		}
 	})

@@ -20,7 +20,7 @@ func TestQueueWithoutClaimer(t *testing.T) {
 	names := slices.DeleteFunc(recipetest.Names(), func(name string) bool {
 		return !strings.HasPrefix(name, "Queue") && name != "CostOfItem"
 	})
-	recipetest.RunSome(t, recipetest.Limits{}, func(testing.TB) recipetest.Server { return claimlessHarness{harness{memory.NewServer()}} }, names...)
+	recipetest.RunSome(t, recipetest.Limits{}, func(testing.TB) recipetest.Server { return claimlessHarness{harness{server: memory.NewServer()}} }, names...)
 }
 
 type claimlessHarness struct{ harness }

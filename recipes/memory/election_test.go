@@ -10,5 +10,5 @@ import (
 
 func TestElection(t *testing.T) {
 	t.Parallel()
-	electiontest.Run(t, func(testing.TB) recipetest.Server { return harness{memory.NewServer()} })
+	electiontest.Run(t, func(testing.TB) recipetest.Server { return harness{server: memory.NewServer()} })
 }

@@ -10,5 +10,5 @@ import (
 
 func TestJob(t *testing.T) {
 	t.Parallel()
-	jobtest.Run(t, jobtest.Limits{TickReads: 2}, func(testing.TB) recipetest.Server { return harness{memory.NewServer()} })
+	jobtest.Run(t, jobtest.Limits{TickReads: 2}, func(testing.TB) recipetest.Server { return harness{server: memory.NewServer()} })
 }

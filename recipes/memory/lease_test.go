@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -16,7 +17,10 @@ func TestLeases(t *testing.T) {
 }
 
 // leaseHarness implements leasetest.Server.
-type leaseHarness struct{ server memory.LeaseServer }
+type leaseHarness struct {
+	simtime.InProcess
+	server memory.LeaseServer
+}
 
 func (h *leaseHarness) Open(t testing.TB, o leasetest.Options) leasetest.Client {
 	t.Helper()

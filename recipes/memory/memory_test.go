@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -17,7 +18,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	limits := recipetest.Limits{CycleCommits: 2, CycleReads: 0, WakeReads: 1, TurnReads: 1, ViewWatches: 1, ItemCommits: 2}
-	recipetest.Run(t, limits, func(testing.TB) recipetest.Server { return harness{memory.NewServer()} })
+	recipetest.Run(t, limits, func(testing.TB) recipetest.Server { return harness{server: memory.NewServer()} })
 }
 
 func TestWritesAfterExpiryReportTheSessionEnd(t *testing.T) {
@@ -50,7 +51,10 @@ func TestInvalidOptions(t *testing.T) {
 }
 
 // harness implements recipetest.Server.
-type harness struct{ server *memory.Server }
+type harness struct {
+	simtime.InProcess
+	server *memory.Server
+}
 
 func (h harness) Open(t testing.TB, o recipetest.Options) *recipes.Client {
 	t.Helper()

@@ -10,5 +10,5 @@ import (
 
 func TestRateLimit(t *testing.T) {
 	t.Parallel()
-	ratelimittest.Run(t, func(testing.TB) recipetest.Server { return harness{memory.NewServer()} })
+	ratelimittest.Run(t, func(testing.TB) recipetest.Server { return harness{server: memory.NewServer()} })
 }

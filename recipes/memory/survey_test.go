@@ -16,7 +16,7 @@ import (
 
 func TestSurveyor(t *testing.T) {
 	t.Parallel()
-	recipetest.RunSurveyor(t, harness{memory.NewServer()})
+	recipetest.RunSurveyor(t, harness{server: memory.NewServer()})
 }
 
 // TestConformanceWithoutSurveyor runs the recipes that use driver.Surveyor on a driver that lacks it.
@@ -26,7 +26,7 @@ func TestConformanceWithoutSurveyor(t *testing.T) {
 		return !strings.Contains(name, "Semaphore") && !strings.HasPrefix(name, "RW") && !strings.HasPrefix(name, "DoubleBarrier")
 	})
 	recipetest.RunSome(t, recipetest.Limits{}, func(testing.TB) recipetest.Server {
-		return harnessWithoutSurveyor{harness{memory.NewServer()}}
+		return harnessWithoutSurveyor{harness{server: memory.NewServer()}}
 	}, names...)
 }
 

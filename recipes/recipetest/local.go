@@ -201,6 +201,7 @@ func testLocalOutsider(t *testing.T, env *testEnv) {
 					return
 				}
 				grants.Add(1)
+				time.Sleep(10 * time.Microsecond) // lets simulated time advance
 				assert.NoError(t, h.Unlock(testContext(t)))
 			}
 		})

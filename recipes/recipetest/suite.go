@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -48,31 +49,26 @@ func RunSome(t *testing.T, limits Limits, start func(t testing.TB) Server, names
 		}
 	}
 	chosen := func(tc testCase) bool { return len(names) == 0 || slices.Contains(names, tc.name) }
-	t.Run("shared", func(t *testing.T) {
-		server := start(t)
-		for _, tc := range sharedTests {
-			if chosen(tc) {
-				t.Run(tc.name, func(t *testing.T) {
-					t.Parallel()
+	run := func(t *testing.T, tests []testCase, server func(testing.TB) Server) {
+		for _, tc := range tests {
+			if !chosen(tc) {
+				continue
+			}
+			t.Run(tc.name, func(t *testing.T) {
+				t.Parallel()
+				simtime.Run(t, server(t), start, func(t *testing.T, server Server) {
 					env := newTestEnv(t, server)
 					env.limits = limits
 					tc.run(t, env)
 				})
-			}
+			})
 		}
+	}
+	t.Run("shared", func(t *testing.T) {
+		server := start(t)
+		run(t, sharedTests, func(testing.TB) Server { return server })
 	})
-	t.Run("own", func(t *testing.T) {
-		for _, tc := range dedicatedTests {
-			if chosen(tc) {
-				t.Run(tc.name, func(t *testing.T) {
-					t.Parallel()
-					env := newTestEnv(t, start(t))
-					env.limits = limits
-					tc.run(t, env)
-				})
-			}
-		}
-	})
+	t.Run("own", func(t *testing.T) { run(t, dedicatedTests, start) })
 }
 
 // sharedTests run in parallel on one server.

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -32,10 +33,14 @@ type Outage struct{ Begin, End func() }
 
 // EachKind runs a parallel subtest for each kind of outage, with a new link. It skips the kinds that the link lacks.
 func EachKind[L Link](t *testing.T, newLink func(testing.TB) L, run func(t *testing.T, kind string, link L, o Outage)) {
-	soak.Only(t)
-	for _, kind := range []string{"stalled", "refused", "abandoned"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
+	kinds := []string{"stalled"}
+	if !simtime.Active() {
+		soak.Only(t)
+		kinds = append(kinds, "refused", "abandoned")
+	}
+	for _, kind := range kinds {
+		simtime.Subtest(t, kind, func(t *testing.T) {
+			simtime.Parallel(t)
 			link := newLink(t)
 			begin := link.StallBoth
 			if kind != "stalled" {

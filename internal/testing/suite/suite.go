@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
@@ -40,20 +41,23 @@ func Names(tests ...[]Test) []string {
 // parallel.
 func Run(t *testing.T, start func(t testing.TB) recipetest.Server, exclusive, shared []Test) {
 	server := start(t)
+	run := func(t *testing.T, tc Test) {
+		simtime.Run(t, server, start, func(t *testing.T, server recipetest.Server) { tc.Run(t, newEnv(server, tc.Name)) })
+	}
 	for _, tc := range exclusive {
-		t.Run(tc.Name, func(t *testing.T) { tc.Run(t, newEnv(server, tc.Name)) })
+		t.Run(tc.Name, func(t *testing.T) { run(t, tc) })
 	}
 	t.Run("shared", func(t *testing.T) {
 		for _, tc := range shared {
 			t.Run(tc.Name, func(t *testing.T) {
 				t.Parallel()
-				tc.Run(t, newEnv(server, tc.Name))
+				run(t, tc)
 			})
 		}
 	})
 }
 
-// A Env is the environment of one test: a server and a root that no other test uses.
+// An Env is the environment of one test: a server and a root that no other test uses.
 type Env struct {
 	Server recipetest.Server
 	Root   string
