@@ -49,7 +49,7 @@ func put(t *testing.T, ops txstore.Ops, name string) {
 
 func testTablesStaySmall(t *testing.T, d testDB) {
 	c, ops := dialRecipes(t, d.url("root"), nil), d.ops(t, "root")
-	empty, start := cursorOf(t, ops), time.Now()
+	empty := cursorOf(t, ops)
 	useRecipes(t, c, c)
 	early := cursorOf(t, ops)
 	for range 5 {
@@ -57,10 +57,9 @@ func testTablesStaySmall(t *testing.T, d testDB) {
 	}
 	require.NoError(t, c.Close())
 	latest, logged := cursorOf(t, ops), d.count(t, "distributed_locks_changes")
+	exec(t, d.admin, "UPDATE distributed_locks_changes, (SELECT MAX(logged) AS newest FROM distributed_locks_changes) m SET logged = newest")
 	require.NoError(t, ops.Prune(t.Context()))
-	if left := d.count(t, "distributed_locks_changes"); time.Since(start) < 30*time.Second {
-		require.Equal(t, logged, left, "recent changes are kept")
-	}
+	require.Equal(t, logged, d.count(t, "distributed_locks_changes"), "recent changes are kept")
 
 	exec(t, d.admin, "UPDATE distributed_locks_changes SET logged = logged - 31000000")
 	put(t, ops, "recent")

@@ -37,16 +37,9 @@ func mutex(t *testing.T, c *recipes.LeaseClient, name string) *recipes.LeaseMute
 }
 
 // testSmallPool checks that one connection can serve many holders, many waiters and the application's own queries for
-// longer than the TTL. If the machine is too busy for that many renewals, it retries with a longer TTL.
+// longer than the TTL.
 func testSmallPool(t *testing.T, d Database) {
-	for ttl := 4 * suite.ShortTTL; !smallPoolKeepsLocks(t, d, ttl); ttl *= 2 {
-		require.Less(t, ttl, testwait.Timeout, "locks were lost at every TTL")
-	}
-}
-
-// smallPoolKeepsLocks runs one round of testSmallPool and reports whether no lock was lost.
-func smallPoolKeepsLocks(t *testing.T, d Database, ttl time.Duration) bool {
-	t.Helper()
+	const ttl = 6 * suite.ShortTTL // leaves a busy machine time for that many renewals
 	holders, waiters := soak.Or(20, 50), soak.Or(10, 20)
 	db, c := openSingleConn(t, d, ttl)
 	var holds []*recipes.Hold
@@ -67,23 +60,14 @@ func smallPoolKeepsLocks(t *testing.T, d Database, ttl time.Duration) bool {
 		require.NoError(t, db.QueryRowContext(testwait.Context(t), "SELECT 1").Scan(&one))
 		time.Sleep(10 * time.Millisecond) // between queries
 	}
-	early, kept := len(done), true
-	checkKept := func(err error) {
-		if err != nil {
-			require.ErrorIs(t, err, recipes.ErrLost)
-			kept = false
-		}
-	}
+	early := len(done)
 	for _, h := range holds {
-		checkKept(h.Unlock(testwait.Context(t)))
+		require.NoError(t, h.Unlock(testwait.Context(t)))
 	}
-	if kept {
-		require.Zero(t, early, "two holders")
-	}
+	require.Zero(t, early, "two holders")
 	for range waiters {
-		checkKept(<-done)
+		require.NoError(t, <-done)
 	}
-	return kept
 }
 
 // testPoolExhausted occupies the pool's only connection. Holds must end at their deadline, and calls must honor their

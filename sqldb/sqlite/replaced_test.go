@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/sqlite"
@@ -108,11 +109,7 @@ func guard(t *testing.T, db *sql.DB, hold *recipes.Hold) error {
 // requireLost requires that a renewal ends the hold with an error that explains the loss.
 func requireLost(t *testing.T, hold *recipes.Hold) {
 	t.Helper()
-	select {
-	case <-hold.Context().Done():
-	case <-time.After(2 * time.Until(hold.Deadline())):
-		t.Fatal("the hold is still being renewed")
-	}
+	testwait.Await(t, hold.Context().Done(), "a renewal to detect the loss")
 	var lost *recipes.LostError
 	require.ErrorAs(t, context.Cause(hold.Context()), &lost)
 	require.Equal(t, recipes.LostSession, lost.Reason)
@@ -168,7 +165,7 @@ func TestDialRecovers(t *testing.T) {
 func TestIdleClientClosesDeletedFile(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat("/proc/self/fd"); err != nil {
-		t.Skip("open files cannot be listed")
+		tier.Unavailable(t, "open files cannot be listed")
 	}
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	require.NoError(t, err)
