@@ -2,17 +2,19 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"io"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 func TestGrowthReportsEveryWorkload(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	for _, w := range workloads() {
 		for _, s := range w.stores {
@@ -24,8 +26,8 @@ func TestGrowthReportsEveryWorkload(t *testing.T) {
 				var out bytes.Buffer
 				args := []string{"-quick", "-dir", t.TempDir(), "-run", "^" + w.name + "/" + s.name + "/"}
 				require.NoError(t, runGrowth(t.Context(), args, &out, io.Discard))
-				if os.Getenv("CI") == "" && strings.Contains(out.String(), "was not measured") {
-					t.Skip("the server is not installed")
+				if strings.Contains(out.String(), "was not measured") {
+					tier.Missing(t, errors.New("a server for the benchmarks is not installed"))
 				}
 				require.Regexp(t, `## `+w.title+`\n\n\| Store, `+w.unit+` \| `+s.title+`, \d+ \|\n.*\n(\| .+ \| -?[0-9.]+ \|\n)+$`, out.String())
 			})

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -15,6 +16,8 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
+	"github.com/lockctl/lockctl/internal/testing/worktree"
 )
 
 // TestMain lets the test binary act as an etcd member, as a rate worker, or as lockctl if it is run under that name.
@@ -74,6 +77,8 @@ func TestParseFlagsRejectsBadInput(t *testing.T) {
 // runBench runs the benchmark and returns its output.
 func runBench(t *testing.T, args ...string) string {
 	t.Helper()
+	tier.Long(t)
+	worktree.Track(t)
 	s, err := parseFlags(append([]string{"-dir", t.TempDir()}, args...), io.Discard)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
@@ -117,8 +122,8 @@ func TestEtcdClusterCountsEachCommitOnce(t *testing.T) {
 func TestZooKeeperCycleRunsAllContenders(t *testing.T) {
 	t.Parallel()
 	out := runBench(t, "-rounds", "1", "-duration", "50ms", "-run", "^zookeeper/cycle$")
-	if os.Getenv("CI") == "" && !bytes.Contains([]byte(out), []byte("lockctl")) {
-		t.Skip(out)
+	if !bytes.Contains([]byte(out), []byte("lockctl")) {
+		tier.Missing(t, errors.New(out))
 	}
 	// The server may count the close of an earlier contender's session late.
 	require.Regexp(t, `commits 2(\.\d+)?, reads 1(\.\d+)? `, out)
@@ -142,8 +147,8 @@ func TestLeaseStoresAppearInComparison(t *testing.T) {
 			runBench(t, "-rounds", "1", "-duration", "10ms", "-run", "^(sqlite|"+name+")/", "-o", file)
 			page, err := os.ReadFile(file)
 			require.NoError(t, err)
-			if os.Getenv("CI") == "" && bytes.Contains(page, []byte("not installed")) {
-				t.Skip("the server is not installed")
+			if bytes.Contains(page, []byte("not installed")) {
+				tier.Missing(t, errors.New("a server for the benchmarks is not installed"))
 			}
 			require.NotContains(t, string(page), "ot measured")
 			require.Regexp(t, fmt.Sprintf(compared, store.title, store.cost), string(page))

@@ -12,10 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // This is a smoke test with very short runs. Contenders that are not installed still get a row.
 func TestRateReportCoversAllContenders(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	var out, progress bytes.Buffer
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)

@@ -14,9 +14,11 @@ import (
 
 	"github.com/lockctl/lockctl/bench/internal/report"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 func TestRecipesReportEveryScenario(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	// The goals that do not depend on the machine's speed.
 	const oneRequestEach = `requests to lock 1, requests to unlock 1 \| met`
@@ -44,8 +46,8 @@ func TestRecipesReportEveryScenario(t *testing.T) {
 			data, err := os.ReadFile(file)
 			require.NoError(t, err)
 			page := string(data)
-			if os.Getenv("CI") == "" && strings.Contains(page, "not installed") {
-				t.Skip("the server is not installed")
+			if strings.Contains(page, "not installed") {
+				tier.Missing(t, errors.New("a server for the benchmarks is not installed"))
 			}
 			require.Contains(t, page, "# Recipes on databases and Redis")
 			require.Contains(t, page, "### "+name+": ")

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
+	"github.com/lockctl/lockctl/internal/testing/worktree"
 )
 
 // testBinary returns the path of the test binary, which can act as lockctl.
@@ -26,6 +28,8 @@ func runScaledDown(t *testing.T, start func(ctx context.Context, w *workspace, n
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
+	tier.Long(t)
+	worktree.Track(t)
 	w, err := newWorkspace(t.TempDir())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, w.close()) }()
@@ -38,8 +42,8 @@ func runScaledDown(t *testing.T, start func(ctx context.Context, w *workspace, n
 	}
 	s, err := start(ctx, w, 1)
 	var notInstalled notInstalledError
-	if errors.As(err, &notInstalled) && os.Getenv("CI") == "" {
-		t.Skip(notInstalled)
+	if errors.As(err, &notInstalled) {
+		tier.Missing(t, notInstalled)
 	}
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.close()) }()

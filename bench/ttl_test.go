@@ -9,9 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 func TestTTLReportsEveryContender(t *testing.T) {
+	tier.Long(t)
 	soak.Only(t)
 	t.Parallel()
 	var out bytes.Buffer

@@ -20,6 +20,7 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/worker"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
@@ -33,9 +34,7 @@ func TestMain(m *testing.M) {
 // testOptions returns the options for a short run whose child processes use the test binary.
 func testOptions(t *testing.T, engine, profile string) Options {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("chaos runs take minutes")
-	}
+	tier.Long(t)
 	if engine == "zookeeper" {
 		zkserver.ClassPath(t) // skips the test, or fails in CI, if ZooKeeper is not installed
 	}

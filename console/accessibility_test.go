@@ -1,10 +1,14 @@
 package console
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // checkAccessibility fails the test if axe-core finds a violation on the current page.
@@ -13,8 +17,8 @@ func (b *tab) checkAccessibility() {
 	cache, err := os.UserCacheDir()
 	require.NoError(b.t, err)
 	source, err := os.ReadFile(filepath.Join(cache, "lockctl", "npm", "node_modules", "axe-core", "axe.min.js"))
-	if os.IsNotExist(err) && os.Getenv("CI") == "" {
-		b.t.Log("not checking accessibility: axe-core is not installed; run make setup")
+	if os.IsNotExist(err) { // a subtest, so that the caller's other checks still run
+		b.t.Run("accessibility", func(t *testing.T) { tier.Missing(t, errors.New("axe-core is not installed")) })
 		return
 	}
 	require.NoError(b.t, err)

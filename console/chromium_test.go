@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"errors"
-	"os"
 	"sync"
 	"testing"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/chromium"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // sharedBrowser is the headless browser that all tests use, because starting it takes longer than most tests. It starts
@@ -45,11 +45,12 @@ type profile struct {
 // startBrowser creates a profile for a test. If no browser is installed, it skips the test, except in CI.
 func startBrowser(t *testing.T) profile {
 	t.Helper()
+	tier.Long(t)
 	sharedBrowser.start.Do(func() {
 		sharedBrowser.ctx, sharedBrowser.cancel, sharedBrowser.err = chromium.Start(context.Background())
 	})
-	if errors.Is(sharedBrowser.err, chromium.ErrMissing) && os.Getenv("CI") == "" {
-		t.Skip(sharedBrowser.err)
+	if errors.Is(sharedBrowser.err, chromium.ErrMissing) {
+		tier.Missing(t, sharedBrowser.err)
 	}
 	require.NoError(t, sharedBrowser.err)
 	created, err := chromedp.CallBrowser(sharedBrowser.ctx, target.CreateBrowserContext, target.CreateBrowserContextParams{})

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // serveManyLocks serves a console with large responses, and counts the requests in flight.
@@ -54,6 +56,7 @@ func TestStalledClientIsDisconnected(t *testing.T) {
 
 // TestSlowClientGetsWholeResponse reads a response more slowly than the timeout for one chunk.
 func TestSlowClientGetsWholeResponse(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const stall = 2 * time.Second
 	url, _ := serveManyLocks(t, func(c *Console) { c.stallTimeout = stall })
@@ -77,6 +80,7 @@ func TestSlowClientGetsWholeResponse(t *testing.T) {
 
 // TestSlowViewerGetsWholeMessage reads a message more slowly than the write and pong timeouts.
 func TestSlowViewerGetsWholeMessage(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const timeout = 2 * time.Second
 	url, inFlight := serveManyLocks(t, func(c *Console) {

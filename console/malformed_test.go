@@ -18,6 +18,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -104,6 +105,7 @@ func storeMalformed(t *testing.T, server *memory.Server) {
 
 // TestMalformedDataIsDisplayedSafely checks that pages, streams and the API handle arbitrary stored data.
 func TestMalformedDataIsDisplayedSafely(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	server := memory.NewServer()
 	storeMalformed(t, server)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/console/internal/stream"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -32,6 +33,7 @@ func measureAllocs(t *testing.T, c *Console, path string) (uint64, string) {
 
 // TestPageAllocationsAreBounded checks that the cost of a page depends on what it shows, not on the size of the object.
 func TestPageAllocationsAreBounded(t *testing.T) { //nolint:paralleltest // measures the allocations of the whole process
+	tier.Long(t)
 	long := strings.Repeat("x", 256<<10)
 	keys := make([]string, 50_000)
 	for i := range keys {

@@ -17,6 +17,7 @@ import (
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/stream"
 	"github.com/lockctl/lockctl/console/internal/ui"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -259,6 +260,7 @@ func TestStreamSkipsUpdatesForSlowViewer(t *testing.T) {
 }
 
 func TestStreamSplitsLargeSnapshot(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const n = 2*stream.MaxRows + 7
 	_, url, _ := startSynced(t, nil, numberedLocks(n, "lock-%d")...)
@@ -292,6 +294,7 @@ func viewerCount(c *Console) int {
 }
 
 func TestStreamDropsUnresponsiveViewer(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newFakeStore("etcd")
 	c := must(New([]Backend{{Name: "etcd", Client: newWatchClient(t, s)}}, nil))
@@ -319,6 +322,7 @@ func TestStreamDropsUnresponsiveViewer(t *testing.T) {
 
 // TestStreamStaysOpenUnderConstantUpdates sends an update in every frame for longer than the pong timeout.
 func TestStreamStaysOpenUnderConstantUpdates(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := newFakeStore("etcd")
 	c := must(New([]Backend{{Name: "etcd", Client: newWatchClient(t, s)}}, nil))

@@ -15,12 +15,14 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 // unreachableServers lists the ways in which a server can fail to respond. Each function returns an address and the
 // text expected in the error.
 func unreachableServers(t *testing.T) map[string]func() (addr, wantErr string) {
+	tier.Long(t)
 	return map[string]func() (string, string){
 		"nothing listens": func() (string, string) { return unusedAddr(t), "connection refused" },
 		"accepts and never answers": func() (string, string) {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -66,9 +67,7 @@ func TestAllowIsAdmittedAlongsideWaitersWhileTokensLast(t *testing.T) {
 
 // TestNoProcessStarves overloads a key with every mix of callers that poll and callers that wait.
 func TestNoProcessStarves(t *testing.T) {
-	if testing.Short() {
-		t.Skip("slow with the race detector")
-	}
+	tier.Long(t)
 	const processes = 10
 	for config, mixes := range map[Config][]int{
 		{Rate: PerSecond(20), Burst: 5}:              {0, 1, 5, 9, processes},
@@ -133,6 +132,7 @@ func TestKeysUsedByManyProcessesAreAllPruned(t *testing.T) {
 
 // Other processes compete with the waiter by taking each token as soon as it arrives.
 func TestLargeWaiterIsNotStarvedBySmallCalls(t *testing.T) {
+	tier.Long(t)
 	for _, mode := range []Mode{Leased, Exact} {
 		synctest.Test(t, func(t *testing.T) {
 			limiters := newFleet(t, memory.NewServer(), 1, 4, 2*time.Millisecond, Config{Rate: PerSecond(40), Burst: 20, Mode: mode})

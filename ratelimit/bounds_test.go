@@ -50,7 +50,7 @@ func simulate(t *testing.T, seeds int, test func(*simulation)) {
 	if n, err := strconv.Atoi(os.Getenv("LIMITER_SEEDS")); err == nil {
 		seeds = n
 	} else if testing.Short() {
-		seeds = min(seeds, 5)
+		seeds = min(seeds, 2)
 	}
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/ratetrace"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // startSkewed returns a function that starts processes, every other one with its wall clock off by skew.
@@ -30,6 +31,7 @@ func (s *simulation) overload(processes int) []ratetrace.Request {
 }
 
 func TestSmallClockSkewCausesNoRefusals(t *testing.T) {
+	tier.Long(t)
 	simulate(t, 22, func(s *simulation) {
 		half := s.limit().Half()
 		shape := ratetrace.RandomShape(s.rnd, half)
@@ -39,6 +41,7 @@ func TestSmallClockSkewCausesNoRefusals(t *testing.T) {
 }
 
 func TestClockSkewDoesNotAccumulate(t *testing.T) {
+	tier.Long(t)
 	const skew = 40 * time.Millisecond
 	simulate(t, 11, func(s *simulation) {
 		results := ratetrace.Replay(s.overload(8), s.startSkewed(skew))
@@ -52,6 +55,7 @@ func TestClockSkewDoesNotAccumulate(t *testing.T) {
 }
 
 func TestWrongClockRefillsAtMostOnce(t *testing.T) {
+	tier.Long(t)
 	simulate(t, 22, func(s *simulation) {
 		skew := []time.Duration{time.Hour, -time.Hour}[s.rnd.IntN(2)]
 		results := ratetrace.Replay(s.overload(2), s.startSkewed(skew))
@@ -60,6 +64,7 @@ func TestWrongClockRefillsAtMostOnce(t *testing.T) {
 }
 
 func TestStrictIgnoresWallClocks(t *testing.T) {
+	tier.Long(t)
 	simulate(t, 22, func(s *simulation) {
 		start := s.startSkewed([]time.Duration{time.Hour, -time.Second, 30 * time.Millisecond}[s.rnd.IntN(3)])
 		results := ratetrace.Replay(s.overload(4), func() ratetrace.Process {
@@ -72,6 +77,7 @@ func TestStrictIgnoresWallClocks(t *testing.T) {
 }
 
 func TestWallClocksAreTrustedAgainAfterSkew(t *testing.T) {
+	tier.Long(t)
 	simulate(t, 1, func(s *simulation) {
 		s.config.Rate, s.config.Burst = PerSecond(100), 20
 		state := func(p simulatedProcess) State {

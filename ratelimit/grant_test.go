@@ -12,11 +12,13 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
 // The processes' requests together exceed the capacity, so partial grants could deadlock.
 func TestCompetingLargeRequestsAllComplete(t *testing.T) {
+	tier.Long(t)
 	for _, policy := range []Policy{Bucket, Window} {
 		t.Run(string(policy), func(t *testing.T) {
 			for range 20 {
@@ -63,6 +65,7 @@ func TestCompetingLargeRequestsAllComplete(t *testing.T) {
 // For the first six seconds, the record already lists maxProcs other processes. The unlisted processes must still get
 // tokens, without exceeding the limit.
 func TestUnlistedProcessesAreServedWhenRecordIsFull(t *testing.T) {
+	tier.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		seed := rand.Uint64()
 		config, err := Config{Rate: PerSecond(50), Burst: 20}.withDefaults()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/ratetrace"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
@@ -144,6 +145,7 @@ func (w *workload) request(rnd *rand.Rand, l *Limiter) {
 // Processes with room for one key use three keys concurrently. The tokens that evicted keys return must not push a
 // budget over its limit, and eviction must not fail waiters.
 func TestEvictionKeepsUpperBound(t *testing.T) {
+	tier.Long(t)
 	for range 10 {
 		seed := rand.Uint64()
 		synctest.Test(t, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/wallclock"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -25,6 +26,7 @@ const testTimeout = testwait.Timeout
 // suspended machine and triggers an immediate renewal: the hold survives if the store replies, and is lost early if
 // not. A backward jump must not extend a hold past its deadline.
 func TestWallClockJumps(t *testing.T) {
+	tier.Long(t)
 	if os.Getenv(clockEnv) == "" {
 		if !wallclock.Supported() {
 			t.Skip(wallclock.ErrUnsupported)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // A pickSimulation runs workers on a backlog in simulated time. Each worker's view lags behind the store.
@@ -79,6 +81,7 @@ func (s pickSimulation) run(t *testing.T) (lost float64, longestFirst time.Durat
 }
 
 func TestBusyWorkersRarelyPickTheSameItem(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const ms = time.Millisecond
 	workers := func(n int, work time.Duration) (all []time.Duration) {

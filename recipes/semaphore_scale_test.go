@@ -16,6 +16,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -104,6 +105,7 @@ func newSemaphore(t *testing.T, c *recipes.Client, limit int) *recipes.Semaphore
 
 // TestSemaphoreUtilization simulates a store on which waking one waiter after another would keep most permits idle.
 func TestSemaphoreUtilization(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const limit, meanHold, warmUp, end = 500, time.Second, 2 * time.Second, 3 * time.Second
 	latency := map[string]time.Duration{

@@ -4,11 +4,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // TestRankingOfLargeHistory ranks so many holds that they are grouped. The holds after the cutoff must almost fill the
 // budget.
 func TestRankingOfLargeHistory(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const total, bytes, budget = 1_500_000, 120, 64 << 20
 	for name, end := range map[string]func(n int64) int64{

@@ -20,6 +20,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -83,6 +84,7 @@ func (d database) run(t *testing.T) {
 }
 
 func TestSQLite(t *testing.T) { database{record.SQLite, openSQLite}.run(t) }
+	tier.Long(t)
 
 func TestPostgreSQL(t *testing.T) {
 	server := pgserver.Start(t)

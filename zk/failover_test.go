@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
@@ -165,6 +166,7 @@ func startRoles(t *testing.T, s *zkserver.Server, first int) (check func()) {
 // TestDialWaitsOnlyForLiveEnsemble checks that the default timeout, which outlasts a failover, does not apply to an
 // address at which nothing responds.
 func TestDialWaitsOnlyForLiveEnsemble(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockctl/lockctl/internal/testing/testserver"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -76,25 +78,15 @@ func testExcludesGoZooKeeperLock(t *testing.T, s *zkserver.Server) {
 func testExcludesKazoo(t *testing.T, s *zkserver.Server) {
 	python := "/usr/bin/python3" // where Debian's kazoo is
 	if exec.Command(python, "-c", "import kazoo").Run() != nil {
-		skipUnlessCI(t, "no kazoo for "+python)
+		tier.Missing(t, errors.New("kazoo is not installed for "+python))
 	}
 	checkExclusion(t, s, externalPeer(t, python, "testdata/kazoo_lock.py", s.Addrs()[0]))
 }
 
 func testExcludesCurator(t *testing.T, s *zkserver.Server) {
-	if _, err := exec.LookPath("javac"); err != nil {
-		skipUnlessCI(t, "no Java compiler")
-	}
+	testserver.Find(t, "javac")
 	path := zkserver.ClassPath(t, "curator-client", "curator-framework", "curator-recipes", "guava", "jackson-core", "jackson-databind", "jackson-annotations")
 	checkExclusion(t, s, externalPeer(t, "java", "-cp", path, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "testdata/CuratorLock.java", s.Addrs()[0]))
-}
-
-func skipUnlessCI(t *testing.T, what string) {
-	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatal(what)
-	}
-	t.Skip(what)
 }
 
 // externalPeer returns a peer that runs a program, appending the path, the file and cycles to its arguments.

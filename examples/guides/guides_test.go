@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -42,6 +43,7 @@ func start(t *testing.T, run func(context.Context) error) (stop func()) {
 }
 
 func TestNightlyJobRunsOnOneReplicaAndCatchesUp(t *testing.T) {
+	tier.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		server, ticks := memory.NewServer(), make(chan time.Time, 10)
 		replica := func() (stop func()) {

@@ -29,6 +29,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
@@ -188,7 +189,7 @@ func TestShedLock(t *testing.T) {
 	t.Run("Library", func(t *testing.T) {
 		jars := os.Getenv("SHEDLOCK_JARS")
 		if jars == "" {
-			t.Skip("set SHEDLOCK_JARS to a directory with shedlock-provider-jdbc, its dependencies and the PostgreSQL driver")
+			tier.Unavailable(t, "set SHEDLOCK_JARS to a directory with shedlock-provider-jdbc, its dependencies and the PostgreSQL driver")
 		}
 		u, err := url.Parse(database)
 		require.NoError(t, err)

@@ -16,10 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // TestProxyVariableIsNamed uses subprocesses, because the libraries read the variables only once.
 func TestProxyVariableIsNamed(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "<html>blocked by policy</html>", http.StatusForbidden)

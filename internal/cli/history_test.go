@@ -22,6 +22,7 @@ import (
 	"github.com/lockctl/lockctl/internal/recordlist"
 	"github.com/lockctl/lockctl/internal/recordurl"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )
@@ -135,6 +136,7 @@ func TestStatsCountsUnknownOutcomes(t *testing.T) {
 
 // TestStatsMarksApproximatePercentiles checks that every format identifies the percentiles that come from a histogram.
 func TestStatsMarksApproximatePercentiles(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	s := &fakeHistory{}
 	s.AllHolds = slices.Repeat([]record.Hold{sampleHold(func(*recipes.HoldRecord) {})}, 100_000)
@@ -316,6 +318,7 @@ func (p replayClient) Follow(ctx context.Context, _ recipes.Position) iter.Seq2[
 // TestHistoryPagination reads several pages of history. Groups of seven holds share a start time, so that page
 // boundaries fall between equal times.
 func TestHistoryPagination(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	const total = 2500
 	var holds replayClient

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/kubeserver"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 func TestKubernetes(t *testing.T) {
@@ -31,7 +32,7 @@ func TestKubernetes(t *testing.T) {
 			t.Parallel()
 			n := newNamespace(t, server)
 			if err := exec.Command("unshare", "--pid", "--fork", "--mount-proc", "true").Run(); err != nil {
-				t.Skip("simulating containers requires permission to create Linux namespaces: ", err)
+				tier.Unavailable(t, "simulating containers requires permission to create Linux namespaces: "+err.Error())
 			}
 			test(t, n)
 		})

@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // A loggedProcess is a background lockctl whose output can be read while it runs.
@@ -169,6 +170,7 @@ func TestMySQLRefusesWrites(t *testing.T) {
 }
 
 func TestSQLiteWriterBlocksRenewals(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locks.db")
 	db := openSQL(t, "sqlite", "file:"+file+"?_pragma=busy_timeout(30000)")

@@ -20,6 +20,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/freeport"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // A scriptBackend describes the backend that scripts run against. All fields are optional.
@@ -57,6 +58,7 @@ func (s scriptBackend) url(env *testscript.Env, addr string, root int64, ttl str
 // address that refuses connections in $NOBODY.
 func runScripts(t *testing.T, s scriptBackend, patterns ...string) {
 	t.Helper()
+	tier.Long(t)
 	var files []string
 	for _, pattern := range patterns {
 		found, err := filepath.Glob(filepath.Join("testdata", pattern+".txtar"))

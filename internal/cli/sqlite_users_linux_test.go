@@ -13,13 +13,15 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // TestSQLiteFileOfAnotherUser runs lockctl as a user who may only read the files, in a directory like /tmp.
 func TestSQLiteFileOfAnotherUser(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	if os.Getuid() != 0 {
-		t.Skip("changing the user requires root")
+		tier.Unavailable(t, "changing the user requires root")
 	}
 	const owner, other = 65533, 65534
 	dir, err := os.MkdirTemp("", "lockctl-users-") // other users cannot traverse the parent of t.TempDir

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // TestUnkillableWarningPrecedesAcquisition runs a setuid program, like sudo, as an unprivileged user. The backend is
@@ -19,12 +20,12 @@ func TestUnkillableWarningPrecedesAcquisition(t *testing.T) {
 	t.Parallel()
 	setpriv, err := exec.LookPath("setpriv")
 	if os.Getuid() != 0 || err != nil {
-		t.Skip("changing the user requires root and setpriv")
+		tier.Unavailable(t, "changing the user requires root and setpriv")
 	}
 	dir := t.TempDir() // other users cannot traverse its parent, so the command uses relative paths
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err != nil || fs.Flags&unix.ST_NOSUID != 0 {
-		t.Skip("the file system does not support setuid programs")
+		tier.Unavailable(t, "the file system does not support setuid programs")
 	}
 	lockctl, err := exec.LookPath("lockctl")
 	require.NoError(t, err)

@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/recordurl"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 	"github.com/lockctl/lockctl/record"
@@ -209,6 +210,7 @@ func TestAcceptedLimits(t *testing.T) {
 
 // TestDeletionIsLogged checks that a deletion by a running recorder reaches Warn, which the console prints.
 func TestDeletionIsLogged(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	logged := make(chan string, 10)
 	r, err := recordurl.Open(t.Context(), "sqlite:"+t.TempDir()+"/history.db?keep=1s", &recordurl.Options{Warn: func(m string) { logged <- m }})

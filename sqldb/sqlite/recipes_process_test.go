@@ -23,6 +23,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/sqlite"
@@ -169,6 +170,7 @@ func holdAndClaim(ctx context.Context, file string) error {
 }
 
 func TestKilledProcess(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	file := newFile(t)
 	holder := startProcess(t, "hold", file)
@@ -209,6 +211,7 @@ func flood(ctx context.Context, file string) error {
 
 // TestBusyProcessesLetOthersRenew includes a lease client, which waits only in SQLite's busy handler.
 func TestBusyProcessesLetOthersRenew(t *testing.T) {
+	tier.Long(t)
 	soak.Heavy(t)
 	ttl := soak.Or(12*time.Second, 5*time.Second) // on a busy machine, a flooding process can be descheduled while it has the lock
 	file := newFile(t)
@@ -261,6 +264,7 @@ func viewReadOnly(ctx context.Context, file string) error {
 }
 
 func TestReadOnlyUser(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "lockctl-reader-") // other users cannot traverse the parent of t.TempDir
 	require.NoError(t, err)

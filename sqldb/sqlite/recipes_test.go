@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/txtest"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
@@ -84,6 +85,7 @@ func patient() *sqldb.Options {
 }
 
 func TestRecipes(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	txtest.Run(t, sqlite.RecipesPoll/2, describeRecipes)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/sqldbtest"
@@ -24,6 +25,7 @@ import (
 func TestMain(m *testing.M) { sqldbtest.Main(m, sqlite.Dial) }
 
 func TestConformance(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "a file?&%.db")
 	sqldbtest.Run(t, sqldbtest.Database{

@@ -20,7 +20,7 @@ var (
 	redisSuites  = []string{"TestConformance", "TestConformanceCluster", "TestRedlockConformance", "TestHoldSurvivesSentinelFailover", "TestRecipes"}
 	leaseSuite   = []string{"TestConformance"}
 	sqlSuites    = []string{"TestConformance", "TestRecipes"}
-	wholeSuite   = []string{"SOAK=1"} // for the stores on which "make test" runs only a part
+	wholeSuite   = []string{"SOAK=1"} // for the stores on which CI runs only a part
 
 	etcd       = store{name: "etcd", pkg: "./etcd", suite: append([]string{"TestConformanceCluster"}, recipeSuites...), variable: "TEST_ETCD"}
 	zookeeper  = store{name: "zookeeper", pkg: "./zk", suite: append([]string{"TestConformanceEnsemble"}, recipeSuites...), variable: "ZOOKEEPER_JARS"}

@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/examples/fencing/internal/demo"
 	"github.com/lockctl/lockctl/examples/fencing/internal/pausetest"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -144,6 +145,7 @@ func TestWriteCostsOneCommit(t *testing.T) {
 }
 
 func TestInvalidInputFails(t *testing.T) {
+	tier.Long(t)
 	t.Parallel()
 	pausetest.RequireFailure(t, 2, "expected one VALUE to write, got 0")
 	pausetest.RequireFailure(t, 2, `invalid value "soon" for flag -ttl`, "-ttl", "soon", "value")

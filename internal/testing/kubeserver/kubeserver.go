@@ -23,6 +23,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testcert"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // AdminToken is the bearer token of a user with full permissions.
@@ -92,7 +93,7 @@ func findBinary(t testing.TB) string {
 			return path
 		}
 	}
-	t.Skip(`kube-apiserver is not installed: "make kubernetes" builds it`)
+	tier.Unavailable(t, `kube-apiserver is not installed: "make kubernetes" builds it`)
 	return ""
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"sync"
 	"testing"
 	"time"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/chromium"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // browser is shared by all tests. It starts on first use.
@@ -44,9 +44,10 @@ type tab struct {
 
 func openTab(t *testing.T, url string) tab {
 	t.Helper()
+	tier.Long(t)
 	browser.start.Do(func() { browser.ctx, browser.cancel, browser.err = chromium.Start(context.Background()) })
-	if errors.Is(browser.err, chromium.ErrMissing) && os.Getenv("CI") == "" {
-		t.Skip(browser.err)
+	if errors.Is(browser.err, chromium.ErrMissing) {
+		tier.Missing(t, browser.err)
 	}
 	require.NoError(t, browser.err)
 	profile := must(chromedp.CallBrowser(browser.ctx, target.CreateBrowserContext, target.CreateBrowserContextParams{}))

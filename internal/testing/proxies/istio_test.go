@@ -6,13 +6,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // TestIstioAsDocumented connects from the addresses of Istio's sidecar and of kubectl port-forward.
 func TestIstioAsDocumented(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS != "linux" {
-		t.Skip("only Linux assigns all of 127.0.0.0/8 to the loopback interface")
+		tier.Unavailable(t, "only Linux assigns all of 127.0.0.0/8 to the loopback interface")
 	}
 	line := edit(t, documented(t, reference, `(?s)### Service meshes.*?\n +(lockctl console [^\n]*)`), " --listen :8700", "")
 	d := newDeployment(t, "")

@@ -18,12 +18,14 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // findOAuth2Proxy searches PATH, and then the directory where tools/oauth2-proxy.sh installs the program. Debian does
 // not package it, so the test is skipped without it even in CI.
 func findOAuth2Proxy(t *testing.T) string {
 	t.Helper()
+	tier.Long(t)
 	cache, _ := os.UserCacheDir() // on error, the search of PATH still works
 	dir := filepath.Join(cache, "lockctl", "oauth2-proxy")
 	for _, program := range []string{"oauth2-proxy", dir + "/oauth2-proxy", dir + "/conda/bin/oauth2-proxy"} {
@@ -31,7 +33,7 @@ func findOAuth2Proxy(t *testing.T) string {
 			return path
 		}
 	}
-	t.Skip(`oauth2-proxy is not installed: "tools/oauth2-proxy.sh build" builds it`)
+	tier.Unavailable(t, `oauth2-proxy is not installed: "make oauth2-proxy" builds it`)
 	return ""
 }
 

@@ -1,4 +1,4 @@
-// Package soak selects between the two levels of tests. "make test" checks each behavior once. "make soak" repeats
+// Package soak selects between two levels of tests. CI checks each behavior once. "make soak" repeats
 // the checks in configurations that rarely differ: on clusters, with more clients and under faults.
 package soak
 

@@ -1,7 +1,7 @@
 // Package stress contains randomized tests for coordination stores. Many clients use a lock or a work queue on a real
 // server while they time out and lose connections and replies.
 //
-// "make test" runs them briefly with a fixed seed, and "make soak" for longer with a random one. STRESS_SEED
+// CI runs them briefly with a fixed seed, and "make soak" for longer with a random one. STRESS_SEED
 // repeats the choices of a run, though not its timing.
 package stress
 

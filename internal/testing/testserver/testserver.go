@@ -5,7 +5,6 @@ package testserver
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 const (
@@ -153,18 +154,16 @@ func (s *Server) Stop(t testing.TB) {
 }
 
 // Find returns the path of the first program that is installed. Each program is a path or a name to look up in PATH.
-// If none is installed, Find skips the test, or fails it in CI.
+// If none is installed, Find skips the test, or fails it in CI. Under "go test -short", it always skips the test.
 func Find(t testing.TB, programs ...string) string {
 	t.Helper()
-	var problems error
+	tier.Long(t)
 	for _, p := range programs {
-		path, err := exec.LookPath(p)
-		if err == nil {
+		if path, err := exec.LookPath(p); err == nil {
 			return path
 		}
-		problems = errors.Join(problems, err)
 	}
-	skipOrFail(t, problems)
+	tier.Missing(t, fmt.Errorf("%s is not installed", filepath.Base(programs[0])))
 	return ""
 }
 
@@ -172,16 +171,7 @@ func Find(t testing.TB, programs ...string) string {
 func RequireFile(t testing.TB, path string) string {
 	t.Helper()
 	if _, err := os.Stat(path); err != nil {
-		skipOrFail(t, err)
+		tier.Missing(t, err)
 	}
 	return path
-}
-
-func skipOrFail(t testing.TB, err error) {
-	t.Helper()
-	text := fmt.Sprintf("not installed: %v", err)
-	if os.Getenv("CI") != "" {
-		t.Fatal(text)
-	}
-	t.Skip(text)
 }

@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // ReportEnv is the environment variable for the file to which ReportVersion appends. "make versions" sets it.
@@ -14,8 +16,10 @@ const ReportEnv = "TEST_VERSION_REPORT"
 
 // Selected returns the absolute path of the program that an environment variable selects, or "" if the variable is
 // empty. If that program is missing, the test fails: a skip or a fallback would look like a pass on that version.
+// Under "go test -short", Selected skips the test, which is about to start a server.
 func Selected(t testing.TB, variable string) string {
 	t.Helper()
+	tier.Long(t)
 	program := os.Getenv(variable)
 	if program == "" {
 		return ""

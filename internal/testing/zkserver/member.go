@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/testing/testserver"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 const (
@@ -51,13 +52,10 @@ const JarsEnv = "ZOOKEEPER_JARS"
 // skips the test, or fails it in CI.
 func ClassPath(t testing.TB, more ...string) string {
 	t.Helper()
-	missing := t.Skipf
-	if os.Getenv("CI") != "" {
-		missing = t.Fatalf
-	}
+	tier.Long(t)
 	path, err := FindClassPath(more...)
 	if err != nil {
-		missing("%v", err)
+		tier.Missing(t, err)
 	}
 	return path
 }
@@ -65,13 +63,13 @@ func ClassPath(t testing.TB, more ...string) string {
 // FindClassPath is like ClassPath, but returns an error, for use outside tests.
 func FindClassPath(more ...string) (string, error) {
 	if _, err := exec.LookPath("java"); err != nil {
-		return "", fmt.Errorf("no java: %w", err)
+		return "", fmt.Errorf("ZooKeeper needs Java: %w", err)
 	}
 	var paths []string
 	for _, name := range append(jars[:len(jars):len(jars)], more...) {
 		path, err := findJar(name)
 		if err != nil {
-			return "", fmt.Errorf("no ZooKeeper: %w", err)
+			return "", fmt.Errorf("a jar for ZooKeeper is not installed: %w", err)
 		}
 		paths = append(paths, path)
 	}

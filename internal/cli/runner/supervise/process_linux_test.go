@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/ptytest"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // startRunner starts a runner for script in a new session, with its standard error in the file "err". If terminal is
@@ -124,7 +125,7 @@ func TestNonInteractiveCommandStaysInBackground(t *testing.T) {
 func startInJobControlShell(t *testing.T, env, script string) (pty ptytest.PTY, cmd *exec.Cmd) {
 	t.Helper()
 	if _, err := exec.LookPath("bash"); err != nil {
-		t.Skip("no bash")
+		tier.Unavailable(t, "bash is not installed")
 	}
 	pty = ptytest.Open(t)
 	cmd = exec.Command("bash", "-c", "set -m; "+env+" "+runnerEnv+"='"+script+"' "+testBinary(t)+

@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/runner/supervise"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // Run owns all children of the process, so these tests do not run in parallel.
@@ -66,6 +67,7 @@ func TestRunDoesNotReapUnrelatedChildren(t *testing.T) {
 }
 
 func TestRenewedLeaseKeepsCommandRunning(t *testing.T) {
+	tier.Long(t)
 	l := newLease(2 * time.Second)
 	stop := make(chan struct{})
 	var renewing sync.WaitGroup
@@ -123,6 +125,7 @@ func (r *recoveringLease) Deadline() time.Time {
 // A command that starts just before a late renewal must get the usual grace period, not one derived from the little
 // time that the hold had left at the start.
 func TestDefaultGraceGrowsAfterLateRenewal(t *testing.T) {
+	tier.Long(t)
 	t.Chdir(t.TempDir())
 	l := &recoveringLease{fakeLease: newLease(time.Hour)}
 	l.deadline = time.Time{}
@@ -137,6 +140,7 @@ func TestDefaultGraceGrowsAfterLateRenewal(t *testing.T) {
 }
 
 func TestSIGKILLPrecedesDeadline(t *testing.T) {
+	tier.Long(t)
 	t.Chdir(t.TempDir())
 	l := newLease(5 * time.Second)
 	stubborn := "trap '' TERM; (trap '' TERM; echo $$ >grandchild; while :; do sleep 0.01; done) & while :; do sleep 0.02; done"
@@ -155,6 +159,7 @@ func TestSIGKILLPrecedesDeadline(t *testing.T) {
 
 // The command fills the pipe that Log also writes to.
 func TestBlockedLogDoesNotDelayTermination(t *testing.T) {
+	tier.Long(t)
 	t.Chdir(t.TempDir())
 	r, w, err := os.Pipe()
 	require.NoError(t, err)

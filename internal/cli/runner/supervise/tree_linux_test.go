@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/runner/supervise"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // newGroupScripts start a worker outside the command's process group, and write its PID to the file "pid".
@@ -78,7 +79,7 @@ func TestKillingRunnerKillsDescendants(t *testing.T) {
 	for name, script := range scripts {
 		t.Run(name, func(t *testing.T) {
 			if strings.Contains(script, "setpriv") && (os.Getuid() != 0 || exec.Command("setpriv", "--version").Run() != nil) {
-				t.Skip("can't change the user")
+				tier.Unavailable(t, "changing the user requires root and setpriv")
 			}
 			cmd, pid := startWorker(t, script)
 			if strings.Contains(script, "exec setpriv") {
@@ -145,7 +146,7 @@ func TestNestedRunnerDeliversSignalOnce(t *testing.T) {
 // A shell starts a background job and then execs the runner, which inherits the job.
 func TestPreexistingChildrenAreIgnored(t *testing.T) {
 	if _, err := exec.LookPath("bash"); err != nil {
-		t.Skip("no bash")
+		tier.Unavailable(t, "bash is not installed")
 	}
 	t.Chdir(t.TempDir())
 	cmd := exec.Command("bash", "-c", "set -m; sleep 1000 & echo $! >pid; "+runnerEnv+"='exit 7' exec "+testBinary(t))

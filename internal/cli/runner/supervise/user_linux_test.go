@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/runner/supervise"
 	"github.com/lockctl/lockctl/internal/testing/ptytest"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // startUnkillable starts an unprivileged runner for script, in which "unkillable SCRIPT" runs SCRIPT as another user
@@ -20,7 +21,7 @@ func startUnkillable(t *testing.T, script string, terminal *os.File) *exec.Cmd {
 	t.Helper()
 	setpriv, err := exec.LookPath("setpriv")
 	if os.Getuid() != 0 || err != nil {
-		t.Skip("can't change the user")
+		tier.Unavailable(t, "changing the user requires root and setpriv")
 	}
 	t.Chdir(t.TempDir())
 	require.NoError(t, os.Chmod(".", 0o777)) // for both users; the parent directory keeps others out
@@ -33,7 +34,7 @@ func startUnkillable(t *testing.T, script string, terminal *os.File) *exec.Cmd {
 	require.NoError(t, os.Chmod("become", 0o755|os.ModeSetuid))
 	var fs unix.Statfs_t
 	if err := unix.Statfs(".", &fs); err != nil || fs.Flags&unix.ST_NOSUID != 0 {
-		t.Skip("the file system does not allow setuid programs")
+		tier.Unavailable(t, "the file system does not support setuid programs")
 	}
 	t.Setenv("USER_ID", "65534")
 	cmd := startRunner(t, strings.ReplaceAll(script, "unkillable", "./become --reuid=65533 sh -c"), terminal)
