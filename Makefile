@@ -1,10 +1,10 @@
-# On Debian, each target installs its dependencies through `make setup`.
+# As root on Debian, each target installs its dependencies through tools/setup.sh.
 
 GO      ?= go
 TOOL     = $(GO) tool -modfile=tools/go.mod
 # go.mod has the oldest supported dependencies, which users inherit. current.mod has those that releases are built from.
 CURRENT  = -modfile=current.mod
-# The dependencies for "make soak" and "make chaos".
+# The dependencies for the tests and for "make chaos".
 MODFILE ?= go.mod
 # Release builds omit cgo, debug information and gRPC's debug pages, which defeat dead code elimination. That halves
 # the size of the binaries and speeds up their start. Images and benchmarks use the same settings.
@@ -13,17 +13,20 @@ TIMEOUT ?= 15m
 # Tests spend most of their time waiting, so run more of them than there are CPUs.
 PARALLEL ?= 8
 TESTS    = ./tools/tests.sh -modfile=$(MODFILE) -timeout $(TIMEOUT) -parallel $(PARALLEL)
+# Runs the given targets in order, also after a failure, and prints a summary.
+STAGES   = $(GO) -C tools run ./stages
 # The race detector skips go-zookeeper, which has a data race on lastZxid when it reconnects, and the SQLite engine,
 # which it slows down so much that sessions expire.
 RACE     = -race -gcflags=github.com/go-zookeeper/zk=-race=false -gcflags=modernc.org/...=-race=false
-# "make test" uses the race detector where it is cheap: for the in-memory recipes, and for the drivers'
+# "make test-race" uses the race detector where it is cheap: for the in-memory recipes, and for the drivers'
 # concurrency tests. "make soak" uses it everywhere.
 RECIPES  = ./recipes/... ./election/... ./job/...
 RACY     = ^TestConformance$$/^shared$$/^(Exclusion|Local|Watch|QueueWorkers|CutWhileWaiting|ExpireWhileWaiting|Close)$$
-# The packages for "make test-current", slowest first: those that rely on the behavior of a dependency.
-CLIENTS  = ./etcd ./internal/cli ./console ./sqldb/... ./redis/... ./k8s/... ./dynamodb/... ./record/... ./internal/recordurl \
-           ./internal/etcdserver ./console/internal/live ./console/internal/stream ./job/gocronlock \
-           ./ratelimit/echolimit ./ratelimit/grpclimit ./telemetry/...
+# The packages for "make test-stores", slowest first.
+DRIVERS  = ./internal/cli ./zk ./etcd ./sqldb/... ./redis/... ./k8s/... ./dynamodb/...
+# Small packages that rely on the behavior of a dependency.
+ADAPTERS = ./record/... ./internal/recordurl ./internal/etcdserver ./console/internal/live ./console/internal/stream \
+           ./job/gocronlock ./ratelimit/echolimit ./ratelimit/grpclimit ./telemetry/...
 
 # The packages and the repeat count for "make soak".
 PKG      ?= ./...
@@ -51,7 +54,8 @@ SOAK_SEED ?= 7
 # The vulnerability database for "make vuln".
 VULNDB   ?= https://vuln.go.dev
 
-.PHONY: all build release test test-current soak versions fuzz setup kubernetes oauth2-proxy vet lint api generate generated
+.PHONY: test test-unit test-essential test-stores test-system test-race test-current check
+.PHONY: all build release soak versions fuzz setup setup-essential kubernetes oauth2-proxy vet lint api generate generated
 .PHONY: modules tidy update vuln bench chaos cluster-up cluster-down cluster-test clean
 
 all: build test
@@ -62,18 +66,37 @@ build: ## build the release binaries into bin/
 release: ## build archives, packages and the image into dist/; VERSION defaults to the changelog's first heading
 	$(GO) -C tools/release run . -version '$(VERSION)'
 
-test: setup lint generated modules api ## run the tests against real servers, with the oldest supported dependencies
-	$(TESTS) $$($(GO) list ./zk ./etcd ./internal/cli ./... | grep -vxF "$$($(GO) list $(RECIPES))")
-	$(TESTS) $(RACE) $(RECIPES)
-	$(TESTS) $(RACE) -short ./ratelimit
-	$(TESTS) $(RACE) -run '$(RACY)' ./etcd ./zk
-	$(GO) -C tools test ./versions
+test: ## run the unit tests and simulations, and then the essential tests on real servers
+	@$(STAGES) test-unit setup-essential test-essential
+
+test-unit: ## run the tests that need nothing but Go
+	$(TESTS) -short ./...
+
+test-essential: ## run the tests that tools/essential.sh lists
+	./tools/essential.sh $(TESTS)
+
+check: lint generated modules api ## run the static checks, and test the tools
+	$(GO) -C tools test ./stages ./versions
+
+test-stores: setup ## run every test of the drivers and the CLI
+	$(TESTS) $(DRIVERS)
+
+test-system: setup ## run every test of the other packages: the console, documentation, compatibility and chaos smoke tests
+	$(TESTS) $$($(GO) list ./console ./internal/testing/... ./... | grep -vxF "$$($(GO) list $(DRIVERS) $(RECIPES))")
+
+test-race: setup-essential ## run the recipes' tests and the drivers' concurrency tests with the race detector
+	failed=0; \
+	$(TESTS) $(RACE) $(RECIPES) || failed=1; \
+	$(TESTS) $(RACE) -short ./ratelimit || failed=1; \
+	$(TESTS) $(RACE) -run '$(RACY)' ./etcd ./zk && exit $$failed
 
 test-current: override MODFILE = current.mod
-test-current: setup ## vet everything and test the drivers, the CLI, the console and the packages with the dependencies of a release
-	$(GO) vet $(CURRENT) ./...
-	$(TESTS) $(CLIENTS)
-	$(GO) -C tools/release test -count 1 -timeout $(TIMEOUT) .
+test-current: setup ## vet everything, run the essential tests and test the packages with the dependencies of a release
+	failed=0; \
+	$(GO) vet $(CURRENT) ./... || failed=1; \
+	./tools/essential.sh $(TESTS) ./sqldb/mysql ./k8s ./dynamodb || failed=1; \
+	$(TESTS) $(ADAPTERS) || failed=1; \
+	cd tools/release && ../tests.sh -timeout $(TIMEOUT) . && exit $$failed
 
 soak: $(if $(filter ./... ./k8s% ./internal/cli%,$(PKG)),kubernetes) $(if $(filter ./... ./internal/testing/proxies ./internal/testing/...,$(PKG)),oauth2-proxy)
 soak: setup vet ## run the long tests with the race detector; PKG='./etcd ./chaos' selects packages
@@ -91,6 +114,9 @@ fuzz: ## fuzz every parser for FUZZ seconds in total
 setup: ## install missing test servers and tools
 	./tools/setup.sh
 
+setup-essential: ## install only what "make test" needs
+	./tools/setup.sh essential
+
 kubernetes: ## build the Kubernetes API server for tests, once, into the user's cache directory
 	./tools/kubernetes.sh build
 
@@ -102,9 +128,8 @@ vet: # the libraries must also compile on 32-bit platforms
 	GOARCH=386 $(GO) build ./recipes/... ./etcd ./zk
 
 lint:
-	$(TOOL) golangci-lint run ./...
-	lint=$$($(TOOL) -n golangci-lint) && cd tools/release && "$$lint" run ./...
-	lint=$$($(TOOL) -n golangci-lint) && cd tools && "$$lint" run ./...
+	lint=$$($(TOOL) -n golangci-lint) || exit; failed=0; \
+	for module in . tools tools/release; do (cd $$module && "$$lint" run ./...) || failed=1; done; exit $$failed
 
 api: ## fail if the exported Go API is incompatible with a released commit; see tools/apigate/releases.txt
 	$(GO) -C tools test ./apigate

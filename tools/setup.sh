@@ -1,13 +1,17 @@
 #!/bin/sh
-# Installs the test dependencies that are missing:
+# Installs the test dependencies that are missing.
 #
-#   - Debian packages: ZooKeeper's jars, a JDK, Chromium, PostgreSQL, PgBouncer, MariaDB, Redis, nginx,
-#     Prometheus, Alertmanager, Node.js, Python, mmdebstrap, docker-compose (without a container engine), and
-#     the other lock clients that the tests compare with. This step requires root. For other users, the script only
-#     lists the missing packages.
-#   - dynalite, a DynamoDB emulator, and axe-core, an accessibility checker, from npm into the user's cache directory.
-#   - The Kubernetes API server and oauth2-proxy. See kubernetes.sh and oauth2-proxy.sh.
+#   setup.sh essential   what "make test" needs: ZooKeeper's jars, Java, PostgreSQL, Redis and a headless browser
+#   setup.sh             also the other servers, the programs that lockctl integrates with, and other lock clients
+#
+# Debian packages require root. For other users, the script only lists them. Everything else goes into the user's cache
+# directory. The tests start their own servers, so the script neither starts a server nor leaves one enabled at boot.
 set -eu
+
+case $* in
+"" | essential) ;;
+*) echo "usage: setup.sh [essential]" >&2 && exit 2 ;;
+esac
 
 missing=
 need() { # need PACKAGE COMMAND…: adds PACKAGE to $missing if COMMAND fails
@@ -17,50 +21,76 @@ need() { # need PACKAGE COMMAND…: adds PACKAGE to $missing if COMMAND fails
 }
 
 has_jar() { ls /usr/share/java/"$1"*.jar; }
-has_postgres() { ls /usr/lib/postgresql/*/bin/initdb; }
-kazoo() { python3 -c 'import kazoo' || /usr/bin/python3 -c 'import kazoo'; }
+has_postgres() { ls /usr/lib/postgresql/*/bin/initdb || command -v initdb; }
 
-need zookeeper has_jar zookeeper
-need default-jdk-headless command -v javac
-need chromium command -v chromium
-need postgresql has_postgres
-need mariadb-server test -x /usr/sbin/mariadbd
-need redis-server command -v redis-server
-need pgbouncer test -x /usr/sbin/pgbouncer
-need nginx-light test -x /usr/sbin/nginx
-need prometheus command -v promtool
-need prometheus-alertmanager command -v prometheus-alertmanager
-need mmdebstrap command -v mmdebstrap
-need systemd command -v systemd-analyze
-need jq command -v jq
-need docker-compose command -v docker-compose
-need python3 command -v python3
-need nodejs command -v node
-need npm command -v npm
-need etcd-client command -v etcdctl
-need etcd-server test -x /usr/bin/etcd
-need python3-kazoo kazoo
-need libcurator-recipes-java has_jar curator-recipes
+need_essential() {
+	need libzookeeper-java has_jar zookeeper
+	need default-jre-headless command -v java
+	need postgresql has_postgres
+	need redis-server command -v redis-server
+	need chromium-headless-shell command -v chromium-headless-shell
+}
+
+need_rest() {
+	need default-jdk-headless command -v javac
+	need mariadb-server test -x /usr/sbin/mariadbd
+	need pgbouncer test -x /usr/sbin/pgbouncer
+	need nginx-light test -x /usr/sbin/nginx
+	need prometheus command -v promtool
+	need prometheus-alertmanager command -v prometheus-alertmanager
+	need mmdebstrap command -v mmdebstrap
+	need systemd command -v systemd-analyze
+	need jq command -v jq
+	need docker-compose command -v docker-compose
+	need python3 command -v python3
+	need nodejs command -v node
+	need npm command -v npm
+	need etcd-client command -v etcdctl
+	need etcd-server test -x /usr/bin/etcd
+	need python3-kazoo /usr/bin/python3 -c 'import kazoo'
+	need libcurator-recipes-java has_jar curator-recipes
+}
+
+# The services that Debian enables with those packages and their dependencies.
+services="postgresql redis-server mariadb rsync pgbouncer nginx prometheus prometheus-alertmanager etcd"
+policy=/usr/sbin/policy-rc.d
+
+# enabled SERVICE checks the links themselves, because systemctl may be missing or unusable in a container.
+enabled() { [ -L "/etc/systemd/system/multi-user.target.wants/$1.service" ] || ls /etc/rc2.d/S??"$1" >/dev/null 2>&1; }
+
+# hold_services keeps Debian from starting servers, and records what restore_services must undo.
+hold_services() {
+	disabled='' own_policy=''
+	for service in $services; do
+		enabled "$service" || disabled="$disabled $service"
+	done
+	trap restore_services EXIT
+	trap 'exit 130' HUP INT TERM # some shells skip the EXIT trap on a signal
+	[ ! -e "$policy" ] || return 0
+	own_policy=yes
+	printf '#!/bin/sh\nexit 101\n' >"$policy"
+	chmod +x "$policy"
+}
+
+restore_services() {
+	[ -z "$own_policy" ] || rm -f "$policy"
+	for service in $disabled; do
+		rm -f "/etc/systemd/system/multi-user.target.wants/$service.service"
+		! enabled "$service" || update-rc.d "$service" disable
+	done
+}
 
 debian() {
 	[ -n "$missing" ] || return 0
-	if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-		echo "these packages are not installed, so the tests that need them will be skipped:$missing" >&2
+	if [ "$(id -u)" != 0 ] || ! grep -qsx ID=debian /etc/os-release; then
+		echo "not installing these Debian packages, which requires root on Debian:$missing" >&2
 		return 0
 	fi
 	echo "installing:$missing" >&2
 	export DEBIAN_FRONTEND=noninteractive
-	# The tests start their own servers, so keep Debian from starting each package's server during installation.
-	# The policy is temporary: Debian still starts those servers at the next boot.
-	policy=/usr/sbin/policy-rc.d
-	if [ ! -e "$policy" ]; then
-		printf '#!/bin/sh\nexit 101\n' >"$policy"
-		chmod +x "$policy"
-		trap 'rm -f "$policy"' EXIT
-	fi
+	hold_services
 	apt-get update -qq
-	# Word splitting is intended.
-	# shellcheck disable=SC2086
+	# shellcheck disable=SC2086 # word splitting is intended
 	apt-get install -y -qq --no-install-recommends $missing >/dev/null
 }
 
@@ -77,8 +107,11 @@ npm_package() { # npm_package NAME VERSION
 	npm install --prefix "$npm_dir" --save-exact --no-audit --no-fund --loglevel error "$1@$2" >/dev/null
 }
 
+need_essential
+[ "$*" = essential ] || need_rest
 debian
-npm_package dynalite 4.0.0
-npm_package axe-core 4.14.1
+[ "$*" != essential ] || exit 0
+npm_package dynalite 4.0.0 # a DynamoDB emulator
+npm_package axe-core 4.14.1 # an accessibility checker
 "$(dirname "$0")/kubernetes.sh" quick
 "$(dirname "$0")/oauth2-proxy.sh" quick

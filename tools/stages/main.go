@@ -1,0 +1,83 @@
+// Stages runs make targets one after another, also after one has failed, and ends with a summary: the slowest tests, the
+// tests that could not run, the faults that were not injected, the time of each target, and every failure.
+//
+// Run it in the tools directory:
+//
+//	go run ./stages TARGET...
+//
+// The events of "go test -json" remain in bin/test. If a target runs stages itself, only the outer run prints a summary.
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+)
+
+// eventsEnv is the environment variable for the path prefix of the files in which tests.sh saves its events.
+const eventsEnv = "TEST_EVENTS"
+
+func main() {
+	if err := run("..", os.Args[1:], os.Stdout); err != nil {
+		fmt.Fprintln(os.Stderr, "stages:", err)
+		os.Exit(1)
+	}
+}
+
+// A stage is the result of one make target.
+type stage struct {
+	target string
+	took   time.Duration
+	err    error
+}
+
+func run(root string, targets []string, out io.Writer) error {
+	if len(targets) == 0 {
+		return errors.New("usage: stages TARGET [TARGET ...]")
+	}
+	dir, err := filepath.Abs(filepath.Join(root, "bin", "test"))
+	if err != nil {
+		return err
+	}
+	nested := filepath.Dir(os.Getenv(eventsEnv)) == dir
+	if !nested {
+		if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
+			return err
+		}
+	}
+	var stages []stage
+	var failed []string
+	for _, target := range targets {
+		s := runStage(root, dir, target, out)
+		stages = append(stages, s)
+		if s.err != nil {
+			failed = append(failed, "make "+target)
+		}
+	}
+	if !nested {
+		results, err := readResults(dir)
+		if err != nil {
+			return err
+		}
+		printSummary(out, stages, results)
+	}
+	if len(failed) > 0 {
+		return fmt.Errorf("failed: %s", strings.Join(failed, ", "))
+	}
+	return nil
+}
+
+func runStage(root, eventsDir, target string, out io.Writer) stage {
+	fmt.Fprintf(out, "\n=== make %s\n", target)
+	cmd := exec.Command("make", "--no-print-directory", "--keep-going", "--jobs=1", target)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = root, out, out
+	cmd.Env = append(cmd.Environ(), eventsEnv+"="+filepath.Join(eventsDir, target))
+	start := time.Now()
+	err := cmd.Run()
+	return stage{target, time.Since(start), err}
+}
