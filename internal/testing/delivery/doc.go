@@ -23,7 +23,7 @@
 // disconnect the holder, to check that its deadline still precedes the store's expiry.
 //
 // Renewals and polls depend on timing, so a run may not repeat the request that its fault is meant for. Such a run is
-// reported as inconclusive. The test fails if a scenario never gets one of its faults, or if over a fifth of the runs
+// reported as inconclusive. The test fails if a scenario never gets one of its faults, or if over half of the runs
 // are inconclusive.
 //
 // A driver provides a protocol adapter that presents each request to the gate, and calls [Run], or

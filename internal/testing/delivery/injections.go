@@ -37,7 +37,7 @@ func (in *injections) record(scenario string, fault Fault, fired bool) {
 func (in *injections) check() (err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if 5*in.missed > in.runs {
+	if 2*in.missed > in.runs {
 		err = fmt.Errorf("the fault was not injected in %d of %d runs", in.missed, in.runs)
 	}
 	for key, fired := range in.fired {

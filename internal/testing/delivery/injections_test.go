@@ -8,7 +8,7 @@ import (
 
 func TestMissedFaultsFailTheSuite(t *testing.T) {
 	var in injections
-	for range 8 {
+	for range 2 {
 		in.record("wait", Late, true)
 	}
 	in.record("wait", Late, false)
@@ -17,7 +17,8 @@ func TestMissedFaultsFailTheSuite(t *testing.T) {
 	require.EqualError(t, in.check(), `the fault "twice" was never injected into the scenario "wait"`)
 	in.record("wait", Twice, true)
 	in.record("wait", Late, false)
-	require.EqualError(t, in.check(), "the fault was not injected in 3 of 12 runs")
+	in.record("wait", Late, false)
+	require.EqualError(t, in.check(), "the fault was not injected in 4 of 7 runs")
 }
 
 func TestExtraRequestsDoNotDivertFault(t *testing.T) {
