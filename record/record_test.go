@@ -18,9 +18,9 @@ import (
 	"github.com/lockctl/lockctl/internal/recordlist"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
-	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -83,8 +83,10 @@ func (d database) run(t *testing.T) {
 	}
 }
 
-func TestSQLite(t *testing.T) { database{record.SQLite, openSQLite}.run(t) }
+func TestSQLite(t *testing.T) {
 	tier.Long(t)
+	database{record.SQLite, openSQLite}.run(t)
+}
 
 func TestPostgreSQL(t *testing.T) {
 	server := pgserver.Start(t)
