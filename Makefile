@@ -13,6 +13,8 @@ TIMEOUT ?= 15m
 # Tests spend most of their time waiting, so run more of them than there are CPUs.
 PARALLEL ?= 8
 TESTS    = ./tools/tests.sh -modfile=$(MODFILE) -timeout $(TIMEOUT) -parallel $(PARALLEL)
+# Tests have small heaps, so the default would spend about 15% more CPU time on garbage collection.
+test-unit test-essential test-stores test-race: export GOGC ?= 400
 # Runs the given targets in order, also after a failure, and prints a summary.
 STAGES   = $(GO) -C tools run ./stages
 # The race detector skips go-zookeeper, which has a data race on lastZxid when it reconnects, and the SQLite engine,

@@ -246,7 +246,8 @@ func TestCloseRemovesSession(t *testing.T) {
 func TestReadsFailWhileServerIsDown(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()
-	server, c := startAndDial(t)
+	server := etcdtest.Start(t)
+	c := dial(t, "etcd://"+server.Addr(), &etcd.Options{Client: recipes.ClientOptions{ConnectTimeout: 10 * time.Second}})
 	stored, err := recipes.NewRegister[int](c, "stored")
 	require.NoError(t, err)
 	m := mutex(t, c, "job")

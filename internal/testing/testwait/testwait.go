@@ -14,8 +14,11 @@ import (
 // Timeout is the timeout of every wait.
 const Timeout = 60 * time.Second
 
-// pollInterval is the time between two checks of a condition. No test depends on its value.
-const pollInterval = 5 * time.Millisecond
+// pollInterval returns the time between two checks of a condition. It grows during a long wait, because many checks query a
+// server. No test depends on its value.
+func pollInterval(waited time.Duration) time.Duration {
+	return min(max(waited/20, 5*time.Millisecond), 25*time.Millisecond)
+}
 
 // Context returns a context that is canceled after the timeout, or when the test ends.
 func Context(t testing.TB) context.Context {
@@ -38,8 +41,8 @@ func Await(t testing.TB, done <-chan struct{}, what string) {
 // Eventually polls until condition returns true, and fails the test on a timeout. what describes the condition.
 func Eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(Timeout); !condition(); time.Sleep(pollInterval) {
-		if time.Now().After(deadline) {
+	for start := time.Now(); !condition(); time.Sleep(pollInterval(time.Since(start))) {
+		if time.Since(start) > Timeout {
 			t.Fatalf("waited %v for %s", Timeout, what)
 		}
 	}

@@ -59,9 +59,6 @@ func StartForBenchmark(t testing.TB, n int) *Server {
 func start(t testing.TB, n int, jvmFlags, extra []string) *Server {
 	t.Helper()
 	s := &Server{classPath: ClassPath(t)}
-	if testing.Testing() { // the optimizing compiler costs a short-lived server more CPU time than it saves
-		jvmFlags = append(slices.Clone(jvmFlags), "-XX:TieredStopAtLevel=1")
-	}
 	var ensemble strings.Builder
 	for i := range n {
 		client := FreePort(t)
