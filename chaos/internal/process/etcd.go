@@ -43,7 +43,7 @@ func ServeEtcd(text string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	server, err := etcdserver.Start(ctx, etcdserver.Options{
-		Dir: m.Dir, Name: m.Name, Members: m.Members, Listen: m.Listen, ListenPeer: m.ListenPeer, LogFile: "stderr",
+		Dir: m.Dir, Name: m.Name, Members: m.Members, Listen: m.Listen, ListenPeer: m.ListenPeer, LogFile: "/dev/stderr",
 	})
 	if err != nil {
 		return err
