@@ -136,7 +136,7 @@ func location(name string, loc *time.Location) (*time.Location, error) {
 	switch {
 	case name == "" && loc == nil:
 		return time.UTC, nil
-	case loc == nil && name != time.Local.String():
+	case loc == nil && name != "Local": // not time.Local.String(), which is $TZ, or "UTC" on a machine without a time zone
 		loc, err := time.LoadLocation(name)
 		if err != nil {
 			return nil, invalid("Cron", fmt.Sprintf("has an invalid time zone %q: %v", name, err))
