@@ -78,16 +78,15 @@ func (m *mergedWatch) run(ctx context.Context, watch watchFunc) error {
 
 // handleEvent forwards an event from the store's watch.
 func (m *mergedWatch) handleEvent(ev driver.Event) {
+	if ev.Type == driver.Synced {
+		m.handleSynced(ev)
+		return
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch ev.Type {
 	case driver.Reset, driver.Lost:
 		m.known = nil
-	case driver.Synced:
-		if leases, start, ok := m.list(); ok {
-			m.known = map[driver.Queue]driver.Entry{}
-			m.report(leases, start)
-		}
 	case driver.Put:
 		// A member of the joint lease proves that the plain lease has ended, and its hold may be over by the next poll.
 		if ev.Entry.Queue.Space != driver.SpaceLock || ev.Entry.Pending || m.known == nil {
@@ -100,6 +99,20 @@ func (m *mergedWatch) handleEvent(ev driver.Event) {
 		}
 	}
 	if m.ctx.Err() == nil {
+		m.sink(ev)
+	}
+}
+
+// handleSynced reports the plain leases, and then forwards the event.
+func (m *mergedWatch) handleSynced(ev driver.Event) {
+	leases, start, ok := m.list() // without m.mu, because poll does nothing until m.known is set
+	if !ok {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.known = map[driver.Queue]driver.Entry{}
+	if m.report(leases, start); m.ctx.Err() == nil {
 		m.sink(ev)
 	}
 }

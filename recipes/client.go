@@ -122,8 +122,7 @@ type Client struct {
 	current    *session
 	connecting *connectCall
 
-	closeOnce sync.Once
-	closeErr  error
+	closer closer
 }
 
 // A storeReader provides the read access that coordination stores and lease stores have in common.
@@ -244,10 +243,7 @@ func (c *Client) currentSession() *session {
 // expire with the session's TTL. Subsequent calls return the same result.
 //
 // If a [Once] has results in its journal, Close first merges them, which can take another CloseTimeout.
-func (c *Client) Close() error {
-	c.closeOnce.Do(func() { c.closeErr = c.close() })
-	return c.closeErr
-}
+func (c *Client) Close() error { return c.closer.do(c.close) }
 
 func (c *Client) close() error {
 	flushCtx, cancel := context.WithTimeout(context.Background(), c.opts.CloseTimeout)

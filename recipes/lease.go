@@ -136,8 +136,7 @@ type leaseCore struct {
 	keepaliveTimer *time.Timer               // runs startKeepalives; nil while there are no sessions
 	signals        map[string]*releaseSignal // by lock name, for the locks that have waiters in this client
 
-	closeOnce sync.Once
-	closeErr  error
+	closer closer
 }
 
 func newLeaseCore(leaser driver.Leaser, opts *LeaseOptions) (*leaseCore, error) {
@@ -265,10 +264,7 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 //
 // Close returns an error if the backend does not confirm within CloseTimeout. Any remaining leases then
 // expire with their TTL. Subsequent calls return the same result.
-func (c *leaseCore) Close() error {
-	c.closeOnce.Do(func() { c.closeErr = c.close() })
-	return c.closeErr
-}
+func (c *leaseCore) Close() error { return c.closer.do(c.close) }
 
 func (c *leaseCore) close() error {
 	c.client.cancel(ErrClosed)

@@ -3,7 +3,6 @@ package txstore
 import (
 	"context"
 	"math/rand/v2"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -19,10 +18,11 @@ const (
 	pruneInterval = 5 * time.Second
 )
 
-// A janitor is the state of a Store's housekeeping. The zero value is ready to use.
+// A janitor is the state of a Store's housekeeping.
 type janitor struct {
-	reaping  atomic.Bool
-	pruning  sync.Mutex // held while Prune runs; guards prunedAt
+	reaping atomic.Bool
+	// pruning is full while Prune runs, and guards prunedAt. Waiting for a mutex would stop the clock of testing/synctest.
+	pruning  chan struct{}
 	prunedAt time.Time
 }
 
@@ -60,15 +60,20 @@ func (s *Store) reapAsync(expired []string) {
 // pruneOccasionally is called after each write.
 func (s *Store) pruneOccasionally() {
 	j := &s.janitor
-	if rand.N(pruneOdds) != 0 || !j.pruning.TryLock() {
+	if rand.N(pruneOdds) != 0 {
+		return
+	}
+	select {
+	case j.pruning <- struct{}{}:
+	default:
 		return
 	}
 	if time.Since(j.prunedAt) < pruneInterval || !s.tasks.start(func() {
-		defer j.pruning.Unlock()
+		defer func() { <-j.pruning }()
 		_ = s.send(s.tasks.ctx, s.ops.Prune) // a later write tries again
 		j.prunedAt = time.Now()
 	}) {
-		j.pruning.Unlock()
+		<-j.pruning
 	}
 }
 
@@ -77,7 +82,7 @@ const pruneGrace = time.Second
 
 func (s *Store) awaitPrune() {
 	defer time.AfterFunc(pruneGrace, s.tasks.cancel).Stop()
-	s.janitor.pruning.Lock()
+	s.janitor.pruning <- struct{}{}
 	s.janitor.prunedAt = time.Now()
-	s.janitor.pruning.Unlock()
+	<-s.janitor.pruning
 }

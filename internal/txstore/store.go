@@ -78,7 +78,7 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 	}
 	s := &Store{
 		backend: b, ops: b.Ops, ttl: cmp.Or(o.TTL, defaultTTL), maxTTL: o.MaxTTL, poll: cmp.Or(o.Poll, b.Poll),
-		timeout: cmp.Or(o.Client.ConnectTimeout, defaultTimeout), tasks: newTasks(),
+		timeout: cmp.Or(o.Client.ConnectTimeout, defaultTimeout), tasks: newTasks(), janitor: janitor{pruning: make(chan struct{}, 1)},
 	}
 	if pooled, ok := b.Leaser.(driver.Pooled); ok && pooled.PoolSize() > 0 {
 		s.slots = make(chan struct{}, max(1, pooled.PoolSize()-1)) // one connection is reserved for renewals
