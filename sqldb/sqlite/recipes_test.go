@@ -45,15 +45,11 @@ func describeRecipes(t testing.TB) txtest.Database {
 			b, err := sqlite.Backend(file(namespace), &sqldb.Options{})
 			require.NoError(t, err)
 			if l != nil {
-				return l.(*link).wrap(b)
+				return l.(*txtest.OpsLink).Wrap(b)
 			}
 			return b
 		},
-		Link: func(t testing.TB) recipetest.Link {
-			l := newLink()
-			t.Cleanup(l.close)
-			return l
-		},
+		Link: func(t testing.TB) recipetest.Link { return txtest.NewOpsLink(t) },
 		// There is no server to restart. The equivalent outage is a transaction that outlasts the clients' busy_timeout.
 		Restart: func(t testing.TB) {
 			files, err := filepath.Glob(file("*"))

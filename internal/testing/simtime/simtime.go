@@ -7,16 +7,23 @@ import (
 	"time"
 )
 
-// InProcess is embedded in a suite's Server to declare that the store works under [testing/synctest].
+// Server is an optional interface for a suite's server.
+type Server interface {
+	// Simulated reports whether the store works under [testing/synctest].
+	Simulated() bool
+}
+
+// InProcess is embedded in a server that is always simulated.
 type InProcess struct{}
 
-func (InProcess) inProcess() {}
+// Simulated implements [Server].
+func (InProcess) Simulated() bool { return true }
 
-// Run calls test with server. If server embeds [InProcess], the test runs in a synctest bubble instead, with a new server
+// Run calls test with server. If that is a simulated [Server], the test runs in a synctest bubble instead, with a new server
 // from start, because bubbles cannot share timers or channels.
 func Run[S any](t *testing.T, server S, start func(testing.TB) S, test func(*testing.T, S)) {
 	t.Helper()
-	if _, ok := any(server).(interface{ inProcess() }); !ok {
+	if s, ok := any(server).(Server); !ok || !s.Simulated() {
 		test(t, server)
 		return
 	}

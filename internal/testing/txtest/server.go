@@ -37,6 +37,8 @@ type Database struct {
 	Guard func(t testing.TB, namespace string, holds ...*recipes.Hold) (commit func(), err error)
 	// GuardBlocksWrites means that a guarded transaction blocks every other write to the database.
 	GuardBlocksWrites bool
+	// InProcess means that the database does no I/O. Each test then gets its own, and runs in simulated time.
+	InProcess bool
 }
 
 // A TCPLink implements recipetest.Link with a proxy.
@@ -73,6 +75,9 @@ type Server struct {
 func NewServer(d Database) *Server {
 	return &Server{Database: d, created: map[string]*sync.Once{}, sessions: map[string]string{}}
 }
+
+// Simulated implements simtime.Server.
+func (s *Server) Simulated() bool { return s.InProcess }
 
 // namespace returns the namespace for a root, and creates it if necessary.
 func (s *Server) namespace(t testing.TB, root string) string {

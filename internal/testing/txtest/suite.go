@@ -58,7 +58,12 @@ func Run(t *testing.T, poll time.Duration, start func(t testing.TB) Database) {
 // RunBridge runs the tests that are specific to package txstore.
 func RunBridge(t *testing.T, start func(t testing.TB) Database) {
 	d := start(t)
-	suite.Run(t, func(testing.TB) recipetest.Server { return NewServer(d) }, nil, tests(d))
+	suite.Run(t, func(t testing.TB) recipetest.Server {
+		if d.InProcess {
+			return NewServer(start(t))
+		}
+		return NewServer(d)
+	}, nil, tests(d))
 }
 
 // RunDelivery runs the test for late and duplicated requests. It applies the faults to whole operations.
