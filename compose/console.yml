@@ -12,12 +12,10 @@ services:
       - --backend=zk://zk1:2181,zk2:2181,zk3:2181
       - --record=sqlite:/var/lib/lockctl/history.db
     user: "65534:65534"
-    environment:
-      TMPDIR: /var/lib/lockctl # the image has no /tmp, and SQLite sorts large results in temporary files
     healthcheck:
       # The image has no shell or HTTP client, so lockctl queries the console. The check fails if the console
       # does not respond or cannot reach a backend. The prefix excludes other problems, such as a stuck lock.
-      test: ["CMD", "/lockctl", "problems", "--console=http://127.0.0.1:8700/", "healthcheck/"]
+      test: ["CMD", "/usr/bin/lockctl", "problems", "--console=http://127.0.0.1:8700/", "healthcheck/"]
       interval: 2s
       timeout: 2s
       retries: 3

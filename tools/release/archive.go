@@ -13,9 +13,10 @@ import (
 
 // A file is an archive entry. A directory's name ends with a slash.
 type file struct {
-	name string
-	mode int64
-	data []byte
+	name  string
+	mode  int64
+	data  []byte
+	owner int // the user and group ID
 }
 
 // archives writes a .tar.gz archive for each platform.
@@ -64,7 +65,7 @@ func (r release) tar(files []file) ([]byte, error) {
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
 	for _, f := range files {
-		header := &tar.Header{Name: f.name, Mode: f.mode, Size: int64(len(f.data)), ModTime: r.time}
+		header := &tar.Header{Name: f.name, Mode: f.mode, Uid: f.owner, Gid: f.owner, Size: int64(len(f.data)), ModTime: r.time}
 		if strings.HasSuffix(f.name, "/") {
 			header.Typeflag = tar.TypeDir
 		}

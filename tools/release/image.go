@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/empty"
@@ -14,6 +15,15 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 	"github.com/google/go-containerregistry/pkg/v1/types"
 	"golang.org/x/crypto/x509roots/fallback/bundle"
+)
+
+// The image has the same layout as the one in compose/Dockerfile.
+const (
+	// dataDir is the only directory that the image's user owns. A volume that is mounted there inherits the owner. It also
+	// serves for temporary files, which SQLite needs for large results, because the root file system may be read-only.
+	dataDir = "var/lib/lockctl/"
+	// nobody is the ID of the image's user and group.
+	nobody = 65534
 )
 
 // image writes an OCI archive with a multi-platform Linux image. It needs no container engine or registry.
@@ -63,7 +73,7 @@ func (r release) imageFor(p platform) (v1.Image, error) {
 		OS: p.os, Architecture: p.arch, Created: v1.Time{Time: r.time}, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
 			Entrypoint: []string{"/usr/bin/lockctl"},
-			Env:        []string{"PATH=/usr/bin"},
+			Env:        []string{"PATH=/usr/bin", "TMPDIR=/" + strings.TrimSuffix(dataDir, "/")},
 			User:       "65534:65534", // numeric, so that Kubernetes can verify runAsNonRoot
 			Labels: map[string]string{
 				"org.opencontainers.image.source":   "https://" + modulePath,
@@ -79,11 +89,11 @@ func (r release) imageFor(p platform) (v1.Image, error) {
 	return mutate.AppendLayers(base, layer)
 }
 
-// rootFS returns the image's file system as a tar archive. None of it is writable by the image's user.
+// rootFS returns the image's file system as a tar archive.
 func (r release) rootFS(p platform) ([]byte, error) {
 	var files []file
-	for _, dir := range []string{"etc/", "etc/ssl/", "etc/ssl/certs/", "usr/", "usr/bin/", "licenses/"} {
-		files = append(files, file{dir, 0o755, nil})
+	for _, dir := range []string{"etc/", "etc/ssl/", "etc/ssl/certs/", "usr/", "usr/bin/", "licenses/", "var/", "var/lib/"} {
+		files = append(files, file{name: dir, mode: 0o755})
 	}
 	for _, f := range []struct {
 		name, from string
@@ -93,12 +103,13 @@ func (r release) rootFS(p platform) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		files = append(files, file{f.name, f.mode, data})
+		files = append(files, file{name: f.name, mode: f.mode, data: data})
 	}
 	return r.tar(append(files,
-		file{"etc/passwd", 0o644, []byte("nobody:x:65534:65534:nobody:/:\n")},
-		file{"etc/group", 0o644, []byte("nobody:x:65534:\n")},
-		file{"etc/ssl/certs/ca-certificates.crt", 0o644, rootCertificates()},
+		file{name: dataDir, mode: 0o755, owner: nobody},
+		file{name: "etc/passwd", mode: 0o644, data: []byte("nobody:x:65534:65534:nobody:/:\n")},
+		file{name: "etc/group", mode: 0o644, data: []byte("nobody:x:65534:\n")},
+		file{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, data: rootCertificates()},
 	))
 }
 

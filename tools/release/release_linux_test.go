@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -82,10 +83,17 @@ func testImage(t *testing.T, dist string) {
 	unpack.Stdin = files
 	require.NoError(t, unpack.Run())
 
-	require.Empty(t, shell(t, root, "chmod 755 .; find . ! -user root -o -perm /022"), "only root may have write access")
+	require.Equal(t, "./var/lib/lockctl", strings.TrimSpace(shell(t, root, "chmod 755 .; find . ! -user root -o -perm /022")), "only root may write elsewhere")
+	require.Contains(t, config.Config.Env, "TMPDIR=/var/lib/lockctl")
 	require.True(t, x509.NewCertPool().AppendCertsFromPEM([]byte(shell(t, root, "cat etc/ssl/certs/ca-certificates.crt"))))
-	require.Contains(t, shell(t, root, "mkdir -m 777 volume; env -i LOCKCTL_BACKEND=sqlite:/volume/locks.db "+config.Config.Env[0]+
+	require.Contains(t, shell(t, root, "env -i LOCKCTL_BACKEND=sqlite:/var/lib/lockctl/locks.db "+strings.Join(config.Config.Env, " ")+
 		" $(command -v chroot) --userspec "+config.Config.User+" . "+config.Config.Entrypoint[0]+" hold x -- lockctl show x -o json"), `"user":"nobody"`)
+
+	dockerfile, err := os.ReadFile("compose/Dockerfile")
+	require.NoError(t, err)
+	for _, line := range []string{"COPY lockctl " + config.Config.Entrypoint[0], "ENV " + strings.Join(config.Config.Env, " "), "USER " + config.Config.User} {
+		require.Contains(t, string(dockerfile), line+"\n", "the Compose image must have the same layout")
+	}
 }
 
 func TestReleaseRequiresVersionAndCleanTree(t *testing.T) {
