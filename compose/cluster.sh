@@ -81,9 +81,9 @@ select_images() {
 	export ETCD_IMAGE ZOOKEEPER_IMAGE LOCKCTL_IMAGE
 }
 
-# get_image SERVER VARIABLE VALUE pulls or builds a server's image if it is missing. An image that the
-# user has selected with VARIABLE is never replaced by another.
-get_image() {
+# pull_image SERVER VARIABLE VALUE pulls a server's image if it is missing, or else adds the server to
+# $to_build. An image that the user has selected with VARIABLE is never replaced by another.
+pull_image() {
 	image=${3:-$(official_image "$1")}
 	has_image "$image" && return
 	echo "pulling $image"
@@ -92,10 +92,19 @@ get_image() {
 	[ -z "$3" ] || fail "cannot pull $image ($problem); correct or unset $2"
 	substitute=$("$here/images.sh" name "$1")
 	echo "cannot pull $image ($problem); using $substitute"
-	has_image "$substitute" && return
-	echo "building $substitute, which takes a few minutes"
-	"$here/images.sh" "$1" >"$work/log" 2>&1 && return
-	fail "cannot pull $image or build $substitute ($(tail -n 1 "$work/log")); restore access to the registry, or run $here/images.sh $1 as root"
+	has_image "$substitute" || to_build="$to_build $1"
+}
+
+# get_images builds all substitutes with one call of images.sh, which checks their requirements first.
+get_images() {
+	to_build=
+	pull_image etcd ETCD_IMAGE "${ETCD_IMAGE:-}"
+	pull_image zookeeper ZOOKEEPER_IMAGE "${ZOOKEEPER_IMAGE:-}"
+	[ -n "$to_build" ] || return 0
+	echo "running images.sh$to_build, which takes a few minutes"
+	# shellcheck disable=SC2086 # a list of words
+	"$here/images.sh" $to_build >"$work/log" 2>&1 && return
+	fail "cannot pull the server images or build substitutes ($(tail -n 1 "$work/log")); fix that, or restore access to the registry"
 }
 
 build_console_image() {
@@ -130,8 +139,7 @@ up() {
 	work=$(mktemp -d)
 	trap 'rm -rf "$work"' EXIT
 	trap 'exit 130' INT TERM # some shells skip the EXIT trap on a signal
-	get_image etcd ETCD_IMAGE "${ETCD_IMAGE:-}"
-	get_image zookeeper ZOOKEEPER_IMAGE "${ZOOKEEPER_IMAGE:-}"
+	get_images
 	select_images
 	build_console_image
 	compose up -d

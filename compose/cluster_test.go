@@ -70,7 +70,8 @@ func TestUpFailsWithOneLine(t *testing.T) {
 		{"no Go", "docker docker-compose", "", "go is not installed"},
 		{"invalid project", all, "COMPOSE_PROJECT_NAME=My Test", "COMPOSE_PROJECT_NAME must contain only"},
 		{"selected image is missing", all, "ETCD_IMAGE=mine:1", `cannot pull mine:1 \(no registry\); correct or unset ETCD_IMAGE`},
-		{"cannot build", all, "PRESENT=etcd", `cannot pull zookeeper:.* or build lockctl-zookeeper:.*(root|debootstrap).*images.sh zookeeper as root`},
+		// The fake go command would fail the etcd build with another message.
+		{"cannot build the second image", all, "", `cannot pull the server images or build substitutes \(.*(requires root|debootstrap is not installed)\); fix that`},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
