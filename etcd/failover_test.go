@@ -22,6 +22,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -271,7 +272,7 @@ func TestClientFollowsNameToNewAddress(t *testing.T) {
 func serveAt(t *testing.T, addr, target string) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
-		t.Skipf("needs a second loopback address: %v", err)
+		tier.Unavailable(t, "no second loopback address: "+err.Error())
 	}
 	link := faultlink.NewWithoutListener(target)
 	var accepting sync.WaitGroup
