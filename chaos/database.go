@@ -64,7 +64,7 @@ func pauseServer(in *injection, i int) (string, error) {
 // databaseLoops adds two locks that lease clients and queue clients share. There is no fairness between the two
 // kinds, and either can starve the other, so these loops pause for longer than usual, and yield.
 func databaseLoops() []worker.Loop {
-	return append(defaultLoops(),
+	return append(worker.DefaultLoops(),
 		worker.Loop{Kind: history.Mutex, Name: "mixed", Times: 2, Pause: 2 * time.Second, Yield: true},
 		worker.Loop{Kind: history.Lease, Name: "mixed", Pause: 600 * time.Millisecond, Yield: true},
 		worker.Loop{Kind: history.Writer, Name: "mixed-rw", Pause: 600 * time.Millisecond, Yield: true},

@@ -14,7 +14,6 @@ import (
 
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
 	"github.com/lockctl/lockctl/chaos/internal/compose"
-	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/chaos/internal/worker"
 )
 
@@ -133,41 +132,7 @@ func (o *Options) allLoops() []worker.Loop {
 	case o.database():
 		return databaseLoops()
 	}
-	return defaultLoops()
-}
-
-// defaultLoops returns each worker's default workloads. Two goroutines share the "hot" mutex, to exercise handoffs
-// within a process. The "kept" mutex is retained until another process wants it. The "crowded" mutex has enough waiters
-// for holders on etcd to notify their successors.
-func defaultLoops() []worker.Loop {
-	return []worker.Loop{
-		{Kind: history.Mutex, Name: "hot", Times: 2},
-		{Kind: history.Mutex, Name: "cool"},
-		{Kind: history.Mutex, Name: "kept", Retain: 200 * time.Millisecond},
-		{Kind: history.Mutex, Name: "crowded", Times: 3, Apart: true},
-		{Kind: history.Writer, Name: "rw", Times: 2},
-		{Kind: history.Semaphore, Name: "sem"},
-		{Kind: history.Election, Name: "lead"},
-		{Kind: history.Queue, Name: "work"},
-		{Kind: history.Limiter, Name: "leased"},
-		{Kind: history.Limiter, Name: worker.ExactLimiter},
-		{Kind: history.Counter, Name: "visits"},
-		{Kind: history.Once, Name: "pay"},
-		{Kind: history.Shard, Name: "shards"},
-		{Kind: history.Group, Name: "team"},
-		{Kind: history.Round, Name: "rounds"},
-		{Kind: history.Seized, Name: "seized"},
-		{Kind: history.Operator, Name: "seized"},
-		{Kind: history.Barrier, Name: "gate"},
-		{Kind: history.BarrierWait, Name: "gate"},
-		{Kind: history.Latch, Name: "ready"},
-		{Kind: history.LatchWait, Name: "ready"},
-		{Kind: history.Job, Name: "nightly"},
-		{Kind: history.Freezer, Name: history.FrozenPrefix},
-		{Kind: history.Mutex, Name: history.FrozenPrefix + "kept", Times: 2, Retain: 200 * time.Millisecond, Pause: 600 * time.Millisecond},
-		{Kind: history.Semaphore, Name: history.FrozenPrefix + "sem", Pause: 600 * time.Millisecond},
-		{Kind: history.Nested, Name: "nested/", Times: 2},
-	}
+	return worker.DefaultLoops()
 }
 
 // loopsOf returns those of the loops that have the given kinds.

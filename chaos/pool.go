@@ -178,7 +178,7 @@ func (p *workerPool) loops(steady bool) []loopKey {
 		proc := p.proc(i)
 		for _, l := range w.config.Loops {
 			for n := range max(1, l.Times) {
-				if proc != "" && l.Steady == steady && l.Kind != history.Freezer && l.Kind != history.Nested {
+				if proc != "" && l.Steady == steady && l.RecordsGrants() {
 					keys = append(keys, loopKey{proc, worker.LoopName(l, n)})
 				}
 			}

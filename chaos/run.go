@@ -85,12 +85,10 @@ func (o *Options) vaultSocket() string  { return filepath.Join(o.SocketDir, "vau
 // check runs all checks on the history and sets o.Result.
 func (o *Outcome) check() {
 	fmt.Fprintf(o.Options.Log, "checking %d events\n", len(o.History))
-	limit := worker.LimiterConfig("") // all limiters have the same rate and burst
-	o.Result = check.Run(o.History, check.Options{
-		Limit: worker.SemaphoreLimit, RoundSize: worker.RoundSize, TTL: o.Options.TTL, MinGrants: minKindGrants,
-		StaleReads: o.Options.Engine == cluster.ZooKeeper, JointTokens: o.Options.database(), Survival: o.Options.stock(),
-		Rate: float64(limit.Rate.Tokens) / limit.Rate.Per.Seconds(), Burst: float64(limit.Burst + limit.Slack),
-	})
+	opts := worker.CheckOptions()
+	opts.TTL, opts.MinGrants, opts.Survival = o.Options.TTL, minKindGrants, o.Options.stock()
+	opts.StaleReads, opts.JointTokens = o.Options.Engine == cluster.ZooKeeper, o.Options.database()
+	o.Result = check.Run(o.History, opts)
 }
 
 // execute starts all processes, injects the faults, and stops the workers. The caller must call tearDown.

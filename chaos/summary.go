@@ -5,6 +5,8 @@ package main
 import (
 	"fmt"
 	"io"
+
+	"github.com/lockctl/lockctl/chaos/internal/check"
 )
 
 func printOutcome(w io.Writer, out *Outcome) {
@@ -43,9 +45,10 @@ func printOutcome(w io.Writer, out *Outcome) {
 		faults += fmt.Sprintf(", not applicable to one server: %v", out.Omitted)
 	}
 	fmt.Fprintln(w, faults)
-	for _, v := range out.Result.Violations[:min(len(out.Result.Violations), 20)] {
-		fmt.Fprintf(w, "VIOLATION %s at %v: %s\n", v.Check, v.At, v.Text)
+	if n := len(out.Result.Known); n > 0 {
+		fmt.Fprintf(w, "violations that are due to known bugs: %d\n", n)
 	}
+	check.Explain(w, out.History, out.Result.Violations)
 	if n := len(out.Result.Violations); n > 0 {
 		fmt.Fprintf(w, "violations with seed %d: %d\n", out.Options.Seed, n)
 		if out.Inconclusive() {

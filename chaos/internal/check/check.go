@@ -1,9 +1,8 @@
-//go:build linux
-
 package check
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,6 +15,7 @@ type Violation struct {
 	Check string // the name of the check that found the violation
 	At    time.Duration
 	Text  string
+	ops   []*op // the operations that Text names
 }
 
 // Counts are the statistics of a run.
@@ -46,6 +46,7 @@ type Counts struct {
 // A Result is the outcome of checking a history.
 type Result struct {
 	Violations []Violation
+	Known      []Violation // see KnownBugs
 	Counts     Counts
 }
 
@@ -53,7 +54,7 @@ type Result struct {
 type Options struct {
 	Limit     int           // the limit of semaphores
 	RoundSize int           // the number of members in a round of a double barrier
-	TTL       time.Duration // the session TTL
+	TTL       time.Duration // the session TTL, or the maximum of an adaptive one
 	Rate      float64       // the rate of limiters, in tokens per second
 	Burst     float64       // the burst of limiters, including their slack
 	MinGrants int           // the minimum number of grants of each kind before the first fault
@@ -64,6 +65,8 @@ type Options struct {
 	JointTokens bool
 	// Survival requires that faults interrupt no process other than their target.
 	Survival bool
+	// Simulated declares that nothing is ever slow unless a fault is recorded, which allows the checks in simulated.go.
+	Simulated bool
 	// SearchTimeout is the timeout for each linearizability check. The default is one minute.
 	SearchTimeout time.Duration
 }
@@ -84,6 +87,7 @@ func Run(events []history.Event, o Options) Result {
 	c.count()
 	c.checkActivity()
 	c.checkExclusion()
+	c.checkOverlapBounds()
 	c.checkTokens()
 	c.checkFencing()
 	c.checkExpiries()
@@ -102,27 +106,46 @@ func Run(events []history.Event, o Options) Result {
 	c.checkFreezes()
 	c.countSearches()
 	c.checkSurvival()
+	if o.Simulated {
+		c.checkCauses()
+		c.checkCancellation()
+	}
 	c.checkSelfReported()
 	c.checkLinearizability()
 	c.counts.PermittedOverlaps = len(c.permitted)
-	return Result{Violations: c.violations, Counts: c.counts}
+	return Result{Violations: c.violations, Known: c.known, Counts: c.counts}
 }
 
 // A checker runs the checks on one history and collects the results.
 type checker struct {
 	*timeline
-	opts       Options
-	violations []Violation
-	counts     Counts
-	permitted  map[*op]bool
-	reported   map[*op]bool // holds that already have an exclusion violation
+	opts              Options
+	violations, known []Violation
+	counts            Counts
+	permitted         map[*op]bool
+	reported          map[*op]bool // holds that already have an exclusion violation
 }
 
 // countCase records that a check examined one case.
 func (c *checker) countCase(check string) { c.counts.Cases[check]++ }
 
 func (c *checker) violation(check string, at time.Duration, format string, args ...any) {
-	c.violations = append(c.violations, Violation{Check: check, At: at, Text: fmt.Sprintf(format, args...)})
+	v := Violation{Check: check, At: at}
+	for i, arg := range args {
+		switch arg := arg.(type) {
+		case *op:
+			v.ops = append(v.ops, arg)
+		case time.Duration:
+			if arg > time.Millisecond && arg < never/2 {
+				args[i] = arg.Round(time.Millisecond)
+			}
+		}
+	}
+	if v.Text = fmt.Sprintf(format, args...); slices.Contains(KnownBugs, check) {
+		c.known = append(c.known, v)
+	} else {
+		c.violations = append(c.violations, v)
+	}
 }
 
 func (o *op) String() string {
@@ -206,20 +229,24 @@ func (c *checker) checkActivity() {
 // reported break matches an operator's action.
 func (c *checker) checkSelfReported() {
 	for _, e := range c.events {
-		switch {
+		switch o := c.byKey[opKey{e.Proc, e.Op}]; {
+		case e.Type == history.Violation && o != nil:
+			c.violation(e.Name, e.T, "%v %s", o, e.Err)
 		case e.Type == history.Violation:
 			c.violation(e.Name, e.T, "%s", e.Err)
 		case e.Type == history.Stopped && e.Err != "":
 			c.violation("close", e.T, "%s did not shut down cleanly: %s", e.Proc, e.Err)
 		case e.Type == history.Stopped && len(e.Leaked) > 0:
 			c.violation("goroutines", e.T, "%s leaked goroutines: %v", e.Proc, e.Leaked)
-		case reportsBreak(e.Err) && c.matchesBreak(e):
+		case reportsBreak(e.Err) && o == nil:
+			c.violation("broken", e.T, "%s reported a break outside an operation: %s", e.Proc, e.Err)
+		case reportsBreak(e.Err) && c.matchesBreak(o, e):
 			c.countCase("broken")
 			if e.Type != history.Released { // already counted when the hold was lost
 				c.counts.Broken++
 			}
 		case reportsBreak(e.Err):
-			c.violation("broken", e.T, "%s %q (%s op %d) reported a break that matches no operator action: %s", e.Kind, e.Name, e.Proc, e.Op, e.Err)
+			c.violation("broken", e.T, "%v reported a break that matches no operator action: %s", o, e.Err)
 		}
 	}
 }

@@ -1,5 +1,3 @@
-//go:build linux
-
 // Package check verifies that a recorded history satisfies the guarantees of the recipes.
 //
 // All events are ordered by the machine's monotonic clock. A hold starts when its process records the grant.

@@ -1,5 +1,3 @@
-//go:build linux
-
 package check_test
 
 import (
@@ -16,7 +14,7 @@ import (
 
 // parseHistory parses a history with one event per line. Underscores in id and err stand for spaces.
 //
-//	milliseconds process op type kind name [token=… n=… id=… ids=… value=… err=… since=…]
+//	milliseconds process op type kind name [token=… n=… id=… ids=… value=… err=… via=… since=… until=…]
 func parseHistory(t *testing.T, text string) []history.Event {
 	t.Helper()
 	var events []history.Event
@@ -44,6 +42,10 @@ func parseHistory(t *testing.T, text string) []history.Event {
 				e.Err = strings.ReplaceAll(value, "_", " ")
 			case name == "abandoned":
 				e.Abandoned = value == "true"
+			case name == "via":
+				e.Via = value
+			case name == "until":
+				e.Until = parseMillis(t, value)
 			case name == "since":
 				e.Since = parseMillis(t, value)
 			}
@@ -73,9 +75,15 @@ func failedChecks(t *testing.T, text string) []string {
 // failedChecksOn is like failedChecks, but also sets Options.JointTokens.
 func failedChecksOn(t *testing.T, jointTokens bool, text string) []string {
 	t.Helper()
-	result := check.Run(parseHistory(t, text), check.Options{Limit: 3, RoundSize: 2, TTL: 3 * time.Second, Rate: 100, Burst: 3, JointTokens: jointTokens})
+	return failedChecksWith(t, check.Options{JointTokens: jointTokens}, text)
+}
+
+func failedChecksWith(t *testing.T, o check.Options, text string) []string {
+	t.Helper()
+	o.Limit, o.RoundSize, o.TTL, o.Rate, o.Burst = 3, 2, 3*time.Second, 100, 3
+	result := check.Run(parseHistory(t, text), o)
 	names := []string{}
-	for _, v := range result.Violations {
+	for _, v := range append(result.Violations, result.Known...) {
 		if len(names) == 0 || names[len(names)-1] != v.Check {
 			names = append(names, v.Check)
 		}

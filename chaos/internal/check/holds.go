@@ -1,5 +1,3 @@
-//go:build linux
-
 package check
 
 import (
@@ -14,54 +12,18 @@ import (
 type holdInterval struct {
 	op       *op
 	from, to time.Duration
-	units    int
+	usage    usage
 }
 
-// lockKinds groups the kinds that refer to the same lock when they have the same name.
-var lockKinds = [][]string{
-	{history.Mutex, history.Lease, history.Writer, history.Reader},
-	{history.Election}, {history.Semaphore}, {history.Shard}, {history.Seized}, {history.Round}, {history.Job},
-}
-
-// exclusiveUnits is the number of units that an exclusive hold takes, which is the lock's entire capacity.
-const exclusiveUnits = 1 << 20
-
-// units returns how much of its lock's capacity o takes. See checker.limit.
-func units(o *op) int {
-	switch o.kind {
-	case history.Reader:
-		return 1
-	case history.Semaphore, history.Round:
-		return o.n
-	}
-	return exclusiveUnits
-}
-
-func (c *checker) limit(kind string) int {
-	switch kind {
-	case history.Semaphore:
-		return c.opts.Limit
-	case history.Round:
-		return c.opts.RoundSize
-	}
-	return exclusiveUnits
-}
-
-// hasOrderedTokens reports whether tokens of this kind must increase from grant to grant. Concurrent holders can record
-// their grants in any order.
-func hasOrderedTokens(kind string) bool { return kind != history.Semaphore && kind != history.Round }
-
-// intervals returns the periods in which o was held. A downgraded writer has two, with a gap during the downgrade, when
-// its mode is uncertain.
+// intervals returns the periods in which o was held, one for each change of its mode.
 func (c *checker) intervals(o *op) []holdInterval {
-	units := units(o)
 	end := c.holdEnd(o)
-	if o.downgrading >= end {
-		return []holdInterval{{o, o.granted, end, units}}
-	}
-	intervals := []holdInterval{{o, o.granted, o.downgrading, units}}
-	if o.downgraded < end {
-		intervals = append(intervals, holdInterval{o, o.downgraded, end, 1})
+	intervals := []holdInterval{{o, o.granted, end, o.usage(o.mode())}}
+	for _, change := range o.changes {
+		if change.at < end && (change.mode == shared || c.wasRunning(o.key.proc, change.at)) {
+			intervals[len(intervals)-1].to = change.at
+			intervals = append(intervals, holdInterval{o, change.at, end, o.usage(change.mode)})
+		}
 	}
 	return intervals
 }
@@ -69,7 +31,7 @@ func (c *checker) intervals(o *op) []holdInterval {
 // checkExclusion checks that no lock is granted while a running process still considers itself a conflicting holder. In
 // other words, a holder's context must be canceled before the next grant.
 func (c *checker) checkExclusion() {
-	for _, kinds := range lockKinds {
+	for _, kinds := range heldKinds {
 		for _, name := range c.names(kinds...) {
 			var intervals, active []holdInterval
 			for _, o := range c.grants(name, kinds...) {
@@ -90,7 +52,7 @@ func (c *checker) checkOverlap(active []holdInterval, s holdInterval) []holdInte
 	c.countCase("exclusion")
 	limit := c.limit(s.op.kind)
 	kept := active[:0:0]
-	sum := s.units
+	sum := s.usage
 	var other *op
 	for _, p := range active {
 		if p.to <= s.from {
@@ -101,17 +63,17 @@ func (c *checker) checkOverlap(active []holdInterval, s holdInterval) []holdInte
 			continue
 		}
 		if p.to <= c.caughtUpAt(p.op.key.proc, s.from) {
-			if p.units+s.units > limit {
+			if !p.usage.plus(s.usage).fits(limit) {
 				c.permitted[p.op] = true
 			}
 			continue
 		}
-		sum += p.units
-		if other == nil || p.units+s.units > limit {
+		sum = sum.plus(p.usage)
+		if other == nil || !p.usage.plus(s.usage).fits(limit) {
 			other = p.op
 		}
 	}
-	if sum > limit && other != nil && !c.reported[other] { // report each hold only once
+	if !sum.fits(limit) && other != nil && !c.reported[other] { // report each hold only once
 		c.reported[other] = true
 		c.violation("exclusion", s.from, "%v was granted while a running process still held %v; the holds overlapped by up to %v",
 			s.op, other, c.holdEnd(other)-s.from)
@@ -119,30 +81,52 @@ func (c *checker) checkOverlap(active []holdInterval, s holdInterval) []holdInte
 	return append(kept, s)
 }
 
-// checkTokens checks that each exclusive grant has a larger fencing token than all earlier grants.
+// checkOverlapBounds checks that a holder stops within one TTL of a conflicting grant, even if a break or a terminated
+// session permits the overlap. A detached hold has no process to notify, so only its expiry limits the overlap.
+func (c *checker) checkOverlapBounds() {
+	for _, kinds := range heldKinds {
+		for _, name := range c.names(kinds...) {
+			grants := c.grants(name, kinds...)
+			for _, o := range c.ops {
+				if o.name != name || o.granted == never || o.kind == history.Detached || !slices.Contains(kinds, o.kind) || c.holdEnd(o) == c.reliedOnUntil(o) {
+					continue
+				}
+				c.countCase("overlap")
+				i := slices.IndexFunc(grants, func(next *op) bool { return next.token > o.token && next.mode().excludes(o.weakestMode()) })
+				if i >= 0 && c.outlasted(o, grants[i].granted) {
+					c.violation(c.lossCheck(o, "overlap"), grants[i].granted+c.ttlOf(o), "%v was still held %v after %v was granted", o, c.ttlOf(o), grants[i])
+				}
+			}
+		}
+	}
+}
+
+// outlasted reports whether o's process still considered itself the holder one TTL after its entry was gone.
+func (t *timeline) outlasted(o *op, gone time.Duration) bool {
+	return min(t.reliedOnUntil(o), t.events[len(t.events)-1].T) > t.caughtUpAt(o.key.proc, gone+t.ttlOf(o))
+}
+
+// checkTokens checks that each grant has a larger fencing token than all earlier grants that exclude it.
 func (c *checker) checkTokens() {
-	for _, kinds := range lockKinds {
-		if !hasOrderedTokens(kinds[0]) {
+	for _, kinds := range heldKinds {
+		if kinds[0] == history.Round { // rounds have no tokens
 			continue
 		}
 		for _, name := range c.names(kinds...) {
-			var largest, writers uint64
+			var largest largestTokens
+			holders := map[uint64]*op{}
 			for _, o := range c.grants(name, kinds...) {
 				if c.recordedLate(o) {
 					continue
 				}
-				floor := largest
-				if o.kind == history.Reader {
-					floor = writers // concurrent readers' tokens can be in any order
-				}
 				c.countCase("tokens")
-				if o.token <= floor {
-					c.violation("tokens", o.granted, "%v was granted after a hold with token %d, but tokens must increase", o, floor)
+				switch floor := largest.floor(o.mode()); {
+				case floor > 0 && o.token <= floor:
+					c.violation("tokens", o.granted, "%v was granted after %v, but tokens must increase", o, holders[floor])
+				case o.token == 0 && o.mode() != counted:
+					c.violation("tokens", o.granted, "%v has no fencing token", o)
 				}
-				largest = max(largest, o.token)
-				if o.kind != history.Reader {
-					writers = max(writers, o.token)
-				}
+				largest[o.mode()], holders[o.token] = max(largest[o.mode()], o.token), o
 			}
 		}
 	}
@@ -169,7 +153,7 @@ func (c *checker) checkFencing() {
 func (c *checker) checkExpiries() {
 	for _, o := range c.ops {
 		for _, at := range c.expireConfirmed[o.sessionOwner()] {
-			end, last := o.observedEnd(), at+c.opts.TTL
+			end, last := o.observedEnd(), at+c.ttlOf(o)
 			if o.granted > at || end < at || end == never {
 				continue
 			}

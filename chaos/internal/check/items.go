@@ -1,5 +1,3 @@
-//go:build linux
-
 package check
 
 import "github.com/lockctl/lockctl/chaos/internal/history"

@@ -1,12 +1,10 @@
-//go:build linux
-
 package check
 
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -20,7 +18,7 @@ const searchWindow = 3000
 
 // checkLinearizability checks the histories of the locks and the registers against their models.
 func (c *checker) checkLinearizability() {
-	for _, kinds := range lockKinds {
+	for _, kinds := range heldKinds {
 		for _, name := range c.names(kinds...) {
 			ops := c.grants(name, kinds...)
 			for from := 0; from == 0 || from+searchWindow/2 < len(ops); from += searchWindow / 2 {
@@ -48,18 +46,17 @@ func (c *checker) search(object string, model porcupine.Model, ops []porcupine.O
 
 // A lockInput is an operation in the lock model.
 type lockInput struct {
-	action string // "acquire", "release", or "share" for a downgrade
+	action string // "acquire", "release", or "share" for the first downgrade; only checkExclusion covers upgrades
 	id     string
-	units  int
+	mode   mode
+	usage  usage
 	token  uint64
 }
 
-// A lockState is the state of the lock model. It is comparable, so the holders are encoded as a string.
+// A lockState is the state of the lock model. It is immutable.
 type lockState struct {
-	holders string // sorted lines of "id units"
-	sum     int
-	largest uint64 // the largest token so far
-	writers uint64 // the largest token of an exclusive hold
+	holders map[string]usage
+	largest largestTokens
 }
 
 // lockHistory converts each grant to an acquire and a release. Omitting a pair never makes a valid history invalid, so
@@ -77,15 +74,15 @@ func (c *checker) lockHistory(ops []*op) []porcupine.Operation {
 	for _, o := range ops {
 		id := fmt.Sprintf("%s/%d", o.key.proc, o.key.op)
 		from, to := o.granted, o.release
-		if o.releaseErr != "" || o.released == never || c.holdEnd(o) != o.release {
+		if !c.releasedCleanly(o) {
 			to = c.firstStall(o, c.holdEnd(o)) // the servers remove the hold only after a running holder would know
 		}
 		if to < o.granted { // the grant was recorded late
 			from = o.called
 		}
-		add(from, o.granted, lockInput{action: "acquire", id: id, units: units(o), token: o.token})
-		if o.downgrading < c.holdEnd(o) {
-			add(o.downgrading, o.downgrading, lockInput{action: "share", id: id})
+		add(from, o.granted, lockInput{action: "acquire", id: id, mode: o.mode(), usage: o.usage(o.mode()), token: o.token})
+		if o.kind == history.Writer && len(o.changes) > 0 {
+			add(o.changes[0].at, o.changes[0].at, lockInput{action: "share", id: id, usage: o.usage(shared)})
 		}
 		add(to, max(to, o.granted), lockInput{action: "release", id: id})
 	}
@@ -97,63 +94,34 @@ func (c *checker) lockModel(kind string) porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return lockState{} },
 		Step: func(state, input, _ any) (bool, any) {
-			return state.(lockState).step(input.(lockInput), limit, hasOrderedTokens(kind))
+			return state.(lockState).step(input.(lockInput), limit)
 		},
-		Equal: func(a, b any) bool { return a == b },
+		Equal: func(a, b any) bool {
+			x, y := a.(lockState), b.(lockState)
+			return x.largest == y.largest && maps.Equal(x.holders, y.holders)
+		},
 	}
 }
 
-func (s lockState) step(in lockInput, limit int, ordered bool) (bool, lockState) {
-	held, units, rest := s.find(in.id)
+func (s lockState) step(in lockInput, limit int) (bool, lockState) {
+	_, held := s.holders[in.id]
+	next, sum := lockState{map[string]usage{}, s.largest}, in.usage
+	for id, u := range s.holders {
+		next.holders[id], sum = u, sum.plus(u)
+	}
 	switch in.action {
 	case "acquire":
-		floor := s.largest
-		if in.units < limit {
-			floor = s.writers
-		}
-		if held || s.sum+in.units > limit || ordered && in.token <= floor {
-			return false, s
-		}
-		s = s.with(rest, in.id, in.units, in.units)
-		s.largest = max(s.largest, in.token)
-		if in.units == limit {
-			s.writers = max(s.writers, in.token)
-		}
-		return true, s
+		floor := s.largest.floor(in.mode)
+		next.holders[in.id], next.largest[in.mode] = in.usage, max(s.largest[in.mode], in.token)
+		return !held && sum.fits(limit) && (floor == 0 || in.token > floor), next
 	case "share":
-		if !held {
-			return true, s // the hold was lost before the downgrade
+		if held { // otherwise the hold was lost before the downgrade
+			next.holders[in.id] = in.usage
 		}
-		return true, s.with(rest, in.id, 1, 1-units)
+		return true, next
 	}
-	if !held {
-		return false, s
-	}
-	s.holders = rest
-	s.sum -= units
-	return true, s
-}
-
-// find returns the units that id holds, and the encoding of the other holders.
-func (s lockState) find(id string) (held bool, units int, rest string) {
-	var b strings.Builder
-	for line := range strings.Lines(s.holders) {
-		if holder, n, _ := strings.Cut(strings.TrimSpace(line), " "); holder == id {
-			held = true
-			_, _ = fmt.Sscan(n, &units) // written by with, so always valid
-			continue
-		}
-		b.WriteString(line)
-	}
-	return held, units, b.String()
-}
-
-func (s lockState) with(rest, id string, units, delta int) lockState {
-	lines := append(slices.Collect(strings.Lines(rest)), fmt.Sprintf("%s %d\n", id, units))
-	slices.Sort(lines)
-	s.holders = strings.Join(lines, "")
-	s.sum += delta
-	return s
+	delete(next.holders, in.id)
+	return held, next
 }
 
 // An accessInput is an operation in the register model.

@@ -1,8 +1,7 @@
-//go:build linux
-
 package check
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,16 +11,66 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// isTarget reports whether the Breaking event b refers to o's entry.
-func (t *timeline) isTarget(o *op, b history.Event) bool {
-	return o.kind == history.Seized && t.entryIssues(b.Token, o.token)
+// A breakAttempt is an operator's call of Break.
+type breakAttempt struct {
+	history.Event               // of type Breaking
+	gone          time.Duration // when the operator knew that the entry was gone, or never
+	removed       bool          // the entry still existed when the call started
+}
+
+// indexBreaks sets timeline.breaks and op.breaks.
+func (t *timeline) indexBreaks() {
+	for _, e := range t.events {
+		if e.Type != history.Breaking {
+			continue
+		}
+		b := &breakAttempt{Event: e, gone: never}
+		if operator := t.byKey[opKey{e.Proc, e.Op}]; operator != nil {
+			b.gone, b.removed = operator.granted, operator.token != 0
+		}
+		t.breaks[e.Name] = append(t.breaks[e.Name], b)
+	}
+	for _, o := range t.ops {
+		if o.granted == never || !slices.Contains(lockKinds, o.kind) {
+			continue
+		}
+		for _, b := range t.breaks[o.name] {
+			if t.isTarget(o, b) {
+				o.breaks = append(o.breaks, b)
+			}
+		}
+	}
+}
+
+// isTarget reports whether b may have removed o's entry. A waiter gets new joint tokens if a lease client overtakes it, so it
+// is then matched by its process.
+func (t *timeline) isTarget(o *op, b *breakAttempt) bool {
+	if b.ID != o.key.proc || b.gone != never && !b.removed {
+		return false
+	}
+	return t.entryIssues(b.Token, o.token) || t.jointTokens && b.Token < o.token && o.called < b.T && b.T < o.granted && t.leaseBetween(o.name, b.Token, o.token)
+}
+
+// leaseBetween reports whether a lease client may have held a lock with a token between from and to.
+func (t *timeline) leaseBetween(name string, from, to uint64) bool {
+	return slices.ContainsFunc(t.ops, func(o *op) bool {
+		return o.isLease() && o.name == name && (o.granted == never || from < o.token && o.token < to)
+	})
+}
+
+// grantedAfterBreak reports whether o was granted before its process could know that an operator had broken its entry. That
+// takes replyTime. During a fault, checkBreaks sets the limit.
+func (t *timeline) grantedAfterBreak(o *op) bool {
+	return slices.ContainsFunc(o.breaks, func(b *breakAttempt) bool {
+		return b.T < o.granted && (o.granted-replyTime < b.gone || !t.faultFree(o.key.proc, b.T, b.gone+replyTime))
+	})
 }
 
 // The errors that a worker receives when its entry is broken, without and with the operator and reason. False reports
 // matter: a client that wrongly believes that its entry is gone leaves it behind, blocking the queue.
 var (
 	brokenText = recipes.LostBroken.String()
-	brokenBy   = regexp.MustCompile(`lost: broken by .*: (\S+)$`)
+	brokenBy   = regexp.MustCompile(`lost: broken by .*?: ([\w.]+/\d+)`)
 )
 
 func reportsBreak(err string) bool {
@@ -30,49 +79,53 @@ func reportsBreak(err string) bool {
 
 // matchesBreak reports whether the break that e reports matches an operator's earlier action, including the reason if e
 // has one. A waiter has no token yet, so it is matched by process.
-func (c *checker) matchesBreak(e history.Event) bool {
-	o := c.byKey[opKey{e.Proc, e.Op}]
-	if o == nil || o.kind != history.Seized {
-		return false
+func (c *checker) matchesBreak(o *op, e history.Event) bool {
+	candidates := o.breaks
+	switch {
+	case o.via == history.ViaMulti: // the error may be about another of its locks
+		candidates = slices.Concat(slices.Collect(maps.Values(c.breaks))...)
+	case o.granted == never:
+		candidates = c.breaks[o.name]
 	}
 	reason := brokenBy.FindStringSubmatch(e.Err)
-	return slices.ContainsFunc(c.breaking[o.name], func(b history.Event) bool {
+	return slices.ContainsFunc(candidates, func(b *breakAttempt) bool {
 		if reason != nil && reason[1] != (opKey{b.Proc, b.Op}).String() {
 			return false
 		}
-		if o.granted == never {
-			return b.ID == e.Proc && o.called <= b.T && b.T <= e.T
-		}
-		return c.isTarget(o, b) && b.T <= e.T
+		// The goroutines that share a mutex pass its entry on, so the break may precede the call.
+		return b.ID == e.Proc && b.T <= e.T && (o.called <= b.T || o.kind == history.Mutex)
 	})
 }
 
-// checkBreaks checks that a holder detects a break within one TTL, if no fault is active.
+// checkBreaks checks that a holder detects a break within one TTL.
 func (c *checker) checkBreaks() {
-	for name, all := range c.breaking {
-		holds := c.grants(name, history.Seized)
-		for _, b := range all {
-			operator := c.byKey[opKey{b.Proc, b.Op}]
-			if operator == nil || operator.granted == never || operator.token == 0 {
+	for _, o := range c.ops {
+		for _, b := range o.breaks {
+			if !b.removed || o.kind == history.Detached || !c.entryIssues(b.Token, o.token) {
 				continue
 			}
 			c.countCase("seized")
-			last := operator.granted + c.opts.TTL
-			for _, o := range holds {
-				if c.isTarget(o, b) && o.observedEnd() > last && c.ranThroughout(o, b.T, last) && c.faultFree(b.Proc, b.T, last) {
-					c.violation("seized", operator.granted, "%v was still held more than %v after an operator broke it", o, c.opts.TTL)
-				}
+			if c.outlasted(o, b.gone) {
+				c.violation(c.lossCheck(o, "seized"), b.gone+c.ttlOf(o), "%v was still held %v after an operator broke it", o, c.ttlOf(o))
 			}
 		}
 	}
+}
+
+// lossCheck returns the name under which to report that o did not detect its loss: MissedBreak, or else check.
+func (c *checker) lossCheck(o *op, check string) string {
+	if !c.jointTokens && slices.ContainsFunc(o.breaks, func(b *breakAttempt) bool { return !c.faultFree(o.key.proc, b.T, min(b.gone, o.observedEnd())) }) {
+		return MissedBreak
+	}
+	return check
 }
 
 // checkReleaseRequests checks that a release request succeeds only after every process that held the lock at the time
 // of the request has stopped considering itself a holder.
 func (c *checker) checkReleaseRequests() {
 	holds := map[string][]*op{}
-	for _, name := range c.names(history.Seized) {
-		holds[name] = c.grants(name, history.Seized)
+	for _, name := range c.names(history.Operator) {
+		holds[name] = c.grants(name, lockKinds...)
 	}
 	for _, e := range c.events {
 		if e.Type != history.Asking {
@@ -85,14 +138,22 @@ func (c *checker) checkReleaseRequests() {
 		c.countCase("asked")
 		for _, o := range holds[e.Name] {
 			if o.granted < e.T && o.observedEnd() > operator.granted && c.holdEnd(o) > operator.granted && c.ranThroughout(o, e.T, operator.granted) {
-				c.violation("asked", operator.granted, "%v was held throughout an operator's release request, but the request reported success", o)
+				c.violation(c.askCheck(o, operator, holds[e.Name]), operator.granted, "%v was held throughout the release request of %v, but the request reported success", o, operator)
 			}
 		}
 	}
 }
 
-// observedEnd returns the time at which o's process released the hold or detected its loss.
-func (o *op) observedEnd() time.Duration { return min(o.release, o.lost) }
+// askCheck returns the name under which to report that an operator's release request overlooked o.
+func (c *checker) askCheck(o, operator *op, holds []*op) string {
+	if o.weakestMode() == shared && slices.ContainsFunc(holds, func(h *op) bool {
+		upgrading := h.failedUpgrade != 0 && h.failedUpgrade < operator.granted || h.weakestMode() == shared && h.released == never // or killed during an upgrade
+		return upgrading && h.token <= o.token && c.reliedOnUntil(h) > operator.called-c.ttl
+	}) {
+		return HiddenReader
+	}
+	return "asked"
+}
 
 // ranThroughout reports whether o's process was running for the entire period.
 func (c *checker) ranThroughout(o *op, from, to time.Duration) bool {

@@ -1,5 +1,3 @@
-//go:build linux
-
 package check
 
 import (
@@ -34,28 +32,33 @@ const never = time.Duration(math.MaxInt64)
 
 // An op is one operation on a recipe, from the call to the release. Steps that did not occur have the time never.
 type op struct {
-	key          opKey
-	loop         string
-	kind         string
-	name         string
-	n            int
-	token        uint64
-	id           string   // an item, a member, an action, a tick, or a Once's key and result
-	ids          []string // the members that a group read returned
-	value        int64    // an item's outcome, or the value of a counter or latch
-	called       time.Duration
-	granted      time.Duration
-	failed       time.Duration
-	lost         time.Duration // when the process detected the loss
-	downgrading  time.Duration // when the downgrade was requested
-	downgraded   time.Duration
-	release      time.Duration
-	released     time.Duration
-	abandoned    bool // it failed after its own context had ended
-	localHandoff bool // the grant came from the previous holder in the same process, without a request
-	failErr      string
-	releaseErr   string
-	lostErr      string
+	key           opKey
+	loop          string
+	kind          string
+	name          string
+	via           string
+	n             int
+	token         uint64
+	id            string   // an item, a member, an action, a tick, or a Once's key and result
+	ids           []string // the members that a group read returned
+	value         int64    // an item's outcome, or the value of a counter or latch
+	called        time.Duration
+	granted       time.Duration
+	failed        time.Duration
+	lost          time.Duration // when the process detected the loss
+	changes       []modeChange
+	failedUpgrade time.Duration   // when the first unsuccessful upgrade was called, or 0
+	maybeWriter   bool            // the hold was exclusive, and no downgrade has succeeded since
+	expires       time.Duration   // the end of a detached hold
+	extended      time.Duration   // when a detached hold's last successful renewal started, or 0
+	breaks        []*breakAttempt // those that target the operation's entry
+	release       time.Duration
+	released      time.Duration
+	abandoned     bool // it failed after its own context had ended
+	localHandoff  bool // the grant came from the previous holder in the same process, without a request
+	failErr       string
+	releaseErr    string
+	lostErr       string
 }
 
 type opKey struct {
@@ -80,21 +83,22 @@ type timeline struct {
 	// The sorted times, by process, at which the harness requested the termination of its session, the servers
 	// confirmed that, and the process opened a new session.
 	expireSent, expireConfirmed, sessionOpened map[string][]time.Duration
-	faults                                     []span                     // all faults except session terminations
+	faults                                     map[string][]span          // all except session terminations, by the only process that they affect, or ""
 	partitions                                 []span                     // the faults that affect the servers
-	breaking                                   map[string][]history.Event // Breaking events, by lock
+	breaks                                     map[string][]*breakAttempt // by lock
 	resets                                     map[string][]time.Duration // times of Resetting events, by job
 	ttl                                        time.Duration
-	jointTokens                                bool // see Options.JointTokens
+	ttls                                       map[string]time.Duration // by process; see ttlOf
+	jointTokens                                bool                     // see Options.JointTokens
 }
 
 func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *timeline {
 	t := &timeline{
 		events: events, byKey: map[opKey]*op{},
 		down: map[string][]span{}, killed: map[string]time.Duration{},
-		breaking: map[string][]history.Event{}, resets: map[string][]time.Duration{},
+		breaks: map[string][]*breakAttempt{}, faults: map[string][]span{}, resets: map[string][]time.Duration{},
 		expireSent: map[string][]time.Duration{}, expireConfirmed: map[string][]time.Duration{}, sessionOpened: map[string][]time.Duration{},
-		ttl: ttl, jointTokens: jointTokens,
+		ttl: ttl, ttls: map[string]time.Duration{}, jointTokens: jointTokens,
 	}
 	slices.SortStableFunc(t.events, func(a, b history.Event) int { return cmp.Compare(a.T, b.T) })
 	begun := map[string]history.Event{}
@@ -102,26 +106,26 @@ func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *t
 		switch e.Type {
 		case history.Called:
 			o := &op{
-				key: opKey{e.Proc, e.Op}, loop: e.Loop, kind: e.Kind, name: e.Name, n: e.N, id: e.ID, called: e.T,
-				granted: never, failed: never, lost: never, downgrading: never, downgraded: never, release: never, released: never,
+				key: opKey{e.Proc, e.Op}, loop: e.Loop, kind: e.Kind, name: e.Name, via: e.Via, n: e.N, id: e.ID, called: e.T,
+				granted: never, failed: never, lost: never, expires: never, release: never, released: never,
 			}
 			t.ops = append(t.ops, o)
 			t.byKey[o.key] = o
 		case history.Stalled, history.Paused:
 			t.down[e.Proc] = append(t.down[e.Proc], span{e.Since, e.T})
+		case history.Started:
+			t.ttls[e.Proc] = e.TTL
 		case history.Killed:
 			t.killed[e.Proc] = e.T
 		case history.FaultBegin:
 			if e.Name != history.ExpireSession {
-				begun[e.Name] = e
+				begun[faultKey(e)] = e
 			}
 		case history.FaultEnd:
-			if begin, ok := begun[e.Name]; ok {
+			if begin, ok := begun[faultKey(e)]; ok {
 				t.addFault(begin, e.T)
-				delete(begun, e.Name)
+				delete(begun, faultKey(e))
 			}
-		case history.Breaking:
-			t.breaking[e.Name] = append(t.breaking[e.Name], e)
 		case history.Resetting:
 			t.resets[e.Name] = append(t.resets[e.Name], e.T)
 		case history.ServerResumed:
@@ -144,13 +148,31 @@ func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *t
 	}
 	slices.SortStableFunc(t.ops, func(a, b *op) int { return cmp.Compare(a.granted, b.granted) })
 	t.markHandoffs()
+	t.indexBreaks()
 	return t
+}
+
+// faultKey is the same for the FaultBegin and FaultEnd events of one injection.
+func faultKey(e history.Event) string {
+	if e.Kind == history.ProcessFault {
+		return fmt.Sprint(e.Proc, e.Name, cmp.Or(e.Since, e.T))
+	}
+	return e.Name
+}
+
+// faultScope returns the only process that a fault affects, or "".
+func faultScope(e history.Event) string {
+	if e.Kind == history.ProcessFault {
+		return e.Proc
+	}
+	return ""
 }
 
 func (t *timeline) addFault(begin history.Event, end time.Duration) {
 	s := span{begin.T, end}
-	t.faults = append(t.faults, s)
-	if begin.Kind != history.ClientFault {
+	scope := faultScope(begin)
+	t.faults[scope] = append(t.faults[scope], s)
+	if begin.Kind != history.ClientFault && scope == "" {
 		t.partitions = append(t.partitions, s)
 	}
 }
@@ -159,14 +181,23 @@ func (o *op) apply(e history.Event) {
 	switch e.Type {
 	case history.Granted:
 		o.granted, o.token, o.id, o.ids, o.n, o.value = e.T, e.Token, e.ID, e.IDs, e.N, e.Value
+		o.expires, o.maybeWriter = cmp.Or(e.Until, never), o.kind == history.Writer
+	case history.Extended:
+		o.expires, o.extended = max(o.expires, e.Until), e.Since
 	case history.Failed:
 		o.failed, o.failErr, o.abandoned = e.T, e.Err, e.Abandoned
 	case history.Lost:
 		o.lost, o.lostErr = e.T, e.Err
-	case history.Downgraded:
-		o.downgrading, o.downgraded = e.Since, e.T
-		if e.Err != "" {
-			o.downgraded = never // the outcome is unknown
+	case history.Downgrading, history.Downgraded:
+		if n := len(o.changes); n == 0 || o.changes[n-1].mode != shared {
+			o.changes = append(o.changes, modeChange{called: e.Since, at: e.Since, mode: shared})
+		}
+		o.maybeWriter = e.Type == history.Downgrading || e.Err != ""
+	case history.Upgraded:
+		if e.Err == "" {
+			o.changes = append(o.changes, modeChange{called: e.Since, at: e.T, mode: exclusive, fromShared: !o.maybeWriter})
+		} else {
+			o.failedUpgrade = cmp.Or(o.failedUpgrade, e.Since)
 		}
 	case history.Release:
 		o.release, o.value = e.T, e.Value
@@ -175,21 +206,39 @@ func (o *op) apply(e history.Event) {
 	}
 }
 
-// sessionOwner returns the process whose session o depends on, or "" for a lease, which must outlast that session.
+// sessionOwner returns the process whose session o depends on, or "" if o must outlast that session.
 func (o *op) sessionOwner() string {
-	if o.kind == history.Lease {
+	if o.kind == history.Lease || o.kind == history.Detached {
 		return ""
 	}
 	return o.key.proc
 }
 
+// ttlOf returns the longest TTL of o's process.
+func (t *timeline) ttlOf(o *op) time.Duration { return cmp.Or(t.ttls[o.key.proc], t.ttl) }
+
+func (o *op) isLease() bool { return o.kind == history.Lease || o.via == history.ViaDetachedLease }
+
+// observedEnd returns the time at which o's process released the hold or detected its loss.
+func (o *op) observedEnd() time.Duration { return min(o.release, o.lost, o.expires) }
+
+// reliedOnUntil is like observedEnd, but also accounts for the death of the process.
+func (t *timeline) reliedOnUntil(o *op) time.Duration {
+	if at, ok := t.killed[o.key.proc]; ok && o.kind != history.Detached {
+		return min(o.observedEnd(), at)
+	}
+	return o.observedEnd()
+}
+
+// releasedCleanly reports whether o was certainly held until its release started.
+func (t *timeline) releasedCleanly(o *op) bool {
+	return o.released != never && o.releaseErr == "" && t.holdEnd(o) == o.release
+}
+
 // holdEnd returns the end of the period in which o's process rightly considered itself the holder. A terminated session
 // or a break ends a hold before the process can detect it.
 func (t *timeline) holdEnd(o *op) time.Duration {
-	end := o.observedEnd()
-	if at, ok := t.killed[o.key.proc]; ok {
-		end = min(end, at)
-	}
+	end := t.reliedOnUntil(o)
 	for _, at := range t.expireSent[o.sessionOwner()] {
 		if at >= o.granted {
 			end = min(end, at)
@@ -198,10 +247,8 @@ func (t *timeline) holdEnd(o *op) time.Duration {
 	if t.grantedAfterExpiry(o) || t.grantedAfterBreak(o) {
 		return o.granted
 	}
-	for _, b := range t.breaking[o.name] {
-		if t.isTarget(o, b) {
-			end = min(end, max(b.T, o.granted))
-		}
+	for _, b := range o.breaks {
+		end = min(end, max(b.T, o.granted, o.extended))
 	}
 	for _, s := range t.revocations {
 		if strings.Contains(o.lostErr, sessionLostText) && s.from <= o.lost && o.lost <= s.to {
@@ -224,7 +271,7 @@ func (t *timeline) grantedAfterExpiry(o *op) bool {
 			}
 		}
 		for _, expired := range t.expireConfirmed[o.key.proc] {
-			if arrived := expired + replyTime; !o.localHandoff && expired >= at && t.faultFree(o.key.proc, at, arrived) {
+			if arrived := expired + replyTime; !o.localHandoff && o.via != history.ViaMulti && expired >= at && t.faultFree(o.key.proc, at, arrived) {
 				noticeBy = min(noticeBy, arrived)
 			}
 		}
@@ -235,28 +282,11 @@ func (t *timeline) grantedAfterExpiry(o *op) bool {
 	return false
 }
 
-// grantedAfterBreak reports whether o's grant was in flight when an operator broke its entry. A grant can be in flight
-// for replyTime, or for up to one TTL during a fault.
-func (t *timeline) grantedAfterBreak(o *op) bool {
-	return slices.ContainsFunc(t.breaking[o.name], func(b history.Event) bool {
-		if !t.isTarget(o, b) || b.T >= o.granted {
-			return false
-		}
-		operator := t.byKey[opKey{b.Proc, b.Op}]
-		switch {
-		case operator == nil || operator.granted == never: // the break may still take effect
-			return true
-		case t.faultFree(o.key.proc, b.T, operator.granted+replyTime):
-			return o.granted < operator.granted+replyTime
-		}
-		return o.granted < operator.granted+t.ttl
-	})
-}
-
 // faultFree reports whether replies should have been prompt between from and to. That requires no fault other than a
 // session termination since one TTL before from, and no stall of proc since catchUpTime before from.
 func (t *timeline) faultFree(proc string, from, to time.Duration) bool {
-	return !slices.ContainsFunc(t.faults, func(s span) bool { return s.overlaps(from-t.ttl, to) }) &&
+	recent := func(s span) bool { return s.overlaps(from-t.ttl, to) }
+	return !slices.ContainsFunc(t.faults[""], recent) && !slices.ContainsFunc(t.faults[proc], recent) &&
 		!slices.ContainsFunc(t.down[proc], func(s span) bool { return s.overlaps(from-catchUpTime, to) })
 }
 
@@ -298,11 +328,11 @@ func (t *timeline) firstStall(o *op, end time.Duration) time.Duration {
 }
 
 // grants returns the granted operations on the named object, sorted by grant time. It omits grants that were already
-// void because of a session termination or a break.
+// void because of an expiry, a session termination or a break.
 func (t *timeline) grants(name string, kinds ...string) []*op {
 	var ops []*op
 	for _, o := range t.ops {
-		if o.granted != never && o.name == name && slices.Contains(kinds, o.kind) && !t.grantedAfterExpiry(o) && !t.grantedAfterBreak(o) {
+		if o.granted < o.expires && o.name == name && slices.Contains(kinds, o.kind) && !t.grantedAfterExpiry(o) && !t.grantedAfterBreak(o) {
 			ops = append(ops, o)
 		}
 	}

@@ -1,5 +1,3 @@
-//go:build linux
-
 package check
 
 import (
@@ -18,7 +16,7 @@ const localHandoffBits = 12
 
 // jointKinds lists the kinds whose queues belong to a lock, and so may have joint tokens.
 var jointKinds = []string{
-	history.Mutex, history.Writer, history.Reader, history.Semaphore, history.Election, history.Seized, history.Job,
+	history.Mutex, history.Writer, history.Reader, history.Semaphore, history.Election, history.Seized, history.Job, history.Detached,
 }
 
 // entryIssues reports whether token belongs to the lock entry whose first token is first.

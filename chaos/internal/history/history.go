@@ -1,40 +1,10 @@
-//go:build linux
-
-// Package history records the events of a chaos run, one per line of JSON. An event is something that a
-// worker or the fault injector did or observed. All processes timestamp their events with the machine's
-// monotonic clock, which changes to the wall clock don't affect.
+// Package history records the events of a chaos run or a simulation. An event is something that a worker or the fault
+// injector did or observed. All processes timestamp their events with the same monotonic clock.
 package history
 
 import (
-	"bufio"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
-	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
-
-// Now returns the machine's monotonic time, which is the same in all processes. It queries the kernel
-// directly, so a simulated clock shift does not affect it.
-func Now() time.Duration {
-	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
-		panic(err) // Linux always has this clock
-	}
-	return time.Duration(ts.Nano())
-}
-
-// Wall returns the wall-clock time. Like [Now], it queries the kernel directly.
-func Wall() time.Time {
-	var ts unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_REALTIME, &ts); err != nil {
-		panic(err) // Linux always has this clock
-	}
-	return time.Unix(ts.Unix())
-}
 
 // An EventType identifies what happened in an event.
 type EventType string
@@ -42,13 +12,16 @@ type EventType string
 // The events of an operation, in order. Locks, semaphores, elections and queue items are all requested,
 // granted, held and released.
 const (
-	Called     EventType = "called"   // the request is about to be sent
-	Granted    EventType = "granted"  // the request succeeded; Token is the fencing token
-	Failed     EventType = "failed"   // the request was rejected or abandoned; Err is the reason
-	Lost       EventType = "ended"    // the holder detected that the hold was lost; Err is the reason
-	Downgraded EventType = "changed"  // a write lock was downgraded to a read lock
-	Release    EventType = "release"  // the hold is about to be released
-	Released   EventType = "released" // the release returned; Err is set if its outcome is uncertain
+	Called      EventType = "called"      // the request is about to be sent
+	Granted     EventType = "granted"     // the request succeeded; Token is the fencing token
+	Failed      EventType = "failed"      // the request was rejected or abandoned; Err is the reason, and Until a deadline that it missed
+	Lost        EventType = "ended"       // the holder detected that the hold was lost; Err is the reason
+	Downgrading EventType = "downgrading" // a write lock is about to be downgraded
+	Downgraded  EventType = "changed"     // a write lock was downgraded to a read lock
+	Upgraded    EventType = "upgraded"    // an upgrade of a read lock that started at Since returned; Err is set if it failed
+	Extended    EventType = "extended"    // a renewal that started at Since extended a detached hold to Until
+	Release     EventType = "release"     // the hold is about to be released
+	Released    EventType = "released"    // the release returned; Err is set if its outcome is uncertain
 )
 
 // The other events.
@@ -61,7 +34,7 @@ const (
 	Asking   EventType = "asking"   // an operator is about to send a release request
 	Breaking EventType = "breaking" // an operator is about to break the entry with Token; ID is the owner's process
 
-	Frozen     EventType = "frozen"     // the freeze of target Name has returned
+	Frozen     EventType = "frozen"     // the freeze of target Name has returned; Until is set if it expires
 	Unfreezing EventType = "unfreezing" // the freeze of target Name is about to be ended
 	Searched   EventType = "searched"   // a search for deadlocks has ended, and there were about N nested waits
 
@@ -103,13 +76,15 @@ const (
 	Reader      = "reader" // a reader of a read-write lock
 	Semaphore   = "semaphore"
 	Election    = "election"
+	Detached    = "detached" // a detached hold, which lasts until Until even if its process exits
+	Combined    = "combined" // a lock that is acquired in every way; each operation has the kind of its hold
 	Queue       = "queue"
 	Limiter     = "limiter"
 	Counter     = "counter"
 	Once        = "once"
 	Shard       = "shard"
 	Seized      = "seized"   // a mutex that operators break and send release requests to
-	Operator    = "operator" // an operator who acts on a Seized mutex
+	Operator    = "operator" // an operator who breaks a lock and sends release requests to it
 	Group       = "group"
 	GroupRead   = "view"  // a read of a group's members
 	Round       = "round" // a round of a double barrier
@@ -130,6 +105,17 @@ const (
 	CountDown = "count down"
 	Remove    = "remove"
 )
+
+// The values of an event's Via that affect the checks.
+const (
+	ViaMulti         = "Multi"                       // the grant is recorded only when all locks are held
+	ViaOverride      = "OverrideFreeze"              // freezes do not apply
+	ViaDetachedLease = "LeaseClient.AcquireDetached" // likewise
+)
+
+// ProcessFault is the Kind of faults that affect only the process Proc. They can overlap, so their FaultEnd events
+// have the same Kind and Proc, and the time of FaultBegin in Since.
+const ProcessFault = "process"
 
 // ClientFault is the Kind of faults that leave the servers and the links between them intact.
 const ClientFault = "clients"
@@ -158,75 +144,27 @@ type Event struct {
 	Type      EventType     `json:"what"`
 	Kind      string        `json:"kind,omitempty"`
 	Name      string        `json:"name,omitempty"`
+	Via       string        `json:"via,omitempty"` // how a Combined lock is acquired, such as TryLock
 	Token     uint64        `json:"token,omitempty"`
 	N         int           `json:"n,omitempty"` // permits, rate-limit tokens, an increment, or an item's attempt number
 	Value     int64         `json:"value,omitempty"`
 	ID        string        `json:"id,omitempty"`
 	IDs       []string      `json:"ids,omitempty"` // the members that a read of a group returned
 	Since     time.Duration `json:"since,omitempty"`
+	Until     time.Duration `json:"until,omitempty"`
+	TTL       time.Duration `json:"ttl,omitempty"` // for Started: the process's longest TTL, if the processes differ
 	PID       int           `json:"pid,omitempty"`
 	Err       string        `json:"err,omitempty"`
 	Abandoned bool          `json:"abandoned,omitempty"` // the caller's own context had ended when the operation failed
 	Leaked    []string      `json:"left,omitempty"`
 }
 
-// A Log writes events to a writer, with one Write call per event. It is safe for concurrent use.
-type Log struct {
-	proc string
-	mu   sync.Mutex
-	w    io.Writer
-	err  error
-}
-
-// NewLog returns a log for the process named proc.
-func NewLog(w io.Writer, proc string) *Log { return &Log{proc: proc, w: w} }
-
-// Add writes an event. If the event has no timestamp, Add uses the current time.
-func (l *Log) Add(e Event) {
-	if e.T == 0 {
-		e.T = Now() // before blocking on the mutex or on a slow reader
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if e.Proc == "" {
-		e.Proc = l.proc
-	}
-	line, err := json.Marshal(e)
-	if err == nil {
-		_, err = l.w.Write(append(line, '\n'))
-	}
-	if l.err == nil {
-		l.err = err
-	}
-}
-
-// Err returns the first error that occurred while writing, if any.
-func (l *Log) Err() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.err
-}
-
-const maxLineSize = 1 << 20
-
-// Read calls each for every event in r. It ignores an incomplete last line, which a killed process can leave.
-func Read(r io.Reader, each func(Event)) error {
-	lines := bufio.NewReaderSize(r, 1<<16)
-	for {
-		line, err := lines.ReadBytes('\n')
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if len(line) > maxLineSize {
-			return fmt.Errorf("history line too long (%d bytes)", len(line))
-		}
-		var e Event
-		if err := json.Unmarshal(line, &e); err != nil {
-			return fmt.Errorf("parse history line: %w: %.100q", err, line)
-		}
-		each(e)
-	}
+// A Recorder is the history as one process sees it. Its methods must be safe for concurrent use.
+type Recorder interface {
+	// Add records an event. T defaults to Now, and Proc to the recorder's process.
+	Add(e Event)
+	// Now returns the time on the clock that all processes of the run share.
+	Now() time.Duration
+	// Wall returns the true wall-clock time, even if the process's clock is shifted.
+	Wall() time.Time
 }

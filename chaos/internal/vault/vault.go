@@ -1,5 +1,3 @@
-//go:build linux
-
 // Package vault provides the resources that the locks in a chaos run protect: registers outside the cluster.
 //
 // A register remembers the highest fencing token of any read or write, and rejects lower tokens. Each register
@@ -7,11 +5,7 @@
 package vault
 
 import (
-	"bufio"
-	"encoding/json"
 	"errors"
-	"io"
-	"net"
 	"sync"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
@@ -23,7 +17,6 @@ type Request struct {
 	Write bool   `json:"write,omitempty"` // false for a read
 	Token uint64 `json:"token"`
 	Value int64  `json:"value,omitempty"`
-	By    string `json:"by"` // the requesting process
 }
 
 // A Reply is the response to a [Request].
@@ -43,68 +36,23 @@ type Register struct {
 	Lost int   // updates that the twin lost because a late write overwrote them
 }
 
-// A Server stores registers.
-type Server struct {
-	listener net.Listener
-	wg       sync.WaitGroup
-
+// A Vault stores registers. The zero value is empty and ready to use. It is safe for concurrent use.
+type Vault struct {
 	mu        sync.Mutex
 	registers map[string]*Register
-	conns     map[net.Conn]struct{}
-	closed    bool
 }
 
-// Serve starts a server that accepts connections from listener. The server takes ownership of the listener.
-func Serve(listener net.Listener) *Server {
-	s := &Server{listener: listener, registers: map[string]*Register{}, conns: map[net.Conn]struct{}{}}
-	s.wg.Go(s.accept)
-	return s
-}
-
-func (s *Server) accept() {
-	for {
-		conn, err := s.listener.Accept()
-		if err != nil {
-			return
-		}
-		s.mu.Lock()
-		s.conns[conn] = struct{}{}
-		closed := s.closed
-		s.mu.Unlock()
-		if closed {
-			_ = conn.Close()
-			return
-		}
-		s.wg.Go(func() {
-			_ = s.serveConn(conn) // returns when the worker exits or disconnects
-			_ = conn.Close()
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			delete(s.conns, conn)
-		})
+// Do executes a request.
+func (v *Vault) Do(r Request) Reply {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.registers == nil {
+		v.registers = map[string]*Register{}
 	}
-}
-
-func (s *Server) serveConn(conn io.ReadWriter) error {
-	requests, replies := json.NewDecoder(bufio.NewReader(conn)), json.NewEncoder(conn)
-	for {
-		var r Request
-		if err := requests.Decode(&r); err != nil {
-			return err
-		}
-		if err := replies.Encode(s.do(r)); err != nil {
-			return err
-		}
-	}
-}
-
-func (s *Server) do(r Request) Reply {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	reg := s.registers[r.Name]
+	reg := v.registers[r.Name]
 	if reg == nil {
 		reg = &Register{}
-		s.registers[r.Name] = reg
+		v.registers[r.Name] = reg
 	}
 	stale := r.Token < reg.Token
 	if r.Write {
@@ -128,45 +76,25 @@ func (s *Server) do(r Request) Reply {
 }
 
 // Registers returns a copy of every register, by name.
-func (s *Server) Registers() map[string]Register {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (v *Vault) Registers() map[string]Register {
+	v.mu.Lock()
+	defer v.mu.Unlock()
 	registers := map[string]Register{}
-	for name, r := range s.registers {
+	for name, r := range v.registers {
 		registers[name] = *r
 	}
 	return registers
 }
 
-// Close closes the listener and all connections, and waits for their handlers to return.
-func (s *Server) Close() {
-	_ = s.listener.Close()
-	s.mu.Lock()
-	s.closed = true
-	for conn := range s.conns {
-		_ = conn.Close()
-	}
-	s.mu.Unlock()
-	s.wg.Wait()
-}
-
-// A Client is one process's connection to a [Server]. It is safe for concurrent use.
+// A Client accesses a vault for one process, and records every access. It is safe for concurrent use.
 type Client struct {
-	mu      sync.Mutex
-	conn    net.Conn
-	in      *json.Decoder
-	out     *json.Encoder
-	by      string
-	history *history.Log
+	roundTrip func(Request) (Reply, error)
+	history   history.Recorder
 }
 
-// Dial connects to the server at a Unix socket, as the process named by. The client records every access in log.
-func Dial(socket, by string, log *history.Log) (*Client, error) {
-	conn, err := net.Dial("unix", socket)
-	if err != nil {
-		return nil, err
-	}
-	return &Client{conn: conn, in: json.NewDecoder(bufio.NewReader(conn)), out: json.NewEncoder(conn), by: by, history: log}, nil
+// NewClient returns a client that sends its requests with roundTrip, such as [Conn.RoundTrip].
+func NewClient(roundTrip func(Request) (Reply, error), log history.Recorder) *Client {
+	return &Client{roundTrip, log}
 }
 
 // ErrStaleToken means that the register has already seen a higher fencing token.
@@ -184,7 +112,6 @@ func (c *Client) Write(op history.Event, name string, token uint64, value int64)
 }
 
 func (c *Client) access(op history.Event, before, after history.EventType, r Request) (int64, error) {
-	r.By = c.by
 	e := history.Event{Loop: op.Loop, Op: op.Op, Kind: history.Register, Name: r.Name, Token: r.Token, Value: r.Value, Type: before}
 	c.history.Add(e)
 	reply, err := c.roundTrip(r)
@@ -201,15 +128,3 @@ func (c *Client) access(op history.Event, before, after history.EventType, r Req
 	c.history.Add(e)
 	return reply.Value, err
 }
-
-func (c *Client) roundTrip(r Request) (reply Reply, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err = c.out.Encode(r); err == nil {
-		err = c.in.Decode(&reply)
-	}
-	return reply, err
-}
-
-// Close closes the connection.
-func (c *Client) Close() error { return c.conn.Close() }

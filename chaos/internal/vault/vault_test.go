@@ -25,9 +25,10 @@ func TestRegisterRejectsStaleTokenButTwinAccepts(t *testing.T) {
 	server := vault.Serve(listener)
 	defer server.Close()
 	var recorded bytes.Buffer
-	client, err := vault.Dial(socket, "w1.1", history.NewLog(&recorded, "w1.1"))
+	conn, err := vault.Dial(socket)
 	require.NoError(t, err)
-	defer func() { require.NoError(t, client.Close()) }()
+	client := vault.NewClient(conn.RoundTrip, history.NewLog(&recorded, "w1.1"))
+	defer func() { require.NoError(t, conn.Close()) }()
 
 	op := history.Event{Op: 1}
 	for _, token := range []uint64{5, 6} {

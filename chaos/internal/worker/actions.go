@@ -1,5 +1,3 @@
-//go:build linux
-
 package worker
 
 import (
@@ -19,10 +17,12 @@ import (
 
 // newAction opens the loop's object and returns the action to repeat on it. To add a recipe, add a kind in package
 // history, a case here, and a check in package check.
-func (p *process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGroup) (action, error) {
+func (p *Process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGroup) (action, error) {
 	switch spec.Kind {
 	case history.Mutex, history.Lease:
-		return p.newMutexAction(ctx, spec)
+		return p.newMutexAction(spec)
+	case history.Combined:
+		return p.newCombinedAction(spec)
 	case history.Writer:
 		m, err := p.client.RWMutex(spec.Name, nil)
 		return func(ctx context.Context, l *loop) { l.readOrWrite(ctx, m) }, err
@@ -39,7 +39,9 @@ func (p *process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGrou
 		if err == nil {
 			loops.Go(func() { p.observe(ctx, e) })
 		}
-		return func(ctx context.Context, l *loop) { l.campaign(ctx, e) }, err
+		return func(ctx context.Context, l *loop) {
+			l.campaign(ctx, e, func(lead *election.Lead, op history.Event) { l.useExclusively(ctx, lead.Context(), op) })
+		}, err
 	case history.Queue:
 		q, err := recipes.NewQueue[int](p.client, spec.Name, &recipes.QueueOptions{MaxAttempts: 1000})
 		return func(ctx context.Context, l *loop) { l.produceAndConsume(ctx, q) }, err
@@ -62,7 +64,7 @@ func (p *process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGrou
 		m, err := p.client.Mutex(spec.Name, nil)
 		return func(ctx context.Context, l *loop) { l.holdSeized(ctx, m) }, err
 	case history.Operator:
-		return func(ctx context.Context, l *loop) { l.operate(ctx, spec.Name) }, nil
+		return func(ctx context.Context, l *loop) { l.operate(ctx, spec) }, nil
 	case history.Round, history.Barrier, history.BarrierWait, history.Latch, history.LatchWait:
 		return p.newBarrierAction(spec)
 	case history.Job:
@@ -72,7 +74,7 @@ func (p *process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGrou
 		}
 		return func(ctx context.Context, l *loop) { l.runTick(ctx, j) }, err
 	case history.Freezer:
-		return p.newFreezerAction(ctx)
+		return p.newFreezerAction(ctx, spec.Name)
 	case history.Nested:
 		return p.newNestedAction(spec.Name)
 	case history.Group:
@@ -83,7 +85,7 @@ func (p *process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGrou
 }
 
 // newBarrierAction returns the action for a barrier, a double barrier or a latch.
-func (p *process) newBarrierAction(spec Loop) (action, error) {
+func (p *Process) newBarrierAction(spec Loop) (action, error) {
 	switch spec.Kind {
 	case history.Round:
 		b, err := p.client.DoubleBarrier(spec.Name, RoundSize)
@@ -103,23 +105,16 @@ func (p *process) newBarrierAction(spec Loop) (action, error) {
 	}
 }
 
-func (p *process) newMutexAction(ctx context.Context, spec Loop) (action, error) {
+func (p *Process) newMutexAction(spec Loop) (action, error) {
 	if spec.Kind == history.Lease {
-		return p.newLeaseAction(ctx, spec.Name)
+		m, err := p.leases.Mutex(spec.Name, nil)
+		return func(ctx context.Context, l *loop) { l.lock(ctx, history.Lease, spec.Name, 0, m.Lock) }, err
 	}
 	if spec.Redial {
 		return func(ctx context.Context, l *loop) { l.dialAndLock(ctx, spec.Name) }, nil
 	}
 	m, err := p.client.Mutex(spec.Name, &recipes.MutexOptions{Retain: spec.Retain})
 	return func(ctx context.Context, l *loop) { l.lock(ctx, history.Mutex, spec.Name, 0, m.Lock) }, err
-}
-
-func (p *process) newLeaseAction(ctx context.Context, name string) (action, error) {
-	if err := p.openLeases(ctx); err != nil {
-		return nil, err
-	}
-	m, err := p.leases.Mutex(name, nil)
-	return func(ctx context.Context, l *loop) { l.lock(ctx, history.Lease, name, 0, m.Lock) }, err
 }
 
 // Timeouts of a loop's calls.
@@ -132,10 +127,10 @@ const (
 
 // begin records a Called event, and returns it with a context that limits the wait.
 func (l *loop) begin(ctx context.Context, e history.Event) (history.Event, context.Context, context.CancelFunc) {
-	e.Loop, e.Op, e.Type = l.name, l.ops.Add(1), history.Called
+	e.Loop, e.Op, e.Type, e.Via = l.name, l.ops.Add(1), history.Called, l.via
 	wait := longTimeout
-	if l.oneIn(10) { // exercise abandoned waits
-		wait = time.Duration(1 + l.rand.Int64N(int64(maxShortTimeout)))
+	if l.oneIn(10) { // exercise abandoned waits, and cancellation in the middle of a request
+		wait = time.Duration(1 + l.rand.Int64N(int64(maxShortTimeout>>l.rand.IntN(7))))
 	}
 	l.log.Add(e)
 	waitCtx, cancel := l.limitWait(ctx, wait)
@@ -144,13 +139,16 @@ func (l *loop) begin(ctx context.Context, e history.Event) (history.Event, conte
 
 // limitWait returns the context for an operation that may end with recordFailure.
 func (l *loop) limitWait(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
-	l.giveUpAt = history.Now() + wait
+	l.giveUpAt = time.Now().Add(wait)
 	return context.WithTimeout(ctx, wait)
 }
 
 // recordFailure records a Failed event and backs off briefly.
 func (l *loop) recordFailure(ctx context.Context, e history.Event, err error) {
-	e.Type, e.Err, e.Abandoned = history.Failed, l.errorText(err), ctx.Err() != nil || history.Now() >= l.giveUpAt
+	e.Type, e.Err, e.Abandoned = history.Failed, l.errorText(err), ctx.Err() != nil || time.Until(l.giveUpAt) <= 0
+	if overdue := time.Since(l.giveUpAt); overdue > 0 {
+		e.Until = l.log.Now() - overdue
+	}
 	l.log.Add(e)
 	l.pause(ctx, 20*time.Millisecond, 100*time.Millisecond)
 }
@@ -161,8 +159,8 @@ var errClasses = []error{
 }
 
 // errorText returns err's message. It records a violation if err matches none of errClasses.
-func (p *process) errorText(err error) string {
-	if !slices.ContainsFunc(errClasses, func(class error) bool { return errors.Is(err, class) }) {
+func (p *Process) errorText(err error) string {
+	if !p.isClosedError(err) && !slices.ContainsFunc(errClasses, func(class error) bool { return errors.Is(err, class) }) {
 		p.log.Add(history.Event{Type: history.Violation, Name: "errors", Err: fmt.Sprintf("%s received an error that errors.Is cannot classify: %v", p.config.Proc, err)})
 	}
 	return err.Error()
@@ -203,7 +201,7 @@ func (l *loop) release(e history.Event, unlock func(ctx context.Context) error) 
 // work simulates work until it is finished or held is canceled. The work is usually brief, but occasionally long enough
 // for a fault to hit a holder.
 func (l *loop) work(held context.Context) {
-	if l.oneIn(l.config.Long) {
+	if l.oneIn(l.config.Long) && !l.calm.Load() {
 		l.pause(held, l.config.LongFor/6, l.config.LongFor)
 		return
 	}
@@ -228,7 +226,7 @@ func (l *loop) lock(ctx context.Context, kind, name string, permits int, lock lo
 func (l *loop) dialAndLock(ctx context.Context, name string) {
 	var client *recipes.Client
 	l.lock(ctx, history.Mutex, name, 0, func(ctx context.Context) (_ *recipes.Hold, err error) {
-		if client, err = Dial(ctx, l.config); err != nil {
+		if client, err = l.dialer.Redial(ctx); err != nil {
 			return nil, err
 		}
 		m, err := client.Mutex(name, nil)
@@ -237,9 +235,12 @@ func (l *loop) dialAndLock(ctx context.Context, name string) {
 		}
 		return m.Lock(ctx)
 	})
-	if client == nil {
-		return
+	if client != nil {
+		l.closeRedialed(client)
 	}
+}
+
+func (l *loop) closeRedialed(client *recipes.Client) {
 	if err := client.Close(); err != nil {
 		l.log.Add(history.Event{Type: history.Note, Name: l.config.Proc + ": " + l.errorText(err)})
 	}
@@ -270,9 +271,9 @@ func (l *loop) hold(ctx context.Context, e history.Event, lock lockFunc, use fun
 // fencedWrite increments the lock's register. Half of the time, it writes without checking that it still holds the
 // lock, as much real code does. Only the fencing token then prevents a stale write.
 func (l *loop) fencedWrite(held context.Context, e history.Event) {
-	register := e.Kind + "/" + e.Name
-	if e.Kind == history.Lease || e.Kind == history.Writer { // they share a lock with the mutex of the same name
-		register = history.Mutex + "/" + e.Name
+	register := "lock/" + e.Name // all kinds of hold share it
+	if e.Kind == history.Shard {
+		register = "shard/" + e.Name
 	}
 	value, err := l.vault.Open(e, register, e.Token)
 	if e.Kind != history.Shard && err == nil { // shards are held for a long time anyway
@@ -341,19 +342,29 @@ func (l *loop) readOrWrite(ctx context.Context, m *recipes.RWMutex) {
 func (l *loop) downgrade(ctx context.Context, m *recipes.RWMutex) {
 	l.hold(ctx, history.Event{Kind: history.Writer, Name: m.Name()}, m.Lock, func(hold *recipes.Hold, e history.Event) {
 		l.fencedWrite(hold.Context(), e)
-		downgradeCtx, cancel := context.WithTimeout(hold.Context(), unlockTimeout)
-		defer cancel()
-		e.Type, e.Since = history.Downgraded, history.Now()
-		if err := m.Downgrade(downgradeCtx, hold); err != nil {
-			e.Err = l.errorText(err)
-		}
-		l.log.Add(e)
+		l.changeMode(hold, e, history.Downgraded, m.Downgrade)
 		l.work(hold.Context())
 	})
 }
 
-// campaign waits to be elected, makes a fenced write and resigns.
-func (l *loop) campaign(ctx context.Context, e *election.Election) {
+// changeMode upgrades or downgrades a hold, records an event of the given type, and reports whether the call succeeded.
+func (l *loop) changeMode(hold *recipes.Hold, e history.Event, typ history.EventType, change func(context.Context, *recipes.Hold) error) bool {
+	ctx, cancel := context.WithTimeout(hold.Context(), unlockTimeout>>l.rand.IntN(10))
+	defer cancel()
+	if e.Since = l.log.Now(); typ == history.Downgraded { // the process may be killed before it can record the result
+		e.Type = history.Downgrading
+		l.log.Add(e)
+	}
+	e.Type = typ
+	if err := change(ctx, hold); err != nil {
+		e.Err = l.errorText(err)
+	}
+	l.log.Add(e)
+	return e.Err == ""
+}
+
+// campaign waits to be elected, calls use and resigns.
+func (l *loop) campaign(ctx context.Context, e *election.Election, use func(*election.Lead, history.Event)) {
 	op, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Election, Name: e.Name()})
 	defer cancel()
 	lead, err := e.Campaign(waitCtx, fmt.Sprintf("%s %d", l.config.Proc, op.Op))
@@ -363,12 +374,12 @@ func (l *loop) campaign(ctx context.Context, e *election.Election) {
 	}
 	op.Token = lead.Term()
 	defer l.recordGrant(lead.Context(), op)()
-	l.useExclusively(ctx, lead.Context(), op)
+	use(lead, op)
 	l.release(op, lead.Resign)
 }
 
 // observe records each leader that it sees.
-func (p *process) observe(ctx context.Context, e *election.Election) {
+func (p *Process) observe(ctx context.Context, e *election.Election) {
 	for view, err := range e.Observe(ctx) {
 		if err == nil && view.State == election.Led {
 			p.log.Add(history.Event{Type: history.SawLeader, Kind: history.Election, Name: e.Name(), Token: view.Leader.Term})

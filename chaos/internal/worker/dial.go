@@ -4,12 +4,9 @@ package worker
 
 import (
 	"context"
-	"errors"
 	"strings"
-	"time"
 
 	"github.com/lockctl/lockctl/etcd"
-	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
 	"github.com/lockctl/lockctl/sqldb"
@@ -30,40 +27,26 @@ func Dial(ctx context.Context, c Config) (*recipes.Client, error) {
 	return zk.Dial(ctx, c.URL, &zk.Options{TTL: c.TTL, Client: c.clientOptions()})
 }
 
-// open sets p.client.
-func (p *process) open(ctx context.Context, mutant Opener) error {
-	return untilReachable(ctx, func() (err error) {
-		if c := p.config; c.Mutant != "" && c.scheme() == "etcd" {
-			p.client, err = mutant(ctx, c.Mutant, c.URL, c.TTL, c.clientOptions())
-		} else {
-			p.client, err = Dial(ctx, c)
-		}
-		return err
-	})
+// realDialer implements Dialer with the URLs in a Config.
+type realDialer struct {
+	Config
+	openMutant Opener
 }
 
-// openLeases sets p.leases, unless it is set.
-func (p *process) openLeases(ctx context.Context) error {
-	return untilReachable(ctx, func() (err error) {
-		switch c := p.config; {
-		case p.leases != nil:
-		case c.scheme() == "postgres":
-			p.leases, err = postgres.Dial(ctx, c.LeaseURL, c.postgresOptions())
-		default:
-			p.leases, err = redis.Dial(ctx, c.LeaseURL, &redis.Options{Lease: c.leaseOptions()})
-		}
-		return err
-	})
-}
-
-// untilReachable retries dial for as long as the backend is unreachable.
-func untilReachable(ctx context.Context, dial func() error) error {
-	for {
-		err := dial()
-		if !errors.Is(err, recipes.ErrUnavailable) || retry.Sleep(ctx, 50*time.Millisecond) != nil {
-			return err
-		}
+func (d realDialer) Dial(ctx context.Context) (*recipes.Client, error) {
+	if d.Mutant != "" && d.scheme() == "etcd" {
+		return d.openMutant(ctx, d.Mutant, d.URL, d.TTL, d.clientOptions())
 	}
+	return d.Redial(ctx)
+}
+
+func (d realDialer) Redial(ctx context.Context) (*recipes.Client, error) { return Dial(ctx, d.Config) }
+
+func (d realDialer) DialLeases(ctx context.Context) (*recipes.LeaseClient, error) {
+	if d.scheme() == "postgres" {
+		return postgres.Dial(ctx, d.LeaseURL, d.postgresOptions())
+	}
+	return redis.Dial(ctx, d.LeaseURL, &redis.Options{Lease: d.leaseOptions()})
 }
 
 func (c Config) scheme() string {

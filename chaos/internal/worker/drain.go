@@ -1,5 +1,3 @@
-//go:build linux
-
 package worker
 
 import (
@@ -17,7 +15,7 @@ const Drain = "drain"
 const drainTimeout = 20 * time.Second
 
 // drain processes items until the queue is empty, or until it has received none for drainTimeout.
-func (p *process) drain(ctx context.Context, name string) error {
+func (p *Process) drain(ctx context.Context, name string) error {
 	q, err := recipes.NewQueue[int](p.client, name, &recipes.QueueOptions{MaxAttempts: 1000})
 	if err != nil {
 		return err

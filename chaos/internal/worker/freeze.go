@@ -1,5 +1,3 @@
-//go:build linux
-
 package worker
 
 import (
@@ -30,12 +28,16 @@ func freezeTarget(proc string) string {
 	return history.FrozenPrefix[:len(history.FrozenPrefix)-n] + "*"
 }
 
-// newFreezerAction returns the action of a Freezer. It always uses the real driver.
-func (p *process) newFreezerAction(ctx context.Context) (action, error) {
-	client, target := p.client, freezeTarget(p.config.Proc)
-	if p.config.Mutant != "" && p.config.scheme() == "etcd" {
+// newFreezerAction returns the action of a Freezer. It always uses the real driver. A target other than
+// history.FrozenPrefix is frozen as it is, so only one worker may have it.
+func (p *Process) newFreezerAction(ctx context.Context, target string) (action, error) {
+	if target == history.FrozenPrefix {
+		target = freezeTarget(p.config.Proc)
+	}
+	client := p.client
+	if p.config.Mutant != "" {
 		var err error
-		if client, err = Dial(ctx, p.config); err != nil {
+		if client, err = p.dialer.Redial(ctx); err != nil {
 			return nil, err
 		}
 		p.closers = append(p.closers, func(context.Context) error { return client.Close() })
@@ -46,18 +48,29 @@ func (p *process) newFreezerAction(ctx context.Context) (action, error) {
 			return
 		}
 		l.unfreeze(ctx, client, target) // an earlier process may have died during its freeze
-		if retry.Sleep(ctx, FreezePeriod-history.Now()%FreezePeriod) != nil {
-			return
+		if retry.Sleep(ctx, FreezePeriod-l.log.Now()%FreezePeriod) == nil && !l.calm.Load() {
+			l.freeze(ctx, client, target)
 		}
-		freezeCtx, cancel := context.WithTimeout(ctx, FreezePeriod/2)
-		defer cancel()
-		if _, err := client.Freeze(freezeCtx, target, nil); err != nil {
-			l.errorText(err)
-			return
-		}
-		l.log.Add(history.Event{Type: history.Frozen, Name: target})
-		retry.Sleep(ctx, frozenFor)
 	}, nil
+}
+
+// expiringFreeze is the duration of a freeze that is left to expire, including the time that it needs to take effect.
+const expiringFreeze = 5500 * time.Millisecond
+
+// freeze freezes the target, and waits until the freeze has been in effect for a while.
+func (l *loop) freeze(ctx context.Context, client *recipes.Client, target string) {
+	freezeCtx, cancel := context.WithTimeout(ctx, FreezePeriod/2)
+	defer cancel()
+	e, opts := history.Event{Type: history.Frozen, Name: target}, recipes.FreezeOptions{}
+	if l.config.ExactClocks && l.oneIn(3) {
+		e.Until, opts.Until = l.log.Now()+expiringFreeze-time.Millisecond, time.Now().Add(expiringFreeze) // the clocks are read at different times
+	}
+	if _, err := client.Freeze(freezeCtx, target, &opts); err != nil {
+		l.errorText(err)
+		return
+	}
+	l.log.Add(e)
+	retry.Sleep(ctx, frozenFor)
 }
 
 // unfreeze retries until the worker's freeze has certainly ended.

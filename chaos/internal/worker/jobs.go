@@ -1,5 +1,3 @@
-//go:build linux
-
 package worker
 
 import (
@@ -34,7 +32,7 @@ func (l *loop) runTick(ctx context.Context, j *job.Job) {
 		cancel()
 		return nil
 	})
-	if !errors.Is(err, context.Cause(waitCtx)) { // Run returns early only for errors that retrying cannot fix
+	if !errors.Is(err, context.Cause(waitCtx)) && !l.isClosedError(err) { // Run returns early only for errors that retrying cannot fix
 		l.log.Add(history.Event{Type: history.Violation, Name: "ticks", Err: fmt.Sprintf("%s stopped running job %q unexpectedly: %v", l.config.Proc, j.Name(), err)})
 	}
 	if !ran {
@@ -49,7 +47,7 @@ func (l *loop) runTick(ctx context.Context, j *job.Job) {
 
 // superviseJob resets a job whose next tick is too far in the future, as an operator would. That happens after a worker
 // with a shifted clock has run the job. It does nothing while this process's own clock is shifted.
-func (p *process) superviseJob(ctx context.Context, name string) {
+func (p *Process) superviseJob(ctx context.Context, name string) {
 	ticker := time.NewTicker(TickEvery)
 	defer ticker.Stop()
 	for {
@@ -67,11 +65,11 @@ const (
 	resetTimeout   = takeTimeout
 )
 
-func (p *process) resetIfAhead(ctx context.Context, name string) {
+func (p *Process) resetIfAhead(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, resetTimeout)
 	defer cancel()
 	s, err := job.Inspect(ctx, p.client, name)
-	now := history.Wall()
+	now := p.log.Wall()
 	if err != nil || time.Since(now).Abs() > clockTolerance || s.Next.Before(now.Add(2*TickEvery)) {
 		return
 	}

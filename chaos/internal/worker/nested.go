@@ -1,5 +1,3 @@
-//go:build linux
-
 package worker
 
 import (
@@ -19,7 +17,7 @@ import (
 //   - Readers and a writer of a further lock wait for the gate or the mutex, so that waits converge.
 //
 // Any deadlock that a waiter or a search reports is therefore a violation.
-func (p *process) newNestedAction(prefix string) (action, error) {
+func (p *Process) newNestedAction(prefix string) (action, error) {
 	opts := &recipes.MutexOptions{FailOnDeadlock: true}
 	gate, gateErr := p.client.Mutex(prefix+"gate", opts)
 	mutex, mutexErr := p.client.Mutex(prefix+"mutex", opts)

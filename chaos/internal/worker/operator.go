@@ -1,5 +1,3 @@
-//go:build linux
-
 package worker
 
 import (
@@ -33,12 +31,21 @@ func (l *loop) holdSeized(ctx context.Context, m *recipes.Mutex) {
 }
 
 // operate inspects a lock, and then either sends a release request or breaks a holder's or waiter's entry.
-func (l *loop) operate(ctx context.Context, name string) {
+func (l *loop) operate(ctx context.Context, spec Loop) {
 	l.pause(ctx, minOperatorPause, maxOperatorPause)
+	name, client := spec.Name, l.client
 	e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Operator, Name: name})
 	defer cancel()
-	lock, err := l.client.Inspect(waitCtx, name)
-	if n := len(lock.Entries); err == nil && n > 0 {
+	if spec.Redial {
+		var err error
+		if client, err = l.dialer.Redial(waitCtx); err != nil {
+			l.recordFailure(ctx, e, err)
+			return
+		}
+		defer l.closeRedialed(client)
+	}
+	lock, err := client.Inspect(waitCtx, name)
+	if n := len(lock.Entries); err == nil && n > 0 && !l.calm.Load() {
 		reason := fmt.Sprintf("%s/%d", l.config.Proc, e.Op)
 		entry := lock.Entries[l.rand.IntN(n)]
 		if l.oneIn(2) {
@@ -46,11 +53,11 @@ func (l *loop) operate(ctx context.Context, name string) {
 		}
 		if e.Type = history.Asking; l.oneIn(2) {
 			l.log.Add(e)
-			err = l.client.Ask(waitCtx, name, reason)
+			err = client.Ask(waitCtx, name, reason)
 		} else {
 			e.Type, e.Token, e.ID = history.Breaking, entry.Token, entry.Owner.Label
 			l.log.Add(e)
-			err = l.client.Break(waitCtx, name, entry, reason)
+			err = client.Break(waitCtx, name, entry, reason)
 		}
 		if errors.Is(err, recipes.ErrConflict) { // the entry was already gone
 			e.Token, err = 0, nil

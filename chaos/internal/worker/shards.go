@@ -1,5 +1,3 @@
-//go:build linux
-
 package worker
 
 import (
@@ -27,12 +25,12 @@ func (l *loop) joinPartition(ctx context.Context, p *recipes.Partition) {
 	stay := minPartitionTime + time.Duration(l.rand.Int64N(int64(maxPartitionTime-minPartitionTime)))
 	memberCtx, cancel := context.WithTimeout(ctx, stay)
 	defer cancel()
-	joined := history.Now()
+	joined := l.log.Now()
 	err := p.Run(memberCtx, func(ctx context.Context, shard *recipes.Shard) error {
 		l.serveShard(ctx, joined, fmt.Sprintf("%s/%d", p.Name(), shard.Index()), shard.Token())
 		return nil
 	})
-	if !errors.Is(err, context.Cause(memberCtx)) { // Run returns early only for errors that retrying cannot fix
+	if !errors.Is(err, context.Cause(memberCtx)) && !l.isClosedError(err) { // Run returns early only for errors that retrying cannot fix
 		l.log.Add(history.Event{Type: history.Violation, Name: "shards", Err: fmt.Sprintf("%s left partition %q unexpectedly: %v", l.config.Proc, p.Name(), err)})
 	}
 }
@@ -40,7 +38,7 @@ func (l *loop) joinPartition(ctx context.Context, p *recipes.Partition) {
 // serveShard makes fenced writes until the shard is reassigned or lost.
 func (l *loop) serveShard(ctx context.Context, joined time.Duration, name string, token uint64) {
 	e := history.Event{T: joined, Loop: l.name, Op: l.ops.Add(1), Type: history.Called, Kind: history.Shard, Name: name, Token: token}
-	shardLoop := &loop{process: l.process, name: l.name, rand: rand.New(rand.NewPCG(l.config.Seed, uint64(e.Op)))}
+	shardLoop := &loop{Process: l.Process, name: l.name, rand: rand.New(rand.NewPCG(l.config.Seed, uint64(e.Op)))}
 	l.log.Add(e)
 	e.T = 0
 	defer func() {

@@ -1,5 +1,3 @@
-//go:build linux
-
 package worker
 
 import (
@@ -49,7 +47,7 @@ const (
 // doOnce calls Once.Do. The result identifies the operation that ran the function.
 func (l *loop) doOnce(ctx context.Context, once *recipes.Once[string]) {
 	l.pause(ctx, minPause, maxPause)
-	key := fmt.Sprint(int64(history.Now() / onceEvery))
+	key := fmt.Sprint(int64(l.log.Now() / onceEvery))
 	e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Once, Name: once.Name()})
 	defer cancel()
 	result, err := once.Do(waitCtx, key, func(ctx context.Context, _ *recipes.Hold) (string, error) {

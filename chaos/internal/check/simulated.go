@@ -1,0 +1,51 @@
+package check
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// checkCauses checks that a simulated process loses a hold or its position in a wait queue, or finds the backend
+// unavailable, only because of a fault that affects that process, a break, or a limit that it has set itself.
+func (c *checker) checkCauses() {
+	for _, o := range c.ops {
+		at, err := o.lost, o.lostErr
+		if o.failed != never && !o.abandoned && (o.failedUnavailable() || strings.Contains(o.failErr, " lost: ")) {
+			at, err = o.failed, o.failErr
+		}
+		if at >= o.expires {
+			continue
+		}
+		c.countCase("cause")
+		expected := reportsBreak(err) || len(o.breaks) > 0 || strings.Contains(err, recipes.LostMaxHold.String()) // see also checkSelfReported
+		terminated := slices.ContainsFunc(c.expireSent[o.key.proc], func(sent time.Duration) bool { return at-c.ttl <= sent && sent <= at })
+		if !expected && !terminated && c.faultFree(o.key.proc, o.called, at) {
+			c.violation("cause", at, "%v was interrupted although no fault affected its process: %s", o, err)
+		}
+	}
+}
+
+// cleanupTime is how long a call may take to undo its work after its context is done: a few steps of CloseTimeout each.
+const cleanupTime = 15 * time.Second
+
+// checkCancellation checks that a call returns when its context is done, whatever the network does.
+func (c *checker) checkCancellation() {
+	for _, e := range c.events {
+		o := c.byKey[opKey{e.Proc, e.Op}]
+		if e.Type != history.Failed || o == nil || !e.Abandoned {
+			continue
+		}
+		c.countCase("cancel")
+		limit := replyTime
+		if o.kind == history.Detached || o.kind == history.Job || o.kind == history.Once {
+			limit = cleanupTime
+		}
+		if e.Until != 0 && e.T-e.Until > limit && c.ranThroughout(o, e.Until, e.T) {
+			c.violation("cancel", e.T, "%v returned %v after its context's deadline", o, e.T-e.Until)
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package history
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// labels replaces the stored names of event types that would be unclear on their own.
+var labels = map[EventType]EventType{
+	Lost: "lost", Downgraded: "downgrade", Upgraded: "upgrade", Release: "releasing", FaultBegin: "fault", FaultEnd: "fault ends",
+	Recovered: "recovered", Violation: "violation", Opening: "reading", Opened: "read",
+}
+
+// Format returns the event as one line of text, with times in seconds since start.
+func (e Event) Format(start time.Duration) string {
+	var b strings.Builder
+	add := func(present bool, format string, value any) {
+		if present {
+			fmt.Fprintf(&b, format, value)
+		}
+	}
+	who := cmp.Or(e.Proc, "all")
+	if e.Op != 0 {
+		who += fmt.Sprint(" op ", e.Op)
+	}
+	fmt.Fprintf(&b, "%8.3fs  %-13s  %s", (e.T - start).Seconds(), who, cmp.Or(labels[e.Type], e.Type))
+	add(e.Op != 0, " %s", e.Kind)
+	add(e.Name != "", " %q", e.Name)
+	add(e.Via != "" && e.Type == Called, " via %s", e.Via)
+	add(e.ID != "", " id=%s", e.ID)
+	add(e.IDs != nil, " ids=%v", e.IDs)
+	add(e.Token != 0, " token=%d", e.Token)
+	add(e.N != 0, " n=%d", e.N)
+	add(e.Value != 0, " value=%d", e.Value)
+	add(e.Since != 0, " since=%.3fs", (e.Since - start).Seconds())
+	add(e.Until != 0, " until=%.3fs", (e.Until - start).Seconds())
+	add(e.Err != "", ": %s", e.Err)
+	return b.String()
+}
