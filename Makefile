@@ -14,7 +14,7 @@ TIMEOUT ?= 15m
 PARALLEL ?= 8
 TESTS    = ./tools/tests.sh -modfile=$(MODFILE) -timeout $(TIMEOUT) -parallel $(PARALLEL)
 # Tests have small heaps, so the default would spend about 15% more CPU time on garbage collection.
-test-unit test-essential test-stores test-race: export GOGC ?= 400
+test-unit test-essential test-stores test-race sim: export GOGC ?= 400
 # Runs the given targets in order, also after a failure, and prints a summary.
 STAGES   = $(GO) -C tools run ./stages
 # The race detector skips go-zookeeper, which has a data race on lastZxid when it reconnects, and the SQLite engine,
@@ -43,12 +43,15 @@ SOAK_STORES = $(strip $(if $(filter ./... ./etcd%,$(PKG)),etcd-3.4.16) $(if $(fi
 # The stores or rows for "make versions", such as "mysql redis-6.2". The default is all of them.
 STORES   ?=
 
-# Settings for "make chaos". Seed 0 picks a random seed.
+# Settings for "make chaos". The default seed is random.
 ENGINE   ?= etcd
 PROFILE  ?= fast
 DURATION ?= 10m
-SEED     ?= 0
+SEED     ?=
 REPORT   ?= chaos-$(ENGINE).html
+# Settings for "make sim", which starts at SEED and runs each seed COUNT times. With STRICT=1, known bugs fail too.
+SEEDS    ?= 100
+STRICT   ?= 0
 # The total duration of "make fuzz", in seconds.
 FUZZ     ?= 3600
 # The seed for the chaos tests in "make soak".
@@ -57,7 +60,7 @@ SOAK_SEED ?= 7
 VULNDB   ?= https://vuln.go.dev
 
 .PHONY: test test-unit test-essential test-stores test-system test-race test-current check
-.PHONY: all build release soak versions fuzz setup setup-essential kubernetes oauth2-proxy vet lint api generate generated
+.PHONY: all build release sim soak versions fuzz setup setup-essential kubernetes oauth2-proxy vet lint api generate generated
 .PHONY: modules tidy update vuln bench chaos cluster-up cluster-down cluster-test clean
 
 all: build test
@@ -99,6 +102,10 @@ test-current: setup ## vet everything, run the essential tests and test the pack
 	./tools/essential.sh $(TESTS) ./sqldb/mysql ./k8s ./dynamodb || failed=1; \
 	$(TESTS) $(ADAPTERS) || failed=1; \
 	cd tools/release && ../tests.sh -timeout $(TIMEOUT) . && exit $$failed
+
+sim: ## simulate SEEDS combinations of features and faults, and write the histories of failures into bin/sim
+	@SIM_SEED='$(SEED)' SIM_SEEDS='$(SEEDS)' SIM_COUNT='$(COUNT)' SIM_STRICT='$(STRICT)' SIM_DIR="$$PWD/bin/sim" \
+		$(GO) -C chaos/internal/sim test -vet off -timeout 0 -run '^TestSeeds$$'
 
 soak: $(if $(filter ./... ./k8s% ./internal/cli%,$(PKG)),kubernetes) $(if $(filter ./... ./internal/testing/proxies ./internal/testing/...,$(PKG)),oauth2-proxy)
 soak: setup vet ## run the long tests with the race detector; PKG='./etcd ./chaos' selects packages
@@ -171,7 +178,7 @@ bench: ## benchmark against other libraries, and write the reports into bin/
 	$(BENCH) ttl >bin/performance-ttl.md
 
 chaos: setup ## inject faults into an ENGINE (etcd, zookeeper, postgres or redis) with a PROFILE (fast or stock) for DURATION, and write REPORT
-	$(GO) run -modfile=$(MODFILE) ./chaos -engine $(ENGINE) -profile $(PROFILE) -duration $(DURATION) -seed $(SEED) -report $(REPORT)
+	$(GO) run -modfile=$(MODFILE) ./chaos -engine $(ENGINE) -profile $(PROFILE) -duration $(DURATION) -seed $(or $(SEED),0) -report $(REPORT)
 
 cluster-up: ## start etcd and ZooKeeper clusters and the console in containers
 	./compose/cluster.sh up
@@ -182,7 +189,7 @@ cluster-down: ## remove those containers and their data
 cluster-test: ## inject faults into both clusters in containers, and write the logs and reports into bin/cluster-test
 	@CGO_ENABLED=0 $(GO) build $(CURRENT) -o bin/chaos ./chaos
 	@rm -rf bin/cluster-test
-	@exec bin/chaos -cluster compose -engine all -each -duration 0 -seed $(SEED) -dir bin/cluster-test -report bin/cluster-test/report.html
+	@exec bin/chaos -cluster compose -engine all -each -duration 0 -seed $(or $(SEED),0) -dir bin/cluster-test -report bin/cluster-test/report.html
 
 clean:
 	rm -rf bin dist

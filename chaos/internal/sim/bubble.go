@@ -1,0 +1,74 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+)
+
+// bubbleLabel matches the part of a stack trace's header that identifies a bubble.
+var bubbleLabel = regexp.MustCompile(`synctest bubble \d+\]`)
+
+// hangTimeout is the real time after which a simulated second is considered to hang.
+const hangTimeout = time.Minute
+
+// inBubble runs f in simulated time, and returns the stacks of some of the goroutines that it leaves behind. Package synctest
+// would panic instead, and so lose the history and the other seeds.
+func inBubble(t *testing.T, f func()) (leaked string) {
+	var b bubble
+	var watchdog sync.WaitGroup
+	defer watchdog.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	watchdog.Go(func() { b.panicIfHung(ctx, t.Name()) })
+	defer func() {
+		if problem := recover(); problem != nil {
+			leaked = fmt.Sprintf("%v\n%s", problem, b.stacks(true))
+		}
+	}()
+	synctest.Test(t, func(t *testing.T) {
+		b.label.Store(new(string(bubbleLabel.Find(debug.Stack()))))
+		go func() { // exits when f has returned
+			for retry.Sleep(t.Context(), time.Second) == nil {
+				b.advanced.Store(true)
+			}
+		}()
+		f()
+	})
+	return ""
+}
+
+// A bubble is what the goroutines outside a synctest bubble know about it.
+type bubble struct {
+	label    atomic.Pointer[string]
+	advanced atomic.Bool
+}
+
+// panicIfHung watches the bubble's clock until ctx is done. Nothing but a panic can end a bubble whose clock has stopped.
+func (b *bubble) panicIfHung(ctx context.Context, test string) {
+	for retry.Sleep(ctx, hangTimeout) == nil {
+		if !b.advanced.Swap(false) {
+			panic(fmt.Sprintf("%s: simulated time has stopped, because these goroutines spin or wait for a mutex:\n%s", test, b.stacks(false)))
+		}
+	}
+}
+
+// stacks returns the stacks of a few goroutines that are durably blocked, or else of a few that are not.
+func (b *bubble) stacks(durable bool) string {
+	all := make([]byte, 16<<20)
+	stacks := slices.DeleteFunc(strings.Split(string(all[:runtime.Stack(all, true)]), "\n\n"), func(stack string) bool {
+		return !strings.Contains(stack, *b.label.Load()) || strings.Contains(stack, "(durable)") != durable
+	})
+	return strings.Join(stacks[:min(len(stacks), 5)], "\n\n")
+}

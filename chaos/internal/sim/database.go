@@ -1,0 +1,95 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/lockctl/lockctl/internal/testing/txmem"
+	"github.com/lockctl/lockctl/internal/testing/txtest"
+	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A database is the backend that stands for the SQL databases and Redis.
+type database struct{ txstore.Backend }
+
+func newDatabase(s Scenario) *database {
+	d := &database{txmem.New().Backend()}
+	if d.WatchInbox = s.watchInbox; !s.hints {
+		d.Notifier = nil
+	}
+	if s.mutate != nil {
+		s.mutate(d)
+	}
+	return d
+}
+
+func (d *database) open(l *link, o recipes.LeaseOptions) (*recipes.Client, error) {
+	b := d.Backend
+	b.Ops, b.Leaser = txtest.Intercept(b.Ops, l.send), txtest.InterceptLeases(b.Leaser, l.send)
+	if b.Notifier != nil {
+		b.Notifier = linkedNotifier{b.Notifier, l}
+	}
+	return txstore.NewClient(b, &o)
+}
+
+func (d *database) openLeases(l *link, o recipes.LeaseOptions) (*recipes.LeaseClient, error) {
+	return recipes.NewLeaseClient(txtest.InterceptLeases(d.Leaser, l.send), &o)
+}
+
+func (d *database) expire(session string) error {
+	_, _, err := d.Ops.EndSession(context.Background(), session, false)
+	return err
+}
+
+func (d *database) leftovers(sessions bool) (left []string, err error) {
+	all := driver.Scope{Prefix: true}
+	snapshot, readErr := d.Ops.Read(context.Background(), all)
+	leases, listErr := d.Leaser.List(context.Background(), all)
+	for _, row := range snapshot.Rows {
+		left = appendLeftover(left, row.Queue, row.Value)
+	}
+	for _, lease := range leases {
+		left = append(left, fmt.Sprintf("lease %q %s", lease.Name, lease.Value))
+	}
+	if sessions && snapshot.Next > 0 { // only a later client can remove expired sessions
+		left = append(left, "a session")
+	}
+	return left, errors.Join(readErr, listErr)
+}
+
+// A linkedNotifier delivers hints over a link.
+type linkedNotifier struct {
+	txstore.Notifier
+	link *link
+}
+
+// maxPendingHints is the number of undelivered hints at which the server drops a subscriber.
+const maxPendingHints = 256
+
+func (n linkedNotifier) Listen(ctx context.Context, topic string, ready func(), deliver func(txstore.Hint)) error {
+	return n.link.stream(ctx, func(ctx context.Context, receive func() bool) error {
+		ctx, drop := context.WithCancel(ctx)
+		defer drop()
+		pending := make(chan func(), maxPendingHints)
+		enqueue := func(notify func()) {
+			select {
+			case pending <- notify:
+			default:
+				drop()
+			}
+		}
+		go func() { // the loop below waits for it
+			defer close(pending)
+			_ = n.Notifier.Listen(ctx, topic, func() { enqueue(ready) }, func(h txstore.Hint) { enqueue(func() { deliver(h) }) }) // returns ctx's error
+		}()
+		for notify := range pending {
+			if receive() {
+				notify()
+			}
+		}
+		return errReset
+	})
+}

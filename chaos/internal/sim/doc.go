@@ -1,0 +1,12 @@
+// Package sim runs the workloads and checks of the chaos tests in one process, in simulated time, on in-memory stores. See
+// docs/design/testing.md.
+//
+//	worker.Process -> recipes -> link (network faults) -> recipes/memory
+//	worker.Process -> recipes -> internal/txstore -> link -> txmem
+//
+// A seed determines the [Scenario] and the choice of faults. It does not determine goroutine scheduling or the jitter of
+// retries, so two runs of one seed differ in their details.
+//
+// Simulated time stops while any goroutine waits for a mutex. A run therefore panics if the code under test holds a contended
+// mutex during a request or a sleep.
+package sim

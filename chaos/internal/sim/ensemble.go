@@ -1,0 +1,45 @@
+package sim
+
+import (
+	"context"
+	"errors"
+
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/memory"
+)
+
+// An ensemble is the backend that stands for etcd and ZooKeeper.
+type ensemble struct{ server *memory.Server }
+
+func (e ensemble) open(l *link, o recipes.LeaseOptions) (*recipes.Client, error) {
+	store, err := memory.NewStore(e.server, &memory.Options{TTL: o.TTL, MaxTTL: o.MaxTTL})
+	if err != nil {
+		return nil, err
+	}
+	return recipes.NewClient(linkedStore{store.(memoryStore), l}, &o.Client)
+}
+
+func (ensemble) openLeases(*link, recipes.LeaseOptions) (*recipes.LeaseClient, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (e ensemble) expire(session string) error {
+	e.server.Expire(session)
+	return nil
+}
+
+func (e ensemble) leftovers(sessions bool) (left []string, err error) {
+	store, err := memory.NewStore(e.server, nil)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := store.List(context.Background(), driver.Scope{Prefix: true})
+	for _, entry := range entries {
+		left = appendLeftover(left, entry.Queue, entry.Value)
+	}
+	if sessions && len(e.server.Left("")) > len(entries) {
+		left = append(left, "a session")
+	}
+	return left, err
+}

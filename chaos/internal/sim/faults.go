@@ -1,0 +1,156 @@
+package sim
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/internal/retry"
+)
+
+// The faults other than those of a link.
+const (
+	crash       = "crash"
+	closeClient = "close"      // Close is called while the loops hold and wait for locks
+	shutDown    = "shut-down"  // the loops' context is canceled first
+	changeTTL   = "change-ttl" // an adaptive TTL gets a new target
+	outage      = "outage"     // every process is disconnected
+)
+
+// Disconnects are the most common fault in practice.
+var (
+	linkFaults    = []string{disconnect, disconnect, disconnect, stallRequests, stallReplies, slow, loseRequests, loseReplies, lateRequests, duplicates, pause}
+	processFaults = []string{crash, closeClient, shutDown, changeTTL, history.ExpireSession}
+)
+
+// Faults returns the names of all faults.
+func Faults() []string {
+	return slices.Compact(slices.Concat(linkFaults, processFaults, []string{outage}))
+}
+
+// triggers are the events at which a fault can begin. Each starts a protocol that lasts for only a few milliseconds, which a
+// fault at a random time would rarely hit.
+var triggers = []history.EventType{
+	history.Called, history.Granted, history.Release, history.Downgrading, history.Asking, history.Breaking, history.Unfreezing,
+}
+
+// injectFaults injects faults for about the given time, and returns when all of them have ended. Some workers are spared, so
+// the faults of the others must not interrupt them.
+func (r *run) injectFaults(random *rand.Rand, d time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), d)
+	defer cancel()
+	var injectors sync.WaitGroup
+	defer injectors.Wait()
+	repeat := func(maxGap time.Duration, inject func(*rand.Rand)) {
+		random := rand.New(rand.NewPCG(random.Uint64(), 0))
+		injectors.Go(func() {
+			for retry.Sleep(ctx, upTo(random, maxGap)) == nil {
+				inject(random)
+			}
+		})
+	}
+	repeat(2*d, r.injectOutage)
+	for i := range r.processes {
+		if random.IntN(8) == 0 {
+			continue
+		}
+		for _, trigger := range triggers { // each has its own injector, so that rare events get their share of faults
+			repeat(12*r.ttl, func(random *rand.Rand) {
+				if p := r.awaitTrigger(ctx, random, trigger, i); p != nil {
+					p.disrupt(pick(random, linkFaults...), r.faultDuration(random))
+				}
+			})
+		}
+		repeat(12*r.ttl, func(random *rand.Rand) {
+			if p := r.awaitTrigger(ctx, random, pick(random, triggers...), i); p != nil {
+				r.injectProcessFault(random, p)
+			}
+		})
+	}
+}
+
+// awaitTrigger waits for an event that involves the i-th worker, and then for up to a few round trips. It returns the worker's
+// process, or nil if ctx is done first.
+func (r *run) awaitTrigger(ctx context.Context, random *rand.Rand, trigger history.EventType, i int) *process {
+	select {
+	case <-r.log.next(trigger, workerOf(r.processes[i].Load().name)):
+		time.Sleep(upTo(random, 4*r.latency))
+		return r.processes[i].Load()
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// faultDuration returns a duration that a session usually survives.
+func (r *run) faultDuration(random *rand.Rand) time.Duration {
+	return upTo(random, pick(random, r.ttl/2, r.ttl/2, r.ttl/2, r.ttl, 2*r.ttl))
+}
+
+func (r *run) injectOutage(random *rand.Rand) {
+	r.log.fire(outage)
+	r.log.Add(history.Event{Type: history.FaultBegin, Name: outage})
+	defer r.log.Add(history.Event{Type: history.FaultEnd, Name: outage})
+	for i := range r.processes {
+		defer r.processes[i].Load().link.inject(disconnect)()
+	}
+	time.Sleep(r.faultDuration(random))
+}
+
+// disrupt applies a fault to the process's link for the given time.
+func (p *process) disrupt(fault string, d time.Duration) {
+	begin := p.Now()
+	p.Add(history.Event{T: begin, Type: history.FaultBegin, Kind: history.ProcessFault, Name: fault})
+	defer p.Add(history.Event{Type: history.FaultEnd, Kind: history.ProcessFault, Name: fault, Since: begin})
+	if fault == pause {
+		defer p.Add(history.Event{Type: history.Paused, Since: begin})
+	}
+	defer p.link.inject(fault)()
+	time.Sleep(d)
+}
+
+func (r *run) injectProcessFault(random *rand.Rand, p *process) {
+	switch fault := pick(random, processFaults...); fault {
+	case changeTTL:
+		if p.worker.Client().SetTargetTTL(pick(random, r.ttl, r.maxTTL())); p.options.MaxTTL != 0 {
+			p.fire(fault)
+		}
+	case history.ExpireSession:
+		p.expireSession()
+	default:
+		r.restart(p, fault)
+	}
+}
+
+func (p *process) expireSession() {
+	id := p.worker.Client().SessionID()
+	if id == "" {
+		return
+	}
+	p.fire(history.ExpireSession)
+	p.Add(history.Event{Type: history.Expire, ID: id})
+	if err := p.run.backend.expire(id); err != nil {
+		p.violation("incomplete", "cannot terminate a session: %v", err)
+	}
+	p.Add(history.Event{Type: history.Expired, ID: id})
+}
+
+// restart ends a process in the way that fault specifies, and starts its successor.
+func (r *run) restart(p *process, fault string) {
+	p.fire(fault)
+	p.Add(history.Event{Type: history.FaultBegin, Kind: history.ProcessFault, Name: fault})
+	switch fault {
+	case crash:
+		p.kill()
+		r.background.Go(func() { p.exit(false) })
+	case closeClient:
+		r.await("Close in "+p.name, func() { _ = p.worker.CloseClients() }) // exit gets the same result
+		time.Sleep(200 * time.Millisecond)                                  // the loops use the closed clients
+		fallthrough
+	default:
+		p.exit(false)
+	}
+	r.startWorker(p.index)
+}

@@ -1,0 +1,93 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/chaos/internal/worker"
+)
+
+const workers = 4
+
+// Cycle is the number of consecutive seeds that together run every workload on both stores.
+const Cycle = 2 * workloadGroups
+
+// workloadGroups is the number of parts into which the chaos tests' default workloads are split. Each has its own names, so
+// running all of them at once would mostly cost time.
+const workloadGroups = 4
+
+// combinedNames are the locks on which all features meet. Operators break all but the last, where no break can hide a stuck
+// entry.
+var combinedNames = []string{history.FrozenPrefix + "a", history.FrozenPrefix + "b", history.FrozenPrefix + "c"}
+
+// A Scenario is the configuration of one run.
+type Scenario struct {
+	seed       uint64
+	database   bool // package txstore instead of package memory
+	hints      bool // the database sends notifications
+	watchInbox bool // see txstore.Backend
+	ttl        time.Duration
+	breakGrace time.Duration
+	latency    time.Duration // the longest one-way delay of a healthy link
+	long       int           // see worker.Config
+	combined   []worker.Loop // the workloads on combinedNames
+	others     []worker.Loop
+
+	mutate func(*database) // plants a bug, to test the checks; may be nil
+}
+
+// NewScenario returns the scenario of a seed. Odd seeds run on package memory, and even seeds on package txstore.
+func NewScenario(seed uint64) Scenario {
+	r := rand.New(rand.NewPCG(seed, 0))
+	s := Scenario{
+		seed: seed, database: seed%2 == 0, hints: pick(r, true, true, false), watchInbox: pick(r, true, false),
+		ttl: pick(r, 2*time.Second, 3*time.Second, 5*time.Second), breakGrace: pick(r, 100*time.Millisecond, 400*time.Millisecond, 2*time.Second),
+		latency: pick(r, time.Millisecond, 5*time.Millisecond, 15*time.Millisecond), long: pick(r, 4, 15, 60),
+		combined: []worker.Loop{{Kind: history.Freezer, Name: history.FrozenPrefix}},
+		others:   workloadGroup(int(seed / 2 % workloadGroups)),
+	}
+	pauses := []time.Duration{50 * time.Millisecond, 500 * time.Millisecond, 3 * time.Second} // TryLock and Retain need a lock that is often free
+	for i, p := range r.Perm(len(pauses)) {
+		s.combined = append(s.combined, worker.Loop{
+			Kind: history.Combined, Name: combinedNames[i], Partner: combinedNames[(i+1)%len(combinedNames)], Times: 2,
+			Pause: pauses[p], Retain: pauses[p], Linger: 3 * s.maxTTL(), Leases: s.database && pick(r, true, true, false),
+		})
+	}
+	for _, name := range combinedNames[:len(combinedNames)-1] {
+		s.combined = append(s.combined, worker.Loop{Kind: history.Operator, Name: name, Redial: pick(r, true, true, true, false), Pause: pick(r, 5*time.Second, 15*time.Second)})
+	}
+	return s
+}
+
+// workloadGroup returns one part of the default workloads, without the freezer. Workloads with the same name stay together.
+func workloadGroup(group int) (loops []worker.Loop) {
+	var names []string
+	for _, l := range worker.DefaultLoops() {
+		if !slices.Contains(names, l.Name) {
+			names = append(names, l.Name)
+		}
+		if l.Kind != history.Freezer && slices.Index(names, l.Name)%workloadGroups == group {
+			loops = append(loops, l)
+		}
+	}
+	return loops
+}
+
+// maxTTL returns the upper limit of adaptive TTLs.
+func (s Scenario) maxTTL() time.Duration { return 2 * s.ttl }
+
+func (s Scenario) String() string {
+	store := "memory"
+	if s.database {
+		store = fmt.Sprintf("txstore, notifications %t, inbox watch %t", s.hints, s.watchInbox)
+	}
+	return fmt.Sprintf("seed %d (%s, TTL %v to %v, break grace %v, latency up to %v)", s.seed, store, s.ttl, s.maxTTL(), s.breakGrace, s.latency)
+}
+
+func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
+
+// upTo returns a random positive duration of at most d.
+func upTo(r *rand.Rand, d time.Duration) time.Duration { return 1 + time.Duration(r.Int64N(int64(d))) }
