@@ -154,7 +154,7 @@ func (l *link) roundTrip(op string, write bool, request func(context.Context) (a
 		return nil, errReset
 	}
 	reply, err := request(context.Background())
-	// Drivers never resend a Swap. An empty register has no version, so a copy could recreate a register that was deleted.
+	// Drivers never resend a Swap that may have been applied, because a copy could recreate a register that was deleted.
 	if write && op != "Swap" && l.hits(duplicates) {
 		deliverLate()
 	}

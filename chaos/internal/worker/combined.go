@@ -88,7 +88,7 @@ func (c *combined) use(ctx, held context.Context, l *loop, asked <-chan recipes.
 		end = end.Add(time.Duration(l.rand.Int64N(int64(c.Linger))))
 	}
 	honors := l.oneIn(2)
-	for step(); ctx.Err() == nil && held.Err() == nil && !(honors && len(asked) > 0); step() {
+	for step(); ctx.Err() == nil && held.Err() == nil && (!honors || len(asked) == 0); step() {
 		if time.Now().Before(end) && !l.calm.Load() {
 			l.pause(held, minPause, maxPause)
 		} else if l.oneIn(2) {
