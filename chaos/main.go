@@ -26,7 +26,6 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
-	"github.com/lockctl/lockctl/chaos/internal/mutant"
 	"github.com/lockctl/lockctl/chaos/internal/process"
 	"github.com/lockctl/lockctl/chaos/internal/worker"
 	"github.com/lockctl/lockctl/internal/cli"
@@ -68,7 +67,7 @@ func runIfChild(args []string, stdin io.Reader, stderr io.Writer) bool {
 	var err error
 	switch {
 	case len(args) == 2 && args[0] == workerCommand:
-		err = worker.Run(args[1], stdin, mutant.Open)
+		err = worker.Run(args[1], stdin, newRealDialer)
 	case len(args) == 2 && args[0] == process.EtcdCommand:
 		err = process.ServeEtcd(args[1])
 	case len(args) > 1 && args[0] == cluster.CLICommand:

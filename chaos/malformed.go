@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
-	"github.com/lockctl/lockctl/chaos/internal/worker"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -27,7 +26,7 @@ func writeMalformed(ctx context.Context, in *injection) (string, error) {
 		in.background.Wait()
 		return foreign.Close(ctx)
 	})
-	samples, err := foreign.Values(ctx, worker.Root)
+	samples, err := foreign.Values(ctx, dataRoot)
 	if err != nil {
 		return "", err
 	}
@@ -35,7 +34,7 @@ func writeMalformed(ctx context.Context, in *injection) (string, error) {
 	in.repeat(5*time.Millisecond, 20*time.Millisecond, func() {
 		for range 5 {
 			queue, form, value := g.next(in)
-			_ = foreign.Write(ctx, worker.Root, queue, form, value) // a concurrent fault may make it fail
+			_ = foreign.Write(ctx, dataRoot, queue, form, value) // a concurrent fault may make it fail
 		}
 	})
 	return fmt.Sprintf("malformed data, including corrupted copies of %d stored values", len(samples)), nil

@@ -40,7 +40,7 @@ func (r *run) warmUp(ctx context.Context) error {
 	begin := history.Now()
 	for {
 		idle := append(r.log.belowMinGrants(r.pool.loops(false), minLoopGrants, minKindGrants), r.log.unheld(r.pool.loops(true))...)
-		noFastHandoff := r.crowded() && !r.admin.NotifiesSuccessors(ctx, worker.Root)
+		noFastHandoff := r.crowded() && !r.admin.NotifiesSuccessors(ctx, dataRoot)
 		now := history.Now()
 		switch {
 		case len(idle) == 0 && !noFastHandoff && now-begin > minWarmUp:
@@ -140,7 +140,7 @@ func (r *run) resyncDiverged(ctx context.Context) (bool, error) {
 	if err := r.admin.AwaitHealth(ctx); err != nil {
 		return false, err
 	}
-	member, diff, err := r.admin.Diverged(ctx, worker.Root)
+	member, diff, err := r.admin.Diverged(ctx, dataRoot)
 	if err != nil {
 		r.log.note("cannot compare the servers' data: %v", err)
 	}

@@ -185,7 +185,7 @@ func (r *run) workerConfig(loops []worker.Loop) worker.Config {
 
 // dial opens a client within the harness. Network faults do not affect it.
 func (r *run) dial(ctx context.Context) (*recipes.Client, error) {
-	return worker.Dial(ctx, worker.Config{URL: r.admin.URL()})
+	return realDialer{URL: r.admin.URL()}.Dial(ctx)
 }
 
 // injectFaults runs the nemesis for the duration of the run.
@@ -251,7 +251,7 @@ func (r *run) leftovers(ctx context.Context) ([]string, error) {
 	if err := r.reapSessions(ctx); err != nil {
 		return nil, err
 	}
-	return r.admin.Leftovers(ctx, worker.Root)
+	return r.admin.Leftovers(ctx, dataRoot)
 }
 
 // drainTimeout is enough time to process the items that an hour-long run leaves in a queue. The worker exits sooner if

@@ -13,7 +13,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/lockctl/lockctl/chaos/internal/worker"
+	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -54,7 +54,7 @@ func Open(_ context.Context, mutation, url string, ttl time.Duration, o recipes.
 	return recipes.NewClient(&store{client: client, ttl: ttl, mutation: mutation}, &o)
 }
 
-const root = worker.Root + "/lock/"
+const root = etcd.DefaultRoot + "/lock/"
 
 var errUnsupported = errors.New("the mutant driver supports only mutexes")
 

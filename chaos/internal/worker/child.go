@@ -21,22 +21,14 @@ import (
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/chaos/internal/vault"
-	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/wallclock"
-	"github.com/lockctl/lockctl/recipes"
 )
-
-// Root is the key prefix for all data that a run stores. It is the drivers' default, which the compose console shows.
-const Root = etcd.DefaultRoot
 
 // The shortest stall that is recorded, and how often detectStalls checks for one.
 const (
 	stallThreshold    = 50 * time.Millisecond
 	stallPollInterval = 10 * time.Millisecond
 )
-
-// An Opener returns a client that uses the mutant driver with the named mutation.
-type Opener func(ctx context.Context, name, url string, ttl time.Duration, o recipes.ClientOptions) (*recipes.Client, error)
 
 // Run runs a worker as a child process of the harness. text is the worker's [Config] as JSON.
 //
@@ -45,7 +37,7 @@ type Opener func(ctx context.Context, name, url string, ttl time.Duration, o rec
 //	stop       release everything, close the client, check for leaked goroutines and exit
 //	keep N     hold the next exclusive lock for N milliseconds, or until it is lost
 //	clock N    shift the process's wall clock by N seconds, which may be negative
-func Run(text string, stdin io.Reader, mutant Opener) error {
+func Run(text string, stdin io.Reader, newDialer func(Config) Dialer) error {
 	var c Config
 	if err := json.Unmarshal([]byte(text), &c); err != nil {
 		return err
@@ -65,7 +57,7 @@ func Run(text string, stdin io.Reader, mutant Opener) error {
 	if err != nil {
 		return err
 	}
-	p := New(c, log, vault.NewClient(conn.RoundTrip, log), realDialer{c, mutant})
+	p := New(c, log, vault.NewClient(conn.RoundTrip, log), newDialer(c))
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var stallDetector sync.WaitGroup
