@@ -52,7 +52,7 @@ func NewScenario(seed uint64) Scenario {
 	pauses := []time.Duration{50 * time.Millisecond, 500 * time.Millisecond, 3 * time.Second} // TryLock and Retain need a lock that is often free
 	for i, p := range r.Perm(len(pauses)) {
 		s.combined = append(s.combined, worker.Loop{
-			Kind: history.Combined, Name: combinedNames[i], Partner: combinedNames[(i+1)%len(combinedNames)], Times: 2,
+			Kind: history.Combined, Name: combinedNames[i], Partner: combinedNames[(i+1)%len(combinedNames)], Times: 2, Seed: r.Uint64(),
 			Pause: pauses[p], Retain: pauses[p], Linger: 3 * s.maxTTL(), Leases: s.database && pick(r, true, true, false),
 		})
 	}

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -34,10 +36,22 @@ func (p *Process) newCombinedAction(spec Loop) (action, error) {
 	names := slices.Sorted(maps.Keys(ways))
 	return func(ctx context.Context, l *loop) {
 		if l.via == "" || !l.oneIn(3) { // a repeat can reuse a retained lock
-			l.via = names[l.rand.IntN(len(names))]
+			enabled := c.enabledWays(l, names)
+			l.via = enabled[l.rand.IntN(len(enabled))]
 		}
 		ways[l.via](ctx, l)
 	}, c.err
+}
+
+// enabledWays returns the ways from which l may choose now. Half of the time, all processes use the same one or two. This is swarm
+// testing: in the full mix, features suppress each other, as any waiter ends a retained hold.
+func (c *combined) enabledWays(l *loop, all []string) []string {
+	period := (l.log.Now() + FreezePeriod/2) / FreezePeriod // each contains a whole freeze
+	shared := rand.New(rand.NewPCG(c.Seed, uint64(period)))
+	if shared.IntN(2) == 0 || l.calm.Load() {
+		return all
+	}
+	return []string{all[shared.IntN(len(all))], all[shared.IntN(len(all))]}[shared.IntN(2):]
 }
 
 // ways returns the ways to acquire the lock with a queue client, by the name under which the history shows them.
@@ -173,7 +187,14 @@ func (c *combined) holdBoth(ctx context.Context, l *loop, multi *recipes.Multi) 
 		l.fencedWrite(hold.Context(), partner)
 	})
 	l.release(own, func(ctx context.Context) error {
-		l.release(partner, hold.Unlock)
-		return hold.Unlock(ctx) // returns the same result
+		if l.oneIn(2) {
+			l.release(partner, hold.Unlock)
+		} else { // the loss of only one lock has the same effect, but is rare
+			l.release(partner, hold.Holds()[c.Partner].Unlock)
+		}
+		if retry.Sleep(hold.Context(), unlockTimeout) == nil {
+			l.log.Add(history.Event{Type: history.Violation, Name: "multi", Op: partner.Op, Err: "ended, but the context of its MultiHold was not canceled"})
+		}
+		return hold.Unlock(ctx)
 	})
 }

@@ -35,6 +35,7 @@ type Loop struct {
 	Partner string        // the other lock in a Multi
 	Leases  bool          // also acquire the lock with a lease client
 	Linger  time.Duration // the maximum duration of a long hold
+	Seed    uint64        // for the choices on which all processes agree
 }
 
 // RecordsGrants reports whether the loop's progress shows in the history.
