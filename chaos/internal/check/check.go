@@ -149,6 +149,9 @@ func (c *checker) violation(check string, at time.Duration, format string, args 
 }
 
 func (o *op) String() string {
+	if o.token == 0 {
+		return fmt.Sprintf("%s %q (%s op %d)", o.kind, o.name, o.key.proc, o.key.op)
+	}
 	return fmt.Sprintf("%s %q (%s op %d, token %d)", o.kind, o.name, o.key.proc, o.key.op, o.token)
 }
 

@@ -41,10 +41,13 @@ func Explain(w io.Writer, events []history.Event, violations []Violation) {
 	}
 }
 
-// occurrence describes when and how often a violation occurred.
+// occurrence describes when and how often a violation occurred, and whether its cause is known.
 func occurrence(events []history.Event, v Violation, times int) (text string) {
+	if slices.Contains(KnownBugs, v.Check) {
+		text = " (a known bug)"
+	}
 	if v.At != 0 {
-		text = fmt.Sprintf(" at %.3fs", (v.At - events[0].T).Seconds())
+		text += fmt.Sprintf(" at %.3fs", (v.At - events[0].T).Seconds())
 	}
 	if times > 1 {
 		text += fmt.Sprintf(" (first of %d)", times)
@@ -62,7 +65,14 @@ func (v Violation) object() string {
 
 func (v Violation) writeExcerpt(w io.Writer, events []history.Event) {
 	var excerpt []history.Event
+	frozen := map[string]bool{}
 	for _, e := range events {
+		if e.Type == history.Unfreezing && !frozen[e.Name] { // workers also unfreeze as a precaution
+			continue
+		}
+		if e.Type == history.Frozen || e.Type == history.Unfreezing {
+			frozen[e.Name] = e.Type == history.Frozen
+		}
 		if slices.ContainsFunc(v.ops, func(o *op) bool { return o.concerns(e, v.At) }) {
 			excerpt = append(excerpt, e)
 		}
@@ -90,9 +100,15 @@ func (o *op) concerns(e history.Event, by time.Duration) bool {
 	if e.T < o.called-faultLeadTime || cmp.Or(e.Since, e.T) > by {
 		return false
 	}
-	switch e.Type {
-	case history.Breaking:
+	if e.Kind == history.Operator && o.granted == never { // a waiter's entry is known only by its owner
 		return e.Name == o.name && e.ID == o.key.proc
+	}
+	if e.Kind == history.Operator {
+		return e.Type != history.Called && slices.ContainsFunc(o.breaks, func(b *breakAttempt) bool { return b.Proc == e.Proc && b.Op == e.Op })
+	}
+	switch e.Type {
+	case history.Upgraded: // even a failed upgrade affects the other readers
+		return e.Name == o.name && o.weakestMode() == shared && e.T > o.granted
 	case history.Frozen, history.Unfreezing:
 		return strings.HasPrefix(o.name, strings.TrimSuffix(e.Name, "*"))
 	case history.FaultBegin, history.FaultEnd, history.Killed, history.Paused, history.Stalled, history.Expired:

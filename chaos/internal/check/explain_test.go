@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -32,5 +33,29 @@ func TestExplainGroupsRepeatsAndUsesRelativeTimes(t *testing.T) {
      1.000s  b.1 op 1       called mutex "m"
      1.500s  b.1 op 1       granted mutex "m" token=2
      2.000s  a.1 op 1       releasing mutex "m"
+`, text.String())
+}
+
+func TestExplainShowsOnlyTheActionsThatMatter(t *testing.T) {
+	t.Parallel()
+	events := parseHistory(t, `
+		1000 a.1 1 called mutex m
+		1010 a.1 1 granted mutex m token=8192
+		1020 b.1 0 unfreezing - m
+		1030 b.1 1 called operator m
+		1040 b.1 1 breaking operator m id=a.1 token=16384
+		1050 b.1 1 granted operator m id=a.1 token=16384
+		1060 b.1 2 called operator m
+		1070 b.1 2 breaking operator m id=a.1 token=8192
+		1080 b.1 2 granted operator m id=a.1 token=8192
+		9000 a.1 1 release mutex m`)
+	var text strings.Builder
+	check.Explain(&text, events, check.Run(events, check.Options{TTL: time.Second}).Violations)
+	require.Equal(t, `VIOLATION seized at 1.080s: mutex "m" (a.1 op 1, token 8192) was still held 1s after an operator broke it
+     0.000s  a.1 op 1       called mutex "m"
+     0.010s  a.1 op 1       granted mutex "m" token=8192
+     0.070s  b.1 op 2       operator breaks "m" owner=a.1 token=8192
+     0.080s  b.1 op 2       operator succeeded on "m" owner=a.1 token=8192
+     8.000s  a.1 op 1       releasing mutex "m"
 `, text.String())
 }

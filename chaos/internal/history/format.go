@@ -13,6 +13,12 @@ var labels = map[EventType]EventType{
 	Recovered: "recovered", Violation: "violation", Opening: "reading", Opened: "read",
 }
 
+// operatorLabels describes the steps of an operator's action.
+var operatorLabels = map[EventType]EventType{
+	Called: "operator inspects", Asking: "operator requests the release of", Breaking: "operator breaks",
+	Granted: "operator succeeded on", Failed: "operator failed on",
+}
+
 // Format returns the event as one line of text, with times in seconds since start.
 func (e Event) Format(start time.Duration) string {
 	var b strings.Builder
@@ -25,16 +31,20 @@ func (e Event) Format(start time.Duration) string {
 	if e.Op != 0 {
 		who += fmt.Sprint(" op ", e.Op)
 	}
-	fmt.Fprintf(&b, "%8.3fs  %-13s  %s", (e.T - start).Seconds(), who, cmp.Or(labels[e.Type], e.Type))
-	add(e.Op != 0, " %s", e.Kind)
+	what, id := cmp.Or(labels[e.Type], e.Type), " id=%s"
+	if e.Kind == Operator {
+		what, id = cmp.Or(operatorLabels[e.Type], what), " owner=%s"
+	}
+	fmt.Fprintf(&b, "%8.3fs  %-13s  %s", (e.T - start).Seconds(), who, what)
+	add(e.Op != 0 && e.Kind != "" && e.Kind != Operator, " %s", e.Kind)
 	add(e.Name != "", " %q", e.Name)
 	add(e.Via != "" && e.Type == Called, " via %s", e.Via)
-	add(e.ID != "", " id=%s", e.ID)
+	add(e.ID != "", id, e.ID)
 	add(e.IDs != nil, " ids=%v", e.IDs)
 	add(e.Token != 0, " token=%d", e.Token)
 	add(e.N != 0, " n=%d", e.N)
 	add(e.Value != 0, " value=%d", e.Value)
-	add(e.Since != 0, " since=%.3fs", (e.Since - start).Seconds())
+	add(e.Since != 0, " started=%.3fs", (e.Since - start).Seconds())
 	add(e.Until != 0, " until=%.3fs", (e.Until - start).Seconds())
 	add(e.Err != "", ": %s", e.Err)
 	return b.String()

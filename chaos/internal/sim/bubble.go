@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync"
@@ -18,26 +19,28 @@ import (
 )
 
 // bubbleLabel matches the part of a stack trace's header that identifies a bubble.
-var bubbleLabel = regexp.MustCompile(`synctest bubble \d+\]`)
+var bubbleLabel = regexp.MustCompile(`synctest bubble \d+\D`)
 
 // hangTimeout is the real time after which a simulated second is considered to hang.
 const hangTimeout = time.Minute
 
 // inBubble runs f in simulated time, and returns the stacks of some of the goroutines that it leaves behind. Package synctest
-// would panic instead, and so lose the history and the other seeds.
-func inBubble(t *testing.T, f func()) (leaked string) {
+// would panic instead, and so lose the history and the other seeds. The goroutines are labeled with the seed, so that the stack trace
+// of a panic shows it; see TestMain.
+func inBubble(t *testing.T, seed uint64, f func()) (leaked string) {
 	var b bubble
 	var watchdog sync.WaitGroup
 	defer watchdog.Wait()
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	watchdog.Go(func() { b.panicIfHung(ctx, t.Name()) })
+	watchdog.Go(func() { b.panicIfHung(ctx, seed) })
 	defer func() {
 		if problem := recover(); problem != nil {
 			leaked = fmt.Sprintf("%v\n%s", problem, b.stacks(true))
 		}
 	}()
 	synctest.Test(t, func(t *testing.T) {
+		pprof.SetGoroutineLabels(pprof.WithLabels(t.Context(), pprof.Labels("seed", fmt.Sprint(seed))))
 		b.label.Store(new(string(bubbleLabel.Find(debug.Stack()))))
 		go func() { // exits when f has returned
 			for retry.Sleep(t.Context(), time.Second) == nil {
@@ -56,10 +59,12 @@ type bubble struct {
 }
 
 // panicIfHung watches the bubble's clock until ctx is done. Nothing but a panic can end a bubble whose clock has stopped.
-func (b *bubble) panicIfHung(ctx context.Context, test string) {
-	for retry.Sleep(ctx, hangTimeout) == nil {
-		if !b.advanced.Swap(false) {
-			panic(fmt.Sprintf("%s: simulated time has stopped, because these goroutines spin or wait for a mutex:\n%s", test, b.stacks(false)))
+func (b *bubble) panicIfHung(ctx context.Context, seed uint64) {
+	for stopped := time.Duration(0); retry.Sleep(ctx, time.Second) == nil; stopped += time.Second {
+		if b.advanced.Swap(false) {
+			stopped = 0
+		} else if stopped >= hangTimeout {
+			panic(fmt.Sprintf("seed %d: simulated time has stopped, because these goroutines spin or wait for a mutex:\n%s", seed, b.stacks(false)))
 		}
 	}
 }

@@ -119,6 +119,8 @@ func (o *unreportedBreak) Renew(ctx context.Context, session string, ttl time.Du
 
 func TestLeakedGoroutineIsReported(t *testing.T) {
 	t.Parallel()
-	require.Empty(t, inBubble(t, func() { time.Sleep(time.Hour) }))
-	require.Contains(t, inBubble(t, func() { go func() { select {} }() }), "TestLeakedGoroutineIsReported")
+	require.Empty(t, inBubble(t, 41, func() { time.Sleep(time.Hour) }))
+	stacks := inBubble(t, 42, func() { go func() { select {} }() })
+	require.Contains(t, stacks, "TestLeakedGoroutineIsReported")
+	require.Regexp(t, `seed\W+42`, stacks)
 }

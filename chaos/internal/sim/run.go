@@ -42,7 +42,7 @@ type Outcome struct {
 // Run simulates a scenario and checks its history. It does not fail t if the checks find violations.
 func Run(t *testing.T, s Scenario) Outcome {
 	r := &run{Scenario: s}
-	if leaked := inBubble(t, r.execute); leaked != "" {
+	if leaked := inBubble(t, s.seed, r.execute); leaked != "" {
 		r.log.Add(history.Event{T: r.log.last, Type: history.Violation, Name: "goroutines", Err: "goroutines remain after the run:\n" + leaked})
 	}
 	opts := worker.CheckOptions()
@@ -138,10 +138,17 @@ func (r *run) awaitProgress() bool {
 		r.log.Add(history.Event{Type: history.Recovered, Since: since})
 		return true
 	}
+	left, err := r.backend.leftovers(false)
+	if err != nil {
+		r.log.violation("incomplete", "cannot list the entries: %v", err)
+	}
+	for _, entry := range left {
+		r.log.Add(history.Event{Type: history.Note, Err: "the store contains " + entry})
+	}
 	for _, loop := range r.idleLoops(since) {
 		_, op := r.log.progress(loop)
 		r.log.Add(history.Event{Type: history.Violation, Name: "liveness", Proc: loop.proc, Op: op,
-			Err: fmt.Sprintf("in loop %s got no grant within %v after the faults ended", loop.loop, stuckAfter)})
+			Err: fmt.Sprintf("is stuck: its loop got no grant within %v after the faults ended; the full history lists the stored entries", stuckAfter)})
 	}
 	return false
 }

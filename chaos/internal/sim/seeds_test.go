@@ -1,11 +1,14 @@
 package sim
 
 import (
+	"bufio"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
 	"os"
+	"os/signal"
 	"runtime"
 	"strconv"
 	"strings"
@@ -16,7 +19,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/chaos/internal/check"
+	"github.com/lockctl/lockctl/chaos/internal/history"
 )
+
+func TestMain(m *testing.M) {
+	// Stack traces then show the seed. A go:debug directive does not accept this setting.
+	if err := os.Setenv("GODEBUG", "tracebacklabels=1,"+os.Getenv("GODEBUG")); err != nil {
+		panic(err)
+	}
+	m.Run()
+}
 
 // settings are the variables of "make sim", which it passes with the prefix SIM_.
 type settings struct {
@@ -37,9 +49,13 @@ func readSettings(t *testing.T) settings {
 		}
 		return n
 	}
+	strict, err := strconv.ParseBool(cmp.Or(strings.TrimSpace(os.Getenv("SIM_STRICT")), "0"))
+	if err != nil {
+		t.Fatalf("STRICT must be 0 or 1, not %q", os.Getenv("SIM_STRICT"))
+	}
 	return settings{
 		first: number("SEED", 1, 0, math.MaxInt64), seeds: number("SEEDS", Cycle, 1, 1e9), count: number("COUNT", 1, 1, 1e9),
-		strict: number("STRICT", 0, 0, 1) == 1, dir: os.Getenv("SIM_DIR"),
+		strict: strict, dir: os.Getenv("SIM_DIR"),
 	}
 }
 
@@ -48,15 +64,19 @@ const maxFailures = 10
 
 func TestSeeds(t *testing.T) {
 	set, total := readSettings(t), newTotals()
-	report := t.Log
-	if set.dir != "" { // the test's log would appear only at the end
-		report = func(args ...any) { fmt.Println(args...) }
+	ctx, report := t.Context(), t.Log
+	if set.dir != "" {
+		report = func(args ...any) { fmt.Println(args...) } // the test's log would appear only at the end
+		var stop context.CancelFunc
+		ctx, stop = signal.NotifyContext(ctx, os.Interrupt)
+		context.AfterFunc(ctx, stop) // a second Ctrl-C does not wait for the runs in progress
 	}
+	report(fmt.Sprintf("running seeds %d to %d (runs of each: %d)", set.first, set.first+set.seeds-1, set.count))
 	var started, failed atomic.Uint64
 	var runners sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		runners.Go(func() {
-			for n := started.Add(1); n <= set.seeds*set.count && failed.Load() < maxFailures; n = started.Add(1) {
+			for n := started.Add(1); n <= set.seeds*set.count && failed.Load() < maxFailures && ctx.Err() == nil; n = started.Add(1) {
 				s := NewScenario(set.first + (n-1)%set.seeds)
 				t.Run(fmt.Sprint(s.seed), func(t *testing.T) {
 					out := Run(t, s)
@@ -66,7 +86,7 @@ func TestSeeds(t *testing.T) {
 					if len(out.Violations) > 0 {
 						failed.Add(1)
 						t.Fail()
-						report(describeFailure(t, set, s, out))
+						report(describeFailure(set, s, out))
 					}
 					if runs := total.add(out); runs%20 == 0 {
 						report(fmt.Sprintf("finished %d of %d runs", runs, set.seeds*set.count))
@@ -80,28 +100,43 @@ func TestSeeds(t *testing.T) {
 		report("stopped early because of the failures")
 	}
 	report(total)
+	if ctx.Err() != nil {
+		t.Fatal("interrupted")
+	}
 	if set.first == 1 && set.seeds >= Cycle && total.runs >= Cycle && !t.Failed() {
 		require.Empty(t, total.neverSeen(), "the seeds must exercise every fault, check and way to acquire")
 	}
 }
 
-// describeFailure saves the whole history, because another run of the seed may differ.
-func describeFailure(t *testing.T, set settings, s Scenario, out Outcome) string {
-	var text, all strings.Builder
+func describeFailure(set settings, s Scenario, out Outcome) string {
+	var text strings.Builder
 	fmt.Fprintln(&text, "FAILED", s)
 	check.Explain(&text, out.History, out.Violations)
-	for _, e := range out.History {
-		fmt.Fprintln(&all, e.Format(out.History[0].T))
+	if path, err := saveHistory(cmp.Or(set.dir, os.TempDir()), s, text.String(), out.History); err != nil {
+		fmt.Fprintln(&text, "cannot save the full history:", err)
+	} else {
+		fmt.Fprintln(&text, "full history:", path)
 	}
-	dir := cmp.Or(set.dir, os.TempDir())
-	require.NoError(t, os.MkdirAll(dir, 0o755), text.String())
-	file, err := os.CreateTemp(dir, fmt.Sprintf("seed-%d-*.txt", s.seed))
-	require.NoError(t, err, text.String())
-	_, err = fmt.Fprintf(file, "%s\n%s", &text, &all)
-	require.NoError(t, errors.Join(err, file.Close()), text.String())
-	fmt.Fprintf(&text, "full history: %s\nto try again: make sim SEED=%d SEEDS=1 COUNT=20", file.Name(), s.seed)
+	fmt.Fprintf(&text, "to try again: make sim SEED=%d SEEDS=1 COUNT=20", s.seed)
 	if set.strict {
 		text.WriteString(" STRICT=1")
 	}
 	return text.String() + "\n"
+}
+
+// saveHistory writes a new file, because another run of the seed may differ.
+func saveHistory(dir string, s Scenario, summary string, events []history.Event) (path string, err error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return "", err
+	}
+	file, err := os.CreateTemp(dir, fmt.Sprintf("seed-%d-*.txt", s.seed))
+	if err != nil {
+		return "", err
+	}
+	w := bufio.NewWriter(file)
+	fmt.Fprintln(w, summary)
+	for _, e := range events {
+		fmt.Fprintln(w, e.Format(events[0].T))
+	}
+	return file.Name(), errors.Join(w.Flush(), file.Close())
 }

@@ -3,6 +3,8 @@ package sim
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -50,8 +52,12 @@ func (t *traceLedger) trace() *recipes.Trace {
 func (t *traceLedger) check() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.open) > 0 {
-		return fmt.Errorf("traced starts and ends differ in number: %v", t.open)
+	if len(t.open) == 0 {
+		return nil
 	}
-	return nil
+	first, problem := slices.Min(slices.Collect(maps.Keys(t.open))), "never ended"
+	if t.open[first] < 0 {
+		problem = "ended more often than it started"
+	}
+	return fmt.Errorf("the traced %s %s (unpaired in total: %d)", first, problem, len(t.open))
 }
