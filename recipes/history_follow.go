@@ -153,7 +153,7 @@ type historyBuilder struct {
 	queues      map[driver.Queue]*trackedQueue
 	previous    map[driver.Queue]*trackedQueue // the queues from before the last Reset, until Synced
 	actsEmitted uint64                         // actLog.Total as of the last emitted audit entry
-	scratch     []Entry                        // reused by countHolders
+	scratch     []Entry                        // reused by countAdmitted
 
 	catchingUp  bool   // the stream may not have reached the present yet
 	replaying   bool   // the current event happened before the watch started
@@ -314,9 +314,9 @@ func (h *historyBuilder) emitHold(key driver.Queue, hold *trackedHold) {
 // markGranted sets the grant time of each new holder in q and emits its record. It does not emit the entry with the
 // ID except, because the caller does.
 func (h *historyBuilder) markGranted(key driver.Queue, q *trackedQueue, except string) {
-	for i := range h.countHolders(q) {
+	for i := range h.countAdmitted(q) {
 		hold := &q.entries[i]
-		if !hold.granted.IsZero() {
+		if !hold.granted.IsZero() || hold.isPending() {
 			continue
 		}
 		hold.granted = h.moment(hold.since)

@@ -101,17 +101,17 @@ func (p *trackedHold) record(key driver.Queue) HoldRecord {
 	return r
 }
 
-// countHolders returns the number of holders at the head of q. A semaphore usually has few holders and may have
-// many waiters, so it examines prefixes of increasing length.
-func (h *historyBuilder) countHolders(q *trackedQueue) int {
+// countAdmitted returns the number of entries at the head of q that hold the lock unless they are pending. A semaphore
+// usually has few holders and may have many waiters, so it examines prefixes of increasing length.
+func (h *historyBuilder) countAdmitted(q *trackedQueue) int {
 	if len(q.entries) == 0 || q.entries[0].attrs.Value().permits <= 0 {
-		return countJoined(q.entries[:countSharedHolders(q.entries)])
+		return countSharedHolders(q.entries)
 	}
 	held := 0
 	for h.scratch = h.scratch[:0]; held == len(h.scratch) && held < len(q.entries); held = countHolders(h.scratch) {
 		for _, p := range q.entries[held:min(8*held+8, len(q.entries))] {
 			c := p.attrs.Value()
-			h.scratch = append(h.scratch, Entry{Permits: c.permits, admission: c.admission, pending: c.pending})
+			h.scratch = append(h.scratch, Entry{Permits: c.permits, admission: c.admission})
 		}
 	}
 	return held

@@ -168,17 +168,16 @@ func countHolders(queue []Entry) int {
 	return countJoined(queue[:countSharedHolders(queue)])
 }
 
-func (e Entry) isShared() bool  { return e.Shared }
-func (e Entry) isPending() bool { return e.pending }
+func (e Entry) isShared() bool { return e.Shared }
 
-// countJoined returns the number of entries ahead of the first one that is still waiting for the lock's lease.
-func countJoined[T interface{ isPending() bool }](queue []T) int {
-	for i := range queue {
-		if queue[i].isPending() {
-			return i
-		}
+// countJoined returns the number of compatible entries up to the last one that has joined the lock's lease. They can
+// join in any order, and nothing excludes those ahead of a member.
+func countJoined(entries []Entry) int {
+	n := len(entries)
+	for n > 0 && entries[n-1].pending {
+		n--
 	}
-	return len(queue)
+	return n
 }
 
 // countSharedHolders is countHolders for a lock without permits. The first entry holds the lock. If it is shared,

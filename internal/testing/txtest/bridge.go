@@ -122,6 +122,45 @@ func testLeaseOvertakesWaiters(t *testing.T, e env) {
 	require.Greater(t, locktest.Lock(t, plain.Lock).Token(), last)
 }
 
+// testHolderBehindStalledEntry lets a reader or a permit join the lease before the compatible entry ahead of it does.
+func testHolderBehindStalledEntry(t *testing.T, e env) {
+	plain, link := e.leaseMutex(t, "plain", 0), e.Link(t)
+	observer := e.client(t, "observer", 0)
+	clients := []*recipes.Client{e.Client(t, recipetest.Options{Link: link}), e.client(t, "prompt", 0)}
+	for _, kind := range []string{"shared", "one permit"} {
+		lease := locktest.Lock(t, plain.Lock)
+		var waiters []*locktest.Attempt[*recipes.Hold]
+		for i, c := range clients {
+			waiters = append(waiters, locktest.Async(t.Context(), lockers(t, c)[kind].Lock))
+			suite.WaitForEntries(t, observer, lockName, i+2)
+			suite.FlushRequests(t, c)
+		}
+		link.StallBoth()
+		locktest.Unlock(t, lease)
+		hold := waiters[1].Granted(t)
+		require.Equal(t, 2, inspect(t, observer).Holding, kind)
+		require.NotContains(t, inspect(t, observer).Summary(time.Now()), "about to be acquired", kind)
+		require.Contains(t, grantedInHistory(t, observer), hold.Token(), kind)
+		link.Resume()
+		locktest.Unlock(t, waiters[0].Granted(t))
+		locktest.Unlock(t, hold)
+	}
+}
+
+// grantedInHistory returns the tokens of the granted holds in the first snapshot of the history.
+func grantedInHistory(t *testing.T, c *recipes.Client) (tokens []uint64) {
+	for ev, err := range c.Follow(t.Context(), recipes.Position{}) {
+		require.NoError(t, err)
+		if ev.Type == recipes.EventSynced {
+			break
+		}
+		if ev.Type == recipes.EventHold && !ev.Hold.Granted.IsZero() {
+			tokens = append(tokens, ev.Hold.Token)
+		}
+	}
+	return tokens
+}
+
 // testMixedContention also covers handoffs between goroutines, which issue tokens without a write.
 func testMixedContention(t *testing.T, e env) {
 	const cycles = 40

@@ -20,6 +20,7 @@ func tests(d Database) (all []suite.Test) {
 		"WaitForLeaseTimesOut":       testWaitForLeaseTimesOut,
 		"LastReaderReleasesLease":    testLastReaderReleasesLease,
 		"LeaseOvertakesWaiters":      testLeaseOvertakesWaiters,
+		"HolderBehindStalledEntry":   testHolderBehindStalledEntry,
 		"MixedContention":            testMixedContention,
 		"LeaseClientBreaksHold":      testLeaseClientBreaksHold,
 		"HandoffChangesLeaseToken":   testHandoffChangesLeaseToken,
