@@ -51,7 +51,7 @@ func startFleet(t *testing.T, withAccess bool, rules ...problems.Rule) testFleet
 // process returns a client of a backend for an owner that is written as "program@host".
 func (f testFleet) process(backend, owner string) *recipes.Client {
 	program, host, _ := strings.Cut(owner, "@")
-	return openMemory(f.t, f.servers[backend], recipes.Owner{Program: program, Host: host, PID: 7})
+	return openMemory(f.t, f.servers[backend], recipes.Owner{Program: program, Host: host, PID: 7, User: "appuser"})
 }
 
 func (f testFleet) hold(c *recipes.Client, name string) *recipes.Hold {

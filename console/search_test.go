@@ -63,7 +63,7 @@ func TestSearchFindsPastNames(t *testing.T) {
 	f.hold(f.process("prod", "app@exporter-1"), "export/current")
 	f.await("sre", "/api/history", "export/current")
 
-	text := f.await("sre", "/search?q=EXPORT", "billing/Export prod mutex export root night-1", "billing/export-copy staging", "hr/export")
+	text := f.await("sre", "/search?q=EXPORT", "billing/Export prod mutex export appuser night-1", "billing/export-copy staging", "hr/export")
 	require.Contains(t, text, "Hosts: exporter-1")
 	require.NotContains(t, text, "export/current", "the list shows it")
 	require.NotContains(t, f.text("sre", "/search?q=export&cluster=staging"), "hr/")
