@@ -148,7 +148,7 @@ func (r *run) awaitProgress() bool {
 	for _, loop := range r.idleLoops(since) {
 		_, op := r.log.progress(loop)
 		r.log.Add(history.Event{Type: history.Violation, Name: "liveness", Proc: loop.proc, Op: op,
-			Err: fmt.Sprintf("is stuck: its loop got no grant within %v after the faults ended; the full history lists the stored entries", stuckAfter)})
+			Err: fmt.Sprintf("is stuck: loop %s got no grant within %v after the faults ended; the full history lists the stored entries", loop.loop, stuckAfter)})
 	}
 	return false
 }
