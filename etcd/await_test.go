@@ -21,7 +21,7 @@ import (
 // connect opens a driver session that is closed when the test ends.
 func connect(t testing.TB, client *clientv3.Client) driver.Session {
 	t.Helper()
-	return connectStore(t, etcd.NewStore(client, "/test", waitTimeout, time.Second))
+	return connectStore(t, etcd.NewStore(client, "/test", waitTimeout, waitTimeout))
 }
 
 // connectStore is like connect, for a store with other settings.
@@ -136,7 +136,7 @@ func TestAwaitReturnsWhenSessionCloses(t *testing.T) {
 	server := etcdtest.Start(t)
 	client := server.Client(t)
 	a := connect(t, client)
-	b, err := etcd.NewStore(client, "/test", 20*time.Second, time.Second).Connect(context.Background())
+	b, err := etcd.NewStore(client, "/test", waitTimeout, waitTimeout).Connect(context.Background())
 	require.NoError(t, err)
 	enter(t, a)
 	_, ahead := enter(t, b)
