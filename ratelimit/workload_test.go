@@ -242,17 +242,21 @@ func TestReservationSurvivesEviction(t *testing.T) {
 
 func TestExpiredReservationIsRequeuedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client := newClient(t, memory.NewServer(), nil)
+		link := &memory.Link{}
+		client := newClient(t, memory.NewServer(), link)
 		l := mustNew(t, client, &Options{Config: Config{Rate: PerSecond(10), Burst: 10}})
 		r, err := l.ReserveN(t.Context(), "", 10)
 		require.NoError(t, err)
 		<-r.Ready()
 		time.Sleep(10 * time.Second)
-		for range 2 { // simulate two Wait calls that both saw the reservation ready
+		// Simulate two Wait calls that both saw the reservation ready. No new tokens may arrive between them.
+		link.StallRequests()
+		for range 2 {
 			_, done, err := r.trySpend()
 			require.NoError(t, err)
 			require.False(t, done)
 		}
+		link.Resume()
 		d, err := r.Wait(t.Context())
 		require.NoError(t, err)
 		require.True(t, d.OK)
