@@ -104,11 +104,15 @@ func TestSimulatedChecks(t *testing.T) {
 		7 a.1 1 ended mutex m err=not_renewed_before_the_deadline
 	`
 	const overdue = "5 a.1 1 called mutex m\n900 a.1 1 failed mutex m err=held abandoned=true until=100\n"
+	const withdrawn = " a.1 1 failed round r err=held abandoned=true until=100\n"
 	for text, want := range map[string][]string{
 		lost + "1 b.1 0 begin process disconnect":    {"cause"},
 		lost + "1 a.1 0 begin process disconnect":    {},
 		overdue + "1 a.1 0 begin process disconnect": {"cancel"},
 		overdue + "899 a.1 0 paused since=50":        {},
+
+		"5 a.1 1 called round r\n900" + withdrawn:   {},
+		"5 a.1 1 called round r\n20000" + withdrawn: {"cancel"},
 	} {
 		require.Equal(t, want, failedChecksWith(t, check.Options{Simulated: true}, text), text)
 	}

@@ -32,6 +32,9 @@ func (c *checker) checkCauses() {
 // cleanupTime is how long a call may take to undo its work after its context is done: a few steps of CloseTimeout each.
 const cleanupTime = 15 * time.Second
 
+// cleanupKinds lists the kinds whose calls are documented to clean up before they return. The others do so in the background.
+var cleanupKinds = []string{history.Detached, history.Job, history.Once, history.Round}
+
 // checkCancellation checks that a call returns when its context is done, whatever the network does.
 func (c *checker) checkCancellation() {
 	for _, e := range c.events {
@@ -41,7 +44,7 @@ func (c *checker) checkCancellation() {
 		}
 		c.countCase("cancel")
 		limit := replyTime
-		if o.kind == history.Detached || o.kind == history.Job || o.kind == history.Once {
+		if slices.Contains(cleanupKinds, o.kind) {
 			limit = cleanupTime
 		}
 		if e.Until != 0 && e.T-e.Until > limit && c.ranThroughout(o, e.Until, e.T) {
