@@ -27,19 +27,26 @@ func checkSharedPermits(t *testing.T, url string, p programs) {
 			return strings.Count(p.output(), "held permits") < soak.Or(15, 200) || !strings.Contains(p.output(), "upgraded")
 		})
 	})
+	testwait.Eventually(t, "all permits to be in use at once", func() bool { return peakUse(t, dir, "pool") >= limit })
 	for _, peer := range peers {
 		peer.stop(t)
 	}
 	for _, name := range []string{"pool", "table"} {
-		log, err := os.ReadFile(filepath.Join(dir, name))
-		require.NoError(t, err)
-		inUse, peak := 0, 0
-		for _, c := range log {
-			if inUse--; c == '+' {
-				inUse += 2
-			}
-			peak = max(peak, inUse)
-		}
-		require.Equal(t, limit, peak, "the most permits in use of %s", name)
+		require.Equal(t, limit, peakUse(t, dir, name), "the most permits in use of %s", name)
 	}
+}
+
+// peakUse replays the peers' log of the given name, and returns the most permits that were in use at once.
+func peakUse(t *testing.T, dir, name string) (peak int) {
+	t.Helper()
+	log, err := os.ReadFile(filepath.Join(dir, name))
+	require.NoError(t, err)
+	inUse := 0
+	for _, c := range log {
+		if inUse--; c == '+' {
+			inUse += 2
+		}
+		peak = max(peak, inUse)
+	}
+	return peak
 }

@@ -88,7 +88,7 @@ func occupy(log string, n int) error {
 		return err
 	}
 	_, started := f.WriteString(strings.Repeat("+", n))
-	time.Sleep(5 * time.Millisecond)
+	time.Sleep(2 * time.Millisecond << rand.N(6)) // some uses must outlast an acquisition, or they would never overlap
 	_, ended := f.WriteString(strings.Repeat("-", n))
 	return errors.Join(started, ended, f.Close())
 }
