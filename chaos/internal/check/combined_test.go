@@ -1,11 +1,13 @@
 package check_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/chaos/internal/check"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 func TestKindsThatShareALock(t *testing.T) {
@@ -116,4 +118,13 @@ func TestSimulatedChecks(t *testing.T) {
 	} {
 		require.Equal(t, want, failedChecksWith(t, check.Options{Simulated: true}, text), text)
 	}
+}
+
+func TestReopenedSessionMayReportRemoval(t *testing.T) {
+	t.Parallel()
+	removed := "5 a.1 1 called mutex m\n9 a.1 1 failed mutex m err=" + strings.ReplaceAll(recipes.LostBroken.String(), " ", "_") + "\n"
+	database := check.Options{Simulated: true, JointTokens: true}
+	require.Empty(t, failedChecksWith(t, database, removed+"7 a.1 0 expire"))
+	require.Equal(t, []string{"broken"}, failedChecksWith(t, database, removed+"7 b.1 0 expire"))
+	require.Equal(t, []string{"broken"}, failedChecksWith(t, check.Options{Simulated: true}, removed+"7 a.1 0 expire"))
 }

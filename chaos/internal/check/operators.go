@@ -88,12 +88,24 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 		candidates = c.breaks[o.name]
 	}
 	reason := brokenBy.FindStringSubmatch(e.Err)
+	if reason == nil && c.mayBeReopened(o, e.T) {
+		return true
+	}
 	return slices.ContainsFunc(candidates, func(b *breakAttempt) bool {
 		if reason != nil && reason[1] != (opKey{b.Proc, b.Op}).String() {
 			return false
 		}
 		// The goroutines that share a mutex pass its entry on, so the break may precede the call.
 		return b.ID == e.Proc && b.T <= e.T && (o.called <= b.T || o.kind == history.Mutex)
+	})
+}
+
+// mayBeReopened reports whether o's session may have been terminated, and then created again by a duplicate of the request
+// that opened it. Its client cannot distinguish that from the removal of its entries. Only the simulator duplicates that
+// request, and only on a database does the client choose the session's ID.
+func (c *checker) mayBeReopened(o *op, at time.Duration) bool {
+	return c.opts.Simulated && c.jointTokens && slices.ContainsFunc(c.expireSent[o.key.proc], func(sent time.Duration) bool {
+		return min(o.called, at-c.ttl) <= sent && sent <= at
 	})
 }
 
