@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	startTimeout = 60 * time.Second // allows for a busy machine
+	startTimeout = 3 * time.Minute // kube-apiserver can need over a minute on a busy machine
 	stopTimeout  = 20 * time.Second
 )
 
