@@ -2,6 +2,8 @@ package reach_test
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"io"
 	"net"
 	"testing"
@@ -88,4 +90,13 @@ func TestConnectReturnsAtTimeout(t *testing.T) {
 			require.Equal(t, want, time.Since(start))
 		})
 	}
+}
+
+func TestSlowProbeDoesNotHideCertificateError(t *testing.T) {
+	t.Parallel()
+	s := reach.Service{Protocol: reach.ZooKeeper, Servers: []string{serveSilence(t)}, TLS: true}
+	rejected := &tls.CertificateVerificationError{Err: errors.New("wrong fingerprint")}
+	err := s.Connect(t.Context(), testwait.Timeout, func(context.Context) error { return rejected })
+	require.ErrorContains(t, err, "wrong fingerprint")
+	require.NotContains(t, err.Error(), "does not respond")
 }

@@ -4,6 +4,7 @@ package reach
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -191,7 +192,11 @@ type ServerErrors interface {
 
 // explain combines the results of the probes with the driver's error, whose message is text.
 func (s Service) explain(err error, text string, results diagnoses) string {
-	if results.allFailed() {
+	// A server that has sent its certificate does respond, even if it is too slow for the probe.
+	var unverified *tls.CertificateVerificationError
+	if errors.As(err, &unverified) {
+		results = slices.DeleteFunc(slices.Clone(results), func(d diagnosis) bool { return d.silent && d.probed })
+	} else if results.allFailed() {
 		return results.summary()
 	}
 	var listed ServerErrors
