@@ -50,7 +50,7 @@ type Backend struct {
 	Engine string
 	Leases bool // it is a lease store, whose waiters are unknown
 	State  State
-	Since  time.Time // when State last changed
+	Since  time.Time // when State last changed to or from StateLive, or else when the console started
 	Synced bool      // it has been live at least once
 	Error  string    // why State is StateLost, escaped for display
 

@@ -304,12 +304,13 @@ func (w *Watcher) Lost(err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	w.trends.setLive(false, m.Now())
-	if b.status.State != StateLost {
-		b.status.State, b.status.Since = StateLost, m.Now()
-	} else if b.status.Error == reason {
+	switch {
+	case b.status.State == StateLive: // otherwise the outage continues, and must not appear to be resolved
+		b.status.Since = m.Now()
+	case b.status.State == StateLost && b.status.Error == reason:
 		return
 	}
-	b.status.Error = reason
+	b.status.State, b.status.Error = StateLost, reason
 	m.bulk(func() {
 		for _, s := range m.log.forBackend(b) {
 			if !s.Stale && !s.Object.Gone() {
