@@ -56,7 +56,7 @@ func testCost(t *testing.T, env *suite.Env) {
 	const cycles = 20
 	_, e := newCandidate(t, env, "")
 	resign(t, elect(t, e, "")) // warm up: open the session and create any persistent nodes
-	before := env.Server.Cost(t)
+	before, start := env.Server.Cost(t), time.Now()
 	for range cycles {
 		resign(t, elect(t, e, "x"))
 	}
@@ -64,7 +64,9 @@ func testCost(t *testing.T, env *suite.Env) {
 	t.Logf("%d campaigns and resignations: %+v", cycles, cost)
 	require.Equal(t, 3*cycles, cost.Commits, "commits")
 	const once = 3 // the session may start watching its inbox during the measurement
-	require.LessOrEqual(t, cost.Reads, cycles+once, "reads")
+	// The client looks up the freezes every two seconds, which takes some stores two reads.
+	freezeReads := 2 * int(time.Since(start)/(2*time.Second))
+	require.LessOrEqual(t, cost.Reads, cycles+once+freezeReads, "reads")
 	require.LessOrEqual(t, cost.Watches, once, "watches")
 	require.Zero(t, cost.Events, "events")
 }
