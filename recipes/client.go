@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -335,14 +336,8 @@ func (c *Client) connect(call *connectCall) {
 	defer cancel()
 	start := time.Now()
 	drv, requested, err := c.openSession(ctx)
-	// The deadline counts from start, so renew immediately if connecting used up much of the TTL.
-	if err == nil && time.Since(start) > drv.TTL()/renewDivisor {
-		if renewStart := time.Now(); drv.Renew(ctx) == nil {
-			start = renewStart
-		}
-	}
-
 	if err == nil {
+		start = renewIfSlow(ctx, drv, start)
 		c.opts.Trace.opened(c, drv, start)
 	}
 	c.mu.Lock()
@@ -363,5 +358,24 @@ func (c *Client) connect(call *connectCall) {
 		call.err = ErrClosed
 	case err != nil:
 		call.err = fmt.Errorf("open session: %w", mapError(err))
+	}
+}
+
+// renewIfSlow renews a new session if opening it, from start, has used up much of the TTL. It returns the time from which
+// the deadline counts. It retries while less than half of the TTL is left, because the session could otherwise be lost
+// before its first use.
+func renewIfSlow(ctx context.Context, drv driver.Life, start time.Time) time.Time {
+	if time.Since(start) <= drv.TTL()/renewDivisor {
+		return start
+	}
+	for {
+		sent := time.Now()
+		err := drv.Renew(ctx)
+		if err == nil {
+			start = sent
+		}
+		if isPermanent(err) || time.Since(start) < drv.TTL()/2 || retry.Sleep(ctx, min(drv.TTL()/retryDivisor, retry.DefaultMax)) != nil {
+			return start
+		}
 	}
 }
