@@ -145,7 +145,7 @@ func TestCommandsLogInOnce(t *testing.T) {
 				var connections sync.Map
 				link.Observe(func(conn int, _ faultlink.Direction, _ []byte) { connections.Store(conn, true) })
 				url := strings.NewReplacer(edit...).Replace(s.rootURL("", link.Addr(), "locks"))
-				got, _, stderr := run(t, []string{"LOCKCTL_BACKEND=" + url}, strings.Fields(command)...)
+				got, stderr := runSubprocess(t, url, strings.Fields(command)...)
 				require.Equal(t, code, got, stderr)
 				return len(maps.Collect(connections.Range))
 			}
