@@ -131,17 +131,27 @@ func (s *suite) runScenario(t *testing.T, sc scenario) {
 	}
 	var all sync.WaitGroup
 	for _, p := range plans(sc, requests) {
-		all.Go(func() {
-			s.try(t, p.String(), sc, p, func(t *testing.T, r *run) {
-				_, hit := r.gate.requests()
-				s.injections.record(sc.name, p.fault, hit != nil)
-				if hit == nil {
-					tier.NotInjected(t, "a recorded request, such as a renewal or a poll, was not sent again")
-				}
-			})
-		})
+		all.Go(func() { s.runPlan(t, sc, p) })
 	}
 	all.Wait()
+}
+
+// runPlan plays a scenario with a fault. A scenario with a faultStep may have only one plan for that fault, so an
+// inconclusive run of it is repeated. A failed run never is.
+func (s *suite) runPlan(t *testing.T, sc scenario, p plan) {
+	const maxRuns = 3
+	for n, repeat := 1, true; repeat; n++ {
+		repeat = false
+		s.try(t, p.String(), sc, p, func(t *testing.T, r *run) {
+			_, hit := r.gate.requests()
+			if repeat = hit == nil && !t.Failed() && sc.faultStep != 0 && n < maxRuns; !repeat {
+				s.injections.record(sc.name, p.fault, hit != nil)
+			}
+			if hit == nil {
+				tier.NotInjected(t, "a recorded request, such as a renewal or a poll, was not sent again")
+			}
+		})
+	}
 }
 
 // try plays a scenario in a subtest, calls check, and reports whether the subtest succeeded.
