@@ -75,7 +75,7 @@ func countRoundTrips(ctx context.Context, env benchEnv, dial storeDial) (_ []rep
 // countPerCycle returns how much requestCount grows per lock and per unlock. It uses the median of several batches, which
 // excludes occasional requests in the background.
 func countPerCycle(ctx context.Context, cycle cycleFunc, requestCount func() int) (lock, unlock float64, err error) {
-	const batches, cycles = 5, 8
+	const batches, cycles = 21, 8
 	if err := cycle(ctx, func() {}); err != nil { // open connections and prepare statements
 		return 0, 0, err
 	}
