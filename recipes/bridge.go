@@ -27,14 +27,12 @@ func NewBridgedClient(store driver.Store, leaser driver.Leaser, opts *LeaseOptio
 	if err != nil {
 		return nil, err
 	}
-	leases := &leaseStore{
-		leaser: traceLeaser(leaser, o.Client.Trace), requests: newRequestScheduler(leaser),
-		interval: o.Poll, timeout: c.opts.ConnectTimeout,
-	}
+	leases := newLeaseStore(leaser, o)
+	leases.timeout = c.opts.ConnectTimeout
 	c.bridge = &bridge{storeReader: c.reader, leases: leases, maxEntries: o.MaxHolds}
 	c.reader = c.bridge
-	if journal, ok := c.store.(driver.Journal); ok {
-		c.reader = journalBridge{c.bridge, journal}
+	if c.journal != nil {
+		c.journal = journalBridge{c.bridge, c.journal}
 	}
 	return c, nil
 }
@@ -101,7 +99,7 @@ func (b *bridge) awaitRelease(ctx context.Context, lease driver.Entry) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var released <-chan struct{}
-	if watcher, ok := b.leases.leaser.(driver.ReleaseWatcher); ok {
+	if watcher := b.leases.leaser.watcher; watcher != nil {
 		giveUp := time.AfterFunc(b.leases.timeout, cancel) // the caller starts over
 		if c, err := watcher.Releases(ctx, lease.Queue.Name); err == nil {
 			released = c

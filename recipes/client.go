@@ -101,9 +101,10 @@ func (o *ClientOptions) withDefaults() (ClientOptions, error) {
 // safe for concurrent use.
 type Client struct {
 	reader        storeReader
-	store         driver.Store // nil for a lease store, which has no sessions or registers
-	bridge        *bridge      // nil unless the store shares its locks with lease clients
-	borrowed      bool         // another client owns reader; see withOwnSession
+	store         *storeDriver   // nil for a lease store, which has no sessions or registers
+	journal       driver.Journal // covers the same entries as reader; nil if the driver has none
+	bridge        *bridge        // nil unless the store shares its locks with lease clients
+	borrowed      bool           // another client owns reader; see withOwnSession
 	opts          ClientOptions
 	ttlPolicy     *ttlPolicy // nil if the TTL is fixed
 	defaultConfig lockConfig // shared by all locks that have default options
@@ -146,16 +147,18 @@ type connectCall struct {
 //
 // A nil opts selects the defaults. NewClient returns [ErrInvalid] if an option is out of range.
 func NewClient(store driver.Store, opts *ClientOptions) (*Client, error) {
+	var trace *Trace
 	if opts != nil {
-		store = traceStore(store, opts.Trace)
+		trace = opts.Trace
 	}
-	c, err := newClient(store, opts)
+	drv := resolveStore(store, trace)
+	c, err := newClient(drv, opts)
 	if err != nil {
 		return nil, err
 	}
-	c.store = store
-	if adaptive, ok := store.(driver.AdaptiveStore); ok {
-		c.adaptTTL(adaptive.TTLRange())
+	c.store, c.journal = drv, drv.journal
+	if drv.adaptive != nil {
+		c.adaptTTL(drv.adaptive.TTLRange())
 	}
 	return c, nil
 }

@@ -18,21 +18,15 @@ type detachedHolds struct {
 }
 
 func (c *Client) detachedHolds() detachedHolds {
-	s, store := detachedHolds{client: c}, c.store
-	if traced, ok := store.(interface{ untraced() driver.Store }); ok {
-		store = traced.untraced()
-	}
-	s.queues, _ = store.(driver.Detacher)
+	s := detachedHolds{client: c, queues: c.store.detacher}
 	if c.bridge != nil && s.queues != nil {
 		s.leases = c.bridge.leases
 	}
 	return s
 }
 
-func (s tracedStore) untraced() driver.Store { return s.Store }
-
 func (c *leaseCore) detachedHolds() detachedHolds {
-	if !c.store.detaches {
+	if !c.leaser.detaches {
 		return detachedHolds{client: c.client}
 	}
 	return detachedHolds{client: c.client, leases: c.store}

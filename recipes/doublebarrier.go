@@ -166,7 +166,7 @@ func (b *DoubleBarrier) checkCount(r rounds) error {
 // entries lists the entries of the current round's members and of the waiters.
 // The result is at least as recent as the client's last read of the state.
 func (b *DoubleBarrier) entries(ctx context.Context, s *session) ([]driver.Surveyed, error) {
-	return s.surveyor.Survey(ctx, b.queue)
+	return s.queues.surveyor.Survey(ctx, b.queue)
 }
 
 // awaitMember blocks until a member's entry changes or is removed.

@@ -45,7 +45,7 @@ func (c *Client) Follow(ctx context.Context, from Position) iter.Seq2[Event, err
 		defer cancel()
 		defer context.AfterFunc(c.ctx, cancel)()
 
-		_, isJournal := c.reader.(driver.Journal)
+		isJournal := c.journal != nil
 		h := newHistoryBuilder(from)
 		// A leaseStore implements driver.Journal only to report its polls, and can miss changes.
 		h.complete, h.watchOnly = isJournal && c.store != nil, !isJournal
@@ -88,8 +88,8 @@ func (c *Client) follow(ctx context.Context, h *historyBuilder) error {
 		attempt, stop := context.WithCancel(ctx)
 		h.ctx, h.streamCtx, h.restart = ctx, attempt, stop
 		var err error
-		if journal, ok := c.reader.(driver.Journal); ok {
-			err = journal.Follow(attempt, everything, h.position.Position, h.handleEvent)
+		if c.journal != nil {
+			err = c.journal.Follow(attempt, everything, h.position.Position, h.handleEvent)
 		} else {
 			err = c.reader.Watch(attempt, everything, h.handleEvent)
 		}

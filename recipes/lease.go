@@ -119,12 +119,10 @@ func NewLeaseClient(leaser driver.Leaser, opts *LeaseOptions) (*LeaseClient, err
 
 // leaseCore is the implementation that LeaseClient and UnfencedClient share.
 type leaseCore struct {
-	leaser   driver.Leaser
+	leaser   *leaseDriver
 	store    *leaseStore
-	pruner   driver.Pruner     // nil if the store has nothing to prune
-	requests *requestScheduler // admits every request to leaser and pruner
+	requests *requestScheduler // admits every request to leaser
 	maxHolds int
-	prompt   bool          // requests return as soon as they are canceled; see driver.Prompt
 	variable bool          // the TTL is adaptive, and can change with each request; see driver.VariableTTL
 	ttl      time.Duration // the fixed or the shortest TTL
 	maxTTL   time.Duration // the fixed or the longest TTL
@@ -144,23 +142,16 @@ func newLeaseCore(leaser driver.Leaser, opts *LeaseOptions) (*leaseCore, error) 
 	if err != nil {
 		return nil, err
 	}
-	prompt, ok := leaser.(driver.Prompt)
-	pruner, _ := leaser.(driver.Pruner)
-	detacher, isDetacher := leaser.(driver.LeaseDetacher)
-	variable, _ := leaser.(driver.VariableTTL)
-	requests := newRequestScheduler(leaser)
-	leaser = traceLeaser(leaser, o.Client.Trace)
-	store := &leaseStore{leaser: leaser, requests: requests, interval: o.Poll, detaches: isDetacher && detacher.DetachesLeases()}
+	store := newLeaseStore(leaser, o)
 	client, err := newClient(store, &o.Client)
 	if err != nil {
 		return nil, err
 	}
-	store.timeout = client.opts.ConnectTimeout
+	store.timeout, client.journal = client.opts.ConnectTimeout, store
 	client.adaptTTL(o.TTL, o.MaxTTL)
 	return &leaseCore{
-		leaser: leaser, store: store, pruner: pruner, requests: requests, maxHolds: o.MaxHolds,
-		prompt: ok && prompt.Prompt(), ttl: o.TTL, poll: o.Poll, client: client,
-		variable: o.MaxTTL > o.TTL && variable != nil && variable.VariableTTL(), maxTTL: max(o.TTL, o.MaxTTL),
+		leaser: store.leaser, store: store, requests: store.requests, maxHolds: o.MaxHolds, ttl: o.TTL, poll: o.Poll, client: client,
+		variable: o.MaxTTL > o.TTL && store.leaser.variable, maxTTL: max(o.TTL, o.MaxTTL),
 		sessions: map[*session]struct{}{}, signals: map[string]*releaseSignal{},
 	}, nil
 }

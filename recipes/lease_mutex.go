@@ -328,7 +328,7 @@ func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 	start := time.Now()
 	reqCtx, cancel := context.WithTimeout(c.client.ctx, c.acquireTimeout())
 	run := c.client.spawn
-	if c.prompt {
+	if c.leaser.prompt {
 		run = c.client.runInline
 		defer context.AfterFunc(ctx, cancel)()
 	}
@@ -463,7 +463,7 @@ func (w *leaseWaiter) wait(ctx context.Context, released <-chan struct{}) {
 // since. Such a waiter polls instead of subscribing, because waking all waiters at each release would cost the
 // store more than the holds themselves.
 func (w *leaseWaiter) stillBusy() bool {
-	_, notifies := w.mutex.core.leaser.(driver.ReleaseWatcher)
+	notifies := w.mutex.core.leaser.watcher != nil
 	if w.busy = w.busy && notifies && w.holder != nil && w.holder.ID != w.prevHolderID; w.busy {
 		w.prevHolderID = w.holder.ID
 	}
@@ -497,8 +497,8 @@ const (
 // works in the meantime and is only slower.
 func (w *leaseWaiter) watchReleases(ctx context.Context) {
 	c, name := w.mutex.core, w.mutex.name
-	watcher, ok := c.leaser.(driver.ReleaseWatcher)
-	if !ok || w.unsubscribe != nil {
+	watcher := c.leaser.watcher
+	if watcher == nil || w.unsubscribe != nil {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -48,7 +48,7 @@ func (c *LeaseClient) Prune(ctx context.Context, opts *PruneOptions) (int, error
 		return 0, &InvalidError{Field: "PruneOptions.Unused", Problem: "must be at least 1m, so that fencing tokens keep increasing after a clock adjustment"}
 	case c.client.ctx.Err() != nil:
 		return 0, ErrClosed
-	case c.pruner == nil:
+	case c.leaser.pruner == nil:
 		return 0, nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -81,7 +81,7 @@ func (c *leaseCore) prunePass(ctx context.Context, request driver.PruneRequest, 
 			ctx, cancel := context.WithTimeout(ctx, c.client.opts.ConnectTimeout)
 			defer cancel()
 			start := time.Now()
-			batch, err = c.pruner.Prune(ctx, request)
+			batch, err = c.leaser.pruner.Prune(ctx, request)
 			took = time.Since(start)
 			return err
 		})

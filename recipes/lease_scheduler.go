@@ -40,10 +40,9 @@ type requestScheduler struct {
 	waiting [classBulk]list.List // FIFO queues of chan struct{}; closing one grants a slot
 }
 
-func newRequestScheduler(leaser driver.Leaser) *requestScheduler {
-	size := defaultPoolSize
-	if pooled, ok := leaser.(driver.Pooled); ok && pooled.PoolSize() > 0 {
-		size = pooled.PoolSize()
+func newRequestScheduler(size int) *requestScheduler {
+	if size <= 0 {
+		size = defaultPoolSize
 	}
 	return &requestScheduler{size: size, bulk: make(chan struct{}, min(max((size-1)/2, 1), maxBulkRequests))}
 }

@@ -35,7 +35,7 @@ type leaseSession struct {
 func (s *leaseSession) ID() string            { return s.lease.ID }
 func (s *leaseSession) TTL() time.Duration    { return s.firstTTL }
 func (s *leaseSession) Done() <-chan struct{} { return nil } // only a renewal detects a lost lease
-func (s *leaseSession) Prompt() bool          { return s.core.prompt }
+func (s *leaseSession) Prompt() bool          { return s.core.leaser.prompt }
 
 func (s *leaseSession) current() driver.Lease {
 	s.mu.Lock()

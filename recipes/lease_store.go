@@ -15,11 +15,16 @@ import (
 
 // A leaseStore is a storeReader that presents each lease as a queue with one entry.
 type leaseStore struct {
-	leaser   driver.Leaser
+	leaser   *leaseDriver
 	requests *requestScheduler
 	interval time.Duration // polling interval
 	timeout  time.Duration // per request
-	detaches bool          // see driver.LeaseDetacher
+}
+
+// newLeaseStore returns a store whose timeout the caller must set.
+func newLeaseStore(leaser driver.Leaser, o LeaseOptions) *leaseStore {
+	drv := resolveLeaser(leaser, o.Client.Trace)
+	return &leaseStore{leaser: drv, requests: newRequestScheduler(drv.poolSize), interval: o.Poll}
 }
 
 func (s *leaseStore) Engine() string { return s.leaser.Engine() }

@@ -442,11 +442,10 @@ func (qe *queueEntry) awaitPredecessor(ctx context.Context) (updated bool, err e
 		}
 		return false, queues.Await(ctx, *qe.predecessor)
 	}
-	advancer, ok := queues.(driver.Advancer)
-	if !ok {
+	if queues.advancer == nil {
 		return false, queues.Await(ctx, *qe.predecessor)
 	}
-	ahead, err := advancer.Advance(ctx, qe.snapshot(), *qe.predecessor)
+	ahead, err := queues.advancer.Advance(ctx, qe.snapshot(), *qe.predecessor)
 	if err == nil {
 		qe.predecessor = ahead
 	}

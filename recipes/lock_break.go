@@ -70,8 +70,8 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 			sent.leave()
 		})
 		// The owner's watch sees only the inbox's current state, so a paused owner would miss a notice that ends with this client.
-		if s := sent.session; s.joiner != nil && target.Session != s.drv.ID() {
-			if err := s.joiner.Deliver(ctx, target.Session, sent.snapshot().Value); err != nil {
+		if s := sent.session; s.queues.joiner != nil && target.Session != s.drv.ID() {
+			if err := s.queues.joiner.Deliver(ctx, target.Session, sent.snapshot().Value); err != nil {
 				return fmt.Errorf("break lock %q: %w", name, mapError(err))
 			}
 		}

@@ -49,10 +49,10 @@ func (qe *queueEntry) tryLease(ctx context.Context) error {
 // hasLease reports whether the entry may be granted without joining the lease first.
 func (qe *queueEntry) hasLease() bool {
 	s := qe.session
-	if s.joiner == nil || qe.lock.queue.Space != driver.SpaceLock || qe.wasGranted() {
+	if s.queues.joiner == nil || qe.lock.queue.Space != driver.SpaceLock || qe.wasGranted() {
 		return true
 	}
-	own, ok := s.joiner.Joined(qe.snapshot())
+	own, ok := s.queues.joiner.Joined(qe.snapshot())
 	if ok {
 		s.confirm(qe, own)
 	}
@@ -63,7 +63,7 @@ func (qe *queueEntry) hasLease() bool {
 func (qe *queueEntry) joinLease(ctx context.Context) (joined bool, err error) {
 	s := qe.session
 	qe.predecessor = nil // a semaphore keeps its last blocker
-	own, err := s.joiner.JoinLease(ctx, qe.snapshot())
+	own, err := s.queues.joiner.JoinLease(ctx, qe.snapshot())
 	if errors.Is(err, driver.ErrTaken) {
 		holder, err := s.client.bridge.plainHolder(ctx, qe.lock.queue)
 		if err == nil {
@@ -102,38 +102,8 @@ func (s *session) onLeaseLost(own driver.Entry) {
 
 // noticeDelay returns how long the owner of an entry may take to see a notice.
 func (s *session) noticeDelay() time.Duration {
-	if s.joiner == nil {
+	if s.queues.joiner == nil {
 		return 0
 	}
-	return s.joiner.NoticeDelay()
-}
-
-// asJoiner returns the driver.LeaseJoiner of a session that may be traced, or nil if the driver has none.
-func asJoiner(session driver.Session) driver.LeaseJoiner {
-	traced, isTraced := session.(interface{ joiner() driver.LeaseJoiner })
-	if isTraced {
-		return traced.joiner()
-	}
-	joiner, _ := session.(driver.LeaseJoiner)
-	return joiner
-}
-
-// joiner returns the traced form of the session's driver.LeaseJoiner, or nil.
-func (s tracedSession) joiner() driver.LeaseJoiner {
-	if joiner := asJoiner(s.Session); joiner != nil {
-		return tracedJoiner{joiner, s.requestTracer}
-	}
-	return nil
-}
-
-type tracedJoiner struct {
-	driver.LeaseJoiner
-	requestTracer
-}
-
-func (j tracedJoiner) JoinLease(ctx context.Context, own driver.Entry) (driver.Entry, error) {
-	start := time.Now()
-	joined, err := j.LeaseJoiner.JoinLease(ctx, own)
-	j.report(ctx, start, "acquire", displayName(own.Queue), err)
-	return joined, err
+	return s.queues.joiner.NoticeDelay()
 }

@@ -270,7 +270,7 @@ func (s *Semaphore) rereadLimit(ctx context.Context, session *session) (int, dri
 	if id == nil {
 		return s.readLimit(ctx)
 	}
-	entry, err := session.surveyor.Read(ctx, s.limits.queue, *id)
+	entry, err := session.queues.surveyor.Read(ctx, s.limits.queue, *id)
 	switch {
 	case errors.Is(err, driver.ErrGone):
 		return s.readLimit(ctx)

@@ -51,7 +51,7 @@ func (r *permitRequest) checkFree(ctx context.Context) error {
 
 // send is the request's enterFunc.
 func (r *permitRequest) send(qe *queueEntry, value []byte) (own driver.Entry, _ *driver.Entry, err error) {
-	own, r.survey, err = qe.session.surveyor.EnterTagged(qe.session.ctx, qe.lock.queue, value, uint32(r.permitInfo.Permits))
+	own, r.survey, err = qe.session.queues.surveyor.EnterTagged(qe.session.ctx, qe.lock.queue, value, uint32(r.permitInfo.Permits))
 	return own, nil, err
 }
 

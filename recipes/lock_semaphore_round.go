@@ -35,7 +35,7 @@ func (r *permitRound) run(ctx context.Context, interrupt context.CancelFunc, wat
 	if err != nil || blocker == nil || !r.startWaiting(head, blocker, interrupt) {
 		return false, err
 	}
-	_, listsOnly := r.gate.session.surveyor.(listSurveyor) // its surveys never have a watch
+	_, listsOnly := r.gate.session.queues.surveyor.(listSurveyor) // its surveys never have a watch
 	switch {
 	case waiting:
 		err = r.gate.session.queues.Await(ctx, *blocker)
@@ -53,9 +53,9 @@ func (r *permitRound) read(ctx context.Context, watch bool) (err error) {
 	s, q := r.gate.session, r.gate.queue
 	switch {
 	case watch:
-		r.entries, r.awaitRemoval, err = s.surveyor.WatchSurvey(ctx, q)
+		r.entries, r.awaitRemoval, err = s.queues.surveyor.WatchSurvey(ctx, q)
 	case r.entries == nil:
-		r.entries, err = s.surveyor.Survey(ctx, q)
+		r.entries, err = s.queues.surveyor.Survey(ctx, q)
 	}
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ func enterFuncOf(shared bool) enterFunc {
 // placeholder, which makes the caller read the queue.
 func (qe *queueEntry) sendEnterShared(value []byte) (driver.Entry, *driver.Entry, error) {
 	s, q := qe.session, qe.lock.queue
-	own, entries, err := s.surveyor.EnterTagged(s.ctx, q, value, readerTag)
+	own, entries, err := s.queues.surveyor.EnterTagged(s.ctx, q, value, readerTag)
 	if err != nil {
 		return own, nil, err
 	}
@@ -50,7 +50,7 @@ func (l *lockable) findWriter(ctx context.Context) (*driver.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	entries, err := s.surveyor.Survey(ctx, l.queue)
+	entries, err := s.queues.surveyor.Survey(ctx, l.queue)
 	if err != nil {
 		return nil, mapError(err)
 	}
@@ -61,7 +61,7 @@ func (l *lockable) findWriter(ctx context.Context) (*driver.Entry, error) {
 // writerAhead returns the nearest exclusive entry ahead of qe, or nil if there is none.
 func (qe *queueEntry) writerAhead(ctx context.Context) (*driver.Entry, error) {
 	s, q, id := qe.session, qe.lock.queue, qe.snapshot().ID
-	entries, err := s.surveyor.Survey(ctx, q)
+	entries, err := s.queues.surveyor.Survey(ctx, q)
 	if err != nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -44,19 +43,6 @@ func tagOf(e driver.Entry) uint32 {
 		return readerTag
 	}
 	return exclusiveTag
-}
-
-// surveyorOf returns the driver.Surveyor for a session, which is an adapter if the driver has none.
-func surveyorOf(store storeReader, drv driver.Session) driver.Surveyor {
-	if traced, ok := drv.(interface{ surveyor() driver.Surveyor }); ok {
-		if surveyor := traced.surveyor(); surveyor != nil {
-			return surveyor
-		}
-	}
-	if surveyor, ok := drv.(driver.Surveyor); ok {
-		return surveyor
-	}
-	return listSurveyor{store, drv}
 }
 
 // A listSurveyor implements driver.Surveyor with the methods that every driver has.
@@ -108,7 +94,7 @@ func (s *session) readSurveyed(ctx context.Context, q driver.Queue, e driver.Sur
 	if e.Entry != nil {
 		return e.Entry, nil
 	}
-	entry, err := s.surveyor.Read(ctx, q, e.ID)
+	entry, err := s.queues.surveyor.Read(ctx, q, e.ID)
 	if err != nil {
 		if errors.Is(err, driver.ErrGone) {
 			err = nil
@@ -146,45 +132,4 @@ func (s *session) completeTags(ctx context.Context, q driver.Queue, entries []dr
 		}
 	}
 	return slices.DeleteFunc(entries, func(e driver.Surveyed) bool { return e.Tag == 0 }), nil
-}
-
-// surveyor returns the session's driver.Surveyor with request tracing, or nil if the driver has none.
-func (s tracedSession) surveyor() driver.Surveyor {
-	if surveyor, ok := s.Session.(driver.Surveyor); ok {
-		return tracedSurveyor{surveyor, s.requestTracer}
-	}
-	return nil
-}
-
-type tracedSurveyor struct {
-	surveyor driver.Surveyor
-	requestTracer
-}
-
-func (s tracedSurveyor) EnterTagged(ctx context.Context, q driver.Queue, value []byte, tag uint32) (driver.Entry, []driver.Surveyed, error) {
-	start := time.Now()
-	own, entries, err := s.surveyor.EnterTagged(ctx, q, value, tag)
-	s.report(ctx, start, "enter", displayName(q), err)
-	return own, entries, err
-}
-
-func (s tracedSurveyor) Survey(ctx context.Context, q driver.Queue) ([]driver.Surveyed, error) {
-	start := time.Now()
-	entries, err := s.surveyor.Survey(ctx, q)
-	s.report(ctx, start, "list", displayName(q), err)
-	return entries, err
-}
-
-func (s tracedSurveyor) WatchSurvey(ctx context.Context, q driver.Queue) ([]driver.Surveyed, func() error, error) {
-	start := time.Now()
-	entries, wait, err := s.surveyor.WatchSurvey(ctx, q)
-	s.report(ctx, start, "list", displayName(q), err)
-	return entries, wait, err
-}
-
-func (s tracedSurveyor) Read(ctx context.Context, q driver.Queue, id string) (driver.Entry, error) {
-	start := time.Now()
-	entry, err := s.surveyor.Read(ctx, q, id)
-	s.report(ctx, start, "list", displayName(q), err)
-	return entry, err
 }

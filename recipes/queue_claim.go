@@ -38,7 +38,7 @@ func (q *Queue[T]) claim(ctx context.Context, cache *itemCache, id string) (*Ite
 	}
 	// An item with attempts may have a claim that the cache does not show yet, and a read is the cheapest way to tell.
 	err = driver.ErrOccupied
-	if claimer := asClaimer(s.queues); claimer != nil && rec.Attempts == 0 && item.rec.Dead == "" {
+	if claimer := s.queues.claimer; claimer != nil && rec.Attempts == 0 && item.rec.Dead == "" {
 		err = item.claimAtomically(ctx, claimer, &queueEntry{lock: lock, session: s})
 	}
 	if errors.Is(err, driver.ErrOccupied) {
@@ -62,7 +62,7 @@ func (q *Queue[T]) claim(ctx context.Context, cache *itemCache, id string) (*Ite
 // peekItem reads the item that a watch reported as seen. The returned entry has no ID if the item is gone, and may
 // have none if the item has changed, which usually means that another worker has claimed it.
 func (s *session) peekItem(ctx context.Context, seen driver.Entry) (driver.Entry, error) {
-	if claimer := asClaimer(s.queues); claimer != nil && seen.ID != "" {
+	if claimer := s.queues.claimer; claimer != nil && seen.ID != "" {
 		reqCtx, cancel := context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
 		defer cancel()
 		defer context.AfterFunc(ctx, cancel)()

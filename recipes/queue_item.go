@@ -237,7 +237,7 @@ func (i *Item[T]) write(rec *itemRecord) error {
 // the transaction, but may have applied it or may still do so.
 func (i *Item[T]) complete() (done, inDoubt bool) {
 	s := i.hold.entry.session
-	claimer := asClaimer(s.queues)
+	claimer := s.queues.claimer
 	if claimer == nil || s.ended() {
 		return false, false
 	}

@@ -70,23 +70,11 @@ func (c *Client) count(ctx context.Context, scope driver.Scope, limit int) (int,
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
-	if counter, ok := c.store.(driver.Counter); ok {
+	if counter := c.store.counter; counter != nil {
 		if n, err := counter.Count(ctx, scope, limit); !errors.Is(err, errors.ErrUnsupported) {
 			return n, c.mapError(err)
 		}
 	}
 	entries, err := c.list(ctx, scope)
 	return len(entries), err
-}
-
-// Count implements driver.Counter. It returns errors.ErrUnsupported if the traced store does not.
-func (s tracedStore) Count(ctx context.Context, scope driver.Scope, limit int) (int, error) {
-	counter, ok := s.Store.(driver.Counter)
-	if !ok {
-		return 0, errors.ErrUnsupported
-	}
-	start := time.Now()
-	n, err := counter.Count(ctx, scope, limit)
-	s.report(ctx, start, "list", displayName(driver.Queue{Name: scope.Name}), err)
-	return n, err
 }

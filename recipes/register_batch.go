@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -24,7 +23,7 @@ func (s Snapshot[T]) Ref() SnapshotRef {
 		return SnapshotRef{}
 	}
 	ref := SnapshotRef{s.entry}
-	if batchDeleter(s.register.client.store) != nil {
+	if s.register.client.store.deleter != nil {
 		ref.entry.Value = nil
 	}
 	return ref
@@ -68,7 +67,7 @@ func (c *Client) DeleteSnapshots(ctx context.Context, refs []SnapshotRef) (delet
 // because the cause may be the batch's size or a single register.
 func (c *Client) deleteBatch(ctx context.Context, batch []driver.Entry) (deleted []bool, err error) {
 	deleted = make([]bool, len(batch))
-	if d := batchDeleter(c.store); d != nil {
+	if d := c.store.deleter; d != nil {
 		if deleted, err = d.DeleteBatch(ctx, batch); !isRejection(err) {
 			return deleted, err
 		}
@@ -102,23 +101,4 @@ func (c *Client) deleteBatch(ctx context.Context, batch []driver.Entry) (deleted
 // isRejection reports whether the store received a request and declined it.
 func isRejection(err error) bool {
 	return errors.Is(err, driver.ErrConflict) || errors.Is(err, driver.ErrDenied) || errors.Is(err, driver.ErrRefused)
-}
-
-// batchDeleter returns store as a driver.BatchDeleter, or nil if its driver is not one.
-func batchDeleter(store driver.Store) driver.BatchDeleter {
-	if traced, ok := store.(interface{ canDeleteBatch() bool }); ok && !traced.canDeleteBatch() {
-		return nil
-	}
-	d, _ := store.(driver.BatchDeleter)
-	return d
-}
-
-func (s tracedStore) canDeleteBatch() bool { return batchDeleter(s.Store) != nil }
-
-// DeleteBatch implements driver.BatchDeleter. It requires canDeleteBatch.
-func (s tracedStore) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool, error) {
-	start := time.Now()
-	deleted, err := batchDeleter(s.Store).DeleteBatch(ctx, old)
-	s.report(ctx, start, "swap", "", err)
-	return deleted, err
 }

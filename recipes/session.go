@@ -32,12 +32,9 @@ type session struct {
 	users        atomic.Int64           // calls that got the session from Client.session, and have not called done
 
 	// These are nil if the store has no wait queues.
-	queues   driver.Line
-	surveyor driver.Surveyor
+	queues   *storeSession
 	gates    *permitGates
 	entering enterSlots
-
-	joiner driver.LeaseJoiner // nil unless the store shares its locks with lease clients
 
 	ctx         context.Context // canceled with a *LostError when the session ends
 	cancel      context.CancelCauseFunc
@@ -77,17 +74,6 @@ type sessionDriver interface {
 	sessionEnded(s *session)
 }
 
-// A storeSession is a session on a coordination store. It outlives its holds, and keepalive closes it.
-type storeSession struct{ driver.Session }
-
-func (storeSession) holdReleased(*session) {}
-func (storeSession) sessionEnded(*session) {}
-
-func (s storeSession) Prompt() bool {
-	prompt, ok := s.Session.(driver.Prompt)
-	return ok && prompt.Prompt()
-}
-
 // newSession takes ownership of drv. start is when the request that opened it was sent. The caller must arrange for
 // startKeepalive to be called.
 func newSession(c *Client, drv sessionDriver, start time.Time) *session {
@@ -98,26 +84,17 @@ func newSession(c *Client, drv sessionDriver, start time.Time) *session {
 	return s
 }
 
-// renewalInterval returns the longest time between renewals that a coordination store's driver allows.
-func renewalInterval(drv driver.Session) time.Duration {
-	interval := drv.TTL() / renewDivisor
-	if pacer, ok := drv.(driver.RenewalPacer); ok {
-		interval = min(interval, pacer.RenewalInterval())
-	}
-	return interval
-}
-
 // startStoreSession takes ownership of a driver's session and starts renewing it. requested is 0 if the TTL is fixed.
-func startStoreSession(c *Client, drv driver.Session, start time.Time, requested time.Duration) *session {
-	s := newSession(c, storeSession{drv}, start)
+func startStoreSession(c *Client, drv *storeSession, start time.Time, requested time.Duration) *session {
+	s := newSession(c, drv, start)
 	if requested != 0 {
-		s.variable, s.requestedTTL = asVariable(drv), requested
+		s.variable, s.requestedTTL = drv.variable, requested
 	}
-	s.renewalInterval = min(s.renewalInterval, renewalInterval(drv))
+	s.renewalInterval = min(s.renewalInterval, drv.interval)
 	s.queues, s.inbox.notices = drv, map[string]notice{}
-	s.surveyor, s.gates = surveyorOf(c.reader, drv), &permitGates{byQueue: map[driver.Queue]*permitGate{}}
-	if s.joiner = asJoiner(drv); s.joiner != nil {
-		s.joiner.OnLeaseLost(s.onLeaseLost)
+	s.gates = &permitGates{byQueue: map[driver.Queue]*permitGate{}}
+	if drv.joiner != nil {
+		drv.joiner.OnLeaseLost(s.onLeaseLost)
 	}
 	s.startKeepalive()
 	return s

@@ -126,12 +126,16 @@ func (c *Client) rotateLocked() {
 }
 
 // openSession opens a session in the store. It also returns the TTL that it requested, or 0 if the TTL is fixed.
-func (c *Client) openSession(ctx context.Context) (driver.Session, time.Duration, error) {
+func (c *Client) openSession(ctx context.Context) (_ *storeSession, requested time.Duration, err error) {
+	var drv driver.Session
 	if c.ttlPolicy == nil {
-		drv, err := c.store.Connect(ctx)
-		return drv, 0, err
+		drv, err = c.store.Connect(ctx)
+	} else {
+		requested = c.ttlPolicy.target()
+		drv, err = c.store.adaptive.ConnectFor(ctx, requested)
 	}
-	ttl := c.ttlPolicy.target()
-	drv, err := c.store.(driver.AdaptiveStore).ConnectFor(ctx, ttl)
-	return drv, ttl, err
+	if err != nil {
+		return nil, 0, err
+	}
+	return c.resolveSession(drv), requested, nil
 }

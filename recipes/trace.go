@@ -136,7 +136,7 @@ type TTLInfo struct {
 // A RequestInfo describes a completed backend request to a [Trace].
 type RequestInfo struct {
 	Engine string
-	Op     string // connect, renew, list, swap, enter, ahead, update, leave, acquire, release or close
+	Op     string // connect, renew, list, swap, enter, ahead, update, leave, acquire, release, prune or close
 	Name   string // the name of the object, or "" if the request covers none or several
 	Took   time.Duration
 	Err    error // nil on success, and for a negative answer such as "the lock is held"

@@ -10,36 +10,51 @@ import (
 )
 
 // This file wraps drivers in order to report each request to a client's Trace. Calls that block until something
-// changes, such as Await and Watch, are not reported.
+// changes, such as Await and Watch, are not reported. A capability's request has the name of the plain request that it
+// resembles.
 
-// traceStore returns store with request tracing, or store itself if t has no Requested hook.
-func traceStore(store driver.Store, t *Trace) driver.Store {
-	if t == nil || t.Requested == nil {
-		return store
+func (t *Trace) tracesRequests() bool { return t != nil && t.Requested != nil }
+
+func (d *storeDriver) trace(t requestTracer) {
+	d.Store = tracedStore{d.Store, t}
+	if d.adaptive != nil {
+		d.adaptive = tracedAdaptive{d.adaptive, t}
 	}
-	traced := tracedStore{store, requestTracer{t.Requested, store.Engine()}}
-	if journal, ok := store.(driver.Journal); ok {
-		return struct {
-			tracedStore
-			driver.Journal
-		}{traced, journal}
+	if d.counter != nil {
+		d.counter = tracedCounter{d.counter, t}
 	}
-	return traced
+	if d.deleter != nil {
+		d.deleter = tracedDeleter{d.deleter, t}
+	}
+	if d.detacher != nil {
+		d.detacher = tracedDetacher{d.detacher, t}
+	}
+	if d.expirer != nil {
+		d.expirer = tracedExpirer{d.expirer, t}
+	}
 }
 
-// traceLeaser is like traceStore, but for lease stores.
-func traceLeaser(leaser driver.Leaser, t *Trace) driver.Leaser {
-	if t == nil || t.Requested == nil {
-		return leaser
+func (d *storeSession) trace(t requestTracer) {
+	d.Session = tracedSession{d.Session, t}
+	if d.claimer != nil {
+		d.claimer = tracedClaimer{d.claimer, t}
 	}
-	traced := tracedLeaser{leaser, requestTracer{t.Requested, leaser.Engine()}}
-	if watcher, ok := leaser.(driver.ReleaseWatcher); ok {
-		return struct {
-			tracedLeaser
-			driver.ReleaseWatcher
-		}{traced, watcher}
+	if d.joiner != nil {
+		d.joiner = tracedJoiner{d.joiner, t}
 	}
-	return traced
+	if d.surveyor != nil {
+		d.surveyor = tracedSurveyor{d.surveyor, t}
+	}
+	if d.variable != nil {
+		d.variable = tracedVariable{d.variable, t}
+	}
+}
+
+func (d *leaseDriver) trace(t requestTracer) {
+	d.Leaser = tracedLeaser{d.Leaser, t}
+	if d.pruner != nil {
+		d.pruner = tracedPruner{d.pruner, t}
+	}
 }
 
 type requestTracer struct {
@@ -47,9 +62,9 @@ type requestTracer struct {
 	engine    string
 }
 
-// report reports a request that was sent at start.
-func (t requestTracer) report(ctx context.Context, start time.Time, op, name string, err error) {
-	info := RequestInfo{Engine: t.engine, Op: op, Name: name, Took: time.Since(start)}
+// report reports a request that was sent at start. It takes a pointer to the result, so that it can be deferred.
+func (t requestTracer) report(ctx context.Context, start time.Time, op, name string, result *error) {
+	info, err := RequestInfo{Engine: t.engine, Op: op, Name: name, Took: time.Since(start)}, *result
 	if !errors.Is(err, driver.ErrGone) && !errors.Is(err, driver.ErrConflict) && !errors.Is(err, driver.ErrTaken) &&
 		!errors.Is(err, driver.ErrOccupied) {
 		info.Err = mapError(err)
@@ -66,53 +81,6 @@ func displayName(q driver.Queue) string {
 	return name
 }
 
-type tracedStore struct {
-	driver.Store
-	requestTracer
-}
-
-func (s tracedStore) Connect(ctx context.Context) (driver.Session, error) {
-	return s.connect(ctx, s.Store.Connect)
-}
-
-// TTLRange implements driver.AdaptiveStore.
-func (s tracedStore) TTLRange() (shortest, longest time.Duration) {
-	if adaptive, ok := s.Store.(driver.AdaptiveStore); ok {
-		return adaptive.TTLRange()
-	}
-	return 0, 0
-}
-
-func (s tracedStore) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Session, error) {
-	return s.connect(ctx, func(ctx context.Context) (driver.Session, error) {
-		return s.Store.(driver.AdaptiveStore).ConnectFor(ctx, ttl)
-	})
-}
-
-func (s tracedStore) connect(ctx context.Context, open func(context.Context) (driver.Session, error)) (driver.Session, error) {
-	start := time.Now()
-	session, err := open(ctx)
-	s.report(ctx, start, "connect", "", err)
-	if err != nil {
-		return nil, err
-	}
-	traced := tracedSession{session, s.requestTracer}
-	if advancer, ok := session.(driver.Advancer); ok {
-		return struct {
-			tracedSession
-			driver.Advancer
-		}{traced, advancer}, nil
-	}
-	return traced, nil
-}
-
-func (s tracedStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
-	start := time.Now()
-	entries, err := s.Store.List(ctx, scope)
-	s.report(ctx, start, "list", scopeName(scope), err)
-	return entries, err
-}
-
 // scopeName returns the name of the object that scope selects, or "" if it can select several.
 func scopeName(scope driver.Scope) string {
 	if scope.Prefix {
@@ -121,11 +89,79 @@ func scopeName(scope driver.Scope) string {
 	return displayName(driver.Queue{Name: scope.Name, Raw: scope.Raw})
 }
 
-func (s tracedStore) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
-	start := time.Now()
-	entry, err := s.Store.Swap(ctx, old, value)
-	s.report(ctx, start, "swap", displayName(old.Queue), err)
-	return entry, err
+type tracedStore struct {
+	driver.Store
+	requestTracer
+}
+
+func (t tracedStore) Connect(ctx context.Context) (_ driver.Session, err error) {
+	defer t.report(ctx, time.Now(), "connect", "", &err)
+	return t.Store.Connect(ctx)
+}
+
+func (t tracedStore) List(ctx context.Context, scope driver.Scope) (_ []driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "list", scopeName(scope), &err)
+	return t.Store.List(ctx, scope)
+}
+
+func (t tracedStore) Swap(ctx context.Context, old driver.Entry, value []byte) (_ driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "swap", displayName(old.Queue), &err)
+	return t.Store.Swap(ctx, old, value)
+}
+
+type tracedAdaptive struct {
+	driver.AdaptiveStore
+	requestTracer
+}
+
+func (t tracedAdaptive) ConnectFor(ctx context.Context, ttl time.Duration) (_ driver.Session, err error) {
+	defer t.report(ctx, time.Now(), "connect", "", &err)
+	return t.AdaptiveStore.ConnectFor(ctx, ttl)
+}
+
+type tracedCounter struct {
+	driver.Counter
+	requestTracer
+}
+
+func (t tracedCounter) Count(ctx context.Context, scope driver.Scope, limit int) (_ int, err error) {
+	defer t.report(ctx, time.Now(), "list", displayName(driver.Queue{Name: scope.Name}), &err)
+	return t.Counter.Count(ctx, scope, limit)
+}
+
+type tracedDeleter struct {
+	driver.BatchDeleter
+	requestTracer
+}
+
+func (t tracedDeleter) DeleteBatch(ctx context.Context, old []driver.Entry) (_ []bool, err error) {
+	defer t.report(ctx, time.Now(), "swap", "", &err)
+	return t.BatchDeleter.DeleteBatch(ctx, old)
+}
+
+type tracedDetacher struct {
+	driver.Detacher
+	requestTracer
+}
+
+func (t tracedDetacher) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, sequence uint64) (err error) {
+	defer t.report(ctx, time.Now(), "update", displayName(e.Queue), &err)
+	return t.Detacher.Extend(ctx, e, value, ttl, sequence)
+}
+
+func (t tracedDetacher) Remove(ctx context.Context, e driver.Entry) (err error) {
+	defer t.report(ctx, time.Now(), "leave", displayName(e.Queue), &err)
+	return t.Detacher.Remove(ctx, e)
+}
+
+type tracedExpirer struct {
+	driver.Expirer
+	requestTracer
+}
+
+func (t tracedExpirer) SwapExpiring(ctx context.Context, old driver.Entry, value []byte, ttl time.Duration) (_ driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "swap", displayName(old.Queue), &err)
+	return t.Expirer.SwapExpiring(ctx, old, value, ttl)
 }
 
 type tracedSession struct {
@@ -133,72 +169,94 @@ type tracedSession struct {
 	requestTracer
 }
 
-// Prompt implements driver.Prompt.
-func (s tracedSession) Prompt() bool {
-	prompt, ok := s.Session.(driver.Prompt)
-	return ok && prompt.Prompt()
+func (t tracedSession) Renew(ctx context.Context) (err error) {
+	defer t.report(ctx, time.Now(), "renew", "", &err)
+	return t.Session.Renew(ctx)
 }
 
-// RenewalInterval implements driver.RenewalPacer.
-func (s tracedSession) RenewalInterval() time.Duration { return renewalInterval(s.Session) }
-
-func (s tracedSession) Renew(ctx context.Context) error {
-	start := time.Now()
-	err := s.Session.Renew(ctx)
-	s.report(ctx, start, "renew", "", err)
-	return err
+func (t tracedSession) Enter(ctx context.Context, q driver.Queue, value []byte) (_ driver.Entry, _ *driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "enter", displayName(q), &err)
+	return t.Session.Enter(ctx, q, value)
 }
 
-func (s tracedSession) Enter(ctx context.Context, queue driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {
-	start := time.Now()
-	own, ahead, err := s.Session.Enter(ctx, queue, value)
-	s.report(ctx, start, "enter", displayName(queue), err)
-	return own, ahead, err
+func (t tracedSession) Ahead(ctx context.Context, own driver.Entry) (_ *driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "ahead", displayName(own.Queue), &err)
+	return t.Session.Ahead(ctx, own)
 }
 
-func (s tracedSession) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, error) {
-	start := time.Now()
-	ahead, err := s.Session.Ahead(ctx, own)
-	s.report(ctx, start, "ahead", displayName(own.Queue), err)
-	return ahead, err
+func (t tracedSession) Update(ctx context.Context, own driver.Entry, value []byte) (_ driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "update", displayName(own.Queue), &err)
+	return t.Session.Update(ctx, own, value)
 }
 
-func (s tracedSession) Update(ctx context.Context, own driver.Entry, value []byte) (driver.Entry, error) {
-	start := time.Now()
-	entry, err := s.Session.Update(ctx, own, value)
-	s.report(ctx, start, "update", displayName(own.Queue), err)
-	return entry, err
+func (t tracedSession) Leave(ctx context.Context, own driver.Entry) (err error) {
+	defer t.report(ctx, time.Now(), "leave", displayName(own.Queue), &err)
+	return t.Session.Leave(ctx, own)
 }
 
-func (s tracedSession) Leave(ctx context.Context, own driver.Entry) error {
-	start := time.Now()
-	err := s.Session.Leave(ctx, own)
-	s.report(ctx, start, "leave", displayName(own.Queue), err)
-	return err
+func (t tracedSession) Close(ctx context.Context) (err error) {
+	defer t.report(ctx, time.Now(), "close", "", &err)
+	return t.Session.Close(ctx)
 }
 
-func (s tracedSession) Close(ctx context.Context) error {
-	start := time.Now()
-	err := s.Session.Close(ctx)
-	s.report(ctx, start, "close", "", err)
-	return err
+type tracedClaimer struct {
+	driver.Claimer
+	requestTracer
 }
 
-// variable returns the traced form of the session's driver.VariableSession, or nil.
-func (s tracedSession) variable() driver.VariableSession {
-	if variable := asVariable(s.Session); variable != nil {
-		return tracedVariable{variable, s.requestTracer}
-	}
-	return nil
+func (t tracedClaimer) Peek(ctx context.Context, seen driver.Entry) (_ driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "list", displayName(seen.Queue), &err)
+	return t.Claimer.Peek(ctx, seen)
 }
 
-// asVariable returns the driver.VariableSession of a session that may be traced, or nil if the driver has none.
-func asVariable(session driver.Session) driver.VariableSession {
-	if traced, ok := session.(interface{ variable() driver.VariableSession }); ok {
-		return traced.variable()
-	}
-	variable, _ := session.(driver.VariableSession)
-	return variable
+func (t tracedClaimer) Claim(ctx context.Context, q driver.Queue, claim []byte, old driver.Entry, value []byte) (_, _ driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "enter", displayName(q), &err)
+	return t.Claimer.Claim(ctx, q, claim, old, value)
+}
+
+func (t tracedClaimer) Complete(ctx context.Context, own, old driver.Entry) (err error) {
+	defer t.report(ctx, time.Now(), "leave", displayName(own.Queue), &err)
+	return t.Claimer.Complete(ctx, own, old)
+}
+
+type tracedJoiner struct {
+	driver.LeaseJoiner
+	requestTracer
+}
+
+func (t tracedJoiner) JoinLease(ctx context.Context, own driver.Entry) (_ driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "acquire", displayName(own.Queue), &err)
+	return t.LeaseJoiner.JoinLease(ctx, own)
+}
+
+func (t tracedJoiner) Deliver(ctx context.Context, session string, value []byte) (err error) {
+	defer t.report(ctx, time.Now(), "enter", session, &err)
+	return t.LeaseJoiner.Deliver(ctx, session, value)
+}
+
+type tracedSurveyor struct {
+	driver.Surveyor
+	requestTracer
+}
+
+func (t tracedSurveyor) EnterTagged(ctx context.Context, q driver.Queue, value []byte, tag uint32) (_ driver.Entry, _ []driver.Surveyed, err error) {
+	defer t.report(ctx, time.Now(), "enter", displayName(q), &err)
+	return t.Surveyor.EnterTagged(ctx, q, value, tag)
+}
+
+func (t tracedSurveyor) Survey(ctx context.Context, q driver.Queue) (_ []driver.Surveyed, err error) {
+	defer t.report(ctx, time.Now(), "list", displayName(q), &err)
+	return t.Surveyor.Survey(ctx, q)
+}
+
+func (t tracedSurveyor) WatchSurvey(ctx context.Context, q driver.Queue) (_ []driver.Surveyed, _ func() error, err error) {
+	defer t.report(ctx, time.Now(), "list", displayName(q), &err)
+	return t.Surveyor.WatchSurvey(ctx, q)
+}
+
+func (t tracedSurveyor) Read(ctx context.Context, q driver.Queue, id string) (_ driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "list", displayName(q), &err)
+	return t.Surveyor.Read(ctx, q, id)
 }
 
 type tracedVariable struct {
@@ -206,55 +264,9 @@ type tracedVariable struct {
 	requestTracer
 }
 
-func (s tracedVariable) RenewFor(ctx context.Context, ttl time.Duration) error {
-	start := time.Now()
-	err := s.VariableSession.RenewFor(ctx, ttl)
-	s.report(ctx, start, "renew", "", err)
-	return err
-}
-
-// claimer returns the traced form of the session's driver.Claimer, or nil.
-func (s tracedSession) claimer() driver.Claimer {
-	if claimer := asClaimer(s.Session); claimer != nil {
-		return tracedClaimer{claimer, s.requestTracer}
-	}
-	return nil
-}
-
-// asClaimer returns the driver.Claimer of a session that may be traced, or nil if the driver has none.
-func asClaimer(session driver.Line) driver.Claimer {
-	if traced, ok := session.(interface{ claimer() driver.Claimer }); ok {
-		return traced.claimer()
-	}
-	claimer, _ := session.(driver.Claimer)
-	return claimer
-}
-
-// A tracedClaimer reports each request under the name of the plain request that it extends.
-type tracedClaimer struct {
-	driver.Claimer
-	requestTracer
-}
-
-func (c tracedClaimer) Peek(ctx context.Context, seen driver.Entry) (driver.Entry, error) {
-	start := time.Now()
-	entry, err := c.Claimer.Peek(ctx, seen)
-	c.report(ctx, start, "list", displayName(seen.Queue), err)
-	return entry, err
-}
-
-func (c tracedClaimer) Claim(ctx context.Context, queue driver.Queue, claim []byte, old driver.Entry, value []byte) (own, written driver.Entry, err error) {
-	start := time.Now()
-	own, written, err = c.Claimer.Claim(ctx, queue, claim, old, value)
-	c.report(ctx, start, "enter", displayName(queue), err)
-	return own, written, err
-}
-
-func (c tracedClaimer) Complete(ctx context.Context, own, old driver.Entry) error {
-	start := time.Now()
-	err := c.Claimer.Complete(ctx, own, old)
-	c.report(ctx, start, "leave", displayName(own.Queue), err)
-	return err
+func (t tracedVariable) RenewFor(ctx context.Context, ttl time.Duration) (err error) {
+	defer t.report(ctx, time.Now(), "renew", "", &err)
+	return t.VariableSession.RenewFor(ctx, ttl)
 }
 
 type tracedLeaser struct {
@@ -262,30 +274,32 @@ type tracedLeaser struct {
 	requestTracer
 }
 
-func (l tracedLeaser) Acquire(ctx context.Context, lease driver.Lease, ttl time.Duration) (driver.Lease, error) {
-	start := time.Now()
-	got, err := l.Leaser.Acquire(ctx, lease, ttl)
-	l.report(ctx, start, "acquire", lease.Name, err)
-	return got, err
+func (t tracedLeaser) Acquire(ctx context.Context, lease driver.Lease, ttl time.Duration) (_ driver.Lease, err error) {
+	defer t.report(ctx, time.Now(), "acquire", lease.Name, &err)
+	return t.Leaser.Acquire(ctx, lease, ttl)
 }
 
-func (l tracedLeaser) Renew(ctx context.Context, lease driver.Lease, ttl time.Duration) error {
-	start := time.Now()
-	err := l.Leaser.Renew(ctx, lease, ttl)
-	l.report(ctx, start, "renew", lease.Name, err)
-	return err
+func (t tracedLeaser) Renew(ctx context.Context, lease driver.Lease, ttl time.Duration) (err error) {
+	defer t.report(ctx, time.Now(), "renew", lease.Name, &err)
+	return t.Leaser.Renew(ctx, lease, ttl)
 }
 
-func (l tracedLeaser) Release(ctx context.Context, lease driver.Lease) error {
-	start := time.Now()
-	err := l.Leaser.Release(ctx, lease)
-	l.report(ctx, start, "release", lease.Name, err)
-	return err
+func (t tracedLeaser) Release(ctx context.Context, lease driver.Lease) (err error) {
+	defer t.report(ctx, time.Now(), "release", lease.Name, &err)
+	return t.Leaser.Release(ctx, lease)
 }
 
-func (l tracedLeaser) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
-	start := time.Now()
-	leases, err := l.Leaser.List(ctx, scope)
-	l.report(ctx, start, "list", scopeName(scope), err)
-	return leases, err
+func (t tracedLeaser) List(ctx context.Context, scope driver.Scope) (_ []driver.Lease, err error) {
+	defer t.report(ctx, time.Now(), "list", scopeName(scope), &err)
+	return t.Leaser.List(ctx, scope)
+}
+
+type tracedPruner struct {
+	driver.Pruner
+	requestTracer
+}
+
+func (t tracedPruner) Prune(ctx context.Context, request driver.PruneRequest) (_ driver.Pruned, err error) {
+	defer t.report(ctx, time.Now(), "prune", "", &err)
+	return t.Pruner.Prune(ctx, request)
 }

@@ -1,0 +1,106 @@
+package recipes
+
+import (
+	"time"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// Only this file checks which optional interfaces a driver implements. It does so once, before trace_request.go wraps
+// them. A field is nil or zero if the driver lacks the capability.
+
+// A storeDriver is a driver.Store with its capabilities.
+type storeDriver struct {
+	driver.Store
+	adaptive driver.AdaptiveStore
+	counter  driver.Counter
+	deleter  driver.BatchDeleter
+	detacher driver.Detacher
+	expirer  driver.Expirer
+	journal  driver.Journal
+}
+
+func resolveStore(store driver.Store, t *Trace) *storeDriver {
+	d := &storeDriver{Store: store}
+	d.adaptive, _ = store.(driver.AdaptiveStore)
+	d.counter, _ = store.(driver.Counter)
+	d.deleter, _ = store.(driver.BatchDeleter)
+	d.detacher, _ = store.(driver.Detacher)
+	d.expirer, _ = store.(driver.Expirer)
+	d.journal, _ = store.(driver.Journal)
+	if t.tracesRequests() {
+		d.trace(requestTracer{t.Requested, store.Engine()})
+	}
+	return d
+}
+
+// expires reports whether the backend expires the registers of a space.
+func (d *storeDriver) expires(space string) bool { return d.expirer != nil && d.expirer.Expires(space) }
+
+// A storeSession is a driver.Session with its capabilities. It outlives its holds, and keepalive closes it.
+type storeSession struct {
+	driver.Session
+	advancer driver.Advancer
+	claimer  driver.Claimer
+	joiner   driver.LeaseJoiner
+	surveyor driver.Surveyor // an adapter if the driver has none
+	variable driver.VariableSession
+	prompt   bool
+	interval time.Duration // the longest time between renewals that the driver allows
+}
+
+func (c *Client) resolveSession(session driver.Session) *storeSession {
+	d := &storeSession{Session: session, prompt: callOptional(session, driver.Prompt.Prompt), interval: session.TTL() / renewDivisor}
+	d.advancer, _ = session.(driver.Advancer)
+	d.claimer, _ = session.(driver.Claimer)
+	d.joiner, _ = session.(driver.LeaseJoiner)
+	d.surveyor, _ = session.(driver.Surveyor)
+	d.variable, _ = session.(driver.VariableSession)
+	if interval := callOptional(session, driver.RenewalPacer.RenewalInterval); interval > 0 {
+		d.interval = min(d.interval, interval)
+	}
+	if t := c.opts.Trace; t.tracesRequests() {
+		d.trace(requestTracer{t.Requested, c.Engine()})
+	}
+	if d.surveyor == nil {
+		d.surveyor = listSurveyor{c.reader, d.Session}
+	}
+	return d
+}
+
+func (d *storeSession) Prompt() bool          { return d.prompt }
+func (d *storeSession) holdReleased(*session) {}
+func (d *storeSession) sessionEnded(*session) {}
+
+// A leaseDriver is a driver.Leaser with its capabilities.
+type leaseDriver struct {
+	driver.Leaser
+	pruner                     driver.Pruner
+	watcher                    driver.ReleaseWatcher
+	detaches, prompt, variable bool
+	poolSize                   int
+}
+
+func resolveLeaser(leaser driver.Leaser, t *Trace) *leaseDriver {
+	d := &leaseDriver{
+		Leaser:   leaser,
+		detaches: callOptional(leaser, driver.LeaseDetacher.DetachesLeases),
+		prompt:   callOptional(leaser, driver.Prompt.Prompt),
+		variable: callOptional(leaser, driver.VariableTTL.VariableTTL),
+		poolSize: callOptional(leaser, driver.Pooled.PoolSize),
+	}
+	d.pruner, _ = leaser.(driver.Pruner)
+	d.watcher, _ = leaser.(driver.ReleaseWatcher)
+	if t.tracesRequests() {
+		d.trace(requestTracer{t.Requested, leaser.Engine()})
+	}
+	return d
+}
+
+// callOptional calls a method of an optional interface. It returns the zero value if drv does not implement that interface.
+func callOptional[I, T any](drv any, method func(I) T) (result T) {
+	if impl, ok := drv.(I); ok {
+		return method(impl)
+	}
+	return result
+}
