@@ -219,6 +219,9 @@ func (n *nemesis) recover(ctx context.Context) error {
 	if err == nil {
 		err = r.admin.AwaitQuorum(ctx)
 	}
+	if err == nil && r.options.stock() { // otherwise the next fault would be a second one
+		err = r.admin.AwaitReplication(ctx)
+	}
 	if err != nil {
 		return err
 	}

@@ -101,11 +101,25 @@ func (a *Admin) AwaitHealth(ctx context.Context) error { return a.await(ctx, len
 // AwaitQuorum is like [Admin.AwaitHealth], but requires only a majority of the servers to be ready.
 func (a *Admin) AwaitQuorum(ctx context.Context) error { return a.await(ctx, len(a.servers)/2+1) }
 
+// AwaitReplication is like [Admin.AwaitHealth], but also waits until no server lags. An etcd member reports that it is ready
+// while it is still catching up.
+func (a *Admin) AwaitReplication(ctx context.Context) error {
+	err := a.AwaitHealth(ctx)
+	if e, ok := a.store.(*etcdStore); ok && err == nil {
+		return awaitReady(ctx, e.checkReplication)
+	}
+	return err
+}
+
 func (a *Admin) await(ctx context.Context, minReady int) error {
+	return awaitReady(ctx, func(ctx context.Context) error { return a.checkHealth(ctx, minReady) })
+}
+
+func awaitReady(ctx context.Context, check func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	for {
-		unhealthy := a.checkHealth(ctx, minReady)
+		unhealthy := check(ctx)
 		if unhealthy == nil {
 			return nil
 		}

@@ -9,10 +9,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/lockctl/lockctl/internal/retry"
 )
 
 type etcdStore struct {
@@ -34,6 +37,32 @@ func (e *etcdStore) isLeader(ctx context.Context, i int) (bool, error) {
 		return false, errors.New("no known leader")
 	}
 	return status.Leader == status.Header.MemberId, nil
+}
+
+// checkReplication returns an error unless every member soon applies what any of them has committed so far.
+func (e *etcdStore) checkReplication(ctx context.Context) error {
+	const maxLag = 200 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	var committed uint64
+	for _, addr := range e.addrs {
+		status, err := e.client.Status(ctx, addr)
+		if err != nil {
+			return err
+		}
+		committed = max(committed, status.RaftIndex)
+	}
+	retry.Sleep(ctx, maxLag)
+	for _, addr := range e.addrs {
+		status, err := e.client.Status(ctx, addr)
+		if err != nil {
+			return err
+		}
+		if status.RaftAppliedIndex < committed {
+			return fmt.Errorf("%s is %d entries behind", addr, committed-status.RaftAppliedIndex)
+		}
+	}
+	return nil
 }
 
 func (e *etcdStore) version(ctx context.Context, i int) (string, error) {
