@@ -13,7 +13,8 @@ import (
 // A Concurrency limits the number of operations in progress at the same time across all processes, whereas a
 // [Limiter] limits the rate at which they start. It uses one [recipes.Semaphore] per key.
 //
-// Each key's limit stays in the backend until it is removed, so use a bounded set of keys, such as tenants.
+// Each key's limit stays in the backend until it is removed, so use a bounded set of keys, such as tenants. A
+// freeze of a prefix does not affect it.
 //
 // Create one with [NewConcurrency]. It sends no requests until it is used, does not need to be closed, and is
 // safe for concurrent use.
@@ -79,7 +80,7 @@ func (l *Concurrency) Acquire(ctx context.Context, key string) (*recipes.Hold, e
 func (l *Concurrency) acquire(key string, f func(*recipes.Semaphore) (*recipes.Hold, error)) (hold *recipes.Hold, err error) {
 	for _, limit := range []int{0, l.limit, 0} {
 		var s *recipes.Semaphore
-		if s, err = l.client.Semaphore(registerName(l.name, key), limit, nil); err != nil {
+		if s, err = l.client.Semaphore(registerName(l.name, key), limit, &recipes.MutexOptions{ExactFreezeOnly: true}); err != nil {
 			break
 		}
 		if hold, err = f(s); !errors.Is(err, recipes.ErrConflict) {

@@ -264,3 +264,19 @@ func TestExpiredReservationIsRequeuedOnce(t *testing.T) {
 		require.NoError(t, client.Close())
 	})
 }
+
+func TestWildcardFreezeSparesConcurrencyLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client := newClient(t, memory.NewServer(), nil)
+		defer client.Close()
+		limit, err := NewConcurrency(client, "api", 1)
+		require.NoError(t, err)
+		_, err = client.Freeze(t.Context(), "*", nil)
+		require.NoError(t, err)
+		for _, admitted := range []bool{true, false} {
+			_, d, err := limit.TryAcquire(t.Context(), "tenant")
+			require.NoError(t, err)
+			require.Equal(t, admitted, d.OK)
+		}
+	})
+}

@@ -18,7 +18,8 @@ type Act struct {
 	Kind Kind   `json:"kind"`
 	Name string `json:"name"`
 	Part string `json:"part,omitempty"` // the item ID, or the ID of the hold that was broken or requested
-	// Before and After describe the change in human-readable form, such as "5" and "8".
+	// Before and After describe the change in human-readable form, such as "5" and "8". For a break or a release
+	// request, Before names the target, such as "holder backup@db-1:4121" or "waiter backup@db-2:977".
 	Before string    `json:"before,omitempty"`
 	After  string    `json:"after,omitempty"`
 	Reason string    `json:"reason,omitempty"`

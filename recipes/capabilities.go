@@ -45,6 +45,7 @@ type storeSession struct {
 	joiner   driver.LeaseJoiner
 	surveyor driver.Surveyor // an adapter if the driver has none
 	variable driver.VariableSession
+	verifier driver.Verifier // startStoreSession sets an adapter if the driver has none
 	prompt   bool
 	interval time.Duration // the longest time between renewals that the driver allows
 }
@@ -56,6 +57,7 @@ func (c *Client) resolveSession(session driver.Session) *storeSession {
 	d.joiner, _ = session.(driver.LeaseJoiner)
 	d.surveyor, _ = session.(driver.Surveyor)
 	d.variable, _ = session.(driver.VariableSession)
+	d.verifier, _ = session.(driver.Verifier)
 	if interval := callOptional(session, driver.RenewalPacer.RenewalInterval); interval > 0 {
 		d.interval = min(d.interval, interval)
 	}

@@ -169,7 +169,7 @@ func newClient(reader storeReader, opts *ClientOptions) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{reader: reader, opts: o, onces: &onceRegistry{}}
-	c.defaultConfig = lockConfig{owner: o.Owner, mutexTemplate: newTemplate(KindMutex, "", o.Owner)}
+	c.defaultConfig = lockConfig{owner: o.Owner, mutexMode: lockMode{meta: newTemplate(KindMutex, "", o.Owner)}}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.pool = lifetime.NewPool(&c.wg, c.ctx.Done())
 	return c, nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -176,6 +177,9 @@ func (s detachedHolds) acquire(ctx context.Context, m Locker[*Hold], try bool, d
 
 // detach extends the entry of h for the first time.
 func (s detachedHolds) detach(ctx context.Context, h *Hold, key HoldKey, d time.Duration) (DetachedHold, error) {
+	if err := h.awaitAlone(ctx); err != nil {
+		return DetachedHold{}, err
+	}
 	// This stops recordAcquired and recordTTL, whose writes could attach the entry to the session again. The extension includes its time.
 	sem := h.writeSemaphore()
 	select {
@@ -201,6 +205,25 @@ func (s detachedHolds) detach(ctx context.Context, h *Hold, key HoldKey, d time.
 		return DetachedHold{}, h.endedError()
 	}
 	return hold, err
+}
+
+// awaitAlone blocks until the records of the wait are gone from the hold's session. They would last as long as the
+// detached session does.
+func (h *Hold) awaitAlone(ctx context.Context) error {
+	s := h.entry.session
+	for backoff := (retry.Backoff{Initial: time.Millisecond}); ; backoff.Wait(ctx) {
+		s.mu.Lock()
+		alone := s.entryCount <= 1
+		s.mu.Unlock()
+		switch {
+		case alone:
+			return nil
+		case h.ctx.Err() != nil:
+			return h.endedError()
+		case ctx.Err() != nil:
+			return fmt.Errorf("%s: %w: no reply to the request to end the wait: %w", h.lock.describe(), ErrUnavailable, ctx.Err())
+		}
+	}
 }
 
 // detach keeps the end of the session from releasing the lease.

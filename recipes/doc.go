@@ -60,7 +60,7 @@
 //     lost, until it next checks its context. Only a resource that checks the fencing token can reject such
 //     late work.
 //   - An entry that is deleted directly in the backend, instead of with [Client.Break], is not noticed
-//     immediately. A waiter finds out when its turn comes, and a holder when it calls Unlock.
+//     immediately. A waiter finds out when its turn comes, and a holder within half of its TTL.
 //   - Fencing tokens can repeat after the backend is restored from a backup.
 //   - Locks are not reentrant. Lock returns [ErrDeadlock] if its context is derived from a hold of the same
 //     lock. With an unrelated context, it blocks behind the caller's own hold.

@@ -185,6 +185,19 @@ type LostError struct {
 	Why string
 
 	object string // describes the recipe if it is not a lock; see lockable.object
+	stopBy time.Time
+}
+
+// StopBy returns the time by which the work must have stopped, if e is the cause of a hold's context. The client does not
+// give up the lock before then, unless Unlock or Close is called. That is at most an eighth of the TTL after the loss.
+// StopBy returns the zero time if there is no such grace period, because another owner may already hold the lock.
+func (e *LostError) StopBy() time.Time { return e.stopBy }
+
+// withStopBy returns a copy of e with a grace period.
+func (e *LostError) withStopBy(t time.Time) *LostError {
+	timed := *e
+	timed.stopBy = t
+	return &timed
 }
 
 // Error implements the error interface.

@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -31,7 +32,7 @@ type Explanation struct {
 // [Client.Probe].
 //
 // Explain costs about eight reads, plus those of [Client.Deadlocks]. It does not need a session, and returns
-// the errors of [Client.Objects] and [Client.Freezes].
+// the errors of [Client.Objects]. It reports malformed freezes to [Trace].Warned.
 func (c *Client) Explain(ctx context.Context, name string) (Explanation, error) {
 	if err := validateName(name); err != nil {
 		return Explanation{}, err
@@ -45,10 +46,12 @@ func (c *Client) Explain(ctx context.Context, name string) (Explanation, error) 
 		x.Lock = locks[0]
 	}
 	freezes, err := c.Freezes(ctx)
-	if err != nil {
+	if errors.Is(err, ErrConflict) {
+		c.Warn(ctx, err)
+	} else if err != nil {
 		return x, err
 	}
-	x.Freezes = slices.DeleteFunc(freezes, func(f Freeze) bool { return !f.Covers(x.Lock.Kind, name) })
+	x.Freezes = slices.DeleteFunc(freezes, func(f Freeze) bool { return !f.CoversObject(x.Lock) })
 	graph, err := c.readWaitGraph(ctx)
 	if err != nil {
 		return x, fmt.Errorf("find deadlocks: %w", err)

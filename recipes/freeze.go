@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,6 +15,9 @@ import (
 
 // maxFreezes limits the active freezes of a backend, because every client that uses locks reads all of them.
 const maxFreezes = 100
+
+// emergencyFreezes is the additional room for freezes of "*", which must work even if the table is full.
+const emergencyFreezes = 10
 
 // A Freeze stops locks, semaphores and job runs from being granted. See [Client.Freeze]. Its strings were
 // written by another process; treat them as untrusted.
@@ -37,8 +39,25 @@ func (f Freeze) Prefix() (prefix string, ok bool) {
 // Covers reports whether f applies to the named lock of the given kind. It ignores Until. A prefix does not
 // cover elections, because a freeze should not leave a service without a leader.
 func (f Freeze) Covers(kind Kind, name string) bool {
+	return f.covers(freezeKey{name: name, exactOnly: kind == KindElection})
+}
+
+// CoversObject is like Covers, but is false for an object that is not a lock, and takes
+// MutexOptions.ExactFreezeOnly into account while the lock has entries.
+func (f Freeze) CoversObject(o Object) bool {
+	exactOnly := o.Kind == KindElection || len(o.Entries) > 0 && o.Entries[0].exactFreeze
+	return o.Kind.Family() == KindLock && f.covers(freezeKey{name: o.Name, exactOnly: exactOnly})
+}
+
+// A freezeKey has what determines whether a freeze covers a lock.
+type freezeKey struct {
+	name      string
+	exactOnly bool
+}
+
+func (f Freeze) covers(lock freezeKey) bool {
 	prefix, isPrefix := f.Prefix()
-	return name == f.Target || isPrefix && kind != KindElection && strings.HasPrefix(name, prefix)
+	return lock.name == f.Target || isPrefix && !lock.exactOnly && strings.HasPrefix(lock.name, prefix)
 }
 
 // Equal reports whether f and other have equal fields. At alone does not identify a freeze, because concurrent calls
@@ -67,36 +86,6 @@ func (f Freeze) outlasts(other Freeze) bool {
 	return !other.Until.IsZero() && (f.Until.IsZero() || f.Until.After(other.Until))
 }
 
-// A freezeTable is the value of the register that stores all freezes, sorted by target.
-type freezeTable []Freeze
-
-func (c *Client) freezeRegister() *Register[freezeTable] {
-	key := driver.Queue{Space: driver.SpaceFreeze, Name: "freezes"}
-	return &Register[freezeTable]{client: c, name: key.Name, queue: key}
-}
-
-// active returns a copy of t without the freezes that have expired.
-func (t freezeTable) active(now time.Time) freezeTable {
-	var active freezeTable
-	for _, f := range t {
-		f.Until, f.At = strictjson.RepairTime(f.Until), strictjson.RepairTime(f.At)
-		if !f.expired(now) {
-			active = append(active, f)
-		}
-	}
-	return active
-}
-
-// find returns the active freeze that covers a lock and ends last, or nil.
-func (t freezeTable) find(kind Kind, name string) (found *Freeze) {
-	for i := range t {
-		if f := &t[i]; f.Covers(kind, name) && !f.expired(time.Now()) && (found == nil || f.outlasts(*found)) {
-			found = new(*f)
-		}
-	}
-	return found
-}
-
 // FreezeOptions configures [Client.Freeze]. A nil *FreezeOptions selects the defaults.
 type FreezeOptions struct {
 	// Until is when the freeze expires. Each process compares it with its own wall clock. Defaults to the zero
@@ -114,18 +103,24 @@ type FreezeResult struct {
 	// IgnoredBy lists the holders and waiters of covered locks that cannot honor a freeze; see [Entry.IsLegacy].
 	// Such a process is visible only while it holds or waits for a lock. The zero Owner is another program.
 	IgnoredBy []Owner
+	// Replaced is the earlier freeze with the same target and reason, or nil.
+	Replaced *Freeze
 }
 
 // Freeze stops the locks, semaphores and job runs that target covers from being granted, until the freeze
 // expires or [Client.Unfreeze] is called. target is a name, or a prefix that ends in "/" or "*", such as
 // "deploy/". An election is covered only by its exact name. Locks that use MutexOptions.Path are never covered.
-// The freeze is not tied to a session, and freezing a target again replaces its freeze.
+// The freeze is not tied to a session. It replaces an earlier one with the same target and reason, and coexists with
+// all others.
 //
-// Current holders finish. New requests and existing waiters wait, and are served in order after the freeze.
-// TryLock returns a [*HeldError] that matches [ErrFrozen]. MutexOptions.OverrideFreeze bypasses a freeze.
+// New requests and existing waiters wait, and are served in order after the freeze. TryLock and Upgrade return a
+// [*HeldError] that matches [ErrFrozen]. MutexOptions.OverrideFreeze bypasses a freeze.
 //
-// Once Freeze has returned nil, nothing that the freeze covers is granted, not even a retained lock or a handoff
-// between goroutines. To guarantee that, Freeze waits for about 4.5 s, until no client may rely on an earlier
+// Current holders finish. To that end, a freeze does not block a call whose context is derived from a hold of another
+// lock that the same freeze covers. See also [WithEnclosingSessions].
+//
+// Once Freeze has returned nil, nothing else that the freeze covers is granted, not even a retained lock or a
+// handoff between goroutines. To guarantee that, Freeze waits for about 4.5 s, until no client may rely on an earlier
 // read. A [LeaseClient] and versions before v0.1.0 ignore freezes; see FreezeResult.IgnoredBy.
 //
 // Freeze writes an audit entry. It returns [ErrInvalid], [ErrFull] if the backend has 100 active freezes and
@@ -146,7 +141,8 @@ func (c *Client) Freeze(ctx context.Context, target string, opts *FreezeOptions)
 	case strictjson.TimeProblem(f.Until) != "":
 		return FreezeResult{}, &InvalidError{Field: "FreezeOptions.Until", Problem: "must be before the year 10000"}
 	}
-	if _, err := c.replaceFreeze(ctx, target, &f); err != nil {
+	replaced, err := c.replaceFreezes(ctx, func(old Freeze) bool { return old.Target == target && old.Reason == f.Reason }, &f)
+	if err != nil {
 		return FreezeResult{}, fmt.Errorf("freeze %q: %w", target, err)
 	}
 	effective := time.Now().Add(freezeDelay)
@@ -154,29 +150,35 @@ func (c *Client) Freeze(ctx context.Context, target string, opts *FreezeOptions)
 	if !f.Until.IsZero() {
 		act.After = "until " + f.Until.Format(time.RFC3339)
 	}
+	result := FreezeResult{Freeze: f}
+	if len(replaced) > 0 {
+		result.Replaced, act.Before = &replaced[0], replaced[0].String()
+	}
 	auditErr := c.NoteAct(ctx, act)
 	if err := retry.Sleep(ctx, time.Until(effective)); err != nil {
-		return FreezeResult{Freeze: f}, fmt.Errorf("freeze %q: the freeze is stored, and takes effect within %v: %w", target, freezeDelay, err)
+		return result, fmt.Errorf("freeze %q: the freeze is stored, and takes effect within %v: %w", target, freezeDelay, err)
 	}
-	result, err := c.surveyFreeze(ctx, f)
-	if err = oneline.Join(auditErr, err); err != nil {
+	if err = oneline.Join(auditErr, c.surveyFreeze(ctx, &result)); err != nil {
 		return result, fmt.Errorf("freeze %q: the freeze is in effect, but: %w", target, err)
 	}
 	return result, nil
 }
 
-// surveyFreeze finds the processes that still use the locks that f covers.
-func (c *Client) surveyFreeze(ctx context.Context, f Freeze) (FreezeResult, error) {
+// coveredLocks lists the locks that f covers.
+func (c *Client) coveredLocks(ctx context.Context, f Freeze) ([]Object, error) {
 	filter := Filter{Kinds: []Kind{KindLock}, Name: f.Target}
 	if prefix, ok := f.Prefix(); ok {
 		filter.Name, filter.Prefix = "", prefix
 	}
 	locks, err := c.Objects(ctx, filter)
-	result, seen := FreezeResult{Freeze: f}, map[Owner]bool{}
+	return slices.DeleteFunc(locks, func(o Object) bool { return !f.CoversObject(o) }), err
+}
+
+// surveyFreeze adds the processes that still use the covered locks to result.
+func (c *Client) surveyFreeze(ctx context.Context, result *FreezeResult) error {
+	locks, err := c.coveredLocks(ctx, result.Freeze)
+	seen := map[Owner]bool{}
 	for _, o := range locks {
-		if !f.Covers(o.Kind, o.Name) {
-			continue
-		}
 		if o.Holding > 0 && o.Kind != KindJob {
 			result.Held = append(result.Held, o)
 		}
@@ -186,60 +188,41 @@ func (c *Client) surveyFreeze(ctx context.Context, f Freeze) (FreezeResult, erro
 			}
 		}
 	}
-	return result, err
+	return err
 }
 
-// Unfreeze ends the freeze that has exactly this target, and returns it. It returns nil if there is none.
-// Waiters continue immediately, unless another freeze covers their lock.
+// Unfreeze ends all freezes that have exactly this target. It returns the one that would have lasted longest, or
+// nil if there is none. Waiters continue immediately, unless another freeze covers their lock.
 //
-// Unfreeze writes an audit entry with the reason, which may be empty. It returns [ErrInvalid],
+// Unfreeze writes an audit entry for each, with the reason, which may be empty. It returns [ErrInvalid],
 // [ErrUnavailable], [ErrDenied] or [ErrClosed]. It is always safe to retry.
-func (c *Client) Unfreeze(ctx context.Context, target, reason string) (*Freeze, error) {
+func (c *Client) Unfreeze(ctx context.Context, target, reason string) (longest *Freeze, err error) {
+	ended, err := c.UnfreezeFunc(ctx, target, reason, func(Freeze) bool { return true })
+	for i, f := range ended {
+		if longest == nil || f.outlasts(*longest) {
+			longest = &ended[i]
+		}
+	}
+	return longest, err
+}
+
+// UnfreezeFunc is like [Client.Unfreeze], but ends only the target's freezes that match, and returns all of those. To
+// end one freeze, pass its Equal method. match may be called more than once for a freeze.
+func (c *Client) UnfreezeFunc(ctx context.Context, target, reason string, match func(Freeze) bool) ([]Freeze, error) {
 	target, err := normalizeTarget(target)
 	if err != nil {
 		return nil, err
 	}
-	ended, err := c.replaceFreeze(ctx, target, nil)
+	ended, err := c.replaceFreezes(ctx, func(f Freeze) bool { return f.Target == target && match(f) }, nil)
 	if err != nil {
 		return nil, fmt.Errorf("unfreeze %q: %w", target, err)
 	}
-	if ended == nil {
-		return nil, nil
-	}
-	if err := c.NoteAct(ctx, Act{Do: ActUnfreeze, Kind: KindLock, Name: target, Before: ended.String(), Reason: reason}); err != nil {
-		return ended, fmt.Errorf("unfreeze %q: the freeze has ended, but: %w", target, err)
+	for _, f := range ended {
+		if err := c.NoteAct(ctx, Act{Do: ActUnfreeze, Kind: KindLock, Name: target, Before: f.String(), Reason: reason}); err != nil {
+			return ended, fmt.Errorf("unfreeze %q: the freeze has ended, but: %w", target, err)
+		}
 	}
 	return ended, nil
-}
-
-// replaceFreeze sets the freeze of a target, or removes it if next is nil, and returns the previous one. It also
-// drops the freezes that have expired, and overwrites a malformed table.
-func (c *Client) replaceFreeze(ctx context.Context, target string, next *Freeze) (previous *Freeze, err error) {
-	register := c.freezeRegister()
-	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
-		old, err := c.readValue(ctx, register.queue)
-		if err != nil {
-			return nil, err
-		}
-		table, _, _ := readStored[freezeTable](old)
-		table, previous = table.active(time.Now()), nil
-		if i := slices.IndexFunc(table, func(f Freeze) bool { return f.Target == target }); i >= 0 {
-			previous = new(table[i])
-			table = slices.Delete(table, i, i+1)
-		}
-		switch {
-		case next == nil && previous == nil:
-			return nil, nil
-		case next != nil && len(table) >= maxFreezes && target != "*": // freezing everything must work in an emergency
-			return nil, fmt.Errorf(`%w: the backend has %d freezes; end some, or freeze "*"`, ErrFull, len(table))
-		case next != nil:
-			table = append(table, *next)
-			slices.SortFunc(table, func(a, b Freeze) int { return strings.Compare(a.Target, b.Target) })
-		}
-		if _, _, err = register.write(ctx, old, table); !errors.Is(err, ErrConflict) {
-			return previous, err
-		}
-	}
 }
 
 // normalizeTarget validates the target of a freeze, and gives each prefix one spelling.
@@ -260,15 +243,18 @@ func normalizeTarget(target string) (string, error) {
 	return target, nil
 }
 
-// Freezes returns the active freezes, sorted by target. It costs one read. It returns [ErrConflict] if the
-// stored freezes are malformed, in which case locks ignore them and the next Freeze replaces them. Other
+// Freezes returns the active freezes, sorted by target. It costs one read. If stored freezes are malformed,
+// it returns those that still apply together with [ErrConflict], whose message says how to repair them. Other
 // errors are [ErrUnavailable], [ErrDenied] and [ErrClosed].
-func (c *Client) Freezes(ctx context.Context) ([]Freeze, error) {
-	table, err := c.freezeRegister().Get(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("list freezes: %w", err)
+func (c *Client) Freezes(ctx context.Context) (table []Freeze, err error) {
+	stored, err := c.readValue(ctx, freezeQueue)
+	if err == nil {
+		table, err = readFreezeTable(stored)
 	}
-	return table.Value.active(time.Now()), nil
+	if err != nil {
+		return table, fmt.Errorf("list freezes: %w", err)
+	}
+	return table, nil
 }
 
 // Frozen returns the freeze that covers the named lock of the given kind, or nil. If several do, it returns
@@ -278,9 +264,10 @@ func (c *Client) Freezes(ctx context.Context) ([]Freeze, error) {
 // A client's calls share at most one read every 2 s while the name is not frozen. Frozen returns
 // [ErrUnavailable], [ErrClosed] or the context's error.
 func (c *Client) Frozen(ctx context.Context, kind Kind, name string) (*Freeze, error) {
-	f, _, err := c.findFreeze(ctx, kind, name)
+	lock := freezeKey{name: name, exactOnly: kind == KindElection}
+	r, err := c.freezesFor(ctx, lock)
 	if err != nil {
 		return nil, fmt.Errorf("check whether %q is frozen: %w", name, err)
 	}
-	return f, nil
+	return r.table.find(lock), nil
 }

@@ -41,6 +41,7 @@ type freezeRead struct {
 	table  freezeTable
 	stored driver.Entry
 	err    error
+	warned bool // table may be incomplete, and the client has said so
 }
 
 // youngerThan reports whether r, which may be nil, was sent less than d ago. It also checks the wall clock, because the
@@ -82,18 +83,22 @@ func (c *Client) startFreezeRead(seen *freezeRead) *freezeRead {
 	return r
 }
 
-// readFreezes performs r. A client that may not read the freezes, or cannot decode them, sees none: locking must keep
-// working for users whose permissions predate freezes.
+// readFreezes performs r. A client that may not read the freezes warns and sees none: locking must keep working for
+// users whose permissions predate freezes.
 func (c *Client) readFreezes(r *freezeRead) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
 	defer cancel()
-	r.stored, r.err = c.readValue(ctx, c.freezeRegister().queue)
-	if errors.Is(r.err, ErrDenied) || errors.Is(r.err, ErrInvalid) {
-		r.err = nil
+	var problem error
+	switch r.stored, r.err = c.readValue(ctx, freezeQueue); {
+	case errors.Is(r.err, ErrDenied), errors.Is(r.err, ErrInvalid):
+		problem, r.err = fmt.Errorf("this client ignores freezes, because it cannot read %s/ under its root: %w", driver.SpaceFreeze, r.err), nil
+	case r.err == nil:
+		r.table, problem = readFreezeTable(r.stored)
 	}
-	if r.stored.ID != "" {
-		r.table, _, _ = readStored[freezeTable](r.stored)
-		r.table = r.table.active(time.Now())
+	if r.warned = problem != nil; r.warned {
+		if previous := c.freezes.latest.Load(); previous == nil || !previous.warned {
+			c.Warn(ctx, problem)
+		}
 	}
 	c.freezes.mu.Lock()
 	defer c.freezes.mu.Unlock()
@@ -114,29 +119,23 @@ func (c *Client) awaitFreezeRead(ctx context.Context, seen *freezeRead) (*freeze
 	}
 }
 
-// findFreeze returns the freeze that covers a lock, or nil, and the entry of the register that stores it.
+// freezesFor returns a read that is recent enough to decide whether a lock is frozen.
 //
 // Only a negative answer comes from the cache, so that the end of a freeze takes effect at once. A read that was sent
 // during the call counts however long it took, because the answer was true at some instant of the call.
-func (c *Client) findFreeze(ctx context.Context, kind Kind, name string) (*Freeze, driver.Entry, error) {
-	r := c.freezes.latest.Load()
-	if r.permits(kind, name) {
-		return nil, driver.Entry{}, nil
-	}
-	for called := time.Now(); ; {
-		var err error
-		if r, err = c.awaitFreezeRead(ctx, r); err != nil {
-			return nil, driver.Entry{}, err
-		}
-		if f := r.table.find(kind, name); !r.sent.Before(called) || f == nil && r.youngerThan(freezeValidity) {
-			return f, r.stored, nil
+func (c *Client) freezesFor(ctx context.Context, lock freezeKey) (r *freezeRead, err error) {
+	r = c.freezes.latest.Load()
+	for called := time.Now(); !r.permits(lock); {
+		if r, err = c.awaitFreezeRead(ctx, r); err != nil || !r.sent.Before(called) {
+			break
 		}
 	}
+	return r, err
 }
 
 // permits reports whether r, which may be nil, is still valid and allows a grant of the lock.
-func (r *freezeRead) permits(kind Kind, name string) bool {
-	return r.youngerThan(freezeValidity) && r.table.find(kind, name) == nil
+func (r *freezeRead) permits(lock freezeKey) bool {
+	return r.youngerThan(freezeValidity) && r.table.find(lock) == nil
 }
 
 // keepFreezesFresh keeps the cache valid until release is called, so that reacquiring a retained lock never waits for a

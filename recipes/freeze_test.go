@@ -163,3 +163,60 @@ func TestDeadlockEndsWithinTwoSeconds(t *testing.T) {
 		require.Less(t, time.Since(start), 2*time.Second)
 	})
 }
+
+func TestMalformedFreezeIsContainedAndReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := noError(memory.NewStore(memory.NewServer(), nil))
+		noError(store.Swap(t.Context(), driver.Entry{Queue: driver.Queue{Space: driver.SpaceFreeze, Name: "freezes"}},
+			[]byte(`{"value": [{"target": "good"}, 7, {"until": "2090-01-01", "target": "bad"}]}`)))
+		var warnings atomic.Int64
+		c := noError(recipes.NewClient(store, &recipes.ClientOptions{Trace: &recipes.Trace{Warned: func(context.Context, error) { warnings.Add(1) }}}))
+		defer c.Close()
+		for name, want := range map[string]error{"good": recipes.ErrFrozen, "bad": recipes.ErrFrozen, "other": nil} {
+			_, err := newMutex(t, c, name, nil).TryLock(t.Context())
+			require.ErrorIs(t, err, want, name)
+		}
+		require.EqualValues(t, 1, warnings.Load())
+		_, err := c.Freezes(t.Context())
+		require.ErrorIs(t, err, recipes.ErrConflict)
+		require.NotNil(t, noError(c.Unfreeze(t.Context(), "bad", "")))
+		require.Equal(t, []recipes.Freeze{{Target: "good"}}, noError(c.Freezes(t.Context())))
+	})
+}
+
+type listCountingStore struct {
+	driver.Store
+	listed *atomic.Int64
+}
+
+func (s listCountingStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	entries, err := s.Store.List(ctx, scope)
+	s.listed.Add(int64(len(entries)))
+	return entries, err
+}
+
+func TestUnfreezeServesWaitersInOrderAtLinearCost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const n = 100
+		server := memory.NewServer()
+		operator := open(t, server, nil)
+		defer operator.Close()
+		noError(operator.Freeze(t.Context(), "x", nil))
+		var listed atomic.Int64
+		var waiters []*locktest.Attempt[*recipes.Hold]
+		for range n {
+			c := newClient(t, listCountingStore{noError(memory.NewStore(server, nil)), &listed})
+			defer c.Close()
+			waiters = append(waiters, locktest.Async(t.Context(), newMutex(t, c, "x", nil).Lock))
+			synctest.Wait()
+		}
+		listed.Store(0)
+		reads := server.Counts().Reads
+		noError(operator.Unfreeze(t.Context(), "x", ""))
+		for _, w := range waiters {
+			locktest.Unlock(t, w.Granted(t))
+		}
+		require.LessOrEqual(t, listed.Load(), int64(2*n))
+		require.LessOrEqual(t, server.Counts().Reads-reads, 6*n)
+	})
+}

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -21,8 +22,9 @@ func (c *Client) WatchFreezes(ctx context.Context) iter.Seq2[[]Freeze, error] {
 		updates := make(chan update)
 		go func() {
 			defer close(updates)
-			for table, err := range c.freezeRegister().Watch(ctx) {
-				updates <- update{table.Value, err}
+			for stored, err := range freezeRegister[storedFreezes](c).Watch(ctx) {
+				table, malformed := stored.Value.decode()
+				updates <- update{table, cmp.Or(err, malformed)}
 			}
 		}()
 		defer func() {

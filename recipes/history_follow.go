@@ -402,7 +402,7 @@ func (h *historyBuilder) applyNotice(e driver.Entry) {
 	if json.Unmarshal(e.Value, &n) != nil || n.Entry == "" {
 		return
 	}
-	if hold := h.queues[driver.Queue{Space: driver.SpaceLock, Name: n.Lock}].hold(n.Entry); hold != nil && n.Kind == noticeBreak {
+	if hold := h.queues[n.queue()].hold(n.Entry); hold != nil && n.Kind == noticeBreak {
 		outcome := hold.ensureOutcome()
 		outcome.end, outcome.by, outcome.reason = EndBroken, n.Owner, n.Why
 	}
@@ -411,7 +411,7 @@ func (h *historyBuilder) applyNotice(e driver.Entry) {
 
 // act returns the audit entry for n.
 func (n notice) act() Act {
-	return Act{Do: Action(n.Kind), Kind: KindLock, Name: n.Lock, Part: n.Entry, Reason: n.Why, By: n.Owner, At: n.At}
+	return Act{Do: Action(n.Kind), Kind: KindLock, Name: n.Lock, Part: n.Entry, Before: n.Target, Reason: n.Why, By: n.Owner, At: n.At}
 }
 
 // applyAuditLog emits the entries of the audit log that have not been emitted yet.

@@ -59,7 +59,7 @@ func (c *leaseCore) mutex(name string, opts *LeaseMutexOptions) (*LeaseMutex, er
 	if err != nil {
 		return nil, err
 	}
-	return &LeaseMutex{lockable: l, core: c, template: l.newTemplate(KindMutex, ""), sem: make(chan struct{}, 1)}, nil
+	return &LeaseMutex{lockable: l, core: c, template: l.newTemplate(KindMutex, "", permitInfo{}), sem: make(chan struct{}, 1)}, nil
 }
 
 // Name returns the name of the lock.

@@ -11,50 +11,147 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A lock is a FIFO queue in the store. A caller adds an entry, waits until the entry has no predecessor, and then
-// holds the lock until it removes the entry. This file implements that flow from top to bottom. session.go decides
-// when a hold is lost, lock_local.go lets the goroutines of one process share an entry, and lock_freeze.go makes a
-// caller wait outside the queue during a freeze.
+// A lock is a FIFO queue in the store. A caller adds an entry, waits until nothing ahead excludes it, and then holds
+// the lock until it removes the entry. This file implements that flow from top to bottom, for every kind of lock and
+// for both Lock and TryLock. session.go decides when a hold is lost.
 
-// lock joins the wait queue, blocks until it acquires the lock, and returns the hold.
-func (l *lockable) lock(ctx context.Context, tmpl metaTemplate, shared bool) (*Hold, error) {
+// A contender supplies the steps in which the kinds of locks differ: see lockMode and permitRequest.
+type contender interface {
+	// entry returns the metadata of a new entry, and the function that creates it.
+	entry() (metaTemplate, enterFunc)
+	// checkFree returns a *HeldError if a new entry would have to wait.
+	checkFree(ctx context.Context, l *lockable) error
+	// awaitFront blocks until no entry ahead excludes qe. On error, it leaves the queue.
+	awaitFront(ctx context.Context, qe *queueEntry) error
+	// checkFront is like awaitFront, but returns a *HeldError instead of waiting.
+	checkFront(ctx context.Context, qe *queueEntry) error
+	// granted is called with the new hold.
+	granted(h *Hold)
+}
+
+// An acquisition is one call that acquires a lock. A freeze can make it go through several queue entries.
+type acquisition struct {
+	lock      *lockable
+	contender contender
+	waits     bool        // false for TryLock
+	turn      *localQueue // the lock's local queue if the caller has the turn in it; otherwise nil
+	since     time.Time   // when the caller first joined the queue or parked
+	parked    *queueEntry // the caller's waitRecord, or nil; see lock_park.go
+}
+
+// lock blocks until it acquires the lock.
+func (l *lockable) lock(ctx context.Context, c contender) (*Hold, error) {
+	return (&acquisition{lock: l, contender: c, waits: true}).run(ctx)
+}
+
+// tryLock acquires the lock if that requires no waiting.
+func (l *lockable) tryLock(ctx context.Context, c contender) (*Hold, error) {
+	return (&acquisition{lock: l, contender: c}).run(ctx)
+}
+
+// run is the only path to a hold of a lock.
+func (a *acquisition) run(ctx context.Context) (*Hold, error) {
+	qe, err := a.takeTurn(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for ; ; qe = nil {
+		if qe == nil {
+			if qe, err = a.join(ctx); err != nil {
+				return nil, err
+			}
+		}
+		if err := a.reachFront(ctx, qe); err != nil {
+			return nil, err
+		}
+		freeze, err := qe.checkFreeze(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if freeze == nil {
+			break
+		}
+		if err := a.giveWay(ctx, qe, freeze); err != nil {
+			return nil, err
+		}
+	}
+	hold, err := qe.grant(ctx)
+	if err == nil {
+		a.contender.granted(hold)
+	}
+	return hold, err
+}
+
+// takeTurn lets the caller take its turn among the goroutines that share the lock; see lock_local.go. It returns an
+// entry if one was handed off or retained.
+func (a *acquisition) takeTurn(ctx context.Context) (qe *queueEntry, err error) {
+	l, mine := a.lock, false
 	if err := l.checkReentry(ctx); err != nil {
 		return nil, err
 	}
 	if err := l.prepareFreezeCheck(ctx); err != nil {
 		return nil, err
 	}
-	observer := observerOf(ctx, l)
-	if !shared {
-		observer.setExclusive()
+	if a.waits {
+		qe, mine, err = l.local.awaitTurn(ctx)
+	} else {
+		qe, mine = l.local.tryTurn()
 	}
-	qe, err := l.local.awaitTurn(ctx) // non-nil if an entry was handed off or retained
-	if err != nil {
-		return nil, err
+	if mine {
+		a.turn = l.local
 	}
-	for a := (acquisition{lock: l, meta: tmpl}); ; qe = nil {
-		if qe == nil {
-			if qe, err = a.join(ctx, enterFuncOf(shared)); err != nil {
-				l.local.enterFailed(ctx, err)
-				return nil, err
-			}
-			l.local.setEntry(qe)
-		}
-		qe.shared = shared
-		observer.setEntry(qe)
-		if err := qe.wait(ctx); err != nil {
-			return nil, err
-		}
-		if err := qe.awaitLease(ctx); err != nil {
-			return nil, err
-		}
-		switch parked, err := a.parkIfFrozen(ctx, qe); {
-		case err != nil:
-			return nil, err
-		case !parked:
-			return qe.grant(ctx)
-		}
+	return qe, err
+}
+
+// join adds an entry to the queue. Lock first waits for the end of a known freeze, and TryLock joins only if the lock
+// appears to be free.
+func (a *acquisition) join(ctx context.Context) (qe *queueEntry, err error) {
+	defer a.unpark() // only now may the next parked waiter join
+	if a.waits {
+		err = a.awaitThaw(ctx)
+	} else if err = a.contender.checkFree(ctx, a.lock); err == nil || errors.Is(err, ErrHeld) {
+		err = cmp.Or(a.lock.refuseIfFrozen(ctx), err)
 	}
+	if err == nil {
+		value, send := a.newEntry()
+		qe, err = a.lock.enterVia(ctx, value, send)
+	}
+	switch {
+	case err == nil:
+		if a.waits {
+			qe.joined = a.since
+		}
+		a.turn.setEntry(qe)
+	case a.waits:
+		a.turn.enterFailed(ctx, err)
+	default: // this error does not apply to the local waiters, so let the next one try
+		a.turn.vacate(nil)
+	}
+	return qe, err
+}
+
+// newEntry returns the value of the caller's next entry, and the function that creates it.
+func (a *acquisition) newEntry() ([]byte, enterFunc) {
+	if a.since.IsZero() {
+		a.since = time.Now()
+	}
+	meta, send := a.contender.entry()
+	return meta.encode(a.since), send
+}
+
+// reachFront returns nil once neither another entry nor a lease client excludes qe. On error, it leaves the queue.
+func (a *acquisition) reachFront(ctx context.Context, qe *queueEntry) error {
+	if !a.waits {
+		if err := a.contender.checkFront(ctx, qe); err != nil {
+			return err
+		}
+		return qe.tryLease(ctx)
+	}
+	observerOf(ctx, a.lock).setEntry(qe)
+	if err := a.contender.awaitFront(ctx, qe); err != nil {
+		return err
+	}
+	return qe.awaitLease(ctx)
 }
 
 // A queueEntry is this process's handle on an entry in a wait queue, from the request that creates the entry until
@@ -77,6 +174,7 @@ type queueEntry struct {
 	holdCount    uint64             // the number of holds granted so far
 	firstGranted time.Time          // when the first hold was granted
 	noReuse      bool               // the current hold must be the last
+	completing   bool               // a request other than Leave may have removed the entry; see Item.complete
 	removed      chan struct{}      // nil until removal starts; closed when the entry is gone
 }
 
@@ -179,29 +277,6 @@ func (qe *queueEntry) create(value []byte, send enterFunc) error {
 		return qe.lock.annotate(s.lossError(name))
 	}
 	return fmt.Errorf("%s: %w", qe.lock.describe(), mapError(err))
-}
-
-// wait blocks until the entry has no predecessor. On error, it leaves the queue.
-func (qe *queueEntry) wait(ctx context.Context) error {
-	if qe.predecessor == nil {
-		return nil
-	}
-	return qe.keepWaiting(ctx, func(ctx context.Context) (bool, error) {
-		updated, err := qe.awaitPredecessor(ctx)
-		if err != nil && (isPermanent(err) || ctx.Err() != nil) {
-			return false, err
-		}
-		// Read the queue even if the watch failed, so that the waiter falls back to polling.
-		if err != nil || !updated {
-			if err := qe.refreshPredecessor(ctx); err != nil {
-				return false, err
-			}
-		}
-		if qe.predecessor == nil {
-			return true, nil
-		}
-		return false, err
-	})
 }
 
 // keepWaiting calls step until it returns true, and retries transient errors with backoff. If it returns an error,
@@ -339,181 +414,4 @@ func (qe *queueEntry) retryRemove() {
 			return
 		}
 	}
-}
-
-// tryLock acquires the lock if that requires no waiting.
-func (l *lockable) tryLock(ctx context.Context, tmpl metaTemplate, shared bool) (*Hold, error) {
-	if err := l.checkReentry(ctx); err != nil {
-		return nil, err
-	}
-	if err := l.prepareFreezeCheck(ctx); err != nil {
-		return nil, err
-	}
-	qe, turn := l.local.tryTurn()
-	if qe == nil {
-		var err error
-		qe, err = l.tryEnter(ctx, tmpl, shared)
-		switch {
-		case turn && err == nil:
-			l.local.setEntry(qe)
-		case turn: // this error does not apply to the local waiters, so let the next one try
-			l.local.vacate(nil)
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	if err := qe.refuseIfFrozen(ctx); err != nil {
-		return nil, err
-	}
-	return qe.grant(ctx)
-}
-
-// tryEnter returns an entry that has no predecessor, or an error. It joins the queue only if the lock appears to be
-// free, and leaves again if another owner joined first.
-func (l *lockable) tryEnter(ctx context.Context, tmpl metaTemplate, shared bool) (*queueEntry, error) {
-	var removals []chan struct{}
-	s := l.client.currentSession()
-	if s != nil {
-		removals = s.pendingRemovals(l.queue)
-	}
-	blocker, err := l.findBlocker(ctx, shared)
-	// The blocker may be left over from a wait that this client abandoned. If so, recheck after its removal.
-	if blocker != nil && len(removals) > 0 && blocker.Session == s.drv.ID() {
-		for _, gone := range removals {
-			select {
-			case <-gone:
-			case <-ctx.Done():
-			}
-		}
-		blocker, err = l.findBlocker(ctx, shared)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", l.describe(), err)
-	}
-	if err := l.refuseIfFrozen(ctx); err != nil {
-		return nil, err
-	}
-	if blocker != nil {
-		return nil, l.annotate(newHeldError(l.name, blocker, nil))
-	}
-	qe, err := l.enterVia(ctx, tmpl.encode(time.Now()), enterFuncOf(shared))
-	if err != nil {
-		return nil, err
-	}
-	qe.shared = shared
-	// A predecessor without a revision is only a hint from the driver, and may already be gone.
-	if qe.predecessor != nil && (shared || qe.predecessor.Revision == 0) {
-		if err := qe.refreshPredecessor(ctx); err != nil {
-			return nil, qe.leaveAfterReadError(ctx, err)
-		}
-	}
-	if qe.predecessor != nil {
-		qe.leave()
-		return nil, qe.heldError(nil)
-	}
-	if err := qe.tryLease(ctx); err != nil {
-		return nil, err
-	}
-	return qe, nil
-}
-
-// findBlocker returns an entry that would block a new entry, or nil if there is none.
-func (l *lockable) findBlocker(ctx context.Context, shared bool) (*driver.Entry, error) {
-	if shared {
-		return l.findWriter(ctx)
-	}
-	scope := l.scope()
-	scope.First = true
-	entries, err := l.client.list(ctx, scope)
-	if len(entries) > 0 {
-		return &entries[0], err
-	}
-	return nil, err
-}
-
-// awaitPredecessor blocks until the predecessor changes or is removed. It reports whether it also updated
-// qe.predecessor; if not, the caller must call refreshPredecessor.
-func (qe *queueEntry) awaitPredecessor(ctx context.Context) (updated bool, err error) {
-	queues := qe.session.queues
-	if qe.shared {
-		if qe.predecessor.Revision == 0 || isShared(*qe.predecessor) {
-			return false, nil
-		}
-		return false, queues.Await(ctx, *qe.predecessor)
-	}
-	if queues.advancer == nil {
-		return false, queues.Await(ctx, *qe.predecessor)
-	}
-	ahead, err := queues.advancer.Advance(ctx, qe.snapshot(), *qe.predecessor)
-	if err == nil {
-		qe.predecessor = ahead
-	}
-	return true, err
-}
-
-// refreshPredecessor reads the current predecessor from the store. For an exclusive entry, that is the entry
-// directly ahead. For a shared entry, it is the nearest exclusive entry ahead, so all readers behind a writer wait
-// for that writer and acquire the lock together.
-func (qe *queueEntry) refreshPredecessor(ctx context.Context) (err error) {
-	var ahead *driver.Entry
-	if qe.shared {
-		ahead, err = qe.writerAhead(ctx)
-	} else {
-		ahead, err = qe.session.queues.Ahead(ctx, qe.snapshot())
-	}
-	if err == nil {
-		qe.predecessor = ahead
-	}
-	return err
-}
-
-// confirmLoss asks the store whether the entry was lost and why. A listing that lacks the entry cannot distinguish
-// a break from an expired session. lost is nil if the entry still exists or the store did not reply. In the latter
-// case, known is false.
-func (qe *queueEntry) confirmLoss(ctx context.Context) (known bool, lost error) {
-	_, err := qe.session.queues.Ahead(ctx, qe.snapshot())
-	switch {
-	case err == nil:
-		return true, nil
-	case errors.Is(err, driver.ErrGone):
-		return true, qe.lock.lostError(LostBroken, nil)
-	case errors.Is(err, driver.ErrSessionOver):
-		qe.session.terminate(&LostError{Reason: LostSession, Err: err})
-		return true, qe.lock.annotate(qe.session.lossError(qe.lock.name))
-	}
-	return false, nil
-}
-
-// leaveAfterReadError leaves the queue and returns the error for a caller that failed to read its position.
-func (qe *queueEntry) leaveAfterReadError(ctx context.Context, err error) error {
-	defer qe.leave()
-	if errors.Is(err, driver.ErrGone) { // a listing does not show why the entry is gone
-		if _, lost := qe.confirmLoss(ctx); lost != nil {
-			return lost
-		}
-		err = errors.New("cannot determine the position in the wait queue")
-	}
-	return fmt.Errorf("%s: %w", qe.lock.describe(), mapError(err))
-}
-
-// heldError returns a *HeldError that names the predecessor, or else the holder of the plain lease.
-func (qe *queueEntry) heldError(cause error) error {
-	err := newHeldError(qe.lock.name, cmp.Or(qe.predecessor, qe.leaseHolder), cause)
-	err.Freeze = qe.lock.knownFreeze(true)
-	return qe.lock.annotate(err)
-}
-
-// newHeldError returns the error for a caller that is blocked by the given entry, which is nil if unknown.
-func newHeldError(name string, blocker *driver.Entry, cause error) *HeldError {
-	err := &HeldError{Name: name, Err: cause}
-	if blocker != nil {
-		meta, ok := decodeMeta(blocker.Value)
-		if ok {
-			err.Holder, err.Since, err.Expires = meta.Owner, meta.Since, meta.Expires.UTC().Truncate(time.Second)
-		}
-		// An entry with neither a revision nor a session was never read, so its format is unknown.
-		err.foreign = !ok && (blocker.Revision != 0 || blocker.Session != "")
-	}
-	return err
 }

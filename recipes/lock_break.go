@@ -23,15 +23,15 @@ import (
 // ClientOptions.BreakGrace to stop (at most one eighth of its session's TTL), and removes the entry itself.
 // If the entry still exists after BreakGrace, or 5 s later on PostgreSQL and MySQL, Break removes it.
 //
-// A holder that is paused or disconnected misses the notification and may keep working until it notices the
-// loss. Only a resource that checks the fencing token can reject such late work. A waiter that misses the
-// notification gets its error when its predecessor leaves the wait queue.
+// A holder that is paused or disconnected misses the notification. It finds out after its next renewal, without the
+// reason, or loses its session. Only a resource that checks the fencing token can reject its work until then. A waiter
+// that misses the notification gets its error when its predecessor leaves the wait queue.
 //
 // Break returns nil once the backend has confirmed that the entry is gone. If the entry no longer exists when
 // Break starts, it changes nothing and returns [ErrConflict]. After [ErrUnavailable] or the context's error,
 // the entry may or may not have been removed. Other errors are [ErrInvalid], [ErrDenied] and [ErrClosed].
 //
-// Break costs three reads and three or four commits.
+// Break writes an audit entry, and reports to [Trace].Warned if it cannot. It costs three reads and three or four commits.
 func (c *Client) Break(ctx context.Context, name string, entry Entry, reason string) error {
 	if err := validateNameAndReason(name, reason); err != nil {
 		return err
@@ -39,19 +39,10 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 	if entry.ID == "" {
 		return &InvalidError{Field: "entry", Problem: "has no ID"}
 	}
-	if entry.frozen != nil {
-		return fmt.Errorf("break lock %q: %w: %s is waiting for a freeze to end, and blocks nobody; stop that process instead", name, ErrConflict, entry.who())
-	}
-	target, err := c.findEntry(ctx, name, entry)
+	target, n, err := c.prepareBreak(ctx, name, entry, reason)
 	if err != nil {
 		return fmt.Errorf("break lock %q: %w", name, err)
 	}
-	if target == nil {
-		return fmt.Errorf("break lock %q: %w: entry %s no longer holds or waits for the lock", name, ErrConflict, entry.ID)
-	}
-	n := c.newNotice(noticeBreak, name, target.ID, reason)
-	n.Grace = c.opts.BreakGrace.Milliseconds()
-	c.auditNotice(ctx, n)
 	sent, err := c.sendNotice(ctx, *target, n)
 	if err != nil {
 		return fmt.Errorf("break lock %q: %w", name, err)
@@ -77,10 +68,42 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 		}
 	}
 	if err := c.forceRemove(ctx, *target); err != nil {
+		if errors.Is(err, ErrDenied) {
+			act := n.act()
+			act.After, act.At = "not removed: access denied", time.Now()
+			c.auditOrWarn(ctx, act)
+		}
 		return fmt.Errorf("break lock %q: %w", name, err)
 	}
 	return nil
 }
+
+// prepareBreak returns the current state of the entry to break, and the notice for its owner.
+func (c *Client) prepareBreak(ctx context.Context, name string, entry Entry, reason string) (*driver.Entry, notice, error) {
+	n := c.newNotice(noticeBreak, name, entry.ID, reason)
+	entries, i, err := c.locateEntry(ctx, name, entry)
+	switch {
+	case err != nil:
+		return nil, n, err
+	case i < 0:
+		return nil, n, fmt.Errorf("%w: entry %s no longer holds or waits for the lock", ErrConflict, entry.ID)
+	}
+	queue := make([]Entry, len(entries))
+	for j, e := range entries {
+		queue[j] = readEntry(e)
+	}
+	role := RoleWaiter
+	if n.Parked = entries[i].Queue.Space == driver.SpaceWait; !n.Parked && i < countHolders(queue) {
+		role = RoleHolder
+	}
+	if w, _ := readWaitRecord(entries[i]); n.Parked && !w.Ordered {
+		return nil, n, fmt.Errorf("%w: %s runs an older version, which cannot be evicted during a freeze; stop that process instead", ErrConflict, queue[i].who())
+	}
+	n.Grace, n.Target = c.opts.BreakGrace.Milliseconds(), describeTarget(role, queue[i])
+	return &entries[i], n, nil
+}
+
+func describeTarget(role Role, e Entry) string { return sanitize(string(role) + " " + e.who()) }
 
 // noticeLinger is how long a break notice stays in the inbox if the owner did not act on it in time.
 const noticeLinger = 10 * time.Second
@@ -109,7 +132,7 @@ func (c *Client) Ask(ctx context.Context, name, reason string) error {
 	sessions := make([]*session, len(lock.Holders()))
 	for i, e := range lock.Holders() {
 		n := c.newNotice(noticeAsk, name, e.ID, reason)
-		c.auditNotice(ctx, n)
+		n.Target = describeTarget(RoleHolder, e)
 		sent, err := c.sendNotice(ctx, e.stored, n)
 		if sent != nil {
 			defer sent.leave()
@@ -144,18 +167,29 @@ func validateNameAndReason(name, reason string) error {
 	return nil
 }
 
-// findEntry returns the current state of an entry, or nil if it no longer exists. It also compares fencing tokens,
-// because another program can reuse an ID but not a revision.
+// findEntry returns the current state of an entry, or nil if it no longer exists.
 func (c *Client) findEntry(ctx context.Context, name string, entry Entry) (*driver.Entry, error) {
-	entries, err := c.list(ctx, driver.Scope{Space: driver.SpaceLock, Name: name})
-	if err != nil {
+	entries, i, err := c.locateEntry(ctx, name, entry)
+	if i < 0 {
 		return nil, err
 	}
-	i := slices.IndexFunc(entries, func(e driver.Entry) bool { return e.ID == entry.ID && firstToken(e) == entry.Token })
-	if i < 0 {
-		return nil, nil
-	}
 	return &entries[i], nil
+}
+
+// locateEntry returns the queue of an entry and its index, or -1. It also compares fencing tokens, because another
+// program can reuse an ID but not a revision.
+func (c *Client) locateEntry(ctx context.Context, name string, entry Entry) ([]driver.Entry, int, error) {
+	scope := driver.Scope{Space: driver.SpaceLock, Name: name}
+	if entry.frozen != nil {
+		scope.Space = driver.SpaceWait
+	}
+	entries, err := c.list(ctx, scope)
+	if err != nil {
+		return nil, -1, err
+	}
+	return entries, slices.IndexFunc(entries, func(e driver.Entry) bool {
+		return e.ID == entry.ID && (entry.frozen != nil || firstToken(e) == entry.Token)
+	}), nil
 }
 
 // newNotice returns a notice from this client to the owner of the given entry.
@@ -163,20 +197,26 @@ func (c *Client) newNotice(kind, lock, entry, why string) notice {
 	return notice{Kind: kind, Lock: lock, Entry: entry, Why: sanitize(why), Owner: c.opts.Owner, At: time.Now().UTC().Round(0)}
 }
 
-// auditNotice writes the audit entry for n. It is best effort: the action proceeds even if the write fails.
-func (c *Client) auditNotice(ctx context.Context, n notice) {
-	ctx, cancel := context.WithTimeout(ctx, c.opts.BreakGrace)
+// auditOrWarn writes an audit entry. A failure is only a warning, because it must not prevent a break.
+func (c *Client) auditOrWarn(ctx context.Context, act Act) {
+	limited, cancel := context.WithTimeout(ctx, c.opts.BreakGrace)
 	defer cancel()
-	_ = c.NoteAct(ctx, n.act())
+	if err := c.NoteAct(limited, act); err != nil {
+		c.Warn(ctx, fmt.Errorf("the action may be missing from the audit log: %w", err))
+	}
 }
 
 // sendNotice adds n to the inbox of the session that owns entry, and returns the inbox entry. It returns nil if
 // entry belongs to another program or to a lease client, which would not read the notice.
-func (c *Client) sendNotice(ctx context.Context, entry driver.Entry, n notice) (*queueEntry, error) {
-	if _, ours := decodeMeta(entry.Value); !ours || entry.Session == "" || entry.Plain {
-		return nil, nil
+// It also writes the audit entry, unless the notice was denied.
+func (c *Client) sendNotice(ctx context.Context, entry driver.Entry, n notice) (sent *queueEntry, err error) {
+	if _, ours := decodeMeta(entry.Value); ours && entry.Session != "" && !entry.Plain {
+		sent, err = c.enterInbox(ctx, entry.Session, n)
 	}
-	return c.enterInbox(ctx, entry.Session, n)
+	if !errors.Is(err, ErrDenied) {
+		c.auditOrWarn(ctx, n.act())
+	}
+	return sent, err
 }
 
 // enterInbox adds n to the inbox of a session.

@@ -5,29 +5,30 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// An entry at the front of a queue holds the lock as far as the store is concerned, and would block an override. A
-// waiter that finds its lock frozen therefore parks: it leaves the queue, and waits with a waitRecord instead. When the
-// freeze ends, the parked waiters rejoin the queue one by one, in the order in which they first joined it.
+// This file decides whether a freeze blocks a caller. lock_park.go makes a blocked caller wait.
 
 // freezable reports whether freezes apply to l. A job's lock is exempt, so that the job keeps a holder. That holder
 // checks for a freeze before each run.
 func (l *lockable) freezable() bool { return l.queue.Space == driver.SpaceLock && l.kind != KindJob }
 
-// knownFreeze returns the freeze that blocked l when the client last read the freezes, or nil. With recent, it
+func (l *lockable) freezeKey() freezeKey {
+	return freezeKey{name: l.name, exactOnly: l.exactFreezeOnly || l.kind == KindElection}
+}
+
+// knownFreeze returns the freeze that covered l when the client last read the freezes, or nil. With recent, it
 // disregards a read that is no longer valid.
 func (l *lockable) knownFreeze(recent bool) *Freeze {
 	r := l.client.freezes.latest.Load()
 	if r == nil || !l.freezable() || l.override != "" || recent && !r.youngerThan(freezeValidity) {
 		return nil
 	}
-	return r.table.find(l.kind, l.name)
+	return r.table.find(l.freezeKey())
 }
 
 // prepareFreezeCheck makes sure that the check before a grant will not add a round trip. Only a client's first
@@ -56,12 +57,70 @@ func (l *lockable) prepareFreezeCheck(ctx context.Context) error {
 	return nil
 }
 
-// refuseIfFrozen returns a *HeldError if l is frozen. It lets TryLock fail without joining the queue.
+// findFreeze returns the freeze that blocks the caller unless it has an override, or nil. It also returns the read on
+// which the answer is based.
+func (l *lockable) findFreeze(ctx context.Context) (*Freeze, *freezeRead, error) {
+	r, err := l.client.freezesFor(ctx, l.freezeKey())
+	if err != nil {
+		return nil, nil, err
+	}
+	f, err := l.blockingFreeze(ctx, r.table)
+	return f, r, err
+}
+
+// blockingFreeze returns the freeze in table that blocks the caller and ends last, or nil.
+func (l *lockable) blockingFreeze(ctx context.Context, table freezeTable) (found *Freeze, err error) {
+	for _, f := range table {
+		if !f.covers(l.freezeKey()) || f.expired(time.Now()) || found != nil && !f.outlasts(*found) {
+			continue
+		}
+		switch finishing, err := l.isFinishing(ctx, f); {
+		case err != nil:
+			return nil, err
+		case !finishing:
+			found = new(f)
+		}
+	}
+	return found, nil
+}
+
+// isFinishing reports whether the caller holds another lock that f covers. Such a caller is let through, because it
+// would otherwise keep that lock for the whole freeze, and block an override.
+func (l *lockable) isFinishing(ctx context.Context, f Freeze) (bool, error) {
+	sessions := slices.Clip(enclosingSessions(ctx))
+	for h := enclosingHold(ctx); h != nil; h = h.outer {
+		switch outer := h.lock; {
+		case outer.queue.Space != driver.SpaceLock, outer.name == l.name, !f.covers(outer.freezeKey()), h.ctx.Err() != nil:
+		case outer.client.store == l.client.store:
+			return true, nil
+		default: // only the store can tell whether another client has the same backend
+			sessions = append(sessions, h.SessionID())
+		}
+	}
+	if len(sessions) == 0 {
+		return false, nil
+	}
+	locks, err := l.client.coveredLocks(ctx, f)
+	return slices.ContainsFunc(locks, func(o Object) bool {
+		return o.Name != l.name && slices.ContainsFunc(o.Holders(), func(e Entry) bool { return e.Session != "" && slices.Contains(sessions, e.Session) })
+	}), err
+}
+
+// skipsLocalQueue reports whether a known freeze blocks other callers of l, but not this one.
+func (l *lockable) skipsLocalQueue(ctx context.Context) bool {
+	if l.knownFreeze(false) == nil {
+		return false
+	}
+	f, err := l.blockingFreeze(ctx, l.client.freezes.latest.Load().table)
+	return f == nil && err == nil
+}
+
+// refuseIfFrozen returns a *HeldError if a freeze blocks the caller. It lets a call fail before it writes anything.
 func (l *lockable) refuseIfFrozen(ctx context.Context) error {
 	if !l.freezable() || l.override != "" {
 		return nil
 	}
-	switch f, _, err := l.client.findFreeze(ctx, l.kind, l.name); {
+	switch f, _, err := l.findFreeze(ctx); {
 	case err != nil:
 		return fmt.Errorf("%s: %w", l.describe(), err)
 	case f != nil:
@@ -73,11 +132,11 @@ func (l *lockable) refuseIfFrozen(ctx context.Context) error {
 // checkFreeze returns the freeze that keeps the entry from being granted, or nil. On error, it leaves the queue.
 func (qe *queueEntry) checkFreeze(ctx context.Context) (f *Freeze, err error) {
 	l := qe.lock
-	if !l.freezable() || l.client.freezes.latest.Load().permits(l.kind, l.name) {
+	if !l.freezable() || l.client.freezes.latest.Load().permits(l.freezeKey()) {
 		return nil, nil
 	}
 	err = qe.keepWaiting(ctx, func(ctx context.Context) (_ bool, err error) {
-		f, _, err = l.client.findFreeze(ctx, l.kind, l.name)
+		f, _, err = l.findFreeze(ctx)
 		return err == nil, err
 	})
 	if held := (*HeldError)(nil); errors.As(err, &held) && held.Freeze == nil {
@@ -86,204 +145,33 @@ func (qe *queueEntry) checkFreeze(ctx context.Context) (f *Freeze, err error) {
 	if err != nil {
 		return nil, err
 	}
+	if f, err = l.applyOverride(ctx, f); err != nil {
+		qe.leave()
+	}
+	return f, err
+}
+
+// checkUpgrade is like checkFreeze, for an entry that stays in the queue in any case.
+func (l *lockable) checkUpgrade(ctx context.Context) error {
+	if !l.freezable() || l.override == "" {
+		return l.refuseIfFrozen(ctx)
+	}
+	f, _, err := l.findFreeze(ctx)
+	if err != nil {
+		return fmt.Errorf("%s: %w", l.describe(), err)
+	}
+	_, err = l.applyOverride(ctx, f)
+	return err
+}
+
+// applyOverride returns f, which may be nil, unless the caller overrides it. It then writes the audit entry.
+func (l *lockable) applyOverride(ctx context.Context, f *Freeze) (*Freeze, error) {
 	if f == nil || l.override == "" {
 		return f, nil
 	}
 	act := Act{Do: ActOverride, Kind: cmp.Or(l.kind, KindLock), Name: l.name, Before: f.String(), Reason: l.override, By: l.owner}
 	if err := l.client.NoteAct(ctx, act); err != nil {
-		qe.leave()
 		return nil, fmt.Errorf("%s: override the freeze: %w", l.describe(), err)
 	}
 	return nil, nil
-}
-
-// refuseIfFrozen is like checkFreeze, but leaves the queue and returns a *HeldError if the lock is frozen.
-func (qe *queueEntry) refuseIfFrozen(ctx context.Context) error {
-	f, err := qe.checkFreeze(ctx)
-	if f == nil {
-		return err
-	}
-	qe.withdraw()
-	qe.lock.local.vacate(qe)
-	return &HeldError{Name: qe.lock.name, Freeze: f}
-}
-
-// withdraw removes an entry that has reached the front of a frozen lock's queue, in the background. It first marks the
-// entry, so that the history can distinguish it from a hold.
-func (qe *queueEntry) withdraw() {
-	s := qe.session
-	if !qe.markRemoving() {
-		return
-	}
-	s.client.spawn(func() {
-		own := qe.snapshot()
-		meta, _ := decodeMeta(own.Value)
-		meta.Withdrawn = true
-		if value, err := meta.encode(); err == nil && !qe.wasGranted() {
-			ctx, cancel := context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
-			_, _ = s.drv.Update(ctx, own, value) // locking does not depend on it
-			cancel()
-		}
-		_ = qe.remove(false) // no caller waits for the result
-	})
-}
-
-// An acquisition is the part of a blocking call that deals with freezes. It lasts across the call's queue entries.
-type acquisition struct {
-	lock   *lockable
-	meta   metaTemplate
-	since  time.Time   // when the caller first joined the queue or parked
-	parked *queueEntry // the caller's waitRecord, or nil
-}
-
-// join adds an entry to the lock's queue, as soon as no freeze is known to cover it.
-func (a *acquisition) join(ctx context.Context, send enterFunc) (*queueEntry, error) {
-	defer a.unpark()
-	if a.since.IsZero() {
-		a.since = time.Now()
-	}
-	if err := a.awaitThaw(ctx); err != nil {
-		return nil, err
-	}
-	qe, err := a.lock.enterVia(ctx, a.meta.encode(a.since), send)
-	if err == nil {
-		qe.joined = a.since
-	}
-	return qe, err
-}
-
-// awaitThaw blocks while the lock is known to be frozen, and then until the waiters that parked earlier have rejoined
-// the queue.
-func (a *acquisition) awaitThaw(ctx context.Context) error {
-	if a.parked == nil {
-		held := &HeldError{Name: a.lock.name, Freeze: a.lock.knownFreeze(false)}
-		if held.Freeze == nil {
-			return nil
-		}
-		err := a.lock.refuseIfFrozen(ctx) // the freeze may have ended
-		if err != nil && ctx.Err() != nil {
-			held.Err = ctx.Err()
-			return held
-		}
-		if !errors.As(err, &held) {
-			return err
-		}
-		if err := a.park(ctx, held.Freeze); err != nil {
-			return err
-		}
-	}
-	err := a.parked.keepWaiting(ctx, a.step)
-	if held := (*HeldError)(nil); errors.As(err, &held) {
-		held.Freeze = a.lock.knownFreeze(false) // the waiter reads again after every change
-	}
-	return err
-}
-
-// parkIfFrozen replaces an entry that is ready to be granted with a waitRecord if the lock is frozen. The caller then
-// keeps its turn in the local queue, and must call join again. On error, it has left both queues.
-func (a *acquisition) parkIfFrozen(ctx context.Context, qe *queueEntry) (parked bool, err error) {
-	f, err := qe.checkFreeze(ctx)
-	if f == nil {
-		return false, err
-	}
-	if a.since.IsZero() { // the entry was handed off or retained
-		a.since = time.Now()
-	}
-	err = a.park(ctx, f) // first, so that the waiter behind cannot overtake if the freeze ends now
-	if err == nil && a.lock.local.detach(qe) {
-		qe.withdraw()
-		return true, nil
-	}
-	a.unpark()
-	qe.withdraw()
-	a.lock.local.vacate(qe)
-	return false, cmp.Or(err, qe.lossError())
-}
-
-type parkHookKey struct{}
-
-// withParkHook returns a context that makes an acquisition call hook before it waits for a freeze to end. The context of
-// the resulting hold inherits the hook, so the caller must call end when the acquisition returns.
-func withParkHook(ctx context.Context, hook func()) (_ context.Context, end func()) {
-	current := new(atomic.Pointer[func()])
-	current.Store(&hook)
-	return context.WithValue(ctx, parkHookKey{}, current), func() { current.Store(nil) }
-}
-
-func (a *acquisition) park(ctx context.Context, f *Freeze) (err error) {
-	if current, ok := ctx.Value(parkHookKey{}).(*atomic.Pointer[func()]); ok {
-		if hook := current.Load(); hook != nil {
-			(*hook)()
-		}
-	}
-	meta, _ := decodeMeta(a.meta.encode(a.since))
-	record := a.lock.newWaitRecord(meta.Kind, a.since)
-	record.Frozen = f
-	observerOf(ctx, a.lock).setEntry(nil)
-	if a.parked, err = a.lock.publishWait(ctx, record); err != nil && ctx.Err() != nil {
-		return &HeldError{Name: a.lock.name, Freeze: f, Err: ctx.Err()}
-	}
-	return err
-}
-
-func (a *acquisition) unpark() {
-	if a.parked != nil {
-		a.parked.leave()
-		a.parked = nil
-	}
-}
-
-// maxFreezeSleep limits how long a parked waiter trusts a timer, which ignores suspension and changes of the wall clock.
-const maxFreezeSleep = time.Minute
-
-// step is the step function for keepWaiting.
-func (a *acquisition) step(ctx context.Context) (bool, error) {
-	l, s := a.lock, a.parked.session
-	f, register, err := l.client.findFreeze(ctx, l.kind, l.name)
-	if err != nil {
-		return false, err
-	}
-	if f == nil {
-		ahead, err := a.parkedAhead(ctx)
-		if ahead == nil {
-			return err == nil, err
-		}
-		return false, s.queues.Await(ctx, *ahead)
-	}
-	sleep := ctx
-	if !f.Until.IsZero() {
-		var cancel context.CancelFunc
-		sleep, cancel = context.WithTimeout(ctx, min(time.Until(f.Until), maxFreezeSleep))
-		defer cancel()
-	}
-	if err = s.queues.Await(sleep, register); sleep.Err() != nil {
-		err = ctx.Err()
-	}
-	return false, err
-}
-
-// parkedAhead returns the parked waiter that must rejoin the queue directly before the caller, or nil.
-func (a *acquisition) parkedAhead(ctx context.Context) (*driver.Entry, error) {
-	entries, err := a.lock.client.list(ctx, a.parked.lock.scope())
-	own := Entry{ID: a.parked.snapshot().ID, Since: a.since.Round(0)}
-	var ahead Entry
-	for _, e := range entries {
-		w, ok := readWaitRecord(e)
-		if !ok || w.Frozen == nil {
-			continue
-		}
-		if other := (Entry{ID: e.ID, Since: w.Since, source: &source{e}}); compareParked(other, own) < 0 && compareParked(other, ahead) > 0 {
-			ahead = other
-		}
-	}
-	if ahead.source == nil {
-		return nil, err
-	}
-	return &ahead.stored, nil
-}
-
-// compareParked orders parked waiters. They park in a different order than they joined, so it uses their own clocks. A
-// skew affects only fairness.
-func compareParked(a, b Entry) int {
-	return cmp.Or(a.Since.Compare(b.Since), strings.Compare(a.ID, b.ID))
 }

@@ -274,15 +274,14 @@ func (h *Hold) endRemoved() {
 
 // onMaxHold ends the hold when MaxHold has elapsed. The work has the session's margin to stop before the entry is
 // removed.
-func (h *Hold) onMaxHold() {
-	h.releaseOnce.Do(func() {
-		h.end(h.lock.lostError(LostMaxHold, nil), h.entry.session.margin())
-	})
-}
+func (h *Hold) onMaxHold() { h.lose(h.lock.lostError(LostMaxHold, nil), h.entry.session.margin()) }
 
-// onBreak ends a hold that was broken. The work has the given time to stop before the entry is removed.
-func (h *Hold) onBreak(lost *LostError, after time.Duration) {
-	h.releaseOnce.Do(func() { h.end(lost, after) })
+// lose ends a hold whose session is still alive. The work has the given time to stop before the entry is removed.
+func (h *Hold) lose(lost *LostError, grace time.Duration) {
+	if grace > 0 {
+		lost = lost.withStopBy(time.Now().Add(grace))
+	}
+	h.releaseOnce.Do(func() { h.end(lost, grace) })
 }
 
 // end cancels the hold's context with cause, and removes the entry in the background after a delay. If cause is a

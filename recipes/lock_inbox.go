@@ -2,6 +2,8 @@ package recipes
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -36,13 +38,23 @@ type notice struct {
 	At    time.Time `json:"at"`
 	Owner           // the sender, flattened into the same object
 	// Grace is how long Break waits for the owner to remove the entry, in milliseconds.
-	Grace int64 `json:"grace,omitempty"`
+	Grace  int64  `json:"grace,omitempty"`
+	Parked bool   `json:"parked,omitempty"` // the target entry is a waitRecord
+	Target string `json:"target,omitempty"` // the role and the owner of the target entry, for the audit log
 
 	generation int // the inbox generation in which the notice was last seen
 }
 
 func (n notice) targets(e driver.Entry) bool {
-	return n.Lock == e.Queue.Name && n.Entry == e.ID && e.Queue.Space == driver.SpaceLock
+	return n.Entry == e.ID && n.queue() == e.Queue
+}
+
+// queue returns the queue of the target entry.
+func (n notice) queue() driver.Queue {
+	if n.Parked {
+		return driver.Queue{Space: driver.SpaceWait, Name: n.Lock}
+	}
+	return driver.Queue{Space: driver.SpaceLock, Name: n.Lock}
 }
 
 func (n notice) request() Request { return Request{By: n.Owner, Why: n.Why, At: n.At} }
@@ -65,8 +77,11 @@ func (s *session) watchInbox() {
 	s.inboxOnce.Do(func() {
 		scope := driver.Scope{Space: driver.SpaceInbox, Name: s.drv.ID(), Lazy: true}
 		s.client.spawn(func() { // exits when the session ends
-			// Locking must work even without permission to read the inbox. Holders are then not notified of breaks.
-			_ = s.client.reader.Watch(s.ctx, scope, s.handleInboxEvent)
+			// Locking must work even without permission to read the inbox.
+			if err := s.client.reader.Watch(s.ctx, scope, s.handleInboxEvent); errors.Is(err, driver.ErrDenied) {
+				s.client.Warn(s.ctx, fmt.Errorf("this client cannot read inbox/ under its root, so it notices a break only after it has lost "+
+					"the lock, misses release requests, and appears unresponsive: %w", mapError(err)))
+			}
 		})
 	})
 }
@@ -111,7 +126,7 @@ func (s *session) applyNotice(n notice) {
 	}
 	s.mu.Lock()
 	var qe *queueEntry
-	for _, own := range s.entries[driver.Queue{Space: driver.SpaceLock, Name: n.Lock}] {
+	for _, own := range s.entries[n.queue()] {
 		if n.targets(own.stored) {
 			qe = own
 		}
@@ -135,7 +150,7 @@ func (s *session) applyNotice(n notice) {
 	case hold == nil:
 		qe.lock.local.releaseIfRetained(qe)
 	case n.Kind == noticeBreak:
-		hold.onBreak(n.lostError(), min(n.grace(), s.margin()))
+		hold.lose(n.lostError(), min(n.grace(), s.margin()))
 	}
 }
 

@@ -77,29 +77,6 @@ func (qe *queueEntry) joinLease(ctx context.Context) (joined bool, err error) {
 	return err == nil, err
 }
 
-// onLeaseLost ends the hold of an entry that is gone or has lost its joint lease. A waiter finds out at its turn.
-func (s *session) onLeaseLost(own driver.Entry) {
-	s.mu.Lock()
-	var qe *queueEntry
-	for _, e := range s.entries[own.Queue] {
-		if e.stored.ID == own.ID && e.holdCount > 0 {
-			qe = e
-		}
-	}
-	if qe == nil {
-		s.mu.Unlock()
-		return
-	}
-	lost, hold := qe.lock.lostError(LostBroken, nil), qe.hold
-	qe.broken = lost
-	s.mu.Unlock()
-	if hold == nil {
-		qe.lock.local.releaseIfRetained(qe)
-		return
-	}
-	hold.onBreak(lost, s.margin()) // lease clients may already proceed, but the queue's waiters can still wait
-}
-
 // noticeDelay returns how long the owner of an entry may take to see a notice.
 func (s *session) noticeDelay() time.Duration {
 	if s.queues.joiner == nil {

@@ -44,18 +44,24 @@ type handoff struct {
 // awaitTurn blocks until it is the caller's turn, and returns the entry that comes with the turn, if any. If there
 // is none, the caller must create one and then call setEntry or enterFailed. The turn ends with vacate, handOff or
 // reuse.
-func (q *localQueue) awaitTurn(ctx context.Context) (*queueEntry, error) {
+//
+// mine is false if the caller must go on without a turn: a freeze lets it through, but not the goroutines ahead of it.
+func (q *localQueue) awaitTurn(ctx context.Context) (qe *queueEntry, mine bool, err error) {
 	if q == nil {
-		return nil, nil
+		return nil, false, nil
 	}
 	for {
-		qe, err := q.enqueue(ctx)
-		if qe == nil || !qe.stale() {
-			return qe, err
+		switch qe, err = q.enqueue(ctx); {
+		case errors.Is(err, errSkipTurn):
+			return nil, false, nil
+		case qe == nil || !qe.stale():
+			return qe, err == nil, err
 		}
 		qe.leave()
 	}
 }
+
+var errSkipTurn = errors.New("the caller skips the local queue")
 
 // enqueue is like awaitTurn, but the returned entry may be stale.
 func (q *localQueue) enqueue(ctx context.Context) (*queueEntry, error) {
@@ -69,14 +75,25 @@ func (q *localQueue) enqueue(ctx context.Context) (*queueEntry, error) {
 	q.waiters = append(q.waiters, turn)
 	q.mu.Unlock()
 
+	observerOf(ctx, q.lock).setExclusive()
+	var recheck <-chan time.Time
+	if enclosingHold(ctx) != nil || len(enclosingSessions(ctx)) > 0 {
+		recheck = time.Tick(observeDelay)
+	}
 	var h handoff
-	select {
-	case h = <-turn:
-		return h.entry, h.err
-	case <-ctx.Done():
-		h.err = q.waitError(ctx.Err())
-	case <-q.lock.client.ctx.Done():
-		h.err = ErrClosed
+	for h.err == nil {
+		select {
+		case h = <-turn:
+			return h.entry, h.err
+		case <-recheck:
+			if q.lock.skipsLocalQueue(ctx) {
+				h.err = errSkipTurn
+			}
+		case <-ctx.Done():
+			h.err = q.waitError(ctx.Err())
+		case <-q.lock.client.ctx.Done():
+			h.err = ErrClosed
+		}
 	}
 	if !q.dequeue(turn) {
 		h = <-turn // a handoff was sent concurrently, and must not be dropped
@@ -366,7 +383,7 @@ func (q *localQueue) handleEvent(w *retainWatch, ev driver.Event) {
 	}
 }
 
-// entryRemoved handles the removal of the current entry by another client. A holder finds out when it calls Unlock.
+// entryRemoved handles the removal of the current entry by another client. A holder finds out through verifyHolds.
 // The caller must hold q.mu.
 func (q *localQueue) entryRemoved() {
 	q.entry.disableReuse()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -28,7 +29,8 @@ import (
 //     locks and acquire them only through a Multi.
 //   - The combined hold is lost as soon as any of its locks is lost.
 //   - If one lock is lost while Lock is waiting for another, Lock fails.
-//   - While Lock waits for a freeze to end, it holds none of the locks. It starts over afterward.
+//   - While Lock waits for a freeze to end, it holds none of the locks. It keeps its place among the
+//     waiters of the frozen lock, unless the locks that it gave up stay busy for a second after its turn has come.
 //
 // # Non-guarantees
 //
@@ -84,7 +86,7 @@ func (m *Multi) TryLock(ctx context.Context) (*MultiHold, error) {
 	return m.acquire(ctx, Locker[*Hold].TryLock)
 }
 
-// errGaveWay means that an attempt released its locks to wait for a freeze, which has now ended.
+// errGaveWay means that an attempt released its locks to wait for a freeze, and could not get them back.
 var errGaveWay = errors.New("gave way to a freeze")
 
 type lockMethod func(Locker[*Hold], context.Context) (*Hold, error)
@@ -103,28 +105,26 @@ func (m *Multi) attempt(ctx context.Context, lock lockMethod) (*MultiHold, error
 	waitCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	multi := &MultiHold{names: m.names}
-	values := ctx
-	var gaveWay atomic.Bool
+	call := &multiCall{outer: enclosingHold(ctx), multi: multi}
+	defer call.ended.Store(true)
+	values := context.WithValue(ctx, multiCallKey{}, call)
 	for _, name := range m.names {
-		lockCtx, endHook := withParkHook(valuesContext{waitCtx, values}, func() {
-			if len(multi.holds) > 0 && !gaveWay.Swap(true) {
-				multi.unlockAsync()
-			}
-		})
-		hold, err := lock(m.locks[name], lockCtx)
-		endHook()
+		hold, err := lock(m.locks[name], valuesContext{waitCtx, values})
 		if err == nil {
 			multi.holds, values = append(multi.holds, hold), hold.Context()
-			defer context.AfterFunc(values, func() {
-				if !gaveWay.Load() {
-					cancel(context.Cause(hold.Context()))
-				}
-			})()
+			defer cancelOnLoss(hold, cancel)()
 		}
-		if gaveWay.Load() {
-			err = cmp.Or(err, errGaveWay)
-		} else {
+		if !call.gaveWay.Load() {
 			err = cmp.Or(multi.lost(), err) // a loss is what cancels the wait
+		}
+		for i := 0; call.gaveWay.Load() && err == nil && i < len(multi.holds)-1; i++ {
+			if hold, err = retake(valuesContext{waitCtx, values}, m.locks[m.names[i]]); err == nil {
+				multi.holds[i], values = hold, hold.Context()
+				defer cancelOnLoss(hold, cancel)()
+			}
+		}
+		if cause := context.Cause(waitCtx); call.gaveWay.Swap(false) && ctx.Err() == nil {
+			err = cmp.Or(cause, err)
 		}
 		if err != nil {
 			multi.unlockAsync()
@@ -136,6 +136,69 @@ func (m *Multi) attempt(ctx context.Context, lock lockMethod) (*MultiHold, error
 		context.AfterFunc(h.Context(), func() { multi.cancel(context.Cause(h.Context())) })
 	}
 	return multi, nil
+}
+
+// cancelOnLoss calls cancel if h ends other than by a release.
+func cancelOnLoss(h *Hold, cancel context.CancelCauseFunc) (stop func() bool) {
+	return context.AfterFunc(h.Context(), func() {
+		if cause := context.Cause(h.Context()); !errors.Is(cause, errReleased) {
+			cancel(cause)
+		}
+	})
+}
+
+// retakeTime is how long retake tries. The previous holder of the frozen lock may still be releasing the others.
+const retakeTime = time.Second
+
+// retake acquires a lock that the caller gave up during a freeze. The caller now holds a later lock, so it could
+// deadlock if it waited in the queue.
+func retake(ctx context.Context, lock Locker[*Hold]) (*Hold, error) {
+	for start, backoff := time.Now(), (retry.Backoff{Max: retakeTime / 4}); ; backoff.Wait(ctx) {
+		hold, err := lock.TryLock(ctx)
+		switch {
+		case !errors.Is(err, ErrHeld) && !errors.Is(err, ErrUnavailable):
+			return hold, err
+		case ctx.Err() != nil:
+			return nil, oneline.Join(err, ctx.Err())
+		case errors.Is(err, ErrFrozen) || time.Since(start) > retakeTime:
+			return nil, errGaveWay
+		}
+	}
+}
+
+// A multiCall tells the acquisition of a lock that it is part of a Multi. The contexts of the holds inherit it, so it
+// applies only until it has ended.
+type multiCall struct {
+	outer          *Hold // the caller's innermost hold, or nil
+	multi          *MultiHold
+	gaveWay, ended atomic.Bool
+}
+
+type multiCallKey struct{}
+
+// multiCallOf returns the call that ctx belongs to, or nil.
+func multiCallOf(ctx context.Context) *multiCall {
+	if call, ok := ctx.Value(multiCallKey{}).(*multiCall); ok && !call.ended.Load() {
+		return call
+	}
+	return nil
+}
+
+// giveWay releases the locks that the call has acquired so far. c may be nil.
+func (c *multiCall) giveWay() {
+	if c != nil && !c.gaveWay.Swap(true) {
+		c.multi.unlockAsync()
+	}
+}
+
+// enclosingHold returns the innermost hold under which the caller works, or nil. The holds of an incomplete Multi do not
+// count, because no work has started under them.
+func enclosingHold(ctx context.Context) *Hold {
+	if call := multiCallOf(ctx); call != nil {
+		return call.outer
+	}
+	h, _ := ctx.Value(holdKey{}).(*Hold)
+	return h
 }
 
 // A valuesContext combines the cancellation of one context with the values of another.

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -47,6 +48,9 @@ type MutexOptions struct {
 	// cycle that set it, the youngest fails, within about two seconds. Its caller must then release its locks. While
 	// a caller that holds a lock waits, the client calls [Client.Deadlocks] twice per second. Defaults to false.
 	FailOnDeadlock bool
+	// ExactFreezeOnly exempts the lock from freezes of a prefix, as an election is. Set it for a lock that live
+	// traffic depends on. A freeze of its exact name still applies. Defaults to false.
+	ExactFreezeOnly bool
 }
 
 func (o *MutexOptions) validate() error {
@@ -85,23 +89,25 @@ type lockable struct {
 
 // A lockConfig holds a lock's options. It is immutable, so all of a client's locks with default options share one.
 type lockConfig struct {
-	owner         Owner
-	minHold       time.Duration
-	maxHold       time.Duration
-	kind          Kind            // overrides the lock's own kind, unless empty
-	published     json.RawMessage // the initial published value of each entry
-	mutexTemplate metaTemplate    // the metadata of a Mutex's entries
+	owner     Owner
+	minHold   time.Duration
+	maxHold   time.Duration
+	kind      Kind            // overrides the lock's own kind, unless empty
+	published json.RawMessage // the initial published value of each entry
+	mutexMode lockMode        // for a Mutex
 
-	override       string // the reason to ignore freezes, or ""
-	failOnDeadlock bool
+	override        string // the reason to ignore freezes, or ""
+	exactFreezeOnly bool
+	failOnDeadlock  bool
 }
 
 // newTemplate returns the metadata template for the lock's entries.
-func (l *lockable) newTemplate(kind Kind, mode string) metaTemplate {
-	if l.kind != "" {
-		kind = l.kind
+func (l *lockable) newTemplate(kind Kind, mode string, permits permitInfo) metaTemplate {
+	t := newPermitTemplate(cmp.Or(l.kind, kind), mode, permits, l.owner)
+	if l.exactFreezeOnly {
+		t = t.withField("exact_freeze", json.RawMessage("true"))
 	}
-	return newTemplate(kind, mode, l.owner).withPublished(l.published)
+	return t.withPublished(l.published)
 }
 
 func (c *Client) newLockable(name string, opts *MutexOptions) (lockable, error) {
@@ -119,19 +125,19 @@ func (c *Client) newLockable(name string, opts *MutexOptions) (lockable, error) 
 		l.queue = driver.Queue{Raw: opts.Path}
 	}
 	if opts.Label == "" && opts.MinHold == 0 && opts.MaxHold == 0 && opts.Kind == "" && opts.Publish == nil &&
-		opts.OverrideFreeze == "" && !opts.FailOnDeadlock {
+		opts.OverrideFreeze == "" && !opts.ExactFreezeOnly && !opts.FailOnDeadlock {
 		return l, nil
 	}
 	published, err := encodePublished("MutexOptions.Publish", opts.Publish)
 	config := lockConfig{
 		owner: c.opts.Owner, minHold: opts.MinHold, maxHold: opts.MaxHold, kind: opts.Kind, published: published,
-		override: opts.OverrideFreeze, failOnDeadlock: opts.FailOnDeadlock,
+		override: opts.OverrideFreeze, exactFreezeOnly: opts.ExactFreezeOnly, failOnDeadlock: opts.FailOnDeadlock,
 	}
 	if opts.Label != "" {
 		config.owner.Label = sanitize(opts.Label)
 	}
 	l.lockConfig = &config
-	config.mutexTemplate = l.newTemplate(KindMutex, "")
+	config.mutexMode.meta = l.newTemplate(KindMutex, "", permitInfo{})
 	return l, err
 }
 
@@ -211,7 +217,7 @@ func (m *Mutex) Name() string { return m.name }
 //   - [ErrDeadlock] if ctx is derived from a hold of the same mutex, or with MutexOptions.FailOnDeadlock
 //   - [ErrClosed] if the client is closed
 func (m *Mutex) Lock(ctx context.Context) (*Hold, error) {
-	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.mutexTemplate, false) })
+	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, &m.mutexMode) })
 }
 
 // LockBy is intended for recipes in other packages whose acquisition involves more than locking. It calls
@@ -220,7 +226,7 @@ func (m *Mutex) Lock(ctx context.Context) (*Hold, error) {
 func (m *Mutex) LockBy(ctx context.Context, take func(lock func(context.Context) (*Hold, error)) (*Hold, error)) (*Hold, error) {
 	return m.traced(ctx, KindMutex, func(outer context.Context) (*Hold, error) {
 		return take(func(ctx context.Context) (*Hold, error) {
-			return m.lock(context.WithValue(ctx, observerKey{}, observerOf(outer, &m.lockable)), m.mutexTemplate, false)
+			return m.lock(context.WithValue(ctx, observerKey{}, observerOf(outer, &m.lockable)), &m.mutexMode)
 		})
 	})
 }
@@ -229,11 +235,12 @@ func (m *Mutex) LockBy(ctx context.Context, take func(lock func(context.Context)
 // immediately. If TryLock loses a race after joining the wait queue, it removes its entry in the background.
 // Other errors are those of [Mutex.Lock].
 func (m *Mutex) TryLock(ctx context.Context) (*Hold, error) {
-	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, m.mutexTemplate, false) })
+	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, &m.mutexMode) })
 }
 
 // Do acquires the lock, calls f and releases the lock, even if f panics. The context passed to f is canceled
-// when the lock is lost or ctx is done, so ctx limits both the wait and the work.
+// when the lock is lost or ctx is done, so ctx limits both the wait and the work. If ctx is done by the time of
+// the grant, Do returns its error without calling f.
 //
 // Do returns f's error joined with any error from the release. If the lock was lost while f was running, the
 // result matches [ErrLost] even if f returned nil.
@@ -256,5 +263,8 @@ func do[H Held](ctx context.Context, lock func(context.Context) (H, error), rele
 		defer cancelRelease()
 		err = oneline.Join(err, hold.Unlock(releaseCtx))
 	}()
+	if ctx.Err() != nil { // a retained or handed-off lock is granted without a look at ctx
+		return ctx.Err()
+	}
 	return f(workCtx, hold)
 }

@@ -80,7 +80,7 @@ func (h *Hold) updateMeta(ctx context.Context, op string, change func(*entryMeta
 			return nil
 		case errors.Is(err, driver.ErrGone):
 			lost := h.lock.lostError(LostBroken, nil)
-			h.onBreak(lost, 0) // no grace period: another owner may already hold the lock
+			h.lose(lost, 0) // no grace period: another owner may already hold the lock
 			return lost
 		case h.ctx.Err() != nil:
 			continue

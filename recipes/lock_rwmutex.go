@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/lockctl/lockctl/internal/oneline"
@@ -21,7 +22,7 @@ import (
 // queue. The number of requests that a reader sends does not depend on the number of other readers.
 type RWMutex struct {
 	lockable
-	exclusive, shared metaTemplate
+	exclusive, shared lockMode
 }
 
 // RWMutex returns the reader/writer lock with the given name. Names and options are the same as for
@@ -34,8 +35,8 @@ func (c *Client) RWMutex(name string, opts *MutexOptions) (*RWMutex, error) {
 	}
 	return &RWMutex{
 		lockable:  l,
-		exclusive: l.newTemplate(KindRWMutex, ""),
-		shared:    l.newTemplate(KindRWMutex, modeShared),
+		exclusive: lockMode{meta: l.newTemplate(KindRWMutex, "", permitInfo{})},
+		shared:    lockMode{meta: l.newTemplate(KindRWMutex, modeShared, permitInfo{}), shared: true},
 	}, nil
 }
 
@@ -44,24 +45,24 @@ func (m *RWMutex) Name() string { return m.name }
 
 // Lock blocks until it acquires the lock for writing. See [Mutex.Lock].
 func (m *RWMutex) Lock(ctx context.Context) (*Hold, error) {
-	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.exclusive, false) })
+	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, &m.exclusive) })
 }
 
 // TryLock tries to acquire the lock for writing. See [Mutex.TryLock].
 func (m *RWMutex) TryLock(ctx context.Context) (*Hold, error) {
-	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, m.exclusive, false) })
+	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, &m.exclusive) })
 }
 
 // RLock blocks until it acquires the lock for reading. Concurrent readers have distinct fencing tokens, all
 // smaller than the next writer's. In other respects RLock behaves like [Mutex.Lock].
 func (m *RWMutex) RLock(ctx context.Context) (*Hold, error) {
-	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, m.shared, true) })
+	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, &m.shared) })
 }
 
 // TryRLock acquires the lock for reading if no writer holds it or is waiting for it. Otherwise it immediately
 // returns a [*HeldError] that names the writer. Other errors are those of [RWMutex.Lock].
 func (m *RWMutex) TryRLock(ctx context.Context) (*Hold, error) {
-	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, m.shared, true) })
+	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, &m.shared) })
 }
 
 // RLocker returns a [Locker] that acquires the lock for reading.
@@ -81,7 +82,10 @@ var _ Locker[*Hold] = (*RWMutex)(nil)
 // Downgrade returns [ErrLost] if the hold was lost or released, and [ErrInvalid] if it belongs to another
 // lock. After [ErrUnavailable], the hold may or may not have been downgraded.
 func (m *RWMutex) Downgrade(ctx context.Context, hold *Hold) error {
-	return m.setMode(ctx, hold, modeShared)
+	if err := m.checkOwns(hold); err != nil {
+		return err
+	}
+	return hold.setMode(ctx, modeShared, false)
 }
 
 // Upgrade converts a read hold to a write hold if the caller is the only reader. It never waits, and does
@@ -89,32 +93,54 @@ func (m *RWMutex) Downgrade(ctx context.Context, hold *Hold) error {
 //
 // If other readers hold the lock or are waiting for it, Upgrade returns a [*HeldError] that names one of
 // them, and the hold remains a read hold. Two readers that upgrade concurrently therefore cannot deadlock,
-// but both may fail.
+// but both may fail. During a freeze, the error also matches [ErrFrozen]. An upgrade costs two commits.
 //
 // Other errors are those of [RWMutex.Downgrade]. After [ErrUnavailable], the hold may be in either mode, and
 // still excludes other writers.
 func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
-	if m.owns(hold) && hold.isWriter() { // otherwise a waiting reader would fail the upgrade and be admitted
-		return nil
-	}
-	// Once the entry is marked as exclusive, later readers wait for it. Earlier readers appear in the listing.
-	if err := m.setMode(ctx, hold, ""); err != nil {
+	if err := m.checkOwns(hold); err != nil || hold.isWriter() { // otherwise a waiting reader would fail the upgrade and be admitted
 		return err
 	}
-	other, err := m.otherReader(ctx, hold)
-	if err == nil && other == nil {
+	if hold.ctx.Err() != nil {
+		return hold.endedError()
+	}
+	if err := m.refuseIfFrozen(ctx); err != nil {
+		return err
+	}
+	// Once the entry is marked as exclusive, later readers wait for it. Earlier readers appear in the listing.
+	if err := hold.setMode(ctx, "", true); err != nil {
+		return err
+	}
+	err := m.finishUpgrade(ctx, hold)
+	if err == nil {
 		hold.changingMode.Store(false)
 		return nil
 	}
 	undoCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.client.opts.CloseTimeout)
 	defer cancel()
-	if undoErr := m.setMode(undoCtx, hold, modeShared); undoErr != nil {
+	switch undoErr := hold.setMode(undoCtx, modeShared, false); {
+	case undoErr == nil:
+		return err
+	case errors.Is(err, ErrHeld): // that error promises a read hold
+		return undoErr
+	default:
 		return oneline.Join(err, undoErr)
 	}
-	if err != nil {
+}
+
+// finishUpgrade makes a hold that already excludes new readers a write hold, unless a reader or a freeze is in the way.
+func (m *RWMutex) finishUpgrade(ctx context.Context, hold *Hold) error {
+	other, err := m.otherReader(ctx, hold)
+	switch {
+	case err != nil:
+		return err
+	case other != nil:
+		return newHeldError(m.name, other, nil)
+	}
+	if err := hold.setMode(ctx, "", false); err != nil {
 		return err
 	}
-	return newHeldError(m.name, other, nil)
+	return m.checkUpgrade(ctx)
 }
 
 // otherReader returns an entry that may hold the lock together with hold, or nil. That is any entry ahead of hold,
@@ -144,18 +170,17 @@ func (m *RWMutex) otherReader(ctx context.Context, hold *Hold) (*driver.Entry, e
 	return nil, nil
 }
 
-// setMode changes the mode of the hold's entry.
-func (m *RWMutex) setMode(ctx context.Context, hold *Hold, mode string) error {
-	if !m.owns(hold) {
-		return &InvalidError{Field: "hold", Problem: "does not belong to this lock"}
-	}
-	hold.changingMode.Store(true)
-	return hold.updateMeta(ctx, "change mode of lock", func(meta *entryMeta) { meta.Mode = mode })
+// setMode changes the mode of the hold's entry. Observers see an entry that is upgrading as shared.
+func (h *Hold) setMode(ctx context.Context, mode string, upgrading bool) error {
+	h.changingMode.Store(true)
+	return h.updateMeta(ctx, "change mode of lock", func(meta *entryMeta) { meta.Mode, meta.Upgrading = mode, upgrading })
 }
 
-// owns reports whether hold belongs to this lock.
-func (m *RWMutex) owns(hold *Hold) bool {
-	return hold != nil && hold.lock.queue == m.queue && hold.lock.client == m.client
+func (m *RWMutex) checkOwns(hold *Hold) error {
+	if hold == nil || hold.lock.queue != m.queue || hold.lock.client != m.client {
+		return &InvalidError{Field: "hold", Problem: "does not belong to this lock"}
+	}
+	return nil
 }
 
 // isWriter reports whether the hold is known to be exclusive and has not ended.

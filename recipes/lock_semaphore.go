@@ -95,33 +95,7 @@ func (s *Semaphore) Name() string { return s.name }
 // [Client.Semaphore], and [ErrFull] if the semaphore has too many holders and waiters. In other respects it
 // behaves like [Mutex.Lock], except that a [*HeldError] may name any owner ahead of the caller.
 func (s *Semaphore) Acquire(ctx context.Context, permits int) (*Hold, error) {
-	return s.traced(ctx, KindSemaphore, func(ctx context.Context) (*Hold, error) { return s.acquire(ctx, permits) })
-}
-
-func (s *Semaphore) acquire(ctx context.Context, permits int) (*Hold, error) {
-	r, err := s.newRequest(ctx, permits)
-	if err != nil {
-		return nil, err
-	}
-	for a := (acquisition{lock: &s.lockable, since: r.since}); ; r.unconfirmed = false {
-		a.meta = r.template()
-		if r.entry, err = a.join(ctx, r.send); err != nil {
-			return nil, err
-		}
-		observerOf(ctx, &s.lockable).setEntry(r.entry)
-		if err := r.entry.keepWaiting(ctx, r.step); err != nil {
-			return nil, err
-		}
-		if err := r.entry.awaitLease(ctx); err != nil {
-			return nil, err
-		}
-		switch parked, err := a.parkIfFrozen(ctx, r.entry); {
-		case err != nil:
-			return nil, err
-		case !parked:
-			return r.grant(ctx)
-		}
-	}
+	return s.acquire(ctx, permits, s.lock)
 }
 
 // TryAcquire acquires the given number of permits if they are free and there are no waiters. Otherwise it
@@ -129,39 +103,17 @@ func (s *Semaphore) acquire(ctx context.Context, permits int) (*Hold, error) {
 // loses a race after joining the wait queue, it removes its entry in the background. Other errors are those
 // of [Semaphore.Acquire].
 func (s *Semaphore) TryAcquire(ctx context.Context, permits int) (*Hold, error) {
-	return s.traced(ctx, KindSemaphore, func(ctx context.Context) (*Hold, error) { return s.tryAcquire(ctx, permits) })
+	return s.acquire(ctx, permits, s.tryLock)
 }
 
-func (s *Semaphore) tryAcquire(ctx context.Context, permits int) (*Hold, error) {
-	r, err := s.newRequest(ctx, permits)
-	if err != nil {
-		return nil, err
-	}
-	if err := r.checkFree(ctx); err != nil {
-		return nil, err
-	}
-	if r.entry, err = s.enterVia(ctx, r.encodeMeta(), r.send); err != nil {
-		return nil, err
-	}
-	err = r.ask(ctx, r.entry.session, false)
-	if lost := r.entry.lossError(); lost != nil {
-		r.entry.leave()
-		return nil, lost
-	}
-	if err != nil {
-		return nil, r.entry.leaveAfterReadError(ctx, err)
-	}
-	if !r.fits {
-		r.entry.leave()
-		return nil, newHeldError(s.name, r.blocker, nil)
-	}
-	if err := r.entry.tryLease(ctx); err != nil {
-		return nil, err
-	}
-	if err := r.entry.refuseIfFrozen(ctx); err != nil {
-		return nil, err
-	}
-	return r.grant(ctx)
+func (s *Semaphore) acquire(ctx context.Context, permits int, lock func(context.Context, contender) (*Hold, error)) (*Hold, error) {
+	return s.traced(ctx, KindSemaphore, func(ctx context.Context) (*Hold, error) {
+		r, err := s.newRequest(ctx, permits)
+		if err != nil {
+			return nil, err
+		}
+		return lock(ctx, r)
+	})
 }
 
 // Lock acquires one permit.
@@ -295,13 +247,10 @@ func (s *Semaphore) newRequest(ctx context.Context, permits int) (*permitRequest
 	if permits < 1 {
 		return nil, &InvalidError{Field: "permits", Problem: fmt.Sprintf("must be at least 1, not %d", permits)}
 	}
-	if alreadyHolds(ctx, s.client, s.queue) {
-		return nil, fmt.Errorf("lock %q: %w", s.name, ErrDeadlock)
-	}
-	if err := s.ensureLimit(ctx); err != nil {
+	if err := s.checkReentry(ctx); err != nil { // before the limit is stored
 		return nil, err
 	}
-	if err := s.prepareFreezeCheck(ctx); err != nil {
+	if err := s.ensureLimit(ctx); err != nil {
 		return nil, err
 	}
 	if limit := int(s.lastLimit.Load()); permits > limit { // the limit may have been raised
@@ -309,7 +258,7 @@ func (s *Semaphore) newRequest(ctx context.Context, permits int) (*permitRequest
 			return nil, fmt.Errorf("lock %q: %w", s.name, mapError(err))
 		}
 	}
-	r := &permitRequest{sem: s, permitInfo: permitInfo{Permits: permits, Limit: int(s.lastLimit.Load())}, since: time.Now()}
+	r := &permitRequest{sem: s, permitInfo: permitInfo{Permits: permits, Limit: int(s.lastLimit.Load())}}
 	return r, checkPermits(permits, r.permitInfo.Limit)
 }
 

@@ -1,30 +1,26 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A permitRequest holds the state of one Acquire or TryAcquire call. It writes the caller's entry, and leaves reading
+// A permitRequest is the contender for one Acquire or TryAcquire call. It writes the caller's entry, and leaves reading
 // and waiting to the session's permitGate.
 type permitRequest struct {
 	sem         *Semaphore
-	entry       *queueEntry
-	permitInfo  permitInfo // as written to the entry
-	since       time.Time
+	qe          *queueEntry
+	permitInfo  permitInfo        // as written to the entry
 	unconfirmed bool              // an update failed, so the stored entry may not match permitInfo
 	survey      []driver.Surveyed // from the creation of the entry, until the gate has it
 
 	decision // the gate's latest
 }
 
-// checkFree returns a *HeldError if a new entry would have to wait.
-func (r *permitRequest) checkFree(ctx context.Context) error {
+func (r *permitRequest) checkFree(ctx context.Context, _ *lockable) error {
 	name := r.sem.name
 	s, err := r.sem.client.session(ctx)
 	defer s.done()
@@ -39,9 +35,6 @@ func (r *permitRequest) checkFree(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("lock %q: %w", name, mapError(err))
 	}
-	if err := r.sem.refuseIfFrozen(ctx); err != nil {
-		return err
-	}
 	if !r.fits {
 		return newHeldError(name, r.blocker, nil)
 	}
@@ -55,17 +48,36 @@ func (r *permitRequest) send(qe *queueEntry, value []byte) (own driver.Entry, _ 
 	return own, nil, err
 }
 
-func (r *permitRequest) template() metaTemplate {
-	return newPermitTemplate(cmp.Or(r.sem.kind, KindSemaphore), "", r.permitInfo, r.sem.owner).withPublished(r.sem.published)
+func (r *permitRequest) entry() (metaTemplate, enterFunc) {
+	return r.sem.newTemplate(KindSemaphore, "", r.permitInfo), r.send
 }
 
-func (r *permitRequest) encodeMeta() []byte { return r.template().encode(r.since) }
+func (r *permitRequest) awaitFront(ctx context.Context, qe *queueEntry) error {
+	r.qe, r.unconfirmed = qe, false
+	return qe.keepWaiting(ctx, r.step)
+}
+
+func (r *permitRequest) checkFront(ctx context.Context, qe *queueEntry) error {
+	r.qe = qe
+	err := r.ask(ctx, qe.session, false)
+	switch lost := qe.lossError(); {
+	case lost != nil:
+		qe.leave()
+		return lost
+	case err != nil:
+		return qe.leaveAfterReadError(ctx, err)
+	case !r.fits:
+		qe.leave()
+		return newHeldError(r.sem.name, r.blocker, nil)
+	}
+	return nil
+}
 
 // ask gets a decision from the gate. If the request has no entry yet, the decision applies to the end of the queue.
 func (r *permitRequest) ask(ctx context.Context, s *session, patient bool) error {
 	t := &ticket{sem: r.sem, info: r.permitInfo, stale: r.unconfirmed, patient: patient, survey: r.survey}
-	if r.survey = nil; r.entry != nil {
-		own := r.entry.snapshot()
+	if r.survey = nil; r.qe != nil {
+		own := r.qe.snapshot()
 		t.id, t.revision = own.ID, own.Revision
 	}
 	if r.decision = s.decide(ctx, t); r.limit > 0 {
@@ -76,34 +88,33 @@ func (r *permitRequest) ask(ctx context.Context, s *session, patient bool) error
 
 // step is the step function for keepWaiting.
 func (r *permitRequest) step(ctx context.Context) (bool, error) {
-	s := r.entry.session
+	s := r.qe.session
 	err := r.ask(ctx, s, true)
 	if r.blocker != nil {
-		r.entry.predecessor = r.blocker
+		r.qe.predecessor = r.blocker
 	}
 	if err != nil || r.fits {
 		return err == nil, err
 	}
 	r.permitInfo.Limit, r.unconfirmed = r.limit, true // the limit was lowered; stop looking like a holder
-	own, err := s.drv.Update(ctx, r.entry.snapshot(), appendTTL(r.encodeMeta(), s.displayedTTL(r.entry.lock.queue)))
+	meta, _ := r.entry()
+	own, err := s.drv.Update(ctx, r.qe.snapshot(), appendTTL(meta.encode(r.qe.joined), s.displayedTTL(r.qe.lock.queue)))
 	if err != nil {
 		return false, err
 	}
-	s.confirm(r.entry, own)
+	s.confirm(r.qe, own)
 	r.unconfirmed = false
 	return false, nil
 }
 
-// grant creates the hold. If other clients may regard the entry as a waiter, it marks the entry as granted.
-func (r *permitRequest) grant(ctx context.Context) (*Hold, error) {
-	r.entry.predecessor = nil
-	hold, err := r.entry.grant(ctx)
-	if err == nil && (r.hasSuccessors || r.unconfirmed || r.total > int64(r.permitInfo.Limit)) {
+// granted marks the entry as granted if other clients may regard it as a waiter.
+func (r *permitRequest) granted(hold *Hold) {
+	r.qe.predecessor = nil
+	if r.hasSuccessors || r.unconfirmed || r.total > int64(r.permitInfo.Limit) {
 		r.sem.client.spawn(func() { // exits when the store confirms or the hold ends
 			_ = hold.updateMeta(hold.ctx, "mark permits as held in semaphore", func(meta *entryMeta) { meta.Granted = true })
 		})
 	}
-	return hold, err
 }
 
 // allPermits is the weight of another recipe's entry, such as a mutex's. It exceeds every limit, but is small

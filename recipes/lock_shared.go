@@ -10,18 +10,11 @@ import (
 // other readers need not read them. A tag cannot show that its reader has upgraded, but an upgrade succeeds only for
 // the first entry of the queue. A reader therefore reads the untagged entries ahead, and then the first entry.
 
-// enterFuncOf returns the function that creates a shared or an exclusive entry.
-func enterFuncOf(shared bool) enterFunc {
-	if shared {
-		return (*queueEntry).sendEnterShared
-	}
-	return (*queueEntry).sendEnter
-}
-
 // sendEnterShared is the enterFunc for a reader. If it cannot determine the predecessor, it returns an unread
 // placeholder, which makes the caller read the queue.
 func (qe *queueEntry) sendEnterShared(value []byte) (driver.Entry, *driver.Entry, error) {
 	s, q := qe.session, qe.lock.queue
+	qe.shared = true
 	own, entries, err := s.queues.surveyor.EnterTagged(s.ctx, q, value, readerTag)
 	if err != nil {
 		return own, nil, err

@@ -94,8 +94,10 @@ type entryMeta struct {
 
 	Expires time.Time `json:"expires,omitzero"` // set for a detached hold, by the clock of its last renewer
 
-	Version   int  `json:"v,omitempty"`         // see entryVersion
-	Withdrawn bool `json:"withdrawn,omitempty"` // the owner reached the front, but gives way to a freeze
+	Version     int  `json:"v,omitempty"`            // see entryVersion
+	Withdrawn   bool `json:"withdrawn,omitempty"`    // the owner reached the front, but gives way to a freeze
+	Upgrading   bool `json:"upgrading,omitempty"`    // the entry excludes new readers, but earlier ones may still hold
+	ExactFreeze bool `json:"exact_freeze,omitempty"` // see MutexOptions.ExactFreezeOnly
 
 	TTL string `json:"adaptive_ttl,omitempty"` // a Go duration; see Entry.TTL
 
@@ -152,8 +154,12 @@ func (t metaTemplate) withPublished(published json.RawMessage) metaTemplate {
 	if published == nil {
 		return t
 	}
+	return t.withField("published", published)
+}
+
+func (t metaTemplate) withField(name string, value json.RawMessage) metaTemplate {
 	head := bytes.TrimSuffix(t, []byte(`,"since":"`))
-	return fmt.Appendf(nil, `%s,"published":%s,"since":"`, head, published)
+	return fmt.Appendf(nil, `%s,"%s":%s,"since":"`, head, name, value)
 }
 
 // encode completes the template with a timestamp.

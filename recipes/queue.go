@@ -254,7 +254,7 @@ func (q *Queue[T]) tryClaim(ctx context.Context) (*Item[T], error) {
 // waitAndClaim acquires the dispatch lock and then waits for an item. The lock only keeps workers from racing for
 // the same item; claims are exclusive without it. It returns nil, nil if the caller should start again.
 func (q *Queue[T]) waitAndClaim(ctx, idle context.Context) (*Item[T], error) {
-	dispatch, err := q.dispatch.lock(idle, q.template, false)
+	dispatch, err := q.dispatch.lock(idle, &lockMode{meta: q.template})
 	if err != nil {
 		return nil, err
 	}

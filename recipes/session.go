@@ -36,6 +36,9 @@ type session struct {
 	gates    *permitGates
 	entering enterSlots
 
+	verifying    atomic.Bool // verifyHolds is running
+	verifyDenied atomic.Bool // it has warned about missing permissions
+
 	ctx         context.Context // canceled with a *LostError when the session ends
 	cancel      context.CancelCauseFunc
 	closeResult chan error // receives the result of closing the driver's session, once
@@ -93,8 +96,11 @@ func startStoreSession(c *Client, drv *storeSession, start time.Time, requested 
 	s.renewalInterval = min(s.renewalInterval, drv.interval)
 	s.queues, s.inbox.notices = drv, map[string]notice{}
 	s.gates = &permitGates{byQueue: map[driver.Queue]*permitGate{}}
+	if drv.verifier == nil {
+		drv.verifier = &awaitVerifier{session: s}
+	}
 	if drv.joiner != nil {
-		drv.joiner.OnLeaseLost(s.onLeaseLost)
+		drv.joiner.OnLeaseLost(s.onEntryLost)
 	}
 	s.startKeepalive()
 	return s
@@ -140,7 +146,7 @@ func (s *session) renewalFailed(err error) {
 func (s *session) expire() {
 	s.observeDelay()
 	s.mu.Lock()
-	cause := &LostError{Reason: LostExpired, Err: s.renewErr}
+	cause := &LostError{Reason: LostExpired, Err: s.renewErr, stopBy: s.deadline.Add(s.margin())}
 	s.mu.Unlock()
 	s.terminate(cause)
 }
@@ -249,6 +255,7 @@ func (s *session) keepalive() {
 			case o.err == nil:
 				s.extendDeadline(o)
 				s.recordTTL()
+				s.verifyHolds()
 				renew.Reset(time.Until(o.start.Add(s.interval())))
 				if !clockJumpAt.IsZero() && o.start.Before(clockJumpAt) {
 					renew.Reset(0) // this renewal predates the clock jump, so it proves nothing
@@ -281,7 +288,7 @@ func (s *session) terminate(cause *LostError) {
 	for _, queue := range entries {
 		for _, qe := range queue {
 			if qe.hold != nil { // safe without s.mu: hold never changes once s.lost is set
-				qe.hold.cancel(qe.lock.lostError(cause.Reason, cause.Err))
+				qe.hold.cancel(qe.lock.lostError(cause.Reason, cause.Err).withStopBy(cause.stopBy))
 			}
 		}
 	}

@@ -62,6 +62,11 @@ type Trace struct {
 	// Requested is called after each request to the backend, except for watches and other requests that block
 	// until something changes.
 	Requested func(ctx context.Context, request RequestInfo)
+
+	// Warned is called for a problem that does not fail a call but needs an operator's attention: freezes or a job's
+	// pause that the client cannot read, or an audit entry that it cannot write. A lasting problem is reported once.
+	// If Warned is nil, the problem is logged with the default logger of log/slog.
+	Warned func(ctx context.Context, err error)
 }
 
 // A HoldInfo describes a wait or a hold to a [Trace].
@@ -165,6 +170,7 @@ func JoinTraces(traces ...*Trace) *Trace {
 		all.SessionEnded = joinSessionHooks(all.SessionEnded, t.SessionEnded)
 		all.TTLChanged = joinSessionHooks(all.TTLChanged, t.TTLChanged)
 		all.Requested = joinHooks(all.Requested, t.Requested)
+		all.Warned = joinHooks(all.Warned, t.Warned)
 	}
 	return &all
 }

@@ -48,6 +48,9 @@ func (d *storeSession) trace(t requestTracer) {
 	if d.variable != nil {
 		d.variable = tracedVariable{d.variable, t}
 	}
+	if d.verifier != nil {
+		d.verifier = tracedVerifier{d.verifier, t}
+	}
 }
 
 func (d *leaseDriver) trace(t requestTracer) {
@@ -267,6 +270,16 @@ type tracedVariable struct {
 func (t tracedVariable) RenewFor(ctx context.Context, ttl time.Duration) (err error) {
 	defer t.report(ctx, time.Now(), "renew", "", &err)
 	return t.VariableSession.RenewFor(ctx, ttl)
+}
+
+type tracedVerifier struct {
+	driver.Verifier
+	requestTracer
+}
+
+func (t tracedVerifier) Verify(ctx context.Context, own []driver.Entry) (_ []bool, err error) {
+	defer t.report(ctx, time.Now(), "list", "", &err)
+	return t.Verifier.Verify(ctx, own)
 }
 
 type tracedLeaser struct {

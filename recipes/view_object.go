@@ -95,16 +95,17 @@ type Entry struct {
 	Shared bool
 
 	// The flags are adjacent to Shared, which keeps an Entry in a smaller size class.
-	current   bool      // the entry has entryVersion or later
-	withdrawn bool      // see entryMeta.Withdrawn
-	pausable  bool      // the entry belongs to a worker that honors pauses
-	plain     bool      // see driver.Entry.Plain
-	pending   bool      // see driver.Entry.Pending
-	acquired  time.Time // see acquiredTime
-	expires   int64     // of a detached hold, in Unix seconds; otherwise 0
-	frozen    *Freeze   // set for a parked waiter; see lock_freeze.go
-	admission admission // set only for semaphores
-	*source             // set only if a recipe needs it, to save memory
+	current     bool      // the entry has entryVersion or later
+	withdrawn   bool      // see entryMeta.Withdrawn
+	exactFreeze bool      // see MutexOptions.ExactFreezeOnly
+	pausable    bool      // the entry belongs to a worker that honors pauses
+	plain       bool      // see driver.Entry.Plain
+	pending     bool      // see driver.Entry.Pending
+	acquired    time.Time // see acquiredTime
+	expires     int64     // of a detached hold, in Unix seconds; otherwise 0
+	frozen      *Freeze   // set for a parked waiter; see lock_park.go
+	admission   admission // set only for semaphores
+	*source               // set only if a recipe needs it, to save memory
 }
 
 // admission holds the fields of permitInfo that Entry does not export.
@@ -126,7 +127,8 @@ func readEntry(e driver.Entry) Entry {
 		if strictjson.TimeProblem(meta.Since) == "" {
 			entry.Since = meta.Since
 		}
-		entry.Shared, entry.Published = meta.Mode == modeShared, compactJSON(meta.Published)
+		entry.Shared, entry.Published = meta.Mode == modeShared || meta.Upgrading, compactJSON(meta.Published)
+		entry.exactFreeze = meta.ExactFreeze
 		entry.Permits, entry.admission = meta.Permits, admission{meta.Limit, meta.Granted}
 		entry.pausable, entry.current, entry.withdrawn = meta.Mode == modePausable, meta.Version >= entryVersion, meta.Withdrawn
 		if expires := strictjson.RepairTime(meta.Expires); !expires.IsZero() {

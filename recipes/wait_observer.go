@@ -34,7 +34,7 @@ type waitObserver struct {
 	mu        sync.Mutex
 	ended     bool
 	stop      context.CancelFunc // stops run; nil until it starts
-	entry     string             // the ID of the caller's entry in the lock's queue, or ""
+	entry     string             // see setEntry
 	exclusive bool               // the caller needs the whole lock, wherever its entry is
 }
 
@@ -44,13 +44,17 @@ type (
 )
 
 // WithEnclosingSessions returns a context that declares that the holds of other sessions cannot end while a
-// call with this context waits, because their processes wait for this one. Deadlock detection then treats
-// those holds as the caller's. The lockctl command uses it when it runs under another lockctl.
+// call with this context waits, because their processes wait for this one. Deadlock detection and freezes then
+// treat those holds as the caller's. The lockctl command uses it when it runs under another lockctl.
 //
 // The holds of this process need no declaration, if the context is derived from [Hold.Context].
 func WithEnclosingSessions(ctx context.Context, sessionIDs ...string) context.Context {
-	outer, _ := ctx.Value(enclosingKey{}).([]string)
-	return context.WithValue(ctx, enclosingKey{}, slices.Concat(outer, sessionIDs))
+	return context.WithValue(ctx, enclosingKey{}, slices.Concat(enclosingSessions(ctx), sessionIDs))
+}
+
+func enclosingSessions(ctx context.Context) []string {
+	sessions, _ := ctx.Value(enclosingKey{}).([]string)
+	return sessions
 }
 
 // observed calls acquire with an observer, unless there is nothing to observe.
@@ -62,7 +66,7 @@ func (l *lockable) observed(ctx context.Context, kind Kind, acquire func(context
 	var sessions []string
 	if l.client.store != nil {
 		holds, _ = ctx.Value(holdKey{}).(*Hold)
-		sessions, _ = ctx.Value(enclosingKey{}).([]string)
+		sessions = enclosingSessions(ctx)
 	}
 	if holds == nil && len(sessions) == 0 && !l.client.reportsWaits() {
 		return acquire(ctx)
@@ -93,7 +97,7 @@ func observerOf(ctx context.Context, l *lockable) *waitObserver {
 	return nil
 }
 
-// setEntry records the caller's entry in the lock's queue, which is nil while it has none.
+// setEntry records the caller's entry in the lock's queue or among the parked waiters, or nil while it has none.
 func (w *waitObserver) setEntry(qe *queueEntry) {
 	if w == nil {
 		return

@@ -15,10 +15,13 @@ const maxRecordedHolds = 256
 
 // A waitRecord describes a wait for a lock in ways that the lock's queue cannot. It is a session entry in
 // driver.SpaceWait, under the lock's name. There are two kinds: that of a waiter that is parked during a freeze (see
-// lock_freeze.go), and that of a waiter whose caller holds other locks (see deadlock.go).
+// lock_park.go), and that of a waiter whose caller holds other locks (see deadlock.go).
 type waitRecord struct {
 	entryMeta
 	Frozen *Freeze `json:"frozen,omitempty"` // set only for a parked waiter
+	// Ordered means that a parked waiter rejoins the queue in the order of the records, and acts on notices. Those of
+	// older versions go by Since.
+	Ordered bool `json:"ordered,omitempty"`
 
 	Holds    []holdRef `json:"holds,omitempty"`    // the holds that cannot end before this wait does
 	Sessions []string  `json:"sessions,omitempty"` // sessions whose holds all depend on this wait; see WithEnclosingSessions
@@ -77,12 +80,14 @@ func (o *Object) addWaits(records []waitRecord) {
 			o.nested = append(o.nested, w)
 			continue
 		}
-		parked = append(parked, Entry{ID: w.id, Session: w.session, Kind: w.Kind, Owner: w.Owner, Since: w.Since, current: true, frozen: w.Frozen})
+		parked = append(parked, Entry{
+			ID: w.id, Session: w.session, Kind: w.Kind, Owner: w.Owner, Since: w.Since, Shared: w.Mode == modeShared, Permits: w.Permits,
+			Published: compactJSON(w.Published), current: true, exactFreeze: w.ExactFreeze, frozen: w.Frozen,
+		})
 	}
 	if len(parked) == 0 {
 		return
 	}
-	slices.SortFunc(parked, compareParked)
 	if kind := parked[0].Kind; len(o.Entries) == 0 && o.Kind == KindLock && kind.valid() && kind.Family() == KindLock {
 		o.Kind = kind
 	}

@@ -49,7 +49,7 @@ func (w WaitInfo) sameCause(other WaitInfo) bool {
 func (w *waitObserver) report(ctx, caller context.Context) {
 	var last WaitInfo
 	for delay := firstReportDelay - observeDelay; retry.Sleep(ctx, delay) == nil; {
-		info, err := w.describe(ctx)
+		info, err := w.describe(valuesContext{ctx, caller})
 		delay = min(max(info.Waited/4, minReportInterval), maxReportInterval) + time.Duration(len(info.Lock.Entries))*reportIntervalPerEntry
 		if blocked := info.Lock.Holding > 0 && !w.isHolder(info.Lock) || info.Freeze != nil; err != nil || !blocked || info.sameCause(last) {
 			continue
@@ -79,7 +79,7 @@ func (w *waitObserver) describe(ctx context.Context) (info WaitInfo, err error) 
 	entry, _ := w.position()
 	info.Position = 1 + slices.IndexFunc(info.Lock.Waiters(), func(e Entry) bool { return e.ID == entry })
 	if l.freezable() && l.override == "" {
-		info.Freeze, _, _ = c.findFreeze(ctx, l.kind, l.name)
+		info.Freeze, _, _ = l.findFreeze(ctx)
 	}
 	if graph, err := c.shared.graphs.do(ctx, c, "", minReportInterval/2, c.readWaitGraph); err == nil {
 		info.Deadlock = graph.deadlockBlocking(info.Lock)

@@ -76,8 +76,12 @@ func HoldOutcome(h recipes.HoldRecord) string {
 // Change describes what an action changed, such as "5 → 8".
 func Change(a recipes.Act) string {
 	switch {
-	case a.Do == recipes.ActBreak && a.Before == "" && a.After == "": // the audit entry does not record which
+	case a.Do == recipes.ActBreak && a.Before == "" && a.After == "": // older versions do not record which
 		return "lock broken or waiter removed"
+	case a.Do == recipes.ActBreak && a.After == "":
+		return "removed " + a.Before
+	case a.Do == recipes.ActAsk && a.Before != "":
+		return "asked " + a.Before
 	case a.Before == "", a.Do == recipes.ActAcknowledge: // its Before identifies the problem for consoles
 		return a.After
 	case a.After == "":

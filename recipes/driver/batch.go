@@ -2,7 +2,8 @@ package driver
 
 import "context"
 
-// MaxBatch is the largest number of entries that package recipes passes to [BatchDeleter.DeleteBatch].
+// MaxBatch is the largest number of entries that package recipes passes to [BatchDeleter.DeleteBatch] and
+// [Verifier.Verify].
 const MaxBatch = 100
 
 // A BatchDeleter is a [Store] that can delete several registers in one request. For other stores, package recipes calls

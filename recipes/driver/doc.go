@@ -28,6 +28,8 @@
 //   - Freshness: the state that Enter and Ahead report existed at some instant during the call, and is no older
 //     than any event that caused Await to return.
 //
+// A session should implement [Verifier] if it must support thousands of long holds.
+//
 // A session may also implement [Surveyor], which keeps semaphores and shared locks cheap with hundreds of holders, and
 // [RenewalPacer]. A store that is also a lease store implements [LeaseJoiner], so that both kinds of client share locks.
 //

@@ -2,6 +2,7 @@ package recipetest
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // entry returns the entry at index i of the named lock's wait queue.
@@ -91,6 +93,40 @@ func testBreakUnreachable(t *testing.T, env *testEnv) {
 	require.ErrorIs(t, hold.Unlock(context.Background()), recipes.ErrLost)
 	require.Len(t, env.entries(t, operator, "break"), 1, "the next holder's entry was not touched")
 	unlock(t, next)
+}
+
+// testHolderNoticesMissedBreak breaks a lock with a client that is gone, along with its notice, before the holder
+// reconnects.
+func testHolderNoticesMissedBreak(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	holder, operator := env.client(t, Options{Link: link}), env.open(t)
+	hold := lock(t, mutex(t, holder, "break"))
+	seen := env.entry(t, operator, "break", 0)
+	link.StallBoth()
+	require.NoError(t, operator.Break(testContext(t), "break", seen, "it is cut off"))
+	require.NoError(t, operator.Close())
+	link.Cut()
+	link.Resume()
+	await(t, hold.Context().Done(), "the holder to notice the break")
+	require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost)
+}
+
+// testHolderNoticesRemoval removes entries without a notice. By the time of the second removal, the client has verified
+// its holds, and there are enough of them for a driver to rely on a watch.
+func testHolderNoticesRemoval(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{TTL: 2 * mediumTTL})
+	holds := make([]*recipes.Hold, driver.MaxBatch+10)
+	for i := range holds {
+		holds[i] = lock(t, mutex(t, c, fmt.Sprint("removed", i)))
+	}
+	for _, hold := range []*recipes.Hold{holds[len(holds)-1], holds[0]} {
+		env.server.Remove(t, env.root, hold.Name())
+		await(t, hold.Context().Done(), "the holder to notice the removal")
+		locktest.RequireLost(t, context.Cause(hold.Context()), recipes.LostBroken)
+	}
+	for _, hold := range holds[1 : len(holds)-1] {
+		require.NoError(t, hold.Context().Err(), "the other holds are unaffected")
+	}
 }
 
 func testBreakWaiter(t *testing.T, env *testEnv) {

@@ -13,9 +13,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// costTTL is for tests that count requests. With a shorter TTL, a client on a busy machine could reconnect, which
-// would add to the counts.
-const costTTL = longTTL
+// costTTL is for tests that count requests. With a shorter TTL, a client on a busy machine could reconnect or
+// verify its holds, which would add to the counts.
+const costTTL = restartTTL
 
 func testCostOfCycle(t *testing.T, env *testEnv) {
 	const cycles = 30
@@ -51,6 +51,24 @@ func (env *testEnv) waitForIdle(t *testing.T) {
 		}
 		return time.Since(since) > time.Second
 	})
+}
+
+// waitForVerification is like waitForIdle, but first lets clients with the default TTL verify their holds, which they do
+// once. A driver that polls does that as part of each renewal.
+func (env *testEnv) waitForVerification(t *testing.T) {
+	t.Helper()
+	if env.limits.PollInterval == 0 {
+		time.Sleep(longTTL / 2) // the age of a hold is what triggers it
+	}
+	env.waitForIdle(t)
+}
+
+// withoutRereads subtracts the reads that Limits.RereadsHolds allows for clients with the given number of holds.
+func (env *testEnv) withoutRereads(cost Cost, holds int) Cost {
+	if env.limits.RereadsHolds {
+		cost.Reads = max(0, cost.Reads-holds*(cost.Renewals+1))
+	}
+	return cost
 }
 
 // waitForCommits waits until the server has made at least the given number of commits since before.
@@ -115,15 +133,15 @@ func testCostOfWakeUp(t *testing.T, env *testEnv) {
 }
 
 func testCostOfIdling(t *testing.T, env *testEnv) {
-	a, b := env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "idle"))
 	waiter := lockAsync(context.Background(), mutex(t, b, "idle"))
 	env.waitForEntries(t, a, "idle", 2)
-	env.waitForIdle(t)
+	env.waitForVerification(t)
 	idle := func() (Cost, time.Duration) {
 		before, start := env.server.Cost(t), time.Now()
 		eventually(t, "four renewals", func() bool { return env.server.Cost(t).Sub(before).Renewals >= 4 })
-		cost := env.server.Cost(t).Sub(before)
+		cost := env.withoutRereads(env.server.Cost(t).Sub(before), 1)
 		cost.Renewals = 0
 		return cost, time.Since(start)
 	}

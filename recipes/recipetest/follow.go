@@ -168,7 +168,9 @@ func testFollow(t *testing.T, env *testEnv) {
 	require.NoError(t, operator.Break(ctx, "broken", env.entry(t, operator, "broken", 0), "it hangs"))
 	require.NoError(t, next.Wait(t).Err)
 	require.ErrorIs(t, hold.Unlock(ctx), recipes.ErrLost)
-	eventually(t, "the break to be reported", func() bool { return slices.Contains(p.Acts(), "break lock broken by operator: it hangs") })
+	eventually(t, "the break to be reported", func() bool {
+		return slices.Contains(p.Acts(), "break lock broken by operator: it hangs holder "+a.Owner().String())
+	})
 	eventually(t, "the next hold to be reported", func() bool { return !p.Holds("broken")[1].Granted.IsZero() })
 	if env.hasJournal(p) {
 		p.Shows(t, "broken", "mutex a holds, broken by operator: it hangs", "mutex b holds")

@@ -47,8 +47,8 @@ func requireFrozen(t *testing.T, err error, reason string) {
 	require.Equal(t, reason, held.Freeze.Reason)
 }
 
-// testFreeze follows a freeze from start to end. The waiter from before the freeze parks after the one that arrives
-// during it, and must still be served first.
+// testFreeze follows a freeze from start to end. The waiter from before the freeze must be served before the one that
+// arrives during it.
 func testFreeze(t *testing.T, env *testEnv) {
 	const name = "deploy/prod"
 	operator, a, b := env.client(t, Options{Label: "operator"}), env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
@@ -62,7 +62,7 @@ func testFreeze(t *testing.T, env *testEnv) {
 	require.Empty(t, result.IgnoredBy)
 	require.NoError(t, hold.Context().Err(), "a holder finishes")
 	late := lockAsync(t.Context(), mutex(t, env.client(t, Options{Label: "late"}), name))
-	eventually(t, "the late waiter to park", func() bool { return len(listObjects(t, a, recipes.Filter{Name: name})[0].Entries) == 3 })
+	eventually(t, "the late waiter to join", func() bool { return len(listObjects(t, a, recipes.Filter{Name: name})[0].Entries) == 3 })
 	unlock(t, hold)
 	waitForParked(t, a, name, 2)
 
@@ -202,7 +202,10 @@ func testFreezeEndsWaits(t *testing.T, env *testEnv) {
 	waitForParked(t, operator, "x", 1)
 	parked := listObjects(t, operator, recipes.Filter{Name: "x"})[0]
 	require.Contains(t, parked.Summary(time.Now()), "frozen by")
-	require.ErrorIs(t, operator.Break(testContext(t), "x", parked.Entries[0], "stuck"), recipes.ErrConflict)
+	evicted := lockAsync(t.Context(), mutex(t, env.client(t, Options{}), "x"))
+	waitForParked(t, operator, "x", 2)
+	require.NoError(t, operator.Break(testContext(t), "x", listObjects(t, operator, recipes.Filter{Name: "x"})[0].Entries[1], "stuck"))
+	locktest.RequireLost(t, evicted.Wait(t).Err, recipes.LostBroken)
 	env.flushRequests(t, c)
 	cancel()
 	for _, a := range []*attempt{first, second} {

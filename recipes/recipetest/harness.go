@@ -112,6 +112,8 @@ type Limits struct {
 	// PollInterval is the shortest average time between the polls of an idle waiter or watch. It is 0 if the driver never
 	// polls. A store whose driver polls does not select which waiter to wake, so Cost.Events may be 0.
 	PollInterval time.Duration
+	// RereadsHolds means that the driver does not watch the entries of long holds, and reads them after each renewal.
+	RereadsHolds bool
 	// EntryHolds is the number of holds that one entry serves before a Mutex replaces it. It is 0 if that is at least 4,096.
 	EntryHolds int
 	// Journal means that the driver is a driver.Journal, even though its positions name no service.

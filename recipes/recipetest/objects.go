@@ -371,14 +371,14 @@ func testObjectsThroughRestart(t *testing.T, env *testEnv) {
 // testCostOfView checks that one watch covers all kinds of objects, and that it sends no requests while nothing
 // changes.
 func testCostOfView(t *testing.T, env *testEnv) {
-	c, observer := env.client(t, Options{Label: "a", TTL: costTTL}), env.client(t, Options{})
+	c, observer := env.client(t, Options{Label: "a"}), env.client(t, Options{})
 	hold := lock(t, mutex(t, c, "held"))
 	q := workQueue[int](t, c, nil)
 	for i := range 20 {
 		put(t, q, i, nil)
 	}
 	increment(t, counter(t, c, "counted"), 1)
-	env.waitForIdle(t)
+	env.waitForVerification(t)
 	before := env.server.Cost(t)
 	w := env.watchPrefix(t, observer, "")
 	env.waitForIdle(t)
@@ -389,7 +389,7 @@ func testCostOfView(t *testing.T, env *testEnv) {
 	}
 	before = env.server.Cost(t)
 	eventually(t, "three renewals", func() bool { return env.server.Cost(t).Sub(before).Renewals >= 3 })
-	idle := env.server.Cost(t).Sub(before)
+	idle := env.withoutRereads(env.server.Cost(t).Sub(before), 1)
 	require.Zero(t, idle.Reads+idle.Commits+idle.Watches, "reads, commits and watches while nothing changes: %+v", idle)
 	put(t, q, 20, nil)
 	eventually(t, "the item", func() bool { return describe(w.object("queue/work")) == "queue work: 21 ready" })

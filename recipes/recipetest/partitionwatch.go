@@ -154,7 +154,7 @@ func testPartitionInvalid(t *testing.T, env *testEnv) {
 // testCostOfPartition checks the cost of moving shards, and that idle members send only renewals.
 func testCostOfPartition(t *testing.T, env *testEnv) {
 	f := newFleet(t)
-	a, b := env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	unlock(t, lock(t, mutex(t, a, "first"))) // opens the sessions
 	unlock(t, lock(t, mutex(t, b, "first")))
 	cost := func(what string, commits int, act func()) Cost {
@@ -164,7 +164,7 @@ func testCostOfPartition(t *testing.T, env *testEnv) {
 		act()
 		env.waitForCommits(t, before, commits)
 		env.waitForIdle(t)
-		cost := env.server.Cost(t).Sub(before)
+		cost := env.withoutRereads(env.server.Cost(t).Sub(before), shardCount)
 		cost.Renewals, cost.Polls = 0, 0
 		t.Logf("%s: %+v", what, cost)
 		require.Equal(t, commits, cost.Commits, "commits when %s", what)
@@ -172,6 +172,7 @@ func testCostOfPartition(t *testing.T, env *testEnv) {
 	}
 	f.join(a, "a")
 	f.waitForBalance("a")
+	env.waitForVerification(t)
 	moves := shardCount / 2
 	var second *fleetMember
 	// Each move costs two commits. The other three are the join or leave, and the members publishing their shards.
@@ -180,6 +181,7 @@ func testCostOfPartition(t *testing.T, env *testEnv) {
 		f.waitForBalance("ab")
 	})
 	require.LessOrEqual(t, joined.Watches, 1+moves, "one watch, plus one per awaited shard")
+	env.waitForVerification(t)
 	idle := cost("idle", 0, func() {
 		before := env.server.Cost(t).Renewals
 		eventually(t, "four renewals", func() bool { return env.server.Cost(t).Renewals >= before+4 })

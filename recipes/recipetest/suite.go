@@ -113,6 +113,8 @@ var sharedTests = []testCase{
 	{"ParentReaped", testParentReaped},
 	{"ForeignSiblings", testForeignSiblings},
 	{"RemovedByHand", testRemovedByHand},
+	{"HolderNoticesRemoval", testHolderNoticesRemoval},
+	{"HolderNoticesMissedBreak", testHolderNoticesMissedBreak},
 	{"Locks", testLocks},
 	{"Trace", testTrace},
 	{"TraceTimes", testTraceTimes},

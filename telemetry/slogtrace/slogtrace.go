@@ -26,6 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/telemetry/internal/terms"
 )
@@ -64,7 +65,7 @@ func New(logger *slog.Logger, opts *Options) *recipes.Trace {
 		Waiting: tr.waiting, Granted: tr.granted, GaveUp: tr.gaveUp, Released: tr.released, Lost: tr.lost,
 		TickStarted: tr.tickStarted, TickEnded: tr.tickEnded, ScheduleChanged: tr.scheduleChanged, Decided: tr.decided,
 		SessionOpened: tr.sessionOpened, SessionRenewed: tr.sessionRenewed, SessionEnded: tr.sessionEnded, TTLChanged: tr.ttlChanged,
-		Requested: tr.requested,
+		Requested: tr.requested, Warned: tr.warned,
 	}
 }
 
@@ -76,6 +77,10 @@ type tracer struct {
 	start               time.Time
 	nextDegradedWarning atomic.Int64 // earliest time of the next degraded warning, in nanoseconds since start
 	nextAcquireWarning  atomic.Int64 // the same for failed attempts to acquire a lease
+}
+
+func (tr *tracer) warned(ctx context.Context, err error) {
+	tr.logger.WarnContext(ctx, "client needs attention", "error", termtext.Escape(err.Error()))
 }
 
 func (tr *tracer) requested(ctx context.Context, r recipes.RequestInfo) {

@@ -1,0 +1,111 @@
+package recipes
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/strictjson"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A freezeTable is the value of the register that stores all freezes, sorted by target.
+type freezeTable []Freeze
+
+var freezeQueue = driver.Queue{Space: driver.SpaceFreeze, Name: "freezes"}
+
+// storedFreezes is a freezeTable whose elements are decoded separately, so that a malformed one cannot hide the others.
+type storedFreezes []json.RawMessage
+
+func freezeRegister[T freezeTable | storedFreezes](c *Client) *Register[T] {
+	return &Register[T]{client: c, name: freezeQueue.Name, queue: freezeQueue}
+}
+
+// readFreezeTable is like storedFreezes.decode, for the register's entry.
+func readFreezeTable(e driver.Entry) (freezeTable, error) {
+	if e.ID == "" {
+		return nil, nil
+	}
+	stored, _, err := readStored[storedFreezes](e)
+	if err != nil {
+		return nil, fmt.Errorf("%w: the stored freezes are malformed, and are ignored; any freeze or unfreeze replaces them", ErrConflict)
+	}
+	return stored.decode()
+}
+
+// decode returns the active freezes, even with an error. A malformed freeze applies if its target is readable, and
+// does not expire.
+func (s storedFreezes) decode() (table freezeTable, err error) {
+	for i, data := range s {
+		var f Freeze
+		if json.Unmarshal(data, &f) == nil && f.Target != "" {
+			table = append(table, f)
+			continue
+		}
+		var rest struct{ Target, Reason string }
+		if _ = json.Unmarshal(data, &rest); rest.Target == "" { // an error leaves the other field intact
+			err = fmt.Errorf("%w: stored freeze %d is malformed, and is ignored; any freeze or unfreeze removes it", ErrConflict, i+1)
+			continue
+		}
+		table = append(table, Freeze{Target: rest.Target, Reason: rest.Reason})
+		err = fmt.Errorf("%w: the stored freeze of %q is malformed, and will not expire; unfreeze that target", ErrConflict, rest.Target)
+	}
+	return table.active(time.Now()), err
+}
+
+// active returns a copy of t without the freezes that have expired.
+func (t freezeTable) active(now time.Time) freezeTable {
+	var active freezeTable
+	for _, f := range t {
+		f.Until, f.At = strictjson.RepairTime(f.Until), strictjson.RepairTime(f.At)
+		if !f.expired(now) {
+			active = append(active, f)
+		}
+	}
+	return active
+}
+
+// find returns the active freeze that covers a lock and ends last, or nil.
+func (t freezeTable) find(lock freezeKey) (found *Freeze) {
+	for i := range t {
+		if f := &t[i]; f.covers(lock) && !f.expired(time.Now()) && (found == nil || f.outlasts(*found)) {
+			found = new(*f)
+		}
+	}
+	return found
+}
+
+// replaceFreezes removes and returns the freezes that match, and adds next unless it is nil. It also drops the freezes
+// that have expired, and repairs a malformed table.
+func (c *Client) replaceFreezes(ctx context.Context, match func(Freeze) bool, next *Freeze) (removed freezeTable, err error) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
+		old, err := c.readValue(ctx, freezeQueue)
+		if err != nil {
+			return nil, err
+		}
+		table, malformed := readFreezeTable(old)
+		removed = slices.DeleteFunc(slices.Clone(table), func(f Freeze) bool { return !match(f) })
+		table = slices.DeleteFunc(table, match)
+		switch {
+		case next == nil && len(removed) == 0 && malformed == nil:
+			return nil, nil
+		case next == nil:
+		case len(table) >= maxFreezes && (next.Target != "*" || len(table) >= maxFreezes+emergencyFreezes):
+			return nil, fmt.Errorf(`%w: the backend has %d freezes; end some, or freeze "*"`, ErrFull, len(table))
+		default:
+			table = append(table, *next)
+			slices.SortStableFunc(table, func(a, b Freeze) int { return strings.Compare(a.Target, b.Target) })
+		}
+		if _, _, err = freezeRegister[freezeTable](c).write(ctx, old, table); !errors.Is(err, ErrConflict) {
+			if err == nil && malformed != nil {
+				c.Warn(ctx, errors.New("the stored freezes were malformed, and have been repaired; check for freezes that are missing or have lost their expiry"))
+			}
+			return removed, err
+		}
+	}
+}

@@ -1,0 +1,143 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A renewal proves that the session is alive, but not that its entries exist. An administrator may have deleted one, or
+// the holder may have missed the notice of a break. After each renewal, the session therefore verifies the entries that
+// were granted at least a quarter of the TTL ago. A holder finds out within half of the TTL, and a short hold costs
+// nothing. The driver then watches the entry, so a long hold costs one read.
+
+// verifyHolds starts a verification in the background, unless one is running or the driver's renewals include one.
+func (s *session) verifyHolds() {
+	if s.queues == nil || s.queues.joiner != nil || !s.verifying.CompareAndSwap(false, true) {
+		return
+	}
+	s.client.spawn(func() { // exits when the store has replied or the session ends
+		defer s.verifying.Store(false)
+		backoff := retry.Backoff{Max: s.ttl() / retryDivisor}
+		for batch := range slices.Chunk(s.unverifiedEntries(), driver.MaxBatch) {
+			err := s.verify(batch)
+			for err != nil && !isPermanent(err) && retry.Sleep(s.ctx, backoff.Next()) == nil {
+				err = s.verify(batch)
+			}
+			if errors.Is(err, driver.ErrDenied) && !s.verifyDenied.Swap(true) {
+				s.client.Warn(s.ctx, fmt.Errorf("cannot check whether this client still holds its locks: %w", mapError(err)))
+			}
+		}
+	})
+}
+
+// unverifiedEntries returns the entries of long holds that the driver does not watch.
+func (s *session) unverifiedEntries() (entries []*queueEntry) {
+	cutoff := time.Now().Add(-s.ttl() / renewDivisor)
+	s.mu.Lock()
+	for _, queue := range s.entries {
+		for _, qe := range queue {
+			if qe.holdCount > 0 && !qe.firstGranted.After(cutoff) && qe.removed == nil && qe.broken == nil {
+				entries = append(entries, qe)
+			}
+		}
+	}
+	s.mu.Unlock()
+	return slices.DeleteFunc(entries, func(qe *queueEntry) bool { return s.queues.verifier.Watches(qe.snapshot()) })
+}
+
+// verify ends the holds of those entries that are gone.
+func (s *session) verify(batch []*queueEntry) error {
+	if s.ended() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
+	defer cancel()
+	own := make([]driver.Entry, len(batch))
+	for i, qe := range batch {
+		own[i] = qe.snapshot()
+	}
+	gone, err := s.queues.verifier.Verify(ctx, own)
+	if err != nil || !slices.Contains(gone, true) {
+		return err
+	}
+	// If the whole session has ended, this makes the holds report that instead.
+	batch[slices.Index(gone, true)].confirmLoss(ctx) //nolint:errcheck // the entries are gone in any case
+	for i := range own {
+		if gone[i] {
+			s.onEntryLost(own[i])
+		}
+	}
+	return nil
+}
+
+// onEntryLost ends the hold of an entry that is gone or has lost its joint lease. A waiter finds out at its turn.
+func (s *session) onEntryLost(own driver.Entry) {
+	s.mu.Lock()
+	entries := s.entries[own.Queue]
+	i := slices.IndexFunc(entries, func(qe *queueEntry) bool { return qe.stored.ID == own.ID && qe.holdCount > 0 && !qe.completing })
+	if i < 0 {
+		s.mu.Unlock()
+		return
+	}
+	qe := entries[i]
+	if qe.broken == nil { // a notice also has the operator and the reason
+		qe.broken = qe.lock.lostError(LostBroken, nil)
+	}
+	lost, hold := qe.broken, qe.hold
+	s.mu.Unlock()
+	if hold == nil {
+		qe.lock.local.releaseIfRetained(qe)
+		return
+	}
+	grace := time.Duration(0)
+	if s.queues.joiner != nil { // if only the lease is gone, the queue's waiters can still wait for the work to stop
+		grace = s.margin()
+	}
+	hold.lose(lost, grace)
+}
+
+// An awaitVerifier implements driver.Verifier with one read and one goroutine per entry.
+type awaitVerifier struct {
+	session *session
+	watched sync.Map // has a watchedEntry for each call of Await
+}
+
+type watchedEntry struct {
+	queue driver.Queue
+	id    string
+}
+
+func (v *awaitVerifier) Watches(own driver.Entry) bool {
+	_, ok := v.watched.Load(watchedEntry{own.Queue, own.ID})
+	return ok
+}
+
+func (v *awaitVerifier) Verify(ctx context.Context, own []driver.Entry) ([]bool, error) {
+	s, gone := v.session, make([]bool, len(own))
+	for i, e := range own {
+		if v.Watches(e) { // since an earlier attempt
+			continue
+		}
+		current, err := s.queues.surveyor.Read(ctx, e.Queue, e.ID)
+		if gone[i] = errors.Is(err, driver.ErrGone); gone[i] {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		key := watchedEntry{e.Queue, e.ID}
+		v.watched.Store(key, nil)
+		s.client.spawn(func() { // exits when the entry changes or is removed, or the session ends
+			defer v.watched.Delete(key)
+			_ = s.queues.Await(s.ctx, current) // the next verification reads the entry again
+		})
+	}
+	return gone, nil
+}
