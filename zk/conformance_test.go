@@ -55,6 +55,7 @@ func TestConformanceOpen(t *testing.T) {
 	t.Parallel()
 	limits := limits
 	limits.ViewWatches = 0 // indistinguishable from reads
+	limits.RereadsHolds = true
 	// A user's connection cannot be reconnected, so it survives only a shorter outage.
 	all := slices.DeleteFunc(recipetest.Names(), func(name string) bool { return name == "Outage" })
 	recipetest.RunSome(t, limits, func(t testing.TB) recipetest.Server {

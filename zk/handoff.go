@@ -39,6 +39,8 @@ type ownNode struct {
 	path    string
 	version atomic.Int32 // the last known version of the node's data
 	watch   *watch       // set only if the lock is contended and a single entry is ahead
+
+	verified atomic.Pointer[watch] // the watch that Verify set, or nil
 }
 
 // watchOwn watches the waiter's own node if that is likely to save a listing. It does not wait for the reply.

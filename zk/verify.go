@@ -1,0 +1,49 @@
+package zk
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+
+	gozk "github.com/go-zookeeper/zk"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+var _ driver.Verifier = (*session)(nil)
+
+// Verify implements driver.Verifier with concurrent requests. With Dial, it sets a data watch on each node, so a long
+// hold costs one read however long it lasts.
+func (s *session) Verify(ctx context.Context, own []driver.Entry) ([]bool, error) {
+	gone, errs := make([]bool, len(own)), make([]error, len(own))
+	var reads sync.WaitGroup
+	for i, e := range own {
+		reads.Go(func() {
+			err := s.verifyNode(ctx, e.Handle.(*ownNode))
+			if gone[i] = errors.Is(err, gozk.ErrNoNode); !gone[i] {
+				errs[i] = err
+			}
+		})
+	}
+	reads.Wait()
+	return gone, cmp.Or(errs...)
+}
+
+func (s *session) verifyNode(ctx context.Context, node *ownNode) error {
+	if s.zk.conn.transport == nil { // a watch on a user's connection can miss its event; see connCheckInterval
+		_, err := s.zk.stat(ctx, node.path)
+		return err
+	}
+	w, _, err := s.zk.watches.set(ctx, watchData, node.path)
+	if err == nil {
+		node.verified.Store(w)
+	}
+	return err
+}
+
+// Watches implements driver.Verifier.
+func (s *session) Watches(own driver.Entry) bool {
+	w := own.Handle.(*ownNode).verified.Load()
+	return w != nil && w.ctx.Err() == nil
+}
