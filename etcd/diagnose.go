@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/tlsconfig"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 const (
@@ -199,19 +201,44 @@ func readQuotaMetric(ctx context.Context, m *checkup.Member, secure *tlsconfig.L
 
 const etcdPage = "docs/reference/stores/etcd.md"
 
-// checkPermissions sends a transaction whose condition is never true. etcd authorizes its operations all the same.
+// The spaces that a user needs in order to lock, and those that only some features need.
+var (
+	requiredSpaces = []string{driver.SpaceLock, "session", "tail"}
+	optionalSpaces = []string{driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceWait, driver.SpaceAct, driver.SpaceHoldTime, driver.SpaceJobControl, "pending"}
+)
+
+// checkPermissions checks the root, and if that is denied, each prefix.
 func (s *store) checkPermissions(ctx context.Context, r *checkup.Report) {
-	prefix := s.root + "/" // no key has this name
-	_, err := s.client.Txn(ctx).If(clientv3.Compare(clientv3.Version(prefix), "<", 0)).
-		Then(clientv3.OpGet(prefix, clientv3.WithPrefix()), clientv3.OpDelete(prefix)).Commit()
-	switch err = s.mapError(err); {
-	case err == nil:
-		r.CheckGrants(nil, nil, "", etcdPage)
-	case checkup.IsDenied(err):
-		r.CheckGrants([]string{"readwrite permission for the prefix " + prefix}, nil, "", etcdPage)
-	default:
-		r.Unknown(checkup.Permissions, err, "")
+	var failure error
+	denied := func(prefix string) bool { // the condition is never true, but etcd authorizes the operations all the same
+		_, err := s.client.Txn(ctx).If(clientv3.Compare(clientv3.Version(prefix), "<", 0)).
+			Then(clientv3.OpGet(prefix, clientv3.WithPrefix()), clientv3.OpDelete(prefix)).Commit()
+		if err = s.mapError(err); !checkup.IsDenied(err) {
+			failure = cmp.Or(failure, err)
+		}
+		return checkup.IsDenied(err)
 	}
+	missing := func(spaces []string) (prefixes []string) {
+		for _, space := range spaces {
+			prefix := s.root + "/" + space + "/"
+			if denied(prefix) && (space != driver.SpaceLock || denied(s.prefix(driver.Queue{Space: space, Name: r.Lock}))) {
+				prefixes = append(prefixes, prefix)
+			}
+		}
+		if len(prefixes) > 0 {
+			prefixes[0] = "readwrite permission for the prefix " + prefixes[0]
+		}
+		return prefixes
+	}
+	var required, optional []string
+	if denied(s.root + "/") {
+		required, optional = missing(requiredSpaces), missing(optionalSpaces)
+	}
+	if failure != nil {
+		r.Unknown(checkup.Permissions, failure, "")
+		return
+	}
+	r.CheckGrants(required, optional, "the features that use those prefixes fail", etcdPage)
 }
 
 // checkCompaction checks how much history etcd retains. etcd does not report its settings for compaction.

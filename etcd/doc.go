@@ -8,7 +8,7 @@
 //	<root>/inbox/<lease>/<lease>-<n>         a notice to a session, attached to the sender's lease
 //	<root>/register/<escaped name>/value     a register value: JSON, without a lease
 //	<root>/session/<lease>                   a session; records which of its entries was last notified of being first
-//	<root>/dedup/<lease>.<n>                 its version prevents a request from creating an entry twice
+//	<root>/session/<lease>.<n>               its version prevents a request from creating an entry twice
 //	<root>/tail/lock/<escaped name>          the last entry of a long or contended queue
 //
 // Other recipes use the same formats under their own prefixes, next to lock and register.
@@ -81,6 +81,7 @@ package etcd
 //	  successor.go  avoids the read after a handoff in a crowded queue
 //	session.go      the session's lifecycle; renew.go renews its lease
 //	  restore.go    ends a session whose writes were undone by a restore
+//	  verify.go     detects entries that another client has deleted
 //	store.go        operations that need no session, along with register.go, count.go, watch.go and follow.go
 //	  list.go       reads a scope in pages
 //	layout.go       key names

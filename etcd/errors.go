@@ -141,3 +141,15 @@ func isPermanent(err error) bool {
 	}
 	return isAny(err, driver.ErrSessionOver, driver.ErrDenied, driver.ErrClosed, rpctypes.ErrNoSpace)
 }
+
+// explainDenied adds the prefixes that a write to key needs, if err is a missing permission. etcd does not say which key
+// it has objected to.
+func (s *store) explainDenied(err error, key string, otherSpaces ...string) error {
+	rest, underRoot := strings.CutPrefix(key, s.root+"/")
+	if !underRoot || !errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return err
+	}
+	space, _, _ := strings.Cut(rest, "/")
+	spaces := strings.Join(append([]string{space}, otherSpaces...), "/, ")
+	return fmt.Errorf("%w: the user needs readwrite permission for %s/ under %s/", err, spaces, s.root)
+}

@@ -120,7 +120,7 @@ func TestLateEnterDoesNotRecreateReleasedEntry(t *testing.T) {
 	require.NoError(t, err)
 	require.Nil(t, ahead)
 	f.leave(t, next)
-	require.Len(t, keys(t, f.server, "/test/dedup/"), 1, "the session reuses its key")
+	require.Len(t, keys(t, f.server, "/test/session/"+f.session.ID()+"."), 1, "the session reuses its key")
 	require.NoError(t, f.session.Close(context.Background()))
 	require.Empty(t, keys(t, f.server, "/test/"), "the deduplication key is deleted with the session")
 }

@@ -46,8 +46,9 @@ func (s *store) tailPrefix() string { return s.root + "/tail/" }
 func (s *store) sessionKey(id string) string { return s.root + "/session/" + id }
 
 // dedupPrefix returns the prefix of a session's deduplication keys (see dedup.go). They have one path element fewer
-// than an entry's key, so every lockctl version ignores them when it lists the root.
-func (s *store) dedupPrefix(id string) string { return s.root + "/dedup/" + id + "." }
+// than an entry's key, so every lockctl version ignores them when it lists the root. They are under session/, because every
+// user that can lock has permission for that prefix.
+func (s *store) dedupPrefix(id string) string { return s.sessionKey(id) + "." }
 
 // scopePrefix returns a key prefix that covers scope.
 func (s *store) scopePrefix(scope driver.Scope) string {

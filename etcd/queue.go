@@ -84,7 +84,7 @@ func (s *session) commitOnce(ctx context.Context, key string, ops []clientv3.Op)
 			s.store.health.observeQuorum(resp.Header)
 			return resp, s.checkCommit(dedup, seen, resp)
 		case isAny(err, driver.ErrSessionOver, driver.ErrClosed), isPermanent(err) && !unsettled, ctx.Err() != nil:
-			return nil, err
+			return nil, s.store.explainDenied(err, key, "session", "tail")
 		}
 		unsettled = true
 	}

@@ -44,7 +44,7 @@ func (s *store) swapOnce(ctx context.Context, old driver.Entry, value []byte) (d
 		If(clientv3.Compare(clientv3.ModRevision(key), "=", int64(old.Version))).
 		Then(op).Else(clientv3.OpGet(key)).Commit()
 	if err != nil {
-		return driver.Entry{}, s.swapError(ctx, key, old, s.mapError(err))
+		return driver.Entry{}, s.explainDenied(s.swapError(ctx, key, old, s.mapError(err)), key)
 	}
 	s.health.observeQuorum(resp.Header)
 	s.observeRevision(resp.Header.Revision)

@@ -35,6 +35,7 @@ type session struct {
 	renewer  renewer
 	removals removalWatches
 	waiters  waiters
+	own      ownWatches
 
 	hasKey     atomic.Bool                  // the session's key has been created
 	shortQueue atomic.Pointer[string]       // prefix of the last queue entered, if it was short; see wasShort
@@ -53,6 +54,7 @@ func newSession(s *store, lease clientv3.LeaseID, ttl time.Duration) *session {
 	sess.names = entryNames{lease: lease, present: map[string]presentEntries{}, ids: map[string]struct{}{}}
 	sess.dedup = dedupKeys{prefix: s.dedupPrefix(sess.ID()), idle: map[string]int64{}}
 	sess.waiters.byKey = map[string]*waiter{}
+	sess.own.byScope = map[string]*ownWatch{}
 	sess.ctx, sess.stop = context.WithCancel(context.Background())
 	sess.renewer = renewer{ctx: sess.ctx, sem: make(chan struct{}, 1)}
 	return sess

@@ -1,0 +1,138 @@
+package etcd
+
+import (
+	"cmp"
+	"context"
+	"sync"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// One read verifies a batch of entries, and watches make further reads unnecessary. The first entries get a watch each.
+// That costs goroutines, so all others share one watch per space, which costs an event for every release in that space.
+
+var _ driver.Verifier = (*session)(nil)
+
+// maxKeyWatches is the number of a session's entries that have their own watch.
+const maxKeyWatches = 64
+
+// ownWatches holds the watches on a session's own keys, by the key or the prefix that they cover.
+type ownWatches struct {
+	mu      sync.Mutex
+	byScope map[string]*ownWatch
+}
+
+type ownWatch struct {
+	keys map[string]bool // those that it has not seen deleted; true once a read has found the key
+	stop context.CancelFunc
+}
+
+// forget removes a key. The watch ends with its last key.
+func (w *ownWatch) forget(key string) {
+	if delete(w.keys, key); len(w.keys) == 0 {
+		w.stop()
+	}
+}
+
+// Verify implements driver.Verifier. It watches first, so that it cannot miss a deletion after the read.
+func (s *session) Verify(ctx context.Context, own []driver.Entry) ([]bool, error) {
+	watches := make([]*ownWatch, len(own))
+	for i, e := range own {
+		watches[i] = s.watchOwn(e)
+	}
+	gone, err := s.readGone(ctx, own)
+	s.own.mu.Lock()
+	defer s.own.mu.Unlock()
+	for i, w := range watches {
+		key := own[i].Handle.(*handle).key
+		if _, watched := w.keys[key]; watched && err == nil && !gone[i] {
+			w.keys[key] = true
+		} else {
+			w.forget(key)
+		}
+	}
+	return gone, err
+}
+
+// Watches implements driver.Verifier.
+func (s *session) Watches(own driver.Entry) bool {
+	s.own.mu.Lock()
+	defer s.own.mu.Unlock()
+	key := own.Handle.(*handle).key
+	w := cmp.Or(s.own.byScope[key], s.own.byScope[s.sharedScope(own)])
+	return w != nil && w.keys[key]
+}
+
+// sharedScope returns the prefix of the watch that an entry can share.
+func (s *session) sharedScope(e driver.Entry) string {
+	return s.store.scopePrefix(driver.Scope{Space: e.Queue.Space, Raw: e.Queue.Raw, Prefix: true})
+}
+
+// readGone reads the entries in one linearizable transaction.
+func (s *session) readGone(ctx context.Context, own []driver.Entry) ([]bool, error) {
+	ops := make([]clientv3.Op, len(own))
+	for i, e := range own {
+		ops[i] = clientv3.OpGet(e.Handle.(*handle).key, clientv3.WithKeysOnly())
+	}
+	attempt, cancel := s.store.attemptContext(ctx)
+	resp, err := s.store.client.Txn(attempt).Then(ops...).Commit()
+	cancel()
+	if half := len(own) / 2; half > 0 && isAny(err, rpctypes.ErrTooManyOps) { // the server's limit is below the default
+		front, frontErr := s.readGone(ctx, own[:half])
+		back, backErr := s.readGone(ctx, own[half:])
+		return append(front, back...), cmp.Or(frontErr, backErr)
+	}
+	if err != nil {
+		return nil, s.store.mapError(err)
+	}
+	s.store.observeRevision(resp.Header.Revision)
+	gone := make([]bool, len(own))
+	for i, r := range resp.Responses {
+		kvs := r.GetResponseRange().GetKvs()
+		gone[i] = len(kvs) == 0 || kvs[0].CreateRevision != own[i].Handle.(*handle).created
+	}
+	return gone, nil
+}
+
+// watchOwn adds an entry to a watch, which it starts if necessary.
+func (s *session) watchOwn(e driver.Entry) *ownWatch {
+	s.own.mu.Lock()
+	defer s.own.mu.Unlock()
+	key := e.Handle.(*handle).key
+	scope, opts := key, []clientv3.OpOption{clientv3.WithFilterPut(), clientv3.WithRev(s.store.seen.Load() + 1)}
+	if s.own.byScope[key] == nil && len(s.own.byScope) >= maxKeyWatches {
+		scope, opts = s.sharedScope(e), append(opts, clientv3.WithPrefix())
+	}
+	w := s.own.byScope[scope]
+	if w == nil {
+		ctx, stop := context.WithCancel(s.ctx)
+		w = &ownWatch{keys: map[string]bool{}, stop: stop}
+		s.own.byScope[scope] = w
+		s.running.Go(func() { s.runOwnWatch(ctx, w, scope, opts) })
+	}
+	w.keys[key] = false
+	return w
+}
+
+// runOwnWatch runs until w fails or has no keys left. Any remaining keys are then verified again.
+func (s *session) runOwnWatch(ctx context.Context, w *ownWatch, scope string, opts []clientv3.OpOption) {
+	defer w.stop()
+	defer context.AfterFunc(s.store.health.watchesMoved(), w.stop)()
+	stream := s.store.stream.Load()
+	for resp := range s.store.client.Watch(onStream(ctx, stream), scope, opts...) {
+		if err := resp.Err(); err != nil && mayBeStaleToken(err) {
+			s.rotateStream(stream)
+		}
+		s.own.mu.Lock()
+		for _, ev := range resp.Events {
+			w.forget(string(ev.Kv.Key))
+		}
+		s.own.mu.Unlock()
+	}
+	s.own.mu.Lock()
+	defer s.own.mu.Unlock()
+	delete(s.own.byScope, scope)
+}
