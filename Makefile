@@ -49,9 +49,8 @@ PROFILE  ?= fast
 DURATION ?= 10m
 SEED     ?=
 REPORT   ?= chaos-$(ENGINE).html
-# Settings for "make sim", which starts at SEED and runs each seed COUNT times. With STRICT=1, known bugs fail too.
+# Settings for "make sim", which starts at SEED and runs each seed COUNT times.
 SEEDS    ?= 100
-STRICT   ?= 0
 # The total duration of "make fuzz", in seconds.
 FUZZ     ?= 3600
 # The seed for the chaos tests in "make soak".
@@ -104,7 +103,7 @@ test-current: setup ## vet everything, run the essential tests and test the pack
 	cd tools/release && ../tests.sh -timeout $(TIMEOUT) . && exit $$failed
 
 sim: ## simulate SEEDS combinations of features and faults, and write the histories of failures into bin/sim
-	@SIM_SEED='$(SEED)' SIM_SEEDS='$(SEEDS)' SIM_COUNT='$(COUNT)' SIM_STRICT='$(STRICT)' SIM_DIR="$$PWD/bin/sim" \
+	@SIM_SEED='$(SEED)' SIM_SEEDS='$(SEEDS)' SIM_COUNT='$(COUNT)' SIM_DIR="$$PWD/bin/sim" \
 		$(GO) -C chaos/internal/sim test -vet off -timeout 0 -run '^TestSeeds$$'
 
 soak: $(if $(filter ./... ./k8s% ./internal/cli%,$(PKG)),kubernetes) $(if $(filter ./... ./internal/testing/proxies ./internal/testing/...,$(PKG)),oauth2-proxy)

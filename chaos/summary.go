@@ -45,9 +45,6 @@ func printOutcome(w io.Writer, out *Outcome) {
 		faults += fmt.Sprintf(", not applicable to one server: %v", out.Omitted)
 	}
 	fmt.Fprintln(w, faults)
-	if n := len(out.Result.Known); n > 0 {
-		fmt.Fprintf(w, "violations that are due to known bugs: %d\n", n)
-	}
 	check.Explain(w, out.History, out.Result.Violations)
 	if n := len(out.Result.Violations); n > 0 {
 		fmt.Fprintf(w, "violations with seed %d: %d\n", out.Options.Seed, n)

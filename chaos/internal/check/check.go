@@ -2,7 +2,6 @@ package check
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -46,7 +45,6 @@ type Counts struct {
 // A Result is the outcome of checking a history.
 type Result struct {
 	Violations []Violation
-	Known      []Violation // see KnownBugs
 	Counts     Counts
 }
 
@@ -113,17 +111,17 @@ func Run(events []history.Event, o Options) Result {
 	c.checkSelfReported()
 	c.checkLinearizability()
 	c.counts.PermittedOverlaps = len(c.permitted)
-	return Result{Violations: c.violations, Known: c.known, Counts: c.counts}
+	return Result{Violations: c.violations, Counts: c.counts}
 }
 
 // A checker runs the checks on one history and collects the results.
 type checker struct {
 	*timeline
-	opts              Options
-	violations, known []Violation
-	counts            Counts
-	permitted         map[*op]bool
-	reported          map[*op]bool // holds that already have an exclusion violation
+	opts       Options
+	violations []Violation
+	counts     Counts
+	permitted  map[*op]bool
+	reported   map[*op]bool // holds that already have an exclusion violation
 }
 
 // countCase records that a check examined one case.
@@ -141,11 +139,8 @@ func (c *checker) violation(check string, at time.Duration, format string, args 
 			}
 		}
 	}
-	if v.Text = fmt.Sprintf(format, args...); slices.Contains(KnownBugs, check) {
-		c.known = append(c.known, v)
-	} else {
-		c.violations = append(c.violations, v)
-	}
+	v.Text = fmt.Sprintf(format, args...)
+	c.violations = append(c.violations, v)
 }
 
 func (o *op) String() string {

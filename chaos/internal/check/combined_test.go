@@ -43,12 +43,12 @@ func TestKindsThatShareALock(t *testing.T) {
 			6 a.1 1 downgrading reader m since=5
 			7 b.1 1 called reader m
 			8 b.1 1 granted reader m token=8192`},
-		"upgrade during a freeze": {[]string{check.FrozenUpgrade}, reader + `
+		"upgrade during a freeze": {[]string{"freeze"}, reader + `
 			3 c.1 0 frozen - m
 			5 a.1 1 upgraded reader m since=4
 			9 c.1 0 unfreezing - m`},
 		"release request overlooks a reader": {[]string{"asked"}, twoReaders + asked},
-		"release request overlooks a reader during an upgrade": {[]string{check.HiddenReader}, twoReaders + asked + `
+		"release request overlooks a reader during an upgrade": {[]string{"asked"}, twoReaders + asked + `
 			12 a.1 1 upgraded reader m since=9 err=held`},
 		"detached hold ends with its process": {[]string{"exclusion", "model"}, detached + `
 			4 a.1 0 killed
@@ -93,9 +93,8 @@ func TestPermittedOverlapsAreBounded(t *testing.T) {
 		"within a TTL":                 {nil, unconfirmedBreak + "3000 a.1 1 release mutex m"},
 		"longer":                       {[]string{"overlap"}, tooLate},
 		"fault of another process":     {[]string{"overlap"}, tooLate + "3 b.1 0 begin process disconnect"},
-		"holder that was disconnected": {[]string{check.MissedBreak}, disconnected},
+		"holder that was disconnected": {[]string{"overlap"}, disconnected},
 	})
-	require.Equal(t, []string{"overlap"}, failedChecksOn(t, true, disconnected), "databases do not have the known bug")
 }
 
 func TestSimulatedChecks(t *testing.T) {

@@ -41,11 +41,8 @@ func Explain(w io.Writer, events []history.Event, violations []Violation) {
 	}
 }
 
-// occurrence describes when and how often a violation occurred, and whether its cause is known.
+// occurrence describes when and how often a violation occurred.
 func occurrence(events []history.Event, v Violation, times int) (text string) {
-	if slices.Contains(KnownBugs, v.Check) {
-		text = " (a known bug)"
-	}
 	if v.At != 0 {
 		text += fmt.Sprintf(" at %.3fs", (v.At - events[0].T).Seconds())
 	}

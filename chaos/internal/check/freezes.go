@@ -52,10 +52,10 @@ func (c *checker) checkFreezes() {
 				earliest = max(earliest, previous.release)
 			}
 			previous = o
-			c.checkNotFrozen(windows, "freeze", o, "granted", earliest, o.granted)
+			c.checkNotFrozen(windows, o, "granted", earliest, o.granted)
 			for _, change := range o.changes {
 				if change.fromShared {
-					c.checkNotFrozen(windows, FrozenUpgrade, o, "upgraded", change.called, change.at)
+					c.checkNotFrozen(windows, o, "upgraded", change.called, change.at)
 				}
 			}
 		}
@@ -67,9 +67,9 @@ func (c *checker) hadToWait(o, p *op) bool {
 	return p.weakestMode().excludes(o.mode()) && p.token < o.token && p.release < o.granted && c.releasedCleanly(p)
 }
 
-func (c *checker) checkNotFrozen(windows []freezeWindow, check string, o *op, verb string, from, to time.Duration) {
+func (c *checker) checkNotFrozen(windows []freezeWindow, o *op, verb string, from, to time.Duration) {
 	if i := slices.IndexFunc(windows, func(w freezeWindow) bool { return w.forbids(o, from, to) }); i >= 0 {
-		c.violation(check, to, "%v was %s %v after the freeze of %q had taken effect", o, verb, to-windows[i].from, windows[i].Target)
+		c.violation("freeze", to, "%v was %s %v after the freeze of %q had taken effect", o, verb, to-windows[i].from, windows[i].Target)
 	}
 }
 

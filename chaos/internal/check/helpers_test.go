@@ -83,7 +83,7 @@ func failedChecksWith(t *testing.T, o check.Options, text string) []string {
 	o.Limit, o.RoundSize, o.TTL, o.Rate, o.Burst = 3, 2, 3*time.Second, 100, 3
 	result := check.Run(parseHistory(t, text), o)
 	names := []string{}
-	for _, v := range append(result.Violations, result.Known...) {
+	for _, v := range result.Violations {
 		if len(names) == 0 || names[len(names)-1] != v.Check {
 			names = append(names, v.Check)
 		}

@@ -94,7 +94,7 @@ func (c *checker) checkOverlapBounds() {
 				c.countCase("overlap")
 				i := slices.IndexFunc(grants, func(next *op) bool { return next.token > o.token && next.mode().excludes(o.weakestMode()) })
 				if i >= 0 && c.outlasted(o, grants[i].granted) {
-					c.violation(c.lossCheck(o, "overlap"), grants[i].granted+c.ttlOf(o), "%v was still held %v after %v was granted", o, c.ttlOf(o), grants[i])
+					c.violation("overlap", grants[i].granted+c.ttlOf(o), "%v was still held %v after %v was granted", o, c.ttlOf(o), grants[i])
 				}
 			}
 		}

@@ -118,18 +118,10 @@ func (c *checker) checkBreaks() {
 			}
 			c.countCase("seized")
 			if c.outlasted(o, b.gone) {
-				c.violation(c.lossCheck(o, "seized"), b.gone+c.ttlOf(o), "%v was still held %v after an operator broke it", o, c.ttlOf(o))
+				c.violation("seized", b.gone+c.ttlOf(o), "%v was still held %v after an operator broke it", o, c.ttlOf(o))
 			}
 		}
 	}
-}
-
-// lossCheck returns the name under which to report that o did not detect its loss: MissedBreak, or else check.
-func (c *checker) lossCheck(o *op, check string) string {
-	if !c.jointTokens && slices.ContainsFunc(o.breaks, func(b *breakAttempt) bool { return !c.faultFree(o.key.proc, b.T, min(b.gone, o.observedEnd())) }) {
-		return MissedBreak
-	}
-	return check
 }
 
 // checkReleaseRequests checks that a release request succeeds only after every process that held the lock at the time
@@ -150,21 +142,10 @@ func (c *checker) checkReleaseRequests() {
 		c.countCase("asked")
 		for _, o := range holds[e.Name] {
 			if o.granted < e.T && o.observedEnd() > operator.granted && c.holdEnd(o) > operator.granted && c.ranThroughout(o, e.T, operator.granted) {
-				c.violation(c.askCheck(o, operator, holds[e.Name]), operator.granted, "%v was held throughout the release request of %v, but the request reported success", o, operator)
+				c.violation("asked", operator.granted, "%v was held throughout the release request of %v, but the request reported success", o, operator)
 			}
 		}
 	}
-}
-
-// askCheck returns the name under which to report that an operator's release request overlooked o.
-func (c *checker) askCheck(o, operator *op, holds []*op) string {
-	if o.weakestMode() == shared && slices.ContainsFunc(holds, func(h *op) bool {
-		upgrading := h.failedUpgrade != 0 && h.failedUpgrade < operator.granted || h.weakestMode() == shared && h.released == never // or killed during an upgrade
-		return upgrading && h.token <= o.token && c.reliedOnUntil(h) > operator.called-c.ttl
-	}) {
-		return HiddenReader
-	}
-	return "asked"
 }
 
 // ranThroughout reports whether o's process was running for the entire period.

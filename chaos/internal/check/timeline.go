@@ -32,33 +32,33 @@ const never = time.Duration(math.MaxInt64)
 
 // An op is one operation on a recipe, from the call to the release. Steps that did not occur have the time never.
 type op struct {
-	key           opKey
-	loop          string
-	kind          string
-	name          string
-	via           string
-	n             int
-	token         uint64
-	id            string   // an item, a member, an action, a tick, or a Once's key and result
-	ids           []string // the members that a group read returned
-	value         int64    // an item's outcome, or the value of a counter or latch
-	called        time.Duration
-	granted       time.Duration
-	failed        time.Duration
-	lost          time.Duration // when the process detected the loss
-	changes       []modeChange
-	failedUpgrade time.Duration   // when the first unsuccessful upgrade was called, or 0
-	maybeWriter   bool            // the hold was exclusive, and no downgrade has succeeded since
-	expires       time.Duration   // the end of a detached hold
-	extended      time.Duration   // when a detached hold's last successful renewal started, or 0
-	breaks        []*breakAttempt // those that target the operation's entry
-	release       time.Duration
-	released      time.Duration
-	abandoned     bool // it failed after its own context had ended
-	localHandoff  bool // the grant came from the previous holder in the same process, without a request
-	failErr       string
-	releaseErr    string
-	lostErr       string
+	key     opKey
+	loop    string
+	kind    string
+	name    string
+	via     string
+	n       int
+	token   uint64
+	id      string   // an item, a member, an action, a tick, or a Once's key and result
+	ids     []string // the members that a group read returned
+	value   int64    // an item's outcome, or the value of a counter or latch
+	called  time.Duration
+	granted time.Duration
+	failed  time.Duration
+	lost    time.Duration // when the process detected the loss
+	changes []modeChange
+
+	maybeWriter  bool            // the hold was exclusive, and no downgrade has succeeded since
+	expires      time.Duration   // the end of a detached hold
+	extended     time.Duration   // when a detached hold's last successful renewal started, or 0
+	breaks       []*breakAttempt // those that target the operation's entry
+	release      time.Duration
+	released     time.Duration
+	abandoned    bool // it failed after its own context had ended
+	localHandoff bool // the grant came from the previous holder in the same process, without a request
+	failErr      string
+	releaseErr   string
+	lostErr      string
 }
 
 type opKey struct {
@@ -196,8 +196,6 @@ func (o *op) apply(e history.Event) {
 	case history.Upgraded:
 		if e.Err == "" {
 			o.changes = append(o.changes, modeChange{called: e.Since, at: e.T, mode: exclusive, fromShared: !o.maybeWriter})
-		} else {
-			o.failedUpgrade = cmp.Or(o.failedUpgrade, e.Since)
 		}
 	case history.Release:
 		o.release, o.value = e.T, e.Value

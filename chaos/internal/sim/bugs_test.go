@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/chaos/internal/check"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/txmem"
 	"github.com/lockctl/lockctl/internal/txstore"
@@ -23,7 +22,7 @@ func requireFinds(t *testing.T, seed uint64, mutate func(*database), checks ...s
 		s := NewScenario(seed)
 		s.mutate, s.others = mutate, nil
 		out := Run(t, s)
-		for _, v := range slices.Concat(out.Violations, out.Known) {
+		for _, v := range out.Violations {
 			if i := slices.Index(checks, v.Check); i >= 0 {
 				t.Logf("run %d found %s: %s", run, v.Check, v.Text)
 				checks = slices.Delete(checks, i, i+1)
@@ -31,13 +30,6 @@ func requireFinds(t *testing.T, seed uint64, mutate func(*database), checks ...s
 		}
 	}
 	require.Empty(t, checks, "these checks found nothing")
-}
-
-// When one of these bugs is fixed, remove it here and from check.KnownBugs.
-func TestFindsKnownBugs(t *testing.T) {
-	tier.Long(t)
-	t.Parallel()
-	requireFinds(t, 1, nil, check.FrozenUpgrade, check.MissedBreak)
 }
 
 func TestFindsPlantedBugs(t *testing.T) {

@@ -33,7 +33,6 @@ func TestMain(m *testing.M) {
 // settings are the variables of "make sim", which it passes with the prefix SIM_.
 type settings struct {
 	first, seeds, count uint64
-	strict              bool
 	dir                 string // for the histories of failed runs; empty except under "make sim"
 }
 
@@ -49,13 +48,9 @@ func readSettings(t *testing.T) settings {
 		}
 		return n
 	}
-	strict, err := strconv.ParseBool(cmp.Or(strings.TrimSpace(os.Getenv("SIM_STRICT")), "0"))
-	if err != nil {
-		t.Fatalf("STRICT must be 0 or 1, not %q", os.Getenv("SIM_STRICT"))
-	}
 	return settings{
 		first: number("SEED", 1, 0, math.MaxInt64), seeds: number("SEEDS", Cycle, 1, 1e9), count: number("COUNT", 1, 1, 1e9),
-		strict: strict, dir: os.Getenv("SIM_DIR"),
+		dir: os.Getenv("SIM_DIR"),
 	}
 }
 
@@ -80,9 +75,6 @@ func TestSeeds(t *testing.T) {
 				s := NewScenario(set.first + (n-1)%set.seeds)
 				t.Run(fmt.Sprint(s.seed), func(t *testing.T) {
 					out := Run(t, s)
-					if set.strict {
-						out.Violations = append(out.Violations, out.Known...)
-					}
 					if len(out.Violations) > 0 {
 						failed.Add(1)
 						t.Fail()
@@ -118,9 +110,6 @@ func describeFailure(set settings, s Scenario, out Outcome) string {
 		fmt.Fprintln(&text, "full history:", path)
 	}
 	fmt.Fprintf(&text, "to try again: make sim SEED=%d SEEDS=1 COUNT=20", s.seed)
-	if set.strict {
-		text.WriteString(" STRICT=1")
-	}
 	return text.String() + "\n"
 }
 

@@ -18,10 +18,9 @@ type totals struct {
 	runs, failed, operations int
 	simulated                time.Duration
 	seen                     map[string]int // how often each fault fired, each check had a case, and each way to acquire succeeded
-	known                    map[string]int // the number of runs that found each known bug
 }
 
-func newTotals() *totals { return &totals{seen: map[string]int{"upgrade": 0}, known: map[string]int{}} }
+func newTotals() *totals { return &totals{seen: map[string]int{"upgrade": 0}} }
 
 // add returns the number of runs so far.
 func (total *totals) add(out Outcome) int {
@@ -47,11 +46,6 @@ func (total *totals) add(out Outcome) int {
 			total.seen["upgrade"]++
 		}
 	}
-	for _, name := range check.KnownBugs {
-		if slices.ContainsFunc(out.Known, func(v check.Violation) bool { return v.Check == name }) {
-			total.known[name]++
-		}
-	}
 	return total.runs
 }
 
@@ -60,9 +54,5 @@ func (total *totals) neverSeen() []string {
 }
 
 func (total *totals) String() string {
-	text := fmt.Sprintf("runs: %d, failed: %d, operations: %d, simulated time: %v", total.runs, total.failed, total.operations, total.simulated.Round(time.Second))
-	for _, name := range check.KnownBugs {
-		text += fmt.Sprintf("\nruns that found the known bug %s: %d", name, total.known[name])
-	}
-	return text
+	return fmt.Sprintf("runs: %d, failed: %d, operations: %d, simulated time: %v", total.runs, total.failed, total.operations, total.simulated.Round(time.Second))
 }
