@@ -30,7 +30,8 @@ type control struct {
 	Request *request  `json:"request,omitempty"`
 	// Served has the IDs of the last requests that were taken and then replaced, so that a slow requester still learns that
 	// its run has started.
-	Served []string `json:"served,omitempty"`
+	Served  []string `json:"served,omitempty"`
+	Refused *refusal `json:"refused,omitempty"` // the last request that was refused
 }
 
 // Paused describes the pause of a job. Its strings were written by another process; treat them as untrusted.

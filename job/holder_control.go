@@ -32,13 +32,19 @@ func (h *holder) retrying(ctx context.Context, request func() error) error {
 	}
 }
 
-// loadControl reads the control. One that is malformed or not readable counts as empty, because jobs must keep running
-// for users whose permissions predate it.
+// loadControl reads the control. One that is malformed or not readable counts as empty, with a warning, because jobs
+// must keep running for users whose permissions predate it.
 func (h *holder) loadControl(ctx context.Context) error {
 	return h.retrying(ctx, func() error {
 		v, err := h.control.Get(ctx)
-		if errors.Is(err, recipes.ErrConflict) || errors.Is(err, recipes.ErrDenied) {
-			v.Value, err = control{}, nil
+		switch {
+		case errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrDenied):
+			if !h.ordersBlind {
+				h.client.Warn(ctx, fmt.Errorf("job %q ignores pauses and manual runs, because it cannot read job-control/ under its root: %w", h.name, err))
+			}
+			v.Value, err, h.ordersBlind = control{}, nil, true
+		case err == nil:
+			h.ordersBlind = false
 		}
 		h.orders, h.ordersStale = v.Value, err != nil
 		return err
@@ -90,8 +96,18 @@ func (h *holder) suspended(ctx context.Context) (bool, error) {
 // request that is still pending has certainly not run.
 func (h *holder) serveRequest(ctx context.Context) (bool, error) {
 	r := h.orders.pending()
-	if r == nil {
+	if r == nil || r.ID == h.refused {
 		return false, nil
+	}
+	var gone bool
+	if err := h.retrying(ctx, func() (err error) {
+		gone, err = r.abandoned(ctx, h.client, h.name)
+		return err
+	}); err != nil {
+		return false, err
+	}
+	if gone {
+		return true, h.refuse(ctx, r, requesterGone)
 	}
 	f, err := h.frozen(ctx)
 	if err != nil || f != nil && r.Override == "" {
@@ -107,6 +123,9 @@ func (h *holder) serveRequest(ctx context.Context) (bool, error) {
 		return true, ignoreChanged(err)
 	}
 	taken, err := h.take(ctx, r)
+	if isRejection(err) {
+		taken, err = false, h.refuse(ctx, r, err.Error())
+	}
 	if err != nil {
 		return true, err // the next holder finds out whether the request was taken
 	}
@@ -114,6 +133,30 @@ func (h *holder) serveRequest(ctx context.Context) (bool, error) {
 		return true, h.withdraw(nil, before)
 	}
 	return true, h.perform(a)
+}
+
+// isRejection reports whether the backend has declined a write, which concerns only the request that needed it.
+func isRejection(err error) bool {
+	return errors.Is(err, recipes.ErrDenied) || errors.Is(err, recipes.ErrConflict) || errors.Is(err, recipes.ErrInvalid)
+}
+
+// refuse removes a request that cannot be served. If it may not, it ignores the request from now on.
+func (h *holder) refuse(ctx context.Context, r *request, reason string) error {
+	h.refused, h.ordersStale = r.ID, true
+	h.client.Warn(ctx, fmt.Errorf("job %q: refused the run that %s requested: %s", h.name, r.By, reason))
+	return h.retrying(ctx, func() error {
+		_, err := h.control.Update(ctx, func(ctl control) (control, error) {
+			if pending := ctl.pending(); pending == nil || pending.ID != r.ID {
+				return ctl, errNoChange
+			}
+			ctl.Request, ctl.Refused = nil, &refusal{r.ID, clip(reason)}
+			return ctl, nil
+		})
+		if errors.Is(err, errNoChange) || isRejection(err) {
+			return nil
+		}
+		return err
+	})
 }
 
 // take marks the request as taken, unless it was withdrawn or a freeze has started. The audit entries come first, and
@@ -149,7 +192,8 @@ func (h *holder) audit(ctx context.Context, r *request, f *recipes.Freeze) error
 	act := recipes.Act{Do: recipes.ActRun, Kind: recipes.KindJob, Name: h.name, Reason: r.Reason, By: r.By}
 	note := func() error { return h.client.NoteAct(ctx, act) }
 	err := h.retrying(ctx, note)
-	if errors.Is(err, recipes.ErrDenied) || errors.Is(err, recipes.ErrConflict) { // only an override depends on its entry
+	if isRejection(err) && f == nil { // only an override depends on its entry
+		h.client.Warn(ctx, fmt.Errorf("a manual run is missing from the audit log: %w", err))
 		err = nil
 	}
 	if err != nil || f == nil {

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -28,6 +29,29 @@ type request struct {
 	Trigger
 	Override string `json:"override,omitempty"`     // the reason to ignore a freeze
 	Taken    uint64 `json:"taken,string,omitempty"` // the fencing token of the holder that took it
+	// Tracked means that the requester is marked as present under the request's ID for as long as it waits.
+	Tracked bool `json:"tracked,omitempty"`
+}
+
+// A refusal tells a requester why its request was removed without a run.
+type refusal struct {
+	ID     string `json:"id"`
+	Reason string `json:"reason"`
+}
+
+const requesterGone = "the requester's session had ended"
+
+// abandoned reports whether the requester is known to be gone.
+func (r *request) abandoned(ctx context.Context, c *recipes.Client, name string) (bool, error) {
+	if !r.Tracked {
+		return false, nil
+	}
+	present, err := c.IsPresent(ctx, name, r.ID)
+	if errors.Is(err, recipes.ErrDenied) {
+		c.Warn(ctx, fmt.Errorf("job %q: cannot check whether the requester of a run is still waiting: %w", name, err))
+		return false, nil
+	}
+	return err == nil && !present, err
 }
 
 // maxServed limits control.Served.
@@ -65,10 +89,11 @@ const (
 // and does not count as a tick. Its Run.Tick is the time at which it starts. The process that runs it writes an
 // audit entry in the caller's name.
 //
-// If RunNow fails before the run has started, it withdraws the request, unless the error says otherwise. It
-// returns:
+// If RunNow fails before the run has started, it withdraws the request, unless the error says otherwise. The
+// request also ends with the caller's session. RunNow returns:
 //
-//   - [recipes.ErrConflict] if no process that supports manual runs is running the job, or another request is pending
+//   - [recipes.ErrConflict] if no process that supports manual runs is running the job, another request is pending,
+//     or the holder has refused this one
 //   - a [*recipes.HeldError] that matches [recipes.ErrFrozen] if the job is frozen
 //   - [ErrNoJob]
 //   - [recipes.ErrInvalid], [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrClosed] or the context's error
@@ -91,6 +116,15 @@ func RunNow(ctx context.Context, c *recipes.Client, name string, opts *RunOption
 	}
 	if err := r.checkRunnable(ctx, state); err != nil {
 		return Attempt{}, err
+	}
+	switch leave, err := c.MarkPresent(ctx, name, r.request.ID); {
+	case errors.Is(err, recipes.ErrDenied):
+		c.Warn(ctx, fmt.Errorf("job %q: the request will remain if this process is killed, because it cannot write to wait/: %w", name, err))
+	case err != nil:
+		return Attempt{}, fmt.Errorf("job %q: request a run: %w", name, err)
+	default:
+		r.request.Tracked = true
+		defer leave()
 	}
 	if err = r.submit(ctx); err == nil {
 		err = r.awaitTaken(ctx)
@@ -139,7 +173,10 @@ func (r *requester) checkRunnable(ctx context.Context, s State) error {
 func (r *requester) submit(ctx context.Context) error {
 	_, err := r.control.Update(ctx, func(ctl control) (control, error) {
 		if other := ctl.pending(); other != nil {
-			return ctl, conflictError(other.By.String() + " has already requested a run, which has not started yet")
+			if gone, err := other.abandoned(ctx, r.client, r.name); !gone {
+				return ctl, cmp.Or[error](err, conflictError(other.By.String()+" has already requested a run, which has not started yet"))
+			}
+			ctl.Request, ctl.Refused = nil, &refusal{other.ID, requesterGone}
 		}
 		if ctl.Request != nil {
 			ctl.Served = append([]string{ctl.Request.ID}, ctl.Served[:min(len(ctl.Served), maxServed-1)]...)
@@ -162,7 +199,7 @@ func (r *requester) awaitTaken(ctx context.Context) error {
 			return err
 		}
 		if s.Requested == nil || s.Requested.ID != r.request.ID {
-			return nil
+			return r.checkRefused(ctx)
 		}
 		if err := r.checkRunnable(ctx, s); err != nil {
 			return err
@@ -182,6 +219,15 @@ func (r *requester) awaitTaken(ctx context.Context) error {
 			r.delayed = nil
 		}
 	}
+}
+
+// checkRefused returns an error if the request, which is no longer pending, was refused.
+func (r *requester) checkRefused(ctx context.Context) error {
+	ctl, err := r.control.Get(ctx)
+	if refused := ctl.Value.Refused; refused != nil && refused.ID == r.request.ID {
+		return fmt.Errorf("job %q: %w", r.name, conflictError("the run was refused: "+refused.Reason))
+	}
+	return err
 }
 
 // withdraw removes the request, even if ctx is done, unless a holder has taken it. It writes even if the request is absent,

@@ -196,3 +196,27 @@ func testRunNowInterrupted(t *testing.T, env *suite.Env) {
 	_, err = job.RunNow(testwait.Context(t), operator, name, nil)
 	require.ErrorIs(t, err, recipes.ErrConflict)
 }
+
+// testRunNowAbandoned checks that a request whose requester is gone neither blocks another request nor runs.
+func testRunNowAbandoned(t *testing.T, env *suite.Env) {
+	f, finish := newFleet(t, env), make(chan struct{})
+	a := f.startOperable("a", job.Options{}, func(ctx context.Context, _ *job.Run) error {
+		select {
+		case <-finish:
+		case <-ctx.Done():
+		}
+		return nil
+	}).waitHolding(1)
+	_, err := job.RunNow(testwait.Context(t), env.Client(t, recipetest.Options{}), name, nil)
+	require.NoError(t, err)
+	for _, reason := range []string{"first", "second"} {
+		requester := env.Client(t, recipetest.Options{})
+		die := func(job.State) { require.NoError(t, requester.Close()) }
+		_, err = job.RunNow(testwait.Context(t), requester, name, &job.RunOptions{Reason: reason, Delayed: die})
+		require.ErrorIs(t, err, recipes.ErrClosed)
+		require.Equal(t, reason, a.state().Requested.Reason)
+	}
+	close(finish)
+	testwait.Eventually(t, "the request to be dropped", func() bool { s := a.state(); return s.Manual == nil && s.Requested == nil })
+	require.Len(t, f.calls(), 1)
+}

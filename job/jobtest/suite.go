@@ -56,6 +56,7 @@ var tests = []suite.Test{
 	{Name: "Frozen", Run: testFrozen},
 	{Name: "RunNow", Run: testRunNow},
 	{Name: "RunNowRaces", Run: testRunNowRaces},
+	{Name: "RunNowAbandoned", Run: testRunNowAbandoned},
 	{Name: "RunNowInterrupted", Run: testRunNowInterrupted},
 	{Name: "NewerToken", Run: testNewerToken},
 	{Name: "Invalid", Run: testInvalid},
