@@ -71,6 +71,7 @@ type objectState struct {
 	lost        *recipes.HoldRecord // the most recent hold that was lost within LostFor
 	cycle       *cycle              // nil unless the lock is part of a deadlock
 	outage      *outage             // nil unless this is an unreachable backend
+	malformed   string              // set only for a backend; see Monitor.Freezes
 	expected    recipes.Kind        // the kind of object that a rule expects here, or ""
 
 	next  time.Time // when the next evaluation is due
@@ -413,6 +414,8 @@ func (s *objectState) find(rule Rule) (f finding, ok bool) {
 			return finding{}, false
 		}
 		return rule.findUnreachable(s.source.Value().Name, s.outage.since, s.outage.reason)
+	case rule.When == MalformedFreeze:
+		return rule.findMalformedFreeze(s.source.Value().Name, s.malformed)
 	case rule.When == Lost:
 		return rule.findLost(s.lost)
 	case s.object.Name == "":

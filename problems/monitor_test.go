@@ -346,3 +346,14 @@ func BenchmarkMonitorChange(b *testing.B) {
 		i++
 	}
 }
+
+func TestMonitorReportsMalformedFreeze(t *testing.T) {
+	t.Parallel()
+	c := newSimulation(Defaults())
+	c.Freezes(etcd, "bad time", c.now)
+	require.Equal(t, []string{"malformed-freeze  begins at 0s"}, c.runUntil(time.Hour))
+	require.Equal(t, texts(EvaluateFreezes(Defaults(), etcd, "bad time", c.now)), texts(c.Problems()))
+	c.Freezes(etcd, "", c.now)
+	require.Equal(t, []string{"malformed-freeze  is over at 1h1m0s"}, c.runUntil(2*time.Hour))
+	require.Empty(t, c.states)
+}

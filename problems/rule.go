@@ -25,6 +25,8 @@ const (
 	JobFailed   Condition = "job-failed"   // the last run failed, and the job has been failing for longer than the threshold
 	JobLate     Condition = "job-late"     // a job's next run is overdue by more than the threshold
 	BackendAway Condition = "backend-away" // a backend has been unreachable for longer than the threshold
+
+	MalformedFreeze Condition = "malformed-freeze" // a backend has a malformed freeze; see [EvaluateFreezes]
 )
 
 // LostFor is how long a lost lock is reported as a problem.
@@ -43,7 +45,7 @@ const (
 type Rule struct {
 	ID         string // lowercase letters, digits and "-"
 	When       Condition
-	LongerThan time.Duration // the threshold; not used by DeadLetters, Deadlock and Lost
+	LongerThan time.Duration // the threshold; not used by DeadLetters, Deadlock, Lost and MalformedFreeze
 	AtLeast    int           // the threshold for DeadLetters; 0 means 1
 	Severity   Severity
 	// Kinds restricts Held, Waiting and Lost to certain kinds of locks. KindLock or an empty list matches
@@ -82,6 +84,7 @@ func Defaults() []Rule {
 		{ID: "job-failed", When: JobFailed, LongerThan: 5 * time.Minute, Severity: Warning},
 		{ID: "job-late", When: JobLate, LongerThan: 10 * time.Minute, Severity: Warning},
 		{ID: "backend-away", When: BackendAway, LongerThan: 2 * time.Minute, Severity: Critical},
+		{ID: "malformed-freeze", When: MalformedFreeze, Severity: Critical},
 	}
 }
 
@@ -115,7 +118,9 @@ func Validate(rules []Rule) error {
 func (c Condition) appliesToLocks() bool { return c == Held || c == Waiting || c == Lost }
 
 // timed reports whether the condition uses Rule.LongerThan.
-func (c Condition) timed() bool { return c != DeadLetters && c != Deadlock && c != Lost }
+func (c Condition) timed() bool {
+	return c != DeadLetters && c != Deadlock && c != Lost && c != MalformedFreeze
+}
 
 // forName returns the rule with the first matching exception applied, and reports whether it applies to name.
 func (r Rule) forName(name string) (Rule, bool) {
