@@ -272,7 +272,7 @@ func (c *Console) build(backends []Backend) {
 	}
 	config := ui.Config{Site: c.site(), Alerts: c.alerts}
 	if !c.allowsActions() { // all users are anonymous, and a worker's error can be as private as its work
-		hooks.Sanitize = redact.ItemErrors
+		hooks.Sanitize = redact.Anonymous
 		config.MayAcknowledge = func(problems.Problem) bool { return false }
 	}
 	for _, b := range backends {

@@ -181,7 +181,7 @@ rules:
 		require.Contains(t, list, "Jobs 1 Failed 1 ")
 		require.NotContains(t, list, "hr/secret")
 		text := s.readText(jobPath(j.name), user)
-		require.Contains(t, text, "failed (exit code 3)")
+		require.Equal(t, allowed, strings.Contains(text, "exit code 3"), group)
 		var streamed []byte
 		for conn := dialStream(t, s.url, "view=object&backend=mem&kind=job&name="+j.name, user); !strings.Contains(string(streamed), `"id":"past"`); {
 			var err error
@@ -215,7 +215,9 @@ func TestReadOnlyConsoleHidesJobOutput(t *testing.T) {
 	text := s.readText(jobPath("nightly"), nil)
 	require.Contains(t, text, "Error: disk full")
 	require.Contains(t, text, "The output of runs is hidden")
-	require.NotContains(t, text, "no space left")
+	_, api := get(t, s.url+"/api/objects")
+	require.Contains(t, api, "disk full")
+	require.NotContains(t, text+api, "no space left")
 }
 
 func TestBrowserRerunsFailedJob(t *testing.T) {

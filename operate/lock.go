@@ -12,6 +12,20 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+// InspectEntry is like Inspect. If the wait queue has no entry with the given ID, the result also lists the waiters that
+// have left the queue during a freeze.
+func (c *Client) InspectEntry(ctx context.Context, name, id string) (recipes.Object, error) {
+	lock, err := c.Inspect(ctx, name)
+	if err != nil || id == "" || c.Recipes == nil || slices.ContainsFunc(lock.Entries, func(e recipes.Entry) bool { return e.ID == id }) {
+		return lock, err
+	}
+	locks, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindLock}, Name: name})
+	if len(locks) > 0 {
+		lock = locks[0]
+	}
+	return lock, err
+}
+
 // Break force-releases the hold that entry describes. It never affects a different hold; see
 // [recipes.Client.Break]. The holder does not receive the reason if it, or Service, is a lease client.
 func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, reason string) error {
@@ -29,6 +43,7 @@ func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, re
 	}
 	act := recipes.Act{
 		Do: recipes.ActBreak, Kind: recipes.KindLock, Name: name, Part: entry.ID, Reason: reason, By: c.Owner(), At: time.Now(),
+		Before: "holder " + entry.Owner.String(),
 	}
 	c.audit(ctx, func(ctx context.Context) error {
 		return c.Keep(ctx, act, recipes.HoldRecord{

@@ -162,7 +162,7 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 		"Sweep":       func() error { _, _, err := c.Sweep(ctx, "q", recipes.ActRemove, []string{"1"}, ""); return err },
 	}
 	for method := range reflect.TypeOf(c).Methods() {
-		if _, ofService := reflect.TypeFor[operate.Service]().MethodByName(method.Name); ofService || method.Name == "Break" {
+		if _, ofService := reflect.TypeFor[operate.Service]().MethodByName(method.Name); ofService || method.Name == "Break" || method.Name == "InspectEntry" {
 			continue
 		}
 		require.Contains(t, unsupported, method.Name, "add the method to this test")

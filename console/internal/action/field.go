@@ -42,6 +42,10 @@ type DeadLetterGroup struct {
 	Count int
 }
 
+// A Hidden passes on a parameter of the link that opened the form.
+type Hidden struct{ Name, Value string }
+
+func (Hidden) field()        {}
 func (Input) field()         {}
 func (Document) field()      {}
 func (Participants) field()  {}

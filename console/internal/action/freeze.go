@@ -45,16 +45,27 @@ var freezeActions = []*Action{
 		AcceptsPrefix: true, NoButton: true, // each freeze has its own link
 		Describe: func(r *Request) string {
 			const effect = "Waiters continue immediately and in order, unless another freeze covers their lock."
-			if f, ok := r.currentFreeze(); ok {
-				return "This ends the freeze that " + describeAuthor(f) + ". " + effect
+			if selected := r.describeSelected(); selected != "" {
+				return "This ends " + selected + ". " + effect
 			}
 			return "The console knows of no freeze with exactly this name or prefix. " + effect
 		},
-		Run:     unfreeze,
-		Command: func(r *Request) string { return r.command("unfreeze", r.withReason()) },
+		Run: unfreeze,
+		Fields: func(r *Request) []Field {
+			if !r.Form.Has("only") {
+				return nil
+			}
+			return []Field{Hidden{"only", r.Form.Get("only")}}
+		},
+		Command: func(r *Request) string {
+			if !r.Form.Has("only") {
+				return r.command("unfreeze", r.withReason())
+			}
+			return r.command("unfreeze", r.withReason("--only", r.Form.Get("only")))
+		},
 		Done: func(o Outcome) string {
 			if o.Remaining > 0 {
-				return "The freeze has ended, but a wider freeze still covers these names."
+				return "The freeze has ended, but another freeze still covers these names."
 			}
 			return "The freeze has ended."
 		},
@@ -68,17 +79,22 @@ func (r *Request) Prefix() (prefix string, ok bool) {
 	return prefix, ok && r.Action.AcceptsPrefix
 }
 
-// currentFreeze returns the freeze whose target is the request's name.
-func (r *Request) currentFreeze() (recipes.Freeze, bool) {
+// selects reports whether f has the request's name as its target, and the reason in the field "only" if that is present.
+func (r *Request) selects(f recipes.Freeze) bool {
 	name, isPrefix := r.Prefix()
-	i := slices.IndexFunc(r.Freezes, func(f recipes.Freeze) bool {
-		other, ok := f.Prefix()
-		return other == name && ok == isPrefix
-	})
-	if i < 0 {
-		return recipes.Freeze{}, false
+	other, ok := f.Prefix()
+	return other == name && ok == isPrefix && (!r.Form.Has("only") || f.Reason == r.Form.Get("only"))
+}
+
+// describeSelected lists the known freezes that the request selects, or returns "".
+func (r *Request) describeSelected() string {
+	var list []string
+	for _, f := range r.Freezes {
+		if r.selects(f) {
+			list = append(list, "the freeze that "+describeAuthor(f))
+		}
 	}
-	return r.Freezes[i], true
+	return strings.Join(list, " and ")
 }
 
 func escapeName(name string) string { return human.Escape(name, human.Short) }
@@ -106,8 +122,8 @@ func describeFreeze(r *Request) string {
 		text = fmt.Sprintf("Nothing with exactly the name “%[1]s” is granted during the freeze. It does not cover names such as “%[1]s/x”.", escapeName(name))
 	}
 	text += " Current holders finish, and new requests wait. The freeze takes about 5 seconds to take effect."
-	if f, ok := r.currentFreeze(); ok {
-		text += " It replaces the freeze that " + describeAuthor(f) + "."
+	if selected := r.describeSelected(); selected != "" {
+		text += " This target already has " + selected + ". The same reason replaces a freeze, and another reason adds one."
 	}
 	return text
 }
@@ -140,15 +156,14 @@ func freezeDone(o Outcome) string {
 }
 
 func unfreeze(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
-	ended, err := c.Recipes.Unfreeze(ctx, r.Object.Name, r.reason())
+	ended, err := c.Recipes.UnfreezeFunc(ctx, r.Object.Name, r.reason(), r.selects)
 	if err != nil {
 		return Outcome{}, err
 	}
 	name, _ := r.Prefix()
-	own, _ := r.currentFreeze()
-	wider := slices.DeleteFunc(slices.Clone(r.Freezes), func(f recipes.Freeze) bool { return f == own || !f.Covers(r.Object.Kind, name) })
+	wider := slices.DeleteFunc(slices.Clone(r.Freezes), func(f recipes.Freeze) bool { return r.selects(f) || !f.Covers(r.Object.Kind, name) })
 	switch {
-	case ended != nil:
+	case len(ended) > 0:
 		return Outcome{Remaining: len(wider)}, nil
 	case len(wider) > 0:
 		return Outcome{}, errorf(Conflict, "Nothing was unfrozen. The freeze of “%s” covers this name, and can only be ended as a whole.", escapeName(wider[0].Target))

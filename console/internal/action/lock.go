@@ -190,7 +190,7 @@ func breakLock(ctx context.Context, c *operate.Client, r *Request) (Outcome, err
 	}
 	id, token := r.Entry()
 	for range 2 {
-		lock, err := c.Inspect(ctx, r.Object.Name)
+		lock, err := c.InspectEntry(ctx, r.Object.Name, id)
 		if err != nil {
 			return Outcome{}, err
 		}

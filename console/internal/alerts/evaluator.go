@@ -221,6 +221,7 @@ func (e *Evaluator) applyBackends(backends []live.Backend, now time.Time) {
 			}
 		}
 		e.monitor.Backend(source(b), unreachableSince, b.Error, now)
+		e.monitor.Freezes(source(b), b.MalformedFreeze, now)
 	}
 	for _, b := range backends {
 		if terms, ok := e.pendingTerms[b.Name]; ok && !e.firstSynced[b.Name].IsZero() {

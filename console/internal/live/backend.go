@@ -55,6 +55,8 @@ type Backend struct {
 	Error  string    // why State is StateLost, escaped for display
 
 	freezes *[]recipes.Freeze // nil if unknown; see ActiveFreezes
+	// MalformedFreeze describes a stored freeze that is malformed, if there is one.
+	MalformedFreeze string
 }
 
 // NotLive returns the backends that are connecting or lost.

@@ -29,25 +29,30 @@ func (w *Watcher) watchFreezes(ctx context.Context, client Client) {
 	}
 	resubscribe(ctx, func(ctx context.Context) error {
 		for freezes, err := range store.WatchFreezes(ctx) {
-			if err != nil && !errors.Is(err, recipes.ErrConflict) { // locks ignore malformed freezes too
-				w.setFreezes(nil)
+			switch {
+			case err == nil:
+				w.ApplyFreezes(freezes)
+			case errors.Is(err, recipes.ErrConflict): // its message can name a target that a user may not see
+				w.setFreezes(&freezes, `a stored freeze is malformed; "lockctl freeze --list" shows how to repair it`)
+			default:
+				w.setFreezes(nil, "")
 				return err
 			}
-			w.ApplyFreezes(freezes)
 		}
 		return nil
 	})
 }
 
 // ApplyFreezes stores the backend's active freezes.
-func (w *Watcher) ApplyFreezes(freezes []recipes.Freeze) { w.setFreezes(&freezes) }
+func (w *Watcher) ApplyFreezes(freezes []recipes.Freeze) { w.setFreezes(&freezes, "") }
 
-func (w *Watcher) setFreezes(freezes *[]recipes.Freeze) {
+func (w *Watcher) setFreezes(freezes *[]recipes.Freeze, malformed string) {
 	w.model.mu.Lock()
 	defer w.model.mu.Unlock()
-	if old := w.backend.status.freezes; old == freezes || old != nil && freezes != nil && slices.Equal(*old, *freezes) {
+	status := &w.backend.status
+	if old := status.freezes; status.MalformedFreeze == malformed && (old == freezes || old != nil && freezes != nil && slices.Equal(*old, *freezes)) {
 		return
 	}
-	w.backend.status.freezes = freezes
+	status.freezes, status.MalformedFreeze = freezes, malformed
 	w.model.statusChanged()
 }

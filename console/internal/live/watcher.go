@@ -30,8 +30,8 @@ var (
 
 // Hooks connect a [Watcher] to the rest of the console. Each hook is optional.
 type Hooks struct {
-	// Sanitize may modify the items of a queue in place before the model stores them.
-	Sanitize func(recipes.Object)
+	// Sanitize returns what the model stores of an object. It may modify the items of a queue in place.
+	Sanitize func(recipes.Object) recipes.Object
 	// OnChange receives each change to an object. It runs with the model locked, so it must be fast and must not call
 	// the model.
 	OnChange func(Change)
@@ -241,7 +241,7 @@ func (w *Watcher) beginListing() {
 func (w *Watcher) Apply(o recipes.Object) {
 	o = election.InOrder(o)
 	if w.hooks.Sanitize != nil {
-		w.hooks.Sanitize(o)
+		o = w.hooks.Sanitize(o)
 	}
 	m, b := w.model, w.backend
 	key := Key(b.Name, o)

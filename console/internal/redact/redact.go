@@ -69,7 +69,7 @@ func redactState(o recipes.Object) recipes.State {
 			return s
 		}
 	case recipes.JobState:
-		s.Record = redactJob(o, s.Record)
+		s.Record = redactJob(o, s.Record, publicAttempt)
 		return s
 	case recipes.LimiterState:
 		s.Refused = nil // keys can identify people
@@ -90,8 +90,23 @@ func redactState(o recipes.Object) recipes.State {
 	return recipes.RegisterState{Written: written, Hidden: true}
 }
 
-// redactJob returns the stored record of a job without the errors and output of its attempts, or nil if it is malformed.
-func redactJob(o recipes.Object, stored json.RawMessage) json.RawMessage {
+// publicAttempt copies the fields of an attempt that say nothing about the work itself, so that a new field is private.
+func publicAttempt(a job.Attempt) job.Attempt {
+	return job.Attempt{
+		Tick: a.Tick, Attempt: a.Attempt, Missed: a.Missed, Token: a.Token, Session: a.Session, By: a.By,
+		Started: a.Started, Ended: a.Ended, Outcome: a.Outcome, Manual: a.Manual,
+	}
+}
+
+// anonymousAttempt is like publicAttempt, but also copies why the attempt failed.
+func anonymousAttempt(a job.Attempt) job.Attempt {
+	public := publicAttempt(a)
+	public.Error, public.ExitCode = a.Error, a.ExitCode
+	return public
+}
+
+// redactJob returns the stored record of a job with what keep returns of each attempt, or nil if it is malformed.
+func redactJob(o recipes.Object, stored json.RawMessage, keep func(job.Attempt) job.Attempt) json.RawMessage {
 	var public struct {
 		Schedule  string          `json:"schedule"`
 		Settled   time.Time       `json:"settled"`
@@ -113,7 +128,7 @@ func redactJob(o recipes.Object, stored json.RawMessage) json.RawMessage {
 	}
 	for _, attempt := range attempts {
 		if attempt != nil {
-			attempt.Error, attempt.Output = "", ""
+			*attempt = keep(*attempt)
 		}
 	}
 	data, err := json.Marshal(public)
@@ -133,9 +148,15 @@ func redactItem(item recipes.ItemInfo) recipes.ItemInfo {
 	return item
 }
 
-// ItemErrors redacts the items of a queue in place, for a console without authentication. That is safe because the
-// watch shares the items only with the model, and necessary because the model compares items by address.
-func ItemErrors(o recipes.Object) {
+// Anonymous returns o as a console without authentication serves it: without the output of runs and the errors of items.
+//
+// It redacts the items in place. That is safe because the watch shares them only with the model, and necessary because the
+// model compares items by address.
+func Anonymous(o recipes.Object) recipes.Object {
+	if s, ok := o.State.(recipes.JobState); ok {
+		s.Record = redactJob(o, s.Record, anonymousAttempt)
+		o.State = s
+	}
 	s, _ := o.State.(recipes.QueueState)
 	for _, item := range s.Items {
 		if item.LastError == "" && item.Dead == "" {
@@ -145,6 +166,7 @@ func ItemErrors(o recipes.Object) {
 			*item = redacted
 		}
 	}
+	return o
 }
 
 // IsLimiterKey reports whether an object is the budget of one key of a rate limiter. Its name contains the key, so the
@@ -194,11 +216,12 @@ func Hold(h recipes.HoldRecord) recipes.HoldRecord {
 	return h
 }
 
-// Act removes what an action changed, unless that is known to be configuration. The entry for a removal, for example,
+// Act removes what an action changed, unless that is known to be configuration or an owner. The entry for a removal, for example,
 // quotes the removed value.
 func Act(a recipes.Act) recipes.Act {
 	switch a.Do {
-	case recipes.ActLimit, recipes.ActPause, recipes.ActResume, recipes.ActAcknowledge, recipes.ActFreeze, recipes.ActUnfreeze, recipes.ActOverride:
+	case recipes.ActLimit, recipes.ActPause, recipes.ActResume, recipes.ActAcknowledge, recipes.ActFreeze, recipes.ActUnfreeze, recipes.ActOverride,
+		recipes.ActBreak, recipes.ActAsk:
 	default:
 		a.Before, a.After = "", ""
 	}

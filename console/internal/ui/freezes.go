@@ -70,7 +70,7 @@ func (p *Pages) freezesPart(tx live.Tx, v View) *Part {
 		}
 		freezes, _ := p.Freezes(b)
 		for _, f := range freezes {
-			if f.Covers(o.Kind, o.Name) {
+			if f.CoversObject(o) {
 				covering = append(covering, freezeView{Freeze: f, Backend: b})
 			}
 		}
@@ -93,7 +93,8 @@ func describeFreeze(s sentence, f recipes.Freeze) sentence {
 const FreezePath = "/freeze"
 
 func (s Site) unfreeze(f freezeView) string {
-	return s.page(ActionPath, url.Values{"do": {"unfreeze"}, "backend": {f.Backend.Name}, "name": {f.Target}})
+	return s.page(ActionPath, url.Values{"do": {"unfreeze"}, "backend": {f.Backend.Name}, "name": {f.Target}}) +
+		"&only=" + url.QueryEscape(f.Reason) // page would omit an empty reason
 }
 
 // Freeze returns the form that selects the backend and the target of a new freeze. backend is preselected.

@@ -169,11 +169,7 @@ func jobPast(site Site, v View, s *live.Snapshot, now time.Time) templ.Component
 	if !m.isJob() {
 		return templ.NopComponent
 	}
-	if m.Runs = runsOf(m.job); m.HiddenOutput != "" { // a console without authentication has no redacted model
-		for i := range m.Runs {
-			m.Runs[i].Output = ""
-		}
-	}
+	m.Runs = runsOf(m.job)
 	if m.LastFailure = slices.IndexFunc(m.Runs, run.failed); v.Viewer.History != nil {
 		m.History = site.history(v.Backend, s.Object)
 	}
