@@ -48,6 +48,7 @@ Exits with code 75 if the lock was not acquired (--try, --timeout).`,
 	flags.BoolVar(&o.Try, "try", false, "fail immediately if the lock is not available")
 	addWaitFlags(flags, &o.Timeout)
 	addOwnerFlags(flags, &o.Options)
+	addWithinFlag(flags, &o.Options)
 	flags.StringVar(&o.OverrideFreeze, "override-freeze", "", "acquire the lock even if it is frozen, and record this `REASON` in the audit log")
 	flags.BoolVarP(&o.Verbose, "verbose", "v", false, "log progress to standard error")
 	return cmd

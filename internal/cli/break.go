@@ -75,7 +75,8 @@ func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, ye
 	defer c.Close(&err)
 	readCtx, cancel := context.WithTimeout(ctx, c.Timeout())
 	defer cancel()
-	lock, err := c.Client.Inspect(readCtx, name)
+	operator := newOperator(env, c)
+	lock, err := operator.InspectEntry(readCtx, name, id)
 	if err != nil {
 		return err
 	}
@@ -100,10 +101,11 @@ func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, ye
 			lock = current
 		}
 	}
-	operator := newOperator(env, c)
 	defer c.ReportBreakRetries(func(message string) { env.Logf("%s", message) })()
 	err = operator.Break(breakCtx, name, entry, reason)
 	switch {
+	case errors.Is(err, recipes.ErrConflict) && entry.Frozen() != nil:
+		return cmdutil.WithCode(cmdutil.ExitNotAcquired, err)
 	case errors.Is(err, recipes.ErrConflict) && !isHolder(lock, entry):
 		return cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q: the waiter shown above has already left the wait queue", name)
 	case errors.Is(err, recipes.ErrConflict):

@@ -192,6 +192,7 @@ func (c *candidate) lead(ctx context.Context, lead *election.Lead) error {
 		return output.WriteIfJSON(c.Env, event)
 	}
 	event.Type, event.Error = "lost", lost.Error()
+	defer relayed.AwaitParent(ctx, lost)
 	return cmp.Or(output.WriteIfJSON(c.Env, event), l.LostError(lost, ""))
 }
 
@@ -202,6 +203,7 @@ func (c *candidate) event(name string) electionJSON {
 func (c *candidate) electedEvent(lead *election.Lead) electionJSON {
 	event, owner := c.event("elected"), lead.Owner()
 	event.Term, event.Value, event.Owner, event.Deadline = statejson.Token(lead.Term()), c.o.value, &owner, lead.Deadline().UTC()
+	event.Session = lead.SessionID()
 	return event
 }
 

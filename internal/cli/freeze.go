@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/help"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -30,13 +32,14 @@ func newFreezeCommand(env *cmdutil.Env) *cobra.Command {
 		Short:       "Stop locks and job runs from being granted (change freeze)",
 		Long: `Stop granting the locks, semaphores and job runs with a name, or under a prefix that ends in "/" or "*".
 The freeze is stored in the backend and needs no running process. It lasts until the time set by
---until or --for, or else until "lockctl unfreeze". Freezing a target again replaces its freeze.
+--until or --for, or else until "lockctl unfreeze". It replaces a freeze with the same target and
+reason, and coexists with all others. It does not stop work queues; see "lockctl queue pause".
 
-Current holders finish. New requests and existing waiters wait, and "hold --try" exits with code 75.
-To proceed anyway, use --override-freeze REASON with "hold" or "job run". An election is frozen only by
-its exact name. Freezes, unfreezes and overrides are recorded in the audit log.
+Current holders finish, and may take further locks to do so. Others wait, and "hold --try" exits with
+code 75. To proceed anyway, use --override-freeze REASON with "hold" or "job run". An election is
+frozen only by its exact name. Freezes, unfreezes and overrides are recorded in the audit log.
 
-The command takes about 5 seconds. Once it has returned, nothing that the freeze covers is granted.
+The command takes about 5 seconds. Once it has returned, no new work gets a lock that it covers.
 Older versions and lease clients ignore freezes; the command names any that it sees.`,
 		Example: `  lockctl freeze deploy/ --until "monday 08:00" --reason "month end"
   lockctl freeze deploy/production --for 2h --reason "incident 4711"
@@ -49,10 +52,10 @@ Older versions and lease clients ignore freezes; the command names any that it s
 			case list:
 				return withReader(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, _ []string) error {
 					freezes, err := c.Recipes.Freezes(ctx)
-					if err != nil {
+					if err != nil && len(freezes) == 0 {
 						return err
 					}
-					return output.WriteFreezes(env, c, freezes)
+					return cmp.Or(output.WriteFreezes(env, c, freezes), err) // some may be malformed
 				})(cmd, args)
 			}
 			if err := targetArgs(cmd, args); err != nil {
@@ -109,6 +112,7 @@ func runFreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target st
 		scope = fmt.Sprintf("all names that start with %q", prefix)
 	}
 	env.Logf("froze %s %s", scope, output.UntilText(result.Until, time.Now(), `you run "lockctl unfreeze"`))
+	reportOtherFreezes(ctx, env, c, result)
 	if prefix == "/" {
 		env.Logf(`this does not cover names such as "deploy/x"; to freeze everything, use '*'`)
 	}
@@ -127,31 +131,67 @@ func runFreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target st
 	if more := len(result.Held) - maxListedHolders; more > 0 {
 		env.Logf("and %s", human.Count(more, "more held lock"))
 	}
+	reportRunningJobs(ctx, env, c, result.Freeze)
 	for _, owner := range result.IgnoredBy {
-		who := owner.String()
 		if owner == (recipes.Owner{}) {
-			who = "another program"
+			env.Logf("warning: another program uses a covered lock, and ignores freezes")
+		} else {
+			env.Logf("warning: %s ignores freezes, because it is an older version or does not use wait queues", owner)
 		}
-		env.Logf("warning: %s ignores freezes, because it is an older version or does not use wait queues", who)
 	}
 	return output.WriteIfJSON(env, out)
 }
 
+// reportOtherFreezes names the freeze that was replaced, and the target's other freezes.
+func reportOtherFreezes(ctx context.Context, env *cmdutil.Env, c *backend.Conn, result recipes.FreezeResult) {
+	if old := result.Replaced; old != nil {
+		env.Logf("this replaces an earlier freeze: %s", output.FreezeText(*old, old.Target, time.Now()))
+	}
+	freezes, err := c.Recipes.Freezes(ctx)
+	if err != nil {
+		env.Logf("warning: %v", err)
+	}
+	for _, f := range freezes {
+		if f.Target == result.Target && f.Reason != result.Reason {
+			env.Logf("%q is also %s", f.Target, output.FreezeText(f, f.Target, time.Now()))
+		}
+	}
+}
+
+// reportRunningJobs names the covered jobs that have a run in progress. An idle job holds its lock too.
+func reportRunningJobs(ctx context.Context, env *cmdutil.Env, c *backend.Conn, f recipes.Freeze) {
+	prefix, _ := f.Prefix()
+	jobs, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindJob}, Prefix: prefix})
+	if err != nil {
+		env.Logf("warning: cannot check for running jobs: %v", err)
+	}
+	for _, o := range jobs {
+		if s, err := job.StateOf(o); err == nil && f.CoversObject(o) && (s.Running || s.RunningManually()) {
+			env.Logf("job %q is still running on %s", o.Name, output.Owners(o.Holders()))
+		}
+	}
+}
+
 func newUnfreezeCommand(env *cmdutil.Env) *cobra.Command {
-	var reason string
-	cmd := &cobra.Command{
+	var reason, only string
+	var cmd *cobra.Command
+	cmd = &cobra.Command{
 		Use:   "unfreeze NAME|PREFIX/",
 		Short: "End a freeze",
-		Long: `End the freeze that has exactly this name or prefix. Waiters continue immediately, in order.
-Ending a freeze that does not exist has no effect. If a wider freeze still covers the name, the
+		Long: `End the freezes that have exactly this name or prefix. Waiters continue immediately, in order.
+A script should use --only, so that it cannot end a freeze that someone else has set.
+
+Ending a freeze that does not exist has no effect. If another freeze still covers the name, the
 command names it and exits with code 75.`,
-		Example: `  lockctl unfreeze deploy/ --reason "books are closed"`,
-		Args:    targetArgs,
+		Example: `  lockctl unfreeze deploy/ --reason "books are closed"
+  lockctl unfreeze deploy/ --only "restarting the registry"`,
+		Args: targetArgs,
 		RunE: withConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
-			return runUnfreeze(ctx, env, c, args[0], reason)
+			return runUnfreeze(ctx, env, c, args[0], reason, func(f recipes.Freeze) bool { return !cmd.Flags().Changed("only") || f.Reason == only })
 		}),
 	}
 	addReasonFlag(cmd.Flags(), &reason)
+	cmd.Flags().StringVar(&only, "only", "", "end only the freeze that was set with the reason `TEXT`")
 	return cmd
 }
 
@@ -161,26 +201,34 @@ type unfreezeJSON struct {
 	Unfrozen bool `json:"unfrozen"` // false if there was no such freeze
 }
 
-func runUnfreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target, reason string) error {
-	ended, err := c.Recipes.Unfreeze(ctx, target, reason)
+func runUnfreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target, reason string, match func(recipes.Freeze) bool) error {
+	ended, err := c.Recipes.UnfreezeFunc(ctx, target, reason, match)
 	if err != nil {
 		return cmdutil.FlagError(err, map[string]string{"target": "the name or prefix"})
 	}
-	if ended != nil {
-		env.Logf("unfroze %q", ended.Target)
-	} else {
-		env.Logf("there is no freeze of %q", target)
+	for _, f := range ended {
+		env.Logf("unfroze %q, which was %s", f.Target, output.FreezeText(f, f.Target, time.Now()))
 	}
-	if err := output.WriteIfJSON(env, unfreezeJSON{output.NewHeader(c, target), ended != nil}); err != nil {
+	if err := output.WriteIfJSON(env, unfreezeJSON{output.NewHeader(c, target), len(ended) > 0}); err != nil {
 		return err
 	}
 	remaining, err := c.Recipes.Freezes(ctx)
 	name, isPrefix := recipes.Freeze{Target: target}.Prefix()
+	switch {
+	case len(ended) > 0:
+	case slices.ContainsFunc(remaining, func(f recipes.Freeze) bool { return f.Target == target }):
+		env.Logf("no freeze of %q has that reason", target)
+	default:
+		env.Logf("there is no freeze of %q", target)
+	}
 	for _, f := range remaining {
 		switch {
 		case f.Covers(recipes.KindLock, name):
-			err = cmdutil.Errorf(cmdutil.ExitNotAcquired, "%q is still %s", target, output.FreezeText(f, "", time.Now()))
-		case ended == nil && (f.Target == name+"/" || f.Target == name+"*"): // most likely what the user meant
+			if err != nil { // name every freeze
+				env.Logf("%v", err)
+			}
+			err = cmdutil.Errorf(cmdutil.ExitNotAcquired, "%q is still %s", target, output.FreezeText(f, target, time.Now()))
+		case len(ended) == 0 && (f.Target == name+"/" || f.Target == name+"*"): // most likely what the user meant
 			err = cmdutil.Errorf(cmdutil.ExitNotAcquired, "%q is still %s", f.Target, output.FreezeText(f, f.Target, time.Now()))
 		case isPrefix && strings.HasPrefix(f.Target, name), strings.HasPrefix(f.Target, name+"/"):
 			env.Logf("%q is still %s", f.Target, output.FreezeText(f, f.Target, time.Now()))

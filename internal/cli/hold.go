@@ -147,7 +147,7 @@ func useLocks(ctx context.Context, r *runner.Runner, locks backend.Locks, o hold
 	defer func() { signaled = stop() || signaled }()
 	l := runner.Lease{Lease: locks, What: o.what(), Env: locksEnv(locks)}
 	if o.MaxHold > 0 {
-		l.MaxHoldAt = time.Now().Add(o.MaxHold)
+		l.MaxHold, l.MaxHoldAt = o.MaxHold, time.Now().Add(o.MaxHold)
 	}
 	if len(r.Command) > 0 {
 		r.Verbosef("holding %s with %s", l.What, tokensText(locks))
@@ -156,7 +156,7 @@ func useLocks(ctx context.Context, r *runner.Runner, locks backend.Locks, o hold
 	}
 	if r.Env.JSON() {
 		held := newHoldEvent(r, "held", locks.Holds[0])
-		held.Owner, held.Deadline = new(locks.Owner()), locks.Deadline().UTC()
+		held.Owner, held.Session, held.Deadline = new(locks.Owner()), locks.Holds[0].SessionID(), locks.Deadline().UTC()
 		if err := output.WriteJSON(r.Env, held); err != nil {
 			return false, err
 		}
@@ -169,6 +169,7 @@ func useLocks(ctx context.Context, r *runner.Runner, locks backend.Locks, o hold
 	}
 	event := newHoldEvent(r, "lost", locks.Holds[0])
 	event.Error = lost.Error()
+	defer relayed.AwaitParent(ctx, lost)
 	return false, cmp.Or(output.WriteIfJSON(r.Env, event), l.LostError(lost, ""))
 }
 
@@ -211,6 +212,7 @@ type holdEventJSON struct {
 	output.Event
 	Token    string         `json:"token,omitempty"`
 	Owner    *recipes.Owner `json:"owner,omitempty"`   // for "held"
+	Session  string         `json:"session,omitempty"` // for "held"
 	Deadline time.Time      `json:"deadline,omitzero"` // for "held"
 	Error    string         `json:"error,omitempty"`   // for "lost"
 	By       *recipes.Owner `json:"by,omitempty"`      // for "asked"

@@ -38,7 +38,7 @@ func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(
 		return struct{}{}, err
 	}
 	if o.Try {
-		_, err = cmdutil.Wait(ctx, 0, o.what(), attempt)
+		_, err = cmdutil.Wait(r.WithEnclosing(ctx), 0, o.what(), attempt)
 	} else {
 		_, err = runner.Acquire(ctx, r, o.what(), attempt)
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -162,7 +163,19 @@ func checkBackend(ctx context.Context, b backend.Backend, rules []problems.Rule,
 	if err != nil {
 		return nil, interrupt.Cause(readCtx, err)
 	}
-	return slices.DeleteFunc(found, func(p problems.Problem) bool { return !strings.HasPrefix(p.Name, prefix) }), nil
+	found = slices.DeleteFunc(found, func(p problems.Problem) bool { return !strings.HasPrefix(p.Name, prefix) })
+	if c.Recipes == nil {
+		return found, nil
+	}
+	switch _, err := c.Recipes.Freezes(readCtx); {
+	case errors.Is(err, recipes.ErrConflict):
+		found = append(found, problems.EvaluateFreezes(rules, source, err.Error(), time.Now())...)
+	case errors.Is(err, recipes.ErrDenied):
+		c.Recipes.Warn(ctx, err)
+	case err != nil:
+		return found, interrupt.Cause(readCtx, err)
+	}
+	return found, nil
 }
 
 // listWithCycles lists the objects under a prefix, and the other locks of any deadlock that may involve them.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/cli/help"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/cli/runner"
 )
@@ -23,6 +24,12 @@ var errStdinClosed = cmdutil.Contendedf("stopped waiting because standard input 
 
 func addStdioFlag(flags *pflag.FlagSet, o *runner.Options) {
 	flags.BoolVar(&o.Stdio, "stdio", false, "print events as JSON lines, and exit when standard input closes")
+	addWithinFlag(flags, o)
+}
+
+func addWithinFlag(flags *pflag.FlagSet, o *runner.Options) {
+	flags.StringArrayVar(&o.Within, "within", nil, "`SESSION` of an enclosing --stdio hold, or the key of a detached one; repeatable")
+	help.MarkAdvanced(flags, "within")
 }
 
 // checkStdioArgs validates the arguments and flags for --stdio, and returns the index of "--" to parse them with. There is

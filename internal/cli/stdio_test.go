@@ -198,6 +198,26 @@ func testStdio(t *testing.T, b stdioBackend, command, granted string) {
 	b.await(t, 0)
 }
 
+func TestStdioKeepsLockUntilParentHasStopped(t *testing.T) {
+	t.Parallel()
+	b := newStdioBackend(t, etcdBackend(t).addr)
+	holder := b.start(t, "hold x --stdio --max-hold 1s")
+	holder.event("held")
+	holder.event("lost")
+	b.start(t, "hold x --stdio --try").exit(cmdutil.ExitNotAcquired)
+	require.NoError(t, holder.stdin.Close())
+	holder.exit(cmdutil.ExitLost)
+	b.await(t, 0)
+}
+
+func TestStdioDeadlockIsDetected(t *testing.T) {
+	t.Parallel()
+	b := newStdioBackend(t, etcdBackend(t).addr)
+	x, y := b.start(t, "hold x --stdio").event("held"), b.start(t, "hold y --stdio").event("held")
+	b.start(t, fmt.Sprint("hold y --stdio --within ", x["session"]))
+	require.Contains(t, b.start(t, fmt.Sprint("hold x --stdio --fail-on-deadlock --within ", y["session"])).exit(cmdutil.ExitNotAcquired), "deadlock")
+}
+
 func TestStdioUsage(t *testing.T) {
 	t.Parallel()
 	b := stdioBackend("sqlite:" + filepath.Join(t.TempDir(), "locks.db"))

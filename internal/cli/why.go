@@ -48,7 +48,7 @@ func investigate(ctx context.Context, c *backend.Conn, name string) (why output.
 		return why, err
 	}
 	why.Queued = true
-	others := recipes.Filter{Name: name, Kinds: []recipes.Kind{recipes.KindQueue, recipes.KindBarrier, recipes.KindLatch}}
+	others := recipes.Filter{Name: name, Kinds: []recipes.Kind{recipes.KindQueue, recipes.KindBarrier, recipes.KindLatch, recipes.KindLimiter}}
 	if why.Others, err = c.Recipes.Objects(ctx, others); err != nil {
 		return why, err
 	}

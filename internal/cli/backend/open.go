@@ -72,7 +72,8 @@ func (b Backend) explainUnavailable(ctx context.Context, err error) error {
 // connect returns a connection with the client that dial creates.
 func (b Backend) connect(ctx context.Context, dial dialFunc, o Options) (*Conn, error) {
 	m := newMonitor()
-	o.warn, o.trace = b.warn, recipes.JoinTraces(m.trace(), o.Trace)
+	warnings := &recipes.Trace{Warned: func(_ context.Context, err error) { b.note("warning: " + err.Error()) }}
+	o.warn, o.trace = b.warn, recipes.JoinTraces(m.trace(), warnings, o.Trace)
 	client, err := dial(ctx, b.url, o)
 	if err != nil {
 		return nil, err

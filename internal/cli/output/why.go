@@ -100,7 +100,15 @@ func (w Why) freezeCauses(now time.Time) (causes []cause) {
 	}
 	for _, f := range w.Freezes {
 		text := strings.TrimPrefix(FreezeText(f, w.Lock.Name, now), "frozen ")
-		causes = append(causes, cause{Cause: "frozen", Blocks: true, Text: text, Owner: &f.By, Until: f.Until})
+		c := cause{Cause: "frozen", Blocks: true, Text: text, Owner: &f.By, Until: f.Until}
+		if len(w.Others) > 0 && w.Lock.Gone() {
+			c.Cause, c.Blocks = "not-frozen", false
+			c.Text = fmt.Sprintf("the freeze of %q stops only locks and jobs, not this %s", f.Target, w.Others[0].Kind)
+			if w.Others[0].Kind == recipes.KindQueue {
+				c.Text += `; to stop its workers, use "lockctl queue pause"`
+			}
+		}
+		causes = append(causes, c)
 	}
 	return causes
 }

@@ -1,7 +1,9 @@
 package runner
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -57,6 +59,9 @@ func (r *Runner) CheckNested(ctx context.Context, names []string, shares bool) e
 // WithEnclosing returns a context that declares which enclosing lockctl processes wait for this one.
 func (r *Runner) WithEnclosing(ctx context.Context) context.Context {
 	var ids []string
+	for _, outer := range r.Within {
+		ids = append(ids, r.resolveWithin(ctx, outer)...)
+	}
 	for session := range strings.FieldsSeq(r.Env.Getenv(sessionsVariable)) {
 		owner, id, _ := strings.Cut(session, ":")
 		if pid, err := strconv.Atoi(owner); err == nil && id != "" && sameSession(pid) {
@@ -64,6 +69,22 @@ func (r *Runner) WithEnclosing(ctx context.Context) context.Context {
 		}
 	}
 	return recipes.WithEnclosingSessions(ctx, ids...)
+}
+
+// resolveWithin returns the session that a value of --within stands for, if any.
+func (r *Runner) resolveWithin(ctx context.Context, value string) []string {
+	key, err := recipes.ParseHoldKey(value)
+	if err != nil {
+		return []string{value}
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.Conn.Timeout())
+	defer cancel()
+	lock, err := r.Conn.Client.Inspect(ctx, key.Name())
+	if err == nil && lock.Holding > 0 && lock.Entries[0].Token == key.Token() {
+		return []string{lock.Entries[0].Session}
+	}
+	r.Env.Logf("warning: ignoring --within for lock %q: %v", key.Name(), cmp.Or(err, errors.New("the hold has ended")))
+	return nil
 }
 
 // sessionsValue returns the value of sessionsVariable for a command that runs under l.

@@ -26,7 +26,8 @@ type Lease struct {
 
 	Stdin, Stdout, Stderr *os.File // the command's streams; nil for lockctl's own
 
-	MaxHoldAt time.Time // approximately when --max-hold is reached; zero without that flag
+	MaxHold   time.Duration // 0 without --max-hold
+	MaxHoldAt time.Time     // approximately when --max-hold is reached; zero without that flag
 }
 
 // Unlimited is a supervise.Lease that never ends, for a command that holds nothing.
@@ -46,7 +47,7 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 		Stdin: cmp.Or(l.Stdin, r.Env.Stdin), Stdout: cmp.Or(l.Stdout, r.Env.Stdout), Stderr: cmp.Or(l.Stderr, r.Env.Stderr),
 		Signals: r.Signals, AllProcesses: r.AllProcesses, Suspender: r.suspender,
 		Log:          func(message string) { r.Env.Logf("%s", r.explainLeaseLoss(l.explain(message))) },
-		OnUnkillable: r.warnUnkillable,
+		OnUnkillable: r.warnUnkillable, Limit: l.limit,
 	}
 	if r.Conn != nil {
 		c.TTL = r.Conn.TTL
@@ -105,10 +106,18 @@ func IsLost(result error) bool {
 	return errors.Is(result, recipes.ErrLost) || errors.Is(result, supervise.ErrExpiring)
 }
 
-// explain names --max-hold in a supervisor message if that limit, and not a missed renewal, sets the deadline.
-func (l Lease) explain(message string) string {
+// limit returns --max-hold if that limit, and not a missed renewal, sets the deadline. Otherwise it returns 0.
+func (l Lease) limit() time.Duration {
 	const slack = 250 * time.Millisecond // the lock was acquired shortly before MaxHoldAt was computed
-	if l.MaxHoldAt.IsZero() || l.MaxHoldAt.Sub(l.Deadline()) > slack {
+	if l.MaxHoldAt.Sub(l.Deadline()) > slack {
+		return 0
+	}
+	return l.MaxHold
+}
+
+// explain names --max-hold in a supervisor message if that limit sets the deadline.
+func (l Lease) explain(message string) string {
+	if l.limit() == 0 {
 		return message
 	}
 	return strings.Replace(message, supervise.ErrExpiring.Error(), "--max-hold is about to be reached", 1)

@@ -47,9 +47,10 @@ type Options struct {
 	Quiet      bool
 	Features   backend.Feature // that the flags and arguments select
 
-	Stdio        bool // a parent process does the work, and closes standard input when it is done
-	AllProcesses bool // see supervise.Command
-	HoldsNothing bool // the child runs without a lease that could be lost
+	Stdio        bool     // a parent process does the work, and closes standard input when it is done
+	Within       []string // the sessions of other holds that cannot end before this one; see WithEnclosing
+	AllProcesses bool     // see supervise.Command
+	HoldsNothing bool     // the child runs without a lease that could be lost
 }
 
 // A Runner holds the connection and the signal handlers of a command that runs a child process.

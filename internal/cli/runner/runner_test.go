@@ -51,8 +51,8 @@ func TestLossIsRewordedOnLeaseStore(t *testing.T) {
 func TestExplainMaxHold(t *testing.T) {
 	t.Parallel()
 	message, deadline := supervise.ErrExpiring.Error(), Unlimited{}.Deadline()
-	require.Equal(t, "--max-hold is about to be reached", Lease{Lease: Unlimited{}, MaxHoldAt: deadline}.explain(message))
-	require.Equal(t, message, Lease{Lease: Unlimited{}, MaxHoldAt: deadline.Add(time.Hour)}.explain(message), "a renewal was missed")
+	require.Equal(t, "--max-hold is about to be reached", Lease{Lease: Unlimited{}, MaxHold: time.Minute, MaxHoldAt: deadline}.explain(message))
+	require.Equal(t, message, Lease{Lease: Unlimited{}, MaxHold: time.Minute, MaxHoldAt: deadline.Add(time.Hour)}.explain(message), "a renewal was missed")
 	require.Equal(t, message, Lease{Lease: Unlimited{}}.explain(message))
 }
 

@@ -5,11 +5,14 @@ import (
 	"errors"
 	"os"
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/output"
+	"github.com/lockctl/lockctl/internal/cli/runner/supervise"
+	"github.com/lockctl/lockctl/internal/retry"
 )
 
 // UntilEOF returns a context that is canceled with cause when f reaches its end or fails. It discards what it reads.
@@ -80,5 +83,15 @@ func (r *Runner) waitForParent(ctx context.Context, l Lease) (lost error) {
 		case <-l.Context().Done():
 			return context.Cause(l.Context())
 		}
+	}
+}
+
+// AwaitParent gives the parent time to stop after it has been told of a loss under --stdio. It returns when standard input
+// closes, a signal arrives, or the lease's grace period ends.
+func (r *Runner) AwaitParent(ctx context.Context, lost error) {
+	if stopBy := supervise.StopBy(lost); r.Stdio && !stopBy.IsZero() {
+		ctx, stop := interrupt.OnSignal(ctx, r.Signals)
+		defer stop()
+		retry.Sleep(ctx, time.Until(stopBy))
 	}
 }

@@ -8,7 +8,8 @@
 //
 //   - If the lock cannot be renewed, all processes receive SIGTERM one grace period before the hold's deadline, and
 //     SIGKILL early enough to be gone by the deadline.
-//   - If the backend ends the hold, they receive SIGTERM immediately and SIGKILL within a second.
+//   - If the backend ends the hold, they receive SIGTERM immediately and SIGKILL within a second. If the lock is
+//     kept for a grace period, as after a break, SIGKILL comes early enough for them to be gone by its end.
 //   - Once the lock is lost, a stopped process is resumed only to be terminated, even if this process was stopped too.
 //   - If this process dies for any reason, all processes are killed.
 //

@@ -51,6 +51,10 @@ type Command struct {
 	// quarter of it, so that it follows an adaptive TTL that shrinks.
 	TTL func() time.Duration
 
+	// Limit, if not nil, returns the lease's maximum duration if that is what sets the current deadline, and otherwise
+	// 0. The default of Grace then takes at most a tenth of it.
+	Limit func() time.Duration
+
 	// Log reports what Run has done to the command, and Trace reports the signals that it has forwarded. Both are
 	// optional and are called from one goroutine. If they block, the command is still terminated in time, but later
 	// messages may be dropped.
@@ -237,6 +241,11 @@ func defaultGrace(remaining time.Duration) time.Duration { return max(remaining/
 // updateGrace updates the estimate of the default of Command.Grace.
 func (s *supervisor) updateGrace(remaining time.Duration) {
 	s.grace = max(s.grace, defaultGrace(remaining))
+	if s.cmd.Limit != nil {
+		if limit := s.cmd.Limit(); limit > 0 {
+			s.grace = min(s.grace, max(limit/10, minGrace))
+		}
+	}
 	if s.cmd.TTL == nil {
 		return
 	}
@@ -260,12 +269,12 @@ func (s *supervisor) checkLease(now time.Time) time.Duration {
 	}
 	switch {
 	case s.lost == nil && ctx.Err() != nil:
-		late := min(s.grace, graceAfterLoss)
+		late := min(s.grace, untilKill(ctx, now))
 		s.terminate(context.Cause(ctx), now.Add(min(late, remaining-lead)), now)
 	case s.lost == nil && remaining <= s.grace:
 		s.terminate(ErrExpiring, now.Add(remaining-lead), now)
 	case s.lost != nil && ctx.Err() != nil:
-		if at := now.Add(graceAfterLoss); at.Before(s.killAt) { // the backend ended the hold during the grace period
+		if at := now.Add(untilKill(ctx, now)); at.Before(s.killAt) { // the backend ended the hold during the grace period
 			s.killAt = at
 		}
 	}
@@ -276,6 +285,25 @@ func (s *supervisor) checkLease(now time.Time) time.Duration {
 		return min(wait, s.maxSleep())
 	}
 	return s.kill()
+}
+
+// StopBy returns the time by which the work must have stopped after a loss with the given cause, because the lease is
+// then given up. It returns the zero time if the lease is already gone.
+func StopBy(cause error) time.Time {
+	var timed interface{ StopBy() time.Time }
+	if errors.As(cause, &timed) {
+		return timed.StopBy()
+	}
+	return time.Time{}
+}
+
+// untilKill returns the time from now to SIGKILL for a lease that is lost. It leaves a quarter of the time until StopBy
+// for the processes to exit.
+func untilKill(lost context.Context, now time.Time) time.Duration {
+	if stopBy := StopBy(context.Cause(lost)); !stopBy.IsZero() {
+		return min(graceAfterLoss, timeLeft(stopBy, now)*3/4)
+	}
+	return graceAfterLoss
 }
 
 // maxSleep returns the longest time between two checks of the processes and the clock.
