@@ -6,6 +6,7 @@
 package redact
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"strconv"
@@ -44,17 +45,20 @@ func For(m *live.Model, r access.Rights) live.Projection {
 func Object(o recipes.Object) recipes.Object {
 	o = election.WithoutValue(o)
 	o.State = redactState(o)
-	private := func(e recipes.Entry) bool {
-		ours := e.Kind == recipes.KindElection || o.Kind == recipes.KindPartition // the recipe publishes, not the application
-		return e.Value != nil || e.Published != nil && !ours
-	}
-	if slices.ContainsFunc(o.Entries, private) {
-		o.Entries = slices.Clone(o.Entries)
-		for i, e := range o.Entries {
-			if private(e) {
-				o.Entries[i].Value, o.Entries[i].Published = nil, nil
-			}
+	shared := true // o.Entries still belongs to the model
+	for i := range o.Entries {
+		e := &o.Entries[i]
+		if !publicEntry.hides(e) {
+			continue
 		}
+		public := publicEntry.of(*e)
+		if e.Value == nil && (e.Kind == recipes.KindElection || o.Kind == recipes.KindPartition) {
+			public.Published = e.Published // the recipe publishes, not the application
+		}
+		if shared {
+			o.Entries, shared = slices.Clone(o.Entries), false
+		}
+		o.Entries[i] = public
 	}
 	return o
 }
@@ -69,38 +73,28 @@ func redactState(o recipes.Object) recipes.State {
 			return s
 		}
 	case recipes.JobState:
-		s.Record = redactJob(o, s.Record, publicAttempt)
-		return s
-	case recipes.LimiterState:
-		s.Refused = nil // keys can identify people
+		return recipes.JobState{Written: s.Written, Record: redactJob(o, s.Record, publicAttempt.of), Control: s.Control}
+	case recipes.LimiterState: // without the rejected keys, which can identify people
 		if _, err := ratelimit.StateOf(o); err != nil {
 			s.Record = nil
 		}
-		return s
+		return recipes.LimiterState{Written: s.Written, Record: s.Record}
 	case recipes.QueueState:
-		s.Items = slices.Clone(s.Items)
-		for i, item := range s.Items {
-			if item.LastError != "" || item.Dead != "" {
-				s.Items[i] = new(redactItem(*item))
+		items := slices.Clone(s.Items)
+		for i, item := range items {
+			if publicItem.hides(item) {
+				items[i] = new(redactItem(*item))
 			}
 		}
-		return s
+		return recipes.QueueState{Items: items, Pause: s.Pause}
 	}
 	written, _ := recipes.WrittenOf(o.State)
 	return recipes.RegisterState{Written: written, Hidden: true}
 }
 
-// publicAttempt copies the fields of an attempt that say nothing about the work itself, so that a new field is private.
-func publicAttempt(a job.Attempt) job.Attempt {
-	return job.Attempt{
-		Tick: a.Tick, Attempt: a.Attempt, Missed: a.Missed, Token: a.Token, Session: a.Session, By: a.By,
-		Started: a.Started, Ended: a.Ended, Outcome: a.Outcome, Manual: a.Manual,
-	}
-}
-
-// anonymousAttempt is like publicAttempt, but also copies why the attempt failed.
+// anonymousAttempt returns the public fields of an attempt, and why it failed.
 func anonymousAttempt(a job.Attempt) job.Attempt {
-	public := publicAttempt(a)
+	public := publicAttempt.of(a)
 	public.Error, public.ExitCode = a.Error, a.ExitCode
 	return public
 }
@@ -141,11 +135,10 @@ func redactJob(o recipes.Object, stored json.RawMessage, keep func(job.Attempt) 
 // redactItem removes why an item failed. In ItemInfo.Dead, a colon is followed by the worker's error or by a decoding
 // error, which can quote the item's value.
 func redactItem(item recipes.ItemInfo) recipes.ItemInfo {
-	item.LastError = ""
-	if summary, _, _ := strings.Cut(item.Dead, ": "); summary != "" {
-		item.Dead = summary
-	}
-	return item
+	public := publicItem.of(item)
+	summary, _, _ := strings.Cut(item.Dead, ": ")
+	public.Dead = cmp.Or(summary, item.Dead)
+	return public
 }
 
 // Anonymous returns o as a console without authentication serves it: without the output of runs and the errors of items.
@@ -159,7 +152,7 @@ func Anonymous(o recipes.Object) recipes.Object {
 	}
 	s, _ := o.State.(recipes.QueueState)
 	for _, item := range s.Items {
-		if item.LastError == "" && item.Dead == "" {
+		if !publicItem.hides(item) {
 			continue
 		}
 		if redacted := redactItem(*item); redacted != *item { // don't write to an item that has readers
@@ -210,20 +203,22 @@ func usedAsLimiter(stored json.RawMessage) bool {
 
 // Hold removes why work failed. The reason for a break is an operator's message to other users, and stays.
 func Hold(h recipes.HoldRecord) recipes.HoldRecord {
-	if h.End != recipes.EndBroken && h.Reason != recipes.ReasonFrozen {
-		h.Reason = ""
+	public := publicHold.of(h)
+	if h.End == recipes.EndBroken || h.Reason == recipes.ReasonFrozen {
+		public.Reason = h.Reason
 	}
-	return h
+	return public
 }
 
 // Act removes what an action changed, unless that is known to be configuration or an owner. The entry for a removal, for example,
 // quotes the removed value.
 func Act(a recipes.Act) recipes.Act {
+	public := publicAct.of(a)
 	switch a.Do {
 	case recipes.ActLimit, recipes.ActPause, recipes.ActResume, recipes.ActAcknowledge, recipes.ActFreeze, recipes.ActUnfreeze, recipes.ActOverride,
 		recipes.ActBreak, recipes.ActAsk:
+		public.Before, public.After = a.Before, a.After
 	default:
-		a.Before, a.After = "", ""
 	}
-	return a
+	return public
 }
