@@ -148,17 +148,20 @@ func (c *Console) apiAction(ec echo.Context) error {
 		}
 		return ec.JSON(errorStatus[failure.Code], failure)
 	}
-	return ec.JSON(http.StatusOK, actionResult{r.Action.Name, outcome.Count, outcome.Remaining, outcome.Skipped, outcome.Ignoring, outcome.Pending})
+	return ec.JSON(http.StatusOK, actionResult{
+		r.Action.Name, outcome.Count, outcome.Remaining, outcome.Skipped, outcome.Ignoring, outcome.Pending, outcome.Unaudited,
+	})
 }
 
 // actionResult is the response of /api/act. See action.Outcome.
 type actionResult struct {
-	Done     string `json:"done"`
-	Count    int    `json:"count,omitempty"`
-	Left     int    `json:"left,omitempty"`
-	Skipped  int    `json:"passed,omitempty"`
-	Ignoring int    `json:"ignoring,omitempty"`
-	Pending  bool   `json:"pending,omitempty"`
+	Done      string `json:"done"`
+	Count     int    `json:"count,omitempty"`
+	Left      int    `json:"left,omitempty"`
+	Skipped   int    `json:"passed,omitempty"`
+	Ignoring  int    `json:"ignoring,omitempty"`
+	Pending   bool   `json:"pending,omitempty"`
+	Unaudited bool   `json:"unaudited,omitempty"`
 }
 
 // An auditLog stores the audit entries of backends that have no audit log of their own. [*record.Record] implements it.

@@ -87,3 +87,18 @@ func TestFreezesObeyAccessRules(t *testing.T) {
 	require.Equal(t, http.StatusOK, code, body)
 	require.JSONEq(t, `{"done": "unfreeze", "left": 1}`, body)
 }
+
+func TestUnfreezeLinkEndsOneFreeze(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, &Options{AllowChanges: true})
+	for _, reason := range []string{"month end", "a & b"} {
+		must(s.client.Freeze(t.Context(), "deploy/", &recipes.FreezeOptions{Reason: reason}))
+	}
+	_, page := get(t, s.url+"/")
+	require.Contains(t, page, "only=a+%26+b")
+	form := s.loadForm("unfreeze", recipes.KindLock, "deploy/", "only", "a & b")
+	require.Equal(t, "The freeze has ended, but another freeze still covers these names.", s.submit(form))
+	freezes := must(s.client.Freezes(t.Context()))
+	require.Len(t, freezes, 1)
+	require.Equal(t, "month end", freezes[0].Reason)
+}

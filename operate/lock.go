@@ -13,10 +13,10 @@ import (
 )
 
 // InspectEntry is like Inspect. If the wait queue has no entry with the given ID, the result also lists the waiters that
-// have left the queue during a freeze.
+// have left the queue during a freeze. An empty ID matches any entry.
 func (c *Client) InspectEntry(ctx context.Context, name, id string) (recipes.Object, error) {
 	lock, err := c.Inspect(ctx, name)
-	if err != nil || id == "" || c.Recipes == nil || slices.ContainsFunc(lock.Entries, func(e recipes.Entry) bool { return e.ID == id }) {
+	if err != nil || c.Recipes == nil || slices.ContainsFunc(lock.Entries, func(e recipes.Entry) bool { return id == "" || e.ID == id }) {
 		return lock, err
 	}
 	locks, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindLock}, Name: name})
@@ -30,7 +30,7 @@ func (c *Client) InspectEntry(ctx context.Context, name, id string) (recipes.Obj
 // [recipes.Client.Break]. The holder does not receive the reason if it, or Service, is a lease client.
 func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, reason string) error {
 	if c.Recipes != nil {
-		return c.Recipes.Break(ctx, name, entry, reason) // writes its own audit entry
+		return c.breakEntry(ctx, name, entry, reason)
 	}
 	s, ok := c.Service.(interface {
 		Break(context.Context, string, recipes.Entry) error
@@ -51,6 +51,20 @@ func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, re
 		})
 	})
 	return nil
+}
+
+// breakEntry calls the full client's Break, which writes its own audit entry before it knows the outcome.
+func (c *Client) breakEntry(ctx context.Context, name string, entry recipes.Entry, reason string) error {
+	var auditErr error
+	err := c.Recipes.Break(recipes.WithWarnings(ctx, func(err error) { auditErr = err }), name, entry, reason)
+	switch {
+	case auditErr == nil:
+	case err == nil && c.Unnoted != nil:
+		c.Unnoted(auditErr)
+	default:
+		c.Recipes.Warn(ctx, auditErr)
+	}
+	return err
 }
 
 // askRetryDelay is the approximate delay before a lost release request is resent.
@@ -77,7 +91,7 @@ func (c *Client) Ask(ctx context.Context, seen recipes.Object, reason string, lo
 				return nil
 			}
 		}
-		err := c.Recipes.Ask(ctx, seen.Name, reason) // writes its own audit entry
+		err := c.Recipes.Ask(recipes.WithWarnings(ctx, c.Unnoted), seen.Name, reason) // writes its own audit entry
 		lostErr := (*recipes.LostError)(nil)
 		resending = errors.As(err, &lostErr) || resending
 		if !resending || ctx.Err() != nil || !Retryable(err) {

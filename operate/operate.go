@@ -11,6 +11,7 @@ package operate
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -37,8 +38,8 @@ type Client struct {
 	// Keep, if not nil, is called to record that a lock was broken by a lease client, which has no audit log
 	// of its own.
 	Keep func(ctx context.Context, act recipes.Act, broken recipes.HoldRecord) error
-	// Unnoted, if not nil, is called with the error when an action succeeded but its audit entry could not
-	// be written.
+	// Unnoted is called with the error when an action succeeded but its audit entry could not be written. If it
+	// is nil, the error is reported as described for [recipes.Trace].Warned.
 	Unnoted func(error)
 	// Silent suppresses the audit entries that this package writes. Use it for automated changes. It does not
 	// affect the entries that recipes.Client itself writes for Break and Ask.
@@ -79,7 +80,13 @@ func (c *Client) audit(ctx context.Context, write func(context.Context) error) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), auditTimeout)
 	defer cancel()
-	if err := write(ctx); err != nil && c.Unnoted != nil {
+	switch err := write(ctx); {
+	case err == nil:
+	case c.Unnoted != nil:
 		c.Unnoted(err)
+	case c.Recipes != nil:
+		c.Recipes.Warn(ctx, err)
+	default:
+		slog.WarnContext(ctx, "lockctl: an action is missing from the audit log", "error", err)
 	}
 }

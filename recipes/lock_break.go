@@ -202,7 +202,7 @@ func (c *Client) auditOrWarn(ctx context.Context, act Act) {
 	limited, cancel := context.WithTimeout(ctx, c.opts.BreakGrace)
 	defer cancel()
 	if err := c.NoteAct(limited, act); err != nil {
-		c.Warn(ctx, fmt.Errorf("the action may be missing from the audit log: %w", err))
+		c.Warn(ctx, err)
 	}
 }
 

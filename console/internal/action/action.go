@@ -130,6 +130,7 @@ type Outcome struct {
 	Skipped   int  // items that had been changed by others
 	Waiter    bool // a waiter was removed instead of a holder
 	Pending   bool // the action takes effect later, if at all
+	Unaudited bool // the audit entry could not be written
 
 	task *task // the part of the action that continues in the background, or nil
 }
@@ -142,6 +143,9 @@ func (o Outcome) Query(a *Action) string {
 	}
 	if o.Pending {
 		q.Set("pending", "1")
+	}
+	if o.Unaudited {
+		q.Set("unaudited", "1")
 	}
 	for name, n := range map[string]int{"count": o.Count, "left": o.Remaining, "passed": o.Skipped, "ignoring": o.Ignoring} {
 		if n > 0 {
@@ -163,10 +167,14 @@ func DoneMessage(q url.Values, kind recipes.Kind) string {
 		n, _ := strconv.Atoi(q.Get(name))
 		return max(n, 0)
 	}
-	return a.Done(Outcome{
+	message := a.Done(Outcome{
 		Count: number("count"), Remaining: number("left"), Skipped: number("passed"), Ignoring: number("ignoring"),
 		Waiter: q.Get("waiter") != "", Pending: q.Get("pending") != "",
 	})
+	if q.Get("unaudited") != "" {
+		message += " Warning: this action could not be written to the audit log. The console's log has the cause."
+	}
+	return message
 }
 
 // unless returns the explanation for [Action.Unavailable] if the action's precondition is not met.

@@ -113,9 +113,9 @@ func describeFreeze(r *Request) string {
 	var text string
 	switch {
 	case isPrefix && name == "":
-		text = "No lock, semaphore or job run on this backend is granted during the freeze. Elections are not affected."
+		text = "No lock, semaphore or job run on this backend is granted during the freeze. Elections and concurrency limits are not affected."
 	case isPrefix:
-		text = fmt.Sprintf("No lock, semaphore or job run whose name starts with “%s” is granted during the freeze. Elections are not affected.", escapeName(name))
+		text = fmt.Sprintf("No lock, semaphore or job run whose name starts with “%s” is granted during the freeze. Elections and concurrency limits are not affected.", escapeName(name))
 	case r.Object.Kind == recipes.KindElection:
 		text = "No new leader is elected during the freeze."
 	default:
@@ -141,7 +141,15 @@ func freeze(ctx context.Context, c *operate.Client, r *Request) (Outcome, error)
 	if errors.Is(err, recipes.ErrFull) {
 		return Outcome{}, errorf(Conflict, "Nothing was frozen, because the backend has too many freezes. End some of them, or freeze “*”.")
 	}
+	if err != nil && result.Target != "" {
+		return Outcome{}, partlyDone("The freeze is stored", err)
+	}
 	return Outcome{Count: len(result.Held), Ignoring: len(result.IgnoredBy)}, err
+}
+
+// partlyDone explains an error that occurred after the change, such as a failure to write the audit entry.
+func partlyDone(done string, err error) error {
+	return errorf(explain(err).Code, "%s, but a later step failed: %s.", done, human.Escape(cmp.Or(errors.Unwrap(err), err).Error(), 300))
 }
 
 func freezeDone(o Outcome) string {
@@ -157,6 +165,9 @@ func freezeDone(o Outcome) string {
 
 func unfreeze(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 	ended, err := c.Recipes.UnfreezeFunc(ctx, r.Object.Name, r.reason(), r.selects)
+	if err != nil && len(ended) > 0 {
+		return Outcome{}, partlyDone("The freeze has ended", err)
+	}
 	if err != nil {
 		return Outcome{}, err
 	}

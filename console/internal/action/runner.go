@@ -107,8 +107,9 @@ func (rn *Runner) perform(ctx context.Context, r *Request) (outcome Outcome, err
 	if err != nil {
 		return outcome, err
 	}
-	detached := false
+	unaudited, detached := watchAudit(client), false
 	defer func() {
+		outcome.Unaudited = unaudited.Load()
 		if !detached {
 			client.Close()
 		}
@@ -128,6 +129,18 @@ func (rn *Runner) perform(ctx context.Context, r *Request) (outcome Outcome, err
 	finished, err := rn.start(outcome.task, client, r.StillAllowed)
 	outcome.Pending = !finished && outcome.task.grace > 0
 	return outcome, err
+}
+
+// watchAudit returns a flag that is set when the client fails to write an audit entry.
+func watchAudit(client *operate.Client) *atomic.Bool {
+	failed, report := new(atomic.Bool), client.Unnoted
+	client.Unnoted = func(err error) {
+		failed.Store(true)
+		if report != nil {
+			report(err)
+		}
+	}
+	return failed
 }
 
 // start runs a task in the background, and returns its result if it finishes within its grace period. When the task

@@ -1,0 +1,40 @@
+package console
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/denystore"
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/memory"
+)
+
+func TestUserLearnsOfMissingAuditEntry(t *testing.T) {
+	t.Parallel()
+	server := memory.NewServer()
+	act := func(context.Context, recipes.Owner) (*operate.Client, error) {
+		return operate.New(denystore.Open(t, server, driver.SpaceAct, nil)), nil
+	}
+	var logged atomic.Int32
+	s := fixture{t: t, client: openMemory(t, server, recipes.Owner{})}
+	s.c = must(New([]Backend{{Name: "mem", Client: s.client, Act: act}}, &Options{AllowChanges: true, Warn: func(string) { logged.Add(1) }}))
+	s.url = serve(t, s.c)
+	must(must(s.client.Semaphore("pool", 2, nil)).Lock(t.Context()))
+	s.waitForObject(recipes.KindLock, "pool", isHeld)
+
+	_, body := s.postForm("/api/act", s.loadForm("permits", recipes.KindSemaphore, "pool", "permits", "3"))
+	require.JSONEq(t, `{"done": "permits", "unaudited": true}`, body)
+	require.Contains(t, s.submit(s.loadForm("break", recipes.KindSemaphore, "pool", "typed", "pool")),
+		"The lock was broken. Warning: this action could not be written to the audit log.")
+	require.EqualValues(t, 2, logged.Load())
+
+	_, body = s.postForm("/api/act", s.loadForm("freeze", recipes.KindLock, "pool"))
+	require.Contains(t, body, "The freeze is stored, but a later step failed: write audit entry")
+	_, body = s.postForm("/api/act", s.loadForm("unfreeze", recipes.KindLock, "pool"))
+	require.Contains(t, body, "The freeze has ended, but a later step failed: write audit entry")
+}
