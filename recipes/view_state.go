@@ -170,7 +170,7 @@ func (s QueueState) Count(now time.Time) map[ItemState]int {
 }
 
 func (s SemaphoreState) summary(o Object, _ time.Time) string {
-	if len(o.Entries) > 0 && o.Entries[0].Permits == 0 {
+	if len(o.Entries) > 0 && (o.Entries[0].Permits == 0 || o.Entries[0].frozen != nil) {
 		return o.lockSummary() // a frozen waiter, or an exclusive holder such as a mutex of the same name
 	}
 	taken := o.PermitsHeld()

@@ -168,6 +168,10 @@ func selectEntry(lock recipes.Object, id string) (recipes.Entry, error) {
 	}
 	switch len(holders) {
 	case 0:
+		if len(lock.Entries) > 0 {
+			return recipes.Entry{}, cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q is not held; to remove a waiter, use --entry with its ID, such as %s for %s",
+				lock.Name, lock.Entries[0].ID, output.Owner(lock.Entries[0]))
+		}
 		return recipes.Entry{}, cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q is not held", lock.Name)
 	case 1:
 		return holders[0], nil

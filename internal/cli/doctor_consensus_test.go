@@ -133,10 +133,15 @@ func TestDoctorEtcdPermissions(t *testing.T) {
 		check(client.UserAdd(ctx, user, "secret"))
 		check(client.UserGrantRole(ctx, user, user))
 	}
+	check(client.RoleGrantPermission(ctx, "writer", "/narrow/", "/narrow0", clientv3.PermissionType(clientv3.PermRead)))
+	for _, prefix := range []string{"/narrow/lock", "/narrow/session"} {
+		check(client.RoleGrantPermission(ctx, "writer", prefix+"/", prefix+"0", clientv3.PermissionType(clientv3.PermReadWrite)))
+	}
 	check(client.AuthEnable(ctx))
 	as := func(user, root string) diagnosis { return doctor(t, "etcd://"+user+"@"+server.Addr()+root) }
 	as("writer:secret", "/locks").passes(checkup.Permissions, checkup.Version, checkup.Quota).finds(checkup.SingleMember, checkup.Warning, "")
 	as("reader:secret", "/locks").finds(checkup.Permissions, checkup.Critical, "readwrite permission for the prefix /locks/")
+	as("writer:secret", "/narrow").finds(checkup.Permissions, checkup.Critical, "readwrite permission for the prefix /narrow/tail/")
 	as("writer:secret", "/other").finds(checkup.Permissions, checkup.Critical, "read permission for /other/")
 	as("writer:wrong", "/locks").finds(checkup.Connection, checkup.Unknown, "credentials").exits(cmdutil.ExitDenied)
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -103,5 +104,12 @@ func runShow(ctx context.Context, env *cmdutil.Env, name string, kinds []recipes
 		}
 		objects = []recipes.Object{{Kind: kind, Name: name}}
 	}
-	return output.ShowObjects(env, c, objects)
+	var freezes []recipes.Freeze
+	isLock := func(o recipes.Object) bool { return o.Kind.Family() == recipes.KindLock }
+	if c.Recipes != nil && !env.JSON() && slices.ContainsFunc(objects, isLock) {
+		if freezes, err = c.Recipes.Freezes(ctx); err != nil {
+			env.Logf("warning: %v", err)
+		}
+	}
+	return output.ShowObjects(env, c, objects, freezes)
 }

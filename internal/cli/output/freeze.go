@@ -52,6 +52,15 @@ func FreezeText(f recipes.Freeze, name string, now time.Time) string {
 	return withReason(text, f.Reason)
 }
 
+// lockFreezeText is like FreezeText. Only its entries show that a semaphore is exempt, so it qualifies the text for an idle one.
+func lockFreezeText(f recipes.Freeze, lock recipes.Object, now time.Time) string {
+	text := FreezeText(f, lock.Name, now)
+	if lock.Kind == recipes.KindSemaphore && len(lock.Entries) == 0 && f.Target != lock.Name {
+		text += "; requests through ratelimit.Concurrency are exempt"
+	}
+	return text
+}
+
 // UntilText describes when a freeze or a pause ends. otherwise completes "until" if the end is zero.
 func UntilText(end, now time.Time, otherwise string) string {
 	switch {

@@ -19,8 +19,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// ShowObjects writes objects in detail, as text or as JSON.
-func ShowObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) error {
+// ShowObjects writes objects in detail, as text or as JSON. The text names those of the freezes that cover an object.
+func ShowObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object, freezes []recipes.Freeze) error {
 	if env.JSON() {
 		return ListObjects(env, c, objects)
 	}
@@ -31,6 +31,12 @@ func ShowObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) er
 		}
 		if err := writeObject(env.Stdout, c.Backend, o, now); err != nil {
 			return err
+		}
+		for _, f := range freezes {
+			inTitle := len(o.Entries) > 0 && o.Entries[0].Frozen() != nil && o.Entries[0].Frozen().Equal(f)
+			if f.CoversObject(o) && !inTitle {
+				fmt.Fprintf(env.Stdout, "\n%s\n", termtext.Escape(o.Name+" is "+lockFreezeText(f, o, now)))
+			}
 		}
 	}
 	return nil

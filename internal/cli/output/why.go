@@ -99,7 +99,7 @@ func (w Why) freezeCauses(now time.Time) (causes []cause) {
 		return []cause{{Cause: "unknown", Text: "this user may read only leases, so freezes, waiters and deadlocks are unknown"}}
 	}
 	for _, f := range w.Freezes {
-		text := strings.TrimPrefix(FreezeText(f, w.Lock.Name, now), "frozen ")
+		text := strings.TrimPrefix(lockFreezeText(f, w.Lock, now), "frozen ")
 		c := cause{Cause: "frozen", Blocks: true, Text: text, Owner: &f.By, Until: f.Until}
 		if len(w.Others) > 0 && w.Lock.Gone() {
 			c.Cause, c.Blocks = "not-frozen", false

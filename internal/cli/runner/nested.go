@@ -73,6 +73,10 @@ func (r *Runner) WithEnclosing(ctx context.Context) context.Context {
 
 // resolveWithin returns the session that a value of --within stands for, if any.
 func (r *Runner) resolveWithin(ctx context.Context, value string) []string {
+	if value = strings.TrimSpace(value); value == "" { // most likely an unset variable
+		r.Env.Logf("warning: ignoring --within, because its value is empty")
+		return nil
+	}
 	key, err := recipes.ParseHoldKey(value)
 	if err != nil {
 		return []string{value}
