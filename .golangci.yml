@@ -224,6 +224,7 @@ linters:
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/reach
+            - github.com/lockctl/lockctl/internal/lazyregexp
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/reload
@@ -250,6 +251,7 @@ linters:
             - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/pooler
             - github.com/lockctl/lockctl/internal/reach
+            - github.com/lockctl/lockctl/internal/lazyregexp
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/sparepool
@@ -280,6 +282,7 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/internal/checkup
             - github.com/lockctl/lockctl/internal/lifetime
+            - github.com/lockctl/lockctl/internal/lazyregexp
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/retry
@@ -319,6 +322,7 @@ linters:
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/kubeapi
             - github.com/lockctl/lockctl/internal/reach
+            - github.com/lockctl/lockctl/internal/lazyregexp
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/termtext
@@ -389,6 +393,7 @@ linters:
           allow:
             - $gostd
             - github.com/lockctl/lockctl/internal/envproxy
+            - github.com/lockctl/lockctl/internal/lazyregexp
             - github.com/lockctl/lockctl/internal/reload
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/termtext
@@ -401,6 +406,7 @@ linters:
             - github.com/lockctl/lockctl/console/access$
             - github.com/lockctl/lockctl/console/internal/
             - github.com/lockctl/lockctl/internal/human
+            - github.com/lockctl/lockctl/internal/lazyregexp
             - github.com/lockctl/lockctl/internal/recordlist
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/spelling
@@ -435,6 +441,7 @@ linters:
             - github.com/lockctl/lockctl/console/internal/live$
             - github.com/lockctl/lockctl/election$
             - github.com/lockctl/lockctl/internal/human
+            - github.com/lockctl/lockctl/internal/lazyregexp
             - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/statejson
@@ -519,6 +526,7 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/election$
             - github.com/lockctl/lockctl/internal/human
+            - github.com/lockctl/lockctl/internal/lazyregexp
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/job$

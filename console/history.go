@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
@@ -121,7 +121,7 @@ func emptyPeriod(untilText string, since, until time.Time) error {
 }
 
 // spacedOffset matches a time of day and a zone offset whose "+" was decoded as a space.
-var spacedOffset = regexp.MustCompile(`(:\d\d(?:\.\d+)?) ((?:0\d|1[0-4])(?::?\d\d)?)$`)
+var spacedOffset = lazyregexp.New(`(:\d\d(?:\.\d+)?) ((?:0\d|1[0-4])(?::?\d\d)?)$`)
 
 // parseTimes reads the named parameters that are set. Times without a zone are in UTC.
 func parseTimes(get func(string) string, now time.Time, into map[string]*time.Time) (err error) {
@@ -131,7 +131,7 @@ func parseTimes(get func(string) string, now time.Time, into map[string]*time.Ti
 			read = parse.End
 		}
 		if text := get(name); text != "" {
-			if *t, err = read(spacedOffset.ReplaceAllString(text, "$1+$2"), now.UTC()); err != nil {
+			if *t, err = read(spacedOffset().ReplaceAllString(text, "$1+$2"), now.UTC()); err != nil {
 				return badParameter(name, text, err.Error())
 			}
 		}

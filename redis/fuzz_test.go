@@ -34,7 +34,7 @@ func FuzzNameOfNote(f *testing.F) {
 	f.Fuzz(func(t *testing.T, key string) {
 		if name, ok := l.nameOfMetadataKey(key); ok {
 			require.Equal(t, key, l.keys(name)[1])
-			require.False(t, reservedKey.MatchString(name))
+			require.False(t, reservedKey().MatchString(name))
 		}
 	})
 }

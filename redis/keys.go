@@ -1,12 +1,12 @@
 package redis
 
 import (
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/scratch"
 )
 
@@ -17,7 +17,7 @@ const channelPrefix = "lockctl:released:"
 const numSlots = 16384
 
 // reservedKey matches the keys that store lock metadata and fencing token counters.
-var reservedKey = regexp.MustCompile(`^\{[0-9]+\}lockctl:`)
+var reservedKey = lazyregexp.New(`^\{[0-9]+\}lockctl:`)
 
 // A layout maps lock names to keys. A lock's key is the prefix followed by the unescaped name, so that other libraries
 // can share the lock. Its two auxiliary keys start with a numeric hash tag that places them in the same cluster slot.
@@ -77,7 +77,7 @@ func (l layout) metadataPattern(name string) string {
 // nameOfLockKey returns the name of the lock with the given key, and reports whether the key can be a lock's.
 func (l layout) nameOfLockKey(key string) (string, bool) {
 	name, ok := strings.CutPrefix(key, l.prefix)
-	return name, ok && name != "" && !reservedKey.MatchString(key)
+	return name, ok && name != "" && !reservedKey().MatchString(key)
 }
 
 // nameOfMetadataKey is like nameOfLockKey, but for a metadata key.

@@ -22,7 +22,7 @@ func TestLockKeysShareSlot(t *testing.T) {
 		require.Equal(t, "p:"+name, keys[0])
 		for _, key := range keys[1:] {
 			require.Equal(t, slotOf(keys[0]), slotOf(key), key)
-			require.True(t, reservedKey.MatchString(key))
+			require.True(t, reservedKey().MatchString(key))
 		}
 	}
 }

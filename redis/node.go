@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/reach"
@@ -155,7 +155,7 @@ func callDirectly[T any](ctx context.Context, n *node, request func(ctx context.
 }
 
 // noScriptingReply matches the error from a server that lacks the scripting commands.
-var noScriptingReply = regexp.MustCompile(`(?i)^ERR unknown command .?(evalsha|eval|script)\b`)
+var noScriptingReply = lazyregexp.New(`(?i)^ERR unknown command .?(evalsha|eval|script)\b`)
 
 // mapError is like classifyError, but returns a configuration error if the reply shows that the client is connected to
 // the wrong kind of server.
@@ -169,7 +169,7 @@ func (n *node) mapError(err error) error {
 	}
 	text := reply.Error()
 	clusterNode := strings.HasPrefix(text, "MOVED ") || strings.HasPrefix(text, "ASK ")
-	scriptless := noScriptingReply.MatchString(text)
+	scriptless := noScriptingReply().MatchString(text)
 	switch {
 	case !clusterNode && !scriptless:
 		return classifyError(err)
@@ -316,7 +316,7 @@ type lockKeys struct {
 func (n *node) keysOf(name string) *lockKeys {
 	k := n.lastKeys.Load()
 	if k == nil || k.name != name {
-		k = &lockKeys{name, n.layout.channel(name), n.layout.keys(name), reservedKey.MatchString(n.layout.lockKey(name))}
+		k = &lockKeys{name, n.layout.channel(name), n.layout.keys(name), reservedKey().MatchString(n.layout.lockKey(name))}
 		n.lastKeys.Store(k)
 	}
 	return k

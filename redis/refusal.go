@@ -3,10 +3,10 @@ package redis
 import (
 	"errors"
 	"fmt"
-	"regexp"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/reach"
 )
 
@@ -22,7 +22,7 @@ var refusals = map[string]struct{ cause, remedy string }{
 
 // errorCode matches the code of an error reply. Before Redis 7, the code of a command that fails in a script follows
 // the script's location.
-var errorCode = regexp.MustCompile(`^(?:(?:ERR Error running script |@user_script:).*? -)?([A-Z]+) `)
+var errorCode = lazyregexp.New(`^(?:(?:ERR Error running script |@user_script:).*? -)?([A-Z]+) `)
 
 // explainRefusal rewords an error reply that refuses a write, and returns other replies unchanged.
 func explainRefusal(reply error) error {
@@ -39,7 +39,7 @@ func refusalCode(err error) string {
 	if err == nil || !errors.As(err, &reply) {
 		return ""
 	}
-	if match := errorCode.FindStringSubmatch(reply.Error()); match != nil && refusals[match[1]].cause != "" {
+	if match := errorCode().FindStringSubmatch(reply.Error()); match != nil && refusals[match[1]].cause != "" {
 		return match[1]
 	}
 	return ""

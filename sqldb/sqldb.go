@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/scratch"
@@ -70,11 +70,11 @@ func (o *Options) TableName() (string, error) {
 }
 
 // syntaxErrorNear finds the word at which PostgreSQL, MySQL or SQLite reports a syntax error.
-var syntaxErrorNear = regexp.MustCompile(`syntax .*near ["'](\w+)|near "(\w+)": syntax error`)
+var syntaxErrorNear = lazyregexp.New(`syntax .*near ["'](\w+)|near "(\w+)": syntax error`)
 
 // reservedWordError returns an error if err is a syntax error at the table's name, and otherwise nil.
 func reservedWordError(err error, table string) error {
-	if m := syntaxErrorNear.FindStringSubmatch(err.Error()); m == nil || !strings.EqualFold(m[1]+m[2], table) {
+	if m := syntaxErrorNear().FindStringSubmatch(err.Error()); m == nil || !strings.EqualFold(m[1]+m[2], table) {
 		return nil
 	}
 	return &recipes.InvalidError{Field: "Options.Table", Problem: fmt.Sprintf("%q is a reserved word in SQL: use a different name", table)}

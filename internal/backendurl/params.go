@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/spelling"
 )
 
@@ -144,10 +144,10 @@ func contradiction(a, b string) error {
 }
 
 var (
-	variableName = regexp.MustCompile(`^[\w.$]+$`)
+	variableName = lazyregexp.New(`^[\w.$]+$`)
 	// No session variable begins like a TLS parameter. Letting the server reject a misspelled one would send the
 	// password without the protection that the parameter asks for.
-	tlsPrefix = regexp.MustCompile(`(?i)^(ssl|tls)`)
+	tlsPrefix = lazyregexp.New(`(?i)^(ssl|tls)`)
 )
 
 // rule returns the rule for a parameter, or nil if the parameter is unknown.
@@ -161,7 +161,7 @@ func (v Vocabulary) rule(name string) Rule {
 			return rule
 		}
 	}
-	if v.Variables && variableName.MatchString(name) && !tlsPrefix.MatchString(name) && closest(name, securityParams) == "" {
+	if v.Variables && variableName().MatchString(name) && !tlsPrefix().MatchString(name) && closest(name, securityParams) == "" {
 		return keep
 	}
 	return nil

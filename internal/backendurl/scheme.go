@@ -2,10 +2,10 @@ package backendurl
 
 import (
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/parse"
 )
 
@@ -58,20 +58,20 @@ func Canonical(raw string) string {
 }
 
 var (
-	tcpAddress    = regexp.MustCompile(`^tcp\(([^()/@]+)\)(/.*)?$`)          // the Go MySQL driver
-	socketAddress = regexp.MustCompile(`^(?:unix)?\((/[^()]+)\)(/.*)?$`)     // the Go MySQL driver and MySQL Shell
-	escapedSocket = regexp.MustCompile(`^(%2[Ff][^/:,]*)(?::(\d+))?(/.*)?$`) // libpq, Django and MySQL Shell
+	tcpAddress    = lazyregexp.New(`^tcp\(([^()/@]+)\)(/.*)?$`)          // the Go MySQL driver
+	socketAddress = lazyregexp.New(`^(?:unix)?\((/[^()]+)\)(/.*)?$`)     // the Go MySQL driver and MySQL Shell
+	escapedSocket = lazyregexp.New(`^(%2[Ff][^/:,]*)(?::(\d+))?(/.*)?$`) // libpq, Django and MySQL Shell
 )
 
 // sqlLocation rewrites the address and path of a database URL, and returns the parameters that replace the address.
 func sqlLocation(location string) (string, []string) {
-	if m := tcpAddress.FindStringSubmatch(location); m != nil {
+	if m := tcpAddress().FindStringSubmatch(location); m != nil {
 		return m[1] + m[2], nil
 	}
-	if m := socketAddress.FindStringSubmatch(location); m != nil {
+	if m := socketAddress().FindStringSubmatch(location); m != nil {
 		return "/" + strings.TrimPrefix(m[2], "/"), []string{socketParam(m[1])}
 	}
-	m := escapedSocket.FindStringSubmatch(location)
+	m := escapedSocket().FindStringSubmatch(location)
 	if m == nil {
 		return location, nil
 	}

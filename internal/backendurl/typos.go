@@ -2,12 +2,12 @@ package backendurl
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -74,13 +74,13 @@ type misplaced struct {
 }
 
 // embeddedParam also matches JDBC's ssl, which needs no value.
-var embeddedParam = regexp.MustCompile(`([?&;])(?:amp;)?(?:([A-Za-z][\w.-]*)=|(ssl)$)`)
+var embeddedParam = lazyregexp.New(`([?&;])(?:amp;)?(?:([A-Za-z][\w.-]*)=|(ssl)$)`)
 
 // findMisplaced returns the misplaced parameters of a URL that has no userinfo.
 func findMisplaced(raw string) (found []misplaced) {
 	lastAt := strings.LastIndex(raw, "@")
 	search := func(text, within string, offset int) {
-		for _, m := range embeddedParam.FindAllStringSubmatch(text, -1) {
+		for _, m := range embeddedParam().FindAllStringSubmatch(text, -1) {
 			found = append(found, misplaced{m[1], m[2] + m[3], within, lastAt >= offset})
 		}
 	}
@@ -125,7 +125,7 @@ func malformedQuery(query string) string {
 func isTLSName(name string) bool {
 	_, foreign := lookUp(foreignTLS, name)
 	others := slices.Concat(tlsParams, securityParams, []string{"gssencmode", "requirepeer", "allowPublicKeyRetrieval", "serverPubKey"})
-	return foreign || tlsPrefix.MatchString(name) || slices.ContainsFunc(others, func(other string) bool { return Fold(other) == Fold(name) })
+	return foreign || tlsPrefix().MatchString(name) || slices.ContainsFunc(others, func(other string) bool { return Fold(other) == Fold(name) })
 }
 
 func isPassword(name string) bool {

@@ -2,9 +2,10 @@ package checkup
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
+
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 )
 
 // A badRange is a range of versions that should not hold locks.
@@ -38,11 +39,11 @@ var badVersions = map[string][]badRange{
 	"Kubernetes": {{"0", "1.24", unsupported, "1.24 or later"}},
 }
 
-var versionPattern = regexp.MustCompile(`^v?((\d{1,6})(?:\.(\d{1,6}))?(?:\.(\d{1,6}))?)`)
+var versionPattern = lazyregexp.New(`^v?((\d{1,6})(?:\.(\d{1,6}))?(?:\.(\d{1,6}))?)`)
 
 // parseVersion returns the major, minor and patch numbers at the start of text, and their text. Missing numbers are 0.
 func parseVersion(text string) (numbers []int, number string) {
-	match := versionPattern.FindStringSubmatch(text)
+	match := versionPattern().FindStringSubmatch(text)
 	if match == nil {
 		return nil, ""
 	}

@@ -161,7 +161,7 @@ func parseTimeFlag(env *cmdutil.Env, flag, text string, read timeParser, now tim
 		return t, cmdutil.UsageErrorf("%s %q is not a valid time: %w", flag, text, err)
 	}
 	zone := strings.TrimPrefix(env.Getenv("TZ"), ":")
-	if _, err := time.LoadLocation(zone); err == nil || strings.HasPrefix(zone, "/") || utcRule.MatchString(zone) {
+	if _, err := time.LoadLocation(zone); err == nil || strings.HasPrefix(zone, "/") || utcRule().MatchString(zone) {
 		return t, nil
 	}
 	if elsewhere, _ := read(text, now.In(time.FixedZone("", 1))); !elsewhere.Equal(t) {

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/cronexpr"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 )
 
 // scheduleNotes returns the ways in which a valid --cron expression may not do what its author expects. local is the
@@ -28,7 +28,7 @@ func scheduleNotes(expression, location string, local *time.Location, getenv fun
 	}
 	name, zone := expectedZone(local, getenv)
 	switch {
-	case zone == nil && utcRule.MatchString(name):
+	case zone == nil && utcRule().MatchString(name):
 		return notes
 	case zone != nil && offsetsAre(zone, 24*time.Hour), zone != nil && offsetsAre(zone, time.Hour) && cronexpr.EveryHour(fields):
 		return notes
@@ -42,7 +42,7 @@ func scheduleNotes(expression, location string, local *time.Location, getenv fun
 }
 
 // utcRule matches a POSIX time zone rule without an offset, such as "UTC0".
-var utcRule = regexp.MustCompile(`^[A-Za-z]+[+-]?0+$`)
+var utcRule = lazyregexp.New(`^[A-Za-z]+[+-]?0+$`)
 
 // expectedZone returns the time zone in which cron(8) would read an expression. name is "" if it is unknown. zone is
 // nil if the environment names a zone that is not in the database, such as a POSIX rule.

@@ -3,10 +3,10 @@ package cli
 import (
 	"cmp"
 	"errors"
-	"regexp"
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -14,9 +14,9 @@ import (
 // shown unchanged.
 
 var (
-	latchCount     = regexp.MustCompile(`^(latch ".*"): ` + recipes.ErrConflict.Error() + `: the initial count is (\d+, not \d+)$`)
-	semaphoreLimit = regexp.MustCompile(`: the limit is (\d+), not (\d+)$`)
-	shellWord      = regexp.MustCompile(`^\w[\w./-]*$`) // needs no quoting, and is not a flag
+	latchCount     = lazyregexp.New(`^(latch ".*"): ` + recipes.ErrConflict.Error() + `: the initial count is (\d+, not \d+)$`)
+	semaphoreLimit = lazyregexp.New(`: the limit is (\d+), not (\d+)$`)
+	shellWord      = lazyregexp.New(`^\w[\w./-]*$`) // needs no quoting, and is not a flag
 )
 
 // noTable replaces the drivers' advice for Go programs, because lockctl creates the table itself.
@@ -26,7 +26,7 @@ const createdOnFirstUse = "the table is created when the first lock is acquired"
 
 // errorMessage returns the message for err, with flags in place of the Go options that the libraries name.
 func errorMessage(err error) string {
-	text := latchCount.ReplaceAllString(noTable.Replace(err.Error()), "$1 was created with --count $2")
+	text := latchCount().ReplaceAllString(noTable.Replace(err.Error()), "$1 was created with --count $2")
 	var invalid *recipes.InvalidError
 	if errors.As(err, &invalid) {
 		if flag, ok := fieldFlags[invalid.Field]; ok {
@@ -62,7 +62,7 @@ func limitConflict(name string, err error) error {
 	if strings.HasSuffix(err.Error(), ": no limit has been set") {
 		return cmdutil.UsageErrorf("semaphore %q has no limit yet; set one with --at-most N", name)
 	}
-	limits := semaphoreLimit.FindStringSubmatch(err.Error())
+	limits := semaphoreLimit().FindStringSubmatch(err.Error())
 	if limits == nil {
 		return err
 	}
@@ -71,4 +71,4 @@ func limitConflict(name string, err error) error {
 }
 
 // nameArgument returns name for use in a suggested command, or a placeholder if name would need quoting.
-func nameArgument(name string) string { return cmp.Or(shellWord.FindString(name), "NAME") }
+func nameArgument(name string) string { return cmp.Or(shellWord().FindString(name), "NAME") }

@@ -3,30 +3,31 @@ package cronexpr
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 )
 
 var (
-	awsCron = regexp.MustCompile(`^cron ?\((.*)\)$`)
-	awsRate = regexp.MustCompile(`^rate ?\((\d+) (minute|hour|day)s?\)$`)
-	years   = regexp.MustCompile(`^(19|2\d)\d\d\b`)
+	awsCron = lazyregexp.New(`^cron ?\((.*)\)$`)
+	awsRate = lazyregexp.New(`^rate ?\((\d+) (minute|hour|day)s?\)$`)
+	years   = lazyregexp.New(`^(19|2\d)\d\d\b`)
 	// spacedOperator matches a list, range or step operator with the spaces around it.
-	spacedOperator = regexp.MustCompile(` ?([-,/]) ?`)
+	spacedOperator = lazyregexp.New(` ?([-,/]) ?`)
 	// fieldLike matches what could be a weekday or a year in some dialect, as opposed to a command or a comment.
-	fieldLike = regexp.MustCompile(`(?i)^([\d*?,]|(sun|mon|tue|wed|thu|fri|sat)(L|[a-z]*day)?\b|[LH]\b)`)
+	fieldLike = lazyregexp.New(`(?i)^([\d*?,]|(sun|mon|tue|wed|thu|fri|sat)(L|[a-z]*day)?\b|[LH]\b)`)
 )
 
 // checkDialect rejects an expression whose fields are not five or six with the meanings that the cron library assumes.
 func checkDialect(fields []string) error {
 	text := strings.Join(fields, " ")
-	if m := awsRate.FindStringSubmatch(text); m != nil {
+	if m := awsRate().FindStringSubmatch(text); m != nil {
 		return fmt.Errorf("rate() is specific to AWS; use \"@every %s%c\"", m[1], m[2][0])
 	}
-	if m := awsCron.FindStringSubmatch(text); m != nil {
+	if m := awsCron().FindStringSubmatch(text); m != nil {
 		if fields = strings.Fields(m[1]); len(fields) != 6 {
 			return errors.New("remove cron() from around the fields")
 		}
@@ -36,7 +37,7 @@ func checkDialect(fields []string) error {
 		return err
 	}
 	for n := 5; n < len(fields); n++ {
-		if !fieldLike.MatchString(fields[n]) {
+		if !fieldLike().MatchString(fields[n]) {
 			return trailerError(fields[:n], fields[n:])
 		}
 	}
@@ -45,7 +46,7 @@ func checkDialect(fields []string) error {
 		return yearError("AWS", fields)
 	case n == 7 && (fields[3] == "?" || fields[5] == "?"):
 		return yearError("Quartz", fields)
-	case n == 7 && fields[6] == "*", (n == 6 || n == 7) && years.MatchString(fields[n-1]):
+	case n == 7 && fields[6] == "*", (n == 6 || n == 7) && years().MatchString(fields[n-1]):
 		return errors.New("a year field is not supported; remove it, and write any days of the week as names, such as MON")
 	case n < 5 || n > 6:
 		return fmt.Errorf("expected 5 to 6 fields, found %d: %v", n, fields)
@@ -56,7 +57,7 @@ func checkDialect(fields []string) error {
 // checkSpaces rejects an expression in which spaces split a field, as in "0 9 - 17 * * *". Counting its fields would
 // suggest another dialect.
 func checkSpaces(fields []string) error {
-	joined := strings.Fields(spacedOperator.ReplaceAllString(strings.Join(fields, " "), "$1"))
+	joined := strings.Fields(spacedOperator().ReplaceAllString(strings.Join(fields, " "), "$1"))
 	if len(joined) == len(fields) {
 		return nil
 	}

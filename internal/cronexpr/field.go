@@ -3,11 +3,12 @@ package cronexpr
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 )
 
 // A field describes one position in an expression.
@@ -38,16 +39,16 @@ func (f field) size() int { return f.max - f.min + 1 }
 type span struct{ first, last, step int }
 
 // extension matches the elements that only Quartz, AWS or Jenkins support.
-var extension = regexp.MustCompile(`(?i)^(L(W|-\d+)?|\d+W|(\d|[a-z]{3})(L|#\d)|H(\(.*\))?(/\d+)?)$`)
+var extension = lazyregexp.New(`(?i)^(L(W|-\d+)?|\d+W|(\d|[a-z]{3})(L|#\d)|H(\(.*\))?(/\d+)?)$`)
 
 // check returns the first error in a field's text.
 func (f field) check(text string) error {
 	for element := range strings.SplitSeq(text, ",") {
 		s, err := f.parse(element)
 		switch {
-		case extension.MatchString(element) && strings.EqualFold(element[:1], "H"):
+		case extension().MatchString(element) && strings.EqualFold(element[:1], "H"):
 			return fmt.Errorf("%q is specific to Jenkins; choose a fixed %s", element, f.name)
-		case extension.MatchString(element):
+		case extension().MatchString(element):
 			return fmt.Errorf("%q is not supported, nor are other uses of L, W and #; "+
 				"schedule every candidate day, such as 28-31 or FRI, and check the date in the job", element)
 		case err != nil:

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
@@ -78,11 +78,11 @@ func newBusyError(code int, pause time.Duration, message string) *busyError {
 func interrupted(reason string, ctxErr error) error { return fmt.Errorf("%s: %w", reason, ctxErr) }
 
 // userinfo matches the credentials in a URL. client-go quotes an invalid proxy-url in full.
-var userinfo = regexp.MustCompile(`://[^\s"]*@`)
+var userinfo = lazyregexp.New(`://[^\s"]*@`)
 
 // printable returns another program's text without passwords and control characters, and with a limited length.
 func printable(text string) string {
-	text = userinfo.ReplaceAllString(text, "://xxxxx@")
+	text = userinfo().ReplaceAllString(text, "://xxxxx@")
 	if len(text) > maxMessageSize {
 		text = strings.ToValidUTF8(text[:maxMessageSize], "") + "…"
 	}

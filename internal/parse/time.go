@@ -2,11 +2,11 @@ package parse
 
 import (
 	"errors"
-	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
+
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 )
 
 var (
@@ -115,10 +115,8 @@ func parseRelative(text string, now time.Time, direction int) (time.Time, error)
 const weekdays = `(?:monday|tuesday|wednesday|thursday|friday|saturday|sunday|mon|tues?|wed|thu(?:rs?)?|fri|sat|sun),?`
 
 // calendarPattern matches an optional day, and an optional time of day with the zone that follows it.
-var calendarPattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^(?:(today|yesterday|tomorrow|` + weekdays + `|\d{4}[-/]\d\d?[-/]\d\d?)(?:$|([t ])))?` +
-		`(?:(\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[ap]m)?|\d\d? ?[ap]m)( \d\d:\d\d| ?[-+a-z].*)?)?$`)
-})
+var calendarPattern = lazyregexp.New(`^(?:(today|yesterday|tomorrow|` + weekdays + `|\d{4}[-/]\d\d?[-/]\d\d?)(?:$|([t ])))?` +
+	`(?:(\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[ap]m)?|\d\d? ?[ap]m)( \d\d:\d\d| ?[-+a-z].*)?)?$`)
 
 // parseCalendar parses a day, a time of day, or both. text is in lowercase.
 func parseCalendar(text string, now time.Time, direction int) (t time.Time, wholeDay bool, err error) {

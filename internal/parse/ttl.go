@@ -3,9 +3,10 @@ package parse
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
+
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 )
 
 // A TTL is a fixed or an adaptive time to live. The zero TTL means that none was specified.
@@ -46,11 +47,11 @@ func TTLRange(text string) (ttl TTL, err error) {
 }
 
 // oneDot matches a mistyped range such as "5s.60s", which is also a valid duration of 5.6 s.
-var oneDot = regexp.MustCompile(`[a-z]\.\d`)
+var oneDot = lazyregexp.New(`[a-z]\.\d`)
 
 // IsRange reports whether text seems to be meant as a range of durations, even if it has the wrong separator.
 func IsRange(text string) bool {
-	if strings.Contains(text, "..") || oneDot.MatchString(text) {
+	if strings.Contains(text, "..") || oneDot().MatchString(text) {
 		return true
 	}
 	if _, err := Duration(text); err == nil {

@@ -10,13 +10,13 @@ import (
 	"io"
 	"net"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/envproxy"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -178,7 +178,7 @@ func (s Service) connectError(err error, results diagnoses, timeout time.Duratio
 		text += ": the server requests a client certificate; set cert=FILE and key=FILE in the URL to one that the server trusts"
 	}
 	if hint := s.proxyHint(); hint != "" && !isDefinitive(err) && timeout > 0 {
-		text = grpcProxyReply.ReplaceAllString(text, "the proxy replied $1") + "; " + hint
+		text = grpcProxyReply().ReplaceAllString(text, "the proxy replied $1") + "; " + hint
 	}
 	return &Error{Text: text, Kind: kind, Cause: err}
 }
@@ -225,7 +225,7 @@ func (s Service) refusedCertificate(err error, results diagnoses) bool {
 }
 
 // grpcProxyReply matches gRPC's error for a rejected CONNECT request, which quotes the proxy's whole response.
-var grpcProxyReply = regexp.MustCompile(`(?:Error while dialing: )?failed to do connect handshake, response: "HTTP/\S+ ([\w ]{3,60}).*`)
+var grpcProxyReply = lazyregexp.New(`(?:Error while dialing: )?failed to do connect handshake, response: "HTTP/\S+ ([\w ]{3,60}).*`)
 
 // describe returns the store's name and addresses for an error message.
 func (s Service) describe() string {

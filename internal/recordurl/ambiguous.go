@@ -6,9 +6,9 @@ import (
 	"io/fs"
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/parse"
 )
 
@@ -19,7 +19,7 @@ func checkAmbiguous(parameters url.Values) error {
 			continue
 		}
 		// The error omits the value, which may be a secret.
-		if found := misplacedLimit.FindStringSubmatch(strings.Join(values, "\n")); found != nil {
+		if found := misplacedLimit().FindStringSubmatch(strings.Join(values, "\n")); found != nil {
 			return invalid(fmt.Sprintf("has %q in the value of another parameter: write &%s=", found[0], found[1]))
 		}
 	}
@@ -31,16 +31,16 @@ func checkAmbiguous(parameters url.Values) error {
 
 var (
 	// misplacedLimit matches a limit that is part of something else, because it follows the wrong separator.
-	misplacedLimit = regexp.MustCompile(`[?&;,](keep|size)=`)
+	misplacedLimit = lazyregexp.New(`[?&;,](keep|size)=`)
 	// thousands matches a number whose period is a thousands separator in many languages, such as 1.000.
-	thousands = regexp.MustCompile(`^\s*([1-9]\d{0,2})\.(\d{3})\s*[A-Za-z]`)
+	thousands = lazyregexp.New(`^\s*([1-9]\d{0,2})\.(\d{3})\s*[A-Za-z]`)
 )
 
 // typoWarner returns the function that reports a URL's misplaced parameters. It omits a writer's misplaced limits, which
 // checkAmbiguous and checkFileName report.
 func typoWarner(o *Options) func(problem string) {
 	return func(problem string) {
-		if o.Warn != nil && (o.ReadOnly || !misplacedLimit.MatchString(problem)) {
+		if o.Warn != nil && (o.ReadOnly || !misplacedLimit().MatchString(problem)) {
 			o.Warn(problem)
 		}
 	}
@@ -54,7 +54,7 @@ func checkLimit[T comparable](name string, texts []string, read func(string) (T,
 		if text != texts[0] && (err != nil || value != first) {
 			return invalid(fmt.Sprintf("has both %s=%.60q and %s=%.60q: remove one of them", name, texts[0], name, text))
 		}
-		if number := thousands.FindStringSubmatch(text); err == nil && number != nil {
+		if number := thousands().FindStringSubmatch(text); err == nil && number != nil {
 			return invalid(fmt.Sprintf("has an ambiguous %s=%.60s: write %s without the period, or %s if the period is a decimal point",
 				name, text, number[1]+number[2], plainDecimal(number[1], number[2])))
 		}
@@ -73,7 +73,7 @@ func plainDecimal(whole, decimals string) string {
 // checkFileName refuses to create a file whose name contains a limit, as in sqlite:history.db&keep=365d. An existing
 // file may hold history, so it only causes a warning. A percent-encoded separator is deliberate.
 func checkFileName(u *url.URL, file string, warn func(string)) error {
-	found := misplacedLimit.FindStringSubmatch(u.Opaque + u.EscapedPath())
+	found := misplacedLimit().FindStringSubmatch(u.Opaque + u.EscapedPath())
 	if found == nil {
 		return nil
 	}

@@ -3,9 +3,9 @@ package recordurl
 import (
 	"fmt"
 	"math"
-	"regexp"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/record"
 	"github.com/lockctl/lockctl/sqldb"
@@ -46,11 +46,11 @@ func parseLimits(source *sqldb.Source, o *record.Options) error {
 	return nil
 }
 
-var onlyMinutes = regexp.MustCompile(`^\s*\+?[\d.]+\s*m\s*$`)
+var onlyMinutes = lazyregexp.New(`^\s*\+?[\d.]+\s*m\s*$`)
 
 // mayMeanMonths reports whether a duration in minutes is plausible as months: any number below 60, and whole years up
 // to 9. 60m, 90m and 120m are common ways to write hours.
 func mayMeanMonths(text string, keep time.Duration) bool {
 	wholeYears := keep%(12*time.Minute) == 0 && keep > time.Hour && keep < 2*time.Hour
-	return onlyMinutes.MatchString(text) && (keep < time.Hour || wholeYears)
+	return onlyMinutes().MatchString(text) && (keep < time.Hour || wholeYears)
 }

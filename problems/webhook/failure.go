@@ -6,11 +6,11 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/termtext"
 )
 
@@ -31,7 +31,7 @@ type statusError struct {
 	reason     string        // the start of the body, safe to log
 }
 
-var htmlMarkup = regexp.MustCompile(`(?is)<head\b.*?</head>|<[^>]*>`)
+var htmlMarkup = lazyregexp.New(`(?is)<head\b.*?</head>|<[^>]*>`)
 
 // newStatusError reads the reason for a failure from a response.
 func newStatusError(response *http.Response, secrets redactor) *statusError {
@@ -49,7 +49,7 @@ func newStatusError(response *http.Response, secrets redactor) *statusError {
 	text := secrets.redact(string(body))
 	text = text[:min(len(text), maxExamined)]
 	if strings.HasPrefix(response.Header.Get("Content-Type"), "text/html") {
-		text = htmlMarkup.ReplaceAllString(text, " ")
+		text = htmlMarkup().ReplaceAllString(text, " ")
 	}
 	e.reason = termtext.Clip(termtext.Escape(strings.Join(strings.Fields(text), " ")), maxReason)
 	return e

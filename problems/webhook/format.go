@@ -3,10 +3,10 @@ package webhook
 import (
 	"encoding/json"
 	"net/url"
-	"regexp"
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/problems"
 )
 
@@ -18,12 +18,12 @@ const (
 )
 
 // mattermostPath matches the path of a Mattermost incoming webhook, which ends in an ID in z-base-32.
-var mattermostPath = regexp.MustCompile(`/hooks/[13-9a-km-uw-z]{26}$`)
+var mattermostPath = lazyregexp.New(`/hooks/[13-9a-km-uw-z]{26}$`)
 
 // inferFormat infers a receiver's payload format from its URL.
 func inferFormat(u *url.URL) string {
 	switch {
-	case u.Hostname() == "hooks.slack.com", mattermostPath.MatchString(u.Path):
+	case u.Hostname() == "hooks.slack.com", mattermostPath().MatchString(u.Path):
 		return formatSlack
 	case strings.HasSuffix(u.Path, "/api/v2/alerts"):
 		return formatAlertmanager

@@ -5,10 +5,11 @@ import (
 	"html"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 )
 
 const (
@@ -104,7 +105,7 @@ func occurrences(text, secret string) (starts []int) {
 	return starts
 }
 
-var escapeSequence = regexp.MustCompile(`%[[:xdigit:]]{2}|\\u[[:xdigit:]]{4}|\\[/"\\]|&#?\w{1,8};`)
+var escapeSequence = lazyregexp.New(`%[[:xdigit:]]{2}|\\u[[:xdigit:]]{4}|\\[/"\\]|&#?\w{1,8};`)
 
 // decode removes one layer of escape sequences from text. It also translates offsets, which has an element for each
 // byte of text and one for its end.
@@ -112,7 +113,7 @@ func decode(text string, offsets []int) (string, []int) {
 	var b strings.Builder
 	var translated []int
 	done := 0
-	for _, match := range escapeSequence.FindAllStringIndex(text, -1) {
+	for _, match := range escapeSequence().FindAllStringIndex(text, -1) {
 		plain := unescape(text[match[0]:match[1]])
 		b.WriteString(text[done:match[0]] + plain)
 		translated = append(translated, offsets[done:match[0]]...)

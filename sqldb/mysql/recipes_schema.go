@@ -6,11 +6,11 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
@@ -99,15 +99,15 @@ var macros = []string{
 // The macros that have arguments.
 var (
 	// {fail TAG} rolls back a write, and returns the tag.
-	failMacro = regexp.MustCompile(`\{fail ([^}]+)\}`)
+	failMacro = lazyregexp.New(`\{fail ([^}]+)\}`)
 	// {fetch CURSOR INTO VARIABLES OR LEAVE LOOP} confines its handler to the FETCH, because SELECT raises the same condition.
-	fetchMacro = regexp.MustCompile(`\{fetch ([^}]+) OR LEAVE (\w+)\}`)
+	fetchMacro = lazyregexp.New(`\{fetch ([^}]+) OR LEAVE (\w+)\}`)
 )
 
 // expand replaces the macros in text.
 func expand(text, table string) string {
-	text = failMacro.ReplaceAllString(text, "{rollback}; {restore}; SELECT $1 AS tag; LEAVE body")
-	text = fetchMacro.ReplaceAllString(text, "BEGIN DECLARE v_done BOOLEAN; DECLARE CONTINUE HANDLER FOR NOT FOUND SET v_done = TRUE; "+
+	text = failMacro().ReplaceAllString(text, "{rollback}; {restore}; SELECT $1 AS tag; LEAVE body")
+	text = fetchMacro().ReplaceAllString(text, "BEGIN DECLARE v_done BOOLEAN; DECLARE CONTINUE HANDLER FOR NOT FOUND SET v_done = TRUE; "+
 		"FETCH $1; IF v_done THEN LEAVE $2; END IF; END")
 	replacer := strings.NewReplacer(slices.Concat(macros, []string{"{table}", table})...)
 	for before := ""; text != before; {

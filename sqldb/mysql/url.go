@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"regexp"
 	"strconv"
 	"strings"
 
 	driversql "github.com/go-sql-driver/mysql"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes"
@@ -175,15 +175,15 @@ func parseConfig(addr string, params backendurl.Params) (*driversql.Config, erro
 }
 
 // needsQuotes matches the values of session variables that are valid SQL only as strings. A query's "+" means a space.
-var needsQuotes = map[string]*regexp.Regexp{
-	"time_zone": regexp.MustCompile(`^([+ -]\d\d?:\d\d|[A-Za-z]+(/[\w+ -]+)+)$`),
-	"sql_mode":  regexp.MustCompile(`^\w+(,\w+)+$`),
+var needsQuotes = map[string]lazyregexp.Regexp{
+	"time_zone": lazyregexp.New(`^([+ -]\d\d?:\d\d|[A-Za-z]+(/[\w+ -]+)+)$`),
+	"sql_mode":  lazyregexp.New(`^\w+(,\w+)+$`),
 }
 
 // quoteVariables adds the missing quotes to values, because the MySQL driver copies them into a SET statement.
 func quoteVariables(params backendurl.Params) {
 	for i, p := range params {
-		if pattern := needsQuotes[strings.ToLower(p.Name)]; pattern != nil && pattern.MatchString(p.Value) {
+		if pattern := needsQuotes[strings.ToLower(p.Name)]; pattern != nil && pattern().MatchString(p.Value) {
 			params[i].Value = "'" + strings.ReplaceAll(p.Value, " ", "+") + "'"
 		}
 	}
@@ -191,7 +191,7 @@ func quoteVariables(params backendurl.Params) {
 
 // unsafeCharsets matches the encodings in which a quote can be part of a multibyte character. They are unsafe because
 // the driver interpolates lock names into statements. The driver already rejects their collations.
-var unsafeCharsets = regexp.MustCompile(`(?i)\b(big5|cp932|gb2312|gbk|gb18030|sjis)\b`)
+var unsafeCharsets = lazyregexp.New(`(?i)\b(big5|cp932|gb2312|gbk|gb18030|sjis)\b`)
 
 // parameterProblem describes what is wrong with a driver parameter, or returns "" if it is valid.
 func parameterProblem(parameter string) string {
@@ -204,7 +204,7 @@ func parameterProblem(parameter string) string {
 			return "sets sql_select_limit to 0, which hides every lock: remove it"
 		}
 	case "charset", "character_set_client", "character_set_connection", "names":
-		if unsafeCharsets.MatchString(value) {
+		if unsafeCharsets().MatchString(value) {
 			return fmt.Sprintf("sets %s to %q, in which lock names cannot be escaped safely: omit it or use utf8mb4", name, value)
 		}
 	}

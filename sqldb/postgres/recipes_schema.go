@@ -6,10 +6,10 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -32,7 +32,7 @@ const (
 	nameTaken      = "42LK1" // the message starts with the name of an unrelated table or sequence
 )
 
-var failMacro = regexp.MustCompile(`\{fail ('\w+')\}`)
+var failMacro = lazyregexp.New(`\{fail ('\w+')\}`)
 
 // RecipesDDL returns the SQL script that [MigrateRecipes] executes for the given table name, which must be valid as
 // Options.Table. It creates the lock table, five more tables, a sequence and functions, all named after the lock table.
@@ -74,7 +74,7 @@ func recipesScript(given string) string {
 		"{alive}", "EXISTS (SELECT FROM "+table+"_sessions WHERE id = p_session AND expires_at > clock_timestamp())",
 		"{missing_session}", `CASE WHEN r.session IS NULL OR (SELECT true FROM `+table+`_sessions WHERE id = r.session) THEN NULL ELSE r.session COLLATE "default" END`,
 		"{require_read_committed}", "IF current_setting('transaction_isolation') <> 'read committed' THEN RAISE SQLSTATE '"+wrongIsolation+"'; END IF;",
-	).Replace(failMacro.ReplaceAllString(routines.Template(schema), "tag := $1; RETURN NEXT; RETURN;"))
+	).Replace(failMacro().ReplaceAllString(routines.Template(schema), "tag := $1; RETURN NEXT; RETURN;"))
 }
 
 // hintChannel returns the NOTIFY channel for a table's hints. A payload is a hint, a space, and the topic in hexadecimal.

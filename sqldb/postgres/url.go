@@ -7,13 +7,13 @@ import (
 	"net/url"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/tlsconfig"
 	"github.com/lockctl/lockctl/recipes"
@@ -82,7 +82,7 @@ func (t *target) takeBool(name string, fallback bool) (bool, error) {
 }
 
 // unquoted matches the identifiers that mean the same without quotes.
-var unquoted = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
+var unquoted = lazyregexp.New(`^[a-z_][a-z0-9_]*$`)
 
 // translateSchema translates Prisma's schema parameter, which is case-sensitive, to search_path. A pooler rejects
 // search_path, so behind one, it qualifies the lock table instead.
@@ -92,7 +92,7 @@ func (t *target) translateSchema(pooled bool, locks *sqldb.Options) error {
 	case schema == "":
 	case t.params.Has("search_path"):
 		return errors.New("has both schema and search_path: remove one of them")
-	case pooled && locks != nil && unquoted.MatchString(schema):
+	case pooled && locks != nil && unquoted().MatchString(schema):
 		if table, err := locks.TableName(); err == nil && !strings.Contains(table, ".") { // open reports an error
 			locks.Table = schema + "." + table
 		}

@@ -2,10 +2,10 @@ package live
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -27,18 +27,18 @@ type Term struct{ Field, Value string }
 
 // termPattern matches "field:value". The value may follow a space, and may be quoted. A missing closing quote or a
 // missing value is accepted, because the list is filtered while the user types.
-var termPattern = regexp.MustCompile(`(?:^| )(host|owner|label): ?(?:["“„]([^"“”]*)["“”]?|['‘]([^'’]*)['’]?|(\S*))`)
+var termPattern = lazyregexp.New(`(?:^| )(host|owner|label): ?(?:["“„]([^"“”]*)["“”]?|['‘]([^'’]*)['’]?|(\S*))`)
 
 // ParseSearch splits search text into words and terms.
 func ParseSearch(text string) (s Search) {
 	text = strings.Join(strings.Fields(strings.ToLower(text)), " ")
-	for _, match := range termPattern.FindAllStringSubmatch(text, -1) {
+	for _, match := range termPattern().FindAllStringSubmatch(text, -1) {
 		if value := strings.TrimSpace(match[2] + match[3] + match[4]); value != "" {
 			s.Terms = append(s.Terms, Term{match[1], value})
 		}
 	}
 	slices.SortFunc(s.Terms, func(a, b Term) int { return strings.Compare(a.String(), b.String()) })
-	for word := range strings.FieldsSeq(termPattern.ReplaceAllString(text, " ")) {
+	for word := range strings.FieldsSeq(termPattern().ReplaceAllString(text, " ")) {
 		s.Words = append(s.Words, cmp.Or(strings.Trim(word, `"“”„`), word)) // users quote names that contain spaces
 	}
 	return s

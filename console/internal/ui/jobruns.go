@@ -3,7 +3,6 @@ package ui
 import (
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/job"
 )
@@ -119,11 +119,11 @@ func (r run) problem() string {
 }
 
 // colorCodes matches the escape sequences with which programs color their output.
-var colorCodes = regexp.MustCompile("\x1b\\[[0-9;]*m")
+var colorCodes = lazyregexp.New("\x1b\\[[0-9;]*m")
 
 // output returns the run's output as lines of printable text.
 func (r run) output() string {
-	text := strings.NewReplacer("\r\n", "\n", "\t", "    ").Replace(colorCodes.ReplaceAllString(r.Output, ""))
+	text := strings.NewReplacer("\r\n", "\n", "\t", "    ").Replace(colorCodes().ReplaceAllString(r.Output, ""))
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	for i, line := range lines {
 		lines[i] = termtext.Escape(line)

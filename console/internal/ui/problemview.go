@@ -97,7 +97,7 @@ func describeAcknowledgement(a problems.Acknowledgement) sentence {
 func describeProblem(p problems.Problem, event bool) sentence {
 	words := human.Escape(p.Text, human.Long)
 	s := sentence{}.escaped(words)
-	if finding, _, _ := strings.Cut(words, ": "); rfc3339.MatchString(finding) { // an error may follow, which must appear unchanged
+	if finding, _, _ := strings.Cut(words, ": "); rfc3339().MatchString(finding) { // an error may follow, which must appear unchanged
 		s = sentence{}.withTimes(finding, sentence.moment).escaped(words[len(finding):])
 	}
 	switch {

@@ -2,11 +2,11 @@ package ui
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -60,13 +60,13 @@ func (s sentence) escaped(words string) sentence {
 	return append(s, phrase{Quote: safeText{words, words}})
 }
 
-var rfc3339 = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z`)
+var rfc3339 = lazyregexp.New(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z`)
 
 // withTimes is like escaped, but appends the UTC times in words with format, so that they appear in the user's time
 // zone like all others.
 func (s sentence) withTimes(words string, format func(sentence, time.Time) sentence) sentence {
 	start := 0
-	for _, match := range rfc3339.FindAllStringIndex(words, -1) {
+	for _, match := range rfc3339().FindAllStringIndex(words, -1) {
 		if t, err := time.Parse(time.RFC3339, words[match[0]:match[1]]); err == nil && !t.IsZero() {
 			s, start = format(s.escaped(words[start:match[0]]), t), match[1]
 		}

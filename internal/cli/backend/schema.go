@@ -3,12 +3,12 @@ package backend
 import (
 	"cmp"
 	"net/url"
-	"regexp"
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/sqldb"
 )
@@ -46,7 +46,7 @@ func (b Backend) Schema() (table, script string, err error) {
 }
 
 // unquoted matches the PostgreSQL identifiers that mean the same without quotes.
-var unquoted = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
+var unquoted = lazyregexp.New(`^[a-z_][a-z0-9_]*$`)
 
 // selectPostgresSchema makes a script use the schema that the driver would use for a URL's parameters. It returns the table
 // name, and the statement to run first.
@@ -57,7 +57,7 @@ func selectPostgresSchema(table string, params url.Values) (name, preamble strin
 	switch {
 	case strings.Contains(table, "."), schema == "" && path == "":
 		return table, ""
-	case pooled && unquoted.MatchString(schema):
+	case pooled && unquoted().MatchString(schema):
 		return schema + "." + table, ""
 	case schema != "":
 		path = `"` + strings.ReplaceAll(schema, `"`, `""`) + `"`

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 )
 
 // A Context is a named backend. It never contains a password. Its JSON form is part of "lockctl context ls -o json".
@@ -81,7 +81,7 @@ func CheckName(name string) error {
 }
 
 // shellVariable matches a variable at the start of a value, a host or a path, or in braces.
-var shellVariable = regexp.MustCompile(`(^|[:/=@])\$[A-Z_]{2}|\$\{`)
+var shellVariable = lazyregexp.New(`(^|[:/=@])\$[A-Z_]{2}|\$\{`)
 
 // Check returns an error if the settings contain a password or contradict each other. The error never quotes a value.
 func (c *Context) Check() error {
@@ -92,7 +92,7 @@ func (c *Context) Check() error {
 		return err
 	}
 	for _, s := range c.Settings() {
-		if shellVariable.MatchString(*s.Value) {
+		if shellVariable().MatchString(*s.Value) {
 			return fmt.Errorf("%s contains a shell variable, which is not expanded; write out its value, or ~/ for the home directory", s.Key)
 		}
 	}

@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"path"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/envproxy"
 	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/record"
@@ -207,7 +207,7 @@ func (c *consoleClient) get(ctx context.Context, endpoint string, values url.Val
 }
 
 // signInPage matches the text of a typical sign-in page.
-var signInPage = regexp.MustCompile(`(?i)\b(sign|log)[ _-]?(in|on)\b|type=["']?password`)
+var signInPage = lazyregexp.New(`(?i)\b(sign|log)[ _-]?(in|on)\b|type=["']?password`)
 
 // proxyError returns an error if a response is a redirect, or a proxy's request to sign in. The console sends neither:
 // it explains its own errors in plain text, and asks only for bearer tokens.
@@ -237,7 +237,7 @@ func (c *consoleClient) proxyError(response *http.Response) error {
 	case http.StatusOK:
 		if strings.HasPrefix(contentType, "text/html") {
 			page, _ := io.ReadAll(io.LimitReader(response.Body, maxPageLength)) // after an error, search the partial page
-			signIn = signInPage.Match(page)
+			signIn = signInPage().Match(page)
 		}
 	}
 	if !signIn {

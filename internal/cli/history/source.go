@@ -7,11 +7,11 @@ import (
 	"context"
 	"errors"
 	"io"
-	"regexp"
 
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/interrupt"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/recordurl"
 	"github.com/lockctl/lockctl/record"
 )
@@ -83,7 +83,7 @@ func isConsoleURL(url string) bool {
 }
 
 // plainPath matches a file name. It excludes connection strings, which must not be echoed because they can contain a password.
-var plainPath = regexp.MustCompile(`^[\w./-]+$`)
+var plainPath = lazyregexp.New(`^[\w./-]+$`)
 
 type sourceCloser interface {
 	record.Source
@@ -99,7 +99,7 @@ func openURL(ctx context.Context, env *cmdutil.Env, url string) (sourceCloser, e
 		return recordurl.Open(ctx, url, &recordurl.Options{Options: record.Options{ReadOnly: true}, Warn: warner(env)})
 	}
 	hint := "" // recordurl's own error would not mention consoles
-	if plainPath.MatchString(url) {
+	if plainPath().MatchString(url) {
 		hint = "; for a SQLite file, use sqlite:" + url
 	}
 	return nil, cmdutil.UsageErrorf("the history URL must start with http:, https:, sqlite: or postgres:%s", hint)

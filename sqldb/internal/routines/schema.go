@@ -4,9 +4,9 @@ import (
 	"embed"
 	"fmt"
 	"io/fs"
-	"regexp"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -28,16 +28,16 @@ type Table struct {
 }
 
 var (
-	createTable      = regexp.MustCompile(`(?s)CREATE TABLE IF NOT EXISTS \{table\}(\w+) \((.*?)\n\)`)
-	columnDefinition = regexp.MustCompile(`\n\t([a-z_]+) `)
+	createTable      = lazyregexp.New(`(?s)CREATE TABLE IF NOT EXISTS \{table\}(\w+) \((.*?)\n\)`)
+	columnDefinition = lazyregexp.New(`\n\t([a-z_]+) `)
 )
 
 // Tables returns the tables that a schema template creates. A driver must check the columns of those that already exist:
 // an application may well have a table such as app_sessions, from which the routines would delete rows.
 func Tables(template string) (tables []Table) {
-	for _, statement := range createTable.FindAllStringSubmatch(template, -1) {
+	for _, statement := range createTable().FindAllStringSubmatch(template, -1) {
 		var columns []string
-		for _, column := range columnDefinition.FindAllStringSubmatch(statement[2], -1) {
+		for _, column := range columnDefinition().FindAllStringSubmatch(statement[2], -1) {
 			columns = append(columns, column[1])
 		}
 		tables = append(tables, Table{statement[1], strings.Join(columns, ",")})
