@@ -25,6 +25,7 @@ type handle struct {
 	ahead      []string
 	knowsAhead bool
 	dropTail   bool        // the queue is short again, so Leave deletes its tail key
+	verified   atomic.Bool // a read has found the key, and a watch would see its deletion
 	successors *successors // set when the entry becomes first in a crowded queue
 }
 

@@ -26,12 +26,15 @@ type ownWatches struct {
 }
 
 type ownWatch struct {
-	keys map[string]bool // those that it has not seen deleted; true once a read has found the key
+	keys map[string]*handle // those that it has not seen deleted
 	stop context.CancelFunc
 }
 
 // forget removes a key. The watch ends with its last key.
 func (w *ownWatch) forget(key string) {
+	if h := w.keys[key]; h != nil {
+		h.verified.Store(false)
+	}
 	if delete(w.keys, key); len(w.keys) == 0 {
 		w.stop()
 	}
@@ -47,24 +50,17 @@ func (s *session) Verify(ctx context.Context, own []driver.Entry) ([]bool, error
 	s.own.mu.Lock()
 	defer s.own.mu.Unlock()
 	for i, w := range watches {
-		key := own[i].Handle.(*handle).key
-		if _, watched := w.keys[key]; watched && err == nil && !gone[i] {
-			w.keys[key] = true
+		if h := own[i].Handle.(*handle); w.keys[h.key] == h && err == nil && !gone[i] {
+			h.verified.Store(true)
 		} else {
-			w.forget(key)
+			w.forget(h.key)
 		}
 	}
 	return gone, err
 }
 
 // Watches implements driver.Verifier.
-func (s *session) Watches(own driver.Entry) bool {
-	s.own.mu.Lock()
-	defer s.own.mu.Unlock()
-	key := own.Handle.(*handle).key
-	w := cmp.Or(s.own.byScope[key], s.own.byScope[s.sharedScope(own)])
-	return w != nil && w.keys[key]
-}
+func (s *session) Watches(own driver.Entry) bool { return own.Handle.(*handle).verified.Load() }
 
 // sharedScope returns the prefix of the watch that an entry can share.
 func (s *session) sharedScope(e driver.Entry) string {
@@ -109,11 +105,11 @@ func (s *session) watchOwn(e driver.Entry) *ownWatch {
 	w := s.own.byScope[scope]
 	if w == nil {
 		ctx, stop := context.WithCancel(s.ctx)
-		w = &ownWatch{keys: map[string]bool{}, stop: stop}
+		w = &ownWatch{keys: map[string]*handle{}, stop: stop}
 		s.own.byScope[scope] = w
 		s.running.Go(func() { s.runOwnWatch(ctx, w, scope, opts) })
 	}
-	w.keys[key] = false
+	w.keys[key] = e.Handle.(*handle)
 	return w
 }
 
@@ -135,4 +131,7 @@ func (s *session) runOwnWatch(ctx context.Context, w *ownWatch, scope string, op
 	s.own.mu.Lock()
 	defer s.own.mu.Unlock()
 	delete(s.own.byScope, scope)
+	for key := range w.keys {
+		w.forget(key)
+	}
 }
