@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -117,7 +118,13 @@ func openHolderRunner(n int, dial dialer, counter *sessionCounter) func(ctx cont
 // measureCosts acquires n locks, and records the memory, sessions and renewals that they need.
 func (h *holderRunner) measureCosts(ctx context.Context, client *recipes.Client, env benchEnv, n int, before float64, c sessionCounter) error {
 	few, many := make([]*recipes.Hold, min(fewLocks, n)), make([]*recipes.Hold, n-min(fewLocks, n))
-	if err := h.acquireAll(ctx, client, env, few); err != nil {
+	acquire := func(holds []*recipes.Hold) error {
+		if err := h.acquireAll(ctx, client, env, holds); err != nil {
+			return err
+		}
+		return retry.Sleep(ctx, holderTTL*3/4) // each long hold is verified once, within half of the TTL
+	}
+	if err := acquire(few); err != nil {
 		return err
 	}
 	renewedFew, err := metricDelta(ctx, env.backend, c.renewalMetric, c.window)
@@ -125,7 +132,7 @@ func (h *holderRunner) measureCosts(ctx context.Context, client *recipes.Client,
 		return err
 	}
 	live, heap := memoryUsage()
-	if err := h.acquireAll(ctx, client, env, many); err != nil {
+	if err := acquire(many); err != nil {
 		return err
 	}
 	liveAfter, heapAfter := memoryUsage()
