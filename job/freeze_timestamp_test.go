@@ -49,6 +49,9 @@ func TestFreezesWithOneTimestamp(t *testing.T) {
 			require.NoError(t, err)
 			assert.Equal(t, target, state.Frozen.Target, "the job")
 			assert.Equal(t, target, blockedBy.Load().Target, "the waiter")
+			x, err := c.Explain(ctx, "prod/db/schema")
+			require.NoError(t, err)
+			assert.Equal(t, target, x.Lock.Entries[0].Frozen().Target, "the waiter's record")
 			_, err = c.Unfreeze(ctx, target, "")
 			require.NoError(t, err)
 		}

@@ -105,6 +105,8 @@ type FreezeResult struct {
 	IgnoredBy []Owner
 	// Replaced is the earlier freeze with the same target and reason, or nil.
 	Replaced *Freeze
+	// Unaudited means that the error of Freeze concerns only the audit entry.
+	Unaudited bool
 }
 
 // Freeze stops the locks, semaphores and job runs that target covers from being granted, until the freeze
@@ -158,7 +160,9 @@ func (c *Client) Freeze(ctx context.Context, target string, opts *FreezeOptions)
 	if err := retry.Sleep(ctx, time.Until(effective)); err != nil {
 		return result, fmt.Errorf("freeze %q: the freeze is stored, and takes effect within %v: %w", target, freezeDelay, err)
 	}
-	if err = oneline.Join(auditErr, c.surveyFreeze(ctx, &result)); err != nil {
+	surveyErr := c.surveyFreeze(ctx, &result)
+	result.Unaudited = auditErr != nil && surveyErr == nil
+	if err = oneline.Join(auditErr, surveyErr); err != nil {
 		return result, fmt.Errorf("freeze %q: the freeze is in effect, but: %w", target, err)
 	}
 	return result, nil

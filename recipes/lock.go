@@ -37,6 +37,7 @@ type acquisition struct {
 	turn      *localQueue // the lock's local queue if the caller has the turn in it; otherwise nil
 	since     time.Time   // when the caller first joined the queue or parked
 	parked    *queueEntry // the caller's waitRecord, or nil; see lock_park.go
+	parkedBy  *Freeze     // the freeze that the record names; nil if that is unknown
 }
 
 // lock blocks until it acquires the lock.

@@ -69,13 +69,19 @@ func (a *acquisition) giveWay(ctx context.Context, qe *queueEntry, f *Freeze) er
 	return cmp.Or(err, qe.lossError())
 }
 
-func (a *acquisition) park(ctx context.Context, f *Freeze) (err error) {
+// newRecord returns the record of the caller while f blocks it.
+func (a *acquisition) newRecord(f *Freeze) waitRecord {
 	value, _ := a.newEntry()
 	meta, _ := decodeMeta(value)
+	return waitRecord{entryMeta: meta, Frozen: f, Ordered: true}
+}
+
+func (a *acquisition) park(ctx context.Context, f *Freeze) (err error) {
 	observerOf(ctx, a.lock).setEntry(nil)
-	a.parked, err = a.lock.publishWait(ctx, waitRecord{entryMeta: meta, Frozen: f, Ordered: true})
+	a.parked, err = a.lock.publishWait(ctx, a.newRecord(f))
 	switch {
 	case err == nil:
+		a.parkedBy = f
 		a.parked.session.watchInbox()
 		observerOf(ctx, a.lock).setEntry(a.parked)
 	case ctx.Err() != nil:
@@ -130,6 +136,9 @@ func (a *acquisition) stayParked(ctx context.Context) (bool, error) {
 		}
 		return false, s.queues.Await(ctx, *ahead)
 	}
+	if err := a.updateRecord(ctx, f); err != nil {
+		return false, err
+	}
 	sleep := ctx
 	if !f.Until.IsZero() {
 		var cancel context.CancelFunc
@@ -140,6 +149,29 @@ func (a *acquisition) stayParked(ctx context.Context) (bool, error) {
 		err = ctx.Err()
 	}
 	return false, err
+}
+
+// updateRecord makes the record name f, so that listings do not blame a freeze that has ended.
+func (a *acquisition) updateRecord(ctx context.Context, f *Freeze) error {
+	if a.parkedBy != nil && a.parkedBy.Equal(*f) {
+		return nil
+	}
+	value, err := marshal(a.newRecord(f))
+	if err != nil {
+		return err
+	}
+	s := a.parked.session
+	ctx, cancel := context.WithTimeout(ctx, s.ttl()/renewDivisor)
+	defer cancel()
+	a.parkedBy = nil
+	switch updated, err := s.drv.Update(ctx, a.parked.snapshot(), value); {
+	case err == nil:
+		a.parkedBy = f
+		s.confirm(a.parked, updated)
+	case !errors.Is(err, driver.ErrRefused) && !errors.Is(err, driver.ErrDenied): // waiting does not depend on the write
+		return err
+	}
+	return nil
 }
 
 // parkedAhead returns the record of the waiter that must rejoin the queue directly before qe's, or nil. It reads only

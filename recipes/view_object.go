@@ -168,7 +168,7 @@ func (e Entry) IsLease() bool { return e.plain }
 // the case for a version before v0.1.0, for another program, and if [Entry.IsLease] is true.
 func (e Entry) IsLegacy() bool { return !e.current || e.plain }
 
-// Frozen returns the freeze for whose end a waiter has left the lock's wait queue, as the waiter found it. It
+// Frozen returns the freeze for whose end a waiter has left the lock's wait queue, as the waiter last saw it. It
 // returns nil for any other entry.
 func (e Entry) Frozen() *Freeze { return e.frozen }
 

@@ -258,3 +258,24 @@ func testFreezeMulti(t *testing.T, env *testEnv) {
 	}
 	require.NoError(t, held.Unlock(testContext(t)))
 }
+
+// testFreezesCoexist checks that waiters name the freeze that remains, and keep their order.
+func testFreezesCoexist(t *testing.T, env *testEnv) {
+	c := env.client(t, Options{})
+	short := freeze(t, c, "both", &recipes.FreezeOptions{Reason: "short", Until: time.Now().Add(time.Hour)})
+	long := freeze(t, c, "both", &recipes.FreezeOptions{Reason: "long"})
+	first := lockAsync(t.Context(), mutex(t, env.client(t, Options{}), "both"))
+	waitForParked(t, c, "both", 1)
+	second := lockAsync(t.Context(), mutex(t, env.client(t, Options{}), "both"))
+	waitForParked(t, c, "both", 2)
+	for _, f := range []recipes.Freeze{long.Freeze, short.Freeze} {
+		eventually(t, "the waiters to name the "+f.Reason+" freeze", func() bool {
+			entries := listObjects(t, c, recipes.Filter{Name: "both"})[0].Entries
+			return !slices.ContainsFunc(entries, func(e recipes.Entry) bool { return e.Frozen() == nil || !e.Frozen().Equal(f) })
+		})
+		_, err := c.UnfreezeFunc(testContext(t), "both", "", f.Equal)
+		require.NoError(t, err)
+	}
+	unlock(t, first.Granted(t))
+	unlock(t, second.Granted(t))
+}

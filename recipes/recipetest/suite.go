@@ -182,6 +182,7 @@ var sharedTests = []testCase{
 	{"Freeze", testFreeze},
 	{"FreezeRaces", testFreezeRaces},
 	{"FreezeUnreachable", testFreezeUnreachable},
+	{"FreezesCoexist", testFreezesCoexist},
 	{"FreezeExpires", testFreezeExpires},
 	{"FreezeEndsWaits", testFreezeEndsWaits},
 	{"FreezeMulti", testFreezeMulti},
