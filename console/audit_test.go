@@ -57,12 +57,12 @@ func TestObjectPageShowsAuditEntries(t *testing.T) {
 	require.NotContains(t, f.parts["object"], "of another holder")
 
 	broke := ask
-	broke.Do, broke.Reason = recipes.ActBreak, "it hung"
+	broke.Do, broke.Reason, broke.Before = recipes.ActBreak, "it hung", "holder deploy.sh@build-2"
 	auditLog <- []recipes.Act{broke, ask, earlier, limit}
 	f.readUntil(func() bool { return strings.Contains(f.parts["object"], "it hung") })
 	s.emit(t, deleteEntry("deploy", "1"))
 	f.readUntil(func() bool { return strings.Contains(f.parts["object"], "This lock is not held") })
-	require.Contains(t, textOf(f.parts["object"]), "ann broke the lock or removed a waiter on", "the break is still shown after the hold ends")
+	require.Contains(t, textOf(f.parts["object"]), "ann broke the lock on", "the break is still shown after the hold ends")
 	require.NotContains(t, f.parts["object"], "urgent", "the release request ends with the hold")
 
 	_, page := get(t, url+"/object?backend=etcd&kind=semaphore&name=pool")

@@ -98,6 +98,8 @@ func TestUnfreezeLinkEndsOneFreeze(t *testing.T) {
 	require.Contains(t, page, "only=a+%26+b")
 	form := s.loadForm("unfreeze", recipes.KindLock, "deploy/", "only", "a & b")
 	require.Equal(t, "The freeze has ended, but another freeze still covers these names.", s.submit(form))
+	response, page := s.postForm("/act", form)
+	require.Equal(t, http.StatusGone, response.code, page)
 	freezes := must(s.client.Freezes(t.Context()))
 	require.Len(t, freezes, 1)
 	require.Equal(t, "month end", freezes[0].Reason)

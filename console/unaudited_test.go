@@ -31,10 +31,9 @@ func TestUserLearnsOfMissingAuditEntry(t *testing.T) {
 	require.JSONEq(t, `{"done": "permits", "unaudited": true}`, body)
 	require.Contains(t, s.submit(s.loadForm("break", recipes.KindSemaphore, "pool", "typed", "pool")),
 		"The lock was broken. Warning: this action could not be written to the audit log.")
-	require.EqualValues(t, 2, logged.Load())
-
-	_, body = s.postForm("/api/act", s.loadForm("freeze", recipes.KindLock, "pool"))
-	require.Contains(t, body, "The freeze is stored, but a later step failed: write audit entry")
-	_, body = s.postForm("/api/act", s.loadForm("unfreeze", recipes.KindLock, "pool"))
-	require.Contains(t, body, "The freeze has ended, but a later step failed: write audit entry")
+	for _, do := range []string{"freeze", "unfreeze"} {
+		_, body = s.postForm("/api/act", s.loadForm(do, recipes.KindLock, "pool"))
+		require.JSONEq(t, `{"done": "`+do+`", "unaudited": true}`, body)
+	}
+	require.EqualValues(t, 4, logged.Load())
 }

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/console/access"
@@ -114,6 +115,11 @@ func (a *Action) WhyUnavailable(o recipes.Object, now time.Time) string {
 // AuditPhrase returns the phrase that an action defines for an audit entry, or "". It prefers the actions for the
 // entry's kind.
 func AuditPhrase(entry recipes.Act) string {
+	if role, _, _ := strings.Cut(entry.Before, " "); entry.Do == recipes.ActBreak && entry.After == "" { // older versions omit the role
+		if phrase, ok := breakPhrases[recipes.Role(role)]; ok {
+			return phrase
+		}
+	}
 	for _, a := range slices.Concat(For(entry.Kind, live.Backend{}), All()) {
 		if phrase, ok := a.Audit[entry.Do]; ok {
 			return phrase

@@ -48,6 +48,9 @@ var freezeActions = []*Action{
 			if selected := r.describeSelected(); selected != "" {
 				return "This ends " + selected + ". " + effect
 			}
+			if r.Form.Has("only") {
+				return "The console knows of no freeze of this target with the selected reason."
+			}
 			return "The console knows of no freeze with exactly this name or prefix. " + effect
 		},
 		Run: unfreeze,
@@ -138,18 +141,17 @@ func freeze(ctx context.Context, c *operate.Client, r *Request) (Outcome, error)
 		options.Until = time.Now().Add(d)
 	}
 	result, err := c.Recipes.Freeze(ctx, r.Object.Name, options)
-	if errors.Is(err, recipes.ErrFull) {
+	switch {
+	case result.Unaudited:
+		c.Unnoted(err)
+	case err != nil && result.Target != "":
+		return Outcome{}, errorf(explain(err).Code, "The freeze is stored, but could not be confirmed: %s.", human.Escape(err.Error(), 300))
+	case errors.Is(err, recipes.ErrFull):
 		return Outcome{}, errorf(Conflict, "Nothing was frozen, because the backend has too many freezes. End some of them, or freeze “*”.")
+	case err != nil:
+		return Outcome{}, err
 	}
-	if err != nil && result.Target != "" {
-		return Outcome{}, partlyDone("The freeze is stored", err)
-	}
-	return Outcome{Count: len(result.Held), Ignoring: len(result.IgnoredBy)}, err
-}
-
-// partlyDone explains an error that occurred after the change, such as a failure to write the audit entry.
-func partlyDone(done string, err error) error {
-	return errorf(explain(err).Code, "%s, but a later step failed: %s.", done, human.Escape(cmp.Or(errors.Unwrap(err), err).Error(), 300))
+	return Outcome{Count: len(result.Held), Ignoring: len(result.IgnoredBy)}, nil
 }
 
 func freezeDone(o Outcome) string {
@@ -166,9 +168,8 @@ func freezeDone(o Outcome) string {
 func unfreeze(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 	ended, err := c.Recipes.UnfreezeFunc(ctx, r.Object.Name, r.reason(), r.selects)
 	if err != nil && len(ended) > 0 {
-		return Outcome{}, partlyDone("The freeze has ended", err)
-	}
-	if err != nil {
+		c.Unnoted(err)
+	} else if err != nil {
 		return Outcome{}, err
 	}
 	name, _ := r.Prefix()
@@ -176,6 +177,8 @@ func unfreeze(ctx context.Context, c *operate.Client, r *Request) (Outcome, erro
 	switch {
 	case len(ended) > 0:
 		return Outcome{Remaining: len(wider)}, nil
+	case r.Form.Has("only"):
+		return Outcome{}, errorf(Gone, "The selected freeze has already ended, so nothing was changed.")
 	case len(wider) > 0:
 		return Outcome{}, errorf(Conflict, "Nothing was unfrozen. The freeze of “%s” covers this name, and can only be ended as a whole.", escapeName(wider[0].Target))
 	}

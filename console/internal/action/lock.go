@@ -114,6 +114,8 @@ var lockActions = []*Action{
 	},
 }
 
+var breakPhrases = map[recipes.Role]string{recipes.RoleHolder: "broke the lock", recipes.RoleWaiter: "removed a waiter"}
+
 // whyNoRequest explains why no process would receive a release request.
 func whyNoRequest(o recipes.Object, _ time.Time) string {
 	switch holders := o.Holders(); {
@@ -169,18 +171,19 @@ func (r *Request) HolderMissesNotices() bool {
 }
 
 func describeBreak(r *Request) string {
-	const unchanged = " If the selected process has released the lock or stopped waiting by the time you confirm, the action is canceled."
+	const unchanged = " If the selected process has released the lock or left the wait queue by the time you confirm, the action is canceled."
+	const waiter = "A selected waiter is removed from the wait queue, or loses the lock if it has acquired it by then."
 	if r.Object.Holding > 0 && r.Object.Entries[0].IsDetached() {
 		return "The hold is detached, so breaking it does not stop the work that it protects. That work finds out only when it next renews the hold. " +
-			"A selected waiter is removed from the wait queue." + unchanged
+			waiter + unchanged
 	}
 	if r.Backend.Leases || r.HolderMissesNotices() {
 		return "Breaking the lock deletes the holder's lease, so another process can acquire the lock immediately. " +
 			"The holder cannot be notified, and keeps working until its next lease renewal fails (within a quarter of its TTL). " +
 			"Until then, two processes may both act as the holder." + unchanged
 	}
-	return "The selected holder is notified and loses the lock. A selected waiter is removed from the wait queue. " +
-		"A holder that is paused or unreachable may keep working until it detects the loss." + unchanged
+	return "The selected holder is notified and loses the lock. " + waiter +
+		" A holder that is paused or unreachable may keep working until it detects the loss." + unchanged
 }
 
 // breakLock removes exactly the entry that the user selected. It retries once if the lock changes during the attempt.

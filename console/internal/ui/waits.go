@@ -216,15 +216,20 @@ func (w *waiter) blocks() (n int) {
 
 // describeBlocker states what keeps a lock from being granted.
 func describeBlocker(o recipes.Object) (s sentence) {
-	for _, e := range o.Waiters() {
-		if f := e.Frozen(); f != nil && o.Holding == 0 {
-			return describeFreeze(s.text("is frozen by "), *f)
-		}
+	var freeze *recipes.Freeze
+	if n := len(o.Entries); n > 0 {
+		freeze = o.Entries[n-1].Frozen() // frozen waiters come last
 	}
-	if o.Holding == 0 {
+	switch {
+	case freeze != nil && o.Holding == 0:
+		return describeFreeze(s.text("is frozen by "), *freeze)
+	case freeze != nil:
+		s = describeFreeze(s.text("is frozen by "), *freeze).text(", and is still held by ")
+	case o.Holding == 0:
 		return s.text("is about to be acquired")
+	default:
+		s = s.text("is held by ")
 	}
-	s = s.text("is held by ")
 	for i, e := range o.Entries[:min(o.Holding, maxNamedOwners)] {
 		if i > 0 {
 			s = s.text(", ")
