@@ -7,8 +7,8 @@
 // without a long wait and then released produces no output:
 //
 //   - Warn: a hold or session was lost, an acquisition failed unexpectedly, a renewal or job run failed, a
-//     request took at least [Options.Slow], a rate limiter could not reach the backend, or a job's
-//     holder has another schedule.
+//     request took at least [Options.Slow], a rate limiter could not reach the backend, a job's
+//     holder has another schedule, or the client has a warning for operators (see [recipes.Trace].Warned).
 //   - Info: a process gained or gave up the leadership of an election or job, a call waited at least
 //     [Options.Slow], a job run completed, or a session was opened or closed.
 //   - Debug: all other waits and holds, and failed requests, whose errors are returned to the caller.
@@ -26,7 +26,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/termtext"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/telemetry/internal/terms"
 )
@@ -80,7 +79,7 @@ type tracer struct {
 }
 
 func (tr *tracer) warned(ctx context.Context, err error) {
-	tr.logger.WarnContext(ctx, "client needs attention", "error", termtext.Escape(err.Error()))
+	tr.logger.WarnContext(ctx, "client needs attention", "error", err.Error())
 }
 
 func (tr *tracer) requested(ctx context.Context, r recipes.RequestInfo) {
