@@ -136,7 +136,8 @@ func runFreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target st
 		if owner == (recipes.Owner{}) {
 			env.Logf("warning: another program uses a covered lock, and ignores freezes")
 		} else {
-			env.Logf("warning: %s ignores freezes, because it is an older version or does not use wait queues", owner)
+			env.Logf("warning: %s ignores freezes, because it is an older version, uses a lease client, or started before the database "+
+				"was set up for recipes; wait for it to finish, or stop it", owner)
 		}
 	}
 	return output.WriteIfJSON(env, out)
@@ -221,15 +222,18 @@ func runUnfreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target,
 	default:
 		env.Logf("there is no freeze of %q", target)
 	}
+	stillFrozen := func(name string, f recipes.Freeze) {
+		if err != nil { // name every freeze
+			env.Logf("%v", err)
+		}
+		err = cmdutil.Errorf(cmdutil.ExitNotAcquired, "%q is still %s", name, output.FreezeText(f, name, time.Now()))
+	}
 	for _, f := range remaining {
 		switch {
 		case f.Covers(recipes.KindLock, name):
-			if err != nil { // name every freeze
-				env.Logf("%v", err)
-			}
-			err = cmdutil.Errorf(cmdutil.ExitNotAcquired, "%q is still %s", target, output.FreezeText(f, target, time.Now()))
+			stillFrozen(target, f)
 		case len(ended) == 0 && (f.Target == name+"/" || f.Target == name+"*"): // most likely what the user meant
-			err = cmdutil.Errorf(cmdutil.ExitNotAcquired, "%q is still %s", f.Target, output.FreezeText(f, f.Target, time.Now()))
+			stillFrozen(f.Target, f)
 		case isPrefix && strings.HasPrefix(f.Target, name), strings.HasPrefix(f.Target, name+"/"):
 			env.Logf("%q is still %s", f.Target, output.FreezeText(f, f.Target, time.Now()))
 		}

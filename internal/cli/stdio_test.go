@@ -214,6 +214,7 @@ func TestStdioDeadlockIsDetected(t *testing.T) {
 	t.Parallel()
 	b := newStdioBackend(t, etcdBackend(t).addr)
 	x, y := b.start(t, "hold x --stdio").event("held"), b.start(t, "hold y --stdio").event("held")
+	b.start(t, fmt.Sprint("hold x --stdio --within ", x["session"])).exit(cmdutil.ExitUsage)
 	b.start(t, fmt.Sprint("hold y --stdio --within ", x["session"]))
 	require.Contains(t, b.start(t, fmt.Sprint("hold x --stdio --fail-on-deadlock --within ", y["session"])).exit(cmdutil.ExitNotAcquired), "deadlock")
 }

@@ -73,8 +73,12 @@ func objectsTable(b backend.Backend, objects []recipes.Object, now time.Time) te
 		case len(o.Entries) > 0 && o.Kind != recipes.KindGroup:
 			waiting = fmt.Sprint(len(o.Waiters()))
 		}
+		state := summary(o, now)
+		if o.Holding > 0 && o.Entries[len(o.Entries)-1].Frozen() != nil {
+			state += "; waiters are frozen"
+		}
 		table.Rows = append(table.Rows, []string{
-			termtext.Escape(o.Name), termtext.Escape(string(o.Kind)), held, waiting, token, summary(o, now),
+			termtext.Escape(o.Name), termtext.Escape(string(o.Kind)), held, waiting, token, state,
 		})
 	}
 	return table

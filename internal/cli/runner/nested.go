@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -30,7 +31,7 @@ const (
 // root, or by a hold that has ended. It only warns if a deadlock is not certain: if both processes share the lock
 // (shares reports whether this one would), or if this process has left the other's process session.
 func (r *Runner) CheckNested(ctx context.Context, names []string, shares bool) error {
-	if r.Env.Getenv(pidsVariable) == "" {
+	if r.Env.Getenv(pidsVariable) == "" && len(r.Within) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.Conn.Timeout())
@@ -44,6 +45,8 @@ func (r *Runner) CheckNested(ctx context.Context, names []string, shares bool) e
 			outer, certain := r.enclosedBy(name, e)
 			bothShare := shares && (e.Shared || e.Permits > 0)
 			switch {
+			case r.isWithin(name, e) && !bothShare:
+				return cmdutil.UsageErrorf("lock %q is held by the hold in --within (%s); waiting for it would deadlock", name, e.Owner)
 			case certain && !bothShare && sameSession(e.Owner.PID):
 				return cmdutil.UsageErrorf("lock %q is held by the enclosing lockctl (%s); waiting for it would deadlock", name, e.Owner)
 			case certain:
@@ -55,6 +58,19 @@ func (r *Runner) CheckNested(ctx context.Context, names []string, shares bool) e
 	}
 	return nil
 }
+
+// isWithin reports whether --within names a holder of the named lock.
+func (r *Runner) isWithin(name string, holder recipes.Entry) bool {
+	return slices.ContainsFunc(r.Within, func(value string) bool {
+		if key, err := recipes.ParseHoldKey(value); err == nil {
+			return key.Name() == name && holder.IsDetached() && holder.Token != 0 && key.Token() == holder.Token
+		}
+		return holder.Session != "" && strings.TrimSpace(value) == holder.Session
+	})
+}
+
+// keyPrefix matches the start of a detached hold's key.
+var keyPrefix = lazyregexp.New(`^\d+\.[A-Za-z]`)
 
 // WithEnclosing returns a context that declares which enclosing lockctl processes wait for this one.
 func (r *Runner) WithEnclosing(ctx context.Context) context.Context {
@@ -79,6 +95,9 @@ func (r *Runner) resolveWithin(ctx context.Context, value string) []string {
 	}
 	key, err := recipes.ParseHoldKey(value)
 	if err != nil {
+		if keyPrefix().MatchString(value) {
+			r.Env.Logf("warning: --within looks like the key of a detached hold, but is incomplete or damaged")
+		}
 		return []string{value}
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.Conn.Timeout())
