@@ -23,7 +23,7 @@ import (
 const (
 	None           = "none"             // no bug
 	NoRecheck      = "no-recheck"       // treats the end of a wait as a grant, without rechecking the queue
-	UnlockByName   = "unlock-by-name"   // unlocks by removing the first entry, regardless of its owner
+	UnlockByName   = "unlock-by-name"   // also removes the first entry when it leaves, regardless of its owner
 	NoSessionCheck = "no-session-check" // does not check that its own entry still exists
 	LateDeadline   = "late-deadline"    // measures the TTL from a renewal's reply instead of its request
 	LeftBehind     = "left-behind"      // leaves the queue entry behind when a waiter gives up
@@ -267,7 +267,8 @@ func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 		if err != nil || len(first.Kvs) == 0 {
 			return err
 		}
-		_, err = s.client.Delete(ctx, string(first.Kvs[0].Key))
+		// An abandoned entry would block the lock for good, often before any holds have overlapped.
+		_, err = s.client.Txn(ctx).Then(clientv3.OpDelete(string(first.Kvs[0].Key)), clientv3.OpDelete(own.ID)).Commit()
 		return err
 	}
 	removed, err := s.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(own.ID), "=", int64(own.Revision))).
