@@ -244,6 +244,7 @@ func (s *session) keepalive() {
 		case <-check.C:
 		case <-renew.C:
 			renewing = true
+			s.verifyHolds()
 			s.client.wg.Go(func() {
 				r := s.renewOnce()
 				outcomes <- r
@@ -253,9 +254,11 @@ func (s *session) keepalive() {
 			renewing = false
 			switch {
 			case o.err == nil:
+				if left, _ := s.remaining(time.Now()); left < s.ttl()/outageDivisor { // an outage may have interrupted the watches
+					s.verifyHolds()
+				}
 				s.extendDeadline(o)
 				s.recordTTL()
-				s.verifyHolds()
 				renew.Reset(time.Until(o.start.Add(s.interval())))
 				if !clockJumpAt.IsZero() && o.start.Before(clockJumpAt) {
 					renew.Reset(0) // this renewal predates the clock jump, so it proves nothing

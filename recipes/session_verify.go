@@ -13,9 +13,12 @@ import (
 )
 
 // A renewal proves that the session is alive, but not that its entries exist. An administrator may have deleted one, or
-// the holder may have missed the notice of a break. After each renewal, the session therefore verifies the entries that
-// were granted at least a quarter of the TTL ago. A holder finds out within half of the TTL, and a short hold costs
-// nothing. The driver then watches the entry, so a long hold costs one read.
+// the holder may have missed the notice of a break. With each renewal, the session therefore verifies the entries that
+// were granted at least one margin ago. For a younger entry, the renewal cannot extend the deadline beyond one TTL after
+// the grant. A short hold thus costs nothing. The driver watches a verified entry, so a long hold costs one read.
+//
+// A renewal counts even if the verification fails. Otherwise, holders would lose their locks whenever the store renews
+// sessions but cannot serve reads, as etcd does during a slow login.
 
 // verifyHolds starts a verification in the background, unless one is running or the driver's renewals include one.
 func (s *session) verifyHolds() {
@@ -24,12 +27,8 @@ func (s *session) verifyHolds() {
 	}
 	s.client.spawn(func() { // exits when the store has replied or the session ends
 		defer s.verifying.Store(false)
-		backoff := retry.Backoff{Max: s.ttl() / retryDivisor}
 		for batch := range slices.Chunk(s.unverifiedEntries(), driver.MaxBatch) {
-			err := s.verify(batch)
-			for err != nil && !isPermanent(err) && retry.Sleep(s.ctx, backoff.Next()) == nil {
-				err = s.verify(batch)
-			}
+			err := s.keepVerifying(batch)
 			if errors.Is(err, driver.ErrDenied) && !s.verifyDenied.Swap(true) {
 				s.client.Warn(s.ctx, fmt.Errorf("cannot check whether this client still holds its locks: %w", mapError(err)))
 			}
@@ -39,7 +38,7 @@ func (s *session) verifyHolds() {
 
 // unverifiedEntries returns the entries of long holds that the driver does not watch.
 func (s *session) unverifiedEntries() (entries []*queueEntry) {
-	cutoff := time.Now().Add(-s.ttl() / renewDivisor)
+	cutoff := time.Now().Add(-s.margin())
 	s.mu.Lock()
 	for _, queue := range s.entries {
 		for _, qe := range queue {
@@ -50,6 +49,16 @@ func (s *session) unverifiedEntries() (entries []*queueEntry) {
 	}
 	s.mu.Unlock()
 	return slices.DeleteFunc(entries, func(qe *queueEntry) bool { return s.queues.verifier.Watches(qe.snapshot()) })
+}
+
+// keepVerifying retries as often as a renewal does, so that a brief connection that lets one through serves both.
+func (s *session) keepVerifying(batch []*queueEntry) error {
+	for {
+		next := time.Now().Add(retry.Jitter(s.ttl() / retryDivisor))
+		if err := s.verify(batch); err == nil || isPermanent(err) || retry.Sleep(s.ctx, time.Until(next)) != nil {
+			return err
+		}
+	}
 }
 
 // verify ends the holds of those entries that are gone.
@@ -68,7 +77,9 @@ func (s *session) verify(batch []*queueEntry) error {
 		return err
 	}
 	// If the whole session has ended, this makes the holds report that instead.
-	batch[slices.Index(gone, true)].confirmLoss(ctx) //nolint:errcheck // the entries are gone in any case
+	brief, stop := context.WithTimeout(s.ctx, s.margin())
+	defer stop()
+	batch[slices.Index(gone, true)].confirmLoss(brief) //nolint:errcheck // the entries are gone in any case
 	for i := range own {
 		if gone[i] {
 			s.onEntryLost(own[i])
