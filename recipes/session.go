@@ -36,8 +36,8 @@ type session struct {
 	gates    *permitGates
 	entering enterSlots
 
-	verifying    atomic.Bool // verifyHolds is running
-	verifyDenied atomic.Bool // it has warned about missing permissions
+	verification chan struct{} // closed when the latest verification has ended; used only by the renewal in flight
+	verifyDenied atomic.Bool   // it has warned about missing permissions
 
 	ctx         context.Context // canceled with a *LostError when the session ends
 	cancel      context.CancelCauseFunc
@@ -244,9 +244,8 @@ func (s *session) keepalive() {
 		case <-check.C:
 		case <-renew.C:
 			renewing = true
-			s.verifyHolds()
 			s.client.wg.Go(func() {
-				r := s.renewOnce()
+				r := s.renewAndVerify()
 				outcomes <- r
 				s.client.opts.Trace.renewed(s, r)
 			})
@@ -254,9 +253,6 @@ func (s *session) keepalive() {
 			renewing = false
 			switch {
 			case o.err == nil:
-				if left, _ := s.remaining(time.Now()); left < s.ttl()/outageDivisor { // an outage may have interrupted the watches
-					s.verifyHolds()
-				}
 				s.extendDeadline(o)
 				s.recordTTL()
 				renew.Reset(time.Until(o.start.Add(s.interval())))

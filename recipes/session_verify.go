@@ -13,21 +13,51 @@ import (
 )
 
 // A renewal proves that the session is alive, but not that its entries exist. An administrator may have deleted one, or
-// the holder may have missed the notice of a break. With each renewal, the session therefore verifies the entries that
-// were granted at least one margin ago. For a younger entry, the renewal cannot extend the deadline beyond one TTL after
-// the grant. A short hold thus costs nothing. The driver watches a verified entry, so a long hold costs one read.
-//
-// A renewal counts even if the verification fails. Otherwise, holders would lose their locks whenever the store renews
-// sessions but cannot serve reads, as etcd does during a slow login.
+// the holder may have missed the notice of a break. Before a renewal extends the deadline, the session therefore verifies
+// the entries that were granted at least one margin ago. For a younger entry, the new deadline is within one TTL of the
+// grant. A short hold thus costs nothing. The driver watches a verified entry, so a long hold costs one read.
 
-// verifyHolds starts a verification in the background, unless one is running or the driver's renewals include one.
-func (s *session) verifyHolds() {
-	if s.queues == nil || s.queues.joiner != nil || !s.verifying.CompareAndSwap(false, true) {
-		return
+// renewAndVerify returns the outcome of a renewal that may extend the deadline.
+//
+// If the verification is slow, a second renewal decides. If that fails, the connection is down, and the old deadline
+// stands. If it succeeds, the store renews sessions but does not serve reads, as etcd does during a slow login. That must
+// not cost every holder its lock, so the verification continues in the background.
+func (s *session) renewAndVerify() renewal {
+	r := s.renewOnce()
+	if r.err != nil || !s.verifyHolds() {
+		return r
 	}
-	s.client.spawn(func() { // exits when the store has replied or the session ends
-		defer s.verifying.Store(false)
-		for batch := range slices.Chunk(s.unverifiedEntries(), driver.MaxBatch) {
+	left, _ := s.remaining(time.Now())
+	select {
+	case <-s.verification:
+	case <-s.ctx.Done():
+	case <-time.After(min(s.ttl()/retryDivisor, left/4)):
+		return s.renewOnce()
+	}
+	return r
+}
+
+// verifyHolds starts a verification in the background if one is needed. It reports whether one is running.
+func (s *session) verifyHolds() bool {
+	if s.queues == nil || s.queues.joiner != nil { // the driver's renewals include one
+		return false
+	}
+	if s.verification != nil {
+		select {
+		case <-s.verification:
+		default:
+			return true
+		}
+	}
+	entries := s.unverifiedEntries()
+	if len(entries) == 0 {
+		return false
+	}
+	done := make(chan struct{})
+	s.verification = done
+	return s.client.spawn(func() { // exits when the store has replied or the session ends
+		defer close(done)
+		for batch := range slices.Chunk(entries, driver.MaxBatch) {
 			err := s.keepVerifying(batch)
 			if errors.Is(err, driver.ErrDenied) && !s.verifyDenied.Swap(true) {
 				s.client.Warn(s.ctx, fmt.Errorf("cannot check whether this client still holds its locks: %w", mapError(err)))
@@ -51,7 +81,7 @@ func (s *session) unverifiedEntries() (entries []*queueEntry) {
 	return slices.DeleteFunc(entries, func(qe *queueEntry) bool { return s.queues.verifier.Watches(qe.snapshot()) })
 }
 
-// keepVerifying retries as often as a renewal does, so that a brief connection that lets one through serves both.
+// keepVerifying retries as often as a renewal does, until the store has replied or the session ends.
 func (s *session) keepVerifying(batch []*queueEntry) error {
 	for {
 		next := time.Now().Add(retry.Jitter(s.ttl() / retryDivisor))

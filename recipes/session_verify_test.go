@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// TestRemovedHolderStopsWithinOneTTL disconnects a holder after a renewal has extended its deadline beyond the removal of
+// TestRemovedHolderStopsWithinOneTTL disconnects a holder right after the first renewal that follows the removal of
 // its entry. It tries every phase of the renewal interval.
 func TestRemovedHolderStopsWithinOneTTL(t *testing.T) {
 	const ttl = 8 * time.Second
@@ -58,6 +58,37 @@ type flappingSession struct {
 
 func (s flappingSession) Renew(ctx context.Context) error {
 	defer s.link.StallBoth()
-	time.Sleep(time.Millisecond) // the round trip
 	return s.Session.Renew(ctx)
+}
+
+func TestHolderSurvivesStalledReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, err := memory.NewStore(memory.NewServer(), nil)
+		require.NoError(t, err)
+		c, err := recipes.NewClient(unreadableStore{store}, nil)
+		require.NoError(t, err)
+		defer c.Close()
+		m, err := c.Mutex("deploy", nil)
+		require.NoError(t, err)
+		hold, err := m.Lock(t.Context())
+		require.NoError(t, err)
+		time.Sleep(time.Hour)
+		require.NoError(t, context.Cause(hold.Context()))
+	})
+}
+
+// An unreadableStore never replies to a read of a lock.
+type unreadableStore struct{ driver.Store }
+
+func (s unreadableStore) Connect(ctx context.Context) (driver.Session, error) {
+	session, err := s.Store.Connect(ctx)
+	return struct{ driver.Session }{session}, err // without its optional interfaces, it reads through List
+}
+
+func (s unreadableStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	if scope.Space == driver.SpaceLock {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	return s.Store.List(ctx, scope)
 }

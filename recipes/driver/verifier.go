@@ -3,7 +3,7 @@ package driver
 import "context"
 
 // A Verifier is a [Session] that checks cheaply whether its entries still exist. Another client or an administrator can
-// remove an entry at any time, so package recipes verifies the entries of long holds with each renewal. For other
+// remove an entry at any time, so package recipes verifies the entries of long holds after each renewal. For other
 // sessions, it reads each of those entries and calls Await in a goroutine, unless the session is a [LeaseJoiner].
 type Verifier interface {
 	// Verify reports for each of up to [MaxBatch] of the session's entries whether it is gone. It may start to watch them.

@@ -56,7 +56,7 @@ func Open(_ context.Context, mutation, url string, ttl time.Duration, o recipes.
 
 const root = etcd.DefaultRoot + "/lock/"
 
-var errUnsupported = errors.New("the mutant driver supports only mutexes")
+var errUnsupported = fmt.Errorf("%w: the mutant driver supports only mutexes", driver.ErrRefused)
 
 type store struct {
 	client   *clientv3.Client
