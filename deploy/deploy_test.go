@@ -43,7 +43,7 @@ func TestAlertsPassPromtool(t *testing.T) {
 var alertByRule = map[string]string{
 	"lock-held": "LockctlLockHeldLong", "lock-wait": "LockctlLongWait", "lock-lost": "LockctlLockLost", "no-leader": "LockctlNoLeader",
 	"queue-old": "LockctlQueueOld", "dead-letters": "LockctlDeadLetters", "job-failed": "LockctlJobFailed", "job-late": "LockctlJobLate",
-	"backend-away": "LockctlBackendAway", "deadlock": "LockctlDeadlock",
+	"backend-away": "LockctlBackendAway", "deadlock": "LockctlDeadlock", "malformed-freeze": "LockctlMalformedFreeze",
 }
 
 // TestAlertsMatchDefaultRules compares each alert's threshold and severity with those of its rule.

@@ -53,6 +53,14 @@ groups:
           description: To list the affected objects, run "lockctl problems --console URL" or request /api/problems from the console.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctldeadlock
 
+      - alert: LockctlMalformedFreeze
+        expr: max by (backend, rule) (lockctl_problems{rule="malformed-freeze"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A stored freeze is malformed on backend {{ $labels.backend }}."
+          description: For details, run "lockctl problems --console URL" or request /api/problems from the console.
+          runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlmalformedfreeze
+
       - alert: LockctlLockHeldLong
         expr: max by (backend, kind, group) (lockctl_fleet_lock_longest_hold_seconds) > 4 * 3600
         for: 1m

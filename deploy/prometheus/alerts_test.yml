@@ -40,6 +40,24 @@ tests:
               description: To list the affected objects, run "lockctl problems --console URL" or request /api/problems from the console.
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctldeadlock
 
+  - name: a malformed freeze alerts at once
+    interval: 1m
+    input_series:
+      - series: 'lockctl_problems{backend="etcd", rule="malformed-freeze", instance="a"}'
+        values: "0 1 0"
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: LockctlMalformedFreeze
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: LockctlMalformedFreeze
+        exp_alerts:
+          - exp_labels: {severity: critical, backend: etcd, rule: malformed-freeze}
+            exp_annotations:
+              summary: "A stored freeze is malformed on backend etcd."
+              description: For details, run "lockctl problems --console URL" or request /api/problems from the console.
+              runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlmalformedfreeze
+
   - name: a console that service discovery drops, under any job name
     interval: 1m
     input_series:
