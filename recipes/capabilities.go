@@ -42,6 +42,7 @@ type storeSession struct {
 	driver.Session
 	advancer driver.Advancer
 	claimer  driver.Claimer
+	failover driver.FailoverDetector
 	joiner   driver.LeaseJoiner
 	surveyor driver.Surveyor // an adapter if the driver has none
 	variable driver.VariableSession
@@ -54,6 +55,7 @@ func (c *Client) resolveSession(session driver.Session) *storeSession {
 	d := &storeSession{Session: session, prompt: callOptional(session, driver.Prompt.Prompt), interval: session.TTL() / renewDivisor}
 	d.advancer, _ = session.(driver.Advancer)
 	d.claimer, _ = session.(driver.Claimer)
+	d.failover, _ = session.(driver.FailoverDetector)
 	d.joiner, _ = session.(driver.LeaseJoiner)
 	d.surveyor, _ = session.(driver.Surveyor)
 	d.variable, _ = session.(driver.VariableSession)

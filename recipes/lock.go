@@ -29,7 +29,7 @@ type contender interface {
 	granted(h *Hold)
 }
 
-// An acquisition is one call that acquires a lock. A freeze can make it go through several queue entries.
+// An acquisition is one call that acquires a lock. A freeze or a failover can make it go through several entries.
 type acquisition struct {
 	lock      *lockable
 	contender contender
@@ -56,7 +56,7 @@ func (a *acquisition) run(ctx context.Context) (*Hold, error) {
 	if err != nil {
 		return nil, err
 	}
-	for ; ; qe = nil {
+	for {
 		if qe == nil {
 			if qe, err = a.join(ctx); err != nil {
 				return nil, err
@@ -66,21 +66,23 @@ func (a *acquisition) run(ctx context.Context) (*Hold, error) {
 			return nil, err
 		}
 		freeze, err := qe.checkFreeze(ctx)
+		switch {
+		case err != nil:
+		case freeze != nil:
+			qe, err = nil, a.giveWay(ctx, qe, freeze)
+		case a.waits && !qe.wasGranted() && qe.session.predatesFailover(qe.snapshot()):
+			qe, err = a.rejoin(ctx, qe)
+		default:
+			hold, err := qe.grant(ctx)
+			if err == nil {
+				a.contender.granted(hold)
+			}
+			return hold, err
+		}
 		if err != nil {
 			return nil, err
 		}
-		if freeze == nil {
-			break
-		}
-		if err := a.giveWay(ctx, qe, freeze); err != nil {
-			return nil, err
-		}
 	}
-	hold, err := qe.grant(ctx)
-	if err == nil {
-		a.contender.granted(hold)
-	}
-	return hold, err
 }
 
 // takeTurn lets the caller take its turn among the goroutines that share the lock; see lock_local.go. It returns an
@@ -129,6 +131,23 @@ func (a *acquisition) join(ctx context.Context) (qe *queueEntry, err error) {
 		a.turn.vacate(nil)
 	}
 	return qe, err
+}
+
+// rejoin replaces an entry whose fencing token may be too small. It removes the entry last, so that waiters keep their order.
+func (a *acquisition) rejoin(ctx context.Context, old *queueEntry) (*queueEntry, error) {
+	defer old.removeAsync()
+	if !a.turn.detach(old) {
+		return nil, old.lossError()
+	}
+	value, send := a.newEntry()
+	qe, err := a.lock.enterVia(ctx, value, send)
+	if err != nil {
+		a.turn.enterFailed(ctx, err)
+		return nil, err
+	}
+	qe.joined = a.since
+	a.turn.setEntry(qe)
+	return qe, nil
 }
 
 // newEntry returns the value of the caller's next entry, and the function that creates it.

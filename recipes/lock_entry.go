@@ -152,7 +152,7 @@ func (qe *queueEntry) wasGranted() bool {
 func (qe *queueEntry) reclaim(h *Hold) bool {
 	qe.session.mu.Lock()
 	defer qe.session.mu.Unlock()
-	if qe.noReuse || qe.holdCount >= tokenCount(qe.stored) || qe.lossErrorLocked() != nil {
+	if qe.noReuse || qe.holdCount >= tokenCount(qe.stored) || qe.lossErrorLocked() != nil || qe.session.predatesFailover(qe.stored) {
 		return false
 	}
 	qe.hold = nil

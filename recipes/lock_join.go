@@ -84,3 +84,8 @@ func (s *session) noticeDelay() time.Duration {
 	}
 	return s.queues.joiner.NoticeDelay()
 }
+
+// predatesFailover reports whether a former primary may have issued larger fencing tokens than the entry's.
+func (s *session) predatesFailover(own driver.Entry) bool {
+	return s.queues != nil && s.queues.failover != nil && s.queues.failover.PredatesFailover(own)
+}

@@ -16,7 +16,8 @@ import (
 type ops struct {
 	node     *node
 	failover *failoverCheck // may be nil
-	keys     []string       // the data hash and the index
+	servers  txstore.Failovers
+	keys     []string // the data hash and the index
 }
 
 var _ txstore.Ops = (*ops)(nil)
@@ -94,13 +95,16 @@ func appendValue(args []string, value []byte) []string {
 
 func (o *ops) OpenSession(ctx context.Context, session string, ttl time.Duration) error {
 	o.node.warnIfEvicting(ctx)
-	return *o.write(ctx, openSessionScript, o.keys, session, milliseconds(ttl)).err
+	r := o.write(ctx, openSessionScript, o.keys, session, milliseconds(ttl))
+	o.servers.Observe(r.text())
+	return *r.err
 }
 
 // Renew costs one request per page of the session's entries.
 func (o *ops) Renew(ctx context.Context, session string, ttl time.Duration) (renewal txstore.Renewal, err error) {
 	for after, target := "", int64(0); ; {
 		r := o.write(ctx, renewSessionScript, o.keys, session, milliseconds(ttl), after, strconv.FormatInt(target, 10))
+		o.servers.Observe(r.text())
 		renewal.Expiries = r.expiries()
 		for lost := r.list(); lost.more(); {
 			renewal.Lost = append(renewal.Lost, lost.row(lost.text()).Row)

@@ -80,6 +80,7 @@ func newBackend(client redis.UniversalClient, o *Options, owned bool, check *fai
 	scripts := &ops{node: n, failover: check, keys: []string{n.layout.recipeKey("data"), n.layout.recipeKey("index")}}
 	return txstore.Backend{
 		Ops: scripts, Leaser: &store{n, check}, Notifier: &notifier{node: n}, Poll: txstore.DefaultPoll, WatchInbox: true,
+		Failovers: &scripts.servers,
 	}, scripts
 }
 

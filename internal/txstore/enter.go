@@ -77,11 +77,12 @@ func (s *session) enter(ctx context.Context, request Enter) (position Position, 
 			s.roster.forget(request.ID)
 		}
 	}()
+	failovers := s.store.backend.Failovers.current()
 	for backoff, unknown := (retry.Backoff{}), false; ; {
 		if !unknown {
 			s.roster.forget(request.ID)
 			request.ID, request.Sequence = s.newEntryID()
-			s.roster.set(request.Queue, request.ID, false)
+			s.roster.set(request.Queue, request.ID, failovers, false)
 		}
 		err = s.store.send(ctx, func(ctx context.Context) (err error) {
 			position, err = s.store.ops.Enter(ctx, request)
@@ -90,7 +91,7 @@ func (s *session) enter(ctx context.Context, request Enter) (position Position, 
 		switch {
 		case err == nil:
 			position.Own.Value = request.Value
-			s.roster.set(request.Queue, request.ID, true)
+			s.roster.set(request.Queue, request.ID, failovers, true)
 			s.members.record(position.Own, position.Lease)
 			s.store.wrote(request.Queue, Added, request.Quiet)
 			return position, nil

@@ -23,17 +23,18 @@ type rostered struct {
 	queue     driver.Queue
 	confirmed bool   // Enter has succeeded, and no removal is in progress
 	since     uint64 // roster.renewals when confirmed was last set
+	failovers uint64 // the count of Failovers before the entry was requested
 	missed    bool   // a renewal did not list the entry
 }
 
 // set adds or updates an entry. Only a confirmed entry is expected to exist.
-func (r *roster) set(q driver.Queue, id string, confirmed bool) {
+func (r *roster) set(q driver.Queue, id string, failovers uint64, confirmed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.entries == nil {
 		r.entries = map[string]*rostered{}
 	}
-	r.entries[id] = &rostered{queue: q, confirmed: confirmed, since: r.renewals}
+	r.entries[id] = &rostered{queue: q, confirmed: confirmed, since: r.renewals, failovers: failovers}
 }
 
 // leaving records that an entry's removal has started, if it is one of the session's.

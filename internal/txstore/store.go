@@ -30,6 +30,8 @@ type Backend struct {
 	Leaser driver.Leaser
 	// Notifier is nil if the backend has no notifications.
 	Notifier Notifier
+	// Failovers is nil if the backend has no replicas.
+	Failovers *Failovers
 	// Poll is the default of the longest polling interval, such as DefaultPoll.
 	Poll time.Duration
 	// WatchInbox makes each session watch its inbox, with hints or else by polling. Set it if that is cheap. Otherwise, a

@@ -41,3 +41,11 @@ type LeaseJoiner interface {
 	// until the other session's watch has reported it, or that session ends. Deliver returns nil if it has already ended.
 	Deliver(ctx context.Context, session string, value []byte) error
 }
+
+// A FailoverDetector is a [Session] of a store that can have two primaries during a failover. The old primary may then
+// grant a lock with a fencing token that is greater than those of the entries that still wait on the new one.
+type FailoverDetector interface {
+	// PredatesFailover reports whether own may have been created on another server than the one that last renewed the
+	// session. Package recipes replaces such an entry instead of granting it. PredatesFailover must not block.
+	PredatesFailover(own Entry) bool
+}

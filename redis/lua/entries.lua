@@ -37,6 +37,12 @@ local function create()
 	return {'ok'}
 end
 
+-- server_id identifies the server's process, or returns '' if the user may not run INFO.
+local function server_id()
+	local info = try('INFO', 'server')
+	return type(info) == 'string' and match(info, 'run_id:(%x+)') or ''
+end
+
 local function open(session, ttl)
 	check_commands()
 	if not begin('', '~' .. session) then
@@ -44,7 +50,7 @@ local function open(session, ttl)
 		call('ZADD', index, '0', '~' .. session .. ' ')
 		commit()
 	end
-	return {'ok'}
+	return {'ok', server_id()}
 end
 
 -- renew extends the leases of a page of the session's entries to the target time, and after the last page the session
@@ -69,7 +75,7 @@ local function renew(session, ttl, after, target)
 	local more = refs[PAGE]
 	save_session(session, ttl, more and expires or math.max(expires, target), horizon)
 	local inbox = 'inbox ' .. session .. ' '
-	return {'ok', expiries(), lost, owned, #call('ZRANGEBYLEX', index, '(' .. inbox, '(' .. inbox .. '\255', 'LIMIT', 0, 1), more or '', target}
+	return {'ok', server_id(), expiries(), lost, owned, #call('ZRANGEBYLEX', index, '(' .. inbox, '(' .. inbox .. '\255', 'LIMIT', 0, 1), more or '', target}
 end
 
 local function remove(e, kind, quiet)
