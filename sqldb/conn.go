@@ -1,6 +1,7 @@
 package sqldb
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	sqldriver "database/sql/driver"
@@ -108,6 +109,7 @@ func (s *Store) attempt(ctx context.Context, request func(*sql.Conn) error) (sta
 	}
 	if err == nil {
 		err = request(conn)
+		err = cmp.Or(s.Verify(conn), err)
 	}
 	if err == nil || s.dialect.ReadOnly == nil || !s.dialect.ReadOnly(err) {
 		return errors.Is(err, sqldriver.ErrBadConn), err
@@ -117,6 +119,14 @@ func (s *Store) attempt(ctx context.Context, request func(*sql.Conn) error) (sta
 		s.dialect.Demoted()
 	}
 	return true, err
+}
+
+// Verify calls Dialect.Verify, if there is one. It is intended for the subpackages.
+func (s *Store) Verify(conn *sql.Conn) error {
+	if s.dialect.Verify == nil {
+		return nil
+	}
+	return s.dialect.Verify(conn)
 }
 
 // discard closes a connection instead of returning it to the pool.

@@ -16,6 +16,8 @@ type Dialect struct {
 	Create func(ctx context.Context, db *sql.DB, table string) error
 	// Check, if not nil, is called with the connection before each request. An error fails the request.
 	Check func(ctx context.Context, conn *sql.Conn) error
+	// Verify, if not nil, is called with the connection after each request. An error makes the outcome unknown.
+	Verify func(conn *sql.Conn) error
 	// Acquire returns the query that acquires a lock. Its parameters are the name, ID, value and TTL in
 	// microseconds. It selects the resulting row: ID, fencing token, value, acquisition time in Unix
 	// microseconds, and microseconds until expiry. It selects no row if another owner holds the lock and that

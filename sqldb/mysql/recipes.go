@@ -77,7 +77,10 @@ func newBackend(db *sql.DB, o sqldb.Options, owned bool) (b txstore.Backend, err
 		return b, err
 	}
 	d.Classify, d.Conflict = classifyRecipes, retryable
-	ops := &routines.Ops{Call: (&caller{table: leaser.Table()}).call}
+	ops := &routines.Ops{
+		Call:   (&caller{table: leaser.Table()}).call,
+		Commit: "UPDATE " + leaser.Table() + "_revision SET revision = revision + 1 WHERE id = 1",
+	}
 	ops.Store, err = sqldb.NewStore(db, d, &o, owned)
 	return txstore.Backend{Ops: ops, Leaser: leaser, Poll: txstore.DefaultPoll}, err
 }

@@ -55,6 +55,7 @@ func (c *connector) config() *pgx.ConnConfig {
 		c.last = config
 	}
 	config := c.last.Copy()
+	config.OnNotice = recordUnreplicated
 	otherHost := func(f *pgconn.FallbackConfig) bool { return f.Host != config.Host || f.Port != config.Port }
 	if config.ConnectTimeout == 0 && slices.ContainsFunc(config.Fallbacks, otherHost) {
 		config.ConnectTimeout = hostTimeout

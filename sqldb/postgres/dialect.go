@@ -48,6 +48,7 @@ func dialect() sqldb.Dialect {
 		Engine:        "postgres",
 		DDL:           ddl,
 		Create:        create,
+		Verify:        verifyReplicated,
 		Acquire:       acquire,
 		Renew:         renew,
 		NeverShortens: true,

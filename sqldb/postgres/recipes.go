@@ -71,7 +71,7 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 		return b, err
 	}
 	o.AllowMissing = false
-	d, ops := dialect(), &routines.Ops{Call: (&caller{table: table}).call}
+	d, ops := dialect(), &routines.Ops{Call: (&caller{table: table}).call, Commit: emptyCommit(table)}
 	b = txstore.Backend{Ops: ops, Poll: txstore.DefaultPoll, CancelGrace: cancelGrace}
 	var l *listener
 	if listen != nil {

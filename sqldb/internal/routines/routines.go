@@ -32,6 +32,10 @@ type Ops struct {
 	Call  Caller
 	// Silent, if not nil, is called when a renewal has timed out, which suggests that the server's host is gone.
 	Silent func()
+	// Commit is a statement that has no lasting effect, but waits for replicas as any write does.
+	Commit string
+
+	doubt doubt
 }
 
 var _ txstore.Ops = (*Ops)(nil)
@@ -61,13 +65,22 @@ type result []record
 
 // call calls a routine. If the first row reports a failure, it returns both the result and that error.
 func (o *Ops) call(ctx context.Context, routine string, args ...any) (r result, err error) {
+	sent := false
 	err = o.Store.Do(ctx, func(conn *sql.Conn) error {
-		return o.Call(ctx, conn, routine, args, func(rows *sql.Rows) (err error) {
+		sent = true
+		err := o.Call(ctx, conn, routine, args, func(rows *sql.Rows) (err error) {
 			r, err = readResult(rows)
 			return err
 		})
+		if err == nil && o.doubt.needsCommit(routine, args, r) {
+			err = o.confirm(ctx, conn)
+		}
+		return err
 	})
 	if err != nil {
+		if sent {
+			o.doubt.observe(routine, err)
+		}
 		return nil, err
 	}
 	if len(r) > 0 {
