@@ -330,6 +330,10 @@ func (h *historyBuilder) markGranted(key driver.Queue, q *trackedQueue, except s
 func (h *historyBuilder) remove(ev driver.Event) {
 	key := ev.Entry.Queue
 	q := h.queues[key]
+	missed := ev.SessionOver && !h.snapshotAt.IsZero() // the hold was lost while the stream was interrupted
+	if missed {
+		q = h.previous[key]
+	}
 	known := q.hold(ev.Entry.ID)
 	if known == nil {
 		return
@@ -356,11 +360,13 @@ func (h *historyBuilder) remove(ev driver.Event) {
 		record.Reason = ReasonDetached + Entry{expires: expires}.Expires().Format(time.RFC3339)
 	}
 	h.emit(Event{Type: EventHold, Hold: record})
-	if len(q.entries) == 0 {
+	switch {
+	case missed:
+	case len(q.entries) == 0:
 		delete(h.queues, key)
-		return
+	default:
+		h.markGranted(key, q, "")
 	}
-	h.markGranted(key, q, "")
 }
 
 func laterOf(a, b time.Time) time.Time {

@@ -178,6 +178,19 @@ func (o *ops) Changes(ctx context.Context, scope driver.Scope, cursor string) (t
 	return batch, nil
 }
 
+func (o *ops) Evicted(ctx context.Context) (keys []txstore.Key, _ error) {
+	for from := "-"; from != ""; {
+		r := o.read(ctx, evictedScript, o.keys, from)
+		for changes := r.list(); changes.more(); {
+			keys = append(keys, changes.list().change().Key)
+		}
+		if from = r.text(); *r.err != nil {
+			return nil, *r.err
+		}
+	}
+	return keys, nil
+}
+
 // change reads a record of a log.
 func (r *reply) change() (c loggedChange) {
 	revision, step, _ := strings.Cut(r.text(), "-")

@@ -84,6 +84,7 @@ var (
 	probeScript   = newReadScript("probe")
 	pageScript    = newReadScript("read")
 	changesScript = newReadScript("changes")
+	evictedScript = newReadScript("evicted")
 
 	swapScript   = newRecipeScript("swap")
 	deleteScript = newRecipeScript("delete")

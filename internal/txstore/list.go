@@ -21,7 +21,7 @@ func (s *Store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, e
 		}
 		return []driver.Entry{e}, nil
 	}
-	snapshot, err := s.readLive(ctx, scope)
+	snapshot, _, err := s.readLive(ctx, scope)
 	if err != nil {
 		return nil, err
 	}
@@ -57,21 +57,22 @@ func (s *Store) responds(ctx context.Context) bool {
 }
 
 // readLive is like read, but first removes the expired sessions that have entries in scope. A client that may not write
-// omits their entries instead. Other clients must not, because a renewal may be about to commit.
-func (s *Store) readLive(ctx context.Context, scope driver.Scope) (Snapshot, error) {
+// omits their entries instead, and returns them as dead. Other clients must not, because a renewal may be about to commit.
+func (s *Store) readLive(ctx context.Context, scope driver.Scope) (_ Snapshot, dead []Row, _ error) {
 	for previous := []string(nil); ; {
 		snapshot, err := s.read(ctx, scope)
 		if err != nil || !snapshot.hasExpiredRows(previous) {
-			return snapshot, err
+			return snapshot, nil, err
 		}
 		switch err := s.reap(ctx, snapshot.Expired); {
 		case !isPermanent(err) && err != nil:
-			return Snapshot{}, err
+			return Snapshot{}, nil, err
 		case err != nil && scope.First: // the next entry may be alive
 			scope.First = false
 		case err != nil:
+			dead = slices.DeleteFunc(slices.Clone(snapshot.Rows), func(row Row) bool { return !snapshot.isExpired(row) })
 			snapshot.Rows = slices.DeleteFunc(snapshot.Rows, snapshot.isExpired)
-			return snapshot, nil
+			return snapshot, dead, nil
 		default:
 			previous = append(previous, snapshot.Expired...) // their remaining entries are guarded
 		}

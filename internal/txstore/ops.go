@@ -126,6 +126,10 @@ type Ops interface {
 	// valid for at least 15 s, and must be invalid if the backend may have lost writes since.
 	Changes(ctx context.Context, scope driver.Scope, cursor string) (Batch, error)
 
+	// Evicted returns the entries of locks' queues that EndSession has removed, as far as the log still shows. It may omit
+	// the older ones beyond MaxChanges.
+	Evicted(ctx context.Context) ([]Key, error)
+
 	// Prune deletes old changes from the log. Writers call it every few seconds.
 	Prune(ctx context.Context) error
 }

@@ -3,6 +3,7 @@ package txstore
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -48,15 +49,16 @@ func (s *session) WatchSurvey(ctx context.Context, q driver.Queue) ([]driver.Sur
 func (s *Store) awaitRemoval(ctx context.Context, scope driver.Scope, cursor string) error {
 	t := s.newTail(scope, cursor)
 	defer t.close()
-	for {
+	for due := nextReconcile(time.Now()); time.Now().Before(due); { // the caller reads again, in case the log lacks a change
 		batch, err := t.next(ctx)
 		if err != nil {
 			return ignoreCursorExpired(err)
 		}
 		if slices.ContainsFunc(batch.Changes, func(c Change) bool { return c.Kind != Put }) {
-			return nil
+			break
 		}
 	}
+	return nil
 }
 
 func (s *session) Read(ctx context.Context, q driver.Queue, id string) (driver.Entry, error) {

@@ -17,7 +17,7 @@ func (s *Store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.
 	if sess := s.inboxOwner(scope); sess != nil {
 		return sess.watchInbox(ctx, scope, sink)
 	}
-	return s.watch(ctx, scope, sink, func() {})
+	return s.watch(ctx, scope, sink, nil)
 }
 
 // Follow implements driver.Journal. The log is too short for positions, so it always starts at the current state.
@@ -36,8 +36,8 @@ func (s *Store) Follow(ctx context.Context, scope driver.Scope, _ driver.Positio
 	})
 }
 
-// watch calls polled whenever sink is up to date. After any error it starts again with a snapshot, because a failover
-// may have undone changes.
+// watch implements Watch if polled is nil. Otherwise it implements Follow, and calls polled whenever sink is up to date.
+// After any error it starts again with a snapshot, because a failover may have undone changes.
 func (s *Store) watch(ctx context.Context, scope driver.Scope, sink func(driver.Event), polled func()) error {
 	scope.First = false
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
@@ -73,22 +73,31 @@ type detour struct {
 
 // run reports a snapshot and then its changes. It returns nil or ErrCursorExpired if it needs a new snapshot.
 func (w *watch) run(ctx context.Context, scope driver.Scope, polled func()) error {
-	snapshot, err := w.store.readLive(ctx, scope)
+	began := time.Now()
+	snapshot, dead, err := w.store.readLive(ctx, scope)
 	if err != nil {
 		return err
 	}
+	r := w.store.newReconciler(scope, append(snapshot.Rows, dead...), began)
 	t := w.store.newTail(scope, snapshot.Cursor)
 	defer t.close()
 	omitted := snapshot.Expired // their entries were removed or omitted, unless they are guarded
-	w.sink(driver.Event{Type: driver.Reset})
-	for _, row := range snapshot.Rows {
-		w.sink(driver.Event{Type: driver.Put, Entry: row.entry()})
+	var evicted []Key
+	if polled != nil {
+		if evicted, err = w.store.evicted(ctx, snapshot.Rows, dead); err != nil {
+			return err
+		}
 	}
-	w.sink(driver.Event{Type: driver.Synced})
+	w.reportSnapshot(scope, snapshot.Rows, evicted)
 	for {
-		polled()
+		if polled != nil {
+			polled()
+		}
+		if err := r.compareIfDue(ctx); err != nil {
+			return err
+		}
 		batch, err := t.next(ctx)
-		if err != nil {
+		if err != nil || !r.apply(batch.Changes) {
 			return err
 		}
 		now := time.Now()
@@ -103,6 +112,38 @@ func (w *watch) run(ctx context.Context, scope driver.Scope, polled func()) erro
 			}
 		}
 	}
+}
+
+// evicted returns the entries that a snapshot lacks because their sessions have recently ended. dead lists those that the
+// client may not remove.
+func (s *Store) evicted(ctx context.Context, snapshot, dead []Row) (keys []Key, err error) {
+	if err := s.resend(ctx, func(ctx context.Context) (err error) {
+		keys, err = s.ops.Evicted(ctx)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	present := map[string]bool{}
+	for _, row := range snapshot {
+		present[row.ID] = true
+	}
+	for _, row := range dead {
+		keys = append(keys, row.Key)
+	}
+	return slices.DeleteFunc(keys, func(key Key) bool { return present[key.ID] }), nil
+}
+
+func (w *watch) reportSnapshot(scope driver.Scope, rows []Row, evicted []Key) {
+	w.sink(driver.Event{Type: driver.Reset})
+	for _, row := range rows {
+		w.sink(driver.Event{Type: driver.Put, Entry: row.entry()})
+	}
+	for _, key := range evicted {
+		if scope.Has(key.Queue) {
+			w.sink(driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: key.Queue, ID: key.ID}, SessionOver: true})
+		}
+	}
+	w.sink(driver.Event{Type: driver.Synced})
 }
 
 // omit reports the entries of expired sessions as removed, for a client that may not remove them.

@@ -14,7 +14,8 @@ type Journal interface {
 	// If from is the zero value or belongs to another backend, Follow starts at the current state. A position
 	// with an empty Service is assumed to belong to this backend. If the backend no longer retains the
 	// position, Follow starts at the oldest available one. If that happens while it is following, it starts
-	// again with Reset.
+	// again with Reset. Before Synced, it may then report a Delete with SessionOver for each entry that the snapshot
+	// lacks because its session has ended.
 	Follow(ctx context.Context, scope Scope, from Position, sink func(Event)) error
 }
 

@@ -141,6 +141,15 @@ local function changes(space, name, cursor, refresh)
 	return {'ok', expiries(), lease_in_scope(), cursor .. ';' .. reached, found, expired, more, micros}
 end
 
+-- evicted returns the expiries in a page of the log of locks, and where the next page starts, or ''.
+local function evicted(from)
+	local page, found = call('XRANGE', base .. 'log:lock', from, '+', 'COUNT', 4 * PAGE), {}
+	for _, change in ipairs(page) do
+		if starts(change[2][6] or '', 'expire ') then found[#found + 1] = {change[1], change[2][4], change[2][6]} end
+	end
+	return {'ok', found, #page == 4 * PAGE and '(' .. page[#page][1] or ''}
+end
+
 -- exists reports whether recipes are in use, and fails unless the user may run the commands that reads need.
 local function exists()
 	expiries()

@@ -80,6 +80,7 @@ func newBackend(db *sql.DB, o sqldb.Options, owned bool) (b txstore.Backend, err
 	ops := &routines.Ops{
 		Call:   (&caller{table: leaser.Table()}).call,
 		Commit: "UPDATE " + leaser.Table() + "_revision SET revision = revision + 1 WHERE id = 1",
+		Log:    "SELECT kind, space, name, revision, id FROM " + leaser.Table() + "_changes ORDER BY serial_no DESC",
 	}
 	ops.Store, err = sqldb.NewStore(db, d, &o, owned)
 	return txstore.Backend{Ops: ops, Leaser: leaser, Poll: txstore.DefaultPoll}, err

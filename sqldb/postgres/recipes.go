@@ -71,7 +71,10 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 		return b, err
 	}
 	o.AllowMissing = false
-	d, ops := dialect(), &routines.Ops{Call: (&caller{table: table}).call, Commit: emptyCommit(table)}
+	d, ops := dialect(), &routines.Ops{
+		Call: (&caller{table: table}).call, Commit: emptyCommit(table),
+		Log: "SELECT kind, (entry).space, (entry).name, (entry).revision, (entry).id FROM " + table + "_changes ORDER BY xid DESC",
+	}
 	b = txstore.Backend{Ops: ops, Poll: txstore.DefaultPoll, CancelGrace: cancelGrace}
 	var l *listener
 	if listen != nil {

@@ -80,6 +80,17 @@ func (op *operation) changes(scope driver.Scope, after int64) (changes []txstore
 	return changes
 }
 
+// Evicted implements txstore.Ops.
+func (o *ops) Evicted(ctx context.Context) ([]txstore.Key, error) {
+	keys, err := transact(ctx, o, access{}, func(op *operation) (keys []txstore.Key, _ error) {
+		for _, row := range op.rows("SELECT " + rowColumns + " FROM {table}_changes WHERE kind = 'expire' AND space = 'lock'") {
+			keys = append(keys, row.Key)
+		}
+		return keys, nil
+	})
+	return keys, o.ignoreEmpty(err)
+}
+
 // Prune implements txstore.Ops. It keeps the newest of the old changes, which is the row of the oldest valid cursor.
 func (o *ops) Prune(ctx context.Context) error {
 	for {

@@ -52,6 +52,18 @@ func (db *DB) Changes(ctx context.Context, scope driver.Scope, cursor string) (t
 	})
 }
 
+// Evicted implements txstore.Ops.
+func (db *DB) Evicted(ctx context.Context) ([]txstore.Key, error) {
+	return query(ctx, db, func() (keys []txstore.Key, _ error) {
+		for _, c := range db.log {
+			if c.Kind == txstore.Expire && c.Queue.Space == driver.SpaceLock {
+				keys = append(keys, c.Key)
+			}
+		}
+		return keys, nil
+	})
+}
+
 // Prune implements txstore.Ops.
 func (db *DB) Prune(ctx context.Context) error {
 	return db.exec(ctx, func() error {

@@ -114,6 +114,10 @@ func (i intercepted) Changes(ctx context.Context, scope driver.Scope, cursor str
 	return through(ctx, i.around, "Changes", false, func(ctx context.Context) (txstore.Batch, error) { return i.ops.Changes(ctx, scope, cursor) })
 }
 
+func (i intercepted) Evicted(ctx context.Context) ([]txstore.Key, error) {
+	return through(ctx, i.around, "Evicted", false, i.ops.Evicted)
+}
+
 func (i intercepted) Prune(ctx context.Context) error {
 	return i.around.write(ctx, "Prune", i.ops.Prune)
 }

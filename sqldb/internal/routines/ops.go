@@ -2,6 +2,7 @@ package routines
 
 import (
 	"context"
+	"database/sql"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -224,6 +225,25 @@ func (o *Ops) Changes(ctx context.Context, scope driver.Scope, cursor string) (t
 		return txstore.Batch{}, txstore.ErrCursorExpired
 	}
 	return batch, err
+}
+
+// Evicted implements txstore.Ops with a plain query, so that it works with every version of the routines.
+func (o *Ops) Evicted(ctx context.Context) (keys []txstore.Key, err error) {
+	query := fmt.Sprintf("SELECT space, name, revision, id FROM (%s LIMIT %d) recent WHERE kind = 'expire' AND space = 'lock'", o.Log, txstore.MaxChanges)
+	var r result
+	err = o.Store.Do(ctx, func(conn *sql.Conn) error {
+		rows, err := conn.QueryContext(ctx, query)
+		if err != nil {
+			return err
+		}
+		defer rows.Close()
+		r, err = readResult(rows)
+		return err
+	})
+	for _, rec := range r {
+		keys = append(keys, rec.Key)
+	}
+	return keys, err
 }
 
 // Prune implements txstore.Ops. The result is empty.

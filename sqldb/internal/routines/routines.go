@@ -34,6 +34,8 @@ type Ops struct {
 	Silent func()
 	// Commit is a statement that has no lasting effect, but waits for replicas as any write does.
 	Commit string
+	// Log is a query for the kind, space, name, revision and id of the logged changes, newest first.
+	Log string
 
 	doubt doubt
 }
