@@ -37,7 +37,8 @@ func (s *Store) Prune(ctx context.Context, request driver.PruneRequest) (driver.
 		batch, err = s.readBatch(ctx, conn, request.Cursor, request.Unused)
 		return err
 	})
-	if s.allowMissing && errors.Is(err, recipes.ErrNoStore) {
+	small := err == nil && request.Cursor == "" && batch.next == "" // not worth a trigger
+	if small && request.OnlyIfLarge || s.allowMissing && errors.Is(err, recipes.ErrNoStore) {
 		return driver.Pruned{}, nil
 	}
 	if request.Cursor == "" {

@@ -64,7 +64,7 @@ func (s *Store) readLive(ctx context.Context, scope driver.Scope) (_ Snapshot, d
 		if err != nil || !snapshot.hasExpiredRows(previous) {
 			return snapshot, nil, err
 		}
-		switch err := s.reap(ctx, snapshot.Expired); {
+		switch err := s.reap(ctx, snapshot.Expired, snapshot.Rows...); {
 		case !isPermanent(err) && err != nil:
 			return Snapshot{}, nil, err
 		case err != nil && scope.First: // the next entry may be alive

@@ -91,6 +91,7 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 	if err != nil {
 		return nil, oneline.Join(err, s.Close())
 	}
+	s.janitor.warn = client.Warn
 	return client, nil
 }
 

@@ -24,6 +24,8 @@ type PruneRequest struct {
 	Unused time.Duration
 	// NoOldClients means that no older version of the driver uses the store.
 	NoOldClients bool
+	// OnlyIfLarge allows the driver to delete nothing if all records fit in one batch.
+	OnlyIfLarge bool
 }
 
 // Pruned is the result of one batch of [Pruner.Prune].
