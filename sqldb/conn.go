@@ -99,11 +99,13 @@ func (s *Store) retryStale(ctx context.Context, request func(*sql.Conn) error) e
 // attempt runs a request once. If the connection is broken or its server is read-only, attempt removes the connection
 // from the pool and reports it as stale.
 func (s *Store) attempt(ctx context.Context, request func(*sql.Conn) error) (stale bool, err error) {
+	s.sizer.awaitIdle(ctx)
 	conn, err := s.db.Conn(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer func() { _ = conn.Close() }() // fails if the connection was discarded
+	s.sizer.scheduleShrink()
 	if s.dialect.Check != nil {
 		err = s.dialect.Check(ctx, conn)
 	}
@@ -132,14 +134,4 @@ func (s *Store) Verify(conn *sql.Conn) error {
 // discard closes a connection instead of returning it to the pool.
 func discard(conn *sql.Conn) {
 	_ = conn.Raw(func(any) error { return sqldriver.ErrBadConn }) // Raw only returns the same error
-}
-
-// DropIdle closes the idle connections after a renewal has timed out. If the server's host has crashed, they are all
-// dead, and each would cost another renewal. It leaves a user's pool alone, because it could not restore the pool's limit.
-// It is intended for the subpackages.
-func (s *Store) DropIdle() {
-	if s.owned && !s.dialect.SingleWriter { // SQLite has no network connections
-		s.db.SetMaxIdleConns(0)
-		s.db.SetMaxIdleConns(maxConns)
-	}
 }

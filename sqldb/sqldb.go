@@ -40,6 +40,9 @@ type Options struct {
 	// be sent to a remote host without TLS. On PostgreSQL, Dial and Migrate also call it if an unqualified
 	// Table matches a lock table in another schema. Migrate calls it if it cannot add an index.
 	Warn func(problem string)
+	// MaxConns limits the pool of a client from Dial or DialRecipes, not counting a connection that listens. It must be at
+	// least 2, because one is reserved for renewals. Defaults to 5. SQLite ignores it.
+	MaxConns int
 	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions
 }
@@ -85,7 +88,8 @@ type Store struct {
 	db      *sql.DB
 	dialect Dialect
 	table   string
-	owned   bool // Close also closes db
+	owned   bool       // Close also closes db
+	sizer   *poolSizer // nil for a user's pool, and for SQLite
 
 	existing     bool        // Options.Existing
 	allowMissing bool        // Options.AllowMissing
@@ -117,12 +121,15 @@ func NewStore(db *sql.DB, d Dialect, o *Options, owned bool) (*Store, error) {
 	acquire := sync.OnceValue(func() string { return d.Acquire(table) })
 	release := sync.OnceValue(func() string { return d.Release(table) })
 	s := &Store{db: db, dialect: d, table: table, owned: owned, acquire: acquire, release: release}
+	if o = cmp.Or(o, &Options{}); o.MaxConns < 0 || o.MaxConns == 1 {
+		return nil, &recipes.InvalidError{Field: "Options.MaxConns", Problem: "must be at least 2, because one connection is reserved for renewals"}
+	}
 	if d.SingleWriter {
 		s.writer = make(chan struct{}, 1)
+	} else if owned {
+		s.sizer = newPoolSizer(db, o)
 	}
-	if o != nil {
-		s.existing, s.allowMissing = o.Existing, o.Existing && o.AllowMissing
-	}
+	s.existing, s.allowMissing = o.Existing, o.Existing && o.AllowMissing
 	return s, nil
 }
 
@@ -138,17 +145,6 @@ func Open(db *sql.DB, d Dialect, opts *Options, owned bool) (*recipes.LeaseClien
 		o = *opts
 	}
 	return recipes.NewLeaseClient(store, &o.Lease)
-}
-
-// maxConns is the pool size of a client created by Dial. Requests are short, so a few connections are enough. One
-// of them is reserved for renewals.
-const maxConns = 5
-
-// Bound limits db to 5 connections. The Dial functions call it on the pools that they open.
-func Bound(db *sql.DB) {
-	db.SetMaxOpenConns(maxConns)
-	db.SetMaxIdleConns(maxConns)
-	db.SetConnMaxIdleTime(time.Minute)
 }
 
 // Fault converts an error from a [Store] to the corresponding error of package recipes.

@@ -14,7 +14,8 @@ import (
 )
 
 // DialRecipes is like [Dial], but returns a client that runs every recipe. Its locks are FIFO, and exclude the locks of
-// clients from Dial and [Open] that use the same table. The client uses at most 5 connections.
+// clients from Dial and [Open] that use the same table. The client uses one connection while it is idle, and at most
+// Options.MaxConns.
 //
 // Unless Options.Existing is set, DialRecipes creates what [MigrateRecipes] creates, if that is missing. Otherwise it
 // returns [recipes.ErrNoStore]. Options.AllowMissing has no effect.

@@ -22,7 +22,8 @@ import (
 // Unless Options.Existing is set, DialRecipes creates what [MigrateRecipes] creates, if that is missing. Otherwise it
 // returns [recipes.ErrNoStore]. Options.AllowMissing has no effect.
 //
-// The client uses at most 5 connections, plus one that listens while it waits or watches.
+// The client uses one connection while it is idle and at most Options.MaxConns, plus one that listens while it waits or
+// watches.
 func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Client, error) {
 	return dial(ctx, rawURL, opts, openRecipes, prepareRecipes)
 }

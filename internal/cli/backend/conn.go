@@ -48,6 +48,8 @@ type Options struct {
 	Writes bool
 	// LeasesOnly selects the lease client of a database.
 	LeasesOnly bool
+	// MaxConns limits the pool of a SQL database; see sqldb.Options.
+	MaxConns int
 	// RetryFor is how long ConnectWith keeps trying to reach the backend. By default, it tries once.
 	RetryFor time.Duration
 	// Trace receives the client's events, if it is not nil.

@@ -223,7 +223,7 @@ func (o Options) client() recipes.ClientOptions {
 }
 
 func (o Options) database() sqldb.Options {
-	return sqldb.Options{Existing: o.NoCreate, AllowMissing: o.AllowMissing, Warn: o.warn, Lease: o.lease()}
+	return sqldb.Options{Existing: o.NoCreate, AllowMissing: o.AllowMissing, Warn: o.warn, MaxConns: o.MaxConns, Lease: o.lease()}
 }
 
 // disableRedisLogging keeps go-redis from logging errors that the driver also returns, with more context.

@@ -96,6 +96,7 @@ func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Fea
 	r.handleSignals()
 	connecting, stop := interrupt.OnSignal(ctx, r.Signals)
 	options := backend.Options{Require: require, Flags: o.Features, Writes: true, TTL: o.TTL, Owner: owner}
+	options.MaxConns = 2 // one process does little at a time, but a fleet has many
 	if r.ReportsWaits() {
 		options.Trace = (&waitReporter{log: env.Logf}).trace()
 	}
