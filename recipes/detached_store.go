@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/retry"
@@ -119,7 +120,7 @@ func (s detachedHolds) change(ctx context.Context, key HoldKey, write func(conte
 	var cause retryCause
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		attempt, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
-		e, err := s.client.findEntry(attempt, key.name, Entry{ID: key.id, Token: key.token})
+		e, err := s.find(attempt, key)
 		if e != nil {
 			err = write(attempt, *e)
 		}
@@ -133,4 +134,16 @@ func (s detachedHolds) change(ctx context.Context, key HoldKey, write func(conte
 			return false, s.client.mapError(err)
 		}
 	}
+}
+
+// find returns the hold's entry, or nil. An entry whose joint lease was broken can get a new token, and still blocks the queue.
+func (s detachedHolds) find(ctx context.Context, key HoldKey) (*driver.Entry, error) {
+	entries, i, err := s.client.locateEntry(ctx, key.name, Entry{ID: key.id, Token: key.token})
+	if key.queued && s.leases != nil {
+		i = slices.IndexFunc(entries, func(e driver.Entry) bool { return e.ID == key.id })
+	}
+	if i < 0 {
+		return nil, err
+	}
+	return &entries[i], nil
 }

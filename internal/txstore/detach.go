@@ -1,6 +1,7 @@
 package txstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -30,11 +31,8 @@ func (s *Store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl ti
 	if err != nil {
 		return goneIfOver(err)
 	}
-	if slices.ContainsFunc(renewal.Lost, func(row Row) bool { return row.ID == e.ID }) { // a lease client has broken the lock
-		if err := s.Remove(ctx, e); err != nil {
-			return err
-		}
-		return driver.ErrGone
+	if slices.ContainsFunc(renewal.Lost, func(row Row) bool { return row.ID == e.ID }) {
+		return s.removeIfBroken(ctx, e)
 	}
 	err = s.send(ctx, func(ctx context.Context) error {
 		_, err := s.ops.Update(ctx, e.Session, keyOf(e), sequence, value)
@@ -44,6 +42,24 @@ func (s *Store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl ti
 		s.wrote(e.Queue, Updated+Hint(e.ID), false)
 	}
 	return goneIfOver(err)
+}
+
+var errLeaseBlocked = errors.New("another transaction has locked the lock's row")
+
+// removeIfBroken returns the error for a hold whose lease was not extended: driver.ErrGone if a lease client has broken the
+// lock, and otherwise one that the caller retries.
+func (s *Store) removeIfBroken(ctx context.Context, e driver.Entry) error {
+	var position Position
+	switch err := s.send(ctx, func(ctx context.Context) (err error) {
+		position, err = s.ops.Locate(ctx, e.Session, keyOf(e))
+		return err
+	}); {
+	case err != nil:
+		return goneIfOver(err)
+	case position.Lease == position.Own.Lease:
+		return errLeaseBlocked
+	}
+	return cmp.Or(s.Remove(ctx, e), driver.ErrGone)
 }
 
 // Remove implements driver.Detacher.
