@@ -74,8 +74,12 @@ func (s detachedHolds) extend(ctx context.Context, key HoldKey, d time.Duration,
 		if meta.Expires = expires; !acquired.IsZero() {
 			meta.Acquired = acquired
 		}
+		left := d
+		if key.queued && s.leases != nil { // after a shorter renewal by an older version, the session's TTL understates its expiry
+			left = min(max(d, time.Until(expires)), MaxDetachedDuration)
+		}
 		value, err := meta.encode()
-		switch ttl, sequence := d+d/clockDriftDivisor, uint64(expires.Unix()); {
+		switch ttl, sequence := left+left/clockDriftDivisor, uint64(expires.Unix()); {
 		case err != nil:
 			return err
 		case key.queued:

@@ -83,7 +83,9 @@ func (s *leaseSession) renew(ctx context.Context, ttl time.Duration, lease func(
 		return ctx.Err()
 	}
 	s.lastTTL = cmp.Or(ttl, s.lastTTL)
-	return s.core.leaser.Renew(ctx, lease(), s.lastTTL)
+	request := lease()
+	request.MaxTTL = max(s.core.maxTTL, s.lastTTL)
+	return s.core.leaser.Renew(ctx, request, s.lastTTL)
 }
 
 func (s *leaseSession) isReleasing() bool {

@@ -353,7 +353,7 @@ func (n *node) acquire(ctx context.Context, s script, want driver.Lease, ttl tim
 }
 
 func (n *node) renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
-	err := n.modify(ctx, renewScript, n.keysOf(l.Name).keys[:2], l.ID, milliseconds(ttl), string(l.Value), strconv.FormatUint(l.Token, 10))
+	err := n.modify(ctx, renewScript, n.keysOf(l.Name).keys[:2], l.ID, milliseconds(ttl), string(l.Value), decimal(l.Token), milliseconds(l.MaxTTL))
 	n.dropIdleAfterTimeout(err)
 	return err
 }

@@ -189,12 +189,13 @@ end
 if not old or old > tonumber(string.match(ARGV[1], '%d+$')) then return describe() end
 return grant()`)
 
-	// renewScript takes the arguments id, ttl, value and token. A different token in the metadata means that a late
-	// request granted the lock to the same id again after a break.
+	// renewScript takes the arguments id, ttl, value, token and Lease.MaxTTL. A different token in the metadata means that a
+	// late request granted the lock to the same id again after a break.
 	renewScript = newScript(luaPrelude + luaNumber + luaSaveMetadata + luaNewest + `
 if non_string or holder ~= ARGV[1] then` + luaRequireMaster + `return 0 end
 local value, token = newest()
 if ARGV[4] ~= '0' and number(token) ~= '0' and token ~= ARGV[4] then return 0 end
+if ARGV[5] ~= '0' and token and value == ARGV[3] then ttl = math.min(ttl, tonumber(ARGV[5])) end
 redis.call('PEXPIRE', KEYS[1], ttl)
 save_metadata('id', ARGV[1], 'token', ARGV[4], 'value', value)
 return 1`)

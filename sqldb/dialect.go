@@ -39,7 +39,12 @@ type Dialect struct {
 	//
 	// Neither Renew nor an acquisition by the ID that holds the lease should move the expiry earlier.
 	Renew func(table string) string
-	// NeverShortens indicates that the statements follow that rule. See [driver.VariableTTL].
+	// Rewind, if not nil, returns a statement that sets a lease's expiry to the given expression, which comes from FromNow.
+	// Its parameters are the value, name, ID and fencing token that the lease must have. FromNow returns an expression
+	// for the time after some microseconds. With both, a renewal corrects for a clock that was set back.
+	Rewind  func(table, expiry string) string
+	FromNow func(microseconds string) string
+	// NeverShortens indicates that the statements follow the rule for Renew. See [driver.VariableTTL].
 	NeverShortens bool
 	// Release returns the statement that releases a lease. Its parameters are the name, ID, and fencing
 	// token or 0.

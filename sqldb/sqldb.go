@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -301,7 +302,7 @@ func (s *Store) DetachesLeases() bool { return s.dialect.NeverShortens }
 
 // Renew implements driver.Leaser.
 func (s *Store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
-	err := s.updateRow(ctx, s.dialect.Renew(s.table), ttl.Microseconds(), string(l.Value), l.Name, l.ID, int64(l.Token))
+	err := s.renew(ctx, l, ttl)
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		s.DropIdle()
 	}
@@ -309,6 +310,23 @@ func (s *Store) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) er
 		return &reach.Error{Text: "table " + s.table + " no longer exists", Kind: driver.ErrSessionOver, Cause: driver.ErrGone}
 	}
 	return err
+}
+
+// renew takes one statement, unless the lease is gone or the server's clock was set back. A statement that could shorten the
+// lease is not sent routinely, because a blocked one would use the time at which it started.
+func (s *Store) renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
+	statement, args := s.dialect.Renew(s.table), []any{ttl.Microseconds(), string(l.Value), l.Name, l.ID, int64(l.Token)}
+	if l.MaxTTL > 0 && s.dialect.Rewind != nil {
+		fromNow := func(d time.Duration) string { return s.dialect.FromNow(strconv.FormatInt(d.Microseconds(), 10)) }
+		ifPlausible := strings.Replace(statement, "WHERE ", "WHERE expires_at < "+fromNow(2*l.MaxTTL)+" AND ", 1)
+		if err := s.updateRow(ctx, ifPlausible, args...); !errors.Is(err, driver.ErrGone) {
+			return err
+		}
+		if err := s.updateRow(ctx, s.dialect.Rewind(s.table, fromNow(l.MaxTTL)), args[1:]...); err != nil && !errors.Is(err, driver.ErrGone) {
+			return err
+		}
+	}
+	return s.updateRow(ctx, statement, args...)
 }
 
 // Release implements driver.Leaser.

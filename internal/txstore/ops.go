@@ -48,9 +48,12 @@ type Ops interface {
 	// OpenSession creates a session that expires after ttl.
 	OpenSession(ctx context.Context, session string, ttl time.Duration) error
 
-	// Renew makes the session last for at least ttl from now, and records ttl as its TTL. It extends the joint leases of
-	// which its entries are members to at least the same time. It never shortens either, so a late request with a shorter
-	// TTL is harmless. TTLs of up to 30 days must work, here and in OpenSession.
+	// Renew makes the session last for at least ttl from now, and extends the joint leases of which its entries are members to
+	// at least the same time. A late request with a shorter TTL shortens neither. TTLs of up to 30 days must work, here and
+	// in OpenSession.
+	//
+	// Renew records the time that is left as the session's TTL. If a later call finds more than that left, the clock was set
+	// back, and it takes the excess off the session and its leases.
 	Renew(ctx context.Context, session string, ttl time.Duration) (Renewal, error)
 
 	// EndSession expires a session for good, removes some of its entries as Leave does, and deletes the session once it

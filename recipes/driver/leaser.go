@@ -114,4 +114,7 @@ type Lease struct {
 	Due time.Time
 	// Detached is set in a call of Renew for a detached hold, which another process may have acquired.
 	Detached bool
+	// MaxTTL, if positive in a call of Renew, is the longest TTL of any request with this ID and Value. If the lease has that
+	// Value and more time left, the store's clock was set back, and the store may shorten the lease to MaxTTL.
+	MaxTTL time.Duration
 }

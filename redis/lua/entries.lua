@@ -58,12 +58,13 @@ end
 local function renew(session, ttl, after, target)
 	local refusal = replica_error()
 	if refusal then return refusal end
-	local alive, expires, horizon = live_session(call('HGET', data, '~' .. session))
+	local left, expires, horizon = live_session(call('HGET', data, '~' .. session))
 	local own = '~' .. session .. ' '
 	local refs = call('ZRANGEBYLEX', index, after == '' and '[' .. own or '(' .. after, '(' .. own .. '\255', 'LIMIT', 0, PAGE)
-	if not alive or after == '' and refs[1] ~= own then return {'over'} end
+	if not left or after == '' and refs[1] ~= own then return {'over'} end
 	target = after == '' and now + 1 + ttl or tonumber(target)
-	horizon = math.max(horizon, target)
+	local limit = now + 1 + left -- exceeded if the clock was set back
+	expires, horizon = math.min(expires, limit), math.max(math.min(horizon, limit), target)
 	local lost, owned = {}, {}
 	for _, ref in ipairs(refs) do
 		local id, member = match(ref, '^%S+ %d%d%d(%S+) (.+)$')
@@ -73,7 +74,7 @@ local function renew(session, ttl, after, target)
 		if e and e.lease ~= '' and not extend_lease(e, horizon) then lost[#lost + 1], lost[#lost + 2] = member, row end
 	end
 	local more = refs[PAGE]
-	save_session(session, ttl, more and expires or math.max(expires, target), horizon)
+	save_session(session, horizon - now - 1, more and expires or math.max(expires, target), horizon)
 	local inbox = 'inbox ' .. session .. ' '
 	return {'ok', server_id(), expiries(), lost, owned, #call('ZRANGEBYLEX', index, '(' .. inbox, '(' .. inbox .. '\255', 'LIMIT', 0, 1), more or '', target}
 end

@@ -106,7 +106,7 @@ end
 local function extend_lease(e, horizon)
 	local key, note = lease_keys(e)
 	if try('GET', key) ~= e.lease then return false end
-	call('ZADD', base .. e.lease, 'GT', horizon, e.member)
+	call('ZADD', base .. e.lease, horizon, e.member)
 	local expires = lease_expiry(e.lease)
 	call('PEXPIREAT', key, expires)
 	call('PEXPIREAT', note, expires)

@@ -27,6 +27,8 @@ func dialect() sqldb.Dialect {
 		Take:          take,
 		Acquire:       acquire,
 		Renew:         renew,
+		Rewind:        rewind,
+		FromNow:       func(n string) string { return "DATE_ADD(UTC_TIMESTAMP(6), INTERVAL " + n + " MICROSECOND)" },
 		NeverShortens: true,
 		Release:       release,
 		Get:           func(table string) string { return list(table, "name = ?") },
@@ -130,6 +132,10 @@ func renew(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET expires_at = GREATEST(`+minExpiry+`, DATE_ADD(UTC_TIMESTAMP(6), INTERVAL ? MICROSECOND)),
 	locked_by = GREATEST(IF(INSTR(locked_by, '`+driver.RevisionPrefix+`') = 1, locked_by, `+emptyString+`), ?)
 WHERE name = ? AND id = ? AND token = ?`, table)
+}
+
+func rewind(table, expiry string) string {
+	return fmt.Sprintf("UPDATE %s SET expires_at = %s WHERE locked_by = ? AND name = ? AND id = ? AND token = ?", table, expiry)
 }
 
 func release(table string) string {

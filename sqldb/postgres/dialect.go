@@ -51,6 +51,8 @@ func dialect() sqldb.Dialect {
 		Verify:        verifyReplicated,
 		Acquire:       acquire,
 		Renew:         renew,
+		Rewind:        rewind,
+		FromNow:       func(microseconds string) string { return "clock_timestamp() + " + microseconds + micros },
 		NeverShortens: true,
 		Release:       release,
 		Queried:       true,
@@ -155,6 +157,10 @@ func renew(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET expires_at = GREATEST(expires_at, clock_timestamp() + $1::bigint`+micros+`),
 	locked_by = CASE WHEN starts_with(locked_by, '`+driver.RevisionPrefix+`') AND locked_by COLLATE "C" > $2 THEN locked_by ELSE $2 END
 WHERE name = $3 AND id = $4 AND token = $5 RETURNING 1`, table)
+}
+
+func rewind(table, expiry string) string {
+	return fmt.Sprintf("UPDATE %s SET expires_at = %s WHERE locked_by = $1 AND name = $2 AND id = $3 AND token = $4 RETURNING 1", table, expiry)
 }
 
 func release(table string) string {

@@ -49,6 +49,8 @@ func dialect() sqldb.Dialect {
 		Prepare:       prepare,
 		Acquire:       func(table string) string { return fmt.Sprintf("SELECT %s FROM %s WHERE name = ?", columns, table) },
 		Renew:         renew,
+		Rewind:        rewind,
+		FromNow:       nowPlus,
 		NeverShortens: true,
 		Release:       release,
 		Queried:       true,
@@ -134,6 +136,10 @@ func renew(table string) string {
 	return fmt.Sprintf(`UPDATE %s SET expires_at = %s,
 	locked_by = CASE WHEN instr(locked_by, '`+driver.RevisionPrefix+`') = 1 AND locked_by > ?2 THEN locked_by ELSE ?2 END
 WHERE name = ?3 AND id = ?4 AND token = ?5 RETURNING 1`, table, extended("expires_at", nowPlus("?1")))
+}
+
+func rewind(table, expiry string) string {
+	return fmt.Sprintf("UPDATE %s SET expires_at = %s WHERE locked_by = ? AND name = ? AND id = ? AND token = ? RETURNING 1", table, expiry)
 }
 
 func release(table string) string {

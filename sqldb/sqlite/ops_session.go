@@ -79,10 +79,7 @@ func (o *ops) Renew(ctx context.Context, session string, ttl time.Duration) (txs
 		if err != nil {
 			return r, err
 		}
-		expires = max(expires, op.now.Add(ttl).UnixMicro())
-		op.exec("UPDATE {table}_sessions SET ttl = ?, expires_at = ? WHERE id = ?", ttl.Microseconds(), expires, session)
-		op.exec(`UPDATE {table} SET expires_at = max(expires_at, ?)
-WHERE (name, id) IN (SELECT CAST(name AS TEXT), lease FROM {table}_entries WHERE session = ? AND lease <> '')`, leaseExpiry(expires), session)
+		op.extend(session, expires, ttl)
 		r.Lost = op.rows(selectRows+`e WHERE session = ? AND lease <> ''
 AND NOT EXISTS (SELECT 1 FROM {table} l WHERE l.name = CAST(e.name AS TEXT) AND l.id = e.lease)`, session)
 		var key txstore.Key
@@ -95,6 +92,21 @@ AND NOT EXISTS (SELECT 1 FROM {table} l WHERE l.name = CAST(e.name AS TEXT) AND 
 		r.Expiries = op.expiries()
 		return r, nil
 	})
+}
+
+// extend makes a session, which has the given expiry, and its joint leases last for at least ttl.
+func (op *operation) extend(session string, expires int64, ttl time.Duration) {
+	const ownLeases = " WHERE (name, id) IN (SELECT CAST(name AS TEXT), lease FROM {table}_entries WHERE session = ? AND lease <> '')"
+	now, left := op.now.UnixMicro(), int64(0)
+	op.get("SELECT ttl FROM {table}_sessions WHERE id = ?", []any{session}, &left)
+	left = max(min(left, expires-now), ttl.Microseconds())
+	op.exec("UPDATE {table}_sessions SET ttl = ?, expires_at = ? WHERE id = ?", left, now+left, session)
+	if now+left < expires { // the clock was set back
+		op.exec(`UPDATE {table} AS l SET expires_at = (
+	SELECT strftime('%Y-%m-%d %H:%M:%f', (max(s.expires_at) + 999) / 1e6, 'unixepoch') FROM {table}_entries e JOIN {table}_sessions s ON s.id = e.session
+	WHERE e.space = 'lock' AND e.name = CAST(l.name AS BLOB) AND e.lease = l.id)`+ownLeases, session)
+	}
+	op.exec("UPDATE {table} SET expires_at = max(expires_at, ?)"+ownLeases, leaseExpiry(now+left), session)
 }
 
 // EndSession implements txstore.Ops. No entry is ever guarded, because a guarded transaction has the write lock.
