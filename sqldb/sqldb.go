@@ -39,7 +39,8 @@ type Options struct {
 	AllowMissing bool
 	// Warn, if not nil, receives human-readable warnings. Dial calls it before connecting if a password would
 	// be sent to a remote host without TLS. On PostgreSQL, Dial and Migrate also call it if an unqualified
-	// Table matches a lock table in another schema. Migrate calls it if it cannot add an index.
+	// Table matches a lock table in another schema. Migrate calls it if it cannot add an index, and DialRecipes
+	// if the schema is of an earlier version.
 	Warn func(problem string)
 	// MaxConns limits the pool of a client from Dial or DialRecipes, not counting a connection that listens. It must be at
 	// least 2, because one is reserved for renewals. Defaults to 5. SQLite ignores it.

@@ -164,7 +164,7 @@ func deleteUnused(table string, n int) string {
 
 func trigger(table string) []string {
 	return []string{briefLockWait, fmt.Sprintf(`CREATE TRIGGER %[1]s_first_token BEFORE INSERT ON %[1]s FOR EACH ROW
-SET NEW.token = IF(NEW.token = 1, %[2]s, NEW.token)`, table, clockToken)}
+SET NEW.token = IF(NEW.token <= 1, %[2]s, NEW.token)`, table, clockToken)}
 }
 
 // guard returns a query that locks only the index entry, which a takeover changes but a renewal does not.
@@ -222,6 +222,7 @@ const (
 	unloggable       = 1665 // a write at READ COMMITTED with binlog_format=STATEMENT
 	serverFull       = 1040 // max_connections
 	userFull         = 1203 // max_user_connections
+	accountLimit     = 1226 // any of an account's resource limits
 )
 
 // errorNumber returns the server's error number, or 0 if err is not a server error.
@@ -240,7 +241,7 @@ func readOnly(err error) bool {
 
 func tooManyConnections(err error) bool {
 	n := errorNumber(err)
-	return n == serverFull || n == userFull
+	return n == serverFull || n == userFull || n == accountLimit && strings.Contains(err.Error(), "max_user_connections")
 }
 
 func conflict(err error) bool {

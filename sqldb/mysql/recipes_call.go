@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
@@ -20,7 +21,12 @@ import (
 type caller struct {
 	table   string
 	checked atomic.Bool // checkServer has succeeded
+	// outdatedAt is when the current procedures were last found missing, but the previous ones were not.
+	outdatedAt atomic.Pointer[time.Time]
 }
+
+// upgradeCheckInterval is how often a caller that uses the previous procedures tries the current ones.
+const upgradeCheckInterval = time.Minute
 
 // call implements routines.Caller.
 func (c *caller) call(ctx context.Context, conn *sql.Conn, routine string, args []any, read func(*sql.Rows) error) error {
@@ -30,7 +36,21 @@ func (c *caller) call(ctx context.Context, conn *sql.Conn, routine string, args 
 		}
 		c.checked.Store(true)
 	}
-	statement, err := callStatement(c.table+procedurePrefix+routine, args)
+	if at := c.outdatedAt.Load(); at != nil && time.Since(*at) < upgradeCheckInterval {
+		return callProcedure(ctx, conn, c.table+previousPrefix+routine, args, read)
+	}
+	err := callProcedure(ctx, conn, c.table+procedurePrefix+routine, args, read)
+	if neverStarted(err) {
+		if again := callProcedure(ctx, conn, c.table+previousPrefix+routine, args, read); !neverStarted(again) {
+			c.outdatedAt.Store(new(time.Now()))
+			return again
+		}
+	}
+	return err
+}
+
+func callProcedure(ctx context.Context, conn *sql.Conn, procedure string, args []any, read func(*sql.Rows) error) error {
+	statement, err := callStatement(procedure, args)
 	if err != nil {
 		return err
 	}

@@ -1,10 +1,7 @@
 package mysql
 
 import (
-	"context"
-	"database/sql"
 	"embed"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -22,9 +19,15 @@ import (
 //go:embed schema/*.sql
 var schema embed.FS
 
-// procedurePrefix follows the table's name in the name of each procedure. A released procedure must never change, because
-// existing databases keep it. Increment the version instead, so that old and new clients each call their own procedures.
-const procedurePrefix = "_v1_"
+// These follow the table's name in the name of each procedure. MySQL cannot replace a procedure atomically, so each
+// routines.Version has its own.
+const (
+	procedurePrefix = "_v2_"
+	previousPrefix  = "_v1_"
+)
+
+// marker is the name of the row that shows that recipes are in use. No lock's name has a control character.
+const marker = "x'0172656369706573'" // "\x01recipes"
 
 // delimiter ends each statement in the schema.
 const delimiter = "//"
@@ -34,7 +37,8 @@ const fixedMode = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,NO_ENGINE_SUBSTITUT
 
 // macros has pairs of a macro and its text, which may contain other macros.
 var macros = []string{
-	"{procedure}", "CREATE PROCEDURE /*!80029 IF NOT EXISTS */ /*M! IF NOT EXISTS */ {fn}", // for MySQL and for MariaDB
+	"{create}", "CREATE PROCEDURE /*!80029 IF NOT EXISTS */ /*M! IF NOT EXISTS */", // for MySQL and for MariaDB
+	"{procedure}", "{create} {fn}",
 	"{invoker}", "SQL SECURITY INVOKER",
 	"{fn}", "{table}" + procedurePrefix,
 
@@ -46,6 +50,8 @@ var macros = []string{
 	"{max_ahead}", strconv.Itoa(txstore.MaxAhead),
 	"{max_logged_value}", strconv.Itoa(txstore.MaxLoggedValue),
 	"{clock}", clockToken,
+	"{marker}", marker,
+	"{server}", "CONCAT(@@server_id, ' ', @@hostname)",
 	"{epoch}", "TIMESTAMP '1970-01-01 00:00:00.000000'",
 	"{recent}", "ABS(v_now - logged) < 30000000", // the clock may have been set back
 
@@ -62,6 +68,7 @@ var macros = []string{
 	"{rollback}", "ROLLBACK AND NO CHAIN NO RELEASE",
 	"{restore}", "SET SESSION innodb_lock_wait_timeout = v_timeout",
 	"{start_read}", "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; START TRANSACTION READ ONLY",
+	"{next_snapshot}", "{commit}; {start_read}",
 	"{begin_read}", "DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN {rollback}; RESIGNAL; END;\n\t{start_read}",
 	"{start_write}", "SET v_revision = NULL; SET SESSION innodb_lock_wait_timeout = {long_wait}; " +
 		"SET TRANSACTION ISOLATION LEVEL READ COMMITTED; START TRANSACTION",
@@ -80,14 +87,13 @@ var macros = []string{
 	"{columns}", "space, name, revision, id, version, token, session, lease, value, created",
 	"{last_entry}", "{table}_entries FORCE INDEX (PRIMARY) WHERE space = p_space AND name = p_name ORDER BY revision DESC LIMIT 1",
 	"{missing_session}", "IF(e.session = '' OR EXISTS (SELECT 1 FROM {table}_sessions s WHERE s.id = e.session), NULL, e.session)",
-	"{select_cursor}", "SELECT 'cursor' AS tag, COALESCE(MAX(serial_no), 0) AS text FROM {table}_changes",
 	"{lock_session}", "SELECT expires INTO v_expires FROM {table}_sessions WHERE id = p_session FOR UPDATE",
 	"{share_session}", "SELECT expires INTO v_expires FROM {table}_sessions WHERE id = p_session LOCK IN SHARE MODE",
 	"{check_unguarded}", "SELECT TRUE INTO v_unguarded FROM {table} FORCE INDEX (holder) WHERE name = p_name LIMIT 1 FOR UPDATE SKIP LOCKED",
 	"{check_alive}", "SELECT TRUE INTO v_alive FROM {table}_sessions WHERE id = p_session AND expires > {clock}",
 	// An UPDATE cannot change an indexed column: if it times out on a gap lock, MariaDB skips every handler.
 	"{upsert_lease}", "INSERT INTO {table} (name, id, token, locked_by, locked_at, expires_at) " +
-		"VALUES (p_name, '', 0, '', UTC_TIMESTAMP(6), UTC_TIMESTAMP(6)) ON DUPLICATE KEY UPDATE",
+		"VALUES (p_name, '', {clock}, '', UTC_TIMESTAMP(6), UTC_TIMESTAMP(6)) ON DUPLICATE KEY UPDATE",
 	"{add_member}", "INSERT INTO {table}_members VALUES (p_name, p_id, p_session, io_lease) ON DUPLICATE KEY UPDATE lease = io_lease",
 	"{no_counter}", "SIGNAL SQLSTATE '42S02' SET MYSQL_ERRNO = " + strconv.Itoa(noSuchTable) + ", MESSAGE_TEXT = 'the revision table is empty'",
 	"{declare_listed}", "DECLARE k_index, k_revision BIGINT; DECLARE k_space {space}; DECLARE k_name {name}; DECLARE k_id {id}",
@@ -109,7 +115,9 @@ func expand(text, table string) string {
 	text = failMacro().ReplaceAllString(text, "{rollback}; {restore}; SELECT $1 AS tag; LEAVE body")
 	text = fetchMacro().ReplaceAllString(text, "BEGIN DECLARE v_done BOOLEAN; DECLARE CONTINUE HANDLER FOR NOT FOUND SET v_done = TRUE; "+
 		"FETCH $1; IF v_done THEN LEAVE $2; END IF; END")
-	replacer := strings.NewReplacer(slices.Concat(macros, []string{"{table}", table})...)
+	replacer := strings.NewReplacer(slices.Concat(macros, []string{
+		"{table}", table, "{is_lock_table}", isTable(table), "{is_entries_table}", isTable(table + "_entries"),
+	})...)
 	for before := ""; text != before; {
 		before, text = text, replacer.Replace(text)
 	}
@@ -118,8 +126,8 @@ func expand(text, table string) string {
 
 // RecipesDDL returns a script for the mysql or mariadb shell that creates what [MigrateRecipes] creates for the given
 // table name, which must be valid as Options.Table: the lock table, six more tables and stored procedures, all named after
-// the lock table. The script is safe to run again. MySQL before 8.0.29 then needs the shell's --force option, because it
-// reports each procedure that exists.
+// the lock table. The script upgrades an earlier version, and is safe to run again. MySQL before 8.0.29 then needs the
+// shell's --force option, because it reports each procedure that exists.
 func RecipesDDL(table string) string {
 	return fixedMode + ";\n\n" + stopIfTaken(table) + DDL(table) + ";\n\n" +
 		strings.Join(ensureKey(table, "held", heldKey), ";\n") + ";\n\n" +
@@ -156,33 +164,37 @@ func ensureKey(table, key, definition string) []string {
 }
 
 // recipesScript returns the statements that add the recipes to an existing lock table. Each ends with the delimiter.
-func recipesScript(table string) string { return expand(routines.Template(schema), table) }
+func recipesScript(table string) string {
+	template := routines.Template(schema)
+	var grants, forwarders []string
+	for _, t := range routines.Tables(template) {
+		grants = append(grants, "CALL {fn}try_grant(CONCAT('GRANT ', v_rights, ' ON {table}"+t.Suffix+" TO ', v_grantee));")
+	}
+	grant := func(procedure string) {
+		grants = append(grants, "CALL {fn}try_grant(CONCAT('GRANT EXECUTE ON PROCEDURE "+procedure+" TO ', v_grantee));")
+	}
+	for _, m := range procedureHeader().FindAllStringSubmatch(template, -1) {
+		name, parameters := m[1], expand(m[2], table)
+		if grant("{fn}" + name); slices.Contains(strings.Fields(previousEntryPoints), name) {
+			grant("{table}" + previousPrefix + name)
+			forwarders = append(forwarders, fmt.Sprintf("{create} {table}%s%s(%s) {invoker}\nCALL {fn}%[2]s(%[4]s)%s",
+				previousPrefix, name, parameters, strings.Join(parameterName().FindAllString(parameters, -1), ", "), delimiter))
+		}
+	}
+	return expand(strings.NewReplacer("{grants}", strings.Join(grants, "\n\t\t"), "{forwarders}", strings.Join(forwarders, "\n")).Replace(template), table)
+}
+
+// previousEntryPoints lists the procedures that clients of the previous version call.
+const previousEntryPoints = "open renew end enter locate join update leave complete swap delete get read count probe changes prune"
+
+var (
+	procedureHeader = lazyregexp.New(`\{procedure\}(\w+)\(([^)]*)\)`)
+	parameterName   = lazyregexp.New(`\bp_\w+`)
+)
 
 // recipesStatements returns the statements that follow Migrate. DDL is not transactional, so each statement tolerates
 // the results of a concurrent or interrupted run.
 func recipesStatements(table string) []string {
 	script := strings.Split(strings.TrimSuffix(recipesScript(table), delimiter+"\n"), delimiter+"\n")
 	return slices.Concat([]string{fixedMode, "SET SESSION autocommit = 1"}, ensureKey(table, "holder", holderKey), script)
-}
-
-// createRecipes executes recipesStatements. It discards the connection, because they change its settings.
-func createRecipes(ctx context.Context, conn *sql.Conn, table string) error {
-	defer discard(conn)
-	var taken string
-	switch err := conn.QueryRowContext(ctx, findTaken(table)).Scan(&taken); {
-	case err == nil:
-		return routines.NameTaken(taken)
-	case !errors.Is(err, sql.ErrNoRows):
-		return fmt.Errorf("check the tables for %s: %w", table, err)
-	}
-	for _, statement := range recipesStatements(table) {
-		_, err := conn.ExecContext(ctx, statement)
-		for conflict(err) {
-			_, err = conn.ExecContext(ctx, statement)
-		}
-		if number := errorNumber(err); err != nil && number != procedureExists && number != keyExists {
-			return fmt.Errorf("create the tables and procedures for %s: %w", table, err)
-		}
-	}
-	return nil
 }

@@ -154,11 +154,11 @@ func testConcurrentFirstUse(t *testing.T, d testDB) {
 	useRecipes(t, c, c)
 }
 
-// testInterruptedFirstUse checks that no prefix of the statements passes for a complete schema, and that DialRecipes
+// testInterruptedFirstUse checks that no incomplete set of procedures passes for a complete schema, and that DialRecipes
 // completes one.
 func testInterruptedFirstUse(t *testing.T, d testDB) {
 	d.admin.SetMaxOpenConns(1) // some statements depend on session variables
-	for table, stop := range map[string]func(n int) int{"early": func(n int) int { return n / 3 }, "late": func(n int) int { return n - 1 }} {
+	for table, stop := range map[string]func(n int) int{"early": func(n int) int { return n / 3 }, "late": func(n int) int { return n - 2 }} {
 		exec(t, d.admin, mysql.DDL(table))
 		statements := mysql.RecipesStatements(table)
 		for _, statement := range statements[:stop(len(statements))] {
@@ -177,7 +177,7 @@ func testRestoreWithoutRoutines(t *testing.T, d testDB) {
 	require.NoError(t, err)
 	_, err = register.CompareAndSwap(t.Context(), 0, 42)
 	require.NoError(t, err)
-	exec(t, d.admin, "DROP PROCEDURE distributed_locks_v1_read")
+	exec(t, d.admin, "DROP PROCEDURE distributed_locks_v2_read")
 	_, err = mysql.DialRecipes(t.Context(), d.url("root"), patient(existing))
 	require.ErrorContains(t, err, "--routines")
 	require.NotErrorIs(t, err, recipes.ErrNoStore)
@@ -267,7 +267,7 @@ func testRecipePrivileges(t *testing.T, d testDB) {
 	}
 	requireDenied("leases", nil)
 	requireDenied("app", nil)
-	dialRecipes(t, d.url("installer"), nil)
+	dialRecipes(t, d.url("installer"), nil) // who cannot pass on the lock table's grants
 	requireDenied("leases", nil)
 	requireDenied("leases", existing)
 

@@ -47,7 +47,7 @@ func dialect() sqldb.Dialect {
 	return sqldb.Dialect{
 		Engine:        "postgres",
 		DDL:           ddl,
-		Create:        create,
+		Create:        publicationPolicy(refuseIfPublished).create,
 		Verify:        verifyReplicated,
 		Acquire:       acquire,
 		Renew:         renew,
@@ -268,6 +268,8 @@ func classify(err error) error {
 		return invalid("create the schema, or specify a different one, as in table=schema.locks")
 	case code == "22003": // out of range
 		return invalid("the fencing token in the lock's row has reached its maximum: delete that row")
+	case code == "22021", code == "22P05": // a character that the encoding lacks
+		return invalid("use only ASCII in the lock's name, remove client_encoding from the URL, or use a UTF8 database")
 	case code == "42704", code == "22023": // settings in the URL
 		return invalid("the server rejected a parameter in the URL")
 	case code == "42501", strings.HasPrefix(code, "28"): // privilege, authorization

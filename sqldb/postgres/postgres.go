@@ -55,8 +55,12 @@ func (o *Options) listenFunc() connectFunc {
 // schemas. If the table exists only outside the search_path, Migrate returns [recipes.ErrInvalid], unless the client
 // set search_path itself. If the table exists in several schemas, Migrate calls Options.Warn. A schema-qualified
 // Options.Table disables both checks.
+//
+// Migrate also calls Options.Warn if a publication with a subscriber includes the new table. [Dial] refuses to create it.
 func Migrate(ctx context.Context, db *sql.DB, opts *Options) error {
-	if err := sqldb.Migrate(ctx, db, dialect(), opts.common()); err != nil {
+	d := dialect()
+	d.Create = warnIfPublished(opts.orDefaults().Warn).create
+	if err := sqldb.Migrate(ctx, db, d, opts.common()); err != nil {
 		return err
 	}
 	warnOfOtherTables(ctx, db, opts.common())

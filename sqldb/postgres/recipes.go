@@ -3,13 +3,10 @@ package postgres
 import (
 	"context"
 	"database/sql"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
@@ -20,7 +17,8 @@ import (
 // clients from Dial and [Open] that use the same table.
 //
 // Unless Options.Existing is set, DialRecipes creates what [MigrateRecipes] creates, if that is missing. Otherwise it
-// returns [recipes.ErrNoStore]. Options.AllowMissing has no effect.
+// returns [recipes.ErrNoStore]. Options.AllowMissing has no effect. If the schema is of an earlier version, DialRecipes
+// upgrades it, or else calls Options.Warn and uses it as it is.
 //
 // The client uses one connection while it is idle and at most Options.MaxConns, plus one that listens while it waits or
 // watches.
@@ -34,20 +32,6 @@ func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Cl
 func OpenRecipes(db *sql.DB, opts *Options) (*recipes.Client, error) {
 	o := opts.orDefaults()
 	return openRecipes(db, o, o.listenFunc(), false)
-}
-
-// MigrateRecipes calls [Migrate], and then creates the tables and functions that [OpenRecipes] needs, in the lock table's
-// schema, unless they exist. [RecipesDDL] returns the statements. Existing clients are unaffected. MigrateRecipes returns
-// [recipes.ErrInvalid] if an unrelated table has one of the names.
-func MigrateRecipes(ctx context.Context, db *sql.DB, opts *Options) error {
-	table, err := opts.common().TableName()
-	if err != nil {
-		return err
-	}
-	if err := Migrate(ctx, db, opts); err != nil {
-		return err
-	}
-	return createRecipes(ctx, db, table)
 }
 
 // openRecipes returns a client. If listen is nil, it polls.
@@ -76,7 +60,7 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 		Call: (&caller{table: table}).call, Commit: emptyCommit(table),
 		Log: "SELECT kind, (entry).space, (entry).name, (entry).revision, (entry).id FROM " + table + "_changes ORDER BY xid DESC",
 	}
-	b = txstore.Backend{Ops: ops, Poll: txstore.DefaultPoll, CancelGrace: cancelGrace}
+	b = txstore.Backend{Ops: ops, Failovers: &ops.Failovers, Poll: txstore.DefaultPoll, CancelGrace: cancelGrace}
 	var l *listener
 	if listen != nil {
 		l = newListener(listen, channel(table))
@@ -93,40 +77,4 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 	d.Classify = classifyRecipes
 	ops.Store, err = sqldb.NewStore(db, d, &o.Options, owned)
 	return b, err
-}
-
-// prepareRecipes checks that the client can use the tables and functions, and creates them if it may.
-func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
-	strict := *o
-	strict.AllowMissing = false
-	switch err := prepare(ctx, db, &strict); {
-	case errors.Is(err, sqldb.ErrCreateDenied):
-		return cannotCreate(o, err)
-	case err != nil:
-		return err
-	}
-	backend, err := newBackend(db, Options{Options: strict}, nil, false)
-	if err != nil {
-		return err
-	}
-	table, _ := o.TableName() // newBackend has checked it
-	var exist bool            // calling a missing function would put an error into the server's log
-	switch err := db.QueryRowContext(ctx, recipesExist, table).Scan(&exist); {
-	case err != nil:
-		return Fault(err)
-	case exist:
-		return sqldb.Fault(txstore.Check(ctx, backend.Ops))
-	case o.Existing:
-		return missingRecipes("their names start with "+table+"_", nil)
-	}
-	if err = Fault(MigrateRecipes(ctx, db, &Options{Options: strict})); errors.Is(err, recipes.ErrDenied) {
-		return cannotCreate(o, err)
-	}
-	return err
-}
-
-func cannotCreate(o *sqldb.Options, cause error) error {
-	table, _ := o.TableName() // it was valid enough to be denied
-	return &reach.Error{Kind: recipes.ErrDenied, Cause: errors.Join(cause, recipes.ErrNoStore), Text: fmt.Sprintf(
-		"cannot create the tables and functions for %s: %s: %s", table, serverMessage(cause), sqldb.SchemaAdvice)}
 }

@@ -1,17 +1,13 @@
 package postgres
 
 import (
-	"context"
-	"database/sql"
 	"embed"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/txstore"
-	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
@@ -22,9 +18,16 @@ import (
 //go:embed schema/*.sql
 var schema embed.FS
 
-// functionPrefix follows the table's name in the name of each function. A released function must never change, because
-// existing databases keep it. Increment the version instead, so that old and new clients each call their own functions.
+// functionPrefix follows the table's name in the name of each function. It names the functions' signatures, not their
+// version: an upgrade replaces them in one transaction, so that older clients get the fixes too.
 const functionPrefix = "_v1_"
+
+// versionMarker precedes the schema's version in the source of the function "open". Unlike a row or a COMMENT, it stays true
+// after a partial restore, and after the script of an older version has run.
+const versionMarker = "lockctl schema version "
+
+// suffixes lists the tables and the sequence.
+const suffixes = "'{_sessions,_lanes,_entries,_changes,_pruning,_revision}'::text[]"
 
 // The schema's own SQLSTATE codes.
 const (
@@ -32,13 +35,25 @@ const (
 	nameTaken      = "42LK1" // the message starts with the name of an unrelated table or sequence
 )
 
-var failMacro = lazyregexp.New(`\{fail ('\w+')\}`)
+var (
+	failMacro = lazyregexp.New(`\{fail ('\w+')\}`)
+	textMacro = lazyregexp.New(`\{text ([\w.]+)\}`)
+)
+
+// template returns the schema, with the macros that have arguments replaced.
+func template() string {
+	text := failMacro().ReplaceAllString(routines.Template(schema), "tag := $1; RETURN NEXT; RETURN;")
+	// Only these encodings reject some UTF-8 bytes, and an entry's value must never keep it from being removed.
+	return textMacro().ReplaceAllString(text, "CASE WHEN left({encoding}, 3) IN ('EUC', 'MUL') THEN encode($1, 'escape') ELSE convert_from($1, {encoding}) END")
+}
 
 // RecipesDDL returns the SQL script that [MigrateRecipes] executes for the given table name, which must be valid as
 // Options.Table. It creates the lock table, five more tables, a sequence and functions, all named after the lock table.
-// It is safe to run again.
+// It upgrades those of an earlier version, and is safe to run again while clients are running.
 func RecipesDDL(table string) string {
-	return "BEGIN;\n\n" + DDL(table) + ";\n" + heldIndexDDL(table) + ";\n\n" + recipesScript(table) + "\nCOMMIT;\n"
+	return "BEGIN ISOLATION LEVEL READ COMMITTED;\nDO $$ BEGIN PERFORM pg_advisory_xact_lock(" + creationLock + "); END $$;\n\n" + DDL(table) + ";\n" +
+		"DO $$ BEGIN IF NOT EXISTS (" + heldIndexed(table) + ") THEN\n\t" + heldIndexDDL(table) + ";\nEND IF; END $$;\n\n" +
+		recipesScript(table) + "\nCOMMIT;\n"
 }
 
 // recipesScript returns the statements that add the recipes to an existing lock table.
@@ -62,6 +77,10 @@ func recipesScript(given string) string {
 		"{max_revision}", strconv.FormatInt(1<<51-1, 10), // as txstore.Ops requires; it also identifies the sequence
 		"{columns}", strings.Join(columns, ",\n\t\t"),
 		"{name_taken}", nameTaken,
+		"{suffixes}", suffixes,
+		"{version_marker}", versionMarker+strconv.Itoa(routines.Version),
+		"{server}", "date_part('epoch', pg_postmaster_start_time())",
+		"{encoding}", "getdatabaseencoding()", // like a lease client's names, which the server does not convert
 		"{clock}", clockToken,
 		"{result}", "RETURNS TABLE (tag text, e "+table+"_entries, n bigint, s text)",
 		// Plans are cached while the tables are tiny, and must still be good once they are large.
@@ -74,43 +93,11 @@ func recipesScript(given string) string {
 		"{alive}", "EXISTS (SELECT FROM "+table+"_sessions WHERE id = p_session AND expires_at > clock_timestamp())",
 		"{missing_session}", `CASE WHEN r.session IS NULL OR (SELECT true FROM `+table+`_sessions WHERE id = r.session) THEN NULL ELSE r.session COLLATE "default" END`,
 		"{require_read_committed}", "IF current_setting('transaction_isolation') <> 'read committed' THEN RAISE SQLSTATE '"+wrongIsolation+"'; END IF;",
-	).Replace(failMacro().ReplaceAllString(routines.Template(schema), "tag := $1; RETURN NEXT; RETURN;"))
+	).Replace(template())
 }
 
 // hintChannel returns the NOTIFY channel for a table's hints. A payload is a hint, a space, and the topic in hexadecimal.
 // The channel is the same however a client spells the table's name. Hints from another schema are harmless.
 func hintChannel(table string) string {
 	return channel(strings.ToLower(unqualified(table)) + "_changes")
-}
-
-// recipesExist selects whether the tables, the sequence and the functions exist. The functions are created together.
-const recipesExist = `SELECT EXISTS (SELECT FROM pg_class c JOIN pg_proc p ON p.pronamespace = c.relnamespace
-	WHERE c.oid = to_regclass($1) AND p.proname = c.relname || '` + functionPrefix + `open' AND NOT EXISTS (
-		SELECT FROM unnest('{_sessions,_lanes,_entries,_changes,_pruning,_revision}'::text[]) suffix
-		WHERE NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = c.relnamespace AND relname = (c.relname || suffix)::name)))`
-
-// createRecipes adds the recipes to the lock table, in that table's schema, unless they exist.
-func createRecipes(ctx context.Context, db *sql.DB, table string) error {
-	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }() // fails after Commit
-	if _, err := tx.ExecContext(ctx, "SELECT pg_advisory_xact_lock("+creationLock+")"); err != nil {
-		return err
-	}
-	var exists bool
-	if err := tx.QueryRowContext(ctx, recipesExist, table).Scan(&exists); err != nil || exists {
-		return err
-	}
-	switch _, err := tx.ExecContext(ctx, recipesScript(table)); {
-	case sqlState(err) == nameTaken:
-		name, _, _ := strings.Cut(serverMessage(err), " ")
-		return routines.NameTaken(name)
-	case err != nil && errors.Is(classify(err), recipes.ErrInvalid):
-		return classify(err)
-	case err != nil:
-		return fmt.Errorf("create the tables and functions for %s: %w", table, err)
-	}
-	return tx.Commit()
 }

@@ -85,7 +85,7 @@ const creationLock = "30521770278876268"
 
 // create creates the table unless it exists. For an unqualified name it never shadows a table later in the
 // search_path, and it refuses to create a second table unless the client chose its schema by setting search_path.
-func create(ctx context.Context, db *sql.DB, table string) error {
+func (policy publicationPolicy) create(ctx context.Context, db *sql.DB, table string) error {
 	// At a stricter level, the snapshot would predate the wait for the advisory lock.
 	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
 	if err != nil {
@@ -112,6 +112,9 @@ func create(ctx context.Context, db *sql.DB, table string) error {
 		if _, err := tx.ExecContext(ctx, statement); err != nil {
 			return err
 		}
+	}
+	if err := policy.check(ctx, tx, table); err != nil {
+		return err
 	}
 	return tx.Commit()
 }

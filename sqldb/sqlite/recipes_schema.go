@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
 //go:embed schema.sql
@@ -32,10 +34,19 @@ func expand(statement, table string) string {
 const checkTables = `SELECT l.locked_by, s.files, n.sequence, e.updates, c.logged_at
 FROM {table} l, {table}_sessions s, {table}_lanes n, {table}_entries e, {table}_changes c WHERE 0`
 
-// findTables returns an error that matches recipes.ErrNoStore if a table is missing.
+// findTables returns an error that matches recipes.ErrNoStore if a table is missing, or txstore.ErrIncomplete if there is
+// data nevertheless.
 func findTables(ctx context.Context, store *sqldb.Store) error {
 	return store.Do(ctx, func(conn *sql.Conn) error {
 		_, err := conn.ExecContext(ctx, expand(checkTables, store.Table()))
+		if err != nil && strings.Contains(err.Error(), "no such table") {
+			switch unread := conn.QueryRowContext(ctx, expand("SELECT updates FROM {table}_entries LIMIT 1", store.Table())).Scan(new(int)); {
+			case unread == nil:
+				return routines.Incomplete(store.Table(), "a partial restore")
+			case resultCode(unread)&0xff == codeBusy, ctx.Err() != nil:
+				return unread
+			}
+		}
 		return err
 	})
 }
@@ -46,7 +57,7 @@ func ensureTables(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	if err != nil {
 		return err
 	}
-	if err := findTables(ctx, store); !errors.Is(err, recipes.ErrNoStore) || o.Existing {
+	if err := findTables(ctx, store); !errors.Is(err, recipes.ErrNoStore) && !errors.Is(err, txstore.ErrIncomplete) || o.Existing {
 		return err
 	}
 	return store.Do(ctx, func(conn *sql.Conn) error {

@@ -17,14 +17,15 @@ import (
 
 // Each method calls one routine. Its comment names the rows of a successful result.
 
-// OpenSession implements txstore.Ops. The result is empty.
+// OpenSession implements txstore.Ops. From version 2, the result is "server", whose text identifies the server.
 func (o *Ops) OpenSession(ctx context.Context, session string, ttl time.Duration) error {
-	_, err := o.call(ctx, "open", session, ttl.Microseconds())
+	r, err := o.call(ctx, "open", session, ttl.Microseconds())
+	o.Failovers.Observe(r.find("server").text)
 	return err
 }
 
 // Renew implements txstore.Ops. The result has "renewed", whose number is 1 for Renewal.Inbox, a row "lost" for each of
-// Renewal.Lost, a row "owned" for each of Renewal.Entries, and the expiries.
+// Renewal.Lost, a row "owned" for each of Renewal.Entries, and the expiries. The text of "renewed" identifies the server.
 func (o *Ops) Renew(ctx context.Context, session string, ttl time.Duration) (txstore.Renewal, error) {
 	r, err := o.call(ctx, "renew", session, ttl.Microseconds())
 	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -34,6 +35,7 @@ func (o *Ops) Renew(ctx context.Context, session string, ttl time.Duration) (txs
 		}
 	}
 	renewed, err := r.require("renewed", err)
+	o.Failovers.Observe(renewed.text)
 	renewal := txstore.Renewal{Expiries: r.expiries(), Lost: r.rows("lost"), Inbox: renewed.number == 1}
 	for _, row := range r.rows("owned") {
 		renewal.Entries = append(renewal.Entries, row.Key)
@@ -187,12 +189,17 @@ func scopeArgs(scope driver.Scope, more ...any) []any {
 
 // Read implements txstore.Ops. The further arguments are the maximum number of entries, and whether the scope is one lock.
 // The result has the expiries, a row "entry" for each of Snapshot.Rows, and rows "cursor" and "lease" with a text.
+// A row "torn" means that the snapshot lacked a change before its cursor.
 func (o *Ops) Read(ctx context.Context, scope driver.Scope) (txstore.Snapshot, error) {
 	limit := int64(math.MaxInt64)
 	if scope.First && !scope.Prefix {
 		limit = 1
 	}
-	r, err := o.call(ctx, "read", scopeArgs(scope, limit, scope.Space == driver.SpaceLock && !scope.Prefix)...)
+	args := scopeArgs(scope, limit, scope.Space == driver.SpaceLock && !scope.Prefix)
+	r, err := o.call(ctx, "read", args...)
+	for r.find("torn").tag != "" {
+		r, err = o.call(ctx, "read", args...)
+	}
 	cursor, err := r.require("cursor", err)
 	return txstore.Snapshot{Expiries: r.expiries(), Rows: r.rows("entry"), Cursor: cursor.text, Lease: r.find("lease").text}, err
 }

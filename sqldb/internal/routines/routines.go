@@ -36,6 +36,8 @@ type Ops struct {
 	Commit string
 	// Log is a query for the kind, space, name, revision and id of the logged changes, newest first.
 	Log string
+	// Failovers is for txstore.Backend.
+	Failovers txstore.Failovers
 
 	doubt doubt
 }

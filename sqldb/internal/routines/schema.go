@@ -7,8 +7,39 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/lazyregexp"
+	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/sqldb"
 )
+
+// Version is the version of the schema. Increment it with any change. Clients must keep working with the routines of
+// earlier and later versions, so a change can add rows to a result, but cannot alter parameters or columns.
+const Version = 2
+
+// WarnOutdated reports that a client continues with an older schema. cause is why it was not upgraded, or nil.
+func WarnOutdated(o *sqldb.Options, cause error) {
+	if o.Warn == nil {
+		return
+	}
+	problem := fmt.Sprintf("the schema for recipes lacks the fixes of version %d", Version)
+	if cause != nil {
+		problem += fmt.Sprintf(" (%v)", oneline.Error(cause))
+	}
+	o.Warn(problem + `: as its owner, run the SQL that "lockctl schema" prints, or call MigrateRecipes`)
+}
+
+// Incomplete returns the error for a schema that has data but cannot be used. recipes.ErrNoStore would suggest that there
+// is no data. example is a way in which that happens.
+func Incomplete(table, example string) error {
+	return fmt.Errorf("%w: table %s_entries has data, but %w, as after %s: %s", recipes.ErrInvalid, table, txstore.ErrIncomplete, example, sqldb.SchemaAdvice)
+}
+
+// InUse makes err match txstore.ErrInUse.
+func InUse(err error) error {
+	return &reach.Error{Text: err.Error(), Kind: txstore.ErrInUse, Cause: err}
+}
 
 // Template concatenates the files in a driver's schema directory, with their macros.
 func Template(schema embed.FS) string {

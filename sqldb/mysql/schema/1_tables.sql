@@ -1,5 +1,8 @@
 -- Times are Unix microseconds, and strings are binary, so no time zone or collation applies.
 
+-- Only new tables inherit the lock table's grants.
+SET @lockctl_new = NOT EXISTS (SELECT 1 FROM information_schema.tables WHERE {is_entries_table})//
+
 -- Live clients.
 CREATE TABLE IF NOT EXISTS {table}_sessions (
 	id      {id} PRIMARY KEY,
@@ -66,3 +69,7 @@ CREATE TABLE IF NOT EXISTS {table}_revision (
 ) ENGINE=InnoDB//
 
 INSERT INTO {table}_revision VALUES (1, 0) ON DUPLICATE KEY UPDATE id = id//
+
+-- This row shows that recipes are in use to the users who can see only the lock table. It is never listed or pruned.
+INSERT IGNORE INTO {table} (name, id, token, locked_by, locked_at, expires_at)
+VALUES ({marker}, '', 0, '', UTC_TIMESTAMP(6), '9999-01-01')//

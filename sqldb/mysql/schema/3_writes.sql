@@ -6,26 +6,27 @@ BEGIN
 	{begin_write};
 	INSERT INTO {table}_sessions VALUES (p_session, p_ttl, {clock} + p_ttl) ON DUPLICATE KEY UPDATE id = id;
 	{end_write};
+	SELECT 'server' AS tag, {server} AS text;
 END//
 
 -- A renewal does not lock the counter. It waits longer for a lease than writers do, so they cannot starve it.
 {procedure}renew(p_session {id}, p_ttl BIGINT) {invoker}
 body: BEGIN
 	{writer};
-	DECLARE v_expires, v_now BIGINT;
+	DECLARE v_before, v_expires, v_latest, v_left, v_now BIGINT;
 	DECLARE v_name {name};
 	DECLARE v_lease {id};
 	DECLARE v_ending, v_skipped BOOLEAN DEFAULT FALSE;
 	DECLARE joined CURSOR FOR
 		SELECT DISTINCT name, lease FROM {table}_entries FORCE INDEX (by_session) WHERE session = p_session AND lease <> '' ORDER BY name;
 	{begin_write};
-	SELECT expires INTO v_expires FROM {table}_sessions WHERE id = p_session FOR UPDATE;
+	SELECT expires, ttl INTO v_before, v_left FROM {table}_sessions WHERE id = p_session FOR UPDATE;
 	SET v_now = {clock};
-	IF (v_expires > v_now) IS NOT TRUE THEN
+	IF (v_before > v_now) IS NOT TRUE THEN
 		{fail 'over'};
 	END IF;
-	SET v_expires = GREATEST(v_expires, v_now + p_ttl);
-	UPDATE {table}_sessions SET ttl = p_ttl, expires = v_expires WHERE id = p_session;
+	SET v_expires = GREATEST(LEAST(v_before, v_now + v_left), v_now + p_ttl);
+	UPDATE {table}_sessions SET ttl = v_expires - v_now, expires = v_expires WHERE id = p_session;
 	SET SESSION innodb_lock_wait_timeout = {renewal_wait};
 	OPEN joined;
 	leases: LOOP
@@ -43,13 +44,18 @@ body: BEGIN
 			END;
 			UPDATE {table} FORCE INDEX (PRIMARY) SET expires_at = GREATEST(expires_at, {epoch} + INTERVAL v_expires MICROSECOND)
 			WHERE name = v_name AND id = v_lease;
+			IF v_expires < v_before THEN -- the clock was set back
+				SELECT COALESCE(MAX(s.expires), v_expires) INTO v_latest FROM {table}_entries e STRAIGHT_JOIN {table}_sessions s ON s.id = e.session
+				WHERE e.space = 'lock' AND e.name = v_name AND e.lease = v_lease;
+				UPDATE {table} FORCE INDEX (PRIMARY) SET expires_at = {epoch} + INTERVAL v_latest MICROSECOND WHERE name = v_name AND id = v_lease;
+			END IF;
 		END;
 	END LOOP;
 	CLOSE joined;
 	{end_write};
 
 	{start_read};
-	SELECT 'renewed' AS tag, EXISTS (SELECT 1 FROM {table}_entries WHERE space = 'inbox' AND name = p_session) AS number;
+	SELECT 'renewed' AS tag, EXISTS (SELECT 1 FROM {table}_entries WHERE space = 'inbox' AND name = p_session) AS number, {server} AS text;
 	SELECT 'owned' AS tag, space, name, revision, id FROM {table}_entries FORCE INDEX (by_session) WHERE session = p_session;
 	IF v_name IS NOT NULL THEN
 		SELECT 'lost' AS tag, e.space, e.name, e.revision, e.id, e.lease

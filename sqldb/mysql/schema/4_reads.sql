@@ -1,4 +1,6 @@
 -- Each read uses one snapshot, and locks no rows.
+--
+-- MariaDB does not take a snapshot atomically, so one can show a commit without an earlier one. The next snapshot shows both.
 
 -- Returns an entry and its predecessor, or the tag p_missing.
 {procedure}position({key_parameters}, p_missing {space}) {invoker}
@@ -71,44 +73,24 @@ BEGIN
 	{reader};
 	DECLARE v_seen BIGINT DEFAULT CAST(p_cursor AS SIGNED);
 	DECLARE v_valid BOOLEAN DEFAULT v_seen = 0;
+	DECLARE v_last BIGINT;
 	{begin_read};
+	SELECT GREATEST(COALESCE(MAX(serial_no), 0), v_seen) INTO v_last FROM {table}_changes;
+	IF v_last > v_seen THEN
+		{next_snapshot};
+	END IF;
 	IF v_seen = 0 THEN
 		SELECT {recent} INTO v_valid FROM {table}_changes ORDER BY serial_no LIMIT 1;
 	ELSE
 		SELECT TRUE INTO v_valid FROM {table}_changes WHERE serial_no = v_seen;
 	END IF;
 	IF v_valid THEN
-		{select_cursor};
+		SELECT 'cursor' AS tag, v_last AS text;
 		CALL {fn}expiries(v_now);
 		SELECT kind AS tag, {columns}, GREATEST(v_now - logged, 0) AS number FROM {table}_changes
-		WHERE serial_no > v_seen AND (p_space = '' OR space = p_space) AND {names} ORDER BY serial_no LIMIT p_limit;
+		WHERE serial_no > v_seen AND serial_no <= v_last AND (p_space = '' OR space = p_space) AND {names} ORDER BY serial_no LIMIT p_limit;
 	ELSE
 		SELECT 'outdated' AS tag;
-	END IF;
-	{commit};
-END//
-
--- DialRecipes calls this procedure to check that the schema is complete, so it must be created last.
-{procedure}read({scope_parameters}, p_limit BIGINT, p_one_lock BOOLEAN) {invoker}
-BEGIN
-	{reader};
-	DECLARE v_counter BOOLEAN DEFAULT FALSE;
-	{begin_read};
-	SELECT TRUE INTO v_counter FROM {table}_revision WHERE id = 1;
-	IF NOT v_counter THEN
-		{no_counter};
-	END IF;
-	{select_cursor};
-	IF p_one_lock THEN
-		SELECT 'lease' AS tag, id AS text FROM {table} FORCE INDEX (holder) WHERE name = p_from;
-	END IF;
-	CALL {fn}expiries(v_now);
-	IF p_space = '' THEN
-		SELECT 'entry' AS tag, {columns}, {missing_session} AS text FROM {table}_entries e FORCE INDEX (PRIMARY)
-		WHERE {names} ORDER BY space, name, revision;
-	ELSE
-		SELECT 'entry' AS tag, {columns}, {missing_session} AS text FROM {table}_entries e FORCE INDEX (PRIMARY)
-		WHERE space = p_space AND {names} ORDER BY name, revision LIMIT p_limit;
 	END IF;
 	{commit};
 END//

@@ -3,6 +3,12 @@ DO $$ BEGIN
 	EXECUTE (SELECT 'SET LOCAL search_path = ' || relnamespace::regnamespace FROM pg_class WHERE oid = '{given}'::regclass);
 END $$;
 
+-- Remember which objects are new, so that only those inherit the lock table's grants.
+DO $$ BEGIN
+	EXECUTE format('SET LOCAL lockctl.new_objects = %L', ARRAY(
+		SELECT '{table}' || suffix FROM unnest({suffixes}) suffix WHERE to_regclass('{table}' || suffix) IS NULL));
+END $$;
+
 -- Stop if something else has the name of one of the following tables, or of the sequence.
 DO $$
 DECLARE
@@ -58,7 +64,6 @@ CREATE TABLE IF NOT EXISTS {table}_entries (
 	created_at timestamptz NOT NULL,
 	PRIMARY KEY (space, name, revision)
 ) WITH (fillfactor = 80, autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000);
-CREATE UNIQUE INDEX IF NOT EXISTS {table}_by_session ON {table}_entries (session, id) WHERE session IS NOT NULL;
 
 -- The changes of the last minute, which watches read.
 CREATE TABLE IF NOT EXISTS {table}_changes (
@@ -68,7 +73,6 @@ CREATE TABLE IF NOT EXISTS {table}_changes (
 	logged_at timestamptz NOT NULL,
 	entry     {table}_entries NOT NULL
 ) WITH (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000);
-CREATE INDEX IF NOT EXISTS {table}_by_xid ON {table}_changes (xid);
 
 -- The changes that will be deleted next: those that were visible in this snapshot.
 CREATE TABLE IF NOT EXISTS {table}_pruning (
@@ -78,3 +82,13 @@ CREATE TABLE IF NOT EXISTS {table}_pruning (
 );
 
 CREATE SEQUENCE IF NOT EXISTS {table}_revision MAXVALUE {max_revision};
+
+-- CREATE INDEX IF NOT EXISTS would block running clients even if the index exists.
+DO $$ BEGIN
+	IF to_regclass('{table}_by_session') IS NULL THEN
+		CREATE UNIQUE INDEX {table}_by_session ON {table}_entries (session, id) WHERE session IS NOT NULL;
+	END IF;
+	IF to_regclass('{table}_by_xid') IS NULL THEN
+		CREATE INDEX {table}_by_xid ON {table}_changes (xid);
+	END IF;
+END $$;

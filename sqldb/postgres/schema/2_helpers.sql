@@ -74,7 +74,7 @@ END $$;
 CREATE OR REPLACE FUNCTION {fn}acquire(INOUT e {table}_entries, p_last bigint, p_expires timestamptz, OUT lease_id text)
 LANGUAGE plpgsql AS $$
 DECLARE
-	v_name text := convert_from(e.name, 'UTF8');
+	v_name text := convert_from(e.name, {encoding});
 	l {table};
 	guarded boolean;
 	joint boolean;
@@ -82,6 +82,9 @@ DECLARE
 	other {table}_entries;
 	next_token bigint;
 BEGIN
+	IF pg_client_encoding() <> {encoding} AND convert_from(e.name, pg_client_encoding()) <> v_name THEN -- lease clients would use another row
+		RAISE character_not_in_repertoire USING MESSAGE = 'client_encoding differs from the encoding of the database';
+	END IF;
 	-- A guarded transaction holds a key share lock on the row, which blocks changes of the token.
 	SELECT * INTO l FROM {table} WHERE name = v_name FOR UPDATE SKIP LOCKED;
 	guarded := NOT FOUND;
@@ -137,7 +140,7 @@ BEGIN
 	END IF;
 	lease_id := '{joint}' || e.id || '-' || nextval('{table}_revision');
 	e.lease := lease_id;
-	UPDATE {table} SET id = lease_id, token = e.token + {tokens} - 1, locked_by = convert_from(head.value, 'UTF8'),
+	UPDATE {table} SET id = lease_id, token = e.token + {tokens} - 1, locked_by = {text head.value},
 		locked_at = clock_timestamp(), expires_at = p_expires
 	WHERE name = v_name;
 END $$;
@@ -167,7 +170,7 @@ BEGIN
 		RETURN true;
 	END IF;
 
-	v_name := convert_from(p_name, 'UTF8');
+	v_name := convert_from(p_name, {encoding});
 	SELECT m.value, m.revision, (SELECT s.expires_at + s.ttl FROM {table}_sessions s WHERE s.id = m.session) AS horizon INTO heir
 	FROM {table}_entries m WHERE space = 'lock' AND name = p_name AND lease = e.lease ORDER BY revision LIMIT 1;
 	IF NOT FOUND THEN
@@ -177,7 +180,7 @@ BEGIN
 		END IF;
 		RETURN true;
 	END IF;
-	UPDATE {table} SET locked_by = convert_from(heir.value, 'UTF8'),
+	UPDATE {table} SET locked_by = {text heir.value},
 		locked_at = CASE WHEN heir.revision > p_revision THEN clock_timestamp() ELSE locked_at END
 	WHERE name = v_name AND id = e.lease RETURNING expires_at INTO lease_expires;
 	IF FOUND AND heir.revision > p_revision THEN -- a break that was meant for the previous holder must not match
@@ -209,8 +212,9 @@ BEGIN
 	END LOOP;
 END $$;
 
--- A cursor into the log is a snapshot, because transactions do not commit in the order of their revisions.
+-- A cursor into the log is a snapshot, because transactions do not commit in the order of their revisions. It also
+-- names the server's process and the table's file, which a restore replaces.
 CREATE OR REPLACE FUNCTION {fn}cursor() RETURNS text LANGUAGE sql STABLE AS $$
 	SELECT txid_current_snapshot()::text || ' ' || (EXTRACT(EPOCH FROM statement_timestamp()) * 1000000)::bigint::text
-		|| ' ' || EXTRACT(EPOCH FROM pg_postmaster_start_time())::text
+		|| ' ' || EXTRACT(EPOCH FROM pg_postmaster_start_time())::text || '/' || pg_relation_filenode('{table}_entries')::text
 $$;

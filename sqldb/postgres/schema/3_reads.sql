@@ -10,7 +10,7 @@ BEGIN
 		{fail 'gone'}
 	END IF;
 	IF p_space = 'lock' THEN
-		SELECT id INTO s FROM {table} WHERE name = convert_from(p_name, 'UTF8');
+		SELECT id INTO s FROM {table} WHERE name = convert_from(p_name, {encoding});
 	END IF;
 	tag := 'own';
 	e.value := NULL;
@@ -35,7 +35,7 @@ BEGIN
 	RETURN NEXT;
 	IF p_one_lock THEN
 		tag := 'lease';
-		SELECT id INTO s FROM {table} WHERE name = convert_from(p_from, 'UTF8');
+		SELECT id INTO s FROM {table} WHERE name = convert_from(p_from, {encoding});
 		RETURN NEXT;
 	END IF;
 	RETURN QUERY SELECT * FROM {fn}expiries();
@@ -81,8 +81,8 @@ DECLARE
 	seen txid_snapshot := split_part(p_cursor, ' ', 1);
 BEGIN
 	s := {fn}cursor();
-	-- The cursor is invalid if changes after it may have been pruned, after a restart or failover, and on a standby, whose
-	-- snapshots do not list the running transactions.
+	-- The cursor is invalid if changes after it may have been pruned, after a restart, failover or restore, and on a
+	-- standby, whose snapshots do not list the running transactions.
 	IF split_part(s, ' ', 2)::bigint - split_part(p_cursor, ' ', 2)::bigint NOT BETWEEN 0 AND 20000000
 		OR split_part(s, ' ', 3) <> split_part(p_cursor, ' ', 3) OR pg_is_in_recovery() THEN
 		{fail 'outdated'}

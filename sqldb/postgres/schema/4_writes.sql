@@ -1,17 +1,28 @@
 CREATE OR REPLACE FUNCTION {fn}renew(p_session text, p_ttl bigint) {result} LANGUAGE plpgsql {settings} AS $$
 DECLARE
 	v_ttl interval := p_ttl * interval '1 microsecond';
+	v_now timestamptz;
+	v_before timestamptz;
 	v_expires timestamptz;
 BEGIN
 	{require_read_committed}
 	PERFORM pg_advisory_xact_lock({session_lock});
-	UPDATE {table}_sessions SET ttl = v_ttl, expires_at = GREATEST(expires_at, clock_timestamp() + v_ttl)
-	WHERE id = p_session AND expires_at > clock_timestamp() RETURNING expires_at INTO v_expires;
+	v_now := clock_timestamp();
+	SELECT expires_at, GREATEST(LEAST(expires_at, v_now + ttl), v_now + v_ttl) INTO v_before, v_expires FROM {table}_sessions
+	WHERE id = p_session AND expires_at > v_now;
 	IF NOT FOUND THEN
 		{fail 'over'}
 	END IF;
+	-- In seconds, because an interval's days can have 23 hours.
+	UPDATE {table}_sessions SET ttl = make_interval(secs => date_part('epoch', v_expires - v_now)), expires_at = v_expires WHERE id = p_session;
 	FOR e IN SELECT * FROM {table}_entries WHERE session = p_session AND lease <> '' ORDER BY name LOOP
-		UPDATE {table} SET expires_at = GREATEST(expires_at, v_expires) WHERE name = convert_from(e.name, 'UTF8') AND id = e.lease;
+		UPDATE {table} SET expires_at = GREATEST(expires_at, v_expires) WHERE name = convert_from(e.name, {encoding}) AND id = e.lease;
+		IF FOUND AND v_expires < v_before THEN -- the clock was set back
+			UPDATE {table} SET expires_at = GREATEST(v_expires, (
+				SELECT max(owner.expires_at) FROM {table}_entries m JOIN {table}_sessions owner ON owner.id = m.session
+				WHERE space = 'lock' AND m.name = e.name AND lease = e.lease))
+			WHERE name = convert_from(e.name, {encoding});
+		END IF;
 		CONTINUE WHEN FOUND;
 		RETURN QUERY SELECT 'lost', r, NULL::bigint, NULL FROM {table}_entries r WHERE session = p_session AND id = e.id; -- unless it has just left
 	END LOOP;
@@ -21,6 +32,7 @@ BEGIN
 		RETURN NEXT;
 	END LOOP;
 	tag := 'renewed';
+	s := {server};
 	n := EXISTS (SELECT FROM {table}_entries WHERE space = 'inbox' AND name = convert_to(p_session, 'UTF8'))::integer;
 	RETURN NEXT;
 	RETURN QUERY SELECT * FROM {fn}expiries();
@@ -157,7 +169,7 @@ BEGIN
 		UPDATE {table}_entries SET version = {fn}revision(), updates = p_sequence, value = p_value WHERE {key} RETURNING * INTO e;
 		PERFORM {fn}log('put', e, '~' || p_id);
 		IF e.lease <> '' AND NOT EXISTS (SELECT FROM {table}_entries WHERE space = p_space AND name = p_name AND revision < p_revision) THEN
-			UPDATE {table} SET locked_by = convert_from(p_value, 'UTF8') WHERE name = convert_from(p_name, 'UTF8') AND id = e.lease;
+			UPDATE {table} SET locked_by = {text p_value} WHERE name = convert_from(p_name, {encoding}) AND id = e.lease;
 		END IF;
 	END IF;
 	tag := 'own';
@@ -243,6 +255,7 @@ CREATE OR REPLACE FUNCTION {fn}open(p_session text, p_ttl bigint) {result} LANGU
 DECLARE
 	v_ttl interval := p_ttl * interval '1 microsecond';
 BEGIN
+	PERFORM '{version_marker}';
 	-- A client with incomplete privileges must fail now, while it can still fall back to leases.
 	IF NOT (has_sequence_privilege('{table}_revision', 'UPDATE') AND (
 		SELECT bool_and(has_table_privilege('{table}' || suffix, privilege))
@@ -250,4 +263,7 @@ BEGIN
 		RAISE insufficient_privilege USING MESSAGE = 'permission denied for the sequence {table}_revision or the tables for recipes';
 	END IF;
 	INSERT INTO {table}_sessions VALUES (p_session, v_ttl, clock_timestamp() + v_ttl) ON CONFLICT DO NOTHING;
+	tag := 'server';
+	s := {server};
+	RETURN NEXT;
 END $$;

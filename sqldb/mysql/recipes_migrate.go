@@ -1,0 +1,133 @@
+package mysql
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
+)
+
+// MigrateRecipes calls [Migrate], and then creates or upgrades the tables and stored procedures that [OpenRecipes] needs, in the
+// lock table's database. New tables inherit the lock table's grants, if the user has GRANT OPTION. [RecipesDDL] returns the
+// statements. It is safe to call concurrently, and while clients of any version are running. It completes the work of a call
+// that was interrupted.
+func MigrateRecipes(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
+	table, err := opts.TableName()
+	if err != nil {
+		return err
+	}
+	if err := withConn(ctx, db, func(conn *sql.Conn) error { return checkServer(ctx, conn) }); err != nil {
+		return err
+	}
+	if err := Migrate(ctx, db, opts); err != nil {
+		return err
+	}
+	return withConn(ctx, db, func(conn *sql.Conn) error { return createRecipes(ctx, conn, table) })
+}
+
+func withConn(ctx context.Context, db *sql.DB, f func(*sql.Conn) error) error {
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }() // fails if the connection was discarded
+	return f(conn)
+}
+
+// createRecipes executes recipesStatements. It discards the connection, because they change its settings.
+func createRecipes(ctx context.Context, conn *sql.Conn, table string) error {
+	defer discard(conn)
+	var taken string
+	switch err := conn.QueryRowContext(ctx, findTaken(table)).Scan(&taken); {
+	case err == nil:
+		return routines.NameTaken(taken)
+	case !errors.Is(err, sql.ErrNoRows):
+		return fmt.Errorf("check the tables for %s: %w", table, err)
+	}
+	for _, statement := range recipesStatements(table) {
+		_, err := conn.ExecContext(ctx, statement)
+		for conflict(err) {
+			_, err = conn.ExecContext(ctx, statement)
+		}
+		if number := errorNumber(err); err != nil && number != procedureExists && number != keyExists {
+			return fmt.Errorf("create the tables and procedures for %s: %w", table, err)
+		}
+	}
+	return nil
+}
+
+// prepareRecipes checks that the client can use the tables and procedures, and creates or upgrades them if it may.
+func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
+	c := &caller{}
+	backend, err := c.newBackend(db, *o, false)
+	if err != nil {
+		return err
+	}
+	switch err = txstore.Check(ctx, backend.Ops); {
+	case err == nil && c.outdatedAt.Load() == nil:
+		return nil
+	case err == nil && o.Existing:
+		routines.WarnOutdated(o, nil)
+		return nil
+	case err == nil:
+		if err := MigrateRecipes(ctx, db, o); err != nil {
+			routines.WarnOutdated(o, errors.New(serverMessage(err)))
+		}
+		return nil
+	case errorNumber(err) == deniedCommand: // the procedure exists
+		return routines.InUse(sqldb.Fault(err))
+	case !errors.Is(err, recipes.ErrNoStore) || errorNumber(err) == noSuchDatabase:
+		return sqldb.Fault(err)
+	case o.Existing:
+		return explainUnusable(ctx, db, c.table, sqldb.Fault(err))
+	}
+	failure := MigrateRecipes(ctx, db, o)
+	if err = txstore.Check(ctx, backend.Ops); err == nil || failure == nil { // another client may have succeeded
+		return sqldb.Fault(err)
+	}
+	switch mapped := classifyRecipes(failure); {
+	case readOnly(failure):
+		failure = &reach.Error{Kind: recipes.ErrNoStore, Cause: failure, Text: fmt.Sprintf("%v: use the address of a writable primary", failure)}
+	case errors.Is(sqldb.Fault(mapped), recipes.ErrDenied):
+		return &reach.Error{Kind: recipes.ErrDenied, Cause: errors.Join(recipes.ErrNoStore, mapped), Text: fmt.Sprintf(
+			"cannot create or use the tables and procedures for %s, which also needs CREATE ROUTINE and EXECUTE: %s: %s",
+			c.table, serverMessage(failure), sqldb.SchemaAdvice)}
+	case mapped != nil:
+		failure = mapped
+	}
+	return sqldb.Fault(failure)
+}
+
+// explainUnusable refines an error that matches recipes.ErrNoStore, if recipes turn out to be in use.
+func explainUnusable(ctx context.Context, db *sql.DB, table string, unusable error) error {
+	found, err := hasRow(ctx, db, table+"_entries WHERE lease IS NOT NULL")
+	denied := errors.Is(unusable, recipes.ErrDenied)
+	if denied && !found && err == nil { // the server does not reveal whether the other tables exist
+		found, err = hasRow(ctx, db, table+" WHERE name = "+marker)
+	}
+	switch {
+	case err != nil:
+		return sqldb.Fault(err)
+	case !found:
+		return unusable
+	case denied || errorNumber(unusable) == 0: // see unsupported
+		return routines.InUse(unusable)
+	}
+	return routines.Incomplete(table, "a dump without --routines")
+}
+
+// hasRow reports whether the user can see a row. The server does not log the query's errors.
+func hasRow(ctx context.Context, db *sql.DB, from string) (bool, error) {
+	err := db.QueryRowContext(ctx, "SELECT 1 FROM "+from+" LIMIT 1").Scan(new(int))
+	if errors.Is(err, sql.ErrNoRows) || slices.Contains([]uint16{noSuchTable, noSuchColumn, deniedCommand, deniedColumn}, errorNumber(err)) {
+		return false, nil
+	}
+	return err == nil, err
+}

@@ -1,0 +1,64 @@
+-- Executes a GRANT, if the caller may. A user who is left out remains a lease client, and gets a warning.
+{procedure}try_grant(p_grant TEXT CHARACTER SET utf8mb4) {invoker}
+BEGIN
+	DECLARE EXIT HANDLER FOR SQLEXCEPTION BEGIN END;
+	IF VERSION() LIKE '%MariaDB%' THEN
+		SET SESSION sql_mode = 'NO_AUTO_CREATE_USER';
+	END IF;
+	SET @lockctl_ddl = p_grant;
+	PREPARE lockctl_ddl FROM @lockctl_ddl;
+	EXECUTE lockctl_ddl;
+END//
+
+-- A user who may acquire leases must also see freezes, so new objects inherit the lock table's grants.
+{procedure}inherit(p_new BOOLEAN) {invoker}
+BEGIN
+	DECLARE v_grantee, v_rights VARCHAR(400) CHARACTER SET utf8mb4;
+	DECLARE heirs CURSOR FOR
+		SELECT REPLACE(grantee, '@''''', ''), IF(SUM(privilege_type IN ('INSERT', 'UPDATE')) = 2, 'SELECT, INSERT, UPDATE, DELETE', 'SELECT')
+		FROM information_schema.table_privileges WHERE p_new AND {is_lock_table} AND grantee REGEXP '^''[[:alnum:]_.@ -]+''@''[[:alnum:]_.:%/-]*''$'
+		GROUP BY grantee HAVING SUM(privilege_type = 'SELECT') > 0;
+	OPEN heirs;
+	each_heir: LOOP
+		{fetch heirs INTO v_grantee, v_rights OR LEAVE each_heir};
+		{grants}
+	END LOOP;
+END//
+
+-- Clients of version 1 call these procedures. An upgraded database keeps the original ones.
+{forwarders}
+
+-- DialRecipes calls this procedure to check that the schema is complete, so it must be created last.
+{procedure}read({scope_parameters}, p_limit BIGINT, p_one_lock BOOLEAN) {invoker}
+BEGIN
+	{reader};
+	DECLARE v_counter BOOLEAN DEFAULT FALSE;
+	DECLARE v_settled, v_last, v_visible BIGINT;
+	{begin_read};
+	SELECT COALESCE(MAX(serial_no), 0) INTO v_settled FROM {table}_changes;
+	{next_snapshot};
+	SELECT TRUE INTO v_counter FROM {table}_revision WHERE id = 1;
+	IF NOT v_counter THEN
+		{no_counter};
+	END IF;
+	SELECT COALESCE(MAX(serial_no), v_settled), COUNT(*) INTO v_last, v_visible FROM {table}_changes WHERE serial_no > v_settled;
+	SELECT 'cursor' AS tag, v_last AS text;
+	IF p_one_lock THEN
+		SELECT 'lease' AS tag, id AS text FROM {table} FORCE INDEX (holder) WHERE name = p_from;
+	END IF;
+	CALL {fn}expiries(v_now);
+	IF p_space = '' THEN
+		SELECT 'entry' AS tag, {columns}, {missing_session} AS text FROM {table}_entries e FORCE INDEX (PRIMARY)
+		WHERE {names} ORDER BY space, name, revision;
+	ELSE
+		SELECT 'entry' AS tag, {columns}, {missing_session} AS text FROM {table}_entries e FORCE INDEX (PRIMARY)
+		WHERE space = p_space AND {names} ORDER BY name, revision LIMIT p_limit;
+	END IF;
+	IF v_visible > 0 THEN
+		{next_snapshot};
+		SELECT IF(COUNT(*) > v_visible, 'torn', 'whole') AS tag FROM {table}_changes WHERE serial_no > v_settled AND serial_no <= v_last;
+	END IF;
+	{commit};
+END//
+
+CALL {fn}inherit(@lockctl_new)//

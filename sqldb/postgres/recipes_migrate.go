@@ -1,0 +1,178 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
+)
+
+// MigrateRecipes calls [Migrate], and then creates or upgrades the tables and functions that [OpenRecipes] needs, in the lock
+// table's schema. New tables inherit the lock table's grants. [RecipesDDL] returns the statements.
+//
+// It is safe to call concurrently, and while clients of any version are running. An upgrade requires ownership, and fails
+// after a few attempts if a long transaction, such as a dump, has read the tables. MigrateRecipes returns
+// [recipes.ErrInvalid] if an unrelated table has one of the names.
+func MigrateRecipes(ctx context.Context, db *sql.DB, opts *Options) error {
+	const lockNotAvailable, attempts = "55P03", 5
+	table, err := opts.common().TableName()
+	if err != nil {
+		return err
+	}
+	if err := Migrate(ctx, db, opts); err != nil {
+		return err
+	}
+	for attempt := 1; ; attempt++ {
+		err := createRecipes(ctx, db, table, warnIfPublished(opts.orDefaults().Warn))
+		if sqlState(err) != lockNotAvailable || attempt == attempts || retry.Sleep(ctx, time.Second) != nil {
+			return err
+		}
+	}
+}
+
+// An installation describes the objects for recipes next to a lock table.
+type installation struct {
+	version    int  // 0 if any object is missing
+	hasEntries bool // the table of entries exists
+}
+
+// installationQuery reads the catalogs, because calling a missing function would put an error into the server's log. The
+// functions are created together.
+const installationQuery = `SELECT COALESCE((
+	SELECT max(COALESCE(substring(p.prosrc FROM '` + versionMarker + `([0-9]+)')::integer, 1)) FROM pg_proc p
+	WHERE p.pronamespace = c.relnamespace AND p.proname = (c.relname || '` + functionPrefix + `open')::name AND NOT EXISTS (
+		SELECT FROM unnest(` + suffixes + `) suffix
+		WHERE NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = c.relnamespace AND relname = (c.relname || suffix)::name))), 0),
+	EXISTS (SELECT FROM pg_class e JOIN pg_attribute a ON a.attrelid = e.oid
+		WHERE e.relnamespace = c.relnamespace AND e.relname = (c.relname || '_entries')::name AND a.attname = 'lease')
+FROM (SELECT to_regclass($1) AS oid) given LEFT JOIN pg_class c ON c.oid = given.oid`
+
+func readInstallation(ctx context.Context, q querier, table string) (i installation, err error) {
+	err = q.QueryRowContext(ctx, installationQuery, table).Scan(&i.version, &i.hasEntries)
+	return i, err
+}
+
+// createRecipes creates or upgrades the objects for recipes, unless they are current.
+func createRecipes(ctx context.Context, db *sql.DB, table string, ifPublished publicationPolicy) error {
+	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }() // fails after Commit
+	// A client that pauses before it commits would block all others.
+	const begin = "SET LOCAL idle_in_transaction_session_timeout = '5s'; SELECT pg_advisory_xact_lock(" + creationLock + ")"
+	if _, err := tx.ExecContext(ctx, begin); err != nil {
+		return err
+	}
+	before, err := readInstallation(ctx, tx, table)
+	if err != nil || before.version >= routines.Version {
+		return err
+	}
+	switch _, err := tx.ExecContext(ctx, recipesScript(table)); {
+	case sqlState(err) == nameTaken:
+		name, _, _ := strings.Cut(serverMessage(err), " ")
+		return routines.NameTaken(name)
+	case err != nil && errors.Is(classify(err), recipes.ErrInvalid):
+		return classify(err)
+	case err != nil:
+		return fmt.Errorf("create the tables and functions for %s: %w", table, err)
+	}
+	if !before.hasEntries {
+		if err := ifPublished.check(ctx, tx, table+"_entries"); err != nil {
+			return err
+		}
+	}
+	return tx.Commit()
+}
+
+// prepareRecipes checks that the client can use the tables and functions, and creates or upgrades them if it may.
+func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
+	strict := *o
+	strict.AllowMissing = false
+	backend, err := newBackend(db, Options{Options: strict}, nil, false)
+	if err != nil {
+		return err
+	}
+	table, _ := o.TableName() // newBackend has checked it
+	switch err := prepare(ctx, db, &strict); {
+	case errors.Is(err, sqldb.ErrCreateDenied):
+		return cannotCreate(table, err)
+	case sqlState(err) == "42P01" && hasOrphanedEntries(ctx, db, table):
+		return cmp.Or(checkUnused(ctx, db, table), err)
+	case err != nil:
+		return err
+	}
+	found, err := readInstallation(ctx, db, table)
+	if err != nil {
+		return Fault(err)
+	}
+	if found.version == 0 {
+		return completeRecipes(ctx, db, &strict, found)
+	}
+	if err := sqldb.Fault(txstore.Check(ctx, backend.Ops)); errors.Is(err, recipes.ErrDenied) {
+		return routines.InUse(err)
+	} else if err != nil || found.version >= routines.Version {
+		return err
+	}
+	if o.Existing {
+		routines.WarnOutdated(o, nil)
+	} else if err := createRecipes(ctx, db, table, refuseIfPublished); err != nil {
+		routines.WarnOutdated(o, errors.New(serverMessage(err)))
+	}
+	return nil
+}
+
+// completeRecipes creates the missing objects, or returns the reason why the client cannot use them.
+func completeRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options, found installation) error {
+	table, _ := o.TableName() // the caller has checked it
+	if o.Existing {
+		missing := missingRecipes("their names start with "+table+"_", nil)
+		if found.hasEntries {
+			return cmp.Or(checkUnused(ctx, db, table), missing)
+		}
+		return missing
+	}
+	err := sqldb.Migrate(ctx, db, dialect(), o)
+	if err == nil {
+		err = createRecipes(ctx, db, table, refuseIfPublished)
+	}
+	if err = Fault(err); errors.Is(err, recipes.ErrDenied) {
+		return cannotCreate(table, err)
+	}
+	return err
+}
+
+// hasOrphanedEntries reports whether the table of entries may exist although the lock table does not.
+func hasOrphanedEntries(ctx context.Context, db *sql.DB, table string) bool {
+	const query = "SELECT 1 FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = 'lease'"
+	return !errors.Is(db.QueryRowContext(ctx, query, table+"_entries").Scan(new(int)), sql.ErrNoRows)
+}
+
+// checkUnused returns nil if the table of entries of an incomplete schema is empty.
+func checkUnused(ctx context.Context, db *sql.DB, table string) error {
+	switch err := db.QueryRowContext(ctx, "SELECT 1 FROM "+table+"_entries LIMIT 1").Scan(new(int)); {
+	case errors.Is(err, sql.ErrNoRows):
+		return nil
+	case err == nil:
+		return routines.Incomplete(table, "pg_dump --table")
+	case errors.Is(Fault(err), recipes.ErrDenied):
+		return routines.InUse(Fault(err))
+	default:
+		return Fault(err)
+	}
+}
+
+func cannotCreate(table string, cause error) error {
+	return &reach.Error{Kind: recipes.ErrDenied, Cause: errors.Join(cause, recipes.ErrNoStore), Text: fmt.Sprintf(
+		"cannot create the tables and functions for %s: %s: %s", table, serverMessage(cause), sqldb.SchemaAdvice)}
+}
