@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,13 +47,16 @@ func computeSlotTags() []int32 {
 	return tags
 }
 
+// slotTag returns the numeric hash tag, in braces, of the slot of key.
+func slotTag(key string) string { return "{" + strconv.Itoa(int(slotTags()[slotOf(key)])) + "}" }
+
 // lockKey returns the key of a lock.
 func (l layout) lockKey(name string) string { return l.prefix + name }
 
 // keys returns a lock's key, metadata key and counter key, in that order.
 func (l layout) keys(name string) []string {
 	key := l.lockKey(name)
-	tag := "{" + strconv.Itoa(int(slotTags()[slotOf(key)])) + "}"
+	tag := slotTag(key)
 	counter := tag + "lockctl:token"
 	if scratch.Is(name) { // a counter of its own can be deleted; ACL rules for "{*}lockctl:token" still match it
 		counter = tag + "{scratch}lockctl:token"
@@ -87,15 +91,16 @@ func (l layout) nameOfMetadataKey(metadataKey string) (string, bool) {
 	return name, ok && l.keys(name)[1] == metadataKey // with any other tag, it is a foreign key in an arbitrary slot
 }
 
-// slotOf returns the cluster slot of key. Only the hash tag is hashed if there is one: the non-empty text between the
-// first "{" and the next "}".
-func slotOf(key string) uint16 {
-	if _, rest, ok := strings.Cut(key, "{"); ok {
-		if tag, _, ok := strings.Cut(rest, "}"); ok && tag != "" {
-			key = tag
-		}
+// slotOf returns the cluster slot of key. Only the hash tag is hashed if there is one.
+func slotOf(key string) uint16 { return crc16(cmp.Or(hashTag(key), key)) % numSlots }
+
+// hashTag returns the text between the first "{" and the next "}", or "".
+func hashTag(key string) string {
+	_, rest, _ := strings.Cut(key, "{")
+	if tag, _, ok := strings.Cut(rest, "}"); ok {
+		return tag
 	}
-	return crc16(key) % numSlots
+	return ""
 }
 
 // crc16 computes the checksum, with polynomial 0x1021, that Redis uses to assign slots.

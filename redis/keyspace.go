@@ -12,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// The keys of recipes start with recipesPrefix, Options.Prefix and "#", and end with one of these:
+// The keys of recipes start with a hash tag (see cluster.go), recipesPrefix, Options.Prefix and "#", and end with one of these:
 //
 //	data         a hash: the rows, the sessions ("~ID") and their lanes ("~ID LANE"), "revision", "spaces", and the head
 //	             of each log ("log:SPACE"); its existence marks the prefix as one that uses recipes
@@ -32,16 +32,22 @@ import (
 //
 // Creation times are in Unix microseconds, and other times in milliseconds.
 const (
-	recipesPrefix = "{0}lockctl:recipes:" // matches reservedKey, so no version lists these keys as locks
-	hintPrefix    = "lockctl:hints:"      // followed by Options.Prefix and an escaped topic, it is a pub/sub channel
+	recipesPrefix = "lockctl:recipes:" // with the tag, it matches reservedKey, so no version lists these keys as locks
+	hintPrefix    = "lockctl:hints:"   // followed by Options.Prefix and an escaped topic, it is a pub/sub channel
 )
 
 // escape encodes a name without the bytes that delimit members, keys and ranges. It preserves prefixes.
 var escape = strings.NewReplacer("%", "%25", " ", "%20", "#", "%23", "\x00", "%00", "\xff", "%FF",
 	"\t", "%09", "\n", "%0A", "\v", "%0B", "\f", "%0C", "\r", "%0D").Replace
 
-// recipeKey returns the key of recipes with the given suffix.
-func (l layout) recipeKey(suffix string) string { return recipesPrefix + l.prefix + "#" + suffix }
+// recipeKey returns the key of recipes with the given hash tag and suffix.
+func (l layout) recipeKey(tag, suffix string) string {
+	return tag + recipesPrefix + l.prefix + "#" + suffix
+}
+
+// markerKey returns the key that shows that recipes are in use. The ACL rules of a lease client cover it, because it looks
+// like the metadata of a lock without a name.
+func (l layout) markerKey(tag string) string { return tag + "lockctl:note:" + l.prefix }
 
 // queueMember returns the member of a register, which is also the start of the members of a queue's entries.
 func queueMember(q driver.Queue) string { return q.Space + " " + escape(q.Name) + " " }

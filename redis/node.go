@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/scratch"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -236,35 +237,39 @@ func (n *node) run(ctx context.Context, s script, keys []string, args ...string)
 	return n.inSlot(ctx, keys, func(ctx context.Context) (any, error) { return n.evalOnMaster(ctx, s, keys, args) })
 }
 
-// inSlot runs a request for a lock's keys. It retries while a cluster migrates the lock's slot, because neither server
-// has all of the keys then. MOVED from a server that used to have the slot is transient: a failover may have replaced
-// it.
+// inSlot runs a request for a lock's keys. MOVED from a server that used to have the slot is transient: a failover may have
+// replaced it.
 func (n *node) inSlot(ctx context.Context, keys []string, request func(context.Context) (any, error)) (any, error) {
 	slot, _, _ := strings.Cut(keys[1], "}")
 	reply, err := call(ctx, n, func(ctx context.Context) (any, error) {
-		for delay := minMigrationDelay; ; delay = min(2*delay, maxMigrationDelay) {
-			reply, err := request(ctx)
-			switch _, served := n.servedSlots.Load(slot); {
-			case err == nil || errors.Is(err, redis.Nil):
-				if !served {
-					n.servedSlots.Store(slot, nil)
-				}
-				return reply, nil
-			case served && redis.HasErrorPrefix(err, "MOVED"):
-				return nil, errors.New("the server no longer owns the lock's hash slot: " + err.Error())
-			case !redis.IsTryAgainError(err):
-				return reply, err
+		reply, err := n.awaitMigration(ctx, request)
+		switch _, served := n.servedSlots.Load(slot); {
+		case err == nil || errors.Is(err, redis.Nil):
+			if !served {
+				n.servedSlots.Store(slot, nil)
 			}
-			n.warnMigrating()
-			select {
-			case <-time.After(delay):
-			case <-ctx.Done():
-				return nil, fmt.Errorf("the cluster is migrating the lock's hash slot to another server: %w", err)
-			}
+			return reply, nil
+		case served && redis.HasErrorPrefix(err, "MOVED"):
+			return nil, errors.New("the server no longer owns the lock's hash slot: " + err.Error())
 		}
+		return reply, err
 	})
 	n.reloadSlotsAfterFailure(err)
 	return reply, err
+}
+
+// awaitMigration retries a request while a cluster migrates its slot, because neither server has all of the keys then.
+func (n *node) awaitMigration(ctx context.Context, request func(context.Context) (any, error)) (any, error) {
+	for delay := minMigrationDelay; ; delay = min(2*delay, maxMigrationDelay) {
+		reply, err := request(ctx)
+		if err == nil || !redis.IsTryAgainError(err) {
+			return reply, err
+		}
+		n.warnMigrating()
+		if retry.Sleep(ctx, delay) != nil {
+			return nil, fmt.Errorf("the cluster is migrating the lock's hash slot to another server: %w", err)
+		}
+	}
 }
 
 const (

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/reach"
@@ -17,7 +18,8 @@ type ops struct {
 	node     *node
 	failover *failoverCheck // may be nil
 	servers  txstore.Failovers
-	keys     []string // the data hash and the index
+	keys     []string             // the data hash and the index, for placeKeys
+	sharded  atomic.Pointer[bool] // the result of enforcesSlots
 }
 
 var _ txstore.Ops = (*ops)(nil)
@@ -44,7 +46,15 @@ func (o *ops) run(ctx context.Context, s recipeScript, keys []string, args ...st
 
 func (o *ops) request(s recipeScript, keys, args []string) func(context.Context) (any, error) {
 	args = append([]string{o.node.layout.prefix}, args...)
-	return func(ctx context.Context) (any, error) { return o.node.evalOnMaster(ctx, s(), keys, args) }
+	return func(ctx context.Context) (any, error) {
+		placed, err := o.placeKeys(ctx, keys)
+		if err != nil {
+			return nil, err
+		}
+		result, err := o.node.awaitMigration(ctx, func(ctx context.Context) (any, error) { return o.node.evalOnMaster(ctx, s(), placed, args) })
+		o.node.reloadSlotsAfterFailure(err)
+		return result, err
+	}
 }
 
 // newReply converts the result of a script that was called with the given keys.

@@ -15,9 +15,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// onlyLeases ends the errors for a Redis Cluster.
-const onlyLeases = "which supports only locks and elections: use a single server or Sentinel for the other recipes"
-
 // DialRecipes is like [Dial], but returns a client that runs every recipe. Its locks are FIFO, and exclude the locks of
 // clients from Dial and [Open], and of libraries such as redsync, that use the same key.
 //
@@ -26,7 +23,8 @@ const onlyLeases = "which supports only locks and elections: use a single server
 //
 // DialRecipes creates a key that marks Options.Prefix as one that uses recipes, if that key is missing. If
 // Options.Existing is set, it returns [recipes.ErrNoStore] instead. It returns [recipes.ErrDenied] for a user who may
-// access only the keys or commands that Dial needs, and [recipes.ErrInvalid] for a Redis Cluster; see [IsClusterURL].
+// access only the keys or commands that Dial needs, and [recipes.ErrInvalid] for a Redis Cluster unless the prefix has a
+// hash tag, such as "{app}:". One shard then stores all data of that prefix.
 //
 // The client uses a pool of connections for requests, and one connection for pub/sub.
 func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Client, error) {
@@ -34,8 +32,8 @@ func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Cl
 	if err != nil {
 		return nil, err
 	}
-	if t.cluster {
-		return nil, invalidURL("selects Redis Cluster, %s", onlyLeases)
+	if t.cluster && hashTag(o.Prefix) == "" {
+		return nil, invalidURL("selects Redis Cluster, %s", needsHashTag)
 	}
 	t.warnIfUnprotected(o.Warn)
 	backend, ops := newBackend(t.newClient(readTimeout(o.Lease.Client.ConnectTimeout)), o, true, t.newFailoverCheck())
@@ -58,26 +56,22 @@ func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Cl
 // OpenRecipes is like [Open], but returns a client that runs every recipe; see [DialRecipes], which also describes what a
 // failover can undo. It sends no requests, and the client's first write creates the key that marks the prefix.
 //
-// client must be a *redis.Client, which includes a Sentinel failover client. Otherwise OpenRecipes returns
-// [recipes.ErrInvalid].
+// A *redis.ClusterClient requires a hash tag in Options.Prefix. Otherwise OpenRecipes returns [recipes.ErrInvalid].
 func OpenRecipes(client redis.UniversalClient, opts *Options) (*recipes.Client, error) {
-	if _, cluster := client.(*redis.ClusterClient); cluster {
-		return nil, &recipes.InvalidError{Field: "client", Problem: "is for Redis Cluster, " + onlyLeases}
-	}
-	switch single, ok := client.(*redis.Client); {
-	case !ok:
-		return nil, &recipes.InvalidError{Field: "client", Problem: "must be a *redis.Client"}
-	case single == nil:
-		return nil, &recipes.InvalidError{Field: "client", Problem: "is nil"}
+	if err := checkClient(client); err != nil {
+		return nil, err
 	}
 	o := cmp.Or(opts, &Options{})
+	if _, cluster := client.(*redis.ClusterClient); cluster && hashTag(o.Prefix) == "" {
+		return nil, &recipes.InvalidError{Field: "client", Problem: "is for Redis Cluster, " + needsHashTag}
+	}
 	backend, _ := newBackend(client, o, false, nil)
 	return txstore.NewClient(backend, &o.Lease)
 }
 
 func newBackend(client redis.UniversalClient, o *Options, owned bool, check *failoverCheck) (txstore.Backend, *ops) {
 	n := newNode(client, o, owned)
-	scripts := &ops{node: n, failover: check, keys: []string{n.layout.recipeKey("data"), n.layout.recipeKey("index")}}
+	scripts := &ops{node: n, failover: check, keys: []string{n.layout.recipeKey(defaultTag, "data"), n.layout.recipeKey(defaultTag, "index")}}
 	return txstore.Backend{
 		Ops: scripts, Leaser: &store{n, check}, Notifier: &notifier{node: n}, Poll: txstore.DefaultPoll, WatchInbox: true,
 		Failovers: &scripts.servers,
@@ -86,10 +80,13 @@ func newBackend(client redis.UniversalClient, o *Options, owned bool, check *fai
 
 // prepare checks that the user may read the keys of recipes, and creates the data hash unless existing is set.
 func (o *ops) prepare(ctx context.Context, existing bool) error {
-	// The counter is in another hash slot, so every node of a cluster rejects the request.
-	r := o.read(ctx, existsScript, []string{o.keys[0], o.keys[1], "{1}lockctl:token"})
+	tag, err := o.checkSlots(ctx)
+	if err != nil {
+		return err
+	}
+	r := o.read(ctx, existsScript, o.keys)
 	exists := r.flag()
-	err := *r.err
+	err = *r.err
 	if err == nil && !exists {
 		if existing {
 			return &reach.Error{Kind: recipes.ErrInvalid, Cause: recipes.ErrNoStore, Text: fmt.Sprintf(
@@ -97,12 +94,15 @@ func (o *ops) prepare(ctx context.Context, existing bool) error {
 		}
 		err = *o.write(ctx, createScript, o.keys).err
 	}
-	switch {
-	case redis.HasErrorPrefix(err, "CROSSSLOT"):
-		return invalidURL("points to a Redis Cluster node: add cluster=true")
-	case errors.Is(err, driver.ErrDenied):
-		return reach.Denied(err, fmt.Sprintf(
-			"the user may not use the keys or commands that recipes need (%v): add the ACL rules in docs/reference/stores/redis.md", err))
+	if !errors.Is(err, driver.ErrDenied) {
+		return err
 	}
-	return err
+	text := fmt.Sprintf("the user may not use the keys or commands that recipes need (%v): add the ACL rules in docs/reference/stores/redis.md", err)
+	switch unread := classifyError(o.node.client.Get(ctx, o.node.layout.markerKey(tag)).Err()); {
+	case unread == nil:
+		err = errors.Join(err, txstore.ErrInUse)
+	case !errors.As(unread, new(redis.Error)):
+		return unread
+	}
+	return reach.Denied(err, text)
 }

@@ -132,7 +132,7 @@ func TestRecipesKeepToTheirPrefix(t *testing.T) {
 	admin := server.Client(t)
 	for _, key := range admin.Keys(t.Context(), "*").Val() {
 		if admin.PTTL(t.Context(), key).Val() < 0 {
-			require.Regexp(t, `(lockctl:token|#data|#index)$`, key)
+			require.Regexp(t, `(lockctl:token|#data|#index|^\{0\}lockctl:note:.{0,2})$`, key)
 		}
 	}
 	_, err := queuedMutex(t, dialRecipes(t, "redis://"+server.Addr(), nil), "{0}lockctl:recipes:#data").Lock(testContext(t))

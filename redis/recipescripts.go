@@ -36,8 +36,8 @@ var luaConstants = strings.NewReplacer(
 // A recipeScript returns a script that calls one Lua function. It builds the script on first use.
 //
 // KEYS are the data hash and the index, followed by a lock's three keys if the request is about one lock. ARGV[1] is
-// Options.Prefix, and the other arguments are those of the function. The scripts derive further keys, which is why they
-// cannot run on a cluster.
+// Options.Prefix, and the other arguments are those of the function. The scripts derive further keys, so on a cluster,
+// all of them must be in one slot.
 type recipeScript func() script
 
 func newRecipeScript(function string) recipeScript {

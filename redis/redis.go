@@ -50,19 +50,26 @@ func open(client redis.UniversalClient, opts *Options, owned bool, check *failov
 	if opts != nil {
 		o = *opts
 	}
+	if err := checkClient(client); err != nil {
+		return nil, err
+	}
+	return recipes.NewLeaseClient(&store{newNode(client, &o, owned), check}, &o.Lease)
+}
+
+func checkClient(client redis.UniversalClient) error {
 	switch c := client.(type) {
 	case *redis.Client:
 		if c == nil {
-			return nil, &recipes.InvalidError{Field: "client", Problem: "is nil"}
+			return &recipes.InvalidError{Field: "client", Problem: "is nil"}
 		}
 	case *redis.ClusterClient:
 		if c == nil {
-			return nil, &recipes.InvalidError{Field: "client", Problem: "is nil"}
+			return &recipes.InvalidError{Field: "client", Problem: "is nil"}
 		}
 	default:
-		return nil, &recipes.InvalidError{Field: "client", Problem: "must be a *redis.Client or a *redis.ClusterClient"}
+		return &recipes.InvalidError{Field: "client", Problem: "must be a *redis.Client or a *redis.ClusterClient"}
 	}
-	return recipes.NewLeaseClient(&store{newNode(client, &o, owned), check}, &o.Lease)
+	return nil
 }
 
 // A store implements driver.Leaser and its optional interfaces, except for driver.Pruner: keys expire by themselves.

@@ -73,7 +73,7 @@ func invalidURL(format string, args ...any) error {
 // deploymentParams are the parameters of a redis:// URL that a redlock:// URL lacks.
 var deploymentParams = []string{"master", "cluster", "socket", sentinelUser, sentinelPasswordFile}
 
-// IsClusterURL reports whether rawURL selects a Redis Cluster, which [Dial] supports but [DialRecipes] does not. It only
+// IsClusterURL reports whether rawURL selects a Redis Cluster; see also [SupportsRecipes]. It only
 // parses the URL, and returns false if that fails.
 func IsClusterURL(rawURL string) bool {
 	u, err := syntaxOf("redis", deploymentParams).Parse(rawURL)

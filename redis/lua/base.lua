@@ -3,6 +3,7 @@
 -- whose first element is its outcome: 'ok', 'entered' or the name of a failure.
 local call, try = redis.call, redis.pcall
 local find, format, match, sub = string.find, string.format, string.match, string.sub
+local KEYS = #KEYS % 3 == 0 and {unpack(KEYS, 1, #KEYS - 1)} or KEYS -- without the key that cluster.go appends
 local data, index, prefix = KEYS[1], KEYS[2], ARGV[1]
 local base = sub(data, 1, -5)
 local expiring, sessions = base .. 'expiring', base .. 'sessions'

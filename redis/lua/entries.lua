@@ -32,6 +32,7 @@ end
 -- create creates the data hash, which marks the prefix as one that uses recipes.
 local function create()
 	check_commands()
+	mark_in_use()
 	begin('')
 	commit()
 	return {'ok'}
@@ -43,8 +44,12 @@ local function server_id()
 	return type(info) == 'string' and match(info, 'run_id:(%x+)') or ''
 end
 
+-- open works at maxmemory, because a worker needs a session to drain a queue.
 local function open(session, ttl)
+	local refusal = replica_error()
+	if refusal then return refusal end
 	check_commands()
+	mark_in_use()
 	if not begin('', '~' .. session) then
 		save_session(session, ttl, now + 1 + ttl, now + 1 + ttl)
 		call('ZADD', index, '0', '~' .. session .. ' ')
@@ -114,6 +119,8 @@ end
 
 -- enter claims the given register too, unless it is nil.
 local function enter(session, lane, sequence, queue, id, value, quiet, register, version, register_value)
+	local refusal = (starts(queue, 'claim ') or starts(queue, 'turn ')) and replica_error() -- workers continue at maxmemory
+	if refusal then return refusal end
 	lane = '~' .. session .. ' ' .. lane
 	local session_row, highest = begin(match(queue, '^%S*'), '~' .. session, lane)
 	local alive, _, horizon = live_session(session_row)

@@ -1,7 +1,7 @@
 -- Revisions, the change logs and hints. A script that writes calls begin, logs its changes, and calls commit.
 --
 -- At maxmemory, Redis rejects a script's first write if it may allocate memory, and allows every later one. Scripts that
--- add data therefore start with such a write, and the others start with replica_error.
+-- add data therefore start with such a write, and the others, including those of workers, start with replica_error.
 
 local revision -- of this script's writes, in decimal
 local heads, logged, new_spaces = {}, 0, ''
@@ -49,3 +49,6 @@ local function hint(member, text)
 	local name = match(member, ' (%S*)')
 	try('PUBLISH', '{hints}' .. prefix .. sub(name, 1, (find(name, '%00', 1, true) or 0) - 1), text)
 end
+
+-- mark_in_use creates the key that layout.markerKey describes, unless the user may not.
+local function mark_in_use() try('SET', match(data, '^{%d+}') .. 'lockctl:note:' .. prefix, 'recipes', 'NX') end

@@ -57,12 +57,14 @@ local function write(member, old, value, quiet, ttl)
 end
 
 local function swap(member, version, quiet, ttl, value)
-	local refusal = not value and replica_error()
-	if refusal then return refusal end
 	local old = get_row(member)
+	-- At maxmemory, a worker can still record a failed attempt, which adds little to its item.
+	local refusal = (not value or old and starts(member, 'item ') and #value < #old + 16384) and replica_error()
+	if refusal then return refusal end
 	if version_of(old) ~= version then return fail('conflict', old or '') end
 	begin(match(member, '^%S*'))
 	write(member, old, value, quiet, ttl)
+	if starts(member, 'freeze ') then mark_in_use() end
 	commit()
 	return {'ok', tonumber(revision), micros}
 end

@@ -58,6 +58,16 @@ var workarounds = map[Feature]string{
 	Recipes:         `; to run a scheduled job on this store, call "lockctl hold --try --min-hold DURATION" from cron`,
 }
 
+// redisCluster is the name of the store for a Redis Cluster whose prefix has no hash tag.
+const redisCluster = "Redis Cluster"
+
+func (b Backend) workaround(missing Feature) string {
+	if b.Store.Name == redisCluster && missing&databaseFeatures != 0 {
+		return "; to use it on this cluster, give the URL a prefix with a hash tag, as in prefix={app}:"
+	}
+	return workarounds[missing]
+}
+
 // If returns f if used is true, and no features otherwise.
 func (f Feature) If(used bool) Feature {
 	if used {
@@ -79,7 +89,7 @@ func (b Backend) Require(features Feature) error {
 	}
 	first := missing & -missing
 	format := cmp.Or(unsupportedFormats[first], "%s supports only locks and elections: this command requires %s")
-	return cmdutil.UsageErrorf("%s%s", fmt.Sprintf(format, b.Store.Name, storesWith(first)), workarounds[first])
+	return cmdutil.UsageErrorf("%s%s", fmt.Sprintf(format, b.Store.Name, storesWith(first)), b.workaround(first))
 }
 
 // checkCommand returns a usage error if the store lacks a feature without which the command cannot run at all.
@@ -91,7 +101,7 @@ func (b Backend) checkCommand(features Feature) error {
 	if features == ReleaseRequests {
 		problem = "does not support release requests"
 	}
-	return cmdutil.UsageErrorf("%s %s: this command requires %s%s", b.Store.Name, problem, storesWith(features), workarounds[features])
+	return cmdutil.UsageErrorf("%s %s: this command requires %s%s", b.Store.Name, problem, storesWith(features), b.workaround(features))
 }
 
 // storesWith names the stores that have the given features, such as "etcd or ZooKeeper".

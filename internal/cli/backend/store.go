@@ -158,7 +158,7 @@ var stores = []Store{
 		Name: "Redis", Schemes: []string{"redis", "rediss"}, features: databaseFeatures, diagnose: diagnoseRedis,
 		Guarantees: Guarantees{"single server", "FIFO", "yes", "next waiter (pub/sub)", "acknowledged writes"},
 		Caveat: "On Redis, a failover or restart can undo acknowledged writes: a job can run twice, a queue item can vanish, " +
-			"and a lock can have two holders. Redis Cluster supports only unordered locks and elections.",
+			"and a lock can have two holders. Without a hash tag in the prefix, Redis Cluster supports only unordered locks and elections.",
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			options := o.redis()
 			return asClient(redis.Dial(ctx, url, &options))
@@ -201,9 +201,9 @@ func storeFor(url string) Store {
 		if !slices.Contains(store.Schemes, Scheme(url)) {
 			continue
 		}
-		if redis.IsClusterURL(url) {
+		if redis.IsClusterURL(url) && !redis.SupportsRecipes(url) {
 			store = store.leasesOnly()
-			store.Name, store.database = "Redis Cluster", nil
+			store.Name, store.database = redisCluster, nil
 		}
 		return store
 	}
