@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
+	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/sparepool"
+	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -106,7 +108,7 @@ func (b Backend) openBasic(ctx context.Context, o Options) (*Conn, error) {
 func (b Backend) openRecipes(ctx context.Context, o Options) (*Conn, error) {
 	c, err := b.connect(ctx, b.Store.database.dial, o)
 	// MySQL hides the routines from a user who may not call them, so after ErrDenied they may well exist.
-	if !o.AllowMissing || !errors.Is(err, recipes.ErrNoStore) || errors.Is(err, recipes.ErrDenied) {
+	if !o.AllowMissing || !errors.Is(err, recipes.ErrNoStore) || errors.Is(err, recipes.ErrDenied) || errors.Is(err, txstore.ErrInUse) {
 		return c, err
 	}
 	// The lease client rejects a URL that can never work, such as one with a missing directory.
@@ -130,49 +132,68 @@ type emptyRecipes struct {
 
 func (c emptyRecipes) Close() error { return errors.Join(c.standIn.Close(), c.Client.Close()) }
 
-// openEither connects to a database with its full client if possible, and otherwise with its lease client.
+// openEither connects to a database with its full client if possible, and otherwise with its lease client. That client
+// ignores freezes and lists only locks, so it is used silently only if no recipes are in use.
 func (b Backend) openEither(ctx context.Context, o Options) (*Conn, error) {
 	started := time.Now()
 	full, err := b.openExisting(ctx, o)
-	if err == nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) { // don't wait twice
+	if err == nil || errors.Is(err, txstore.ErrIncomplete) ||
+		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) { // don't wait twice
 		return full, err
 	}
 	basic, basicErr := b.openBasic(ctx, o)
 	if basicErr != nil {
 		return nil, basicErr
 	}
-	// Any lock is safe with the lease client, but a reader would silently miss the other objects.
-	if !o.Writes && (errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrInvalid)) && !errors.Is(err, recipes.ErrNoStore) {
-		_ = basic.Client.Close() // it holds nothing
-		return nil, err
+	if !rulesOutRecipes(err, o) { // the failure may have been brief
+		if full, err = b.openExisting(ctx, o); !rulesOutRecipes(err, o) {
+			_ = basic.Client.Close() // it holds nothing
+			return full, err
+		}
 	}
 	if basic.RecipesDenied = errors.Is(err, recipes.ErrDenied); errors.Is(err, recipes.ErrNoStore) {
 		basic.noTablesAt, basic.openFull = started, func(ctx context.Context) (*Conn, error) { return b.openExisting(ctx, o) }
 	}
-	if !errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrNoStore) {
-		return basic, nil
-	}
-	// The lease client ignores freezes, so a brief failure must not select it.
-	if full, err = b.openExisting(ctx, o); err == nil {
-		_ = basic.Client.Close() // it holds nothing
-		return full, nil
-	}
-	if !errors.Is(err, recipes.ErrNoStore) && !errors.Is(err, recipes.ErrDenied) {
-		b.note("continuing without the wait queue, and ignoring any freeze: " + err.Error())
-	}
+	b.warnOfFallback(err, o.Writes)
 	return basic, nil
 }
 
-// openExisting connects with the full client of a database, without creating anything.
+// rulesOutRecipes reports whether an error of openExisting is a reason to use the lease client.
+func rulesOutRecipes(err error, o Options) bool {
+	return errors.Is(err, recipes.ErrNoStore) || errors.Is(err, recipes.ErrDenied) ||
+		o.Writes && errors.Is(err, recipes.ErrInvalid) && !errors.Is(err, txstore.ErrIncomplete) // an unrelated table has a needed name
+}
+
+// warnOfFallback reports that err keeps a command from using the full client, unless there is no sign of recipes.
+func (b Backend) warnOfFallback(err error, writes bool) {
+	switch {
+	case !errors.Is(err, txstore.ErrInUse) && (errors.Is(err, recipes.ErrNoStore) || errors.Is(err, recipes.ErrDenied)):
+	case writes:
+		b.note("warning: continuing without the wait queue, and ignoring any freeze: " + err.Error())
+	default:
+		b.note("warning: only the holders of locks are visible: " + err.Error())
+	}
+}
+
+// openExisting connects with the full client of a database in which recipes have been used. A writer repairs their schema
+// if it is incomplete.
 func (b Backend) openExisting(ctx context.Context, o Options) (*Conn, error) {
 	o.NoCreate, o.AllowMissing = true, false
 	c, err := b.connect(ctx, b.Store.database.dial, o)
+	if incomplete := err; o.Writes && errors.Is(err, txstore.ErrIncomplete) {
+		o.NoCreate = false
+		if c, err = b.connect(ctx, b.Store.database.dial, o); err != nil {
+			b.note("cannot repair the schema: " + err.Error())
+			return nil, incomplete
+		}
+		b.note("recreated the missing parts of the schema for recipes")
+	}
 	if err != nil || !o.Writes {
 		return c, err
 	}
 	if err := c.Recipes.Connect(ctx); err != nil { // the user may be allowed only to read the tables
 		_ = c.Client.Close() // it has no session
-		return nil, err
+		return nil, &reach.Error{Text: err.Error(), Kind: txstore.ErrInUse, Cause: err}
 	}
 	return c, nil
 }
@@ -195,8 +216,8 @@ func (c *Conn) ReopenIfFrozen(ctx context.Context, name string) *Conn {
 		}
 		_ = full.Client.Close() // it holds nothing
 	}
-	if err != nil && ctx.Err() == nil && !errors.Is(err, recipes.ErrNoStore) && !errors.Is(err, recipes.ErrDenied) {
-		c.Backend.note("ignoring any freeze: " + err.Error())
+	if err != nil && ctx.Err() == nil {
+		c.Backend.warnOfFallback(err, true)
 	}
 	return nil
 }
