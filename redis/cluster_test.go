@@ -25,25 +25,10 @@ func TestLockWaitsForSlotMigration(t *testing.T) {
 	require.NoError(t, first.Unlock(testContext(t)))
 
 	ctx := testContext(t)
-	from, to := servers[0].Client(t), servers[1].Client(t)
-	slot := from.ClusterKeySlot(ctx, "job").Val()
-	require.Less(t, slot, int64(16384/3), "the first server owns the slot")
-	ids := map[*goredis.Client]string{}
-	for _, server := range []*goredis.Client{from, to} {
-		ids[server] = server.Do(ctx, "cluster", "myid").Val().(string)
-	}
-	require.NoError(t, to.Do(ctx, "cluster", "setslot", slot, "importing", ids[from]).Err())
-	require.NoError(t, from.Do(ctx, "cluster", "setslot", slot, "migrating", ids[to]).Err())
-
+	finish := migrateSlot(t, servers)
 	attempt := locktest.Async(ctx, mutex(t, c, "job").TryLock)
 	require.Contains(t, <-warnings, "migrating")
-	host, port, _ := strings.Cut(servers[1].Addr(), ":")
-	keys := from.ClusterGetKeysInSlot(ctx, int(slot), 10).Val()
-	require.Len(t, keys, 1, "only the fencing token counter")
-	require.NoError(t, from.Migrate(ctx, host, port, keys[0], 0, waitTimeout).Err())
-	for _, server := range []*goredis.Client{to, from} {
-		require.NoError(t, server.Do(ctx, "cluster", "setslot", slot, "node", ids[to]).Err())
-	}
+	require.Equal(t, 1, finish(), "only the fencing token counter")
 	hold := attempt.Granted(t)
 	require.Greater(t, hold.Token(), first.Token())
 	require.NoError(t, hold.Unlock(ctx))
@@ -149,4 +134,29 @@ func TestAuthWithoutHello(t *testing.T) {
 	defer mu.Unlock()
 	require.Contains(t, sent.String(), "*2\r\n$4\r\nauth\r\n$6\r\nsecret\r\n")
 	require.NotContains(t, sent.String(), "*3\r\n$4\r\nauth\r\n")
+}
+
+// migrateSlot starts to move the slot of "job" to the second server. finish returns the number of keys that it has moved.
+func migrateSlot(t *testing.T, servers []*redisserver.Server) (finish func() int) {
+	ctx := testContext(t)
+	from, to := servers[0].Client(t), servers[1].Client(t)
+	slot := from.ClusterKeySlot(ctx, "job").Val()
+	require.Less(t, slot, int64(16384/3), "the first server owns the slot")
+	ids := map[*goredis.Client]string{}
+	for _, server := range []*goredis.Client{from, to} {
+		ids[server] = server.Do(ctx, "cluster", "myid").Val().(string)
+	}
+	require.NoError(t, to.Do(ctx, "cluster", "setslot", slot, "importing", ids[from]).Err())
+	require.NoError(t, from.Do(ctx, "cluster", "setslot", slot, "migrating", ids[to]).Err())
+	return func() int {
+		host, port, _ := strings.Cut(servers[1].Addr(), ":")
+		keys := from.ClusterGetKeysInSlot(ctx, int(slot), 100).Val()
+		for _, key := range keys {
+			require.NoError(t, from.Migrate(ctx, host, port, key, 0, waitTimeout).Err())
+		}
+		for _, server := range []*goredis.Client{to, from} {
+			require.NoError(t, server.Do(ctx, "cluster", "setslot", slot, "node", ids[to]).Err())
+		}
+		return len(keys)
+	}
 }

@@ -222,6 +222,21 @@ func StartReplicatedCluster(t testing.TB, args ...string) (masters []*Server, re
 	return masters, replica
 }
 
+// StartHiddenCluster starts a server that enforces hash slots but has no CLUSTER command, like a cluster behind a proxy.
+func StartHiddenCluster(t testing.TB) *Server {
+	t.Helper()
+	s := startClusterNode(t, []string{"--rename-command", "CLUSTER", "SETUP"})
+	addSlots := []any{"setup", "addslots"}
+	for slot := range 16384 {
+		addSlots = append(addSlots, slot)
+	}
+	if err := s.do(addSlots...); err != nil {
+		t.Fatalf("assign slots: %v", err)
+	}
+	testwait.Eventually(t, "the cluster to be ready", func() bool { return s.do("exists", "any") == nil })
+	return s
+}
+
 func startClusterNode(t testing.TB, args []string) *Server {
 	t.Helper()
 	port, err := freeport.Pair(busOffset)

@@ -221,6 +221,28 @@ func testLeaseClientBreaksHold(t *testing.T, e env) {
 	require.Greater(t, waiter.Granted(t).Token(), lease.Token())
 }
 
+// testBrokenDetachedHold lets a waiter give a detached hold a new token, after a lease client has broken that hold.
+func testBrokenDetachedHold(t *testing.T, e env) {
+	c, operator := e.client(t, "", 0), e.leaseClient(t, "", 0)
+	for _, renew := range []bool{false, true} {
+		hold, err := c.AcquireDetached(t.Context(), lockName, time.Hour, nil)
+		require.NoError(t, err)
+		seen, err := operator.Inspect(t.Context(), lockName)
+		require.NoError(t, err)
+		require.NoError(t, operator.Break(t.Context(), lockName, seen.Holders()[0]))
+		waiter := locktest.Async(t.Context(), lockers(t, c)["exclusive"].Lock)
+		suite.WaitForEntries(t, c, lockName, 2)
+		if renew {
+			_, err = c.RenewDetached(t.Context(), hold.Key, time.Hour)
+			require.ErrorIs(t, err, recipes.ErrLost)
+		} else {
+			_, err = c.ReleaseDetached(t.Context(), hold.Key)
+			require.NoError(t, err)
+		}
+		locktest.Unlock(t, waiter.Granted(t))
+	}
+}
+
 // testHandoffChangesLeaseToken checks that a lease client can tell a queue's holders apart, which its break depends on.
 func testHandoffChangesLeaseToken(t *testing.T, e env) {
 	c, operator := e.client(t, "first", 0), e.leaseClient(t, "", 0)

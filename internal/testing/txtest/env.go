@@ -25,6 +25,7 @@ func tests(d Database) (all []suite.Test) {
 		"LeaseClientBreaksHold":      testLeaseClientBreaksHold,
 		"HandoffChangesLeaseToken":   testHandoffChangesLeaseToken,
 		"PausedHolderLearnsOfBreak":  testPausedHolderLearnsOfBreak,
+		"BrokenDetachedHold":         testBrokenDetachedHold,
 		"UndoneWrites":               testUndoneWrites,
 		"RejectedWritesNameTheCause": testRejectedWritesNameTheCause,
 		"RepeatedRequests":           testRepeatedRequests,
@@ -42,6 +43,9 @@ func tests(d Database) (all []suite.Test) {
 		"QuietWritesAreSeen":         testQuietWritesAreSeen,
 		"ListingReaps":               testListingReaps,
 		"ReadOnlyClientOmitsExpired": testReadOnlyClientOmitsExpired,
+	}
+	if d.InProcess { // they take minutes, and do not depend on the driver
+		byName["SkippedChange"], byName["StuckSession"] = testSkippedChange, testStuckSession
 	}
 	if d.Guard != nil {
 		byName["GuardExcludes"] = testGuardExcludes

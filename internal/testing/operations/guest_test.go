@@ -1,0 +1,98 @@
+package operations_test
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/pgserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/postgres"
+)
+
+func testConnections(t *testing.T, d database) {
+	dial(t, d.url, 0)
+	c := dial(t, d.role("busy", true), 0)
+	locktest.Lock(t, c.mutex(t, "held").Lock)
+	testwait.Eventually(t, "the pool to grow", func() bool {
+		var readers sync.WaitGroup
+		for range 50 {
+			readers.Go(func() { _, _ = c.Inspect(t.Context(), "held") })
+		}
+		readers.Wait()
+		return query[int](t, d.admin, d.connections) > 2
+	})
+	require.Eventually(t, func() bool { return query[int](t, d.admin, d.connections) == 1 }, 40*time.Second, 100*time.Millisecond)
+}
+
+func testReleasedRows(t *testing.T, d database) {
+	c := dial(t, d.url, 0)
+	rows := make([]string, 600)
+	for i := range rows {
+		rows[i] = fmt.Sprintf("('order/%d', '', 5, '', '2001-01-01', '2001-01-01')", i)
+	}
+	d.exec(t, "INSERT INTO distributed_locks VALUES "+strings.Join(rows, ", "))
+	count := func(pattern string) int {
+		return query[int](t, d.admin, "SELECT COUNT(*) FROM distributed_locks WHERE name LIKE '"+pattern+"'")
+	}
+	lockUntil := func(what string, condition func() bool) {
+		testwait.Eventually(t, what, func() bool {
+			locktest.Unlock(t, locktest.Lock(t, c.mutex(t, "recent").Lock))
+			return condition()
+		})
+	}
+	if strings.HasPrefix(d.url, "mysql:") {
+		lockUntil("a warning", func() bool { return len(c.warnings) > 0 })
+		require.Equal(t, len(rows), count("order/%"))
+		_, trigger, _ := strings.Cut(<-c.warnings, "CREATE TRIGGER")
+		d.exec(t, "CREATE TRIGGER"+trigger)
+		c = dial(t, d.url, 0)
+	}
+	lockUntil("the old rows to be deleted", func() bool { return count("order/%") == 0 })
+	require.Equal(t, 1, count("recent"))
+	require.Empty(t, c.warnings)
+}
+
+// testBlockedRenewal renews a detached hold while another transaction has locked its row.
+func testBlockedRenewal(t *testing.T, d database) {
+	c, ctx := dial(t, d.url, 0), testwait.Context(t)
+	hold, err := c.AcquireDetached(ctx, "deploy", 20*time.Minute, nil)
+	require.NoError(t, err)
+	tx, err := d.admin.BeginTx(ctx, nil)
+	require.NoError(t, err)
+	_, err = tx.ExecContext(ctx, "SELECT * FROM distributed_locks FOR UPDATE")
+	require.NoError(t, err)
+	defer time.AfterFunc(4*time.Second, func() { _ = tx.Rollback() }).Stop() // outlasts MySQL's wait for the row
+	_, err = c.RenewDetached(ctx, hold.Key, time.Hour)
+	require.NoError(t, err)
+	_, err = leaseMutex(t, d.url, "deploy", 0).TryLock(ctx)
+	require.ErrorIs(t, err, recipes.ErrHeld)
+}
+
+func TestPublication(t *testing.T) {
+	t.Parallel()
+	d := postgreSQL(t, pgserver.Start(t, "-c", "wal_level=logical"))
+	d.exec(t, "CREATE PUBLICATION everything FOR ALL TABLES", "SELECT pg_create_logical_replication_slot('copy', 'pgoutput')")
+	var warnings []string
+	o := &postgres.Options{Options: sqldb.Options{Warn: func(problem string) { warnings = append(warnings, problem) }}}
+	o.Lease.Client.ConnectTimeout = testwait.Timeout
+	for tables, migrate := range []func(context.Context, *sql.DB, *postgres.Options) error{postgres.Migrate, postgres.MigrateRecipes} {
+		_, err := postgres.DialRecipes(t.Context(), d.url, o)
+		require.ErrorIs(t, err, recipes.ErrInvalid)
+		require.ErrorContains(t, err, `publication "everything"`)
+		require.Equal(t, tables, query[int](t, d.admin, "SELECT count(*) FROM pg_publication_tables"))
+		require.NoError(t, migrate(t.Context(), d.admin, o))
+		require.Len(t, warnings, tables+1)
+	}
+	dial(t, d.url, 0).put(t, "logged")
+	d.exec(t, "SELECT distributed_locks_v1_prune()", "DELETE FROM distributed_locks_changes")
+}

@@ -1,0 +1,138 @@
+package operations_test
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/suite"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/recipetest"
+)
+
+// testRestore restores an item while a worker is waiting.
+func testRestore(t *testing.T, d database) {
+	c := dial(t, d.url, 0)
+	c.put(t, "restored")
+	restore, q := d.dump(), dial(t, d.url, 0).queue(t)
+	require.NoError(t, locktest.Lock(t, q.Take).Ack(t.Context()))
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // more than a watch's time between two reconciliations
+	defer cancel()
+	worker := locktest.Async(ctx, func(ctx context.Context) (*recipes.Item[string], error) {
+		for {
+			// The restore can end the session, and can briefly hide the tables.
+			if item, err := q.Take(ctx); !errors.Is(err, recipes.ErrLost) && !errors.Is(err, recipes.ErrNoStore) {
+				return item, err
+			}
+		}
+	})
+	testwait.Eventually(t, "the worker to wait", func() bool {
+		objects, err := c.Objects(ctx, recipes.Filter{})
+		return err == nil && len(objects) == 1
+	})
+	restore()
+	<-worker.Done()
+	require.Equal(t, "restored", worker.Granted(t).ID())
+}
+
+func testPartialRestore(t *testing.T, d database) {
+	c := dial(t, d.url, 0)
+	c.freeze(t)
+	c.put(t, "kept")
+	url := d.dumpTables()
+	for _, reader := range []string{"queue ls mail", "ls"} {
+		require.Contains(t, lockctl(t, d.cli, url, 64, reader), "the schema is incomplete")
+	}
+	require.Contains(t, lockctl(t, d.cli, url, 75, "hold deploy --try -- true"), "month end")
+	require.Contains(t, lockctl(t, d.cli, url, 0, "queue ls mail"), "kept")
+}
+
+// testFailover moves a waiter to the new primary, while the old one grants the lock to the waiter behind it.
+func testFailover(t *testing.T, d database) {
+	const ttl = 10 * time.Second
+	link, url := d.link(t)
+	first, moved, last := dial(t, d.url, ttl), dial(t, url, ttl), dial(t, d.url, ttl)
+	addr, promote := d.replica()
+	first.put(t, "replicated")
+	hold := locktest.Lock(t, first.mutex(t, "ledger").Lock)
+	onNew := locktest.Async(t.Context(), moved.mutex(t, "ledger").Lock)
+	suite.WaitForEntries(t, first.Client, "ledger", 2)
+	onOld := locktest.Async(t.Context(), last.mutex(t, "ledger").Lock)
+	suite.WaitForEntries(t, first.Client, "ledger", 3)
+	promote()
+	link.Retarget(addr)
+	link.Cut()
+	locktest.Unlock(t, hold)
+	require.Less(t, onOld.Granted(t).Token(), onNew.Granted(t).Token())
+	require.Equal(t, "replicated", locktest.Lock(t, moved.queue(t).Take).ID())
+}
+
+// testLossInOutage checks that the history tells a lost lock from a released one, although it was cut off in both cases.
+func testLossInOutage(t *testing.T, d database) {
+	c := dial(t, d.url, 0)
+	link, url := d.link(t)
+	history, _ := recipetest.Follow(t, dial(t, url, 0), recipes.Position{})
+	released := locktest.Lock(t, c.mutex(t, "released").Lock)
+	locktest.Lock(t, dial(t, url, 6*time.Second).mutex(t, "lost").Lock)
+	testwait.Eventually(t, "the holds", func() bool { return len(history.Holds("lost")) == 1 })
+	link.Refuse()
+	link.Cut()
+	locktest.Unlock(t, released)
+	suite.WaitForEntries(t, c.Client, "lost", 0)
+	link.Resume()
+	testwait.Eventually(t, "the loss", func() bool { return history.Holds("lost")[0].End == recipes.EndSession })
+	require.NotEqual(t, recipes.EndSession, history.Holds("released")[0].End)
+}
+
+func testFullStore(t *testing.T, d database) {
+	fill := d.limit()
+	c, ctx := dial(t, d.url, 0), testwait.Context(t)
+	c.put(t, "before")
+	confirmed, free := []string{"before"}, fill()
+	for {
+		var value strings.Builder
+		for range 2000 {
+			value.WriteString(rand.Text())
+		}
+		id, err := c.queue(t).Put(ctx, value.String(), nil)
+		if err != nil {
+			require.ErrorIs(t, err, driver.ErrRefused)
+			break
+		}
+		confirmed = append(confirmed, id)
+	}
+	free()
+	q := dial(t, d.url, 0).queue(t)
+	require.NoError(t, locktest.Lock(t, q.Take).Return(ctx, 0))
+	var delivered []string
+	for range confirmed {
+		item := locktest.Lock(t, q.Take)
+		require.NoError(t, item.Ack(ctx))
+		delivered = append(delivered, item.ID())
+	}
+	require.ElementsMatch(t, confirmed, delivered)
+	_, err := q.TakeRemaining(ctx)
+	require.ErrorIs(t, err, recipes.ErrDrained)
+}
+
+// testClockSetBack checks that both kinds of client keep their locks, and take the step off the expiries.
+func testClockSetBack(t *testing.T, d database) {
+	const ttl = 8 * time.Second
+	c := dial(t, d.url, ttl)
+	for name, lock := range map[string]recipes.Locker[*recipes.Hold]{"queued": c.mutex(t, "queued"), "plain": leaseMutex(t, d.url, "plain", ttl)} {
+		hold := locktest.Lock(t, lock.Lock)
+		d.stepBack(name)
+		testwait.Eventually(t, "a renewal to correct the expiries", func() bool { return !d.expiresLate(name) })
+		_, err := leaseMutex(t, d.url, name, 0).TryLock(t.Context())
+		require.ErrorIs(t, err, recipes.ErrHeld)
+		locktest.Unlock(t, hold)
+	}
+}

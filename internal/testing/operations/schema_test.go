@@ -1,0 +1,129 @@
+package operations_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+const outdated = "lacks the fixes of version 2"
+
+// underReleasedLoad calls upgrade while a worker of the released version drains a queue in that version's schema. It checks
+// that the worker gets every item exactly once, and that a hold from before remains valid.
+func underReleasedLoad(t *testing.T, d database, upgrade func()) {
+	if d.shell != nil {
+		d.shell(lockctl(t, d.releasedCLI, d.url, 0, "schema"))
+	}
+	lockctl(t, d.releasedCLI, d.url, 0, "queue put mail 0 --id 0")
+	key := strings.TrimSpace(command(t, "", d.releasedCLI, "--backend", d.url, "acquire", "deploy", "--for", "1h"))
+	log := filepath.Join(t.TempDir(), "done")
+	worker := exec.CommandContext(t.Context(), d.releasedCLI, "--backend", d.url, "queue", "take", "mail", "--follow", "--", "sh", "-c", `echo $LOCKCTL_ID >>"$0"`, log)
+	require.NoError(t, worker.Start())
+	t.Cleanup(func() { _ = worker.Wait() }) // killed
+	done := func() []string {
+		text, _ := os.ReadFile(log) // missing at first
+		return strings.Fields(string(text))
+	}
+	ids := []string{"0"}
+	load, stop := context.WithCancel(t.Context())
+	defer stop()
+	producer := locktest.Async(load, func(ctx context.Context) (any, error) {
+		for ctx.Err() == nil {
+			ids = append(ids, fmt.Sprint(len(ids)))
+			if out, err := exec.Command(d.releasedCLI, "--backend", d.url, "queue", "put", "mail", "x", "--id", ids[len(ids)-1]).CombinedOutput(); err != nil {
+				return nil, fmt.Errorf("%w: %s", err, out)
+			}
+		}
+		return nil, nil
+	})
+	testwait.Eventually(t, "the load to start", func() bool { return len(done()) > 2 })
+	upgrade()
+	stop()
+	producer.Granted(t)
+	require.NotContains(t, lockctl(t, d.cli, d.url, 0, "ls"), outdated)
+	dial(t, d.url, 0).put(t, "last")
+	testwait.Eventually(t, "the worker to finish", func() bool { return len(done()) > len(ids) })
+	require.ElementsMatch(t, append(ids, "last"), done())
+	lockctl(t, d.cli, d.url, 0, "renew --for 1m "+key)
+	require.True(t, d.expiresLate("deploy"))
+}
+
+func testUpgrade(t *testing.T, d database) {
+	underReleasedLoad(t, d, func() {
+		var clients sync.WaitGroup
+		for range 4 {
+			clients.Go(func() { dial(t, d.url, 0) })
+		}
+		clients.Wait()
+	})
+}
+
+// testPrintedUpgrade has a user who may not run DDL, and an administrator who applies the script.
+func testPrintedUpgrade(t *testing.T, d database) {
+	underReleasedLoad(t, d, func() {
+		url := d.role("app", true)
+		c := dial(t, url, 0)
+		require.Len(t, c.warnings, 1)
+		require.Contains(t, <-c.warnings, outdated)
+		hold := locktest.Lock(t, c.mutex(t, "during").Lock)
+		d.shell(lockctl(t, d.cli, d.url, 0, "schema"))
+		locktest.Unlock(t, hold)
+		require.Empty(t, lockctl(t, d.cli, url, 0, "hold during -- true"))
+	})
+}
+
+// testReleaseOnNewSchema checks that the released version can use a schema that it has not created, and could not create.
+func testReleaseOnNewSchema(t *testing.T, d database) {
+	dial(t, d.url, 0).freeze(t)
+	url := d.role("older", true)
+	require.Contains(t, lockctl(t, d.releasedCLI, url, 75, "hold deploy --try -- true"), "month end")
+	lockctl(t, d.releasedCLI, url, 0, "queue put mail hello")
+	require.Contains(t, lockctl(t, d.releasedCLI, url, 0, "queue take mail --drain -- cat"), "hello")
+}
+
+func testSecondRole(t *testing.T, d database) {
+	leaseMutex(t, d.url, "deploy", 0) // creates the lock table
+	early := d.role("early", false)
+	require.Empty(t, lockctl(t, d.cli, early, 0, "hold deploy --try -- true"), "no recipes are in use")
+	dial(t, d.url, 0).freeze(t)
+	if d.admin != nil { // the new tables have inherited the grants
+		require.Contains(t, lockctl(t, d.cli, early, 75, "hold deploy --try -- true"), "month end")
+		require.Empty(t, lockctl(t, d.cli, early, 0, "hold other -- true"))
+	}
+	late := d.role("late", false)
+	if d.shell != nil {
+		d.shell(lockctl(t, d.cli, d.url, 0, "schema")) // grants nothing, because no table is new
+	}
+	require.Contains(t, lockctl(t, d.cli, late, 0, "hold deploy --try -- true"), "ignoring any freeze")
+	require.Contains(t, lockctl(t, d.cli, late, 0, "ls"), "only the holders of locks are visible")
+	lockctl(t, d.cli, late, 77, "queue ls mail")
+}
+
+func testLatin1(t *testing.T, d database) {
+	const name = "export/zürich"
+	d.exec(t, "CREATE DATABASE legacy ENCODING 'LATIN1' TEMPLATE template0")
+	url := "postgres://postgres@" + d.addr + "/legacy?sslmode=disable"
+	plain := leaseMutex(t, url, name, 0)
+	queued, err := dial(t, url, 0).Mutex(name, &recipes.MutexOptions{Label: "7 – hotfix"})
+	require.NoError(t, err)
+	lease := locktest.Lock(t, plain.Lock)
+	_, err = queued.TryLock(t.Context())
+	require.ErrorIs(t, err, recipes.ErrHeld)
+	_, err = dial(t, url+"&client_encoding=UTF8", 0).mutex(t, name).Lock(testwait.Context(t))
+	require.ErrorIs(t, err, recipes.ErrInvalid)
+	locktest.Unlock(t, lease)
+	locktest.Lock(t, queued.Lock)
+	_, err = plain.TryLock(t.Context())
+	locktest.RequireHeldBy(t, err, "7 – hotfix")
+}

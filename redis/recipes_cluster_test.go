@@ -1,0 +1,56 @@
+package redis_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/redis"
+)
+
+func TestRecipesOnCluster(t *testing.T) {
+	t.Parallel()
+	servers := redisserver.StartCluster(t)
+	url := "redis://" + servers[2].Addr() + "?cluster=true&prefix="
+	require.False(t, redis.SupportsRecipes(url+"{}app:"))
+	require.True(t, redis.SupportsRecipes(url+"{app}:"))
+	useRecipes(t, url+"{app}:", func() {})
+
+	warnings := make(chan string, 10)
+	c := dialRecipes(t, url+"{job}:&ttl=1m", &redis.Options{Warn: func(problem string) { warnings <- problem }})
+	hold := locktest.Lock(t, queuedMutex(t, c, "held").Lock)
+	finish := migrateSlot(t, servers)
+	attempt := locktest.Async(testContext(t), queuedMutex(t, c, "free").Lock)
+	eventually(t, "the warning about the migration", func() bool { return len(warnings) > 0 })
+	finish()
+	attempt.Granted(t)
+	require.ElementsMatch(t, []string{"held", "free"}, objectNames(t, c))
+	locktest.Unlock(t, hold)
+}
+
+// TestRecipesBehindClusterProxy uses a server that enforces hash slots, but has no CLUSTER command.
+func TestRecipesBehindClusterProxy(t *testing.T) {
+	t.Parallel()
+	server := redisserver.StartHiddenCluster(t)
+	url := "redis://" + server.Addr()
+	_, err := redis.DialRecipes(t.Context(), url, nil)
+	require.ErrorIs(t, err, recipes.ErrNoStore)
+	require.ErrorContains(t, err, "hash tag")
+	useRecipes(t, url+"?prefix={app}:", func() {})
+
+	opened, err := redis.OpenRecipes(server.Client(t), &redis.Options{Prefix: "{app}:"})
+	require.NoError(t, err)
+	require.Equal(t, []string{"api"}, objectNames(t, opened))
+	require.NoError(t, opened.Close())
+}
+
+// TestHashTagOnSingleServer checks that the keys stay where earlier versions have stored them.
+func TestHashTagOnSingleServer(t *testing.T) {
+	t.Parallel()
+	server := redisserver.Start(t)
+	dialRecipes(t, "redis://"+server.Addr()+"?prefix={app}:", nil)
+	require.Equal(t, "{0}lockctl:recipes:{app}:#data", soleKey(t, server.Client(t), "*#data"))
+}
