@@ -16,7 +16,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// This file declares how a run on PostgreSQL or Redis differs from one on an ensemble. The single server loses no
+// This file declares how a run on a database differs from one on an ensemble. The single server loses no
 // acknowledged write, so every check applies.
 
 // ensembleOnlyFaults need several servers or etcd. That includes disk-full, which tests whether a majority continues.
@@ -74,7 +74,10 @@ func databaseLoops() []worker.Loop {
 
 // otherNamespace returns a URL for the same server whose locks are unrelated to those of url.
 func otherNamespace(url string) string {
-	if strings.HasPrefix(url, cluster.Postgres) {
+	switch {
+	case strings.HasPrefix(url, "mysql"):
+		return url + "?table=other"
+	case strings.HasPrefix(url, cluster.Postgres):
 		return url + "&table=other"
 	}
 	return url + "?prefix=other:"

@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
 	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/mysql"
 	"github.com/lockctl/lockctl/sqldb/postgres"
 	"github.com/lockctl/lockctl/zk"
 )
@@ -38,6 +39,8 @@ func (d realDialer) Redial(ctx context.Context) (*recipes.Client, error) {
 		return etcd.Dial(ctx, d.URL, &etcd.Options{TTL: d.TTL, Client: d.clientOptions()})
 	case "postgres":
 		return postgres.DialRecipes(ctx, d.URL, d.postgresOptions())
+	case "mysql":
+		return mysql.DialRecipes(ctx, d.URL, &sqldb.Options{Lease: d.leaseOptions()})
 	case "redis":
 		return redis.DialRecipes(ctx, d.URL, &redis.Options{Lease: d.leaseOptions()})
 	}
@@ -45,7 +48,10 @@ func (d realDialer) Redial(ctx context.Context) (*recipes.Client, error) {
 }
 
 func (d realDialer) DialLeases(ctx context.Context) (*recipes.LeaseClient, error) {
-	if d.scheme() == "postgres" {
+	switch d.scheme() {
+	case "mysql":
+		return mysql.Dial(ctx, d.LeaseURL, &sqldb.Options{Lease: d.leaseOptions()})
+	case "postgres":
 		return postgres.Dial(ctx, d.LeaseURL, d.postgresOptions())
 	}
 	return redis.Dial(ctx, d.LeaseURL, &redis.Options{Lease: d.leaseOptions()})

@@ -1,6 +1,6 @@
 //go:build linux
 
-// Command chaos runs the chaos tests. It starts three etcd or ZooKeeper servers, or one PostgreSQL or Redis server, and
+// Command chaos runs the chaos tests. It starts three etcd or ZooKeeper servers, or PostgreSQL, MariaDB or Redis, and
 // several clients. It injects faults into the servers, the clients and the network, and then checks the recorded history
 // against the guarantees of the recipes. See docs/design/testing.md.
 //

@@ -38,7 +38,10 @@ func testOptions(t *testing.T, engine, profile string) Options {
 	if engine == "zookeeper" {
 		zkserver.ClassPath(t) // skips the test, or fails in CI, if ZooKeeper is not installed
 	}
-	if find := map[string]func() (string, error){"postgres": process.FindPostgres, "redis": process.FindRedis}[engine]; find != nil {
+	finders := map[string]func() (string, error){
+		"postgres": process.FindPostgres, "mariadb": process.FindMariaDB, "redis": process.FindRedis,
+	}
+	if find := finders[engine]; find != nil {
 		program, _ := find()
 		testserver.Find(t, cmp.Or(program, engine+"-server")) // likewise
 	}
@@ -160,7 +163,7 @@ func TestDatabaseFaultsAreDeclared(t *testing.T) {
 // TestFaults injects every fault at least once.
 func TestFaults(t *testing.T) {
 	soak.Only(t)
-	for _, engine := range []string{"etcd", "zookeeper", "postgres", "redis"} {
+	for _, engine := range []string{"etcd", "zookeeper", "postgres", "mariadb", "redis"} {
 		t.Run(engine, func(t *testing.T) {
 			o := testOptions(t, engine, fastProfile)
 			o.Seed, o.Each = testSeed(t), true
@@ -182,7 +185,7 @@ func TestFaults(t *testing.T) {
 // on timing, so a mutation gets several runs.
 func TestMutants(t *testing.T) {
 	soak.Only(t)
-	for _, engine := range []string{"etcd", "postgres", "redis"} {
+	for _, engine := range []string{"etcd", "postgres", "mariadb", "redis"} {
 		for _, tc := range mutationTests(engine) {
 			t.Run(engine+"/"+tc.mutation, func(t *testing.T) { testMutation(t, engine, tc) })
 		}

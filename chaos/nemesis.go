@@ -47,7 +47,7 @@ func newNemesis(r *run, seed uint64, only []string) *nemesis {
 	if r.options.Engine != cluster.Etcd {
 		n.markUnsupported("compact")
 	}
-	if r.options.Engine == cluster.Redis {
+	if r.options.Engine == cluster.Redis || r.options.Engine == cluster.MariaDB {
 		n.markUnsupported("rubbish")
 	}
 	if !wallclock.Supported() {

@@ -89,7 +89,7 @@ func (o *Options) applyDefaults() {
 func (o *Options) validate() error {
 	switch {
 	case o.Engine != cluster.Etcd && o.Engine != cluster.ZooKeeper && !o.database():
-		return fmt.Errorf("unknown store %q: use etcd, zookeeper, postgres, redis or all", o.Engine)
+		return fmt.Errorf("unknown store %q: use etcd, zookeeper, postgres, mariadb, redis or all", o.Engine)
 	case !slices.Contains([]string{"", fastProfile, stockProfile}, o.Profile):
 		return fmt.Errorf("unknown profile %q: use fast or stock", o.Profile)
 	case !slices.Contains([]string{"", processCluster, composeCluster}, o.Cluster):

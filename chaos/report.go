@@ -86,7 +86,7 @@ func machineFacts() []report.Fact {
 		for _, dep := range info.Deps {
 			switch dep.Path {
 			case "go.etcd.io/etcd/client/v3", "github.com/go-zookeeper/zk", "github.com/jackc/pgx/v5", "github.com/redis/go-redis/v9",
-				"github.com/anishathalye/porcupine":
+				"github.com/go-sql-driver/mysql", "github.com/anishathalye/porcupine":
 				facts = append(facts, report.Fact{Name: dep.Path, Value: dep.Version})
 			}
 		}

@@ -56,6 +56,11 @@ func NewAdmin(engine string, servers []Server) (*Admin, error) {
 		a.store = &zkStore{addrs}
 	case Postgres:
 		a.store = &postgresStore{a.url}
+	case MariaDB:
+		var err error
+		if a.store, err = newMariaStore(addrs[0]); err != nil {
+			return nil, err
+		}
 	case Redis:
 		a.store = &redisStore{addrs[0]}
 	default:
@@ -72,6 +77,8 @@ func URL(engine string, addrs []string) string {
 		return "zk://" + hosts
 	case Postgres:
 		return "postgres://" + PostgresUser + "@" + hosts + "/postgres?sslmode=disable"
+	case MariaDB:
+		return "mysql://root@" + hosts + "/" + mariaDatabase
 	}
 	return engine + "://" + hosts
 }

@@ -18,12 +18,15 @@ const (
 	Etcd      = "etcd"
 	ZooKeeper = "zookeeper"
 	Postgres  = "postgres"
+	MariaDB   = "mariadb"
 	Redis     = "redis"
 )
 
 // IsDatabase reports whether a store runs as one durable server, whose locks are shared with lease clients. The other
 // stores run as ensembles.
-func IsDatabase(engine string) bool { return engine == Postgres || engine == Redis }
+func IsDatabase(engine string) bool {
+	return engine == Postgres || engine == MariaDB || engine == Redis
+}
 
 // Size returns the number of servers in a store's cluster.
 func Size(engine string) int {

@@ -135,6 +135,8 @@ func (c *Cluster) prepare(dir string) (err error) {
 		c.store, err = newZooKeeper(c)
 	case cluster.Postgres:
 		c.store, err = newPostgres(c)
+	case cluster.MariaDB:
+		c.store, err = newMariaDB(c)
 	case cluster.Redis:
 		c.store, err = newRedis(c)
 	}

@@ -14,5 +14,5 @@
 // A ZooKeeper server reads its peers' addresses from its configuration file, so each server is given its own
 // proxy addresses. The proxy rewrites the address that a server advertises to its peers.
 //
-// PostgreSQL and Redis run as one server, which flushes every write to disk before it replies.
+// PostgreSQL, MariaDB and Redis run as one server, which flushes every write to disk before it replies.
 package process
