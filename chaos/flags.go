@@ -42,20 +42,23 @@ func parseFlags(args []string, stderr io.Writer) (c commandLine, err error) {
 	var f runFlags
 	flags := flag.NewFlagSet("chaos", flag.ContinueOnError)
 	flags.SetOutput(stderr)
-	engine := flags.String("engine", cluster.Etcd, "`store` to test: etcd, zookeeper, postgres, mariadb, redis, or all to test etcd and ZooKeeper concurrently")
+	engine := flags.String("engine", cluster.Etcd,
+		"`store` to test: etcd, zookeeper, postgres, postgres-standby, mariadb, redis, or all to test etcd and ZooKeeper concurrently")
 	flags.StringVar(&f.profile, "profile", "", "fast, or stock for default settings and one fault at a time (default: fast; stock in containers)")
 	flags.StringVar(&f.cluster, "cluster", processCluster, "process for local processes, or compose for containers")
 	flags.DurationVar(&f.duration, "duration", 2*time.Minute, "how long to inject faults")
 	flags.Uint64Var(&f.seed, "seed", 0, "seed for the sequence of faults (default: random)")
 	flags.StringVar(&f.faults, "faults", "", "comma-separated `list` of faults to inject (default: all)\nfast profile: "+
 		strings.Join(faultNames(faults()), ",")+"\npostgres, mariadb and redis: "+strings.Join(faultNames(databaseFaults()), ",")+
+		"\npostgres-standby: "+strings.Join(faultNames(standbyFaults()), ",")+
 		"\nstock profile: "+strings.Join(faultNames(stockFaults(cluster.Etcd)), ","))
 	flags.IntVar(&f.workers, "workers", 0, "number of client processes (default 4; 3 in the stock profile)")
 	flags.StringVar(&f.loops, "loops", "", "comma-separated `list` of workloads to run (default: all): "+strings.Join(loopKinds(databaseLoops()), ","))
 	flags.BoolVar(&f.each, "each", false, "continue past -duration until every fault has been injected")
 	flags.StringVar(&c.dir, "dir", "", "`directory` for data, logs and the history (default: a temporary directory)")
 	flags.StringVar(&f.mutation, "mutant", "", "test the checks with this deliberate `bug`\netcd: "+strings.Join(mutationNames(cluster.Etcd), ",")+
-		"\npostgres, mariadb and redis: "+strings.Join(mutationNames(cluster.Postgres), ","))
+		"\npostgres, mariadb and redis: "+strings.Join(mutationNames(cluster.Postgres), ",")+
+		"\npostgres-standby: "+strings.Join(mutationNames(cluster.PostgresStandby), ","))
 	flags.StringVar(&c.recheckDir, "check", "", "recheck the run saved in `directory` instead of starting a new run")
 	flags.StringVar(&c.reportFile, "report", "", "write an HTML report to `file`; -engine all adds each store's name to it")
 	flags.DurationVar(&f.margin, "margin", defaultMargin, "extra time allowed for recovery after a fault; increase it on a busy machine")

@@ -39,7 +39,7 @@ func testOptions(t *testing.T, engine, profile string) Options {
 		zkserver.ClassPath(t) // skips the test, or fails in CI, if ZooKeeper is not installed
 	}
 	finders := map[string]func() (string, error){
-		"postgres": process.FindPostgres, "mariadb": process.FindMariaDB, "redis": process.FindRedis,
+		"postgres": process.FindPostgres, "postgres-standby": process.FindPostgres, "mariadb": process.FindMariaDB, "redis": process.FindRedis,
 	}
 	if find := finders[engine]; find != nil {
 		program, _ := find()
@@ -163,13 +163,19 @@ func TestDatabaseFaultsAreDeclared(t *testing.T) {
 // TestFaults injects every fault at least once.
 func TestFaults(t *testing.T) {
 	soak.Only(t)
-	for _, engine := range []string{"etcd", "zookeeper", "postgres", "mariadb", "redis"} {
+	for _, engine := range []string{"etcd", "zookeeper", "postgres", "postgres-standby", "mariadb", "redis"} {
 		t.Run(engine, func(t *testing.T) {
 			o := testOptions(t, engine, fastProfile)
 			o.Seed, o.Each = testSeed(t), true
+			checks := check.Checks
+			if engine == "postgres-standby" {
+				o.Duration = 2 * time.Minute // long enough to promote a rebuilt standby
+				// Commits are blocked for much of the run, so rare operations such as freezes may never succeed.
+				checks = []string{"exclusion", "tokens", "terms", "items", "counter", "once", "latch", "model"}
+			}
 			out := runToCompletion(t, o)
 			requireNoViolations(t, out)
-			for _, name := range check.Checks {
+			for _, name := range checks {
 				require.Positive(t, out.Result.Counts.Cases[name], "check %s examined no cases", name)
 			}
 			for _, f := range o.allFaults() {
@@ -185,7 +191,7 @@ func TestFaults(t *testing.T) {
 // on timing, so a mutation gets several runs.
 func TestMutants(t *testing.T) {
 	soak.Only(t)
-	for _, engine := range []string{"etcd", "postgres", "mariadb", "redis"} {
+	for _, engine := range []string{"etcd", "postgres", "postgres-standby", "mariadb", "redis"} {
 		for _, tc := range mutationTests(engine) {
 			t.Run(engine+"/"+tc.mutation, func(t *testing.T) { testMutation(t, engine, tc) })
 		}
@@ -230,6 +236,7 @@ func TestBadFlagsExitWithCode2(t *testing.T) {
 		{"-cluster", "compose", "-faults", "isolate-leader"}, {"-profile", "stock", "-workers", "1"},
 		{"-engine", "postgres", "-profile", "stock"}, {"-engine", "redis", "-faults", "kill-leader"}, {"-faults", "crash-server"},
 		{"-engine", "redis", "-mutant", "key-twice"}, {"-mutant", "volatile"}, {"-loops", "lease"},
+		{"-engine", "postgres", "-faults", "failover"}, {"-engine", "postgres-standby", "-profile", "stock"},
 	} {
 		var stderr strings.Builder
 		dir := t.TempDir()

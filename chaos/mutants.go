@@ -30,6 +30,8 @@ func mutationTests(engine string) []mutationTest {
 	switch {
 	case engine == cluster.Etcd:
 		return etcdMutationTests()
+	case engine == cluster.PostgresStandby:
+		return standbyMutationTests()
 	case cluster.IsDatabase(engine):
 		return databaseMutationTests()
 	}
@@ -46,7 +48,7 @@ func mutationNames(engine string) []string {
 
 // The mutations of a database. They run the real driver in a setup that breaks its guarantees.
 const (
-	volatileServer = "volatile"     // the server acknowledges writes that a crash undoes
+	volatileServer = "volatile"     // the server acknowledges writes that a crash or a failover undoes
 	splitLeases    = "split-leases" // lease clients store their leases where queue clients do not look
 )
 
@@ -62,6 +64,14 @@ func databaseMutationTests() []mutationTest {
 			loops: []worker.Loop{{Kind: history.Mutex, Name: "cool"}, {Kind: history.Lease, Name: "cool"}},
 		},
 	}
+}
+
+// standbyMutationTests promotes a standby for which commits did not wait.
+func standbyMutationTests() []mutationTest {
+	return []mutationTest{{
+		mutation: volatileServer, wantChecks: []string{"counter"}, faults: []string{failoverFault}, duration: time.Second,
+		loops: []worker.Loop{{Kind: history.Mutex, Name: "cool"}, {Kind: history.Counter, Name: "visits"}, {Kind: history.Queue, Name: "work"}},
+	}}
 }
 
 // etcdMutationTests tests package mutant. The correct driver is the control, and runs with the faults that expose the

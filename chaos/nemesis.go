@@ -196,6 +196,9 @@ func (n *nemesis) heal(injections []*injection) error {
 }
 
 func healOrder(in *injection) int {
+	if in.name == failoverFault { // before another fault lets the standby catch up
+		return -1
+	}
 	if slices.Contains(clientFaults, in.name) {
 		return 1
 	}

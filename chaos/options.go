@@ -89,7 +89,7 @@ func (o *Options) applyDefaults() {
 func (o *Options) validate() error {
 	switch {
 	case o.Engine != cluster.Etcd && o.Engine != cluster.ZooKeeper && !o.database():
-		return fmt.Errorf("unknown store %q: use etcd, zookeeper, postgres, mariadb, redis or all", o.Engine)
+		return fmt.Errorf("unknown store %q: use etcd, zookeeper, postgres, postgres-standby, mariadb, redis or all", o.Engine)
 	case !slices.Contains([]string{"", fastProfile, stockProfile}, o.Profile):
 		return fmt.Errorf("unknown profile %q: use fast or stock", o.Profile)
 	case !slices.Contains([]string{"", processCluster, composeCluster}, o.Cluster):
@@ -97,7 +97,7 @@ func (o *Options) validate() error {
 	case o.Cluster == composeCluster && !o.stock():
 		return errors.New("the compose cluster supports only the stock profile")
 	case o.stock() && o.database():
-		return fmt.Errorf("the stock profile tests failover, but %s runs as one local server: use the fast profile", o.Engine)
+		return fmt.Errorf("the stock profile requires etcd or ZooKeeper: use the fast profile for %s", o.Engine)
 	case o.stock() && o.Mutant != "":
 		return errors.New("-mutant requires the fast profile")
 	case o.stock() && o.Workers < 2:
@@ -118,6 +118,8 @@ func (o *Options) allFaults() []fault {
 		return portableStockFaults(o.Engine)
 	case o.stock():
 		return stockFaults(o.Engine)
+	case o.Engine == cluster.PostgresStandby:
+		return standbyFaults()
 	case o.database():
 		return databaseFaults()
 	}

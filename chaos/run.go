@@ -194,7 +194,7 @@ func (r *run) injectFaults(ctx context.Context, out *Outcome) error {
 	if len(n.unsupported) == len(n.faults) {
 		return fmt.Errorf("this machine or store supports none of the selected faults: %s", strings.Join(n.unsupported, ", "))
 	}
-	if out.Left = n.unsupported; r.options.database() {
+	if out.Left = n.unsupported; r.options.database() && r.local.Standby == nil {
 		out.Omitted = ensembleOnlyFaults
 	}
 	for begin := time.Now(); time.Since(begin) < r.options.Duration || r.options.Each && !n.injectedAll(); {

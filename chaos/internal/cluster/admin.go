@@ -54,7 +54,7 @@ func NewAdmin(engine string, servers []Server) (*Admin, error) {
 		}
 	case ZooKeeper:
 		a.store = &zkStore{addrs}
-	case Postgres:
+	case Postgres, PostgresStandby:
 		a.store = &postgresStore{a.url}
 	case MariaDB:
 		var err error
@@ -75,7 +75,7 @@ func URL(engine string, addrs []string) string {
 	switch engine {
 	case ZooKeeper:
 		return "zk://" + hosts
-	case Postgres:
+	case Postgres, PostgresStandby:
 		return "postgres://" + PostgresUser + "@" + hosts + "/postgres?sslmode=disable"
 	case MariaDB:
 		return "mysql://root@" + hosts + "/" + mariaDatabase

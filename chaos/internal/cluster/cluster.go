@@ -20,12 +20,15 @@ const (
 	Postgres  = "postgres"
 	MariaDB   = "mariadb"
 	Redis     = "redis"
+
+	// PostgresStandby is PostgreSQL with a synchronous standby. Only the current primary counts as a server.
+	PostgresStandby = "postgres-standby"
 )
 
 // IsDatabase reports whether a store runs as one durable server, whose locks are shared with lease clients. The other
 // stores run as ensembles.
 func IsDatabase(engine string) bool {
-	return engine == Postgres || engine == MariaDB || engine == Redis
+	return engine == Postgres || engine == PostgresStandby || engine == MariaDB || engine == Redis
 }
 
 // Size returns the number of servers in a store's cluster.

@@ -5,6 +5,7 @@ package cluster
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -154,4 +155,18 @@ func untilDone(ctx context.Context, request func() error) error {
 			return err
 		}
 	}
+}
+
+// AwaitStandby waits until a PostgreSQL primary streams its log to a synchronous standby.
+func (a *Admin) AwaitStandby(ctx context.Context) error {
+	return awaitReady(ctx, func(ctx context.Context) error {
+		if err := a.checkHealth(ctx, 1); err != nil {
+			return err
+		}
+		standbys, err := queryColumn[int](ctx, a.url, "SELECT pid FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'sync'")
+		if err == nil && len(standbys) == 0 {
+			return errors.New("the primary has no synchronous standby")
+		}
+		return err
+	})
 }

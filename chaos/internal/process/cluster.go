@@ -44,6 +44,8 @@ type Cluster struct {
 	Network *Network
 	// Disk is the index of the server whose disk can be filled, or -1 if there is none.
 	Disk int
+	// Standby is nil unless the store is [cluster.PostgresStandby].
+	Standby *Standby
 
 	options Options
 	store   store
@@ -61,7 +63,7 @@ type Options struct {
 	Clients int    // the number of clients, each of which gets its own links to the servers
 	// StockTimings gives ZooKeeper its usual timeouts instead of shorter ones. etcd always has its defaults.
 	StockTimings bool
-	// Volatile makes a database acknowledge writes that a crash undoes, for mutation tests.
+	// Volatile makes a database acknowledge writes that a crash or a failover undoes, for mutation tests.
 	Volatile bool
 	Program  string    // the chaos program
 	Output   io.Writer // receives the output of the clients and the console
@@ -101,7 +103,10 @@ func (o Options) start(ctx context.Context, dir string) (_ *Cluster, err error) 
 			return nil, err
 		}
 	}
-	return c, c.awaitStart(ctx)
+	if err := c.awaitStart(ctx); err != nil || c.Standby == nil {
+		return c, err
+	}
+	return c, c.Standby.rebuild(ctx)
 }
 
 // prepare creates the servers' directories, links and configuration.
@@ -135,6 +140,8 @@ func (c *Cluster) prepare(dir string) (err error) {
 		c.store, err = newZooKeeper(c)
 	case cluster.Postgres:
 		c.store, err = newPostgres(c)
+	case cluster.PostgresStandby:
+		c.store, err = newReplicatedPostgres(c)
 	case cluster.MariaDB:
 		c.store, err = newMariaDB(c)
 	case cluster.Redis:
@@ -278,6 +285,9 @@ func (c *Cluster) Close() error {
 	}
 	if c.Network != nil {
 		c.Network.close()
+	}
+	if c.Standby != nil {
+		err = errors.Join(err, c.Standby.close())
 	}
 	if c.Disk >= 0 {
 		err = errors.Join(err, syscall.Unmount(c.servers[c.Disk].dir, 0))

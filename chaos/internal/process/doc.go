@@ -14,5 +14,6 @@
 // A ZooKeeper server reads its peers' addresses from its configuration file, so each server is given its own
 // proxy addresses. The proxy rewrites the address that a server advertises to its peers.
 //
-// PostgreSQL, MariaDB and Redis run as one server, which flushes every write to disk before it replies.
+// PostgreSQL, MariaDB and Redis run as one server, which flushes every write to disk before it replies. PostgreSQL
+// can also have a [Standby].
 package process

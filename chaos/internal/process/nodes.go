@@ -21,7 +21,7 @@ type server struct {
 	cluster *Cluster
 	index   int
 	dir     string
-	addr    string // where the process listens for clients
+	addr    string // where the process listens for clients; with a Standby, a proxy for the primary
 	port    uint16 // of addr, and of the server's proxies
 
 	mu           sync.Mutex
@@ -45,7 +45,7 @@ func (s *server) Start() error {
 	if s.process.Running() {
 		return nil
 	}
-	log, err := os.OpenFile(s.dir+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := s.openLog()
 	if err != nil {
 		return err
 	}
@@ -61,6 +61,10 @@ func (s *server) Start() error {
 	s.process = started
 	s.updateNames()
 	return nil
+}
+
+func (s *server) openLog() (*os.File, error) {
+	return os.OpenFile(s.dir+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 }
 
 func (s *server) Stop(sig syscall.Signal) error {

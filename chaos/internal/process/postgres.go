@@ -36,31 +36,41 @@ func FindPostgres() (string, error) {
 type postgresStore struct {
 	cluster *Cluster
 	program string
+	port    int
 	// PostgreSQL refuses to run as root, and another account cannot enter the cluster's directory.
 	account *syscall.Credential // nil for the current user
 	data    string              // a temporary directory
 }
 
 // newPostgres returns a store even if it fails, so that Close removes the data directory.
-func newPostgres(c *Cluster) (_ store, err error) {
-	p := &postgresStore{cluster: c}
+func newPostgres(c *Cluster) (_ *postgresStore, err error) {
+	p := &postgresStore{cluster: c, port: int(c.servers[0].port)}
 	if p.program, err = FindPostgres(); err != nil {
 		return p, err
 	}
-	if p.data, err = os.MkdirTemp("", "chaos-postgres"); err != nil {
+	if err := p.createDataDir(); err != nil {
 		return p, err
 	}
-	if os.Getuid() == 0 {
-		if err := p.dropPrivileges(); err != nil {
-			return p, fmt.Errorf("use an unprivileged account for PostgreSQL: %w", err)
-		}
+	return p, p.runTool("initdb", "-U", cluster.PostgresUser, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync")
+}
+
+// createDataDir sets p.data to a new, empty directory.
+func (p *postgresStore) createDataDir() (err error) {
+	if p.data, err = os.MkdirTemp("", "chaos-postgres"); err != nil || os.Getuid() != 0 {
+		return err
 	}
-	initdb := filepath.Join(filepath.Dir(p.program), "initdb")
-	out, err := p.run(initdb, "-U", cluster.PostgresUser, "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync").CombinedOutput()
-	if err != nil {
-		return p, fmt.Errorf("initdb: %w: %s", err, out)
+	if err := p.dropPrivileges(); err != nil {
+		return fmt.Errorf("use an unprivileged account for PostgreSQL: %w", err)
 	}
-	return p, nil
+	return nil
+}
+
+// runTool runs one of PostgreSQL's utilities on the data directory, and waits for it to exit.
+func (p *postgresStore) runTool(name string, args ...string) error {
+	if out, err := p.run(filepath.Join(filepath.Dir(p.program), name), args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", name, err, out)
+	}
+	return nil
 }
 
 // dropPrivileges sets p.account, and gives it the data directory.
@@ -85,18 +95,26 @@ func (p *postgresStore) run(program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func (p *postgresStore) command(i int) *exec.Cmd {
+func (p *postgresStore) command(int) *exec.Cmd {
 	args := []string{
-		"-p", strconv.Itoa(int(p.cluster.servers[i].port)), "-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories=",
+		"-p", strconv.Itoa(p.port), "-c", "listen_addresses=127.0.0.1", "-c", "unix_socket_directories=",
 		"-c", "max_connections=300", // a partition keeps abandoned connections open
 		"-c", "dynamic_shared_memory_type=mmap", // a crash leaves nothing in /dev/shm
 		"-c", "checkpoint_timeout=30s", // keeps crash recovery short
 		"-c", "fsync=on",
 	}
-	if p.cluster.options.Volatile {
-		return p.run(p.program, append(args, "-c", "synchronous_commit=off", "-c", "wal_writer_delay=10s")...)
+	if standby := p.cluster.Standby; standby != nil {
+		args = append(args, standby.settings()...)
 	}
-	return p.run(p.program, append(args, "-c", "synchronous_commit=on")...)
+	switch {
+	case !p.cluster.options.Volatile:
+		args = append(args, "-c", "synchronous_commit=on")
+	case p.cluster.Standby != nil:
+		args = append(args, "-c", "synchronous_commit=local")
+	default:
+		args = append(args, "-c", "synchronous_commit=off", "-c", "wal_writer_delay=10s")
+	}
+	return p.run(p.program, args...)
 }
 
 func (p *postgresStore) expire(ctx context.Context, session string) error {
