@@ -116,7 +116,8 @@ func requireStockZooKeeper(t *testing.T, s service) {
 	for name, value := range map[string]string{"ZOO_TICK_TIME": "2000", "ZOO_INIT_LIMIT": "10", "ZOO_SYNC_LIMIT": "5"} {
 		require.Equal(t, value, s.Environment[name], name)
 	}
-	require.Subset(t, strings.Split(s.Environment["ZOO_4LW_COMMANDS_WHITELIST"], ","), []string{"srvr", "conf", "cons"}, "for the health check and lockctl doctor")
+	require.Subset(t, strings.Split(s.Environment["ZOO_4LW_COMMANDS_WHITELIST"], ","), []string{"srvr", "conf"}, "for the health check and lockctl doctor")
+	require.NotContains(t, s.Environment["ZOO_4LW_COMMANDS_WHITELIST"], "cons", "it reveals session IDs")
 	version := make([]int, 3)
 	_, err := fmt.Sscanf(s.Image, "zookeeper:%d.%d.%d", &version[0], &version[1], &version[2])
 	require.NoError(t, err, s.Image)

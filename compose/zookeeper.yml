@@ -12,7 +12,7 @@ x-zookeeper: &zookeeper
     ZOO_SYNC_LIMIT: "5"
     ZOO_AUTOPURGE_PURGEINTERVAL: "1" # hours; by default, snapshots and logs are never deleted
     ZOO_MAX_CLIENT_CNXNS: "0"
-    ZOO_4LW_COMMANDS_WHITELIST: srvr,mntr,ruok,conf,cons # "lockctl doctor" reads conf and cons
+    ZOO_4LW_COMMANDS_WHITELIST: srvr,mntr,ruok,conf # "lockctl doctor" reads srvr and conf
     ZOO_ADMINSERVER_ENABLED: "false"
     # Java caches DNS results for 30 s, which delays an election if a recreated server has a new address.
     JAVA_TOOL_OPTIONS: -Dsun.net.inetaddr.ttl=1 -Dsun.net.inetaddr.negative.ttl=1

@@ -65,6 +65,7 @@ type diagnosis struct {
 type memberState struct {
 	header *pb.ResponseHeader // nil if the member is unreachable
 	voters int
+	votes  bool  // the member is not a learner
 	err    error // why voters is unknown
 }
 
@@ -89,7 +90,7 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	}
 	state := &d.members[m.Index]
 	state.header = local.Header
-	state.voters, state.err = s.countVoters(ctx)
+	state.voters, state.votes, state.err = s.countVoters(ctx, local.Header.MemberId)
 	s.checkStatus(ctx, m, o.tls)
 	d.shared.Do(func() {
 		s.checkPermissions(ctx, d.report)
@@ -98,25 +99,30 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	return nil
 }
 
-func (s *store) countVoters(ctx context.Context) (voters int, err error) {
+// countVoters returns the number of voting members, and whether the member with the given ID is one of them.
+func (s *store) countVoters(ctx context.Context, id uint64) (count int, votes bool, err error) {
 	list, err := s.client.MemberList(ctx)
 	if err != nil {
-		return 0, s.mapError(err)
+		return 0, false, s.mapError(err)
 	}
-	return len(slices.DeleteFunc(list.Members, (*pb.Member).GetIsLearner)), nil
+	voters := slices.DeleteFunc(list.Members, (*pb.Member).GetIsLearner)
+	return len(voters), slices.ContainsFunc(voters, func(m *pb.Member) bool { return m.ID == id }), nil
 }
 
 // checkMembership compares the members' answers.
 func (d *diagnosis) checkMembership(servers []string) {
 	clusters, distinct := make([]string, len(servers)), map[uint64]bool{}
 	var best memberState
-	unreachable := 0 // each presumably is another member, and has a finding of its own
+	unreachable := 0
 	for i, state := range d.members {
 		if state.header == nil {
 			unreachable++
 			continue
 		}
-		clusters[i], distinct[state.header.MemberId] = fmt.Sprintf("cluster %x", state.header.ClusterId), true
+		clusters[i] = fmt.Sprintf("cluster %x", state.header.ClusterId)
+		if state.votes {
+			distinct[state.header.MemberId] = true
+		}
 		if best.voters == 0 {
 			best = state
 		}
@@ -126,7 +132,7 @@ func (d *diagnosis) checkMembership(servers []string) {
 	case best.err != nil:
 		d.report.Unknown(checkup.SingleMember, best.err, "")
 	default:
-		d.report.Voters(best.voters, len(distinct)+unreachable)
+		d.report.Voters(best.voters, len(distinct), unreachable)
 		if best.voters > 1 {
 			d.report.CheckFailover(d.report.TTL, failoverTTL, "an election takes up to 2s with default settings", "")
 		}

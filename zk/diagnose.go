@@ -56,6 +56,7 @@ type diagnosis struct {
 // A memberState is what one server has reported about its ensemble.
 type memberState struct {
 	voters      []string // the sorted lines of the configuration; empty for a standalone server
+	self        string   // the server's ID, or "" unless it is one of the voters
 	rootCreated int64    // the root node's ctime, or 0 if it does not exist
 	err         error    // why the other fields are unknown
 }
@@ -106,6 +107,10 @@ func (z *zkSession) readMembership(ctx context.Context, root string) *memberStat
 	for line := range strings.Lines(string(config)) {
 		if strings.HasPrefix(line, "server.") && !strings.Contains(line, ":observer") {
 			state.voters = append(state.voters, strings.TrimSpace(line))
+			var id int64 // a session ID starts with the low byte of the ID of the server that created the session
+			if _, err := fmt.Sscanf(line, "server.%d=", &id); err == nil && id&0xff == z.conn.lib.SessionID()>>56&0xff {
+				state.self = strconv.FormatInt(id, 10)
+			}
 		}
 	}
 	slices.Sort(state.voters)
@@ -151,8 +156,19 @@ func (d *diagnosis) checkMembership(servers []string) {
 			"run the check again after the first lock")
 	}
 	if d.report.SameCluster(servers, ensembles) {
-		d.report.Voters(max(len(reached[0].voters), 1), len(slices.Compact(slices.Sorted(slices.Values(servers)))))
+		d.report.Voters(max(len(reached[0].voters), 1), countVoters(reached), len(servers)-len(reached))
 	}
+}
+
+// countVoters returns the number of distinct voters among the servers.
+func countVoters(servers []*memberState) int {
+	ids := map[string]bool{}
+	for _, s := range servers {
+		if s.self != "" {
+			ids[s.self] = true
+		}
+	}
+	return len(ids)
 }
 
 // checkPermissions reads the ACL of the node under which the next lock would create a node.
@@ -258,6 +274,15 @@ func (a admin) checkVersion(ctx context.Context) {
 // checkSettings checks the limit on connections and, in an ensemble, the time to replace a silent leader.
 func (a admin) checkSettings(ctx context.Context, granted time.Duration, ensemble bool) {
 	conf, confErr := a.run(ctx, "conf")
+	if checkup.IsDenied(confErr) { // the default
+		const remedy = "check zoo.cfg yourself, or add conf to 4lw.commands.whitelist if every client may read the server's settings"
+		a.Unverified(checkup.ConnectionLimit, remedy, "the server does not reveal maxClientCnxns, which is 60 per host by default")
+		if ensemble {
+			a.Unverified(checkup.FailoverTime, remedy,
+				"the server does not reveal tickTime and syncLimit; with the usual 2000 and 5, the TTL (%v) must be at least 33s to outlast a failover", granted)
+		}
+		return
+	}
 	setting := func(name string) (int64, error) {
 		n, err := strconv.ParseInt(field(conf, name+"="), 10, 32)
 		if err != nil && confErr == nil {
@@ -266,11 +291,9 @@ func (a admin) checkSettings(ctx context.Context, granted time.Duration, ensembl
 		return n, confErr
 	}
 	if limit, err := setting("maxClientCnxns"); err != nil {
-		a.unknown(checkup.ConnectionLimit, "conf and cons", err)
-	} else if used, err := a.busiestHost(ctx); err != nil && limit > 0 {
-		a.unknown(checkup.ConnectionLimit, "cons", err)
+		a.Unknown(checkup.ConnectionLimit, err, "")
 	} else {
-		a.CheckConnections(connectionsPerClient, checkup.Limit{Setting: "maxClientCnxns", Used: used, Max: limit})
+		a.checkConnections(ctx, limit)
 	}
 	if !ensemble {
 		return
@@ -278,11 +301,37 @@ func (a admin) checkSettings(ctx context.Context, granted time.Duration, ensembl
 	tick, tickErr := setting("tickTime")
 	ticks, err := setting("syncLimit")
 	if err != nil || tickErr != nil {
-		a.unknown(checkup.FailoverTime, "conf", cmp.Or(err, tickErr))
+		a.Unknown(checkup.FailoverTime, cmp.Or(err, tickErr), "")
 		return
 	}
 	outage := time.Duration(tick*ticks)*time.Millisecond + time.Second // a holder survives a third of its session timeout
 	a.CheckFailover(granted, 3*outage, fmt.Sprintf("replacing a silent leader takes about %v", outage), "syncLimit")
+}
+
+// checkConnections checks the limit on connections per host. The server's total usually settles that. It never recommends
+// allowing cons, which reveals every session's ID to unauthenticated clients.
+func (a admin) checkConnections(ctx context.Context, perHost int64) {
+	limit := checkup.Limit{Setting: "maxClientCnxns", Max: perHost}
+	reply, err := a.run(ctx, "srvr")
+	if err == nil {
+		limit.Used, err = strconv.ParseInt(field(reply, "Connections:"), 10, 64)
+	}
+	if err != nil && perHost > 0 {
+		a.unknown(checkup.ConnectionLimit, "srvr", err)
+		return
+	}
+	if total := limit.Used; limit.Tight(connectionsPerClient) {
+		switch limit.Used, err = a.busiestHost(ctx); {
+		case checkup.IsDenied(err):
+			a.Unverified(checkup.ConnectionLimit, "count each host's connections on the server, or raise maxClientCnxns",
+				"the server has %d connections and allows %d per host, but does not reveal their hosts", total, perHost)
+			return
+		case err != nil:
+			a.Unknown(checkup.ConnectionLimit, err, "")
+			return
+		}
+	}
+	a.CheckConnections(connectionsPerClient, limit)
 }
 
 // busiestHost returns the largest number of connections that one host has.

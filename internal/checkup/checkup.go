@@ -40,6 +40,7 @@ const (
 	Corruption      ID = "corruption"
 	Quota           ID = "quota"
 	Compaction      ID = "compaction"
+	ChangeLog       ID = "change-log"
 	Certificate     ID = "certificate"
 	ClockSkew       ID = "clock-skew"
 	SessionTimeout  ID = "session-timeout"
@@ -52,8 +53,8 @@ const (
 func IDs() []ID {
 	return []ID{
 		Connection, MixedClusters, SingleMember, UnlistedMembers, Independence, Version, PoolerVersion, Permissions, ReadOnly,
-		LockTable, DuplicateTables, Namespace, Eviction, Durability, Replication, Corruption, Quota, Compaction, Certificate,
-		ClockSkew, SessionTimeout, FailoverTime, ConnectionLimit, Latency,
+		LockTable, DuplicateTables, Namespace, Eviction, Durability, Replication, Corruption, Quota, Compaction, ChangeLog,
+		Certificate, ClockSkew, SessionTimeout, FailoverTime, ConnectionLimit, Latency,
 	}
 }
 
@@ -65,7 +66,7 @@ const (
 	Critical Severity = "critical" // locks are unsafe or unavailable without any further failure, or are about to be
 	Unknown  Severity = "unknown"  // the check could not run
 	Warning  Severity = "warning"  // a crash, a failover or growth would lose locks or stop the backend
-	Info     Severity = "info"     // a limitation that is often intended
+	Info     Severity = "info"     // a limitation that is often intended, or a state that a stock server hides
 	OK       Severity = "ok"
 )
 
@@ -174,6 +175,12 @@ func (s Scope) Unknown(id ID, err error, remedy string) {
 		err = errorOfKind{err, recipes.ErrUnavailable}
 	}
 	s.add(Finding{ID: id, Severity: Unknown, Text: "could not be checked: " + err.Error(), Remedy: cmp.Or(remedy, general), Err: err})
+}
+
+// Unverified records that a state is hidden from an ordinary user of a stock server. Unlike Unknown, it does not fail the
+// command, which would push operators to grant privileges that an application should not have.
+func (s Scope) Unverified(id ID, remedy, format string, args ...any) {
+	s.Add(id, Info, remedy, "not verified: "+format, args...)
 }
 
 // IsDenied reports whether err is a denial, from a driver or from package recipes.

@@ -28,10 +28,15 @@ type Limit struct {
 	Used, Max int64
 }
 
+// Tight reports whether the limit is nearly reached, or leaves no room for a client that opens perClient connections.
+func (l Limit) Tight(perClient int64) bool {
+	return l.Max > 0 && (nearlyFull(l.Used, l.Max) || l.Max-l.Used < perClient)
+}
+
 // CheckConnections checks the limit that has the least room left. One client opens up to perClient connections.
 func (s Scope) CheckConnections(perClient int64, limits ...Limit) {
 	var tightest Limit
-	tight := func(l Limit) bool { return l.Max > 0 && (nearlyFull(l.Used, l.Max) || l.Max-l.Used < perClient) }
+	tight := func(l Limit) bool { return l.Tight(perClient) }
 	for _, l := range limits {
 		if l.Max > 0 && !tight(tightest) && (tight(l) || tightest.Max == 0 || l.Max-l.Used < tightest.Max-tightest.Used) {
 			tightest = l

@@ -92,24 +92,27 @@ func (r *Report) SameCluster(addrs, clusters []string) bool {
 	return len(groups) <= 1
 }
 
-// Voters checks the size of a consensus cluster, of whose voting members the URL lists the given number.
-func (r *Report) Voters(voters, listed int) {
+// Voters checks a consensus cluster. active distinct voters have responded, and unreachable of the URL's addresses have not.
+func (r *Report) Voters(voters, active, unreachable int) {
 	r.mu.Lock()
 	r.voters = voters
 	r.mu.Unlock()
-	const remedy = "run three or five members on separate machines, and list all of them in the URL"
-	switch voters {
-	case 1:
-		r.Add(SingleMember, Warning, remedy, "the cluster has one member, so there is no failover, and losing its disk loses all data")
-		return
-	case 2:
-		r.Add(SingleMember, Warning, remedy, "the cluster has two members, so it stops if either one fails")
-	default:
-		r.OK(SingleMember, "the cluster has %d voting members", voters)
+	if voters > 2 && active < voters && unreachable == 0 {
+		r.Unverified(SingleMember, "run the check with a URL that lists every member",
+			"the cluster has %d voting members, but the URL leads to only %d of them, so others may be down", voters, active)
+	} else {
+		r.CheckMembers(voters, active)
 	}
+	if voters > 1 {
+		r.CheckListed(voters, active+unreachable) // each unreachable address presumably is another member
+	}
+}
+
+// CheckListed checks that the URL lists all voting members.
+func (r *Report) CheckListed(voters, listed int) {
 	if listed < voters {
 		r.Add(UnlistedMembers, Warning, "list every member in the URL, unless the address is that of a load balancer",
-			"the URL lists %d of %d members; the others were not checked, and clients cannot fail over to them", listed, voters)
+			"the URL lists %d of %d members; the others were not checked, and a new client cannot fall back to them", listed, voters)
 	} else {
 		r.OK(UnlistedMembers, "the URL has an address for every member")
 	}

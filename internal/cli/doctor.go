@@ -42,10 +42,11 @@ server's reachability and version, durability, replication, eviction, quotas, pe
 certificates, clocks, and limits on sessions and connections.
 
 This command changes nothing on the backend, except that --latency acquires a temporary lock.
-A check that cannot run, for example for lack of permission, is reported as unknown.
+A check that cannot run, for example for lack of permission, is reported as unknown. A state that
+a stock server hides from ordinary users is reported as info, marked "not verified".
 
 Exit codes:
-    0  no warnings, and every check ran
+    0  no warnings, and no check is unknown
     1  warnings only
     2  at least one critical finding
   64+  a check could not run (77 if access was denied, otherwise 69)`,
