@@ -101,7 +101,7 @@ func (s *server) checkReadOnly() {
 			return
 		}
 	}
-	s.OK(checkup.ReadOnly, "the server accepts writes")
+	s.OK(checkup.ReadOnly, "the server is not read-only")
 }
 
 func (s *server) checkDurability() {
@@ -116,50 +116,6 @@ func (s *server) checkDurability() {
 	default:
 		s.OK(checkup.Durability, "every commit is synced to disk")
 	}
-}
-
-func (s *server) checkReplication(ctx context.Context) {
-	semiSync := func(suffix string) string {
-		return cmp.Or(s.status["rpl_semi_sync_source_"+suffix], s.status["rpl_semi_sync_master_"+suffix])
-	}
-	switch {
-	case s.settings["wsrep_on"] == "ON" && s.status["wsrep_cluster_size"] == "1":
-		s.NoReplicas()
-		return
-	case s.settings["wsrep_on"] == "ON", s.settings["group_replication_group_name"] != "":
-		s.OK(checkup.Replication, "the server is a member of a synchronous cluster")
-		return
-	case semiSync("status") == "ON" && semiSync("clients") != "0":
-		s.OK(checkup.Replication, "replication is semi-synchronous")
-		return
-	}
-	switch replicated, err := s.hasReplicas(ctx); {
-	case checkup.IsDenied(err):
-		s.Unknown(checkup.Replication, err, "grant REPLICATION SLAVE to the user who runs the check")
-	case err != nil:
-		s.Unknown(checkup.Replication, err, "")
-	case replicated:
-		s.Add(checkup.Replication, checkup.Warning, "use semi-synchronous replication or Group Replication, or protect writes with Guard",
-			"replication is asynchronous, so %s", checkup.AsyncRisk)
-	default:
-		s.NoReplicas()
-	}
-}
-
-func (s *server) hasReplicas(ctx context.Context) (bool, error) {
-	if count, known := s.status["slaves_connected"]; known || s.settings["log_bin"] == "OFF" { // only MariaDB has the count
-		return known && count != "0", nil
-	}
-	statement := "SHOW REPLICAS"
-	if checkup.Older(s.settings["version"], "8.0.22") {
-		statement = "SHOW SLAVE HOSTS"
-	}
-	rows, err := s.db.QueryContext(ctx, statement)
-	if err != nil {
-		return false, fault(err)
-	}
-	defer rows.Close()
-	return rows.Next(), fault(rows.Err())
 }
 
 func (s *server) checkConnections(ctx context.Context) {

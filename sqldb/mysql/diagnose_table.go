@@ -44,6 +44,7 @@ func (s *server) checkTable(ctx context.Context, o *sqldb.Options) {
 			optional = append(optional, "EXECUTE")
 		}
 		s.checkEngine(ctx)
+		s.checkChangeLog(ctx)
 	}
 	if failure != nil && len(required) == 0 {
 		s.Unknown(checkup.Permissions, failure, "")
@@ -79,6 +80,14 @@ func (s *server) checkEngine(ctx context.Context) {
 	default:
 		s.Add(checkup.Durability, checkup.Warning, "run ALTER TABLE "+table+" ENGINE=InnoDB", "%s uses the engine %s, so %s", table, engine, checkup.CrashRisk)
 	}
+}
+
+func (s *server) checkChangeLog(ctx context.Context) {
+	log := checkup.Log{
+		Table: s.table + "_changes", Order: "serial_no", Micros: "logged",
+		Remedy: "grant every writer the privileges that " + mysqlPage + " lists, and make sure that no trigger or transaction blocks DELETE on the table",
+	}
+	s.CheckLog(log, func(query string, result *int64) error { return fault(s.db.QueryRowContext(ctx, query).Scan(result)) })
 }
 
 // checkDuplicates searches the other databases that the user can see for lock tables of the same name.

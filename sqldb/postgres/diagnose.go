@@ -119,7 +119,7 @@ type serverState struct {
 
 // settingsQuery reads only what every user may read.
 const settingsQuery = `SELECT current_setting('server_version'), current_setting('fsync'), current_setting('synchronous_commit'),
-	current_setting('synchronous_standby_names'), (SELECT count(*) FROM pg_stat_replication), pg_is_in_recovery(),
+	current_setting('synchronous_standby_names'), pg_is_in_recovery(),
 	current_setting('transaction_read_only') = 'on', (pg_postmaster_start_time() AT TIME ZONE 'UTC')::text,
 	(SELECT sum(numbackends) FROM pg_stat_database)::bigint,
 	current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int,
@@ -133,10 +133,9 @@ func (s server) checkSettings(ctx context.Context) (state serverState) {
 		return time.UnixMicro(micros), Fault(err)
 	})
 	var version, fsync, commit, standbys string
-	var replicas int
 	all, role, database := checkup.Limit{Setting: "max_connections"}, checkup.Limit{Setting: "the role's CONNECTION LIMIT"},
 		checkup.Limit{Setting: "the database's CONNECTION LIMIT"}
-	err := s.db.QueryRowContext(ctx, settingsQuery).Scan(&version, &fsync, &commit, &standbys, &replicas, &state.standby, &state.readOnly,
+	err := s.db.QueryRowContext(ctx, settingsQuery).Scan(&version, &fsync, &commit, &standbys, &state.standby, &state.readOnly,
 		&state.started, &all.Used, &all.Max, &role.Used, &role.Max, &database.Used, &database.Max)
 	if err != nil {
 		for _, id := range []checkup.ID{checkup.Version, checkup.ReadOnly, checkup.Durability, checkup.Replication, checkup.ConnectionLimit} {
@@ -154,26 +153,13 @@ func (s server) checkSettings(ctx context.Context) (state serverState) {
 	default:
 		s.OK(checkup.Durability, "every commit is synced to disk")
 	}
-	if !state.standby {
-		s.checkReplication(replicas, standbys != "" && commit != "off" && commit != "local")
+	if state.standby {
+		s.checkStandby(ctx)
+	} else {
+		s.checkReplication(ctx, standbys, commit)
 	}
 	state.known = true
 	return state
-}
-
-func (s server) checkReplication(replicas int, synchronous bool) {
-	switch {
-	case replicas == 0 && synchronous:
-		s.Add(checkup.Replication, checkup.Critical, "restore the standby, or clear synchronous_standby_names",
-			"synchronous_standby_names is set but no standby is connected, so every write blocks")
-	case replicas == 0:
-		s.NoReplicas()
-	case synchronous:
-		s.OK(checkup.Replication, "replication is synchronous")
-	default:
-		s.Add(checkup.Replication, checkup.Warning, "set synchronous_standby_names and synchronous_commit = on, or protect writes with Guard",
-			"replication is asynchronous, so %s", checkup.AsyncRisk)
-	}
 }
 
 // checkPrimary checks that exactly one of the URL's servers accepts writes.
@@ -189,7 +175,7 @@ func checkPrimary(r *checkup.Report, addrs []string, states []serverState) {
 	switch {
 	case !known: // each server has a finding
 	case writable:
-		r.OK(checkup.ReadOnly, "the server accepts writes")
+		r.OK(checkup.ReadOnly, "the server is not read-only")
 	case primary:
 		r.Add(checkup.ReadOnly, checkup.Critical, "turn off default_transaction_read_only for the server, the database and the role",
 			"the primary is read-only, so no lock can be acquired")

@@ -63,6 +63,7 @@ func (s server) checkTable(ctx context.Context, o *sqldb.Options) {
 		required, optional = missing(missingForLocks), append(missing(missingForRecipes), missing(missingForFunctions)...)
 		err = errors.Join(err, s.db.QueryRowContext(ctx, "SELECT row_security_active($1::text)", s.table).Scan(&rowSecurity))
 		s.checkLogged(ctx)
+		s.checkChangeLog(ctx)
 	}
 	switch {
 	case err != nil:
@@ -86,6 +87,14 @@ func (s server) checkLogged(ctx context.Context) {
 	} else if table != "" {
 		s.Add(checkup.Durability, checkup.Warning, "run ALTER TABLE "+table+" SET LOGGED", "%s is unlogged, so a crash or failover empties it", table)
 	}
+}
+
+func (s server) checkChangeLog(ctx context.Context) {
+	log := checkup.Log{
+		Table: s.table + "_changes", Order: "xid", Micros: "(extract(epoch FROM logged_at) * 1000000)::bigint",
+		Remedy: "find the error in the server's log: every writer needs the privileges that " + postgresPage + " lists, and a published table needs a replica identity",
+	}
+	s.CheckLog(log, func(query string, result *int64) error { return Fault(s.db.QueryRowContext(ctx, query).Scan(result)) })
 }
 
 // checkDuplicates applies the rules by which Dial warns about lock tables in other schemas. bySchema means that the URL's

@@ -45,6 +45,9 @@ func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {
 	if r.CheckTable(table+" in "+file, err, grant) == checkup.TableUnusable {
 		return nil
 	}
+	if err == nil {
+		checkChangeLog(ctx, r, file, table, o)
+	}
 	if err := sqlitefile.CheckWritable(file); err != nil {
 		r.Add(checkup.Permissions, checkup.Critical, grant, "%v", err)
 	} else {
@@ -76,4 +79,23 @@ func readTable(ctx context.Context, file, table string, o *sqldb.Options) error 
 		})
 	})
 	return checkup.CheckKey(keyed, sqldb.Fault(err))
+}
+
+func checkChangeLog(ctx context.Context, report *checkup.Report, file, table string, o *sqldb.Options) {
+	source, err := newFileSource(file, leaseProfile(), o)
+	if err != nil {
+		report.Unknown(checkup.ChangeLog, err, "")
+		return
+	}
+	r := newReader(source, o)
+	defer func() { _ = r.Close() }() // nothing was written
+	log := checkup.Log{
+		Table: table + "_changes", Order: "position", Micros: "logged_at",
+		Remedy: "make sure that the disk has free space, and that no trigger blocks DELETE on the table",
+	}
+	report.CheckLog(log, func(query string, result *int64) error {
+		return sqldb.Fault(r.view(ctx, func(s *sqldb.Store) error {
+			return s.Do(ctx, func(conn *sql.Conn) error { return conn.QueryRowContext(ctx, query).Scan(result) })
+		}))
+	})
 }
