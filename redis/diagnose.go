@@ -114,7 +114,10 @@ func (d diagnosis) asMaster(ctx context.Context, m *checkup.Member) error {
 
 // asReplica checks the settings that take effect once a replica is promoted.
 func (d diagnosis) asReplica(ctx context.Context, m *checkup.Member) error {
-	return d.withServer(ctx, m, func(s *server) { s.checkStorage(ctx) })
+	return d.withServer(ctx, m, func(s *server) {
+		s.checkStorage(ctx)
+		s.checkMasterLink()
+	})
 }
 
 // A sentinelView is what one Sentinel has reported.
@@ -122,7 +125,6 @@ type sentinelView struct {
 	master   string // "" if the Sentinel is unreachable
 	settings map[string]string
 	replicas []string
-	eligible bool // the priority of some replica allows its promotion
 }
 
 // checkSentinels checks the Sentinels, and then the servers that they name.
@@ -144,7 +146,11 @@ func (d diagnosis) checkSentinels(ctx context.Context) error {
 	}
 	r.SameCluster(sentinels, masters)
 	view := views[slices.IndexFunc(views, func(v sentinelView) bool { return v.master != "" })]
-	view.checkFailover(r)
+	if others, err := strconv.Atoi(view.settings["num-other-sentinels"]); err != nil {
+		r.Unknown(checkup.UnlistedMembers, err, "")
+	} else {
+		r.CheckListed(others+1, len(slices.Compact(slices.Sorted(slices.Values(sentinels)))))
+	}
 	if downAfter, err := parseDownAfter(view.settings); err != nil {
 		r.Unknown(checkup.FailoverTime, err, "")
 	} else {
@@ -152,26 +158,6 @@ func (d diagnosis) checkSentinels(ctx context.Context) error {
 	}
 	_ = r.Each(ctx, view.replicas, d.asReplica) // locks work without them, and each has a finding
 	return r.Each(ctx, []string{view.master}, d.asMaster)
-}
-
-// checkFailover adds a finding for each setting that prevents a failover.
-func (v sentinelView) checkFailover(r *checkup.Report) {
-	others, othersErr := strconv.Atoi(v.settings["num-other-sentinels"])
-	quorum, quorumErr := strconv.Atoi(v.settings["quorum"])
-	switch err := cmp.Or(othersErr, quorumErr); {
-	case err != nil:
-		r.Unknown(checkup.SingleMember, err, "")
-	case quorum > others+1:
-		r.Add(checkup.SingleMember, checkup.Warning, "lower the quorum to a majority of the Sentinels",
-			"the quorum (%d) exceeds the number of Sentinels (%d), so there is no failover", quorum, others+1)
-	case others < 2:
-		r.Add(checkup.SingleMember, checkup.Warning, "run at least three Sentinels on separate machines",
-			"fewer than three Sentinels monitor the master, so losing one of them prevents a failover")
-	}
-	if len(v.replicas) > 0 && !v.eligible {
-		r.Add(checkup.SingleMember, checkup.Warning, "set replica-priority above 0 on a replica",
-			"every replica has a replica-priority of 0, so there is no failover")
-	}
 }
 
 func (d diagnosis) askSentinel(ctx context.Context, m *checkup.Member) (v sentinelView, err error) {
@@ -189,13 +175,15 @@ func (d diagnosis) askSentinel(ctx context.Context, m *checkup.Member) (v sentin
 		return v, d.target.tls.Explain(err)
 	}
 	v.master = net.JoinHostPort(v.settings["ip"], v.settings["port"])
+	checkQuorum(ctx, m, sentinel, v.settings)
 	replicas, err := sentinel.Replicas(ctx, name).Result()
 	if err != nil {
 		m.Unknown(checkup.UnlistedMembers, classifyError(err), "allow SENTINEL REPLICAS, so that the replicas can be checked")
+	} else {
+		checkCandidates(m, replicas)
 	}
 	for _, replica := range replicas {
 		v.replicas = append(v.replicas, net.JoinHostPort(replica["ip"], replica["port"]))
-		v.eligible = v.eligible || replica["slave-priority"] != "0"
 	}
 	return v, nil
 }
@@ -204,7 +192,7 @@ func (d diagnosis) askSentinel(ctx context.Context, m *checkup.Member) (v sentin
 func (d diagnosis) checkCluster(ctx context.Context) error {
 	r, seeds := d.report, d.target.Servers
 	slotMaps := make([][]redis.ClusterSlot, len(seeds))
-	var nodeTimeout sync.Once
+	var nodes, nodeTimeout sync.Once
 	err := r.Each(ctx, seeds, func(ctx context.Context, m *checkup.Member) error {
 		var slotsErr error
 		err := d.withServer(ctx, m, func(s *server) {
@@ -218,6 +206,7 @@ func (d diagnosis) checkCluster(ctx context.Context) error {
 			}
 			slotMaps[m.Index] = slots
 			s.checkNode(ctx)
+			nodes.Do(func() { s.checkClusterNodes(ctx, r) })
 			if slices.ContainsFunc(slots, func(slot redis.ClusterSlot) bool { return len(slot.Nodes) > 1 }) {
 				nodeTimeout.Do(func() { s.checkNodeTimeout(ctx, r) })
 			}
@@ -286,10 +275,13 @@ func nameCluster(clusterOf map[string]string, ids []string) string {
 // checkNode checks a cluster node in its current role.
 func (s *server) checkNode(ctx context.Context) {
 	s.checkStorage(ctx)
-	if s.info["role"] != "slave" {
-		s.checkWritable(ctx)
-		s.checkReplication()
+	if s.info["role"] == "slave" {
+		s.checkMasterLink()
+		return
 	}
+	s.checkWritable(ctx)
+	s.checkClusterState(ctx)
+	s.checkReplication()
 }
 
 // checkNodeTimeout applies the rule behind the TTLs that docs/reference/stores.md recommends for a cluster.

@@ -134,7 +134,7 @@ func (s *server) checkWritable(ctx context.Context) {
 	case code != "":
 		s.Add(checkup.ReadOnly, checkup.Critical, refusals[code].remedy, "the server %s", refusals[code].cause)
 	default:
-		s.OK(checkup.ReadOnly, "the server accepts writes")
+		s.OK(checkup.ReadOnly, "the server is not read-only")
 	}
 }
 
@@ -168,6 +168,7 @@ func (s *server) refusal(ctx context.Context) (string, error) {
 
 func (s *server) checkReplication() {
 	const risk = "replication is asynchronous, so " + checkup.AsyncRisk
+	s.checkReplicaLinks()
 	switch {
 	case !s.has(checkup.Replication, "connected_slaves"), s.info["role"] == "slave":
 	case s.number("connected_slaves") == 0:
