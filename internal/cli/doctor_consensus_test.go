@@ -44,15 +44,24 @@ func TestDoctorEtcdCluster(t *testing.T) {
 	requireSkewFound(t, url)
 
 	doctor(t, url+"?ttl=3s..60s").finds(checkup.FailoverTime, checkup.Warning, "at least 6s")
-	doctor(t, joinURL("etcd", addrs[0], addrs[0], addrs[1])).finds(checkup.UnlistedMembers, checkup.Warning, "2 of 3")
+	doctor(t, joinURL("etcd", addrs[0], addrs[0], addrs[1])).finds(checkup.UnlistedMembers, checkup.Warning, "2 of 3").
+		finds(checkup.SingleMember, checkup.Info, "not verified")
 	const mistyped = "etcd..example:2379" // the resolver rejects it without a query
 	doctor(t, joinURL("etcd", addrs[0], mistyped, addrs[2])).finds(checkup.Connection, checkup.Warning, "cannot reach "+mistyped).
-		passes(checkup.SingleMember, checkup.MixedClusters).exits(cmdutil.ExitWarning)
+		finds(checkup.SingleMember, checkup.Warning, "only 2 of 3").passes(checkup.MixedClusters).exits(cmdutil.ExitWarning)
 	doctor(t, joinURL("etcd", addrs[0], addrs[1], other.Addr())).finds(checkup.MixedClusters, checkup.Critical, other.Addr()).exits(cmdutil.ExitCritical)
 	doctor(t, joinURL("etcd", closedAddr(t), closedAddr(t))).finds(checkup.Connection, checkup.Unknown, "refused").exits(cmdutil.ExitUnavailable)
 
 	doctor(t, joinURL("etcd", other.Addr())).finds(checkup.SingleMember, checkup.Warning, "one member").exits(cmdutil.ExitWarning)
 	require.Contains(t, mustOutput(t, joinURL("etcd", other.Addr()), "backends --cycles 1 -o json"), `"failover":"no failover (single member)"`)
+}
+
+func TestDoctorEtcdIsolatedMember(t *testing.T) {
+	soak.Only(t)
+	t.Parallel()
+	cluster := etcdtest.StartCluster(t, 3)
+	cluster.Isolate(cluster.Leader(t))
+	awaitFinding(t, joinURL("etcd", cluster.Addrs()...), checkup.SingleMember, checkup.Warning, "only 2 of 3")
 }
 
 func TestDoctorEtcdQuota(t *testing.T) {
@@ -222,7 +231,7 @@ func TestDoctorZooKeeperStock(t *testing.T) {
 		d = doctor(t, "zk://127.0.0.1:"+port+"?cacert="+ca)
 		return d.has(checkup.Connection, checkup.OK, "")
 	})
-	d.finds(checkup.Certificate, checkup.Warning, expiringServer).finds(checkup.ConnectionLimit, checkup.Unknown, "4lw.commands.whitelist").exits(cmdutil.ExitDenied)
+	d.finds(checkup.Certificate, checkup.Warning, expiringServer).finds(checkup.ConnectionLimit, checkup.Info, "not verified").exits(cmdutil.ExitWarning)
 }
 
 func TestDoctorZooKeeperEnsemble(t *testing.T) {
@@ -238,4 +247,33 @@ func TestDoctorZooKeeperEnsemble(t *testing.T) {
 	doctor(t, mixed).finds(checkup.MixedClusters, checkup.Critical, "standalone")
 	mustRun(t, url, "set", "x", "1")
 	doctor(t, mixed).finds(checkup.MixedClusters, checkup.Critical, "no root node at "+other)
+}
+
+func TestDoctorZooKeeperWithoutCons(t *testing.T) {
+	t.Parallel()
+	addrs := zkserver.Start(t, 1, "4lw.commands.whitelist=srvr,conf", "maxClientCnxns=20").Addrs()
+	url := joinURL("zk", addrs...)
+	doctor(t, url).passes(checkup.ConnectionLimit)
+	for range 15 {
+		conn, _, err := gozk.Connect(addrs, 20*time.Second, gozk.WithLogInfo(false))
+		require.NoError(t, err)
+		t.Cleanup(conn.Close)
+	}
+	require.NotRegexp(t, `\bcons\b`, awaitFinding(t, url, checkup.ConnectionLimit, checkup.Info, "allows 20 per host").output)
+}
+
+// TestDoctorZooKeeperMembers checks an ensemble that allows only the default four-letter command.
+func TestDoctorZooKeeperMembers(t *testing.T) {
+	soak.Only(t)
+	t.Parallel()
+	ensemble := zkserver.Start(t, 3, "4lw.commands.whitelist=srvr")
+	addrs := ensemble.Addrs()
+	url := joinURL("zk", addrs...)
+	d := doctor(t, url, "--ignore", "version").passes(checkup.SingleMember)
+	d.finds(checkup.FailoverTime, checkup.Info, "not verified").finds(checkup.ConnectionLimit, checkup.Info, "not verified").exits(cmdutil.ExitOK)
+	require.NotRegexp(t, `\bcons\b`, d.output)
+	alias := strings.Replace(addrs[0], "127.0.0.1", "localhost", 1)
+	doctor(t, joinURL("zk", addrs[0], alias, addrs[1])).finds(checkup.UnlistedMembers, checkup.Warning, "2 of 3").lacks(checkup.SingleMember, checkup.OK)
+	ensemble.Kill(t, (ensemble.Leader(t)+1)%3)
+	doctor(t, url).finds(checkup.SingleMember, checkup.Warning, "only 2 of 3")
 }

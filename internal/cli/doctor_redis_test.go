@@ -118,7 +118,7 @@ func TestDoctorRedisSentinel(t *testing.T) {
 	doctor(t, url+"s").finds(checkup.Connection, checkup.Unknown, `a master named "lockss"`).exits(cmdutil.ExitUnavailable)
 	doctor(t, "redis://"+f.Sentinels[0]).finds(checkup.Connection, checkup.Unknown, "master=NAME").exits(cmdutil.ExitUsage)
 
-	require.False(t, doctor(t, url).has(checkup.SingleMember, checkup.Warning, ""))
+	testwait.Eventually(t, "the Sentinels to connect", func() bool { return !doctor(t, url).has(checkup.SingleMember, checkup.Warning, "") })
 	require.NoError(t, f.Replica.Client(t).ConfigSet(t.Context(), "replica-priority", "0").Err())
 	require.NoError(t, f.SentinelServers[0].Client(t).Do(t.Context(), "sentinel", "set", f.Name, "quorum", "4").Err())
 	doctor(t, url).finds(checkup.SingleMember, checkup.Warning, "the quorum (4) exceeds the number of Sentinels (3)")
@@ -144,4 +144,51 @@ func TestDoctorRedisCluster(t *testing.T) {
 	testwait.Eventually(t, "the master to be reported", func() bool {
 		return doctor(t, url).has(checkup.Connection, checkup.Unknown, masters[2].Addr())
 	})
+}
+
+func TestDoctorRedisSentinelFailures(t *testing.T) {
+	t.Parallel()
+	f := redisserver.StartFailoverWith(t, nil)
+	url, master := "redis://"+f.Sentinels[0]+"?master="+f.Name, f.Master.Client(t)
+	await := func(text string) {
+		t.Helper()
+		awaitFinding(t, url, checkup.SingleMember, checkup.Warning, text)
+	}
+	doctor(t, url).finds(checkup.UnlistedMembers, checkup.Warning, "1 of 3")
+	require.NoError(t, f.SentinelServers[1].Process().Kill())
+	await("only 2 of 3 Sentinels are reachable")
+	require.NoError(t, f.SentinelServers[2].Process().Kill())
+	await("2 must agree, so there is no failover")
+
+	require.NoError(t, master.Do(t.Context(), "acl", "setuser", "default", "-psync", "-sync").Err())
+	require.NoError(t, master.ClientKillByFilter(t.Context(), "type", "replica").Err())
+	await("not replicating from a master")
+	require.NoError(t, f.Replica.Process().Kill())
+	await("cannot reach any replica")
+	require.NoError(t, f.SentinelServers[0].Client(t).Do(t.Context(), "acl", "setuser", "default",
+		"-sentinel", "+sentinel|master", "+sentinel|replicas").Err())
+	doctor(t, url).finds(checkup.SingleMember, checkup.Unknown, "SENTINEL SENTINELS")
+}
+
+func TestDoctorRedisReplicaNotSynced(t *testing.T) {
+	t.Parallel()
+	master := redisserver.Start(t, "--repl-diskless-sync", "yes", "--repl-diskless-sync-delay", "600", "--appendonly", "no")
+	host, port, _ := net.SplitHostPort(master.Addr())
+	replica := redisserver.Start(t, "--replicaof", host, port)
+	awaitFinding(t, "redis://"+master.Addr(), checkup.SingleMember, checkup.Warning, replica.Addr()+" is not in sync")
+}
+
+func TestDoctorRedisClusterFailures(t *testing.T) {
+	soak.Only(t)
+	t.Parallel()
+	masters, replica := redisserver.StartReplicatedCluster(t, "--cluster-node-timeout", "2000")
+	url := "redis://" + masters[0].Addr() + "?cluster=true"
+	testwait.Eventually(t, "a healthy cluster", func() bool { return !doctor(t, url).has(checkup.SingleMember, checkup.Warning, "") })
+	doctor(t, url).passes(checkup.ReadOnly)
+	require.NoError(t, replica.Client(t).ConfigSet(t.Context(), "cluster-replica-no-failover", "yes").Err())
+	awaitFinding(t, url, checkup.SingleMember, checkup.Warning, "no replica of the master "+masters[0].Addr())
+	require.NoError(t, replica.Process().Kill())
+	awaitFinding(t, url, checkup.SingleMember, checkup.Warning, "cannot reach its node "+replica.Addr())
+	require.NoError(t, masters[0].Client(t).ClusterDelSlots(t.Context(), 0).Err())
+	doctor(t, url).finds(checkup.ReadOnly, checkup.Critical, "unassigned slots")
 }

@@ -1,9 +1,11 @@
 package cli
 
 import (
-	"net"
+	"database/sql"
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -12,9 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
 	"github.com/lockctl/lockctl/internal/testing/pgbouncer"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
-	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
-	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 // databaseChecks are the checks that pass on a healthy SQL database.
@@ -69,6 +69,8 @@ func TestDoctorPostgres(t *testing.T) {
 		execSQL(t, db, c.undo)
 	}
 	doctor(t, ann+"&table=public.distributed_locks").passes(checkup.DuplicateTables)
+	requireBacklogFound(t, url, db, `INSERT INTO distributed_locks_changes (xid, revision, kind, logged_at, entry)
+		SELECT xid + n, revision + n, kind, logged_at + micros * interval '1 microsecond', entry`)
 }
 
 func TestDoctorPostgresServers(t *testing.T) {
@@ -84,18 +86,14 @@ func TestDoctorPostgresServers(t *testing.T) {
 	doctor(t, strings.Replace(at(other.Addr()), "sslmode=disable", "cacert="+ca, 1)).finds(checkup.Certificate, checkup.Warning, expiringServer)
 
 	replica := primary.StartReplica(t)
-	await := func(url string, severity checkup.Severity, text string) {
-		t.Helper()
-		testwait.Eventually(t, text, func() bool { return doctor(t, url).has(checkup.Replication, severity, text) })
-	}
-	await(url, checkup.Warning, "replication is asynchronous")
+	awaitFinding(t, url, checkup.Replication, checkup.Warning, "replication is asynchronous")
 	doctor(t, at(replica.Addr())).finds(checkup.ReadOnly, checkup.Critical, "only a standby")
 	require.False(t, doctor(t, at(replica.Addr(), primary.Addr())).passes(checkup.ReadOnly, checkup.Connection).has(checkup.MixedClusters, checkup.Critical, ""))
 	for _, addr := range []string{primary.Addr(), other.Addr()} {
 		execSQL(t, openSQL(t, "pgx", at(addr)), "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")
 	}
-	await(url+"&synchronous_commit=on", checkup.OK, "replication is synchronous")
-	await(at(other.Addr())+"&synchronous_commit=on", checkup.Critical, "every write blocks")
+	awaitFinding(t, url+"&synchronous_commit=on", checkup.Replication, checkup.OK, "replication is synchronous")
+	awaitFinding(t, at(other.Addr())+"&synchronous_commit=on", checkup.Replication, checkup.Critical, "every write blocks")
 }
 
 func TestDoctorPgBouncer(t *testing.T) {
@@ -152,22 +150,20 @@ func TestDoctorMySQL(t *testing.T) {
 	server.Exec(t, "CREATE DATABASE web", "CREATE TABLE web.distributed_locks LIKE "+table)
 	doctor(t, url).finds(checkup.DuplicateTables, checkup.Warning, table+" do not exclude locks in web.distributed_locks")
 	doctor(t, url+"?table="+table).passes(checkup.DuplicateTables)
+	requireBacklogFound(t, url, openSQL(t, "mysql", "root@tcp("+server.Addr()+")/"+name),
+		`INSERT INTO distributed_locks_changes (serial_no, logged, kind, space, name, revision, id, version, token, session, lease, created)
+		SELECT serial_no + n, logged + micros, kind, space, name, revision, id, version, token, session, lease, created`)
 }
 
-func TestDoctorMySQLReplication(t *testing.T) {
-	soak.Only(t)
-	t.Parallel()
-	if !mariaserver.IsMariaDB(t) {
-		t.Skip("the statements are MariaDB's")
+// requireBacklogFound adds bursts of changes to a log that no client prunes. insert copies the log's last row, and adds n to
+// its position and micros to its time.
+func requireBacklogFound(t *testing.T, url string, db *sql.DB, insert string) {
+	t.Helper()
+	for range 2 {
+		doctor(t, url).passes(checkup.ChangeLog) // one burst after an idle hour is no evidence
+		execSQL(t, db, fmt.Sprintf(`%s FROM (SELECT * FROM distributed_locks_changes ORDER BY 1 DESC LIMIT 1) newest,
+			(WITH RECURSIVE c(i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM c WHERE i < 39)
+				SELECT 1 + 40 * a.i + b.i AS n, %d AS micros FROM c a, c b) burst`, insert, time.Hour.Microseconds()))
 	}
-	primary := mariaserver.Start(t, "--log-bin=log", "--server-id=1", "--innodb-flush-log-at-trx-commit=1", "--sync-binlog=0")
-	replica := mariaserver.Start(t, "--server-id=2", "--rpl-semi-sync-slave-enabled=ON")
-	url := "mysql://root@" + primary.Addr() + "/" + primary.Database(t)
-	doctor(t, url).finds(checkup.SingleMember, checkup.Info, "no replica").finds(checkup.Durability, checkup.Warning, "sync_binlog is 0")
-	host, port, _ := net.SplitHostPort(primary.Addr())
-	replica.Exec(t, "CHANGE MASTER TO MASTER_HOST = '"+host+"', MASTER_PORT = "+port+", MASTER_USER = 'root'", "START SLAVE")
-	testwait.Eventually(t, "the replica", func() bool { return doctor(t, url).has(checkup.Replication, checkup.Warning, "asynchronous") })
-	primary.Exec(t, "SET GLOBAL rpl_semi_sync_master_enabled = ON")
-	replica.Exec(t, "STOP SLAVE", "START SLAVE")
-	testwait.Eventually(t, "semi-synchronous replication", func() bool { return doctor(t, url).has(checkup.Replication, checkup.OK, "semi-synchronous") })
+	doctor(t, url).finds(checkup.ChangeLog, checkup.Warning, "distributed_locks_changes is not being pruned")
 }

@@ -55,6 +55,21 @@ func doctor(t *testing.T, url string, args ...string) diagnosis {
 	return parseDiagnosis(t, code, stdout, stderr)
 }
 
+// awaitFinding runs doctor until it has the finding.
+func awaitFinding(t *testing.T, url string, id checkup.ID, severity checkup.Severity, text string) (d diagnosis) {
+	t.Helper()
+	defer func() {
+		if t.Failed() {
+			t.Log(d.output)
+		}
+	}()
+	testwait.Eventually(t, fmt.Sprintf("%s %s with %q", severity, id, text), func() bool {
+		d = doctor(t, url)
+		return d.has(id, severity, text)
+	})
+	return d
+}
+
 // doctorProcess runs doctor as the given program, in a subprocess with additional variables.
 func doctorProcess(t *testing.T, program, url string, env ...string) diagnosis {
 	t.Helper()
@@ -112,6 +127,13 @@ func (d diagnosis) passes(ids ...checkup.ID) diagnosis {
 			require.False(d.t, f.ID == id && f.Severity != checkup.OK, "%s did not pass:\n%s", id, d.output)
 		}
 	}
+	return d
+}
+
+// lacks requires that the check has no finding of the given severity.
+func (d diagnosis) lacks(id checkup.ID, severity checkup.Severity) diagnosis {
+	d.t.Helper()
+	require.False(d.t, d.has(id, severity, ""), "unexpected %s %s in:\n%s", severity, id, d.output)
 	return d
 }
 
@@ -228,6 +250,9 @@ func TestDoctorSQLite(t *testing.T) {
 	doctor(t, url).passes(checkup.LockTable, checkup.Permissions).exits(cmdutil.ExitOK)
 	execSQL(t, openSQL(t, "sqlite", filepath.Join(dir, "locks.db")), "CREATE TABLE copy AS SELECT * FROM distributed_locks")
 	requireKeyMissed(t, url+"?table=copy")
+	mustOutput(t, url, "set x 1")
+	requireBacklogFound(t, url, openSQL(t, "sqlite", filepath.Join(dir, "locks.db")),
+		"INSERT INTO distributed_locks_changes (position, kind, logged_at) SELECT position + n, '', logged_at + micros")
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "text.db"), []byte("this file is not a database\n"), 0o600))
 	for _, path := range []string{"text.db", "."} {
 		doctor(t, "sqlite:"+filepath.Join(dir, path), "--ignore", "connection,permissions,lock-table").exits(cmdutil.ExitUnavailable)
