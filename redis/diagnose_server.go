@@ -199,16 +199,20 @@ const recipeCommands = `hset 1 1, hget 1, hdel 1, pexpireat 1, xadd * 1 1, xrang
 // commandsToCheck returns a sample of each command that a lease client needs, and of those that only other features need.
 func (s *server) commandsToCheck() (required, optional [][]string) {
 	keys, channel := s.layout.keys(s.lock), s.layout.channel(s.lock)
-	lock, note, counter, data := keys[0], keys[1], keys[2], "{0}lockctl:recipes:"+s.layout.prefix+"#data"
+	lock, note, counter := keys[0], keys[1], keys[2]
 	required = [][]string{
 		{"evalsha", "0", "0"}, {"time"}, {"get", lock}, {"set", lock, "1"}, {"del", lock}, {"pexpire", lock, "1"}, {"pttl", lock},
 		{"hset", note, "1", "1"}, {"hmget", note, "1"}, {"set", counter, "1"},
 	}
 	optional = [][]string{{"scan", "0"}, {"publish", channel, "1"}, {"subscribe", channel}}
-	if s.info["cluster_enabled"] != "1" {
+	tag, clustered := defaultTag, s.info["cluster_enabled"] == "1"
+	if clustered {
+		tag = slotTag(s.layout.prefix)
+	}
+	if !clustered || hashTag(s.layout.prefix) != "" {
 		for sample := range strings.SplitSeq(recipeCommands, ",") {
 			words := strings.Fields(sample)
-			optional = append(optional, slices.Insert(words, 1, data))
+			optional = append(optional, slices.Insert(words, 1, s.layout.recipeKey(tag, "data")))
 		}
 	}
 	return required, optional

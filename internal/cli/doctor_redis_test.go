@@ -184,7 +184,9 @@ func TestDoctorRedisClusterFailures(t *testing.T) {
 	masters, replica := redisserver.StartReplicatedCluster(t, "--cluster-node-timeout", "2000")
 	url := "redis://" + masters[0].Addr() + "?cluster=true"
 	testwait.Eventually(t, "a healthy cluster", func() bool { return !doctor(t, url).has(checkup.SingleMember, checkup.Warning, "") })
-	doctor(t, url).passes(checkup.ReadOnly)
+	require.NoError(t, masters[0].Client(t).Do(t.Context(), "acl", "setuser", "default", "-zrem").Err())
+	doctor(t, url).passes(checkup.ReadOnly, checkup.Permissions)
+	doctor(t, url+"&prefix={app}:").finds(checkup.Permissions, checkup.Info, "lacks ZREM on")
 	require.NoError(t, replica.Client(t).ConfigSet(t.Context(), "cluster-replica-no-failover", "yes").Err())
 	awaitFinding(t, url, checkup.SingleMember, checkup.Warning, "no replica of the master "+masters[0].Addr())
 	require.NoError(t, replica.Process().Kill())
