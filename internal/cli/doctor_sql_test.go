@@ -40,7 +40,9 @@ func TestDoctorPostgres(t *testing.T) {
 	doctor(t, ann).passes(databaseChecks...).finds(checkup.SingleMember, checkup.Info, "no replica").exits(cmdutil.ExitOK)
 	requireSkewFound(t, ann)
 	mustOutput(t, url, "set x 1")
-	doctor(t, ann).finds(checkup.Permissions, checkup.Info, "distributed_locks_entries")
+	doctor(t, ann).passes(checkup.Permissions, checkup.ChangeLog) // the new tables inherit the lock table's grants
+	execSQL(t, db, "REVOKE ALL ON distributed_locks_entries, distributed_locks_changes FROM ann")
+	doctor(t, ann).finds(checkup.Permissions, checkup.Info, "distributed_locks_entries").lacks(checkup.ChangeLog, checkup.OK).exits(cmdutil.ExitOK)
 	doctor(t, url).passes(checkup.Permissions, checkup.Durability)
 	doctor(t, url+"&table=mistyped.locks").finds(checkup.Permissions, checkup.Critical, "mistyped (which does not exist)")
 	execSQL(t, db, "CREATE TABLE copy (LIKE distributed_locks)")

@@ -94,6 +94,11 @@ func (s server) checkChangeLog(ctx context.Context) {
 		Table: s.table + "_changes", Order: "xid", Micros: "(extract(epoch FROM logged_at) * 1000000)::bigint",
 		Remedy: "find the error in the server's log: every writer needs the privileges that " + postgresPage + " lists, and a published table needs a replica identity",
 	}
+	const probe = "SELECT has_table_privilege(to_regclass($1::text)::oid, 'SELECT') IS TRUE"
+	var readable bool
+	if err := s.db.QueryRowContext(ctx, probe, log.Table).Scan(&readable); err == nil && !readable {
+		return // a failed query would add an error to the server's log on every run
+	}
 	s.CheckLog(log, func(query string, result *int64) error { return Fault(s.db.QueryRowContext(ctx, query).Scan(result)) })
 }
 
