@@ -1,0 +1,16 @@
+package etcd
+
+import (
+	"cmp"
+
+	"github.com/lockctl/lockctl/internal/backendurl"
+)
+
+// Identify returns the identity of the data that a URL selects, without connecting. It is not intended for other programs.
+func Identify(rawURL string) (id backendurl.Identity, err error) {
+	u, err := backendurl.Parse(rawURL, scheme, defaultPort, "socket")
+	if err != nil {
+		return id, err
+	}
+	return u.Identity(cmp.Or(u.Root, DefaultRoot)), nil
+}
