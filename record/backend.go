@@ -85,9 +85,6 @@ func (r *Record) reconcile(ctx context.Context, name string, b *batch, loadedAt 
 func (r *Record) mergeAliases(ctx context.Context, name string, b *batch, loadedAt time.Time) error {
 	const find = `SELECT COALESCE(b.same, b.id) FROM lockctl_holds AS h JOIN lockctl_objects AS o ON o.id = h.object
 JOIN lockctl_backends AS b ON b.id = o.backend WHERE h.since = $1 AND h.id = $2`
-	// This name may already be canonical for other aliases, so update those too.
-	const merge = `UPDATE lockctl_backends SET same = $1 WHERE COALESCE(same, id) > $1
-AND COALESCE(same, id) IN (SELECT COALESCE(same, id) FROM lockctl_backends WHERE name = $2 AND service = $3)`
 	lookups := 0
 	for k := range b.holds {
 		// An older hold can exist in two services, if one was restored from a backup of the other.
@@ -97,15 +94,18 @@ AND COALESCE(same, id) IN (SELECT COALESCE(same, id) FROM lockctl_backends WHERE
 		if lookups++; lookups > 5 {
 			break
 		}
-		var id int64
-		err := r.db.QueryRowContext(ctx, r.dialect.expand(find), k.time, k.id).Scan(&id)
-		if errors.Is(err, sql.ErrNoRows) {
-			continue // already deleted
-		}
-		if err == nil {
-			_, err = r.db.ExecContext(ctx, r.dialect.expand(merge), id, blob(name), blob(b.service))
-		}
-		if err != nil {
+		err := r.updateAliases(ctx, func(tx *sql.Tx) error {
+			var id int64
+			if err := tx.QueryRowContext(ctx, r.dialect.expand(find), k.time, k.id).Scan(&id); err != nil {
+				return err
+			}
+			_, own, err := r.backendID(ctx, tx, name, b.service)
+			if err == nil && own > id {
+				_, err = r.mergeBackends(ctx, tx, id, own)
+			}
+			return err
+		})
+		if err != nil && !errors.Is(err, sql.ErrNoRows) { // the hold may have been deleted
 			return err
 		}
 	}

@@ -35,7 +35,9 @@ type database struct {
 var suite = map[string]func(t *testing.T, d database){
 	"AliasesShareHistory":             testAliasesShareHistory,
 	"CachedOwnerSurvivesTrim":         testCachedOwnerSurvivesTrim,
+	"ClaimSeparatesIdentities":        testClaimSeparatesIdentities,
 	"ClockJumpDeletesNothing":         testClockJumpDeletesNothing,
+	"ConcurrentClaims":                testConcurrentClaims,
 	"ConcurrentRollups":               testConcurrentRollups,
 	"ConcurrentTrim":                  testConcurrentTrim,
 	"ConcurrentWriters":               testConcurrentWriters,
