@@ -36,7 +36,7 @@ func (c *Console) parseAction(ec echo.Context) (*action.Request, error) {
 		return nil, err
 	}
 	user, backend := principalOf(ec), c.backends[r.Backend.Name]
-	r.Form, r.Now, r.HistoryName = ec.Request().Form, c.opts.Now(), backend.recordedName()
+	r.Form, r.Now, r.BackendURL = ec.Request().Form, c.opts.Now(), backend.url()
 	r.Freezes, _ = user.pages.Freezes(r.Backend)
 	r.DeniedReason, r.SeesValues = user.checkAction(r), user.may(access.SeeValues, r.Backend.Name, r.Object.Name)
 	r.Connect = func(ctx context.Context) (*operate.Client, error) { return c.connect(ctx, backend, user.owner()) }

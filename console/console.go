@@ -79,6 +79,11 @@ type Backend struct {
 	// Recorded is the backend's name in the history database. Consoles that share a database should use the same name.
 	// Defaults to Name.
 	Recorded string
+	// URL is an optional URL without secrets that selects the backend's data. The console shows it in equivalent commands,
+	// and the history API accepts it as a name. Defaults to Recorded.
+	URL string
+	// Address is an optional shorter form of URL that the history API also accepts. Backends may share an address.
+	Address string
 	// Act opens a client for one operator action. The client should use by as its owner, so that the action is
 	// attributed to the user. The console closes the client afterward. If Act is nil, the backend is read-only.
 	Act func(ctx context.Context, by recipes.Owner) (*operate.Client, error)
@@ -125,6 +130,8 @@ func isNil(v any) bool {
 }
 
 func (b Backend) recordedName() string { return cmp.Or(b.Recorded, b.Name) }
+
+func (b Backend) url() string { return cmp.Or(b.URL, b.recordedName()) }
 
 // A Recorder is a history database that the console reads and writes, usually a [*record.Record].
 //

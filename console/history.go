@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -218,7 +219,8 @@ func (c *Console) parseHistoryQuery(ec echo.Context, extra ...string) (q record.
 			return q, echo.NewHTTPError(http.StatusBadRequest, fmt.Sprintf("Unknown parameter “%s”. Valid parameters: %s.", human.Escape(name, 100), strings.Join(known, ", ")))
 		}
 	}
-	q = record.Query{Name: values.Get("name"), Prefix: values.Get("prefix"), User: values.Get("user"), Backend: c.names.recorded(values.Get("backend"))}
+	backend := c.names.requested(values.Get("backend"), ec.Request().Header.Get(BackendURLHeader))
+	q = record.Query{Name: values.Get("name"), Prefix: values.Get("prefix"), User: values.Get("user"), Backend: c.names.recorded(backend)}
 	for _, list := range values["kind"] {
 		kinds, err := parse.List(list)
 		if err != nil || slices.ContainsFunc(kinds, func(kind string) bool { return len(kind) > live.MaxKind }) {
@@ -234,7 +236,7 @@ func (c *Console) parseHistoryQuery(ec echo.Context, extra ...string) (q record.
 	if !q.Until.IsZero() && !q.Since.Before(q.Until) {
 		return q, emptyPeriod(values.Get("until"), q.Since, q.Until)
 	}
-	if user := principalOf(ec); !user.mayQuery(c.names.resolve(values.Get("backend")), q) {
+	if user := principalOf(ec); !user.mayQuery(c.names.resolve(backend), q) {
 		return q, echo.NewHTTPError(http.StatusForbidden, "The query includes objects that you do not have permission to see. "+
 			"Narrow it to a name, or to a prefix and a backend (lockctl history: NAME, --prefix, --backend; HTTP API: name=, prefix=, backend=).")
 	}
@@ -296,12 +298,13 @@ func writeJSON(ec echo.Context, response any) error {
 // backendNames translates between the names that backends have in the console and in the history database.
 type backendNames struct {
 	model      *live.Model
+	backends   []Backend
 	toRecorded map[string]string // by name and by former name
 	renamed    map[string]string // the names of the backends that have a former name, by recorded name
 }
 
 func newBackendNames(backends []Backend, model *live.Model) backendNames {
-	n := backendNames{model, map[string]string{}, map[string]string{}}
+	n := backendNames{model, slices.Clone(backends), map[string]string{}, map[string]string{}}
 	for _, b := range backends {
 		n.toRecorded[b.Name] = b.recordedName()
 	}
@@ -311,6 +314,35 @@ func newBackendNames(backends []Backend, model *live.Model) backendNames {
 		}
 	}
 	return n
+}
+
+// BackendURLHeader is the request header that distinguishes backends whose [Backend.Address] is the history API's backend
+// parameter. It lists percent-encoded candidates for [Backend.URL], separated by spaces. It is not a parameter, because
+// earlier releases reject unknown parameters.
+const BackendURLHeader = "Lockctl-Backend-Url"
+
+// requested translates a backend's URL or address to its name in the console. It returns any other name unchanged.
+// header is the value of BackendURLHeader.
+func (n backendNames) requested(name, header string) string {
+	if name == "" || n.toRecorded[name] != "" {
+		return name
+	}
+	hasURL := func(b Backend) bool { return b.URL == name }
+	hasAddress := func(b Backend) bool { return b.Address == name }
+	if slices.ContainsFunc(n.backends, hasAddress) {
+		for escaped := range strings.FieldsSeq(header) {
+			candidate, _ := url.QueryUnescape(escaped)
+			if name = cmp.Or(candidate, escaped); slices.ContainsFunc(n.backends, hasURL) {
+				break
+			}
+		}
+	}
+	for _, matches := range []func(Backend) bool{hasURL, func(b Backend) bool { return b.Recorded == name }, hasAddress} {
+		if i := slices.IndexFunc(n.backends, matches); i >= 0 {
+			return n.backends[i].Name
+		}
+	}
+	return name
 }
 
 // recorded returns a backend's name in the database.

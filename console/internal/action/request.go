@@ -36,7 +36,7 @@ type Request struct {
 
 	DeniedReason string // why the user can't perform the action; "" if it is allowed
 	SeesValues   bool   // the user may see the object's values and errors
-	HistoryName  string // the backend's name in the history database, which is usually its URL
+	BackendURL   string // the backend's URL, or its name if the URL is unknown
 
 	// Connect opens a client that acts on behalf of the user.
 	Connect func(ctx context.Context) (*operate.Client, error)
@@ -99,8 +99,8 @@ func (r *Request) duration() (time.Duration, error) {
 
 // command returns a lockctl command line for the request's object and backend. args follow the object's name.
 func (r *Request) command(subcommand string, flags []string, args ...string) string {
-	if strings.Contains(r.HistoryName, ":") && !strings.Contains(r.HistoryName, " ") {
-		flags = append(flags, "--backend", r.HistoryName)
+	if strings.Contains(r.BackendURL, ":") && !strings.Contains(r.BackendURL, " ") {
+		flags = append(flags, "--backend", r.BackendURL)
 	}
 	words := append([]string{r.Object.Name}, args...)
 	if slices.ContainsFunc(words, func(w string) bool { return strings.HasPrefix(w, "-") }) {
