@@ -69,7 +69,7 @@ func writeResult(env *cmdutil.Env, text string, v any) error {
 func newOperator(env *cmdutil.Env, c *backend.Conn) *operate.Client {
 	o := operate.New(c.Client)
 	o.Unnoted = func(err error) { env.Logf("the action succeeded but was not recorded in the audit log: %v", err) }
-	o.Keep = history.AuditWriter(env, c.Backend.Name())
+	o.Keep = history.AuditWriter(env, c.Backend)
 	return o
 }
 

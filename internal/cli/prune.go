@@ -57,7 +57,7 @@ Exits with code 75 if pruning does not finish within --timeout. Run the command 
 			if err != nil {
 				return err
 			}
-			return writeResult(env, strconv.Itoa(removed), lockPruneJSON{c.Backend.Name(), c.Client.Engine(), removed})
+			return writeResult(env, strconv.Itoa(removed), lockPruneJSON{c.Backend.Address(), c.Client.Engine(), removed})
 		},
 	}
 	cmd.Flags().DurationVar(&opts.Unused, "unused", time.Hour, "delete only locks that have been free for at least this `DURATION`")

@@ -34,7 +34,7 @@ run again, and does not affect locks that are held.`,
 			case err != nil:
 				return err
 			case env.JSON():
-				return output.WriteJSON(env, schemaJSON{b.Name(), table, script})
+				return output.WriteJSON(env, schemaJSON{b.Address(), table, script})
 			}
 			_, err = io.WriteString(env.Stdout, script)
 			return err

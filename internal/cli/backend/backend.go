@@ -6,7 +6,6 @@
 package backend
 
 import (
-	"cmp"
 	"net/url"
 	"slices"
 	"strings"
@@ -41,11 +40,19 @@ type Backend struct {
 	isDefault bool
 	exports   []string
 	warn      func(problem string)
+
+	identity      backendurl.Identity
+	invalid       error // why the driver cannot identify the backend
+	qualified     bool  // Address omits a part of the identity
+	sharesAddress bool  // another selected backend has the same Address
 }
 
-// Name returns the backend's URL in a form that is safe to show: without the user, the password, and all parameters
-// except those that locate the data, such as a Kubernetes cluster or a Unix socket.
-func (b Backend) Name() string {
+// hiddenAddress follows the scheme in the Address of a URL whose password cannot be separated from the rest.
+const hiddenAddress = "://..."
+
+// Address returns the backend's URL without the user, the password and most parameters. JSON output, console names and
+// history databases depend on its exact form. Backends can share an address, so compare [Backend.ID] and print [Backend.Name].
+func (b Backend) Address() string {
 	name, _ := backendurl.CutUserinfo(b.url)
 	name, _, _ = strings.Cut(name, "?")
 	if _, err := url.Parse(name); err == nil {
@@ -56,7 +63,7 @@ func (b Backend) Name() string {
 	servers, _, _ := strings.Cut(rest, "/")
 	for server := range strings.SplitSeq(servers, ",") {
 		if _, err := url.Parse("//" + server); err != nil {
-			return Scheme(name) + "://..."
+			return Scheme(name) + hiddenAddress
 		}
 	}
 	return name
@@ -64,7 +71,15 @@ func (b Backend) Name() string {
 
 // DisplayName is like [Backend.Name], for a URL that need not be valid.
 func DisplayName(backendURL string) string {
-	return Backend{url: backendurl.Canonical(backendURL)}.Name()
+	if b, err := Parse(backendURL); err == nil {
+		return b.Name()
+	}
+	return Address(backendURL)
+}
+
+// Address is like [Backend.Address], for a URL that need not be valid.
+func Address(backendURL string) string {
+	return Backend{url: backendurl.Canonical(backendURL)}.Address()
 }
 
 // user returns the user name before the URL's host, or "".
@@ -75,28 +90,6 @@ func (b Backend) user() string {
 
 // Scheme returns the scheme of the backend's URL.
 func (b Backend) Scheme() string { return Scheme(b.url) }
-
-// Label returns the backend's alias, or its Name if it has none.
-func (b Backend) Label() string { return cmp.Or(b.Alias, b.Name()) }
-
-// SameAs reports whether two backends hold the same locks: their URLs have the same store, the same servers in any
-// order, and the same path.
-func (b Backend) SameAs(other Backend) bool {
-	parts := func(b Backend) (servers []string, rest string) {
-		u, err := url.Parse(b.Name())
-		if err != nil { // several servers with ports
-			_, after, _ := strings.Cut(b.Name(), "://")
-			hosts, path, _ := strings.Cut(after, "/")
-			u = &url.URL{Host: hosts, Path: "/" + path}
-		}
-		servers = strings.Split(u.Host, ",")
-		slices.Sort(servers)
-		return servers, u.Opaque + strings.Trim(u.Path, "/") + locationQuery(b.url)
-	}
-	servers, rest := parts(b)
-	others, otherRest := parts(other)
-	return b.Store.Schemes[0] == other.Store.Schemes[0] && slices.Equal(servers, others) && rest == otherRest
-}
 
 // ParseList parses backend URLs, each with an optional "ALIAS=" prefix. Other users can see command-line arguments, so
 // if fromFlag is set, it rejects a password and recommends the given environment variable instead of the flag.
@@ -144,7 +137,9 @@ func Parse(backendURL string) (Backend, error) {
 	}
 	backendURL = backendurl.Canonical(backendURL)
 	if store := storeFor(backendURL); store.Name != "" {
-		return Backend{url: backendURL, Store: store}, checkURL(backendURL)
+		b := Backend{url: backendURL, Store: store}
+		b.identify()
+		return b, checkURL(backendURL)
 	}
 	var schemes []string
 	for _, store := range stores {

@@ -186,7 +186,7 @@ func All(env *cmdutil.Env) ([]Backend, error) {
 		b.exports = []string{exportContext(c), ContextVariable + "=" + c.Name, URLVariable + "=" + contextURL(env, c)}
 		all = append(all, b)
 	}
-	return all, nil
+	return distinguish(all), nil
 }
 
 // parseURLs returns the backends of a selection that has URLs, or is empty.
@@ -208,7 +208,7 @@ func (s selection) parseURLs(env *cmdutil.Env) ([]Backend, error) {
 			b.Context = s.contexts[0].Name
 		}
 	}
-	return all, nil
+	return distinguish(all), nil
 }
 
 func exportContext(c contexts.Context) string {

@@ -36,6 +36,10 @@ type Store struct {
 	diagnose  func(ctx context.Context, url string, r *checkup.Report) error
 	hasVoters bool      // Guarantees.Failover depends on the number of members, which diagnose reports
 	database  *database // nil unless the store has both a lease client, which dial returns, and a full client
+
+	identify   func(url string) (backendurl.Identity, error)
+	locate     func(ctx context.Context, url string) (string, error) // resolves an identity that has a Login; may be nil
+	rootInPath bool                                                  // no parameter selects other data, so Backend.Address is unambiguous
 }
 
 type dialFunc func(ctx context.Context, url string, o Options) (Client, error)
@@ -91,6 +95,7 @@ func Stores() []Store { return slices.Clone(stores) }
 var stores = []Store{
 	{
 		Name: "etcd", Schemes: []string{"etcd"}, features: allFeatures, diagnose: etcd.Diagnose, hasVoters: true,
+		identify: etcd.Identify, rootInPath: true,
 		Guarantees: Guarantees{"consensus", "FIFO", "yes", "next waiter", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			return asClient(etcd.Dial(ctx, url, &etcd.Options{TTL: o.TTL.Min, MaxTTL: o.TTL.Max, FailFast: true, Warn: o.warn, Client: o.client()}))
@@ -98,6 +103,7 @@ var stores = []Store{
 	},
 	{
 		Name: "ZooKeeper", Schemes: []string{"zk"}, features: allFeatures, diagnose: zk.Diagnose, hasVoters: true,
+		identify: zk.Identify, rootInPath: true,
 		timeout:    zk.DefaultDialTTL / 2,
 		Guarantees: Guarantees{"consensus", "FIFO", "yes", "next waiter", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
@@ -108,6 +114,7 @@ var stores = []Store{
 	},
 	{
 		Name: "Kubernetes", Schemes: []string{"k8s"}, features: fencedFeatures, diagnose: diagnoseKubernetes,
+		identify: k8s.Identify, locate: func(_ context.Context, url string) (string, error) { return k8s.Locate(url) },
 		Guarantees: Guarantees{"consensus", "unordered", "yes", "all waiters (watch)", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			if err := backendurl.CheckTypos(url, o.warn); err != nil { // the driver has no Warn option
@@ -119,6 +126,7 @@ var stores = []Store{
 	},
 	{
 		Name: "PostgreSQL", Schemes: []string{"postgres", "postgresql"}, features: databaseFeatures, diagnose: postgres.Diagnose,
+		identify: postgres.Identify, locate: postgres.Locate,
 		Guarantees: Guarantees{"single primary", "FIFO", "yes", "next waiter (NOTIFY)", "unreplicated writes"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			return asClient(postgres.Dial(ctx, url, &postgres.Options{Options: o.database()}))
@@ -132,6 +140,7 @@ var stores = []Store{
 	},
 	{
 		Name: "MySQL", Schemes: []string{"mysql"}, features: databaseFeatures, diagnose: mysql.Diagnose,
+		identify:   mysql.Identify,
 		Guarantees: Guarantees{"single primary", "FIFO", "yes", "polling", "unreplicated writes"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			options := o.database()
@@ -146,6 +155,7 @@ var stores = []Store{
 	},
 	{
 		Name: "DynamoDB", Schemes: []string{"dynamodb"}, features: fencedFeatures, diagnose: diagnoseDynamoDB,
+		identify:   dynamodb.Identify,
 		Guarantees: Guarantees{"strong per item", "unordered", "yes", "polling", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			if err := backendurl.CheckTypos(url, o.warn); err != nil { // the driver has no Warn option
@@ -156,6 +166,7 @@ var stores = []Store{
 	},
 	{
 		Name: "Redis", Schemes: []string{"redis", "rediss"}, features: databaseFeatures, diagnose: diagnoseRedis,
+		identify:   redis.Identify,
 		Guarantees: Guarantees{"single server", "FIFO", "yes", "next waiter (pub/sub)", "acknowledged writes"},
 		Caveat: "On Redis, a failover or restart can undo acknowledged writes: a job can run twice, a queue item can vanish, " +
 			"and a lock can have two holders. Without a hash tag in the prefix, Redis Cluster supports only unordered locks and elections.",
@@ -174,6 +185,7 @@ var stores = []Store{
 	},
 	{
 		Name: "Redlock", Schemes: []string{"redlock", "redlocks"}, diagnose: diagnoseRedis,
+		identify:   redis.Identify,
 		Guarantees: Guarantees{"server majority", "unordered", "no", "all waiters (pub/sub)", "unpersisted writes"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			return asClient(redis.DialRedlock(ctx, url, &redis.RedlockOptions{Options: o.redis()}))
@@ -181,6 +193,7 @@ var stores = []Store{
 	},
 	{
 		Name: "SQLite", Schemes: []string{"sqlite"}, features: databaseFeatures, diagnose: sqlite.Diagnose,
+		identify:   sqlite.Identify,
 		Guarantees: Guarantees{"local file", "FIFO", "yes", "polling", "no failover"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			options := o.database()

@@ -62,8 +62,8 @@ func lookUp(values url.Values, name string) string {
 	return ""
 }
 
-// locationQuery returns a query, including its "?", with the parameters that distinguish backends with the same host and
-// path, or "". These are the Kubernetes cluster, the Unix socket and the Redis database.
+// locationQuery returns a query, including its "?", with the parameters that are part of [Backend.Address],
+// or "". These are the Kubernetes cluster, the Unix socket and the Redis database.
 func locationQuery(backendURL string) string {
 	_, query, _ := strings.Cut(backendURL, "?")
 	values, _ := url.ParseQuery(query) // the driver reports errors

@@ -46,7 +46,7 @@ func (s backendSource) Acts(ctx context.Context, q record.Query) iter.Seq2[recor
 	}
 	list := &recordlist.List{}
 	for _, act := range acts {
-		list.AuditEntries = append(list.AuditEntries, record.Act{Backend: s.Backend.Name(), Act: act})
+		list.AuditEntries = append(list.AuditEntries, record.Act{Backend: s.Backend.Address(), Act: act})
 	}
 	return list.Acts(ctx, q)
 }
@@ -66,7 +66,7 @@ func (s backendSource) holds(ctx context.Context) (*recordlist.List, error) {
 				i = len(list.AllHolds)
 				indexes[key], list.AllHolds = i, append(list.AllHolds, record.Hold{})
 			}
-			list.AllHolds[i] = record.Hold{Backend: s.Backend.Name(), HoldRecord: ev.Hold}
+			list.AllHolds[i] = record.Hold{Backend: s.Backend.Address(), HoldRecord: ev.Hold}
 		case ev.Type == recipes.EventReached && !ev.Position.At.IsZero(): // At is zero while history is being replayed
 			return list, nil
 		}

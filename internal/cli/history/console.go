@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/console"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/envproxy"
 	"github.com/lockctl/lockctl/internal/human"
@@ -44,6 +45,8 @@ type consoleClient struct {
 	token      string // "" for none
 	tokenFrom  string // the variable or file that has the token
 	client     *http.Client
+
+	backendURLs string // the value of console.BackendURLHeader, or ""
 }
 
 // consoleTokenVariable is the environment variable that holds the console's API token.
@@ -179,6 +182,9 @@ func (c *consoleClient) get(ctx context.Context, endpoint string, values url.Val
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address.String(), nil)
 	if err != nil {
 		return err
+	}
+	if c.backendURLs != "" {
+		request.Header.Set(console.BackendURLHeader, c.backendURLs)
 	}
 	if c.token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.token)

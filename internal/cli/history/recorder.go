@@ -30,6 +30,10 @@ type Recorder struct {
 	err         error             // result of the last attempt to open it
 	lastAttempt time.Time
 
+	backends []backend.Backend // set by Claim, before any concurrent use
+	claimMu  sync.Mutex
+	claimed  []string // the recorded names of the first backends; guarded by claimMu
+
 	mu      sync.Mutex // separate from openMu, so that Problem never waits for the database
 	problem string     // why history is not being recorded, or ""
 }
@@ -107,7 +111,7 @@ func (r *Recorder) Problem() error {
 // Follow implements console.Recorder.
 func (r *Recorder) Follow(ctx context.Context, backend string, client record.Follower) error {
 	for ctx.Err() == nil {
-		if db, err := r.open(ctx); err == nil {
+		if db, _, err := r.claim(ctx); err == nil {
 			return db.Follow(ctx, backend, client)
 		}
 		retry.Sleep(ctx, reopenInterval)
@@ -169,9 +173,9 @@ func (r *Recorder) SearchNames(ctx context.Context, q record.Query, words ...str
 	return db.SearchNames(ctx, q, words...)
 }
 
-// AuditWriter returns a function for operate.Client.Keep that records the named backend's actions in the history
+// AuditWriter returns a function for operate.Client.Keep that records the actions on b in the history
 // database in EnvVar. It returns nil if that variable does not name a database.
-func AuditWriter(env *cmdutil.Env, backendName string) func(context.Context, recipes.Act, recipes.HoldRecord) error {
+func AuditWriter(env *cmdutil.Env, b backend.Backend) func(context.Context, recipes.Act, recipes.HoldRecord) error {
 	url := env.Getenv(EnvVar)
 	if url == "" || isConsoleURL(url) {
 		return nil
@@ -185,6 +189,10 @@ func AuditWriter(env *cmdutil.Env, backendName string) func(context.Context, rec
 			return err
 		}
 		defer func() { _ = db.Close() }() // Note has already committed or failed
-		return db.Note(ctx, backendName, act, broken)
+		name, err := nameForWriting(ctx, db, b)
+		if err != nil {
+			return err
+		}
+		return db.Note(ctx, name, act, broken)
 	}
 }

@@ -49,16 +49,20 @@ func Open(ctx context.Context, env *cmdutil.Env, from string) (context.Context, 
 		}
 		return ctx, &Source{Source: backendSource{c}, Conn: c, Close: c.Close}, nil
 	}
-	name := ""
+	var b backend.Backend
 	if filter {
-		b, err := backend.One(env)
-		if err != nil {
+		if b, err = backend.One(env); err != nil {
 			return nil, nil, err
 		}
-		name = b.Name()
 	}
 	ctx, cancel := interrupt.Context(ctx)
 	source, err := openURL(ctx, env, url)
+	name := ""
+	if err == nil && filter {
+		if name, err = selectBackend(ctx, source, b); err != nil {
+			err = errors.Join(err, source.Close())
+		}
+	}
 	if err != nil {
 		defer cancel()
 		return nil, nil, interrupt.Cause(ctx, err)

@@ -18,7 +18,7 @@ type contextJSON struct {
 func WriteContexts(env *cmdutil.Env, all []contexts.Context, current, active string) error {
 	var rows []contextJSON
 	for _, c := range all {
-		rows = append(rows, contextJSON{c, backend.DisplayName(c.Backend), c.Name == current, c.Name == active})
+		rows = append(rows, contextJSON{c, backend.Address(c.Backend), c.Name == current, c.Name == active})
 	}
 	if env.JSON() || len(rows) == 0 {
 		return WriteEachJSON(env, rows, func(row contextJSON) any { return row })

@@ -33,7 +33,7 @@ type objectJSON struct {
 func newObjectJSON(c *backend.Conn, o recipes.Object) objectJSON {
 	now, o := time.Now(), election.InOrder(o)
 	out := objectJSON{
-		Backend: c.Backend.Name(), Engine: c.Client.Engine(), Name: o.Name, Status: statejson.Status(o), Since: statejson.Time(o.HeldSince),
+		Backend: c.Backend.Address(), Engine: c.Client.Engine(), Name: o.Name, Status: statejson.Status(o), Since: statejson.Time(o.HeldSince),
 		Holders: []statejson.Entry{}, Waiters: []statejson.Entry{}, Kind: string(o.Kind), Summary: human.Summary(o, now),
 		State: statejson.New(o.State, now), WaitersUnknown: !c.Backend.Supports(backend.WaitQueue),
 	}

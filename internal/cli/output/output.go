@@ -84,7 +84,7 @@ type Header struct {
 
 // NewHeader returns the header for the named object on c's backend.
 func NewHeader(c *backend.Conn, name string) Header {
-	return Header{Backend: c.Backend.Name(), Engine: c.Client.Engine(), Name: name}
+	return Header{Backend: c.Backend.Address(), Engine: c.Client.Engine(), Name: name}
 }
 
 // An Event holds the fields that start the JSON of every event of a named object.

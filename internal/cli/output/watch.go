@@ -48,7 +48,7 @@ type jsonViewer struct {
 }
 
 func (v *jsonViewer) Change(c recipes.Change) error {
-	event := watchEventJSON{Time: time.Now().UTC(), Backend: v.conn().Backend.Name(), Engine: v.conn().Client.Engine()}
+	event := watchEventJSON{Time: time.Now().UTC(), Backend: v.conn().Backend.Address(), Engine: v.conn().Client.Engine()}
 	switch c.Kind {
 	case recipes.ObjectChanged:
 		object := newObjectJSON(v.conn(), c.Object)

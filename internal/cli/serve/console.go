@@ -79,16 +79,14 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 		return interrupt.Cause(ctx, err)
 	}
 	var shown []console.Backend
+	recorded := recorder.Claim(ctx, backends)
 	for i, name := range consoleNames(backends) {
 		defer watchers[i].Close()
 		if watchers[i].noStore { // the console logs unreachable backends itself
 			env.Logf("%s has no lock table or database file yet; retrying in the background", backends[i].Name())
 		}
-		b := console.Backend{Name: name, Client: watchers[i], Recorded: backends[i].Name(), LocksOnly: watchers[i].locksOnly()}
-		if alias := backends[i].Alias; alias != "" {
-			b.Name, b.Former = alias, name
-		}
-		enableActions(&b, writable[i], recorder)
+		b := watchers[i].consoleBackend(name, recorded[i])
+		enableActions(&b, backends[i], writable[i], recorder)
 		shown, auth.backends = append(shown, b), append(auth.backends, b.Name)
 	}
 	for _, warning := range auth.proxyWarnings {
@@ -114,6 +112,15 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 	return serveConsole(ctx, listener, site)
 }
 
+// consoleBackend describes the watcher's backend to the console. An alias takes precedence over name.
+func (w *lazyWatcher) consoleBackend(name, recorded string) console.Backend {
+	b := console.Backend{Name: name, Client: w, Recorded: recorded, URL: w.backend.Name(), Address: w.backend.Address(), LocksOnly: w.locksOnly()}
+	if alias := w.backend.Alias; alias != "" {
+		b.Name, b.Former = alias, name
+	}
+	return b
+}
+
 // warner returns a function that logs a warning.
 func warner(env *cmdutil.Env) func(problem string) {
 	return func(problem string) { env.Logf("%s", problem) }
@@ -135,7 +142,7 @@ func consoleNames(backends []backend.Backend) []string {
 	seen := map[string]int{}
 	var names []string
 	for _, b := range backends {
-		name := b.Name()
+		name := b.Address()
 		if u, err := url.Parse(name); err == nil {
 			location, _, _ := strings.Cut(u.Host, ",")
 			if file := u.Opaque + u.Path; location == "" && file != "" {

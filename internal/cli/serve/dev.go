@@ -125,8 +125,8 @@ func Dev(ctx context.Context, env *cmdutil.Env, o DevOptions) (err error) {
 
 // newDevConsole returns a console that allows all actions. recorder may be nil.
 func newDevConsole(env *cmdutil.Env, o DevOptions, b backend.Backend, client console.Watcher, recorder *history.Recorder) (*console.Console, error) {
-	shown := console.Backend{Name: "dev", Client: client, Recorded: b.Name()}
-	enableActions(&shown, b, recorder)
+	shown := console.Backend{Name: "dev", Client: client, Recorded: b.Address()}
+	enableActions(&shown, b, nil, recorder)
 	options := console.Options{Version: o.Version, AllowChanges: true, Warn: warner(env)}
 	if recorder != nil {
 		options.Record = recorder
