@@ -176,7 +176,7 @@ bench: ## benchmark against other libraries, and write the reports into bin/
 	$(BENCH) recipes -o bin/performance-recipes.md
 	$(BENCH) ttl >bin/performance-ttl.md
 
-chaos: setup ## inject faults into an ENGINE (etcd, zookeeper, postgres or redis) with a PROFILE (fast or stock) for DURATION, and write REPORT
+chaos: setup ## inject faults into an ENGINE (etcd, zookeeper, postgres, postgres-standby, mariadb or redis) with a PROFILE (fast or stock) for DURATION, and write REPORT
 	$(GO) run -modfile=$(MODFILE) ./chaos -engine $(ENGINE) -profile $(PROFILE) -duration $(DURATION) -seed $(or $(SEED),0) -report $(REPORT)
 
 cluster-up: ## start etcd and ZooKeeper clusters and the console in containers

@@ -28,7 +28,7 @@
 // [Client.Watch] streams changes to them.
 //
 // These recipes require a [Client], which runs on etcd, ZooKeeper, SQL databases and Redis. A [LeaseClient] provides
-// only [LeaseMutex], but also runs on Kubernetes, DynamoDB and Redis Cluster.
+// only [LeaseMutex], but also runs on Kubernetes and DynamoDB.
 //
 // # Terminology
 //

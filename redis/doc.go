@@ -1,12 +1,12 @@
 // Package redis runs the recipes on Redis 6.2 or later and on Valkey.
 //
-// [DialRecipes] and [OpenRecipes] return a client for every recipe, on a single server or with Redis Sentinel:
+// [DialRecipes] and [OpenRecipes] return a client for every recipe. On Redis Cluster, the prefix needs a hash tag.
 //
 //	client, err := redis.DialRecipes(ctx, "redis://127.0.0.1:6379/0?ttl=15s", nil)
 //	mutex, err := client.Mutex("jobs/daily", nil)
 //
 // [Dial] and [Open] return a lease client, which has only mutexes and elections, needs fewer permissions, and also
-// supports Redis Cluster. The two kinds of client exclude each other. [DialRedlock] provides locks on several
+// spreads locks over a cluster. The two kinds of client exclude each other. [DialRedlock] provides locks on several
 // independent servers.
 //
 // # Guarantees
@@ -71,8 +71,9 @@
 //	~{0}lockctl:recipes:locks:#* &lockctl:hints:locks:* +hget +hdel +pexpireat +xadd +xrange +xtrim
 //	+zadd +zrem +zrange +zrangebyscore +zrangebylex +zrevrangebylex +zlexcount
 //
-// Without access to the channels, waiters poll. The +info rule is needed only for Options.Warn. All prefixes share
-// the fencing token counters, so any user who can write them can make other users' tokens jump.
+// Without access to the channels, waiters poll. The +info rule is needed only for Options.Warn, and to give waiters
+// new fencing tokens after a failover. All prefixes share the
+// fencing token counters, so any user who can write them can make other users' tokens jump.
 //
 // # Costs
 //

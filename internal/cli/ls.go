@@ -14,7 +14,7 @@ import (
 )
 
 // leaseHelp explains in help texts where locks have no wait queue.
-const leaseHelp = `On Kubernetes, DynamoDB, Redis Cluster and Redlock, locks are plain leases without a wait queue. The same
+const leaseHelp = `On Kubernetes, DynamoDB and Redlock, locks are plain leases without a wait queue. The same
 applies to a SQL database or Redis until a command such as "lockctl job" has set it up for recipes, and to
 older clients of that backend.`
 

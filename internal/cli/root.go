@@ -22,7 +22,7 @@ func newRootCommand(env *cmdutil.Env, startServer serve.StartServerFunc) *cobra.
 rate limits for scripts and services that run on multiple machines.
 
 State is kept in a store that you already run. etcd, ZooKeeper, PostgreSQL, MySQL, SQLite and
-Redis run every recipe. Kubernetes, DynamoDB and Redis Cluster support locks and leader election,
+Redis run every recipe. Kubernetes and DynamoDB support locks and leader election,
 and Redlock supports locks. "lockctl backends" compares their guarantees.
 Select a backend with --backend, LOCKCTL_BACKEND or a named context, or run "lockctl dev" to start
 a local one for development.
