@@ -39,8 +39,6 @@ func verifyReplicated(conn *sql.Conn) (err error) {
 
 // emptyCommit returns the statement for routines.Ops.Commit. A transaction waits for standbys only if it has written.
 func emptyCommit(table string) string {
-	return fmt.Sprintf(`DO $$ BEGIN
-	INSERT INTO %[1]s_lanes VALUES ('', pg_backend_pid(), 0);
-	DELETE FROM %[1]s_lanes WHERE session = '' AND lane = pg_backend_pid();
-END $$`, table)
+	return doBlock(fmt.Sprintf(`INSERT INTO %[1]s_lanes VALUES ('', pg_backend_pid(), 0);
+	DELETE FROM %[1]s_lanes WHERE session = '' AND lane = pg_backend_pid();`, table))
 }

@@ -51,9 +51,14 @@ func template() string {
 // Options.Table. It creates the lock table, five more tables, a sequence and functions, all named after the lock table.
 // It upgrades those of an earlier version, and is safe to run again while clients are running.
 func RecipesDDL(table string) string {
-	return "BEGIN ISOLATION LEVEL READ COMMITTED;\nDO $$ BEGIN PERFORM pg_advisory_xact_lock(" + creationLock + "); END $$;\n\n" + DDL(table) + ";\n" +
-		"DO $$ BEGIN IF NOT EXISTS (" + heldIndexed(table) + ") THEN\n\t" + heldIndexDDL(table) + ";\nEND IF; END $$;\n\n" +
+	return "BEGIN ISOLATION LEVEL READ COMMITTED;\n" + doBlock("PERFORM pg_advisory_xact_lock("+creationLock+");") + ";\n\n" + DDL(table) + ";\n" +
+		doBlock("IF NOT EXISTS ("+heldIndexed(table)+") THEN\n\t"+heldIndexDDL(table)+";\nEND IF;") + ";\n\n" +
 		recipesScript(table) + "\nCOMMIT;\n"
+}
+
+// doBlock returns a DO statement. It avoids dollar quotes, which older versions of pgx misread (GO-2026-5004).
+func doBlock(statements string) string {
+	return "DO 'BEGIN " + strings.ReplaceAll(statements, "'", "''") + " END'"
 }
 
 // recipesScript returns the statements that add the recipes to an existing lock table.
