@@ -132,7 +132,7 @@ func (d *diagnosis) checkMembership(servers []string) {
 	case best.err != nil:
 		d.report.Unknown(checkup.SingleMember, best.err, "")
 	default:
-		d.report.Voters(best.voters, len(distinct), unreachable)
+		d.report.CheckVoters(best.voters, len(distinct), unreachable)
 		if best.voters > 1 {
 			d.report.CheckFailover(d.report.TTL, failoverTTL, "an election takes up to 2s with default settings", "")
 		}

@@ -156,7 +156,7 @@ func (d *diagnosis) checkMembership(servers []string) {
 			"run the check again after the first lock")
 	}
 	if d.report.SameCluster(servers, ensembles) {
-		d.report.Voters(max(len(reached[0].voters), 1), countVoters(reached), len(servers)-len(reached))
+		d.report.CheckVoters(max(len(reached[0].voters), 1), countVoters(reached), len(servers)-len(reached))
 	}
 }
 

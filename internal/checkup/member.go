@@ -92,8 +92,13 @@ func (r *Report) SameCluster(addrs, clusters []string) bool {
 	return len(groups) <= 1
 }
 
-// Voters checks a consensus cluster. active distinct voters have responded, and unreachable of the URL's addresses have not.
-func (r *Report) Voters(voters, active, unreachable int) {
+// Voters is like CheckVoters, for a URL whose listed members have all responded.
+//
+// Deprecated: Use CheckVoters.
+func (r *Report) Voters(voters, listed int) { r.CheckVoters(voters, listed, 0) }
+
+// CheckVoters checks a consensus cluster. active distinct voters have responded, and unreachable of the URL's addresses have not.
+func (r *Report) CheckVoters(voters, active, unreachable int) {
 	r.mu.Lock()
 	r.voters = voters
 	r.mu.Unlock()
