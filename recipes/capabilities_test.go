@@ -28,6 +28,7 @@ type (
 		driver.Session
 		driver.Advancer
 		driver.Claimer
+		driver.FailoverDetector
 		driver.LeaseJoiner
 		driver.Surveyor
 		driver.VariableSession

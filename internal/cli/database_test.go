@@ -87,10 +87,14 @@ func mustOutput(t *testing.T, backend, command string) string {
 }
 
 // testLeaseRights checks that a user who can write only the leases still has locks that exclude those of admin.
-func testLeaseRights(t *testing.T, admin, restricted string) {
+func testLeaseRights(t *testing.T, admin, restricted string, recipesInUse bool) {
 	t.Helper()
 	const hold = "hold x --try -- true"
-	mustRun(t, restricted, "elect", "leaders", "--", "true")
+	warning := "^$"
+	if recipesInUse {
+		warning = "warning: .* ignoring any freeze"
+	}
+	requireFailure(t, restricted, "elect leaders -- true", cmdutil.ExitOK, warning)
 	for holder, other := range map[string]string{admin: restricted, restricted: admin} {
 		p := startLogged(t, holder, "hold", "x")
 		p.awaitOutput(t, "holding lock")
@@ -114,17 +118,18 @@ func TestRestrictedRoleOnPostgres(t *testing.T) {
 	mustRun(t, admin, "hold", "first", "--", "true")
 	execSQL(t, db, "CREATE ROLE ann LOGIN", "REVOKE CREATE ON SCHEMA public FROM PUBLIC", "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO ann")
 	requireFailure(t, restricted, "set config 1", cmdutil.ExitDenied, `run the SQL that "lockctl schema" prints`)
-	testLeaseRights(t, admin, restricted)
+	testLeaseRights(t, admin, restricted, false)
 
-	execSQL(t, db, mustOutput(t, restricted, "schema"))
-	testLeaseRights(t, admin, restricted)
+	execSQL(t, db, "REVOKE ALL ON distributed_locks FROM ann") // or the new tables would inherit the grants
+	execSQL(t, db, mustOutput(t, restricted, "schema"), "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO ann")
+	testLeaseRights(t, admin, restricted, true)
 	require.Contains(t, mustOutput(t, restricted, "why x"), "freezes, waiters and deadlocks are unknown")
 
 	execSQL(t, db, "GRANT SELECT ON ALL TABLES IN SCHEMA public TO ann")
 	mustOutput(t, admin, "set config 7")
 	require.Equal(t, "7\n", mustOutput(t, restricted, "get config"))
 	require.Contains(t, mustOutput(t, restricted, "ls"), "config")
-	testLeaseRights(t, admin, restricted)
+	testLeaseRights(t, admin, restricted, true)
 
 	execSQL(t, db, "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO ann", "GRANT USAGE, UPDATE ON ALL SEQUENCES IN SCHEMA public TO ann")
 	mustOutput(t, restricted, "set config 8")
@@ -250,14 +255,14 @@ func TestRestrictedUserOnRedis(t *testing.T) {
 	}
 	setUser("on", ">pw", "~locks:*", "~{*}lockctl:note:locks:*", "~{*}lockctl:token", "&*", "+@all")
 	admin, restricted := "redis://"+server.Addr()+"?prefix=locks:", "redis://ann:pw@"+server.Addr()+"?prefix=locks:"
-	testLeaseRights(t, admin, restricted)
+	testLeaseRights(t, admin, restricted, false)
 
 	mustOutput(t, admin, "set config 7")
 	requireFailure(t, restricted, "get config", cmdutil.ExitDenied, "ACL rules")
-	testLeaseRights(t, admin, restricted)
+	testLeaseRights(t, admin, restricted, true)
 
 	setUser("%R~*")
-	testLeaseRights(t, admin, restricted)
+	testLeaseRights(t, admin, restricted, true)
 }
 
 func TestRestrictedUserOnMySQL(t *testing.T) {
@@ -270,11 +275,13 @@ func TestRestrictedUserOnMySQL(t *testing.T) {
 	requireFailure(t, restricted, "set config 1", cmdutil.ExitDenied, `"lockctl schema"`)
 	require.Contains(t, mustOutput(t, restricted, "schema"), "CREATE TABLE IF NOT EXISTS distributed_locks_entries")
 
+	server.Exec(t, "REVOKE ALL ON "+name+".distributed_locks FROM ann") // or the new tables would inherit the grants
 	mustOutput(t, admin, "set config 7")
+	server.Exec(t, "GRANT SELECT, INSERT, UPDATE ON "+name+".distributed_locks TO ann")
 	requireFailure(t, restricted, "get config", cmdutil.ExitDenied, "denied")
-	testLeaseRights(t, admin, restricted)
+	testLeaseRights(t, admin, restricted, true)
 
 	server.Exec(t, "GRANT SELECT, EXECUTE ON "+name+".* TO ann")
 	require.Equal(t, "7\n", mustOutput(t, restricted, "get config"))
-	testLeaseRights(t, admin, restricted)
+	testLeaseRights(t, admin, restricted, true)
 }

@@ -75,7 +75,7 @@ func testTablesStaySmall(t *testing.T, d testDB) {
 	for _, table := range []string{"sessions", "lanes", "members", "entries WHERE name <> 'recent'"} {
 		require.Zero(t, d.count(t, "distributed_locks_"+table), table)
 	}
-	require.Equal(t, 1, d.count(t, "distributed_locks"), "one row per lock name")
+	require.Equal(t, 2, d.count(t, "distributed_locks"), "one row per lock name, and the marker")
 }
 
 // testLostWritesExpireCursor undoes a write as a failover would, and then lets the log grow past it.

@@ -167,7 +167,9 @@ func testRecipePrivileges(t *testing.T, url string) {
 	require.ErrorContains(t, err, "lockctl schema")
 	require.NotContains(t, err.Error(), "\n")
 
+	exec(t, admin, "REVOKE ALL ON distributed_locks FROM leases") // or the new tables would inherit the grants
 	require.NoError(t, postgres.MigrateRecipes(t.Context(), admin, nil))
+	exec(t, admin, "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO leases")
 	grants := documentedGrants(t, "app")
 	exec(t, admin, grants[0])
 	require.ErrorIs(t, dialRecipes(t, as("app"), nil).Connect(t.Context()), recipes.ErrDenied)

@@ -160,7 +160,15 @@ func mySQL(t *testing.T, server *mariaserver.Server) database {
 		d.exec(t, "SET GLOBAL innodb_file_per_table = OFF")
 		return func() func() {
 			d.exec(t, "CREATE TABLE ballast AS SELECT REPEAT('x', 12000000) AS filler")
-			return func() { d.exec(t, "DROP TABLE ballast") }
+			return func() { // the ballast's pages are not free at once
+				d.exec(t, "SET GLOBAL innodb_file_per_table = ON", "DROP TABLE ballast")
+				for _, suffix := range []string{"", "_sessions", "_lanes", "_entries", "_members", "_changes", "_revision"} {
+					testwait.Eventually(t, "the table to move to its own file", func() bool {
+						_, err := d.admin.Exec("ALTER TABLE distributed_locks" + suffix + " /*!80000 TABLESPACE innodb_file_per_table */ ENGINE=InnoDB")
+						return err == nil
+					})
+				}
+			}
 		}
 	}
 	d.role = func(user string, everyRecipe bool) string {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/txstore"
@@ -33,7 +34,8 @@ func testSkippedChange(t *testing.T, e env) {
 	t.Cleanup(func() { require.NoError(t, watcher.Close()) })
 	var snapshots, changes atomic.Int32
 	background(t, func(ctx context.Context) {
-		for change := range watcher.Watch(ctx, recipes.Filter{}) {
+		for change, err := range watcher.Watch(ctx, recipes.Filter{}) {
+			assert.NoError(t, err)
 			if change.Kind == recipes.WatchSynced {
 				snapshots.Add(1)
 			} else if change.Object.Name == "hidden" {
