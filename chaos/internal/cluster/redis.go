@@ -68,7 +68,7 @@ func (r *redisStore) leftovers(ctx context.Context, _ string) ([]string, error) 
 		add('row', redis.call('HKEYS', KEYS[1]), transient)
 		add('index member', redis.call('ZRANGE', KEYS[2], 0, -1), transient)
 		add('session', redis.call('ZRANGE', KEYS[3], 0, -1), {''})
-		add('key', redis.call('KEYS', '*'), {'^[^{]', '}lockctl:note:', '#queue%-'}) -- leases, their metadata and their members
+		add('key', redis.call('KEYS', '*'), {'^[^{]', '}lockctl:note:.', '#queue%-'}) -- leases, their metadata and their members
 		return left`).StringSlice()
 }
 
