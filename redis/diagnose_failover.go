@@ -34,8 +34,12 @@ func isDown(instance map[string]string) bool {
 func checkQuorum(ctx context.Context, m *checkup.Member, sentinel *redis.SentinelClient, master map[string]string) {
 	others, err := sentinel.Sentinels(ctx, master["name"]).Result()
 	quorum, quorumErr := strconv.Atoi(master["quorum"])
-	if err = cmp.Or(classifyError(err), quorumErr); err != nil {
-		m.Unknown(checkup.SingleMember, err, "allow SENTINEL SENTINELS, so that the quorum can be checked")
+	if err = cmp.Or(classifyError(err), quorumErr); checkup.IsDenied(err) {
+		m.Unverified(checkup.SingleMember, "allow the user to run SENTINEL SENTINELS", "whether the Sentinels have a quorum")
+		return
+	}
+	if err != nil {
+		m.Unknown(checkup.SingleMember, err, "")
 		return
 	}
 	const restore = "restore the other Sentinels, or run SENTINEL RESET if they were removed permanently"
@@ -100,8 +104,10 @@ func (s *server) checkReplicaLinks() {
 // checkClusterState adds a finding if a node refuses requests, or some slots have no master.
 func (s *server) checkClusterState(ctx context.Context) {
 	switch info, err := s.client.ClusterInfo(ctx).Result(); {
+	case checkup.IsDenied(classifyError(err)):
+		s.Unverified(checkup.ReadOnly, "allow the user to run CLUSTER INFO (+cluster|info)", "whether the cluster serves every slot")
 	case err != nil:
-		s.Unknown(checkup.ReadOnly, classifyError(err), "allow the user to run CLUSTER INFO (+cluster|info)")
+		s.Unknown(checkup.ReadOnly, classifyError(err), "")
 	case !strings.Contains(info, "cluster_state:ok"), !strings.Contains(info, "cluster_slots_assigned:16384"):
 		s.Add(checkup.ReadOnly, checkup.Critical, `restore the masters and assign every slot; "redis-cli --cluster check" shows what is missing`,
 			"the cluster is down or has unassigned slots, so some or all locks are unavailable")
@@ -111,8 +117,12 @@ func (s *server) checkClusterState(ctx context.Context) {
 // checkClusterNodes checks whether a cluster can fail over. Unlike the slot map, CLUSTER NODES includes failed replicas.
 func (s *server) checkClusterNodes(ctx context.Context, r *checkup.Report) {
 	nodes, err := s.client.ClusterNodes(ctx).Result()
+	if err = classifyError(err); checkup.IsDenied(err) {
+		r.Unverified(checkup.SingleMember, "allow the user to run CLUSTER NODES (+cluster|nodes)", "whether the cluster can fail over")
+		return
+	}
 	if err != nil {
-		r.Unknown(checkup.SingleMember, classifyError(err), "allow the user to run CLUSTER NODES (+cluster|nodes)")
+		r.Unknown(checkup.SingleMember, err, "")
 		return
 	}
 	masters, promotable := map[string]string{}, map[string]bool{} // by the master's ID

@@ -146,6 +146,19 @@ func TestDoctorRedisCluster(t *testing.T) {
 	})
 }
 
+// The documented ACL rules include neither command, so their denial must not fail doctor.
+func TestDoctorRedisClusterStateDenied(t *testing.T) {
+	t.Parallel()
+	masters := redisserver.StartCluster(t)
+	url := "redis://" + masters[0].Addr() + "?cluster=true"
+	allowed := doctor(t, url)
+	for _, master := range masters {
+		require.NoError(t, master.Client(t).Do(t.Context(), "acl", "setuser", "default", "-cluster", "+cluster|slots").Err())
+	}
+	doctor(t, url).finds(checkup.ReadOnly, checkup.Info, "+cluster|info").lacks(checkup.ReadOnly, checkup.Unknown).
+		finds(checkup.SingleMember, checkup.Info, "+cluster|nodes").lacks(checkup.SingleMember, checkup.Unknown).exits(allowed.code)
+}
+
 func TestDoctorRedisSentinelFailures(t *testing.T) {
 	t.Parallel()
 	f := redisserver.StartFailoverWith(t, nil)
@@ -167,7 +180,7 @@ func TestDoctorRedisSentinelFailures(t *testing.T) {
 	await("cannot reach any replica")
 	require.NoError(t, f.SentinelServers[0].Client(t).Do(t.Context(), "acl", "setuser", "default",
 		"-sentinel", "+sentinel|master", "+sentinel|replicas").Err())
-	doctor(t, url).finds(checkup.SingleMember, checkup.Unknown, "SENTINEL SENTINELS")
+	doctor(t, url).finds(checkup.SingleMember, checkup.Info, "SENTINEL SENTINELS").lacks(checkup.SingleMember, checkup.Unknown)
 }
 
 func TestDoctorRedisReplicaNotSynced(t *testing.T) {

@@ -203,7 +203,7 @@ func TestDoctorGroupReplication(t *testing.T) {
 	}
 	first, second := start("1", seed), start("2", closedAddr(t))
 	_, _, app := mysqlUsers(t, first)
-	awaitReplication(t, app, checkup.Unknown, "grant SELECT on performance_schema.replication_group_members")
+	awaitReplication(t, app, checkup.Info, "grant SELECT on performance_schema.replication_group_members")
 	first.Exec(t, "GRANT SELECT ON performance_schema.replication_group_members TO app")
 	awaitReplication(t, app, checkup.Critical, "OFFLINE")
 	first.Exec(t, "SET GLOBAL group_replication_bootstrap_group = ON", "START GROUP_REPLICATION")

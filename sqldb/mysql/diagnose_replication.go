@@ -72,11 +72,12 @@ func (s *server) checkGroup(ctx context.Context) {
 	var members, online, unreachable int
 	switch err := fault(s.db.QueryRowContext(ctx, groupQuery).Scan(&state, &members, &online, &unreachable)); {
 	case checkup.IsDenied(err):
-		s.Unknown(checkup.Replication, err, "grant SELECT on performance_schema.replication_group_members, which only describes the group's members")
+		s.Unverified(checkup.Replication, "grant SELECT on performance_schema.replication_group_members, which only describes the group's members",
+			"the state of Group Replication")
 	case err != nil:
 		s.Unknown(checkup.Replication, err, "")
 	case members == 0 && s.settings["performance_schema"] == "OFF":
-		s.Unknown(checkup.Replication, errors.New("the server does not list the group's members"), "turn on performance_schema")
+		s.Unverified(checkup.Replication, "turn on performance_schema", "the state of Group Replication")
 	case state != "ONLINE":
 		s.Add(checkup.Replication, checkup.Critical, "use the group's primary, or rejoin the group with START GROUP_REPLICATION",
 			"the server's Group Replication state is %s, so any lock that it grants does not exclude locks in the group", state)

@@ -2,12 +2,12 @@ package postgres
 
 import (
 	"context"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/lazyregexp"
 )
 
 // A walClient is a connection that receives the WAL.
@@ -85,18 +85,18 @@ func (s server) waitingCommit(ctx context.Context) (started string, err error) {
 }
 
 var (
-	standbyCount = regexp.MustCompile(`(?i)^\s*(?:any|first)?\s*(\d+)\s*\(`)
-	standbyName  = regexp.MustCompile(`"(?:[^"]|"")*"|[^\s,()"]+`)
+	standbyCount = lazyregexp.New(`(?i)^\s*(?:any|first)?\s*(\d+)\s*\(`)
+	standbyName  = lazyregexp.New(`"(?:[^"]|"")*"|[^\s,()"]+`)
 )
 
 // parseStandbyNames parses a value of synchronous_standby_names, which the server has validated.
 func parseStandbyNames(setting string) (needed int, names []string) {
 	needed = 1
-	if match := standbyCount.FindStringSubmatch(setting); match != nil {
+	if match := standbyCount().FindStringSubmatch(setting); match != nil {
 		needed, _ = strconv.Atoi(match[1]) // the pattern matches only digits
 		setting = setting[len(match[0]):]
 	}
-	for _, name := range standbyName.FindAllString(setting, -1) {
+	for _, name := range standbyName().FindAllString(setting, -1) {
 		if name[0] == '"' {
 			name = strings.ReplaceAll(name[1:len(name)-1], `""`, `"`)
 		}

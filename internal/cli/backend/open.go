@@ -21,8 +21,8 @@ import (
 // Open connects to the backend. The caller closes the connection's Client.
 //
 // A SQL database or Redis has two clients. A command that needs more than a lease store's features gets the full client,
-// which creates its tables unless o.NoCreate is set. Any other command never creates those tables. It gets the full client
-// if they exist and the user has access to them, and the lease client otherwise.
+// which creates its tables unless o.NoCreate is set. Any other command gets the full client if those tables exist and the
+// user has access to them, and the lease client otherwise. If it writes, it first repairs an incomplete schema.
 func (b Backend) Open(ctx context.Context, o Options) (c *Conn, err error) {
 	if err := cmp.Or(b.checkCommand(o.Require), b.Require(o.Flags)); err != nil {
 		return nil, err
