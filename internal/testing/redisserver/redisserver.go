@@ -67,8 +67,9 @@ func startOnPort(t testing.TB, port string, args ...string) *Server {
 	program := findProgram(t)
 	s := &Server{addr: "127.0.0.1:" + port, dir: t.TempDir()}
 	s.process = testserver.Start(t, testserver.Spec{
-		Name: "Redis",
-		Stop: syscall.SIGTERM,
+		Name:       "Redis",
+		Stop:       syscall.SIGTERM,
+		RepeatStop: true, // a replica refuses to exit while it writes its first append-only file
 		Command: func() *exec.Cmd {
 			return exec.Command(program, append([]string{"--port", port, "--bind", "127.0.0.1", "--dir", s.dir, "--save", ""}, args...)...)
 		},

@@ -31,6 +31,8 @@ type Spec struct {
 	Ready func() error
 	// Stop is a signal that stops the server promptly without losing acknowledged writes.
 	Stop syscall.Signal
+	// RepeatStop resends the signal until the server exits, for a server that can refuse to shut down.
+	RepeatStop bool
 }
 
 // A Server is a running process.
@@ -143,13 +145,23 @@ func (s *Server) Stop(t testing.TB) {
 	if s.cmd == nil {
 		return
 	}
-	_ = s.cmd.Process.Signal(s.spec.Stop) // fails if it has already exited
-	select {
-	case <-s.exited:
-	case <-time.After(stopTimeout):
-		t.Errorf("%s did not exit within %v", s.spec.Name, stopTimeout)
-		_ = s.cmd.Process.Kill() // fails if it has already exited
-		<-s.exited
+	timeout := time.After(stopTimeout)
+	for {
+		_ = s.cmd.Process.Signal(s.spec.Stop) // fails if it has already exited
+		var repeat <-chan time.Time
+		if s.spec.RepeatStop {
+			repeat = time.After(200 * time.Millisecond)
+		}
+		select {
+		case <-s.exited:
+			return
+		case <-repeat:
+		case <-timeout:
+			t.Errorf("%s did not exit within %v", s.spec.Name, stopTimeout)
+			_ = s.cmd.Process.Kill() // fails if it has already exited
+			<-s.exited
+			return
+		}
 	}
 }
 
