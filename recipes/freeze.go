@@ -126,8 +126,9 @@ type FreezeResult struct {
 // read. A [LeaseClient] and versions before v0.1.0 ignore freezes; see FreezeResult.IgnoredBy.
 //
 // Freeze writes an audit entry. It returns [ErrInvalid], [ErrFull] if the backend has 100 active freezes and
-// target is not "*", [ErrUnavailable], [ErrDenied], [ErrClosed] or the context's error. If the freeze was stored
-// before the error, the result's Target is set and the message says so. It is always safe to retry.
+// target is not "*", [ErrUnavailable], [ErrDenied], [ErrClosed] or the context's error. If the store confirmed the
+// freeze before the error, the result's Target is set and the message says so. An unconfirmed freeze may have been
+// stored too. It is always safe to retry.
 func (c *Client) Freeze(ctx context.Context, target string, opts *FreezeOptions) (FreezeResult, error) {
 	if opts == nil {
 		opts = &FreezeOptions{}

@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/cli/help"
+	"github.com/lockctl/lockctl/internal/cli/interrupt"
 	"github.com/lockctl/lockctl/internal/cli/output"
 	"github.com/lockctl/lockctl/internal/human"
 	"github.com/lockctl/lockctl/job"
@@ -97,8 +98,12 @@ type freezeResultJSON struct {
 
 func runFreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target string, o recipes.FreezeOptions) error {
 	result, err := c.Recipes.Freeze(ctx, target, &o)
-	if err != nil && ctx.Err() != nil && result.Target != "" { // the cause, such as a signal, replaces err
-		env.Logf(`the freeze of %q is stored and stays in place; to end it, run "lockctl unfreeze"`, result.Target)
+	if err != nil && ctx.Err() != nil { // the cause, such as a signal, replaces err
+		if result.Target != "" {
+			env.Logf(`the freeze of %q is stored and stays in place; to end it, run "lockctl unfreeze"`, result.Target)
+		} else if interrupt.Err(ctx) != nil {
+			env.Logf(`if the freeze of %q was already stored, it stays in place; to check, run "lockctl freeze --list"`, target)
+		}
 	}
 	if err != nil {
 		return cmdutil.FlagError(err, map[string]string{"FreezeOptions.Until": "the end of the freeze", "target": "the name or prefix"})
