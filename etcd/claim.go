@@ -86,7 +86,7 @@ func (s *session) Complete(ctx context.Context, own, old driver.Entry) error {
 	register := s.store.prefix(old.Queue) + registerID
 	ctx, cancel := s.store.attemptContext(ctx)
 	defer cancel()
-	resp, err := s.store.client.Txn(ctx).
+	resp, err := s.store.api().Txn(ctx).
 		If(clientv3.Compare(clientv3.ModRevision(register), "=", int64(old.Version))).
 		Then(clientv3.OpDelete(register), clientv3.OpDelete(own.Handle.(*handle).key)).Commit()
 	if err != nil {

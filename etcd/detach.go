@@ -27,18 +27,18 @@ func (s *store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl ti
 	detached := sessionID(h.lease) != e.Session
 	seconds := int64((ttl + time.Second - 1) / time.Second)
 	if detached {
-		left, err := s.client.TimeToLive(ctx, h.lease)
+		left, err := s.api().TimeToLive(ctx, h.lease)
 		if err != nil {
 			return s.mapError(err)
 		}
 		seconds = max(seconds, left.TTL+1) // etcd rounds down
 	}
-	granted, err := s.client.Grant(ctx, seconds)
+	granted, err := s.api().Grant(ctx, seconds)
 	if err != nil {
 		return s.mapError(err)
 	}
 	lease := clientv3.WithLease(granted.ID)
-	resp, err := s.client.Txn(ctx).
+	resp, err := s.api().Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created), clientv3.Compare(clientv3.ModRevision(h.key), "=", int64(e.Version))).
 		Then(clientv3.OpPut(h.key, string(value), lease), clientv3.OpPut(s.sessionKey(e.Session), "", lease)).Commit()
 	switch err = s.mapError(err); {
@@ -59,7 +59,7 @@ func (s *store) Remove(ctx context.Context, e driver.Entry) error {
 	ctx, cancel := s.attemptContext(ctx)
 	defer cancel()
 	h := e.Handle.(*handle)
-	resp, err := s.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created)).Then(clientv3.OpDelete(h.key)).Commit()
+	resp, err := s.api().Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created)).Then(clientv3.OpDelete(h.key)).Commit()
 	switch {
 	case err != nil:
 		return s.mapError(err)
@@ -72,5 +72,5 @@ func (s *store) Remove(ctx context.Context, e driver.Entry) error {
 
 // revokeUnused revokes a lease that has no entries. If that fails, the lease expires.
 func (s *store) revokeUnused(ctx context.Context, lease clientv3.LeaseID) {
-	_, _ = s.client.Revoke(ctx, lease)
+	_, _ = s.api().Revoke(ctx, lease)
 }

@@ -84,7 +84,7 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 		return d.options.tls.Explain(err)
 	}
 	defer client.Close()
-	local, err := s.client.Get(ctx, s.root+"/", clientv3.WithCountOnly(), clientv3.WithSerializable())
+	local, err := s.api().Get(ctx, s.root+"/", clientv3.WithCountOnly(), clientv3.WithSerializable())
 	if err != nil {
 		return reach.Service{Protocol: reach.Etcd, Servers: servers}.WrapError(s.mapError(err))
 	}
@@ -217,7 +217,7 @@ var (
 func (s *store) checkPermissions(ctx context.Context, r *checkup.Report) {
 	var failure error
 	denied := func(prefix string) bool { // the condition is never true, but etcd authorizes the operations all the same
-		_, err := s.client.Txn(ctx).If(clientv3.Compare(clientv3.Version(prefix), "<", 0)).
+		_, err := s.api().Txn(ctx).If(clientv3.Compare(clientv3.Version(prefix), "<", 0)).
 			Then(clientv3.OpGet(prefix, clientv3.WithPrefix()), clientv3.OpDelete(prefix)).Commit()
 		if err = s.mapError(err); !checkup.IsDenied(err) {
 			failure = cmp.Or(failure, err)
@@ -251,7 +251,7 @@ func (s *store) checkPermissions(ctx context.Context, r *checkup.Report) {
 func (s *store) checkCompaction(ctx context.Context, r *checkup.Report, revision int64) {
 	const remedy = "start etcd with --auto-compaction-retention=10m, or compact it regularly"
 	retains := func(old int64) (bool, error) {
-		_, err := s.client.Get(ctx, s.root+"/", clientv3.WithCountOnly(), clientv3.WithRev(old))
+		_, err := s.api().Get(ctx, s.root+"/", clientv3.WithCountOnly(), clientv3.WithRev(old))
 		if errors.Is(err, rpctypes.ErrCompacted) {
 			return false, nil
 		}

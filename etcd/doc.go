@@ -73,6 +73,7 @@ package etcd
 //	etcd.go         Open and Dial; dial.go connects, using credentials.go for TLS and auth.go for passwords
 //	  connection.go moves the connection from one member to the next
 //	  health.go     finds out why requests are stalled
+//	  router.go     keeps a caller-supplied client away from silent members
 //	queue.go        a session's queue operations, from Enter to Leave
 //	  dedup.go      makes Enter idempotent
 //	  names.go      lets Enter skip the session's deleted keys

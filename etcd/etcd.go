@@ -106,8 +106,8 @@ func (o *Options) withDefaults() (Options, error) {
 // Open reads one key to verify the connection. Within ClientOptions.ConnectTimeout, it succeeds or returns
 // [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrInvalid] or the context's error.
 //
-// Set DialKeepAliveTime on the etcd client. Otherwise, a connection that dies silently can leave a waiter blocked
-// on a free lock for as long as other connections keep renewing the session.
+// Set DialKeepAliveTime on the etcd client. The driver avoids a member that stops responding, but only the keepalive
+// can replace a connection that has died silently.
 //
 // Use [Dial] if the cluster requires a password. The etcd client cannot replace an expired auth token on etcd 3.4,
 // or a token issued before a restore. Its calls then time out as if the cluster were unreachable.

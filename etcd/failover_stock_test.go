@@ -61,8 +61,7 @@ func TestStockFailover(t *testing.T) {
 				// A waiter notices a silent member at its next renewal.
 				const detection, renewal = 4 * time.Second, etcd.DefaultTTL / 4
 				assert.Less(t, pauses["requests"], election+detection)
-				assert.Less(t, pauses["Open"], election+2*detection)
-				for _, kind := range []string{"short-lived", "long-lived", "watch"} {
+				for _, kind := range []string{"short-lived", "long-lived", "Open", "watch"} {
 					assert.Less(t, pauses[kind], max(election, renewal)+detection, kind)
 				}
 			})

@@ -305,7 +305,7 @@ func (s *session) watchRemovals(w *removalWatch) {
 	}()
 	defer context.AfterFunc(s.store.health.watchesMoved(), w.stop)()
 	stream := onStream(w.ctx, s.store.stream.Load())
-	for resp := range s.store.client.Watch(stream, w.prefix,
+	for resp := range s.store.api().Watch(stream, w.prefix,
 		clientv3.WithPrefix(), clientv3.WithFilterPut(), clientv3.WithCreatedNotify()) {
 		switch {
 		case resp.Err() != nil:

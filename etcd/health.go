@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 
 	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/retry"
@@ -30,14 +31,11 @@ import (
 // checkInterval is the pause between checks while a request is stalled.
 const checkInterval = 200 * time.Millisecond
 
-// avoidancePeriod is how long a caller-supplied client is assumed to keep using a silent member. Its keepalive should
-// close the connection within this time.
-const avoidancePeriod = 15 * time.Second
-
 // errAborted is the cancellation cause of a request that will probably never get a reply.
 var errAborted = errors.New("request aborted")
 
-// A healthChecker finds out why requests are stalled. It sends nothing while all requests are answered promptly.
+// A healthChecker finds out why requests are stalled. It sends nothing while all requests are answered promptly, except
+// in checkIdleWatches.
 type healthChecker struct {
 	store      *store
 	ctx        context.Context // canceled by close
@@ -56,7 +54,7 @@ type healthChecker struct {
 	checking    bool      // run is active
 	requested   bool      // run must do another check, even if nothing is stalled
 	overdue     time.Time // when the latest overdue request was sent; zero after a check
-	foundSilent time.Time // when checkAllMembers started the latest avoidance period
+	foundSilent time.Time // when checkAllMembers last found that a member had become silent
 	watches     context.Context
 	stopWatches context.CancelFunc
 }
@@ -82,6 +80,7 @@ func (h *healthChecker) stallAfter() time.Duration {
 type trackedRequest struct {
 	context.Context
 	cancel  context.CancelCauseFunc
+	start   time.Time
 	term    uint64 // the latest known term when the request was sent
 	patient bool   // not aborted merely because some member is silent; see markStalled
 }
@@ -108,7 +107,7 @@ func (h *healthChecker) trackRenewal(ctx context.Context) (_ context.Context, do
 
 func (h *healthChecker) register(ctx context.Context, r *trackedRequest) (_ context.Context, done func()) {
 	start, stallAfter := time.Now(), h.stallAfter()
-	r.term = h.term.Load()
+	r.start, r.term = start, h.term.Load()
 	r.Context, r.cancel = context.WithCancelCause(ctx)
 	timer := time.AfterFunc(stallAfter, func() { h.markStalled(r) })
 	return r, func() {
@@ -147,14 +146,14 @@ func (h *healthChecker) recordFailureLocked(start time.Time) {
 	h.requestCheckLocked()
 }
 
-// markStalled starts the checks for r. While a member is known to be silent, it aborts r instead.
+// markStalled starts the checks for r. If a member has been found silent since r was sent, it aborts r instead.
 func (h *healthChecker) markStalled(r *trackedRequest) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if r.Context.Err() != nil {
 		return
 	}
-	if !r.patient && time.Since(h.foundSilent) < avoidancePeriod {
+	if !r.patient && r.start.Before(h.foundSilent) {
 		r.cancel(errAborted)
 		return
 	}
@@ -231,11 +230,12 @@ func (h *healthChecker) requestCheckLocked() {
 	}
 }
 
-// run repeats the check until no request is stalled.
+// run repeats the check until no request is stalled and the router avoids no member.
 func (h *healthChecker) run() {
 	for {
 		h.mu.Lock()
-		h.checking = (h.requested || len(h.stalled) > 0) && h.ctx.Err() == nil && h.store.checkOpen() == nil
+		needed := h.requested || len(h.stalled) > 0 || h.store.router.active.Load()
+		h.checking = needed && h.ctx.Err() == nil && h.store.checkOpen() == nil
 		checking, overdue := h.checking, h.overdue
 		h.requested, h.overdue = false, time.Time{}
 		h.mu.Unlock()
@@ -320,33 +320,60 @@ func (h *healthChecker) leaveStuck(conn *trackedConn) {
 	}
 }
 
-// checkAllMembers checks a caller-supplied client, which sends each request to the next member. If one member is silent
-// while another responds promptly, the cause is not a slow network. The driver cannot close the silent connection, so it
-// starts over with everything that may be waiting on it.
+// checkIdleWatches starts a check if a renewal says nothing about the members that serve the watches. A holder whose
+// watch is on a silent member would otherwise miss the deletion of its entry, and a waiter would miss its turn.
+func (h *healthChecker) checkIdleWatches() {
+	if h.store.usesAllMembers() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.requestCheckLocked()
+	}
+}
+
+// checkAllMembers checks a caller-supplied client. The router then avoids the silent members, and everything that may be
+// waiting on one of them starts over.
 func (h *healthChecker) checkAllMembers() {
-	var silent, prompt atomic.Bool
+	cutoff := time.Now()
+	silent, responsive := h.classifyMembers()
+	found, cleared := h.store.router.update(silent, responsive)
+	if found || cleared { // after either, new watches could not share the current stream
+		h.moveWatches()
+	}
+	if found {
+		cutoff = time.Now()
+		h.mu.Lock()
+		h.foundSilent = cutoff
+		h.mu.Unlock()
+	}
+	if len(silent) > 0 { // also if it is known, because the client library's logins bypass the router
+		h.abort(func(r *trackedRequest) bool { return r.start.Before(cutoff) })
+	}
+}
+
+// classifyMembers sends one check per member, relying on round-robin balancing. A member counts as silent only if another
+// one responds promptly, which rules out a slow network.
+func (h *healthChecker) classifyMembers() (silent, responsive []string) {
+	var mu sync.Mutex
 	var checks sync.WaitGroup
 	start := time.Now()
 	for range h.store.client.Endpoints() {
 		checks.Go(func() {
-			switch err := h.check(2 * h.stallAfter()); {
+			var member peer.Peer
+			err := h.check(2*h.stallAfter(), grpc.Peer(&member))
+			mu.Lock()
+			defer mu.Unlock()
+			switch {
 			case grpcCode(err) == codes.DeadlineExceeded:
-				silent.Store(true)
+				silent = append(silent, memberAddress(&member))
 			case err == nil && time.Since(start) < h.stallAfter():
-				prompt.Store(true)
+				responsive = append(responsive, memberAddress(&member))
 			}
 		})
 	}
-	if checks.Wait(); !silent.Load() || !prompt.Load() {
-		return
+	if checks.Wait(); len(responsive) == 0 {
+		return nil, nil
 	}
-	h.moveWatches()
-	h.abort(func(*trackedRequest) bool { return true })
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if time.Since(h.foundSilent) > 2*avoidancePeriod { // in between, slow requests can complete
-		h.foundSilent = time.Now()
-	}
+	return silent, responsive
 }
 
 // healthCheckKey marks the context of a check.
@@ -356,10 +383,11 @@ func isHealthCheck(ctx context.Context) bool { return ctx.Value(healthCheckKey{}
 
 // check sends one read, which the client library does not retry, and aborts the stalled requests of earlier terms. A
 // member reports a new term only once it has applied all writes that survived the election.
-func (h *healthChecker) check(timeout time.Duration) error {
+func (h *healthChecker) check(timeout time.Duration, opts ...grpc.CallOption) error {
 	ctx, cancel := context.WithTimeout(context.WithValue(clientv3.WithRequireLeader(h.ctx), healthCheckKey{}, true), timeout)
 	defer cancel()
-	resp, err := pb.NewKVClient(h.store.client.ActiveConnection()).Range(ctx, localRead(h.store.root+"/"), grpc.WaitForReady(true))
+	opts = append(opts, grpc.WaitForReady(true))
+	resp, err := pb.NewKVClient(h.store.client.ActiveConnection()).Range(ctx, localRead(h.store.root+"/"), opts...)
 	if err != nil {
 		return serverError(err)
 	}
@@ -394,7 +422,7 @@ func (h *healthChecker) watchesMoved() context.Context {
 // moveWatches restarts the watches of a caller-supplied client that has several members. Those of the driver's own
 // client move along with its connection.
 func (h *healthChecker) moveWatches() {
-	if h.store.conn != nil || len(h.store.client.Endpoints()) < 2 {
+	if !h.store.usesAllMembers() {
 		return
 	}
 	h.mu.Lock()

@@ -66,7 +66,9 @@ func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, e
 func (s *store) getWithRetry(ctx context.Context, get getFunc) (*clientv3.GetResponse, error) {
 	for limit := s.requestTimeout; ; limit = min(2*limit, maxListTimeout) {
 		attempt, cancel := context.WithTimeout(ctx, limit)
+		stop := context.AfterFunc(s.health.watchesMoved(), cancel) // the read may be on the same failed member
 		resp, err := get(attempt)
+		stop()
 		timedOut := attempt.Err() != nil && ctx.Err() == nil
 		cancel()
 		if err == nil || !timedOut {
@@ -87,7 +89,7 @@ func (s *store) get(ctx context.Context, key string, opts ...clientv3.OpOption) 
 		return nil, err
 	}
 	defer s.health.expect(ctx)()
-	resp, err := s.client.Get(clientv3.WithRequireLeader(ctx), key, opts...)
+	resp, err := s.api().Get(clientv3.WithRequireLeader(ctx), key, opts...)
 	if err != nil {
 		return nil, s.mapError(err)
 	}

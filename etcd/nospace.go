@@ -22,7 +22,7 @@ import (
 func (s *store) readAsElse(ctx context.Context, first, second string) (*clientv3.TxnResponse, error) {
 	txn := &clientv3.TxnResponse{Responses: make([]*pb.ResponseOp, 2)}
 	for i, key := range slices.Backward([]string{first, second}) {
-		resp, err := s.client.Get(ctx, key)
+		resp, err := s.api().Get(ctx, key)
 		if err != nil {
 			return nil, s.mapError(err)
 		}
@@ -76,7 +76,7 @@ func (s *store) swapError(ctx context.Context, key string, old driver.Entry, cau
 	if !isAny(cause, rpctypes.ErrNoSpace) {
 		return cause
 	}
-	resp, err := s.client.Get(ctx, key, clientv3.WithKeysOnly())
+	resp, err := s.api().Get(ctx, key, clientv3.WithKeysOnly())
 	var version uint64 // 0 for a key that does not exist
 	if err == nil && len(resp.Kvs) > 0 {
 		version = uint64(resp.Kvs[0].ModRevision)

@@ -67,7 +67,7 @@ func (s *session) commitOnce(ctx context.Context, key string, ops []clientv3.Op)
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		start := time.Now()
 		attempt, cancel := s.store.attemptContext(ctx)
-		resp, err := s.store.client.Txn(attempt).If(clientv3.Compare(clientv3.Version(dedup.key), "=", dedup.version)).
+		resp, err := s.store.api().Txn(attempt).If(clientv3.Compare(clientv3.Version(dedup.key), "=", dedup.version)).
 			Then(ops...).Else(clientv3.OpGet(key), clientv3.OpGet(dedup.key)).Commit()
 		cancel()
 		err = s.store.mapError(err)
@@ -243,7 +243,7 @@ func (s *session) awaitOn(ctx context.Context, stream int64, other driver.Entry)
 func (s *session) watchEntry(key string, stream int64, created chan<- clientv3.WatchChan, done <-chan struct{}) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	created <- s.store.client.Watch(onStream(ctx, stream), key, clientv3.WithCreatedNotify())
+	created <- s.store.api().Watch(onStream(ctx, stream), key, clientv3.WithCreatedNotify())
 	<-done
 }
 
@@ -350,7 +350,7 @@ func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (d
 // ifUnchanged applies op if the entry still has own's version. Otherwise, it reads the session's key and the entry.
 func (s *session) ifUnchanged(ctx context.Context, own driver.Entry, op clientv3.Op) (*clientv3.TxnResponse, error) {
 	h := own.Handle.(*handle)
-	resp, err := s.store.client.Txn(ctx).
+	resp, err := s.store.api().Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created),
 			clientv3.Compare(clientv3.ModRevision(h.key), "=", int64(own.Version))).
 		Then(op).
@@ -387,7 +387,7 @@ func (s *session) remove(ctx context.Context, own driver.Entry) error {
 
 // deleteEntry deletes the entry's key unconditionally.
 func (s *session) deleteEntry(ctx context.Context, h *handle) error {
-	resp, err := s.store.client.Delete(ctx, h.key)
+	resp, err := s.store.api().Delete(ctx, h.key)
 	if err != nil {
 		return s.store.mapError(err)
 	}
@@ -410,7 +410,7 @@ func (s *session) deleteIfSame(ctx context.Context, own driver.Entry) error {
 	if h.dropTail {
 		ops = append(ops, clientv3.OpDelete(s.store.tailKey(own.Queue)))
 	}
-	resp, err := s.store.client.Txn(ctx).
+	resp, err := s.store.api().Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created)).
 		Then(ops...).Else(clientv3.OpGet(s.key(), clientv3.WithKeysOnly())).Commit()
 	switch err = s.store.mapError(err); {

@@ -40,7 +40,7 @@ func (s *store) swapOnce(ctx context.Context, old driver.Entry, value []byte) (d
 	}
 	ctx, cancel := s.attemptContext(ctx)
 	defer cancel()
-	resp, err := s.client.Txn(ctx).
+	resp, err := s.api().Txn(ctx).
 		If(clientv3.Compare(clientv3.ModRevision(key), "=", int64(old.Version))).
 		Then(op).Else(clientv3.OpGet(key)).Commit()
 	if err != nil {
@@ -75,7 +75,7 @@ func (s *store) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool, er
 	ctx, cancel := s.attemptContext(ctx)
 	defer cancel()
 	deleted := make([]bool, len(old))
-	resp, err := s.client.Txn(ctx).Then(ops...).Commit()
+	resp, err := s.api().Txn(ctx).Then(ops...).Commit()
 	switch {
 	case isAny(err, rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge): // the server's limits are below the defaults
 		return deleted, fmt.Errorf("%w: %w", driver.ErrRefused, err)

@@ -32,13 +32,14 @@ func (s *session) Renew(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	s.store.health.checkIdleWatches()
 	ctx, done := s.store.health.trackRenewal(ctx)
 	defer done()
 	if !r.failed {
 		s.store.health.renewing.Add(1)
 		defer s.store.health.renewing.Add(-1)
 	}
-	resp, err := r.renew(ctx, s.store.client.ActiveConnection(), s.lease)
+	resp, err := r.renew(ctx, s.store.router, s.lease)
 	switch {
 	case err == nil && resp.TTL <= 0:
 		err = rpctypes.ErrLeaseNotFound
@@ -58,7 +59,7 @@ func (s *session) Renew(ctx context.Context) error {
 
 // renew retries on a new stream if the stream has failed since its last use, or if etcd rejects the auth token. Only a
 // rejection makes it wait for a login, because older servers accept renewals without a valid token.
-func (r *renewer) renew(ctx context.Context, conn grpc.ClientConnInterface, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
+func (r *renewer) renew(ctx context.Context, conn *router, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
 	for parent, refreshed := withoutLogin(r.ctx), false; ; {
 		used := r.stream != nil
 		if !used {
@@ -91,7 +92,7 @@ func (r *renewer) keepAlive(ctx context.Context, lease clientv3.LeaseID) (*pb.Le
 }
 
 // open waits for a new stream until ctx is done. The stream lasts as long as parent.
-func (r *renewer) open(ctx, parent context.Context, conn grpc.ClientConnInterface) error {
+func (r *renewer) open(ctx, parent context.Context, conn *router) error {
 	streamCtx, cancel := context.WithCancel(clientv3.WithRequireLeader(parent))
 	defer context.AfterFunc(ctx, cancel)()
 	stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(streamCtx, grpc.WaitForReady(true))
@@ -99,6 +100,7 @@ func (r *renewer) open(ctx, parent context.Context, conn grpc.ClientConnInterfac
 		cancel()
 		return err
 	}
+	conn.onSilence(stream, cancel)
 	r.stream, r.cancel = stream, cancel
 	return nil
 }

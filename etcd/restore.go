@@ -73,7 +73,7 @@ func (s *session) verify(ctx context.Context) error {
 
 func (s *session) verifyEntered(ctx context.Context) error {
 	seen, confirmed := s.store.seen.Load(), s.dedup.versions()
-	resp, err := s.store.client.Get(ctx, s.dedup.prefix, clientv3.WithPrefix())
+	resp, err := s.store.api().Get(ctx, s.dedup.prefix, clientv3.WithPrefix())
 	if err != nil {
 		return s.store.mapError(err)
 	}
@@ -92,7 +92,7 @@ func (s *session) verifyEntered(ctx context.Context) error {
 }
 
 func (s *session) verifyLeft(ctx context.Context) error {
-	lease, err := s.store.client.TimeToLive(ctx, s.lease, clientv3.WithAttachedKeys())
+	lease, err := s.store.api().TimeToLive(ctx, s.lease, clientv3.WithAttachedKeys())
 	if err != nil {
 		return s.store.mapError(err)
 	}
@@ -102,7 +102,7 @@ func (s *session) verifyLeft(ctx context.Context) error {
 			continue
 		}
 		// The lease's keys are not read linearizably, and the entry may have been removed since.
-		resp, err := s.store.client.Get(ctx, key, clientv3.WithCountOnly())
+		resp, err := s.store.api().Get(ctx, key, clientv3.WithCountOnly())
 		if err != nil {
 			return s.store.mapError(err)
 		}

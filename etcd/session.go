@@ -77,7 +77,7 @@ func (s *session) Close(ctx context.Context) error {
 		return nil
 	}
 	err := s.store.withRetry(ctx, func(ctx context.Context) error {
-		_, err := s.store.client.Revoke(ctx, s.lease)
+		_, err := s.store.api().Revoke(ctx, s.lease)
 		return err
 	})
 	if errors.Is(err, driver.ErrSessionOver) {
@@ -152,7 +152,7 @@ func (s *session) watchKey(revision int64) (int64, error) {
 	s.mu.Unlock()
 	defer context.AfterFunc(s.store.health.watchesMoved(), cancel)()
 	stream := s.store.stream.Load()
-	for resp := range s.store.client.Watch(onStream(ctx, stream), s.key(), clientv3.WithRev(revision+1)) {
+	for resp := range s.store.api().Watch(onStream(ctx, stream), s.key(), clientv3.WithRev(revision+1)) {
 		for _, ev := range resp.Events {
 			if ev.Type == mvccpb.Event_DELETE {
 				return 0, driver.ErrSessionOver
@@ -166,7 +166,7 @@ func (s *session) watchKey(revision int64) (int64, error) {
 	}
 	ctx, stop := s.store.attemptContext(s.ctx)
 	defer stop()
-	resp, err := s.store.client.Get(ctx, s.key(), clientv3.WithKeysOnly())
+	resp, err := s.store.api().Get(ctx, s.key(), clientv3.WithKeysOnly())
 	switch {
 	case err != nil:
 		return revision, s.store.mapError(err)

@@ -16,9 +16,10 @@ const requestTimeout = 3 * time.Second
 
 // store implements driver.Store.
 type store struct {
-	client *clientv3.Client
-	conn   *connection // nil for a user-supplied client
+	client *clientv3.Client // requests go through api
+	conn   *connection      // nil for a user-supplied client
 	health *healthChecker
+	router *router
 	root   string
 	ttl    time.Duration
 	maxTTL time.Duration // 0 if the TTL is fixed
@@ -39,7 +40,7 @@ func newStore(o Options) *store {
 		root: o.Root, ttl: o.TTL, maxTTL: o.MaxTTL, pageTurn: make(chan struct{}, 1),
 		requestTimeout: requestTimeout, contentionWindow: contentionWindow, notifyDelay: notifyDelay, maxReplay: maxReplay,
 	}
-	s.health = newHealthChecker(s)
+	s.health, s.router = newHealthChecker(s), newRouter(s)
 	return s
 }
 
@@ -90,7 +91,7 @@ func (s *store) retryFrom(ctx context.Context, limit time.Duration, request func
 // probe checks that the cluster serves a linearizable read.
 func (s *store) probe(ctx context.Context) error {
 	return s.withRetry(ctx, func(ctx context.Context) error {
-		resp, err := s.client.Get(ctx, s.root+"/", clientv3.WithCountOnly())
+		resp, err := s.api().Get(ctx, s.root+"/", clientv3.WithCountOnly())
 		if err == nil {
 			s.health.observeQuorum(resp.Header)
 		}
@@ -110,7 +111,7 @@ func (s *store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Sessi
 	var granted *clientv3.LeaseGrantResponse
 	err := s.withRetry(ctx, func(ctx context.Context) error {
 		var err error
-		granted, err = s.client.Grant(ctx, seconds)
+		granted, err = s.api().Grant(ctx, seconds)
 		return err
 	})
 	if err != nil {
@@ -150,9 +151,9 @@ func (s *store) read(ctx context.Context, revision int64, key string, opts ...cl
 	defer cancel()
 	ctx = noDeadline{limited}
 	local := append([]clientv3.OpOption{clientv3.WithSerializable()}, opts...)
-	resp, err := s.client.Get(ctx, key, local...)
+	resp, err := s.api().Get(ctx, key, local...)
 	if err == nil && resp.Header.Revision < revision {
-		resp, err = s.client.Get(clientv3.WithRequireLeader(ctx), key, opts...)
+		resp, err = s.api().Get(clientv3.WithRequireLeader(ctx), key, opts...)
 	}
 	if err != nil {
 		return nil, s.mapError(err)

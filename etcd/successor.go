@@ -152,7 +152,7 @@ func (s *session) deleteAndNotify(ctx context.Context, own driver.Entry) error {
 	ids := h.successors.ids
 	lease, _, _ := strings.Cut(ids[0], "-")
 	successorKey, leave := s.store.sessionKey(lease), clientv3.OpDelete(h.key)
-	resp, err := s.store.client.Txn(ctx).
+	resp, err := s.store.api().Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(prefix+ids[0]), ">", 0), clientv3.Compare(clientv3.CreateRevision(successorKey), ">", 0)).
 		Then(leave, clientv3.OpPut(successorKey, prefix+strings.Join(ids, " "), clientv3.WithIgnoreLease())).
 		Else(leave).Commit()

@@ -115,7 +115,7 @@ func (s *session) watchDeletions(ctx context.Context, stream int64, prefix strin
 	if !s.running.Go(func() {
 		watchCtx, cancel := context.WithCancel(s.ctx)
 		defer cancel()
-		created <- s.store.client.Watch(onStream(watchCtx, stream), prefix,
+		created <- s.store.api().Watch(onStream(watchCtx, stream), prefix,
 			clientv3.WithPrefix(), clientv3.WithFilterPut(), clientv3.WithCreatedNotify())
 		select {
 		case <-ctx.Done():

@@ -96,6 +96,6 @@ func (s *session) createTail(ctx context.Context, own driver.Entry) {
 	ctx, cancel := s.store.attemptContext(ctx)
 	defer cancel()
 	tail := s.store.tailKey(own.Queue)
-	_, _ = s.store.client.Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(tail), "=", 0)).
+	_, _ = s.store.api().Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(tail), "=", 0)).
 		Then(clientv3.OpPut(tail, own.ID, clientv3.WithLease(s.lease))).Commit()
 }

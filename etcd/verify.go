@@ -74,7 +74,7 @@ func (s *session) readGone(ctx context.Context, own []driver.Entry) ([]bool, err
 		ops[i] = clientv3.OpGet(e.Handle.(*handle).key, clientv3.WithKeysOnly())
 	}
 	attempt, cancel := s.store.attemptContext(ctx)
-	resp, err := s.store.client.Txn(attempt).Then(ops...).Commit()
+	resp, err := s.store.api().Txn(attempt).Then(ops...).Commit()
 	cancel()
 	if half := len(own) / 2; half > 0 && isAny(err, rpctypes.ErrTooManyOps) { // the server's limit is below the default
 		front, frontErr := s.readGone(ctx, own[:half])
@@ -118,7 +118,7 @@ func (s *session) runOwnWatch(ctx context.Context, w *ownWatch, scope string, op
 	defer w.stop()
 	defer context.AfterFunc(s.store.health.watchesMoved(), w.stop)()
 	stream := s.store.stream.Load()
-	for resp := range s.store.client.Watch(onStream(ctx, stream), scope, opts...) {
+	for resp := range s.store.api().Watch(onStream(ctx, stream), scope, opts...) {
 		if err := resp.Err(); err != nil && mayBeStaleToken(err) {
 			s.rotateStream(stream)
 		}

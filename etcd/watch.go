@@ -102,6 +102,7 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 	if err != nil {
 		return s.mapError(err)
 	}
+	s.router.onSilence(stream, func() { watchdog.Reset(0) })
 	responses := make(chan struct{}, 1)
 	if !scope.Lazy {
 		requests.Go(func() { s.requestProgress(ctx, stream, responses) })
@@ -163,7 +164,7 @@ func reportSnapshot(ctx context.Context, pages *pager, at driver.Position, timeo
 // reconnect silently, leak a stream if they are canceled during creation, and cannot request progress while
 // disconnected.
 func (s *store) openWatch(ctx context.Context, prefix string, revision int64) (pb.Watch_WatchClient, error) {
-	stream, err := pb.NewWatchClient(s.client.ActiveConnection()).Watch(ctx,
+	stream, err := pb.NewWatchClient(s.router).Watch(ctx,
 		grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
 		return nil, err

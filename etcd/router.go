@@ -1,0 +1,175 @@
+package etcd
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+)
+
+// A caller-supplied client sends each request to the next member, even to a silent one. The driver can neither close
+// that connection nor replace the load balancer. But gRPC asks a call's credentials for headers after it has picked a
+// member and before it sends anything, so credentials that fail can reject the pick. Repeating such a call is safe.
+
+const (
+	// maxRejections bounds the rejected picks of one call, because the silent member may be the only one left.
+	maxRejections = 8
+	// silenceMemory is how long a member counts as silent if no further check reaches it. Its connection is then
+	// probably closed.
+	silenceMemory = 5 * time.Second
+)
+
+// A router keeps the requests of a caller-supplied client away from silent members. It identifies members by address.
+type router struct {
+	store  *store
+	active atomic.Bool             // silent is not empty
+	client func() *clientv3.Client // has the KV, Lease and Watcher that send through the router
+
+	mu      sync.Mutex
+	silent  map[string]time.Time // when a check of each silent member last timed out
+	streams map[*routedStream]struct{}
+}
+
+type routedStream struct {
+	member string
+	abort  func()
+}
+
+func newRouter(s *store) *router {
+	r := &router{store: s, silent: map[string]time.Time{}, streams: map[*routedStream]struct{}{}}
+	r.client = sync.OnceValue(func() *clientv3.Client {
+		return &clientv3.Client{ // needs no Close: its only goroutines end with their watches
+			KV:      clientv3.NewKVFromKVClient(pb.NewKVClient(r), s.client),
+			Lease:   clientv3.NewLeaseFromLeaseClient(pb.NewLeaseClient(r), s.client, requestTimeout),
+			Watcher: clientv3.NewWatchFromWatchClient(pb.NewWatchClient(r), s.client),
+		}
+	})
+	return r
+}
+
+// An etcdAPI is the part of the etcd client that the router can replace.
+type etcdAPI interface {
+	clientv3.KV
+	clientv3.Lease
+	clientv3.Watcher
+}
+
+// api returns the client for the next request.
+func (s *store) api() etcdAPI {
+	if s.router.active.Load() {
+		return s.router.client()
+	}
+	return s.client
+}
+
+// usesAllMembers reports whether the client spreads its requests over several members.
+func (s *store) usesAllMembers() bool { return s.conn == nil && len(s.client.Endpoints()) > 1 }
+
+// Invoke implements grpc.ClientConnInterface.
+func (r *router) Invoke(ctx context.Context, method string, req, reply any, opts ...grpc.CallOption) error {
+	return r.route(opts, func(opts []grpc.CallOption) error {
+		return r.store.client.ActiveConnection().Invoke(ctx, method, req, reply, opts...)
+	})
+}
+
+// NewStream implements grpc.ClientConnInterface.
+func (r *router) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (stream grpc.ClientStream, err error) {
+	err = r.route(opts, func(opts []grpc.CallOption) error {
+		stream, err = r.store.client.ActiveConnection().NewStream(ctx, desc, method, opts...)
+		return err
+	})
+	return stream, err
+}
+
+// route repeats call until gRPC picks a member that is not silent.
+func (r *router) route(opts []grpc.CallOption, call func([]grpc.CallOption) error) error {
+	for i := 0; i < maxRejections && r.active.Load(); i++ {
+		filter := &memberFilter{router: r}
+		err := call(append(slices.Clip(opts), grpc.PerRPCCredentials(filter)))
+		if err == nil || !filter.rejected.Load() || filter.accepted.Load() {
+			return err
+		}
+	}
+	return call(opts)
+}
+
+// A memberFilter fails a call before it is sent to a silent member. Interceptors may retry, so it can see several picks.
+type memberFilter struct {
+	router             *router
+	accepted, rejected atomic.Bool
+}
+
+// GetRequestMetadata implements credentials.PerRPCCredentials.
+func (f *memberFilter) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
+	if member, _ := peer.FromContext(ctx); f.router.isSilent(memberAddress(member)) {
+		f.rejected.Store(true)
+		return nil, status.Error(codes.Unavailable, "lockctl skipped a member that does not respond")
+	}
+	f.accepted.Store(true)
+	return map[string]string{}, nil
+}
+
+// RequireTransportSecurity implements credentials.PerRPCCredentials.
+func (*memberFilter) RequireTransportSecurity() bool { return false }
+
+// memberAddress returns "" if gRPC has not picked a member.
+func memberAddress(p *peer.Peer) string {
+	if p == nil || p.Addr == nil {
+		return ""
+	}
+	return p.Addr.String()
+}
+
+func (r *router) isSilent(member string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, ok := r.silent[member]
+	return ok
+}
+
+// onSilence calls abort, which must not block, if the stream's member is found silent while the stream is open.
+func (r *router) onSilence(stream grpc.ClientStream, abort func()) {
+	if r.store.conn != nil { // the driver closes its own connection instead
+		return
+	}
+	member, _ := peer.FromContext(stream.Context())
+	routed := &routedStream{member: memberAddress(member), abort: abort}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.streams[routed] = struct{}{}
+	context.AfterFunc(stream.Context(), func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.streams, routed)
+	})
+}
+
+// update records a round of checks. It reports whether a member has become silent, and whether the last silent member
+// has recovered or was forgotten.
+func (r *router) update(silent, responsive []string) (found, cleared bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.silent, func(member string, at time.Time) bool {
+		return slices.Contains(responsive, member) || time.Since(at) > silenceMemory
+	})
+	for _, member := range silent {
+		found = found || r.silent[member].IsZero()
+		r.silent[member] = time.Now()
+	}
+	wasActive := r.active.Swap(len(r.silent) > 0)
+	for stream := range r.streams {
+		if slices.Contains(silent, stream.member) {
+			stream.abort()
+		}
+	}
+	return found, wasActive && len(r.silent) == 0
+}
