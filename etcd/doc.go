@@ -83,6 +83,7 @@ package etcd
 //	session.go      the session's lifecycle; renew.go renews its lease
 //	  restore.go    ends a session whose writes were undone by a restore
 //	  verify.go     detects entries that another client has deleted
+//	  lag.go        detects a member whose watches would not report that
 //	store.go        operations that need no session, along with register.go, count.go, watch.go and follow.go
 //	  list.go       reads a scope in pages
 //	layout.go       key names

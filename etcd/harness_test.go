@@ -102,6 +102,7 @@ func (h *harness) Cost(t testing.TB) recipetest.Cost {
 			case "LeaseKeepAlive", "WatchProgress":
 				cost.Renewals += n
 			case "Txn", "Put", "DeleteRange", "LeaseGrant", "LeaseRevoke", "Status", etcdtest.HealthCheck:
+			case etcdtest.LagCheck: // part of a renewal; see TestLagCheckCost
 			default:
 				cost.Other += n
 			}

@@ -263,7 +263,7 @@ func (h *healthChecker) checkConnection(overdue time.Time) {
 	if time.Since(h.wasSlow) < problemMemory {
 		limit *= 3 // spares an overloaded cluster the handshakes of further searches
 	}
-	err := h.check(c.silenceLimit(conn, limit))
+	err := h.check(c.silenceLimit(conn, limit), localRead(h.store.root+"/"))
 	timedOut := grpcCode(err) == codes.DeadlineExceeded
 	// A slow check can be due to the network, and a check that timed out can be queued behind a large reply.
 	networkIsSlow := time.Since(start) >= h.stallAfter() && (!timedOut || conn.receivedBulkSince(start))
@@ -359,7 +359,9 @@ func (h *healthChecker) classifyMembers() (silent, responsive []string) {
 	for range h.store.client.Endpoints() {
 		checks.Go(func() {
 			var member peer.Peer
-			err := h.check(2*h.stallAfter(), grpc.Peer(&member))
+			read := localRead(h.store.root + "/")
+			read.Serializable = !h.store.usesAllMembers() // a member that lags behind the others is as bad as a silent one
+			err := h.check(2*h.stallAfter(), read, grpc.Peer(&member))
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -379,15 +381,20 @@ func (h *healthChecker) classifyMembers() (silent, responsive []string) {
 // healthCheckKey marks the context of a check.
 type healthCheckKey struct{}
 
+// asHealthCheck returns a context whose requests need a leader, and never make the driver's own client log in.
+func asHealthCheck(ctx context.Context) context.Context {
+	return context.WithValue(clientv3.WithRequireLeader(ctx), healthCheckKey{}, true)
+}
+
 func isHealthCheck(ctx context.Context) bool { return ctx.Value(healthCheckKey{}) != nil }
 
 // check sends one read, which the client library does not retry, and aborts the stalled requests of earlier terms. A
 // member reports a new term only once it has applied all writes that survived the election.
-func (h *healthChecker) check(timeout time.Duration, opts ...grpc.CallOption) error {
-	ctx, cancel := context.WithTimeout(context.WithValue(clientv3.WithRequireLeader(h.ctx), healthCheckKey{}, true), timeout)
+func (h *healthChecker) check(timeout time.Duration, read *pb.RangeRequest, opts ...grpc.CallOption) error {
+	ctx, cancel := context.WithTimeout(asHealthCheck(h.ctx), timeout)
 	defer cancel()
 	opts = append(opts, grpc.WaitForReady(true))
-	resp, err := pb.NewKVClient(h.store.client.ActiveConnection()).Range(ctx, localRead(h.store.root+"/"), opts...)
+	resp, err := pb.NewKVClient(h.store.client.ActiveConnection()).Range(ctx, read, opts...)
 	if err != nil {
 		return serverError(err)
 	}

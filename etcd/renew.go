@@ -19,7 +19,7 @@ type renewer struct {
 	sem    chan struct{}   // held during a renewal; guards the fields below
 	stream pb.Lease_LeaseKeepAliveClient
 	cancel context.CancelFunc
-	failed bool  // a stream has failed since the last renewal
+	failed bool  // a stream or a lag check has failed since the last renewal
 	seen   int64 // the store's latest revision at the last renewal
 }
 
@@ -39,6 +39,7 @@ func (s *session) Renew(ctx context.Context) error {
 		s.store.health.renewing.Add(1)
 		defer s.store.health.renewing.Add(-1)
 	}
+	lagCheck := s.startLagCheck(ctx)
 	resp, err := r.renew(ctx, s.store.router, s.lease)
 	switch {
 	case err == nil && resp.TTL <= 0:
@@ -51,6 +52,8 @@ func (s *session) Renew(ctx context.Context) error {
 		}
 		r.failed, r.seen = false, s.store.seen.Load()
 		s.store.health.observeTerm(resp.Header)
+		err = s.awaitLagCheck(ctx, lagCheck)
+		r.failed = err != nil
 	case err != nil && ctx.Err() != nil:
 		err = ctx.Err()
 	}

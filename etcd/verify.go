@@ -25,6 +25,12 @@ type ownWatches struct {
 	byScope map[string]*ownWatch
 }
 
+func (o *ownWatches) empty() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.byScope) == 0
+}
+
 type ownWatch struct {
 	keys map[string]*handle // those that it has not seen deleted
 	stop context.CancelFunc

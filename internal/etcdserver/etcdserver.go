@@ -252,3 +252,10 @@ func (s *Server) Kill() {
 
 // FreeAddr returns a free address on 127.0.0.1. An unrelated process can still bind it before the caller does.
 func FreeAddr() (string, error) { return freeport.Addr() }
+
+// BlockWrites keeps the member from applying writes until unblock is called, as a stuck disk does.
+func (s *Server) BlockWrites() (unblock func()) {
+	tx := s.etcd.Server.Backend().BatchTx()
+	tx.Lock()
+	return tx.Unlock
+}

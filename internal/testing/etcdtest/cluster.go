@@ -110,7 +110,7 @@ func (c *Cluster) Isolate(member *Server) {
 func (c *Cluster) embedded(member *Server) *etcdserver.Server {
 	server, ok := member.server.(*etcdserver.Server)
 	if !ok {
-		c.t.Skip("only an embedded server can drop its peers' messages")
+		c.t.Skip("only an embedded server can simulate this fault")
 	}
 	return server
 }
@@ -122,4 +122,9 @@ func (c *Cluster) Rejoin(member *Server) {
 			c.embedded(member).MendPeer(c.embedded(m))
 		}
 	}
+}
+
+// BlockWrites keeps a member from applying writes until the test ends, as a stuck disk does.
+func (c *Cluster) BlockWrites(t testing.TB, member *Server) {
+	t.Cleanup(c.embedded(member).BlockWrites())
 }

@@ -244,8 +244,19 @@ func (c *counter) counts() Counts {
 // number depends on the machine's load.
 const HealthCheck = "HealthCheck"
 
-func isHealthCheck(r *pb.RangeRequest) bool {
-	return r.Serializable && r.CountOnly && len(r.RangeEnd) == 0 && strings.HasSuffix(string(r.Key), "/")
+// LagCheck is the method name under which the read that accompanies a holder's renewal is counted, instead of "Range".
+const LagCheck = "LagCheck"
+
+// rangeMethod returns the method name under which a read is counted.
+func rangeMethod(r *pb.RangeRequest) string {
+	switch key := string(r.Key); {
+	case !r.CountOnly || len(r.RangeEnd) > 0:
+	case r.Serializable && strings.HasSuffix(key, "/"):
+		return HealthCheck
+	case !r.Serializable && strings.Contains(key, "/session/"):
+		return LagCheck
+	}
+	return "Range"
 }
 
 type methodKey struct{}
@@ -273,8 +284,8 @@ func (c *counter) HandleRPC(ctx context.Context, s stats.RPCStats) {
 				method = "WatchProgress"
 			}
 		}
-		if request, ok := s.Payload.(*pb.RangeRequest); ok && isHealthCheck(request) {
-			method = HealthCheck
+		if request, ok := s.Payload.(*pb.RangeRequest); ok {
+			method = rangeMethod(request)
 		}
 		c.calls[method]++
 	case *stats.OutPayload:

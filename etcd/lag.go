@@ -1,0 +1,58 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+)
+
+// A follower whose disk is stuck still forwards renewals, but its watches deliver nothing, so a holder would miss the
+// deletion of its entry. While a session watches its own entries, each renewal therefore includes a linearizable read,
+// which a member serves only after it has caught up.
+
+var errLagging = errors.New("the member renews the lease but does not apply writes, possibly because its disk is stuck")
+
+// startLagCheck sends the read. The returned channel is closed unless the read times out. It is nil if the session
+// watches none of its entries.
+func (s *session) startLagCheck(ctx context.Context) <-chan struct{} {
+	if s.own.empty() {
+		return nil
+	}
+	passed := make(chan struct{})
+	s.running.Go(func() {
+		ctx, cancel := context.WithCancel(asHealthCheck(ctx))
+		defer cancel()
+		defer context.AfterFunc(s.ctx, cancel)()
+		_, err := pb.NewKVClient(s.store.router).Range(noDeadline{ctx}, &pb.RangeRequest{Key: []byte(s.key()), CountOnly: true})
+		// etcd catches up before it checks the auth token, so a rejection will do. Other errors are no sign of lag.
+		if err == nil || ctx.Err() == nil && !errors.Is(serverError(err), rpctypes.ErrTimeout) {
+			close(passed)
+		}
+	})
+	return passed
+}
+
+// awaitLagCheck returns errLagging if the member has not caught up by the time that ctx is done.
+func (s *session) awaitLagCheck(ctx context.Context, passed <-chan struct{}) error {
+	if passed == nil {
+		return nil
+	}
+	brief := s.store.health.stallAfter() / 2
+	for slow := time.After(brief); ; {
+		select {
+		case <-passed:
+			return nil
+		case <-ctx.Done():
+			return errLagging
+		case <-slow:
+			// If local reads are slow too, the cause is the network or a login. Neither should cost a holder its lock.
+			if grpcCode(s.store.health.check(brief, localRead(s.store.root+"/"))) == codes.DeadlineExceeded {
+				return nil
+			}
+		}
+	}
+}

@@ -1,0 +1,94 @@
+package etcd_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// TestHolderNoticesDeletionDespiteStuckMember uses a follower that forwards renewals, but delivers no events.
+// With another member to turn to, the client loses only the deleted lock. Without one, it cannot vouch for any.
+func TestHolderNoticesDeletionDespiteStuckMember(t *testing.T) {
+	t.Parallel()
+	const ttl = 12 * time.Second
+	for _, kind := range []string{"Dial", "Open", "Dial alone", "Open alone"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			cluster := etcdtest.StartCluster(t, 3)
+			leader := cluster.Leader(t)
+			stuck := cluster.Members[(slices.Index(cluster.Members, leader)+1)%3]
+			healthy := newLink(t, leader.Addr())
+			healthy.Refuse() // until the holder's watch is on the other member
+			addrs := []string{stuck.Addr(), healthy.Addr()}
+			alone := strings.HasSuffix(kind, "alone")
+			if alone {
+				addrs = addrs[:1]
+			}
+			var c *recipes.Client
+			reconnect := func() {}
+			if strings.HasPrefix(kind, "Dial") {
+				c = dial(t, "etcd://"+strings.Join(addrs, ","), &etcd.Options{TTL: ttl})
+			} else {
+				user := stuck.ClientAt(t, addrs...)
+				c, reconnect = openWithClient(t, user, ttl), user.ActiveConnection().ResetConnectBackoff
+				t.Cleanup(func() { require.NoError(t, c.Close()) })
+			}
+			hold, other := lock(t, c, "job"), lock(t, c, "other")
+			eventually(t, "the verification at the first renewal to end", func() bool { return stuck.Calls()["LeaseKeepAlive"] >= 2 })
+			healthy.Resume()
+			reconnect()
+			cluster.BlockWrites(t, stuck)
+			require.NoError(t, context.Cause(hold.Context()))
+			_, err := leader.Client(t).Delete(t.Context(), "/lockctl/lock/job/", clientv3.WithPrefix())
+			require.NoError(t, err)
+
+			start := time.Now()
+			eventually(t, "the hold to end", func() bool { return hold.Context().Err() != nil })
+			t.Logf("after %v: %v", time.Since(start), context.Cause(hold.Context()))
+			require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost)
+			if !alone {
+				require.NoError(t, context.Cause(other.Context()))
+			}
+		})
+	}
+}
+
+func TestLagCheckCost(t *testing.T) {
+	t.Parallel()
+	const renewals = 5
+	server := etcdtest.Start(t)
+	session := connectStore(t, etcd.NewStore(server.Client(t), "/test", time.Minute, time.Minute))
+	checks := func() int {
+		before := server.Calls()[etcdtest.LagCheck]
+		for range renewals {
+			require.NoError(t, session.Renew(t.Context()))
+		}
+		return server.Calls()[etcdtest.LagCheck] - before
+	}
+	var entries []driver.Entry
+	for _, name := range []string{"a", "b", "c"} {
+		own, _, err := session.Enter(t.Context(), driver.Queue{Space: driver.SpaceLock, Name: name}, nil)
+		require.NoError(t, err)
+		entries = append(entries, own)
+	}
+	require.Zero(t, checks(), "short holds are not verified")
+
+	_, err := session.(driver.Verifier).Verify(t.Context(), entries)
+	require.NoError(t, err)
+	require.Equal(t, renewals, checks(), "one read covers all long holds")
+
+	for _, own := range entries {
+		require.NoError(t, session.Leave(t.Context(), own))
+	}
+	eventually(t, "the checks to end with the holds", func() bool { return checks() == 0 })
+}
