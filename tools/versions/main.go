@@ -115,7 +115,7 @@ func (r runner) test(ctx context.Context, row row) result {
 	}
 	cmd := r.command(ctx, "./tools/tests.sh", append(args, row.store.pkg)...)
 	// With CI, a missing program fails a test instead of skipping it.
-	cmd.Env = append(os.Environ(), "CI=true", "SOAK=", "GOTESTSUM_JSONFILE="+eventsFile, "TEST_VERSION_REPORT="+reportFile)
+	cmd.Env = append(os.Environ(), "CI=true", "SOAK=", "TEST_EVENTS=", "GOTESTSUM_JSONFILE="+eventsFile, "TEST_VERSION_REPORT="+reportFile)
 	cmd.Env = append(cmd.Env, row.store.env...)
 	if row.store.variable != "" {
 		cmd.Env = append(cmd.Env, row.store.variable+"="+program) // also overrides the caller's value

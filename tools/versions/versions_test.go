@@ -40,10 +40,14 @@ func TestSelected(t *testing.T)      { report("DB 1.0" + os.Getenv("TEST_DB")) }
 func newFixture(t *testing.T, rows ...row) runner {
 	t.Helper()
 	root := t.TempDir()
+	script, err := filepath.Abs("../tests.sh")
+	if err != nil {
+		t.Fatal(err)
+	}
 	for name, text := range map[string]string{
 		"go.mod":              "module fixture\n\ngo 1.24\n",
 		"store/store_test.go": fixtureTests,
-		"tools/tests.sh":      "#!/bin/sh\nexec go test -vet=off -json \"$@\" >\"$GOTESTSUM_JSONFILE\"\n",
+		"tools/tests.sh":      "#!/bin/sh\nexec '" + script + "' \"$@\"\n",
 		tablePage:             "before\n\n" + tableHeader + "| `removed` | DB 0.1 | Debian | Passed 1 |\n\nafter\n",
 	} {
 		path := filepath.Join(root, name)
