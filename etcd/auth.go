@@ -75,7 +75,7 @@ func (a *authenticator) intercept(ctx context.Context, method string, req, reply
 	case isHealthCheck(ctx):
 		err := invoke(ctx, method, req, reply, conn, opts...)
 		if err != nil && isStaleToken(err) {
-			return errors.New("no valid auth token") // the member responds, so the library need not log in
+			return errCheckRejected // the member responds, so the library need not log in
 		}
 		return err
 	case !ok:
@@ -185,15 +185,17 @@ func (a *authenticator) GetRequestMetadata(ctx context.Context, _ ...string) (ma
 // RequireTransportSecurity implements credentials.PerRPCCredentials. Dial warns about a password without TLS.
 func (a *authenticator) RequireTransportSecurity() bool { return false }
 
-// warnIfOldServer warns if a user-supplied client, which has no authenticator, uses a password with etcd 3.4.
-func warnIfOldServer(ctx context.Context, client *clientv3.Client, warn func(string)) {
-	if warn == nil || client.Username == "" {
+// detectOldServer sets cannotLogIn and warns if a user-supplied client, which has no authenticator, uses a password with etcd 3.4.
+func (s *store) detectOldServer(ctx context.Context, warn func(string)) {
+	if s.client.Username == "" {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	server, err := pb.NewMaintenanceClient(client.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
-	if err == nil && strings.HasPrefix(server.Version, "3.4.") {
+	server, err := pb.NewMaintenanceClient(s.client.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
+	old := err == nil && strings.HasPrefix(server.Version, "3.4.")
+	s.cannotLogIn.Store(old)
+	if old && warn != nil {
 		warn("the etcd client may be unable to replace an expired auth token on etcd " + server.Version +
 			", and its calls then time out: use etcd.Dial instead of etcd.Open, or upgrade etcd")
 	}

@@ -31,6 +31,9 @@
 // holds, the next waiter receives a second event instead of making that read, and one waiter reads the queue on
 // behalf of up to 32 waiters.
 //
+// A hold that is older than an eighth of the TTL costs one read and one watch. While a client has such holds, each
+// renewal includes one read. With several endpoints, a client from [Open] also reads from each member at every renewal.
+//
 // # TTL
 //
 // etcd leases last a whole number of seconds, and the server enforces a minimum (2 s by default). It never grants
@@ -44,8 +47,7 @@
 // A client from [Dial] is connected to one member at a time. When a request has waited for 500 ms, the driver checks
 // that member, and moves to the next one if it has no leader or stays silent for another second while another
 // member responds. A request that was lost in an election is retried as soon as there is a new leader. A client from
-// [Open] keeps sending some requests to a silent member until its keepalive closes the connection, so it recovers more
-// slowly.
+// [Open] uses all members, and the driver routes its requests and watches around one that is silent or lags.
 //
 // While etcd is out of space, new entries are rejected, but held locks can still be released. Early 3.4
 // releases, such as 3.4.16, then also reject requests to break a lock or to delete a value.
@@ -72,7 +74,7 @@ package etcd
 //
 //	etcd.go         Open and Dial; dial.go connects, using credentials.go for TLS and auth.go for passwords
 //	  connection.go moves the connection from one member to the next
-//	  health.go     finds out why requests are stalled
+//	  health.go     finds out why requests are stalled; check.go sends its reads
 //	  router.go     keeps a caller-supplied client away from silent members
 //	queue.go        a session's queue operations, from Enter to Leave
 //	  dedup.go      makes Enter idempotent

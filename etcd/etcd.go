@@ -123,7 +123,7 @@ func Open(ctx context.Context, client *clientv3.Client, opts *Options) (*recipes
 	s.client = client
 	c, err := open(ctx, s, o, reach.Service{Servers: client.Endpoints(), CallerSupplied: true}, func(context.Context) error { return nil })
 	if err == nil {
-		warnIfOldServer(ctx, client, o.Warn)
+		s.detectOldServer(ctx, o.Warn)
 	}
 	return c, err
 }

@@ -9,10 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 
 	"github.com/lockctl/lockctl/internal/lifetime"
 	"github.com/lockctl/lockctl/internal/retry"
@@ -350,64 +347,6 @@ func (h *healthChecker) checkAllMembers() {
 	}
 }
 
-// classifyMembers sends one check per member, relying on round-robin balancing. A member counts as silent only if another
-// one responds promptly, which rules out a slow network.
-func (h *healthChecker) classifyMembers() (silent, responsive []string) {
-	var mu sync.Mutex
-	var checks sync.WaitGroup
-	start := time.Now()
-	for range h.store.client.Endpoints() {
-		checks.Go(func() {
-			var member peer.Peer
-			read := localRead(h.store.root + "/")
-			read.Serializable = !h.store.usesAllMembers() // a member that lags behind the others is as bad as a silent one
-			err := h.check(2*h.stallAfter(), read, grpc.Peer(&member))
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case grpcCode(err) == codes.DeadlineExceeded:
-				silent = append(silent, memberAddress(&member))
-			case err == nil && time.Since(start) < h.stallAfter():
-				responsive = append(responsive, memberAddress(&member))
-			}
-		})
-	}
-	if checks.Wait(); len(responsive) == 0 {
-		return nil, nil
-	}
-	return silent, responsive
-}
-
-// healthCheckKey marks the context of a check.
-type healthCheckKey struct{}
-
-// asHealthCheck returns a context whose requests need a leader, and never make the driver's own client log in.
-func asHealthCheck(ctx context.Context) context.Context {
-	return context.WithValue(clientv3.WithRequireLeader(ctx), healthCheckKey{}, true)
-}
-
-func isHealthCheck(ctx context.Context) bool { return ctx.Value(healthCheckKey{}) != nil }
-
-// check sends one read, which the client library does not retry, and aborts the stalled requests of earlier terms. A
-// member reports a new term only once it has applied all writes that survived the election.
-func (h *healthChecker) check(timeout time.Duration, read *pb.RangeRequest, opts ...grpc.CallOption) error {
-	ctx, cancel := context.WithTimeout(asHealthCheck(h.ctx), timeout)
-	defer cancel()
-	opts = append(opts, grpc.WaitForReady(true))
-	resp, err := pb.NewKVClient(h.store.client.ActiveConnection()).Range(ctx, read, opts...)
-	if err != nil {
-		return serverError(err)
-	}
-	h.observeTerm(resp.Header)
-	h.abort(func(r *trackedRequest) bool { return r.term != 0 && r.term < resp.Header.GetRaftTerm() })
-	return nil
-}
-
-// localRead returns a cheap request that a member serves without its peers.
-func localRead(key string) *pb.RangeRequest {
-	return &pb.RangeRequest{Key: []byte(key), Serializable: true, CountOnly: true}
-}
-
 // abort cancels the stalled requests that match.
 func (h *healthChecker) abort(match func(*trackedRequest) bool) {
 	h.mu.Lock()
@@ -419,7 +358,7 @@ func (h *healthChecker) abort(match func(*trackedRequest) bool) {
 	}
 }
 
-// watchesMoved returns a context that is canceled when the current watches should start over on a new stream.
+// watchesMoved returns a context that is canceled when the current watches should start over.
 func (h *healthChecker) watchesMoved() context.Context {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -432,9 +371,14 @@ func (h *healthChecker) moveWatches() {
 	if !h.store.usesAllMembers() {
 		return
 	}
+	h.store.stream.Add(1)
+	h.restartWatches()
+}
+
+// restartWatches makes the users of the client library's watches read the current state and watch from there.
+func (h *healthChecker) restartWatches() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.store.stream.Add(1)
 	h.stopWatches()
 	h.watches, h.stopWatches = context.WithCancel(context.Background())
 }

@@ -7,7 +7,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
 )
 
 // A follower whose disk is stuck still forwards renewals, but its watches deliver nothing, so a holder would miss the
@@ -24,10 +23,10 @@ func (s *session) startLagCheck(ctx context.Context) <-chan struct{} {
 	}
 	passed := make(chan struct{})
 	s.running.Go(func() {
-		ctx, cancel := context.WithCancel(asHealthCheck(ctx))
+		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(s.ctx, cancel)()
-		_, err := pb.NewKVClient(s.store.router).Range(noDeadline{ctx}, &pb.RangeRequest{Key: []byte(s.key()), CountOnly: true})
+		_, err := s.store.sendCheck(noDeadline{ctx}, s.store.router, &pb.RangeRequest{Key: []byte(s.key()), CountOnly: true})
 		// etcd catches up before it checks the auth token, so a rejection will do. Other errors are no sign of lag.
 		if err == nil || ctx.Err() == nil && !errors.Is(serverError(err), rpctypes.ErrTimeout) {
 			close(passed)
@@ -49,8 +48,8 @@ func (s *session) awaitLagCheck(ctx context.Context, passed <-chan struct{}) err
 		case <-ctx.Done():
 			return errLagging
 		case <-slow:
-			// If local reads are slow too, the cause is the network or a login. Neither should cost a holder its lock.
-			if grpcCode(s.store.health.check(brief, localRead(s.store.root+"/"))) == codes.DeadlineExceeded {
+			// If local reads fail too, the cause is the network, an election or a login, none of which should end a hold.
+			if err := s.store.health.check(brief, localRead(s.store.root+"/")); err != nil && !errors.Is(err, errCheckRejected) {
 				return nil
 			}
 		}

@@ -4,11 +4,15 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
@@ -91,4 +95,48 @@ func TestLagCheckCost(t *testing.T) {
 		require.NoError(t, session.Leave(t.Context(), own))
 	}
 	eventually(t, "the checks to end with the holds", func() bool { return checks() == 0 })
+}
+
+// TestIdleHolderOutlivesAuthToken uses the installed etcd, 3.4 on Debian 12, where a caller-supplied client that tries
+// to replace its token repeats the login until it times out.
+func TestIdleHolderOutlivesAuthToken(t *testing.T) {
+	t.Parallel()
+	addr := etcdtest.StartInstalled(t, "--bcrypt-cost=4")
+	var logins atomic.Int64
+	countLogins := grpc.WithChainUnaryInterceptor(func(
+		ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+	) error {
+		if method == pb.Auth_Authenticate_FullMethodName && ctx.Err() == nil {
+			logins.Add(1)
+		}
+		return invoke(ctx, method, req, reply, conn, opts...)
+	})
+	connectAs := func(user, password string) *clientv3.Client {
+		c, err := clientv3.New(clientv3.Config{
+			Endpoints: []string{addr}, Username: user, Password: password, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{countLogins},
+		})
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = c.Close() })
+		return c
+	}
+	enableAuth(t, connectAs("", ""))
+	c, err := etcd.Open(t.Context(), connectAs("team", "secret"), &etcd.Options{
+		Root: "/team", TTL: 8 * time.Second, Client: recipes.ClientOptions{RenewalsPerTTL: 8, CloseTimeout: 100 * time.Millisecond},
+	})
+	require.NoError(t, err)
+	defer c.Close() // fails without a token
+	hold := lock(t, c, "job")
+	awaitRenewals := func() {
+		for range 4 {
+			old := hold.Deadline()
+			eventually(t, "a renewal", func() bool { return hold.Deadline().After(old) || hold.Context().Err() != nil })
+			require.NoError(t, context.Cause(hold.Context()))
+		}
+	}
+	awaitRenewals()
+	_, err = connectAs("root", "rootpw").UserChangePassword(t.Context(), "team", "secret") // invalidates the token
+	require.NoError(t, err)
+	logins.Store(0)
+	awaitRenewals()
+	require.Less(t, logins.Load(), int64(10))
 }

@@ -55,6 +55,8 @@ func (s *session) verifySoon() {
 				return
 			}
 			if (err == nil || isPermanent(err)) && s.verifications.CompareAndSwap(requested, 0) {
+				// A restore can go unnoticed. A watch that resumed at its old revision would then skip events.
+				s.store.health.restartWatches()
 				return
 			}
 		}

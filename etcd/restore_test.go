@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
@@ -74,6 +75,41 @@ func TestRestoreEndsIdleSession(t *testing.T) {
 			testwait.Await(t, session.Done(), "the session to end")
 		})
 	}
+}
+
+// TestRestoreRestartsWatches deletes an entry at a revision that its watch had passed before the restore. The session
+// has lost no writes and finds a higher revision, so it continues.
+func TestRestoreRestartsWatches(t *testing.T) {
+	t.Parallel()
+	server := etcdtest.Start(t)
+	link := newLink(t, server.Addr())
+	session := connect(t, server.ClientAt(t, link.Addr()))
+	verifier := session.(driver.Verifier)
+	own, _ := enter(t, session)
+	restore := server.Backup(t)
+	advance := func(revisions int) {
+		other := server.Client(t)
+		for range revisions {
+			put(t, other, "/other", "")
+		}
+	}
+	advance(10)
+	eventually(t, "a watch at the new revision", func() bool {
+		_, err := session.Ahead(t.Context(), own)
+		if err == nil && session.Renew(t.Context()) == nil {
+			_, err = verifier.Verify(t.Context(), []driver.Entry{own})
+		}
+		return err == nil && verifier.Watches(own)
+	})
+
+	link.Stall(faultlink.Both)
+	restore()
+	deleted, err := server.Client(t).Delete(t.Context(), "/test/lock/", clientv3.WithPrefix())
+	require.NoError(t, err)
+	require.EqualValues(t, 1, deleted.Deleted)
+	advance(20)
+	link.Resume()
+	eventually(t, "the driver to distrust its watch", func() bool { return !verifier.Watches(own) })
 }
 
 // TestReconnectKeepsSession checks for false positives: a busy session is verified after each reconnect, and must not

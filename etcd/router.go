@@ -47,13 +47,18 @@ type routedStream struct {
 func newRouter(s *store) *router {
 	r := &router{store: s, silent: map[string]time.Time{}, streams: map[*routedStream]struct{}{}}
 	r.client = sync.OnceValue(func() *clientv3.Client {
-		return &clientv3.Client{ // needs no Close: its only goroutines end with their watches
+		return &clientv3.Client{
 			KV:      clientv3.NewKVFromKVClient(pb.NewKVClient(r), s.client),
 			Lease:   clientv3.NewLeaseFromLeaseClient(pb.NewLeaseClient(r), s.client, requestTimeout),
 			Watcher: clientv3.NewWatchFromWatchClient(pb.NewWatchClient(r), s.client),
 		}
 	})
 	return r
+}
+
+// close ends the router's watch streams, which closing the caller's client would not do.
+func (r *router) close() {
+	_ = r.client().Watcher.Close() // only repeats why a stream had failed
 }
 
 // An etcdAPI is the part of the etcd client that the router can replace.

@@ -31,6 +31,7 @@ type store struct {
 	pageTurn         chan struct{}         // held while a page of a large listing is read
 	seen             atomic.Int64          // the latest revision that etcd has reported; see read
 	stream           atomic.Int64          // number of the current watch stream; see rotateStream
+	cannotLogIn      atomic.Bool           // the client cannot replace an expired auth token
 	lastError        atomic.Pointer[error] // see recordError
 	tlsAlert         atomic.Pointer[error] // see tlsCredentials
 }
@@ -49,6 +50,7 @@ func (s *store) Engine() string { return "etcd" }
 func (s *store) Close() error {
 	s.health.close()
 	if s.conn == nil {
+		s.router.close()
 		return nil
 	}
 	return s.client.Close()

@@ -130,6 +130,7 @@ func (s *session) runOwnWatch(ctx context.Context, w *ownWatch, scope string, op
 		}
 		s.own.mu.Lock()
 		for _, ev := range resp.Events {
+			s.store.observeRevision(ev.Kv.ModRevision)
 			w.forget(string(ev.Kv.Key))
 		}
 		s.own.mu.Unlock()

@@ -38,9 +38,9 @@ type ClientOptions struct {
 	// RenewalsPerTTL is how many times per TTL a session or lease is renewed, from 4 to 16. Defaults to 4. A driver
 	// may renew more often.
 	//
-	// With any value, a hold survives an outage of half the TTL. With more renewals, more time remains until
-	// [Hold.Deadline] after such an outage: an eighth of the TTL with 4, and over a quarter with 12. Raise it if
-	// your work starts to shut down ahead of the deadline.
+	// With any value, a hold survives an outage of half the TTL, including the time to reconnect. With more renewals,
+	// more time remains until [Hold.Deadline] after such an outage: an eighth of the TTL with 4, and over a quarter
+	// with 12. Raise it if your work starts to shut down ahead of the deadline.
 	RenewalsPerTTL int
 	// Trace receives the client's events. Defaults to nil, which disables tracing and has no overhead.
 	Trace *Trace

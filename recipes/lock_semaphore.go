@@ -34,7 +34,7 @@ import (
 // queue. The number of requests does not depend on the number of holders, and a client's concurrent
 // acquisitions share their reads and watches.
 //
-// Holders watch nothing. The first waiter watches the wait queue and the limit, and each later waiter watches
+// Holders ignore the queue. The first waiter watches the wait queue and the limit, and each later waiter watches
 // a waiter ahead of it. A release therefore wakes one client. A waiter that is admitted while others are
 // behind it updates its entry, which costs one commit and wakes the waiters that watch it. After a long wait,
 // a holder also records when it acquired its permits, as described for [Object.HeldSince].
