@@ -40,8 +40,8 @@ func (s *store) sendCheck(ctx context.Context, conn grpc.ClientConnInterface, re
 	return resp, err
 }
 
-// check sends one read, and aborts the stalled requests of earlier terms. A
-// member reports a new term only once it has applied all writes that survived the election.
+// check sends one read, and aborts the stalled requests of earlier terms. A member reports a new term only once it has
+// applied all writes that survived the election.
 func (h *healthChecker) check(timeout time.Duration, read *pb.RangeRequest, opts ...grpc.CallOption) error {
 	ctx, cancel := context.WithTimeout(h.ctx, timeout)
 	defer cancel()
