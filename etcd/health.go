@@ -23,7 +23,7 @@ import (
 //     7 s, although a new leader is elected within 1 to 2 s.
 //
 // A timeout cannot distinguish these from a slow cluster. So while a request is stalled, the driver checks the member
-// with reads that it serves locally. They show whether it responds, whether it has a leader, and the raft term.
+// with cheap reads (see check.go). They show whether it responds, whether it has a leader, and the raft term.
 
 // checkInterval is the pause between checks while a request is stalled.
 const checkInterval = 200 * time.Millisecond
@@ -317,7 +317,7 @@ func (h *healthChecker) leaveStuck(conn *trackedConn) {
 	}
 }
 
-// checkIdleWatches starts a check if a renewal says nothing about the members that serve the watches. A holder whose
+// checkIdleWatches starts a check if the watches may be on a different member than the renewals. A holder whose
 // watch is on a silent member would otherwise miss the deletion of its entry, and a waiter would miss its turn.
 func (h *healthChecker) checkIdleWatches() {
 	if h.store.usesAllMembers() {

@@ -21,7 +21,7 @@ import (
 )
 
 // TestHolderNoticesDeletionDespiteStuckMember uses a follower that forwards renewals, but delivers no events.
-// With another member to turn to, the client loses only the deleted lock. Without one, it cannot vouch for any.
+// If the client can fail over, it loses only the deleted lock. Otherwise, the hold ends at its deadline.
 func TestHolderNoticesDeletionDespiteStuckMember(t *testing.T) {
 	t.Parallel()
 	const ttl = 12 * time.Second

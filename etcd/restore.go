@@ -40,8 +40,8 @@ func (s *session) verifyAfterReconnects() {
 	}
 }
 
-// verifySoon ends the session if etcd has lost its writes. The check runs in the background, so that it never
-// delays a renewal.
+// verifySoon ends the session if etcd has lost its writes, and otherwise restarts the watches. The check runs in the
+// background, so that it never delays a renewal.
 func (s *session) verifySoon() {
 	if !s.hasKey.Load() || s.verifications.Add(1) > 1 {
 		return

@@ -11,8 +11,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// One read verifies a batch of entries, and watches make further reads unnecessary. The first entries get a watch each.
-// That costs goroutines, so all others share one watch per space, which costs an event for every release in that space.
+// One read verifies a batch of entries, and watches then report their deletion (see also lag.go). The first entries get
+// a watch each. That costs goroutines, so all others share one watch per space, which costs an event for every release
+// in that space.
 
 var _ driver.Verifier = (*session)(nil)
 
