@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"path"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/examples/fencing/internal/demo"
 	"github.com/lockctl/lockctl/examples/fencing/internal/pausetest"
@@ -130,15 +132,27 @@ func TestWriteCostsOneCommit(t *testing.T) {
 	require.NoError(t, err)
 	hold, err := mutex.Lock(ctx)
 	require.NoError(t, err)
-	client := server.Client(t)
+	// Requests are counted in the client, because the server also sees the lock's background reads.
+	var requests []string
+	record := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		requests = append(requests, path.Base(method))
+		return invoke(ctx, method, req, reply, conn, opts...)
+	}
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{server.Addr()}, Logger: zap.NewNop(),
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(record)},
+	})
+	require.NoError(t, err)
+	defer client.Close()
 	for _, stored := range []bool{false, true} {
 		f := newFixture(t, server, client, backend, "/cost", stored)
 		require.NoError(t, f.Write(ctx, hold, "first"))
+		requests = nil
 		before := server.Counts(t)
 		require.NoError(t, f.Write(ctx, hold, "counted"))
 		after := server.Counts(t)
 		require.Equal(t, before.Proposals+1, after.Proposals, "stored=%v", stored)
-		require.Equal(t, before.Calls["Range"], after.Calls["Range"], "stored=%v", stored)
+		require.Equal(t, []string{"Txn"}, requests, "stored=%v", stored)
 	}
 	require.NoError(t, hold.Unlock(ctx))
 	require.NoError(t, locks.Close())
