@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"math"
 	"sync"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
@@ -72,23 +71,18 @@ func countRoundTrips(ctx context.Context, env benchEnv, dial storeDial) (_ []rep
 	return []report.Count{{Name: report.RequestsToLock, Value: lock}, {Name: report.RequestsToUnlock, Value: unlock}}, err
 }
 
-// countPerCycle returns how much requestCount grows per lock and per unlock. It uses the median of several batches, which
-// excludes occasional requests in the background.
+// countPerCycle returns how much requestCount grows in the median lock and the median unlock. A mean would include the
+// requests that timers cause, such as renewals, and would thus depend on the machine's speed.
 func countPerCycle(ctx context.Context, cycle cycleFunc, requestCount func() int) (lock, unlock float64, err error) {
-	const batches, cycles = 21, 8
-	if err := cycle(ctx, func() {}); err != nil { // open connections and prepare statements
-		return 0, 0, err
-	}
-	locks, unlocks := make([]float64, batches), make([]float64, batches)
-	for i := range batches * cycles {
+	const cycles = 51
+	locks, unlocks := make([]float64, cycles), make([]float64, cycles)
+	for i := range cycles {
 		began := requestCount()
 		granted := began
 		if err := cycle(ctx, func() { granted = requestCount() }); err != nil {
 			return 0, 0, err
 		}
-		locks[i/cycles] += float64(granted - began)
-		unlocks[i/cycles] += float64(requestCount() - granted)
+		locks[i], unlocks[i] = float64(granted-began), float64(requestCount()-granted)
 	}
-	each := func(totals []float64) float64 { return math.Round(report.Median(totals)/cycles*10) / 10 }
-	return each(locks), each(unlocks), nil
+	return report.Median(locks), report.Median(unlocks), nil
 }

@@ -40,7 +40,7 @@ func onSQLite(dial storeDial) openFunc {
 }
 
 // countCommits returns the number of transactions in a write-ahead log. The log starts over after a checkpoint, which
-// spoils one batch of countPerCycle.
+// spoils one sample of countPerCycle.
 func countCommits(wal []byte) (commits int) {
 	const headerSize, frameHeaderSize = 32, 24
 	if len(wal) < headerSize {
