@@ -1,10 +1,13 @@
 package etcd
 
 import (
+	"context"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -13,6 +16,17 @@ func NewStore(client *clientv3.Client, root string, ttl, requestTimeout time.Dur
 	s := newStore(Options{Root: root, TTL: ttl})
 	s.client, s.requestTimeout = client, requestTimeout
 	return s
+}
+
+// DialPatiently is like Dial, but waits much longer for a reply before it repeats a request.
+func DialPatiently(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
+	u, o, err := resolveURL(url, opts)
+	if err != nil {
+		return nil, err
+	}
+	s := newStore(o)
+	s.requestTimeout = time.Minute
+	return open(ctx, s, o, reach.Service{Servers: u.Servers}, func(ctx context.Context) error { return s.dial(ctx, u.Servers, o) })
 }
 
 // SetMaxReplay overrides maxReplay for a store from NewStore.

@@ -52,7 +52,12 @@ func (h *harness) Open(t testing.TB, o recipetest.Options) *recipes.Client {
 	options.Client.Trace = o.Trace
 	options.Client.ConnectTimeout = time.Minute // tolerate a slow machine
 	options.Client.CloseTimeout = time.Minute
-	c, err := etcd.Dial(context.Background(), "etcd://"+strings.Join(addrs, ","), options)
+	dial := etcd.Dial
+	if strings.Contains(t.Name(), "/Cost") {
+		// Retries would add to the counts. A repeated lease grant even does so one TTL later, when the spare lease expires.
+		dial = etcd.DialPatiently
+	}
+	c, err := dial(context.Background(), "etcd://"+strings.Join(addrs, ","), options)
 	require.NoError(t, err)
 	return c
 }
