@@ -180,7 +180,7 @@ func testTTLFollowsGrantedTimeout(t *testing.T, s *zkserver.Server) {
 	sess := newSession(t, s, rootFor(t), 100*time.Millisecond)
 	require.Equal(t, 2*zkserver.Tick*3/4, sess.TTL(), "the server raises a short timeout")
 	sess = newSession(t, s, rootFor(t), time.Hour)
-	require.Equal(t, 60*time.Second*3/4, sess.TTL(), "the server lowers a long timeout")
+	require.Equal(t, 10*time.Minute*3/4, sess.TTL(), "the server lowers a long timeout")
 }
 
 // testDeadlineCountsFromFirstLock takes the first lock on a connection that was opened earlier.

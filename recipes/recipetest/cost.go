@@ -13,9 +13,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// costTTL is for tests that count requests. With a shorter TTL, a client on a busy machine could reconnect or
-// verify its holds, which would add to the counts.
-const costTTL = restartTTL
+// costTTL is for tests that count requests. A client verifies each hold that is older than an eighth of its TTL, which
+// would add to the counts. That eighth must therefore outlast a whole test on a busy machine.
+const costTTL = 10 * time.Minute
 
 func testCostOfCycle(t *testing.T, env *testEnv) {
 	const cycles = 30

@@ -23,7 +23,7 @@ const Tick = 200 * time.Millisecond
 const config = `tickTime=%d
 initLimit=50
 syncLimit=25
-maxSessionTimeout=60000
+maxSessionTimeout=600000
 maxClientCnxns=0
 4lw.commands.whitelist=*
 admin.enableServer=false
