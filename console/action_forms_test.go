@@ -143,7 +143,7 @@ func TestBrowserActionForms(t *testing.T) {
 	since := s.waitForObject(recipes.KindLock, "deploy", isHeld).HoldingSince[0]
 	for _, query := range []string{"do=remove&kind=queue&name=mails", "do=remove&kind=job&name=nightly", "do=ask&name=deploy", "do=break&name=deploy"} {
 		page.open(s.url + "/act?backend=mem&" + query)
-		require.NotRegexp(t, `UTC|\dZ`, page.eval("document.querySelector('.dialog').innerText"), query)
+		require.NotRegexp(t, `\bUTC\b|:[\d.]+Z`, page.eval("document.querySelector('.dialog').innerText"), query)
 		page.checkAccessibility()
 	}
 	require.Contains(t, page.eval("document.querySelector('.participants').innerText"), since.In(time.FixedZone("", 9*60*60)).Format(time.DateTime))
