@@ -3,6 +3,7 @@ package k8s_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 )
@@ -114,7 +116,16 @@ func intercept(config *rest.Config, f func(next http.RoundTripper, r *http.Reque
 // rejecting returns a client whose requests are rejected, as by API Priority and Fairness, while remaining is positive.
 func (c *cluster) rejecting(t *testing.T, ttl time.Duration, code int, retryAfter string) (client *recipes.LeaseClient, remaining *atomic.Int64) {
 	remaining = new(atomic.Int64)
-	return c.client(t, reject(c.admin(), remaining, code, retryAfter), leasetest.Options{TTL: ttl, Poll: 10 * time.Millisecond}), remaining
+	o := leasetest.Options{TTL: ttl, Poll: 10 * time.Millisecond}
+	client, err := k8s.Open(reject(c.admin(), remaining, code, retryAfter), &k8s.Options{Namespace: c.namespace, Lease: o.Lease()})
+	require.NoError(t, err)
+	t.Cleanup(func() {
+		// Right after a loss, Close can still report that the lease's release was rejected.
+		if err := client.Close(); remaining.Load() <= 0 || !errors.Is(err, recipes.ErrUnavailable) {
+			require.NoError(t, err)
+		}
+	})
+	return client, remaining
 }
 
 // reject changes config so that requests get the given response while remaining is positive.
