@@ -1,7 +1,10 @@
 package sqlite_test
 
 import (
+	"context"
 	"database/sql"
+	"database/sql/driver"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	modernc "modernc.org/sqlite"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/suite"
@@ -225,17 +229,36 @@ func TestOpenRecipes(t *testing.T) {
 	}
 }
 
+// An attacher opens connections to the file app, and attaches the file other to each. Attaching it once is not enough even in
+// a pool of one, which replaces its connection after a canceled statement.
+type attacher struct{ app, other string }
+
+func (attacher) Driver() driver.Driver { return &modernc.Driver{} }
+
+func (a attacher) Connect(ctx context.Context) (driver.Conn, error) {
+	conn, err := a.Driver().Open("file:" + escape(a.app) + "?_pragma=journal_mode(WAL)&_pragma=busy_timeout(10000)")
+	if err != nil {
+		return nil, err
+	}
+	_, err = conn.(driver.ExecerContext).ExecContext(ctx, "ATTACH ? AS other", []driver.NamedValue{{Ordinal: 1, Value: a.other}})
+	if err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return conn, nil
+}
+
 // TestRecipesInAttachedFile checks that a transaction in the application's own file does not block the locks.
 func TestRecipesInAttachedFile(t *testing.T) {
 	t.Parallel()
 	app, o := newFile(t), &sqldb.Options{Table: "other.locks"}
-	db := rawPool(t, app, "_pragma=journal_mode(WAL)")
-	db.SetMaxOpenConns(1) // only this connection has the attachment
-	execute(t, db, "ATTACH ? AS other", newFile(t))
+	db := sql.OpenDB(attacher{app, newFile(t)})
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	db.SetMaxOpenConns(1)
 	c := openRecipes(t, db, o)
 	blocker, err := rawPool(t, app, "_txlock=immediate").BeginTx(t.Context(), nil)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, blocker.Rollback()) }()
+	db.SetMaxIdleConns(0) // replace the connection, as a cancellation can
 	useRecipes(t, c, c)
 	hold := locktest.Lock(t, queued(t, c, "job").Lock)
 	tx, err := db.BeginTx(t.Context(), nil)
