@@ -17,6 +17,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/redis"
 )
 
@@ -238,24 +239,24 @@ func TestRedlockFollowsFailoverOfMajority(t *testing.T) {
 func TestSubscriptionLeavesDemotedMaster(t *testing.T) {
 	t.Parallel()
 	a := newMovingAddress(t)
-	c := dial(t, "redis://"+a.Addr()+"?poll=1h&ttl=1h", nil)
-	wait := func(name string, server *redisserver.Server) <-chan error {
-		m := mutex(t, c, name)
-		done := make(chan error, 1)
-		go func() { done <- m.Do(testContext(t), func(context.Context, *recipes.Hold) error { return nil }) }()
-		admin, channel := server.Client(t), "lockctl:released:"+name
-		eventually(t, "the subscription", func() bool { return admin.PubSubNumSub(testContext(t), channel).Val()[channel] == 1 })
-		return done
-	}
-	for _, server := range []*redisserver.Server{a.old, a.next} {
-		require.NoError(t, server.Client(t).Set(testContext(t), "early", "another", time.Hour).Err())
-	}
-	wait("early", a.old)
+	backend, err := redis.Backend("redis://" + a.Addr())
+	require.NoError(t, err)
+	c, err := recipes.NewLeaseClient(backend.Leaser, &recipes.LeaseOptions{Poll: time.Hour, TTL: time.Hour})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	// Subscribe directly. A real waiter's retry could occupy the only connection during the failover. The next request would
+	// then dial the new master, and the client would not see a refusal.
+	_, err = backend.Leaser.(driver.ReleaseWatcher).Releases(testContext(t), "early")
+	require.NoError(t, err)
+	require.NoError(t, tryFenced(t, c, "other"))
 	a.failOver(t)
 	require.NoError(t, tryFenced(t, c, "other"))
 
 	h := fencedLock(t, dial(t, "redis://"+a.next.Addr()+"?ttl=1h", nil), "late")
-	late := wait("late", a.next)
+	m, late := mutex(t, c, "late"), make(chan error, 1)
+	go func() { late <- m.Do(testContext(t), func(context.Context, *recipes.Hold) error { return nil }) }()
+	admin, channel := a.next.Client(t), "lockctl:released:late"
+	eventually(t, "the subscription", func() bool { return admin.PubSubNumSub(testContext(t), channel).Val()[channel] == 1 })
 	require.NoError(t, h.Unlock(testContext(t)))
 	require.NoError(t, <-late)
 }
