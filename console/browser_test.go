@@ -16,6 +16,9 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 // browserTimeout limits each browser operation. It allows for a busy machine.
@@ -244,7 +247,9 @@ type restartableServer struct {
 }
 
 func newRestartableServer(t *testing.T, c *Console) *restartableServer {
-	s := &restartableServer{t: t, addr: "127.0.0.1:0"}
+	addr, err := freeport.Addr()
+	require.NoError(t, err)
+	s := &restartableServer{t: t, addr: addr}
 	s.start(c)
 	t.Cleanup(s.stop)
 	return s
@@ -254,9 +259,10 @@ func (s *restartableServer) url() string { return "http://" + s.addr }
 
 func (s *restartableServer) start(c *Console) {
 	s.t.Helper()
+	testwait.Refused(s.t, s.addr)
 	listener, err := net.Listen("tcp", s.addr)
 	require.NoError(s.t, err)
-	s.addr, s.conns, s.served = listener.Addr().String(), map[net.Conn]bool{}, make(chan struct{})
+	s.conns, s.served = map[net.Conn]bool{}, make(chan struct{})
 	s.server = &http.Server{Handler: c, ConnState: func(conn net.Conn, state http.ConnState) {
 		if state == http.StateHijacked {
 			s.mu.Lock()

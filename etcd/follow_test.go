@@ -10,6 +10,7 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/recipetest"
@@ -156,6 +157,7 @@ func TestFollowDetectsReplacedCluster(t *testing.T) {
 	server.Stop()
 	o := etcdtest.Options()
 	o.Listen = server.Addr()
+	testwait.Refused(t, o.Listen)
 	etcdtest.StartWith(t, o)
 	eventually(t, "the new cluster to be followed", func() bool { return history.Position().Service != was })
 	unlock(t, lock(t, c, "other"))

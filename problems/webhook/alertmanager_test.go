@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -20,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/console"
+	"github.com/lockctl/lockctl/internal/freeport"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/problems"
@@ -34,15 +34,14 @@ func startAlertmanager(t *testing.T) (alertmanager, *testserver.Server) {
 	program, dir := testserver.Find(t, "prometheus-alertmanager", "alertmanager"), t.TempDir()
 	config := filepath.Join(dir, "alertmanager.yml")
 	require.NoError(t, os.WriteFile(config, []byte("{route: {receiver: none}, receivers: [{name: none}]}"), 0o600))
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	addr, err := freeport.Addr()
 	require.NoError(t, err)
-	require.NoError(t, free.Close())
-	am := alertmanager("http://" + free.Addr().String() + "/api/v2/alerts")
+	am := alertmanager("http://" + addr + "/api/v2/alerts")
 	return am, testserver.Start(t, testserver.Spec{
 		Name: "Alertmanager", Stop: syscall.SIGKILL,
 		Command: func() *exec.Cmd {
 			return exec.Command(program, "--config.file="+config, "--storage.path="+dir,
-				"--web.listen-address="+free.Addr().String(), "--cluster.listen-address=")
+				"--web.listen-address="+addr, "--cluster.listen-address=")
 		},
 		Ready: func() error { _, err := am.firing(); return err },
 	})

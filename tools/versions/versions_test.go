@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 )
 
@@ -44,6 +45,8 @@ func newFixture(t *testing.T, rows ...row) runner {
 	if err != nil {
 		t.Fatal(err)
 	}
+	syscall.ForkLock.RLock() // if a child inherited a descriptor that is open for writing, exec would fail with ETXTBSY
+	defer syscall.ForkLock.RUnlock()
 	for name, text := range map[string]string{
 		"go.mod":              "module fixture\n\ngo 1.24\n",
 		"store/store_test.go": fixtureTests,

@@ -7,22 +7,22 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 func TestNamesFollowTheServer(t *testing.T) {
 	t.Parallel()
 	port, err := freeport.Port()
 	require.NoError(t, err)
-	backend, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+	backend, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port})
 	require.NoError(t, err)
-	defer backend.Close()
+	defer func() { _ = backend.Close() }()
 	n, err := newNetwork([]string{backend.Addr().String()}, 2)
 	require.NoError(t, err)
 	defer n.close()
@@ -33,6 +33,7 @@ func TestNamesFollowTheServer(t *testing.T) {
 			return netip.Addr{}, err
 		}
 		defer conn.Close()
+		require.NoError(t, backend.SetDeadline(time.Now().Add(testwait.Timeout)))
 		forwarded, err := backend.Accept()
 		require.NoError(t, err)
 		return netip.MustParseAddrPort(conn.RemoteAddr().String()).Addr(), forwarded.Close()
@@ -46,8 +47,7 @@ func TestNamesFollowTheServer(t *testing.T) {
 	after, err := dial(t.Context(), name)
 	require.NoError(t, err)
 	require.NotEqual(t, before, after)
-	_, err = dial(t.Context(), before.String())
-	require.ErrorIs(t, err, syscall.ECONNREFUSED)
+	testwait.Refused(t, fmt.Sprintf("%s:%d", before, port))
 
 	n.setResolvable(0, false)
 	_, err = dial(t.Context(), name)

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -95,6 +96,8 @@ func newUser(t *testing.T, bin string) shell {
 
 func writeScript(t *testing.T, file, text string) {
 	t.Helper()
+	syscall.ForkLock.RLock() // if a child inherited a descriptor that is open for writing, exec would fail with ETXTBSY
+	defer syscall.ForkLock.RUnlock()
 	require.NoError(t, os.WriteFile(file, []byte("#!/bin/sh\n"+text+"\n"), 0o700))
 }
 

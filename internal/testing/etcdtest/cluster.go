@@ -74,6 +74,9 @@ func (c *Cluster) Restart(t testing.TB) {
 		wg.Go(m.Stop)
 	}
 	wg.Wait()
+	for _, m := range c.Members {
+		m.awaitFreePorts(t)
+	}
 	c.start(t)
 }
 

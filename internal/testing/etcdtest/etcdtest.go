@@ -131,7 +131,17 @@ func (s *Server) version() (string, error) {
 // Start starts a server that was stopped, with the same data and address.
 func (s *Server) Start(t testing.TB) {
 	t.Helper()
+	s.awaitFreePorts(t)
 	require.NoError(t, s.start())
+}
+
+// awaitFreePorts waits until a stopped server can listen on its client and peer addresses again.
+func (s *Server) awaitFreePorts(t testing.TB) {
+	t.Helper()
+	testwait.Refused(t, s.Addr())
+	if peer, ok := s.options.Members[s.options.Name]; ok {
+		testwait.Refused(t, peer)
+	}
 }
 
 // Stop kills the server, if it is running, without notifying its peers, and waits for it to stop.

@@ -4,6 +4,8 @@ package testwait
 
 import (
 	"context"
+	"errors"
+	"net"
 	"os"
 	"os/signal"
 	"syscall"
@@ -46,6 +48,19 @@ func Eventually(t testing.TB, what string, condition func() bool) {
 			t.Fatalf("waited %v for %s", Timeout, what)
 		}
 	}
+}
+
+// Refused waits until the TCP address refuses connections. A closed listener can still accept them and keep its port
+// busy, because a child process that a parallel test has forked holds a copy of the socket until it calls exec.
+func Refused(t testing.TB, addr string) {
+	t.Helper()
+	Eventually(t, addr+" to refuse connections", func() bool {
+		conn, err := net.DialTimeout("tcp", addr, Timeout)
+		if err == nil {
+			_ = conn.Close()
+		}
+		return errors.Is(err, syscall.ECONNREFUSED)
+	})
 }
 
 // LossTime waits for a hold's context to be canceled, and returns the time at which the holder could detect the loss.
