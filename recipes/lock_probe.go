@@ -50,9 +50,25 @@ func (c *Client) Probe(ctx context.Context, name string, entry Entry) (responded
 	}
 }
 
-// answerProbe notifies the holds of the named lock, and removes the probes from the inbox in the background.
+// answerProbe notifies the holds of the named lock and removes its probes from the inbox, in the background.
 func (s *session) answerProbe(name string) {
+	s.client.spawn(func() { // after a failure, the sender rightly concludes that this session is in trouble
+		entries, _ := s.client.list(s.ctx, driver.Scope{Space: driver.SpaceInbox, Name: s.drv.ID()})
+		// Notify after the listing. It can include newer probes, which the watch may skip once they are removed.
+		s.notifyProbed(name)
+		for _, e := range entries {
+			var n notice
+			if json.Unmarshal(e.Value, &n) == nil && n.Kind == noticeProbe && n.Lock == name {
+				_ = s.drv.Leave(s.ctx, e)
+			}
+		}
+	})
+}
+
+// notifyProbed signals [Hold.Probed] for the session's holds of the named lock.
+func (s *session) notifyProbed(name string) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, qe := range s.entries[driver.Queue{Space: driver.SpaceLock, Name: name}] {
 		if h := qe.hold; h != nil {
 			select {
@@ -61,16 +77,6 @@ func (s *session) answerProbe(name string) {
 			}
 		}
 	}
-	s.mu.Unlock()
-	s.client.spawn(func() { // after a failure, the sender rightly concludes that this session is in trouble
-		entries, _ := s.client.list(s.ctx, driver.Scope{Space: driver.SpaceInbox, Name: s.drv.ID()})
-		for _, e := range entries {
-			var n notice
-			if json.Unmarshal(e.Value, &n) == nil && n.Kind == noticeProbe && n.Lock == name {
-				_ = s.drv.Leave(s.ctx, e)
-			}
-		}
-	})
 }
 
 // Probed returns a channel that receives a value after another client has called [Client.Probe] for the lock.
