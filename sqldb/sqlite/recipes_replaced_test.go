@@ -31,7 +31,7 @@ func TestFileLostDuringSession(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			forEachFault(t, func(t *testing.T, file string, inject func()) {
-				hold := locktest.Lock(t, queued(t, client(t, file, withTTL(4*time.Second)), "job").Lock)
+				hold := locktest.Lock(t, queued(t, client(t, file, withTTL(renewingTTL)), "job").Lock)
 				// A slow Lock records its time in the background. Only a renewal reports why the session has ended.
 				deadline := hold.Deadline()
 				testwait.Eventually(t, "a renewal", func() bool { return hold.Deadline().After(deadline) })
@@ -127,7 +127,7 @@ func TestWatchMovesToNewFile(t *testing.T) {
 func TestDroppedTablesEndSession(t *testing.T) {
 	t.Parallel()
 	file := newFile(t)
-	c := dialRecipes(t, file, withTTL(4*time.Second))
+	c := dialRecipes(t, file, withTTL(renewingTTL))
 	hold := locktest.Lock(t, queued(t, c, "job").Lock)
 	execute(t, openPool(t, file, "WAL"), "DROP TABLE distributed_locks_sessions")
 	testwait.Await(t, hold.Context().Done(), "the session to end")

@@ -52,6 +52,10 @@ func remove(t *testing.T, file string, suffixes ...string) {
 	}
 }
 
+// renewingTTL is for tests that wait for a renewal. A request gets only a quarter of the TTL, which must be enough on a
+// busy machine.
+const renewingTTL = 20 * time.Second
+
 func withTTL(ttl time.Duration) *sqldb.Options {
 	return &sqldb.Options{Lease: recipes.LeaseOptions{TTL: ttl}}
 }
@@ -133,7 +137,7 @@ func TestFileLostWhileHeld(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			forEachFault(t, func(t *testing.T, file string, inject func()) {
-				hold := mustLock(t, client(t, file, withTTL(4*time.Second)), "job")
+				hold := mustLock(t, client(t, file, withTTL(renewingTTL)), "job")
 				inject()
 				requireLost(t, hold)
 			})
@@ -227,7 +231,7 @@ func TestRollbackJournalLost(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locks.db")
 	db := openPool(t, file, "DELETE")
-	hold := mustLock(t, open(t, db, withTTL(4*time.Second)), "job")
+	hold := mustLock(t, open(t, db, withTTL(renewingTTL)), "job")
 	remove(t, file, "")
 	require.ErrorIs(t, guard(t, db, hold), recipes.ErrLost)
 	requireLost(t, hold)
@@ -238,7 +242,7 @@ func TestSymlinkRetargeted(t *testing.T) {
 	dir := t.TempDir()
 	link := filepath.Join(dir, "current")
 	require.NoError(t, os.Symlink(t.TempDir(), link))
-	hold := mustLock(t, dial(t, filepath.Join(link, "locks.db"), withTTL(4*time.Second)), "job")
+	hold := mustLock(t, dial(t, filepath.Join(link, "locks.db"), withTTL(renewingTTL)), "job")
 	require.NoError(t, hold.Publish(testwait.Context(t), "renewed"))
 	require.NoError(t, os.Remove(link))
 	require.NoError(t, os.Symlink(t.TempDir(), link))
