@@ -180,14 +180,10 @@ func (s detachedHolds) detach(ctx context.Context, h *Hold, key HoldKey, d time.
 	if err := h.awaitAlone(ctx); err != nil {
 		return DetachedHold{}, err
 	}
-	// This stops recordAcquired and recordTTL, whose writes could attach the entry to the session again. The extension includes its time.
-	sem := h.writeSemaphore()
-	select {
-	case sem <- struct{}{}:
-		h.entry.unconfirmed = true
-		<-sem
-	case <-h.ctx.Done():
-	case <-ctx.Done():
+	// This update never ends, which stops recordAcquired and recordTTL. Their writes could attach the entry to the session
+	// again, and the extension includes the time of acquisition.
+	if _, err := h.beginUpdate(ctx, "detach lock"); err != nil {
+		return DetachedHold{}, err
 	}
 	if lease, ok := h.entry.session.drv.(*leaseSession); ok {
 		lease.detach()

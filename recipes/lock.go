@@ -184,7 +184,6 @@ type queueEntry struct {
 	leaseHolder *driver.Entry // the last known plain lease that blocks this one; see lock_join.go
 	shared      bool          // shared entries do not block each other
 	joined      time.Time     // the Since in the entry's metadata; zero if the caller does not wait
-	unconfirmed bool          // the store may have other metadata than stored; guarded by Hold.writeSem
 
 	// Guarded by session.mu.
 	stored       driver.Entry       // the entry as the store last confirmed it

@@ -54,8 +54,8 @@ type Hold struct {
 	maxHoldTimer *time.Timer // nil without MaxHold
 
 	// Guarded by session.mu, and allocated on demand.
-	notices  *holdNotices
-	writeSem chan struct{} // serializes updates to the entry's value
+	notices *holdNotices
+	updater *updater
 
 	// changingMode is set from the start of a Downgrade or Upgrade until an Upgrade has succeeded.
 	changingMode atomic.Bool

@@ -80,12 +80,18 @@ var _ Locker[*Hold] = (*RWMutex)(nil)
 // Downgrading a read hold is harmless.
 //
 // Downgrade returns [ErrLost] if the hold was lost or released, and [ErrInvalid] if it belongs to another
-// lock. After [ErrUnavailable], the hold may or may not have been downgraded.
+// lock. After [ErrUnavailable] or [ErrDenied], treat the hold as a read hold: the downgrade may have taken
+// effect, or may do so later. Calls of Downgrade, Upgrade and [Hold.Publish] on one hold are serialized.
 func (m *RWMutex) Downgrade(ctx context.Context, hold *Hold) error {
 	if err := m.checkOwns(hold); err != nil {
 		return err
 	}
-	return hold.setMode(ctx, modeShared, false)
+	u, err := hold.beginUpdate(ctx, opChangeMode)
+	if err != nil {
+		return err
+	}
+	defer u.end()
+	return u.setMode(ctx, modeShared, false)
 }
 
 // Upgrade converts a read hold to a write hold if the caller is the only reader. It never waits, and does
@@ -95,8 +101,8 @@ func (m *RWMutex) Downgrade(ctx context.Context, hold *Hold) error {
 // them, and the hold remains a read hold. Two readers that upgrade concurrently therefore cannot deadlock,
 // but both may fail. During a freeze, the error also matches [ErrFrozen]. An upgrade costs two commits.
 //
-// Other errors are those of [RWMutex.Downgrade]. After [ErrUnavailable], the hold may be in either mode, and
-// still excludes other writers.
+// Other errors are those of [RWMutex.Downgrade]. After [ErrUnavailable], treat the hold as a read hold. It may
+// block new readers until it is released or a Downgrade succeeds.
 func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
 	if err := m.checkOwns(hold); err != nil || hold.isWriter() { // otherwise a waiting reader would fail the upgrade and be admitted
 		return err
@@ -104,21 +110,29 @@ func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
 	if hold.ctx.Err() != nil {
 		return hold.endedError()
 	}
+	u, err := hold.beginUpdate(ctx, opChangeMode) // a change of mode between the steps below could admit a reader
+	if err != nil {
+		return err
+	}
+	defer u.end()
+	if hold.isWriter() { // a concurrent Upgrade has succeeded
+		return nil
+	}
 	if err := m.refuseIfFrozen(ctx); err != nil {
 		return err
 	}
 	// Once the entry is marked as exclusive, later readers wait for it. Earlier readers appear in the listing.
-	if err := hold.setMode(ctx, "", true); err != nil {
+	if err := u.setMode(ctx, "", true); err != nil {
 		return err
 	}
-	err := m.finishUpgrade(ctx, hold)
+	err = m.finishUpgrade(ctx, u)
 	if err == nil {
 		hold.changingMode.Store(false)
 		return nil
 	}
 	undoCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.client.opts.CloseTimeout)
 	defer cancel()
-	switch undoErr := hold.setMode(undoCtx, modeShared, false); {
+	switch undoErr := u.setMode(undoCtx, modeShared, false); {
 	case undoErr == nil:
 		return err
 	case errors.Is(err, ErrHeld): // that error promises a read hold
@@ -129,15 +143,15 @@ func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
 }
 
 // finishUpgrade makes a hold that already excludes new readers a write hold, unless a reader or a freeze is in the way.
-func (m *RWMutex) finishUpgrade(ctx context.Context, hold *Hold) error {
-	other, err := m.otherReader(ctx, hold)
+func (m *RWMutex) finishUpgrade(ctx context.Context, u *updater) error {
+	other, err := m.otherReader(ctx, u.hold)
 	switch {
 	case err != nil:
 		return err
 	case other != nil:
 		return newHeldError(m.name, other, nil)
 	}
-	if err := hold.setMode(ctx, "", false); err != nil {
+	if err := u.setMode(ctx, "", false); err != nil {
 		return err
 	}
 	return m.checkUpgrade(ctx)
@@ -170,10 +184,12 @@ func (m *RWMutex) otherReader(ctx context.Context, hold *Hold) (*driver.Entry, e
 	return nil, nil
 }
 
+const opChangeMode = "change mode of lock"
+
 // setMode changes the mode of the hold's entry. Observers see an entry that is upgrading as shared.
-func (h *Hold) setMode(ctx context.Context, mode string, upgrading bool) error {
-	h.changingMode.Store(true)
-	return h.updateMeta(ctx, "change mode of lock", func(meta *entryMeta) { meta.Mode, meta.Upgrading = mode, upgrading })
+func (u *updater) setMode(ctx context.Context, mode string, upgrading bool) error {
+	u.hold.changingMode.Store(true)
+	return u.write(ctx, opChangeMode, func(meta *entryMeta) { meta.Mode, meta.Upgrading = mode, upgrading })
 }
 
 func (m *RWMutex) checkOwns(hold *Hold) error {
