@@ -19,6 +19,7 @@ const (
 	Downgrading EventType = "downgrading" // a write lock is about to be downgraded
 	Downgraded  EventType = "changed"     // a write lock was downgraded to a read lock
 	Upgraded    EventType = "upgraded"    // an upgrade of a read lock that started at Since returned; Err is set if it failed
+	Published   EventType = "published"   // a Publish that started at Since returned; Err is set if it failed
 	Extended    EventType = "extended"    // a renewal that started at Since extended a detached hold to Until
 	Release     EventType = "release"     // the hold is about to be released
 	Released    EventType = "released"    // the release returned; Err is set if its outcome is uncertain

@@ -135,12 +135,29 @@ func (c *combined) changing(kind string, rw *recipes.RWMutex, lock lockFunc) act
 					exclusive = l.changeMode(hold, e, history.Upgraded, rw.Upgrade)
 				}
 				l.access(hold, e, exclusive)
+				if e.Op%2 == 0 { // the other holders must detect a loss without this request
+					c.checkListed(l, hold, e)
+				}
 			})
 		})
 	}
 }
 
-// access works under a hold. Some holders also publish values, which rewrites the queue entry. The others send no requests.
+// checkListed checks that operators do not see a holder as a waiter.
+func (c *combined) checkListed(l *loop, hold *recipes.Hold, e history.Event) {
+	ctx, cancel := context.WithTimeout(hold.Context(), unlockTimeout)
+	defer cancel()
+	lock, err := c.client.Inspect(ctx, c.Name)
+	switch {
+	case err != nil:
+		l.errorText(err)
+	case slices.ContainsFunc(lock.Entries, recipes.Entry.IsLease): // read after the queue, so it can be the hold's successor
+	case slices.ContainsFunc(lock.Waiters(), func(w recipes.Entry) bool { return w.Token == hold.Token() }):
+		l.log.Add(history.Event{Type: history.Violation, Name: "listed", Op: e.Op, Err: "was held, but Inspect listed it as a waiter"})
+	}
+}
+
+// access works under a hold. Some holders also publish values, which rewrites the queue entry.
 func (l *loop) access(hold *recipes.Hold, e history.Event, exclusive bool) {
 	if exclusive {
 		l.fencedWrite(hold.Context(), e)
@@ -148,11 +165,13 @@ func (l *loop) access(hold *recipes.Hold, e history.Event, exclusive bool) {
 		l.work(hold.Context())
 	}
 	if e.Op%4 == 0 && l.oneIn(2) {
-		ctx, cancel := context.WithTimeout(hold.Context(), unlockTimeout)
+		ctx, cancel := context.WithTimeout(hold.Context(), unlockTimeout>>l.rand.IntN(10))
 		defer cancel()
+		e.Type, e.Since = history.Published, l.log.Now()
 		if err := hold.Publish(ctx, e.Op); err != nil {
-			l.errorText(err)
+			e.Err = l.errorText(err)
 		}
+		l.log.Add(e)
 	}
 }
 
