@@ -142,7 +142,10 @@ func testRunNowRaces(t *testing.T, env *suite.Env) {
 					timeout = time.Duration(1+i+n%8) * 2 * time.Millisecond
 				}
 				ctx, cancel := context.WithTimeout(outer, timeout)
-				run, _ := job.RunNow(ctx, c, name, nil) // the attempt shows whether the run has started
+				run, err := job.RunNow(ctx, c, name, nil) // the attempt shows whether the run has started
+				if outer.Err() != nil {
+					t.Errorf("a request stalled until the test's timeout: %v", err)
+				}
 				cancel()
 				if run.Manual == nil {
 					time.Sleep(20 * time.Millisecond) // limits the load on a server that other tests share
