@@ -135,7 +135,7 @@ func (s detachedHolds) change(ctx context.Context, key HoldKey, write func(conte
 		case errors.Is(err, driver.ErrGone):
 			return false, nil
 		case isPermanent(err), errors.Is(err, ErrDenied), errors.Is(err, ErrClosed), ctx.Err() != nil:
-			return false, s.client.mapError(err)
+			return false, s.client.mapError(withContextError(ctx, err))
 		}
 	}
 }

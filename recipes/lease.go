@@ -244,7 +244,7 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 		case errors.Is(err, driver.ErrGone):
 			return fmt.Errorf("break lock %q: %w: lease %s no longer exists", name, ErrConflict, entry.ID)
 		case isPermanent(err), ctx.Err() != nil:
-			return fmt.Errorf("break lock %q: %w", name, mapError(err))
+			return fmt.Errorf("break lock %q: %w", name, mapError(withContextError(ctx, err)))
 		}
 		retried = true
 	}

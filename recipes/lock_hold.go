@@ -202,7 +202,8 @@ func (h *Hold) pinLocked() bool {
 
 // Unlock releases the lock. It cancels the hold's context and then removes the entry, provided that the entry
 // still belongs to this hold. It returns nil once the backend has confirmed the release, and is safe to call
-// again. If the hold was already lost, Unlock changes nothing and returns [ErrLost].
+// again. If the hold was already lost, Unlock changes nothing and returns [ErrLost]. After [ErrDenied], the client
+// keeps trying in the background, and further calls return the same error.
 //
 // The entry is not always removed immediately. With MutexOptions.MinHold, it remains until that time has
 // passed. It may also be handed to another goroutine that is waiting on the same [Mutex], or kept because of

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -54,7 +55,7 @@ func (m *RWMutex) TryLock(ctx context.Context) (*Hold, error) {
 }
 
 // RLock blocks until it acquires the lock for reading. Concurrent readers have distinct fencing tokens, all
-// smaller than the next writer's. In other respects RLock behaves like [Mutex.Lock].
+// smaller than that of the next [RWMutex.Lock]. In other respects RLock behaves like [Mutex.Lock].
 func (m *RWMutex) RLock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindRWMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, &m.shared) })
 }
@@ -77,7 +78,7 @@ var _ Locker[*Hold] = (*RWMutex)(nil)
 
 // Downgrade atomically converts a write hold to a read hold, so no other writer can acquire the lock in
 // between. Readers waiting directly behind the hold acquire the lock too. The hold keeps its fencing token.
-// Downgrading a read hold is harmless.
+// Downgrade does not wait for MutexOptions.MinHold. Downgrading a read hold is harmless.
 //
 // Downgrade returns [ErrLost] if the hold was lost or released, and [ErrInvalid] if it belongs to another
 // lock. After [ErrUnavailable] or [ErrDenied], treat the hold as a read hold: the downgrade may have taken
@@ -97,12 +98,15 @@ func (m *RWMutex) Downgrade(ctx context.Context, hold *Hold) error {
 // Upgrade converts a read hold to a write hold if the caller is the only reader. It never waits, and does
 // nothing to a write hold.
 //
-// If other readers hold the lock or are waiting for it, Upgrade returns a [*HeldError] that names one of
-// them, and the hold remains a read hold. Two readers that upgrade concurrently therefore cannot deadlock,
+// If other readers hold the lock or are next in the wait queue, Upgrade returns a [*HeldError] that names one
+// of them, and the hold remains a read hold. Two readers that upgrade concurrently therefore cannot deadlock,
 // but both may fail. During a freeze, the error also matches [ErrFrozen]. An upgrade costs two commits.
 //
-// Other errors are those of [RWMutex.Downgrade]. After [ErrUnavailable], treat the hold as a read hold. It may
-// block new readers until it is released or a Downgrade succeeds.
+// The hold keeps its fencing token, which exceeds those of earlier writers, but not those of readers that arrived
+// after it. If a resource also records the tokens of readers, release the hold and call [RWMutex.Lock] instead.
+//
+// Other errors are those of [RWMutex.Downgrade]. After [ErrUnavailable] or [ErrDenied], the hold is a read hold,
+// but may block new readers until the client has rolled the upgrade back in the background.
 func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
 	if err := m.checkOwns(hold); err != nil || hold.isWriter() { // otherwise a waiting reader would fail the upgrade and be admitted
 		return err
@@ -123,6 +127,9 @@ func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
 	}
 	// Once the entry is marked as exclusive, later readers wait for it. Earlier readers appear in the listing.
 	if err := u.setMode(ctx, "", true); err != nil {
+		if u.unconfirmed != nil {
+			u.rollBackAsync()
+		}
 		return err
 	}
 	err = m.finishUpgrade(ctx, u)
@@ -132,14 +139,30 @@ func (m *RWMutex) Upgrade(ctx context.Context, hold *Hold) error {
 	}
 	undoCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), m.client.opts.CloseTimeout)
 	defer cancel()
-	switch undoErr := u.setMode(undoCtx, modeShared, false); {
-	case undoErr == nil:
+	undoErr := u.setMode(undoCtx, modeShared, false)
+	if undoErr == nil {
 		return err
-	case errors.Is(err, ErrHeld): // that error promises a read hold
-		return undoErr
-	default:
-		return oneline.Join(err, undoErr)
 	}
+	u.rollBackAsync()
+	if errors.Is(err, ErrHeld) { // that error promises a read hold
+		return undoErr
+	}
+	return oneline.Join(err, undoErr)
+}
+
+// rollBackAsync makes the entry shared again in the background, so that a failed Upgrade does not block new readers for
+// the rest of the hold. The next confirmed update ends the rollback, so it cannot undo a later Upgrade.
+func (u *updater) rollBackAsync() {
+	if u.rollingBack {
+		return
+	}
+	u.rollingBack = true
+	h := u.hold
+	h.lock.client.spawn(func() { // exits when the store confirms or the hold ends
+		for h.ctx.Err() == nil && h.updateMeta(h.ctx, opChangeMode, nil) != nil {
+			retry.Sleep(h.ctx, retry.Jitter(2*retry.DefaultMax)) // permissions or space can be restored
+		}
+	})
 }
 
 // finishUpgrade makes a hold that already excludes new readers a write hold, unless a reader or a freeze is in the way.

@@ -15,9 +15,12 @@ import (
 // therefore starts from the last value that was sent. Starting from the last confirmed value could, for example, make
 // an entry exclusive again after its downgrade has admitted readers.
 type updater struct {
-	hold        *Hold
-	turn        chan struct{} // full from beginUpdate until end
-	unconfirmed []byte        // the last value that was sent, if its outcome is unknown; guarded by turn
+	hold *Hold
+	turn chan struct{} // full from beginUpdate until end
+
+	// Guarded by turn, and reset by each confirmed update.
+	unconfirmed []byte // the last value that was sent, if its outcome is unknown
+	rollingBack bool   // a failed Upgrade may have left the entry exclusive
 }
 
 // updateMeta makes a single update; see updater.write.
@@ -62,7 +65,7 @@ func (h *Hold) beginUpdate(ctx context.Context, op string) (*updater, error) {
 func (u *updater) end() { <-u.turn }
 
 // write applies change to the entry's metadata, and retries transient errors until ctx is done. A nil change only
-// records the time of acquisition and an adaptive TTL.
+// completes earlier updates, and records the time of acquisition and an adaptive TTL.
 func (u *updater) write(ctx context.Context, op string, change func(*entryMeta)) error {
 	h := u.hold
 	old := h.entry.snapshot()
@@ -70,7 +73,7 @@ func (u *updater) write(ctx context.Context, op string, change func(*entryMeta))
 	switch refreshed := h.entry.refreshMeta(&meta); {
 	case change != nil:
 		change(&meta)
-	case !refreshed && u.unconfirmed == nil:
+	case !refreshed && u.unconfirmed == nil && !u.rollingBack:
 		return nil
 	}
 	value, err := meta.encode()
@@ -84,7 +87,7 @@ func (u *updater) write(ctx context.Context, op string, change func(*entryMeta))
 		entry, err := h.entry.session.drv.Update(writeCtx, old, value)
 		switch {
 		case err == nil:
-			u.unconfirmed = nil
+			u.unconfirmed, u.rollingBack = nil, false
 			h.entry.session.confirm(h.entry, entry)
 			return nil
 		case errors.Is(err, driver.ErrGone):
@@ -95,7 +98,7 @@ func (u *updater) write(ctx context.Context, op string, change func(*entryMeta))
 			u.unconfirmed = value
 		}
 		if (isPermanent(err) || ctx.Err() != nil) && h.ctx.Err() == nil {
-			return fmt.Errorf("%s %q: %w", op, h.lock.name, mapError(err))
+			return fmt.Errorf("%s %q: %w", op, h.lock.name, mapError(withContextError(ctx, err)))
 		}
 	}
 	return h.endedError()
@@ -108,8 +111,7 @@ func (u *updater) latestMeta(confirmed driver.Entry) entryMeta {
 		value = u.unconfirmed
 	}
 	meta, _ := decodeMeta(value) // cannot fail, because this client wrote the value
-	if meta.Upgrading {
-		// A failed Upgrade must stop blocking readers. One that is still running sets the mode itself.
+	if u.rollingBack {
 		meta.Mode, meta.Upgrading = modeShared, false
 	}
 	return meta
@@ -129,6 +131,9 @@ func (qe *queueEntry) refreshMeta(meta *entryMeta) (changed bool) {
 // endedError returns the error for an operation on a hold that has ended.
 func (h *Hold) endedError() error {
 	cause := context.Cause(h.ctx)
+	if lost := (*LostError)(nil); errors.As(cause, &lost) && lost.Name == h.lock.name {
+		return lost
+	}
 	if errors.Is(cause, errReleased) {
 		cause = errReleased // drop context.Canceled, because the caller's context is not done
 	}

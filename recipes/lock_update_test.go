@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"io"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -19,6 +20,7 @@ type updateFate func(ctx context.Context, apply func() error) error
 
 func updateConfirmed(_ context.Context, apply func() error) error { return apply() }
 func updateDenied(context.Context, func() error) error            { return driver.ErrDenied }
+func updateRefused(context.Context, func() error) error           { return driver.ErrRefused }
 
 func updateLost(ctx context.Context, _ func() error) error {
 	<-ctx.Done()
@@ -49,7 +51,7 @@ func runUpdateScript(t *testing.T, test func(*testing.T, *updateScript)) {
 		server := memory.NewServer()
 		store, err := memory.NewStore(server, nil)
 		require.NoError(t, err)
-		s := &updateScript{Store: store, t: t, fates: make(chan updateFate, 2), afterList: make(chan func(), 1)}
+		s := &updateScript{Store: store, t: t, fates: make(chan updateFate, 3), afterList: make(chan func(), 1)}
 		client, err := recipes.NewClient(s, nil)
 		require.NoError(t, err)
 		defer client.Close()
@@ -140,13 +142,14 @@ func TestPublishKeepsUnconfirmedDowngrade(t *testing.T) {
 	})
 }
 
-func TestPublishAfterFailedUpgradeAdmitsReaders(t *testing.T) {
+func TestFailedUpgradeIsRolledBack(t *testing.T) {
 	t.Parallel()
 	for name, fates := range map[string][]updateFate{
 		"start unanswered":    {updateUnanswered},
 		"start lost":          {updateLost},
 		"rollback unanswered": {updateConfirmed, updateUnanswered},
 		"rollback lost":       {updateConfirmed, updateLost},
+		"rollback refused":    {updateConfirmed, updateRefused, updateRefused},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -154,8 +157,9 @@ func TestPublishAfterFailedUpgradeAdmitsReaders(t *testing.T) {
 				hold := s.acquire(s.own.RLock)
 				s.acquire(s.other.RLock)
 				require.ErrorIs(t, s.own.Upgrade(s.next(fates...), hold), recipes.ErrUnavailable)
-				require.NoError(t, hold.Publish(t.Context(), 1))
+				time.Sleep(time.Minute)
 				s.acquire(s.other.TryRLock)
+				require.Equal(t, 3, s.inspect().Holding)
 			})
 		})
 	}
@@ -234,5 +238,38 @@ func TestFailedUpgradeDoesNotUndoAnother(t *testing.T) {
 		require.NoError(t, <-second)
 		_, err := s.other.TryRLock(t.Context())
 		require.ErrorIs(t, err, recipes.ErrHeld)
+	})
+}
+
+func TestPendingRollbackSparesLaterUpgrade(t *testing.T) {
+	t.Parallel()
+	runUpdateScript(t, func(t *testing.T, s *updateScript) {
+		hold := s.acquire(s.own.RLock)
+		require.ErrorIs(t, s.own.Upgrade(s.next(updateUnanswered, updateRefused), hold), recipes.ErrUnavailable)
+		synctest.Wait()
+		require.NoError(t, s.own.Upgrade(t.Context(), hold))
+		time.Sleep(time.Minute)
+		_, err := s.other.TryRLock(t.Context())
+		require.ErrorIs(t, err, recipes.ErrHeld)
+	})
+}
+
+func TestUpdateErrorsNameTheCause(t *testing.T) {
+	t.Parallel()
+	runUpdateScript(t, func(t *testing.T, s *updateScript) {
+		hold := s.acquire(s.own.Lock)
+		err := hold.Publish(s.next(func(ctx context.Context, _ func() error) error {
+			<-ctx.Done()
+			return io.EOF
+		}), 1)
+		for _, want := range []error{recipes.ErrUnavailable, context.DeadlineExceeded, io.EOF} {
+			require.ErrorIs(t, err, want)
+		}
+
+		require.NoError(t, s.observer.Break(t.Context(), "a", s.inspect().Entries[0], "stuck"))
+		var lost *recipes.LostError
+		require.ErrorAs(t, hold.Publish(t.Context(), 2), &lost)
+		require.Equal(t, recipes.LostBroken, lost.Reason)
+		require.Equal(t, "stuck", lost.Why)
 	})
 }
