@@ -1,12 +1,14 @@
 package zk
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
@@ -232,6 +235,32 @@ func testLateDowngradeHasNoEffect(t *testing.T, s *zkserver.Server) {
 
 		require.NoError(t, writer.Downgrade(testCtx(t), hold))
 		locktest.Unlock(t, locktest.Lock(t, reader.TryRLock))
+	})
+}
+
+// testTokenAfterLostCreateReply removes an entry's predecessor before the client has found out that the entry exists.
+func testTokenAfterLostCreateReply(t *testing.T, s *zkserver.Server) {
+	eachConnection(t, func(t *testing.T, open func(string, Options) *recipes.Client) {
+		root, link := rootFor(t), linkTo(t, s.Addrs()[0])
+		direct := dial(t, urlFor(s, root), nil)
+		first := locktest.Lock(t, rwMutexOf(t, direct).Lock)
+		var stall sync.Once
+		proxy := startRewriteProxy(t, link.Addr(), func(request []byte) {
+			if bytes.Contains(request, []byte(queueDir(root, "job")+"/")) {
+				stall.Do(func() { link.Stall(faultlink.Replies) })
+			}
+		})
+		waiter := locktest.Async(testCtx(t), rwMutexOf(t, open(proxy, Options{Root: root})).Lock)
+		awaitQueued(t, direct, 2)
+		locktest.Unlock(t, first)
+		link.Cut()
+		link.Resume()
+
+		result := waiter.Wait(t)
+		require.NoError(t, result.Err)
+		lock, err := direct.Inspect(testCtx(t), "job")
+		require.NoError(t, err)
+		require.Equal(t, result.Hold.Token(), lock.Entries[0].Token)
 	})
 }
 

@@ -119,7 +119,7 @@ func (s *session) create(ctx context.Context, dir string, value []byte, tag uint
 			return createResult{}, err
 		case path != "":
 			budget.commit(a, s, path)
-			return createResult{path: path}, nil
+			return createResult{path: path, resolved: true}, nil
 		}
 	}
 }
@@ -129,8 +129,9 @@ type createResult struct {
 	path string
 	err  error
 
-	czxid uint64       // 0 if unknown
-	list  wire.Listing // the queue right after the create; empty if it was not listed
+	czxid    uint64       // 0 if unknown
+	list     wire.Listing // the queue right after the create; empty if it was not listed
+	resolved bool         // the reply was lost, and resolve found the node
 }
 
 // sendCreate sends one create request. It returns an error only if it did not wait for the reply; the request's own
@@ -219,7 +220,7 @@ func (s *session) findOwn(ctx context.Context, dir string, own *driver.Entry, cr
 		s.zk.handoffs.saveListing(own.ID, list)
 	}
 	czxid := created.czxid
-	if czxid == 0 && len(queue) == 1 {
+	if czxid == 0 && len(queue) == 1 && !created.resolved { // after a reconnect, pzxid often differs from what observers see
 		czxid = uint64(list.Stat.Pzxid)
 	}
 	own.Revision, own.Version, own.Alone = czxid, czxid, len(queue) == 1

@@ -69,6 +69,7 @@ func TestServer(t *testing.T) {
 		"AwaitRecoversFromMissedEvent":    testAwaitRecoversFromMissedEvent,
 		"ReaderSeesUpgrade":               testReaderSeesUpgrade,
 		"ListBusyQueue":                   testListBusyQueue,
+		"TokenAfterLostCreateReply":       testTokenAfterLostCreateReply,
 		"LateDowngradeHasNoEffect":        testLateDowngradeHasNoEffect,
 		"UpdateAfterUnknownWrite":         testUpdateAfterUnknownWrite,
 		"UnreadableReaderBlocksUpgrade":   testUnreadableReaderBlocksUpgrade,
