@@ -3,7 +3,9 @@ package txstore
 import (
 	"context"
 	"sync"
+	"time"
 
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -60,8 +62,9 @@ func (r *roster) startRenewal() uint64 {
 	return r.renewals
 }
 
-// compare returns the confirmed entries that a renewal did not list, and the entries that it should not have listed.
-func (r *roster) compare(number uint64, renewal Renewal) (missing []driver.Entry, strays []Key) {
+// compare returns the confirmed entries that a renewal did not list, and the entries that it should not have listed. An
+// entry is deferred instead of missing if a notice in the inbox may still explain its removal.
+func (r *roster) compare(number uint64, renewal Renewal) (missing, deferred []driver.Entry, strays []Key) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	listed, suspects := make(map[string]bool, len(renewal.Entries)), map[string]bool{}
@@ -77,20 +80,34 @@ func (r *roster) compare(number uint64, renewal Renewal) (missing []driver.Entry
 	r.strays = suspects
 	for id, e := range r.entries {
 		if e.confirmed && e.since < number && !listed[id] {
-			if e.missed || !renewal.Inbox { // let a notice in the inbox explain the removal first
+			if e.missed || !renewal.Inbox {
 				missing = append(missing, driver.Entry{Queue: e.queue, ID: id})
+			} else {
+				deferred = append(deferred, driver.Entry{Queue: e.queue, ID: id})
 			}
 			e.missed = true
 		}
 	}
-	return missing, strays
+	return missing, deferred, strays
 }
 
 // reconcile acts on the differences between a renewal and the roster. The next renewal repeats whatever fails.
-func (s *session) reconcile(number uint64, renewal Renewal) {
-	missing, strays := s.roster.compare(number, renewal)
+//
+// The next renewal also reports the deferred entries, but it may never succeed. They are therefore reported at the latest at
+// oldExpiry, when the session would have expired without this renewal. That is within one TTL of their removal.
+func (s *session) reconcile(number uint64, renewal Renewal, oldExpiry time.Time) {
+	missing, deferred, strays := s.roster.compare(number, renewal)
 	for _, e := range missing {
 		s.members.reportMissing(e)
+	}
+	if len(deferred) > 0 {
+		s.store.tasks.start(func() {
+			if retry.Sleep(s.store.tasks.ctx, time.Until(oldExpiry)) == nil {
+				for _, e := range deferred {
+					s.members.reportMissing(e)
+				}
+			}
+		})
 	}
 	if len(strays) > 0 && s.removingStrays.CompareAndSwap(false, true) {
 		s.store.tasks.start(func() {

@@ -20,7 +20,8 @@ type session struct {
 	id    string
 
 	firstTTL time.Duration
-	lastTTL  atomic.Int64 // the TTL of the latest successful request
+	expiry   atomic.Pointer[time.Time] // one TTL after the start of the last request that opened or renewed the session
+	lastTTL  atomic.Int64              // the TTL of the latest successful request
 
 	done     chan struct{}
 	doneOnce sync.Once
@@ -61,6 +62,7 @@ func (s *Store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Sessi
 		var id [8]byte
 		_, _ = rand.Read(id[:])             // never fails
 		sess.id = hex.EncodeToString(id[:]) // the session of a failed attempt expires
+		sess.expiry.Store(new(time.Now().Add(ttl)))
 		return s.ops.OpenSession(ctx, sess.id, ttl)
 	})
 	if err != nil {
@@ -99,14 +101,14 @@ func (s *session) check(err error) error {
 func (s *session) Renew(ctx context.Context) error { return s.RenewFor(ctx, s.firstTTL) }
 
 func (s *session) RenewFor(ctx context.Context, ttl time.Duration) error {
-	number := s.roster.startRenewal()
+	number, expiry := s.roster.startRenewal(), time.Now().Add(ttl)
 	renewal, err := s.store.ops.Renew(ctx, s.id, ttl) // has a reserved connection
 	if err != nil {
 		return err // closing Done would keep the error from explaining the loss
 	}
 	s.lastTTL.Store(int64(ttl))
 	s.members.reportLost(renewal.Lost)
-	s.reconcile(number, renewal)
+	s.reconcile(number, renewal, *s.expiry.Swap(&expiry))
 	s.inbox.report(renewal.Inbox)
 	s.store.reapAsync(renewal.Expired)
 	return nil
