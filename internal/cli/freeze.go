@@ -213,7 +213,7 @@ func runUnfreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target,
 		return cmdutil.FlagError(err, map[string]string{"target": "the name or prefix"})
 	}
 	for _, f := range ended {
-		env.Logf("unfroze %q, which was %s", f.Target, output.FreezeText(f, f.Target, time.Now()))
+		env.Logf("unfroze %q, which was %s", f.Target, output.EndedFreezeText(f))
 	}
 	if err := output.WriteIfJSON(env, unfreezeJSON{output.NewHeader(c, target), len(ended) > 0}); err != nil {
 		return err

@@ -52,6 +52,11 @@ func FreezeText(f recipes.Freeze, name string, now time.Time) string {
 	return withReason(text, f.Reason)
 }
 
+// EndedFreezeText describes a freeze that an operator has ended.
+func EndedFreezeText(f recipes.Freeze) string {
+	return withReason("frozen by "+Operator(f.By), f.Reason)
+}
+
 // lockFreezeText is like FreezeText. Only its entries show that a semaphore is exempt, so it qualifies the text for an idle one.
 func lockFreezeText(f recipes.Freeze, lock recipes.Object, now time.Time) string {
 	text := FreezeText(f, lock.Name, now)
