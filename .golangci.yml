@@ -250,6 +250,7 @@ linters:
             - github.com/lockctl/lockctl/internal/backendurl
             - github.com/lockctl/lockctl/internal/parse
             - github.com/lockctl/lockctl/internal/pooler
+            - github.com/lockctl/lockctl/internal/publication
             - github.com/lockctl/lockctl/internal/reach
             - github.com/lockctl/lockctl/internal/lazyregexp
             - github.com/lockctl/lockctl/internal/oneline
@@ -272,6 +273,7 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/internal/oneline
             - github.com/lockctl/lockctl/internal/pooler
+            - github.com/lockctl/lockctl/internal/publication
             - github.com/lockctl/lockctl/internal/retry
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/recipes$

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/publication"
 )
 
 // The link of an owner is in an optional column of lockctl_owners. Earlier releases name the columns that they read and
@@ -26,8 +27,12 @@ func prepareLinks(ctx context.Context, db *sql.DB, d Dialect, o *Options) bool {
 		return found
 	}
 	err := updateRollups(ctx, db, d, func(tx *sql.Tx) error { // for its short lock timeout
-		_, err := tx.ExecContext(ctx, d.expand("ALTER TABLE lockctl_owners ADD COLUMN link {bytes}"))
-		return err
+		add := d.expand("ALTER TABLE lockctl_owners ADD COLUMN link {bytes}")
+		if _, err := tx.ExecContext(ctx, add); err != nil || d != PostgreSQL {
+			return err
+		}
+		policy := publication.Policy{Refuse: publication.Always, Remedy: `run "` + add + `" on each subscriber and then here`}
+		return policy.Check(ctx, tx, "lockctl_owners")
 	})
 	if err == nil || exists() { // another process may have added the column concurrently
 		return true

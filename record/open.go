@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/publication"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -57,9 +58,9 @@ type Record struct {
 // Open returns the history in db, creating its tables if they do not exist. The caller remains responsible for
 // closing db.
 //
-// Open returns [recipes.ErrInvalid] if an option is invalid or the history has the format of a newer release,
-// and [recipes.ErrNoStore] if [Options.ReadOnly] is set and the tables do not exist. Other errors come from
-// the database.
+// Open returns [recipes.ErrInvalid] if an option is invalid, the history has the format of a newer release, or new
+// tables would stop a PostgreSQL subscriber. It returns [recipes.ErrNoStore] if [Options.ReadOnly] is set and the
+// tables do not exist. Other errors come from the database.
 func Open(ctx context.Context, db *sql.DB, d Dialect, opts *Options) (*Record, error) {
 	var o Options
 	if opts != nil {
@@ -98,10 +99,10 @@ func prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 		return err
 	}
 	if missing && !o.ReadOnly {
-		if err = migrate(ctx, db, d); err != nil {
+		if err = migrate(ctx, db, d, o.Log); err != nil {
 			err = fmt.Errorf("create the tables: %w", err)
 		} else {
-			_ = installRollups(ctx, db, d) // they are optional; Follow tries again and logs the error
+			_ = installRollups(ctx, db, d, publication.Never) // they are optional; Follow tries again and logs the error
 		}
 	}
 	// Check after migrate, so that if two logins start concurrently, the second sees the first one's tables.

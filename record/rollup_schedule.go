@@ -7,6 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockctl/lockctl/internal/publication"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 const (
@@ -110,7 +113,9 @@ func (r *Record) requireRollups(ctx context.Context) error {
 	case err != nil:
 		return err
 	case !status.installed:
-		if err := installRollups(ctx, r.db, r.dialect); err != nil {
+		if err := installRollups(ctx, r.db, r.dialect, publication.Always); errors.Is(err, recipes.ErrInvalid) {
+			return err
+		} else if err != nil {
 			return fmt.Errorf("create their tables and triggers, which requires the owner of lockctl_holds: %w", err)
 		}
 	case !status.writable:

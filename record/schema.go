@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/publication"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -52,7 +53,8 @@ var schema = []string{
 	pid     bigint NOT NULL,
 	login   {bytes} NOT NULL,
 	label   {bytes} NOT NULL,
-	used    bigint NOT NULL DEFAULT ({hour}) -- when it was written last
+	used    bigint NOT NULL DEFAULT ({hour}), -- when it was written last
+	link    {bytes}
 )`,
 	`CREATE INDEX IF NOT EXISTS lockctl_owners_login ON lockctl_owners (substr(login, 1, {indexed}))`,
 	`CREATE TABLE IF NOT EXISTS lockctl_holds (
@@ -132,8 +134,10 @@ func (d Dialect) expand(text string) string { return macros[d].Replace(text) }
 // statements can fail.
 const migrationLock = "7809644664398701361"
 
-// migrate creates any missing tables.
-func migrate(ctx context.Context, db *sql.DB, d Dialect) error {
+const copyTablesRemedy = "keep the history in another database, or copy the tables from a new history with pg_dump, to each subscriber first"
+
+// migrate creates any missing tables. log may be nil.
+func migrate(ctx context.Context, db *sql.DB, d Dialect, log func(string)) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -146,6 +150,12 @@ func migrate(ctx context.Context, db *sql.DB, d Dialect) error {
 	}
 	for _, statement := range schema {
 		if _, err := tx.ExecContext(ctx, d.expand(statement)); err != nil {
+			return err
+		}
+	}
+	if d == PostgreSQL {
+		policy := publication.Policy{Refuse: publication.IfSubscribed, Remedy: copyTablesRemedy, Warn: log}
+		if err := policy.Check(ctx, tx, "lockctl_holds"); err != nil {
 			return err
 		}
 	}

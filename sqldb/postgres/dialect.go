@@ -47,7 +47,6 @@ func dialect() sqldb.Dialect {
 	return sqldb.Dialect{
 		Engine:        "postgres",
 		DDL:           ddl,
-		Create:        publicationPolicy(refuseIfPublished).create,
 		Verify:        verifyReplicated,
 		Acquire:       acquire,
 		Renew:         renew,

@@ -56,11 +56,10 @@ func (o *Options) listenFunc() connectFunc {
 // set search_path itself. If the table exists in several schemas, Migrate calls Options.Warn. A schema-qualified
 // Options.Table disables both checks.
 //
-// Migrate also calls Options.Warn if a publication with a subscriber includes the new table. [Dial] refuses to create it.
+// Migrate also calls Options.Warn if a publication with a replication slot includes the new table. [Dial] does the same,
+// but refuses to create the table if it detects a subscriber.
 func Migrate(ctx context.Context, db *sql.DB, opts *Options) error {
-	d := dialect()
-	d.Create = warnIfPublished(opts.orDefaults().Warn).create
-	if err := sqldb.Migrate(ctx, db, d, opts.common()); err != nil {
+	if err := sqldb.Migrate(ctx, db, creatingDialect(migratePolicy(opts)), opts.common()); err != nil {
 		return err
 	}
 	warnOfOtherTables(ctx, db, opts.common())

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/publication"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/txstore"
@@ -33,7 +34,7 @@ func MigrateRecipes(ctx context.Context, db *sql.DB, opts *Options) error {
 		return err
 	}
 	for attempt := 1; ; attempt++ {
-		err := createRecipes(ctx, db, table, warnIfPublished(opts.orDefaults().Warn))
+		err := createRecipes(ctx, db, table, migratePolicy(opts))
 		if sqlState(err) != lockNotAvailable || attempt == attempts || retry.Sleep(ctx, time.Second) != nil {
 			return err
 		}
@@ -63,7 +64,7 @@ func readInstallation(ctx context.Context, q querier, table string) (i installat
 }
 
 // createRecipes creates or upgrades the objects for recipes, unless they are current.
-func createRecipes(ctx context.Context, db *sql.DB, table string, ifPublished publicationPolicy) error {
+func createRecipes(ctx context.Context, db *sql.DB, table string, policy publication.Policy) error {
 	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
 	if err != nil {
 		return err
@@ -88,7 +89,7 @@ func createRecipes(ctx context.Context, db *sql.DB, table string, ifPublished pu
 		return fmt.Errorf("create the tables and functions for %s: %w", table, err)
 	}
 	if !before.hasEntries {
-		if err := ifPublished.check(ctx, tx, table+"_entries"); err != nil {
+		if err := policy.Check(ctx, tx, table+"_entries"); err != nil {
 			return err
 		}
 	}
@@ -126,7 +127,7 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	}
 	if o.Existing {
 		routines.WarnOutdated(o, nil)
-	} else if err := createRecipes(ctx, db, table, refuseIfPublished); err != nil {
+	} else if err := createRecipes(ctx, db, table, dialPolicy(o)); err != nil {
 		routines.WarnOutdated(o, errors.New(serverMessage(err)))
 	}
 	return nil
@@ -142,9 +143,9 @@ func completeRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options, found in
 		}
 		return missing
 	}
-	err := sqldb.Migrate(ctx, db, dialect(), o)
+	err := sqldb.Migrate(ctx, db, creatingDialect(dialPolicy(o)), o)
 	if err == nil {
-		err = createRecipes(ctx, db, table, refuseIfPublished)
+		err = createRecipes(ctx, db, table, dialPolicy(o))
 	}
 	if err = Fault(err); errors.Is(err, recipes.ErrDenied) {
 		return cannotCreate(table, err)

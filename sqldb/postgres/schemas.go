@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/publication"
 	"github.com/lockctl/lockctl/internal/reach"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
@@ -85,7 +86,7 @@ const creationLock = "30521770278876268"
 
 // create creates the table unless it exists. For an unqualified name it never shadows a table later in the
 // search_path, and it refuses to create a second table unless the client chose its schema by setting search_path.
-func (policy publicationPolicy) create(ctx context.Context, db *sql.DB, table string) error {
+func create(ctx context.Context, db *sql.DB, table string, policy publication.Policy) error {
 	// At a stricter level, the snapshot would predate the wait for the advisory lock.
 	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
 	if err != nil {
@@ -113,7 +114,7 @@ func (policy publicationPolicy) create(ctx context.Context, db *sql.DB, table st
 			return err
 		}
 	}
-	if err := policy.check(ctx, tx, table); err != nil {
+	if err := policy.Check(ctx, tx, table); err != nil {
 		return err
 	}
 	return tx.Commit()
@@ -166,7 +167,7 @@ func checkSchemaParameter(ctx context.Context, db *sql.DB, o *sqldb.Options) err
 func prepare(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	strict := *o
 	strict.AllowMissing = false // the table may be in another schema
-	err := sqldb.Prepare(ctx, db, dialect(), &strict)
+	err := sqldb.Prepare(ctx, db, creatingDialect(dialPolicy(o)), &strict)
 	if err != nil && (!o.Existing || !errors.Is(err, recipes.ErrNoStore)) {
 		return err
 	}

@@ -1,8 +1,6 @@
 package operations_test
 
 import (
-	"context"
-	"database/sql"
 	"fmt"
 	"strings"
 	"sync"
@@ -12,11 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
-	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/sqldb"
-	"github.com/lockctl/lockctl/sqldb/postgres"
 )
 
 func testConnections(t *testing.T, d database) {
@@ -76,23 +71,4 @@ func testBlockedRenewal(t *testing.T, d database) {
 	require.NoError(t, err)
 	_, err = leaseMutex(t, d.url, "deploy", 0).TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld)
-}
-
-func TestPublication(t *testing.T) {
-	t.Parallel()
-	d := postgreSQL(t, pgserver.Start(t, "-c", "wal_level=logical"))
-	d.exec(t, "CREATE PUBLICATION everything FOR ALL TABLES", "SELECT pg_create_logical_replication_slot('copy', 'pgoutput')")
-	var warnings []string
-	o := &postgres.Options{Options: sqldb.Options{Warn: func(problem string) { warnings = append(warnings, problem) }}}
-	o.Lease.Client.ConnectTimeout = testwait.Timeout
-	for tables, migrate := range []func(context.Context, *sql.DB, *postgres.Options) error{postgres.Migrate, postgres.MigrateRecipes} {
-		_, err := postgres.DialRecipes(t.Context(), d.url, o)
-		require.ErrorIs(t, err, recipes.ErrInvalid)
-		require.ErrorContains(t, err, `publication "everything"`)
-		require.Equal(t, tables, query[int](t, d.admin, "SELECT count(*) FROM pg_publication_tables"))
-		require.NoError(t, migrate(t.Context(), d.admin, o))
-		require.Len(t, warnings, tables+1)
-	}
-	dial(t, d.url, 0).put(t, "logged")
-	d.exec(t, "SELECT distributed_locks_v1_prune()", "DELETE FROM distributed_locks_changes")
 }
