@@ -35,6 +35,7 @@ func (o *ops) read(ctx context.Context, s readScript, keys []string, args ...str
 // Locate never uses a replica, because its result can grant a lock.
 func (o *ops) Locate(ctx context.Context, session string, key txstore.Key) (txstore.Position, error) {
 	r, _ := o.run(ctx, locateScript.onMaster, o.keysFor(key.Queue), session, memberOf(key), key.ID)
+	o.servers.ObserveRead(r.text())
 	position := r.position()
 	return position, *r.err
 }
@@ -91,7 +92,8 @@ func (o *ops) Read(ctx context.Context, scope driver.Scope) (snapshot txstore.Sn
 			member := page.text()
 			rows[member] = page.row(member)
 		}
-		if part, after = r.number(), r.text(); *r.err != nil {
+		part, after = r.number(), r.text()
+		if o.servers.ObserveRead(r.text()); *r.err != nil {
 			return snapshot, *r.err
 		}
 		snapshot.Next, snapshot.Expired = expiries.Next, append(snapshot.Expired, expiries.Expired...)

@@ -6,25 +6,36 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A waiter draws its fencing token when it joins the queue. A former primary can grant a larger one, but only after the
-// waiter's session has expired there. By then the session has been renewed on the new primary, so renewals reveal every
-// failover that matters.
+// A waiter draws its fencing token when it joins the queue. A former primary can grant a larger one after the waiter's
+// session has expired there, or after an operator has removed its entry. In the first case, a renewal has revealed the
+// failover by then. In the second, the read that finds the waiter at the front can be its first request to the new primary.
 
 // Failovers counts how often the server behind a backend has changed. The zero value is ready to use.
 type Failovers struct {
 	mu     sync.Mutex
 	server string
+	seen   map[string]bool
 	count  uint64
 }
 
 // Observe records the identity of the server that has answered OpenSession or Renew, which is "" if it is unknown.
-func (f *Failovers) Observe(server string) {
+func (f *Failovers) Observe(server string) { f.observe(server, false) }
+
+// ObserveRead is like Observe, for Locate and for a Read of one lock. It ignores a server that has answered before, so
+// that waiters do not keep rejoining if a proxy spreads their requests over several servers.
+func (f *Failovers) ObserveRead(server string) { f.observe(server, true) }
+
+func (f *Failovers) observe(server string, onlyNew bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if server != "" && server != f.server {
-		f.server = server
-		f.count++
+	if server == "" || server == f.server || onlyNew && f.seen[server] {
+		return
 	}
+	if f.seen == nil {
+		f.seen = map[string]bool{}
+	}
+	f.server, f.seen[server] = server, true
+	f.count++
 }
 
 func (f *Failovers) current() uint64 {

@@ -32,6 +32,13 @@ end
 -- fail returns a failure, which only a master may report.
 local function fail(...) return replica_error() or {...} end
 
+-- server_id identifies the server's history of writes, which a promotion ends even without a restart. It returns '' if the
+-- user may not run INFO.
+local function server_id()
+	local info = try('INFO', 'replication')
+	return type(info) == 'string' and match(info, 'master_replid:(%x+)') or ''
+end
+
 local function get_row(member)
 	if is_rate(member) then return call('GET', base .. member) end
 	return call('HGET', data, member)

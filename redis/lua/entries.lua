@@ -38,12 +38,6 @@ local function create()
 	return {'ok'}
 end
 
--- server_id identifies the server's process, or returns '' if the user may not run INFO.
-local function server_id()
-	local info = try('INFO', 'server')
-	return type(info) == 'string' and match(info, 'run_id:(%x+)') or ''
-end
-
 -- open works at maxmemory, because a worker needs a session to drain a queue.
 local function open(session, ttl)
 	local refusal = replica_error()

@@ -68,6 +68,7 @@ func TestOperations(t *testing.T) {
 		"Restore":        {all, testRestore},
 		"PartialRestore": {withSQL, testPartialRestore},
 		"Failover":       {servers, testFailover},
+		"BrokenWaiter":   {servers, testFailoverAfterBreak},
 		"LossInOutage":   {servers, testLossInOutage},
 		"FullStore":      {all, testFullStore},
 		"SecondRole":     {servers, testSecondRole},

@@ -75,6 +75,44 @@ func testFailover(t *testing.T, d database) {
 	require.Equal(t, "replicated", locktest.Lock(t, moved.queue(t).Take).ID())
 }
 
+// testFailoverAfterBreak is like testFailover, but an operator removes the waiters from the old primary. They reach the front
+// on the new one before their next renewal.
+func testFailoverAfterBreak(t *testing.T, d database) {
+	const ttl = 10 * time.Minute
+	ctx, c := testwait.Context(t), dial(t, d.url, ttl)
+	link, url := d.link(t)
+	addr, promote := d.replica()
+	shared, err := dial(t, url, ttl).RWMutex("shared", nil)
+	require.NoError(t, err)
+	var holds []*recipes.Hold
+	granted := map[string]func(testing.TB) *recipes.Hold{}
+	for name, lock := range map[string]func(context.Context) (*recipes.Hold, error){
+		"exclusive": dial(t, url, ttl).mutex(t, "exclusive").Lock, "shared": shared.RLock,
+	} {
+		holds = append(holds, locktest.Lock(t, c.mutex(t, name).Lock))
+		granted[name] = locktest.Async(t.Context(), lock).Granted
+		suite.WaitForEntries(t, c.Client, name, 2)
+	}
+	link.Refuse()
+	link.Cut()
+	for _, hold := range holds {
+		locktest.Unlock(t, hold)
+	}
+	promote()
+	onOld := map[string]uint64{}
+	for name := range granted {
+		lock, err := c.Inspect(ctx, name)
+		require.NoError(t, err)
+		require.NoError(t, c.Break(ctx, name, lock.Entries[0], "stuck"))
+		onOld[name] = locktest.Lock(t, c.mutex(t, name).Lock).Token()
+	}
+	link.Retarget(addr)
+	link.Resume()
+	for name, onNew := range granted {
+		require.Less(t, onOld[name], onNew(t).Token(), name)
+	}
+}
+
 // testLossInOutage checks that the history tells a lost lock from a released one, although it was cut off in both cases.
 func testLossInOutage(t *testing.T, d database) {
 	c := dial(t, d.url, 0)

@@ -77,8 +77,10 @@ func keyArgs(first any, key txstore.Key, more ...any) []any {
 }
 
 // Locate implements txstore.Ops. The result is a position.
+// From version 2, the result for a lock also has "server".
 func (o *Ops) Locate(ctx context.Context, session string, key txstore.Key) (txstore.Position, error) {
 	r, err := o.call(ctx, "locate", keyArgs(session, key)...)
+	o.Failovers.ObserveRead(r.find("server").text)
 	return r.position(err)
 }
 
@@ -190,6 +192,7 @@ func scopeArgs(scope driver.Scope, more ...any) []any {
 // Read implements txstore.Ops. The further arguments are the maximum number of entries, and whether the scope is one lock.
 // The result has the expiries, a row "entry" for each of Snapshot.Rows, and rows "cursor" and "lease" with a text.
 // A row "torn" means that the snapshot lacked a change before its cursor.
+// From version 2, the result for one lock also has "server".
 func (o *Ops) Read(ctx context.Context, scope driver.Scope) (txstore.Snapshot, error) {
 	limit := int64(math.MaxInt64)
 	if scope.First && !scope.Prefix {
@@ -200,6 +203,7 @@ func (o *Ops) Read(ctx context.Context, scope driver.Scope) (txstore.Snapshot, e
 	for r.find("torn").tag != "" {
 		r, err = o.call(ctx, "read", args...)
 	}
+	o.Failovers.ObserveRead(r.find("server").text)
 	cursor, err := r.require("cursor", err)
 	return txstore.Snapshot{Expiries: r.expiries(), Rows: r.rows("entry"), Cursor: cursor.text, Lease: r.find("lease").text}, err
 }

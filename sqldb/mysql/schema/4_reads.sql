@@ -26,6 +26,9 @@ END//
 {procedure}locate({key_parameters}) {invoker}
 BEGIN
 	CALL {fn}position(p_session, p_space, p_name, p_revision, p_id, 'gone');
+	IF p_space = 'lock' THEN
+		SELECT 'server' AS tag, {server} AS text;
+	END IF;
 END//
 
 {procedure}get(p_space {space}, p_name {name}) {invoker}

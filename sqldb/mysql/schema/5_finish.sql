@@ -44,6 +44,7 @@ BEGIN
 	SELECT COALESCE(MAX(serial_no), v_settled), COUNT(*) INTO v_last, v_visible FROM {table}_changes WHERE serial_no > v_settled;
 	SELECT 'cursor' AS tag, v_last AS text;
 	IF p_one_lock THEN
+		SELECT 'server' AS tag, {server} AS text;
 		SELECT 'lease' AS tag, id AS text FROM {table} FORCE INDEX (holder) WHERE name = p_from;
 	END IF;
 	CALL {fn}expiries(v_now);

@@ -9,11 +9,14 @@ BEGIN
 	IF NOT FOUND THEN
 		{fail 'gone'}
 	END IF;
+	e.value := NULL;
 	IF p_space = 'lock' THEN
+		tag := 'server';
+		s := {server};
+		RETURN NEXT;
 		SELECT id INTO s FROM {table} WHERE name = convert_from(p_name, {encoding});
 	END IF;
 	tag := 'own';
-	e.value := NULL;
 	RETURN NEXT;
 	SELECT * INTO e FROM {table}_entries WHERE space = p_space AND name = p_name AND revision < p_revision ORDER BY revision DESC LIMIT 1;
 	IF FOUND THEN
@@ -34,6 +37,9 @@ BEGIN
 	s := {fn}cursor();
 	RETURN NEXT;
 	IF p_one_lock THEN
+		tag := 'server';
+		s := {server};
+		RETURN NEXT;
 		tag := 'lease';
 		SELECT id INTO s FROM {table} WHERE name = convert_from(p_from, {encoding});
 		RETURN NEXT;
