@@ -193,6 +193,28 @@ func (o *ops) Evicted(ctx context.Context) (keys []txstore.Key, _ error) {
 	return keys, nil
 }
 
+var _ txstore.RollbackDetector = (*ops)(nil)
+
+func (o *ops) Undone(ctx context.Context, entries []txstore.Key) (undone []txstore.Key, _ error) {
+	const pageSize = 256
+	for page := range slices.Chunk(entries, pageSize) {
+		revisions := make([]string, len(page))
+		for i, key := range page {
+			revisions[i] = decimal(key.Revision)
+		}
+		results := o.read(ctx, undoneScript, o.keys, revisions...).list()
+		for _, key := range page {
+			if results.flag() {
+				undone = append(undone, key)
+			}
+		}
+		if *results.err != nil {
+			return nil, *results.err
+		}
+	}
+	return undone, nil
+}
+
 // change reads a record of a log.
 func (r *reply) change() (c loggedChange) {
 	revision, step, _ := strings.Cut(r.text(), "-")

@@ -85,6 +85,7 @@ var (
 	pageScript    = newReadScript("read")
 	changesScript = newReadScript("changes")
 	evictedScript = newReadScript("evicted")
+	undoneScript  = newReadScript("undone")
 
 	swapScript   = newRecipeScript("swap")
 	deleteScript = newRecipeScript("delete")

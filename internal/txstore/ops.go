@@ -145,6 +145,12 @@ type Ops interface {
 	Prune(ctx context.Context) error
 }
 
+// A RollbackDetector is an Ops that can prove that a restart or failover has undone a write.
+type RollbackDetector interface {
+	// Undone returns those of the given entries of locks' queues whose creation is missing from the log's history.
+	Undone(ctx context.Context, entries []Key) ([]Key, error)
+}
+
 // A Key identifies an entry. For a register, only Queue is set.
 type Key struct {
 	Queue    driver.Queue

@@ -40,9 +40,13 @@ func (s *Store) Follow(ctx context.Context, scope driver.Scope, _ driver.Positio
 // After any error it starts again with a snapshot, because a failover may have undone changes.
 func (s *Store) watch(ctx context.Context, scope driver.Scope, sink func(driver.Event), polled func()) error {
 	scope.First = false
+	known := knownEntries{}
+	if polled != nil {
+		sink = known.track(sink)
+	}
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		start := time.Now()
-		w := &watch{store: s, sink: sink, detours: map[driver.Queue]detour{}}
+		w := &watch{store: s, sink: sink, known: known, detours: map[driver.Queue]detour{}}
 		err := ignoreCursorExpired(w.run(ctx, scope, polled))
 		switch {
 		case ctx.Err() != nil:
@@ -61,6 +65,7 @@ func (s *Store) watch(ctx context.Context, scope driver.Scope, sink func(driver.
 type watch struct {
 	store   *Store
 	sink    func(driver.Event)
+	known   knownEntries // only for Follow
 	detours map[driver.Queue]detour
 }
 
@@ -84,7 +89,7 @@ func (w *watch) run(ctx context.Context, scope driver.Scope, polled func()) erro
 	omitted := snapshot.Expired // their entries were removed or omitted, unless they are guarded
 	var evicted []Key
 	if polled != nil {
-		if evicted, err = w.store.evicted(ctx, snapshot.Rows, dead); err != nil {
+		if evicted, err = w.store.evicted(ctx, snapshot.Rows, dead, w.known); err != nil {
 			return err
 		}
 	}
@@ -112,25 +117,6 @@ func (w *watch) run(ctx context.Context, scope driver.Scope, polled func()) erro
 			}
 		}
 	}
-}
-
-// evicted returns the entries that a snapshot lacks because their sessions have recently ended. dead lists those that the
-// client may not remove.
-func (s *Store) evicted(ctx context.Context, snapshot, dead []Row) (keys []Key, err error) {
-	if err := s.resend(ctx, func(ctx context.Context) (err error) {
-		keys, err = s.ops.Evicted(ctx)
-		return err
-	}); err != nil {
-		return nil, err
-	}
-	present := map[string]bool{}
-	for _, row := range snapshot {
-		present[row.ID] = true
-	}
-	for _, row := range dead {
-		keys = append(keys, row.Key)
-	}
-	return slices.DeleteFunc(keys, func(key Key) bool { return present[key.ID] }), nil
 }
 
 func (w *watch) reportSnapshot(scope driver.Scope, rows []Row, evicted []Key) {

@@ -151,6 +151,16 @@ local function evicted(from)
 	return {'ok', found, #page == 4 * PAGE and '(' .. page[#page][1] or ''}
 end
 
+-- undone reports for each revision whether the log of locks skips it or ends before it, so that the server has lost that write.
+local function undone(...)
+	local results = {}
+	for i, revision in ipairs({...}) do
+		local later = call('XRANGE', base .. 'log:lock', decimal(revision + 1), '+', 'COUNT', 1)[1]
+		results[i] = tonumber(match(later and later[2][2] or head_of('lock'), '^%d+')) < tonumber(revision) and 1 or 0
+	end
+	return {'ok', results}
+end
+
 -- exists reports whether recipes are in use, and fails unless the user may run the commands that reads need.
 local function exists()
 	expiries()

@@ -70,6 +70,7 @@ func TestOperations(t *testing.T) {
 		"Failover":       {servers, testFailover},
 		"BrokenWaiter":   {servers, testFailoverAfterBreak},
 		"LossInOutage":   {servers, testLossInOutage},
+		"LossInRestore":  {"Redis", testLossInRestore},
 		"FullStore":      {all, testFullStore},
 		"SecondRole":     {servers, testSecondRole},
 		"Upgrade":        {all, testUpgrade},

@@ -130,6 +130,26 @@ func testLossInOutage(t *testing.T, d database) {
 	require.NotEqual(t, recipes.EndSession, history.Holds("released")[0].End)
 }
 
+// testLossInRestore checks that the history reports a lock that a backup lacks as lost, and no other.
+func testLossInRestore(t *testing.T, d database) {
+	c := dial(t, d.url, 0)
+	link, url := d.link(t)
+	history, _ := recipetest.Follow(t, dial(t, url, 0), recipes.Position{})
+	locktest.Lock(t, c.mutex(t, "kept").Lock)
+	released := locktest.Lock(t, c.mutex(t, "released").Lock)
+	restore := d.dump()
+	locktest.Lock(t, dial(t, d.url, 0).mutex(t, "lost").Lock)
+	testwait.Eventually(t, "the holds", func() bool { return len(history.Holds("lost")) == 1 })
+	link.Refuse()
+	link.Cut()
+	restore()
+	locktest.Unlock(t, released)
+	link.Resume()
+	testwait.Eventually(t, "the loss", func() bool { return history.Holds("lost")[0].End == recipes.EndSession })
+	require.NotEqual(t, recipes.EndSession, history.Holds("released")[0].End)
+	require.Empty(t, history.Holds("kept")[0].End)
+}
+
 func testFullStore(t *testing.T, d database) {
 	fill := d.limit()
 	c, ctx := dial(t, d.url, 0), testwait.Context(t)
