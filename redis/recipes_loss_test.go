@@ -267,6 +267,22 @@ func TestRenewalCoversAllPages(t *testing.T) {
 	}
 }
 
+func TestOperatorAtMaxmemory(t *testing.T) {
+	t.Parallel()
+	server := redisserver.Start(t)
+	ctx, c := testContext(t), dialRecipes(t, "redis://"+server.Addr(), nil)
+	hold, err := c.AcquireDetached(ctx, "deploy", time.Minute, nil)
+	require.NoError(t, err)
+	require.NoError(t, server.Client(t).ConfigSet(ctx, "maxmemory", "1").Err())
+	_, err = c.RenewDetached(ctx, hold.Key, time.Hour)
+	require.NoError(t, err)
+	_, err = c.Freeze(ctx, "jobs/", nil)
+	require.NoError(t, err)
+	ended, err := c.Unfreeze(ctx, "jobs/", "")
+	require.NoError(t, err)
+	require.NotZero(t, ended)
+}
+
 func TestRecipesAtMaxmemory(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)

@@ -178,6 +178,9 @@ local function update(session, member, id, sequence, value)
 	local e = decode(member, entry_row(member, id))
 	if not e then return fail('gone') end
 	if tonumber(e.updates) >= tonumber(sequence) then return fail('ok', encode(e, '')) end
+	-- At maxmemory, the renewal of a detached hold can still record its new end.
+	local refusal = #value < #e.value + 256 and replica_error()
+	if refusal then return refusal end
 	e.version, e.updates, e.value = revision, sequence, value
 	save(e)
 	commit()

@@ -58,13 +58,16 @@ end
 
 local function swap(member, version, quiet, ttl, value)
 	local old = get_row(member)
-	-- At maxmemory, a worker can still record a failed attempt, which adds little to its item.
-	local refusal = (not value or old and starts(member, 'item ') and #value < #old + 16384) and replica_error()
+	-- At maxmemory, a worker can still record a failed attempt, which adds little to its item. An operator can still write
+	-- the freezes and the audit log, which are one register each.
+	local space = match(member, '^%S*')
+	local bounded = not value or space == 'freeze' or space == 'act' or old and space == 'item' and #value < #old + 16384
+	local refusal = bounded and replica_error()
 	if refusal then return refusal end
 	if version_of(old) ~= version then return fail('conflict', old or '') end
-	begin(match(member, '^%S*'))
+	begin(space)
 	write(member, old, value, quiet, ttl)
-	if starts(member, 'freeze ') then mark_in_use() end
+	if space == 'freeze' then mark_in_use() end
 	commit()
 	return {'ok', tonumber(revision), micros}
 end
