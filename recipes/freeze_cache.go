@@ -90,6 +90,7 @@ func (c *Client) readFreezes(r *freezeRead) {
 	defer cancel()
 	var problem error
 	switch r.stored, r.err = c.readValue(ctx, freezeQueue); {
+	case errors.Is(r.err, ErrNoStore): // a restore may be about to bring back a freeze
 	case errors.Is(r.err, ErrDenied), errors.Is(r.err, ErrInvalid):
 		problem, r.err = fmt.Errorf("this client ignores freezes, because it cannot read %s/ under its root: %w", driver.SpaceFreeze, r.err), nil
 	case r.err == nil:

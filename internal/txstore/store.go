@@ -32,6 +32,9 @@ type Backend struct {
 	Notifier Notifier
 	// Failovers is nil if the backend has no replicas.
 	Failovers *Failovers
+	// Restoring reports whether a restore is in progress, which explains missing grants. It is nil if the backend's restores
+	// are atomic, so that a missing schema is never temporary.
+	Restoring func(ctx context.Context) bool
 	// Poll is the default of the longest polling interval, such as DefaultPoll.
 	Poll time.Duration
 	// WatchInbox makes each session watch its inbox, with hints or else by polling. Set it if that is cheap. Otherwise, a
@@ -58,6 +61,7 @@ type Store struct {
 	throttle throttle
 	janitor  janitor
 
+	restore     restoreTracker
 	lastFailure atomic.Pointer[failure]
 
 	sessions sync.Map // the *session for each ID, from Connect until Close

@@ -40,7 +40,9 @@ func (s *server) checkTable(ctx context.Context, o *sqldb.Options) {
 		if s.db.QueryRowContext(ctx, "SELECT 1 FROM information_schema.tables WHERE "+isTable(s.table+"_entries")).Scan(new(int)) == nil {
 			need(&optional, "DELETE", s.table+"_entries", "DELETE FROM {table} WHERE FALSE")
 		}
-		if checkup.IsDenied(prepareRecipes(ctx, s.db, o)) {
+		outdated := false
+		err := prepareRecipes(ctx, s.db, &sqldb.Options{Table: s.table, Existing: true, Warn: func(string) { outdated = true }})
+		if routines.ReportSchema(s.Scope, err, outdated); checkup.IsDenied(err) {
 			optional = append(optional, "EXECUTE")
 		}
 		s.checkEngine(ctx)

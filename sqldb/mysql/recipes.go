@@ -60,5 +60,6 @@ func (c *caller) newBackend(db *sql.DB, o sqldb.Options, owned bool) (b txstore.
 		Log:    "SELECT kind, space, name, revision, id FROM " + c.table + "_changes ORDER BY serial_no DESC",
 	}
 	ops.Store, err = sqldb.NewStore(db, d, &o, owned)
-	return txstore.Backend{Ops: ops, Leaser: leaser, Failovers: &ops.Failovers, Poll: txstore.DefaultPoll}, err
+	grantsRemain := func(context.Context) bool { return false } // they are not part of a database's dump
+	return txstore.Backend{Ops: ops, Leaser: leaser, Failovers: &ops.Failovers, Restoring: grantsRemain, Poll: txstore.DefaultPoll}, err
 }

@@ -6,8 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
@@ -63,6 +66,10 @@ func createRecipes(ctx context.Context, conn *sql.Conn, table string) error {
 	return nil
 }
 
+// restorePause is how long a client waits for a missing object to return. A restore drops and creates one after the other,
+// and fails if a repair comes in between.
+const restorePause = 500 * time.Millisecond
+
 // prepareRecipes checks that the client can use the tables and procedures, and creates or upgrades them if it may.
 func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	c := &caller{}
@@ -70,17 +77,16 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	if err != nil {
 		return err
 	}
-	switch err = txstore.Check(ctx, backend.Ops); {
+	check := func() error { return checkSchema(ctx, db, backend.Ops, c.table) }
+	if err = check(); errors.Is(err, recipes.ErrNoStore) && errors.Is(explainUnusable(ctx, db, c.table, sqldb.Fault(err)), txstore.ErrIncomplete) {
+		_ = retry.Sleep(ctx, restorePause) // check reports a cancellation
+		err = check()
+	}
+	switch {
 	case err == nil && c.outdatedAt.Load() == nil:
 		return nil
-	case err == nil && o.Existing:
-		routines.WarnOutdated(o, nil)
-		return nil
 	case err == nil:
-		if err := MigrateRecipes(ctx, db, o); err != nil {
-			routines.WarnOutdated(o, errors.New(serverMessage(err)))
-		}
-		return nil
+		return upgrade(ctx, db, o, c.table)
 	case errorNumber(err) == deniedCommand: // the procedure exists
 		return routines.InUse(sqldb.Fault(err))
 	case !errors.Is(err, recipes.ErrNoStore) || errorNumber(err) == noSuchDatabase:
@@ -89,7 +95,7 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 		return explainUnusable(ctx, db, c.table, sqldb.Fault(err))
 	}
 	failure := MigrateRecipes(ctx, db, o)
-	if err = txstore.Check(ctx, backend.Ops); err == nil || failure == nil { // another client may have succeeded
+	if err = check(); err == nil || failure == nil { // another client may have succeeded
 		return sqldb.Fault(err)
 	}
 	switch mapped := classifyRecipes(failure); {
@@ -105,12 +111,52 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	return sqldb.Fault(failure)
 }
 
+// checkSchema is like txstore.Check, but also covers the tables that only writes use.
+func checkSchema(ctx context.Context, db *sql.DB, ops txstore.Ops, table string) error {
+	if err := txstore.Check(ctx, ops); err != nil {
+		return err
+	}
+	if _, err := db.ExecContext(ctx, "SELECT 1 FROM "+table+"_lanes, "+table+"_members LIMIT 0"); errorNumber(err) == noSuchTable {
+		return classifyRecipes(err)
+	}
+	return nil // a reader may lack access to them
+}
+
+// upgrade upgrades the previous version of the schema if it may. Otherwise, it checks that the client can use that version.
+func upgrade(ctx context.Context, db *sql.DB, o *sqldb.Options, table string) error {
+	var cause error
+	if !o.Existing {
+		if cause = MigrateRecipes(ctx, db, o); cause == nil {
+			return nil
+		}
+		cause = errors.New(serverMessage(cause))
+	}
+	// Those procedures spell the table as their creator did, so a restored copy can refer to the original database.
+	name := table[strings.Index(table, ".")+1:]
+	foreign, err := hasRow(ctx, db, fmt.Sprintf(`(SELECT routine_schema AS table_schema, routine_name AS table_name, routine_definition AS body
+		FROM information_schema.routines WHERE routine_name = '%[2]s%[3]sget') r
+		WHERE %[1]s AND INSTR(body, '.%[2]s_entries') AND NOT INSTR(LOWER(body), LOWER(CONCAT(' ', table_schema, '.')))`,
+		isTable(table+previousPrefix+"get"), name, previousPrefix))
+	switch {
+	case err != nil:
+		return sqldb.Fault(err)
+	case foreign:
+		return fmt.Errorf("%w: %w, because its procedures use the tables of the database from which they were copied: %s",
+			recipes.ErrInvalid, txstore.ErrIncomplete, sqldb.SchemaAdvice)
+	}
+	routines.WarnOutdated(o, cause)
+	return nil
+}
+
 // explainUnusable refines an error that matches recipes.ErrNoStore, if recipes turn out to be in use.
 func explainUnusable(ctx context.Context, db *sql.DB, table string, unusable error) error {
-	found, err := hasRow(ctx, db, table+"_entries WHERE lease IS NOT NULL")
+	found, err := hasRow(ctx, db, table+"_entries WHERE lease IS NOT NULL AND version > 0")
 	denied := errors.Is(unusable, recipes.ErrDenied)
 	if denied && !found && err == nil { // the server does not reveal whether the other tables exist
 		found, err = hasRow(ctx, db, table+" WHERE name = "+marker)
+	}
+	if errorNumber(unusable) == noSuchTable && !found && err == nil { // the missing table may be that of entries
+		found, err = hasRow(ctx, db, table+"_revision WHERE revision > 0")
 	}
 	switch {
 	case err != nil:

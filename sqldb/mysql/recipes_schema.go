@@ -95,7 +95,16 @@ var macros = []string{
 	"{upsert_lease}", "INSERT INTO {table} (name, id, token, locked_by, locked_at, expires_at) " +
 		"VALUES (p_name, '', {clock}, '', UTC_TIMESTAMP(6), UTC_TIMESTAMP(6)) ON DUPLICATE KEY UPDATE",
 	"{add_member}", "INSERT INTO {table}_members VALUES (p_name, p_id, p_session, io_lease) ON DUPLICATE KEY UPDATE lease = io_lease",
-	"{no_counter}", "SIGNAL SQLSTATE '42S02' SET MYSQL_ERRNO = " + strconv.Itoa(noSuchTable) + ", MESSAGE_TEXT = 'the revision table is empty'",
+	"{missing}", "SIGNAL SQLSTATE '42S02' SET MYSQL_ERRNO = " + strconv.Itoa(noSuchTable) + ", MESSAGE_TEXT =",
+	"{no_counter}", "{missing} 'the revision table is empty'",
+	// An older table lacks the row for other reasons, such as a dump of version 1 or a DELETE.
+	"{require_restored}", `BEGIN DECLARE v_loaded, v_new BOOLEAN DEFAULT FALSE;
+		SELECT TRUE INTO v_loaded FROM {table}_entries WHERE space = 'loaded' AND name = x'ffff' AND revision = 0;
+		IF NOT v_loaded THEN
+			SELECT ABS(TIMESTAMPDIFF(SECOND, create_time, NOW())) < 10 INTO v_new FROM information_schema.tables WHERE {is_entries_table};
+			IF v_new THEN {missing} 'the rows have not been restored yet'; END IF;
+		END IF;
+	END`,
 	"{declare_listed}", "DECLARE k_index, k_revision BIGINT; DECLARE k_space {space}; DECLARE k_name {name}; DECLARE k_id {id}",
 	"{listed_cursor}", `DECLARE listed CURSOR FOR SELECT i, space, UNHEX(name), revision, id FROM JSON_TABLE(CONVERT(p_keys USING utf8mb4), '$[*]' COLUMNS (
 		i INT PATH '$.i', space VARCHAR(32) PATH '$.space', name VARCHAR(1200) CHARACTER SET ascii PATH '$.name',
@@ -111,12 +120,15 @@ var (
 )
 
 // expand replaces the macros in text.
-func expand(text, table string) string {
+func expand(text, table string) string { return expandAs(text, table, table) }
+
+// expandAs is like expand, but spells the lock table itself as given, because its name may be a reserved word.
+func expandAs(text, table, spelled string) string {
 	text = failMacro().ReplaceAllString(text, "{rollback}; {restore}; SELECT $1 AS tag; LEAVE body")
 	text = fetchMacro().ReplaceAllString(text, "BEGIN DECLARE v_done BOOLEAN; DECLARE CONTINUE HANDLER FOR NOT FOUND SET v_done = TRUE; "+
 		"FETCH $1; IF v_done THEN LEAVE $2; END IF; END")
 	replacer := strings.NewReplacer(slices.Concat(macros, []string{
-		"{table}", table, "{is_lock_table}", isTable(table), "{is_entries_table}", isTable(table + "_entries"),
+		"{table}_", table + "_", "{table}", spelled, "{is_lock_table}", isTable(table), "{is_entries_table}", isTable(table + "_entries"),
 	})...)
 	for before := ""; text != before; {
 		before, text = text, replacer.Replace(text)
@@ -168,7 +180,7 @@ func recipesScript(table string) string {
 	template := routines.Template(schema)
 	var grants, forwarders []string
 	for _, t := range routines.Tables(template) {
-		grants = append(grants, "CALL {fn}try_grant(CONCAT('GRANT ', v_rights, ' ON {table}"+t.Suffix+" TO ', v_grantee));")
+		grants = append(grants, "IF p_new THEN CALL {fn}try_grant(CONCAT('GRANT ', v_rights, ' ON {table}"+t.Suffix+" TO ', v_grantee)); END IF;")
 	}
 	grant := func(procedure string) {
 		grants = append(grants, "CALL {fn}try_grant(CONCAT('GRANT EXECUTE ON PROCEDURE "+procedure+" TO ', v_grantee));")
@@ -181,7 +193,12 @@ func recipesScript(table string) string {
 				previousPrefix, name, parameters, strings.Join(parameterName().FindAllString(parameters, -1), ", "), delimiter))
 		}
 	}
-	return expand(strings.NewReplacer("{grants}", strings.Join(grants, "\n\t\t"), "{forwarders}", strings.Join(forwarders, "\n")).Replace(template), table)
+	template = strings.NewReplacer("{grants}", strings.Join(grants, "\n\t\t"), "{forwarders}", strings.Join(forwarders, "\n")).Replace(template)
+	// A procedure runs in its own database. If its body named that database, a restored copy would use the original's tables.
+	if _, name, qualified := strings.Cut(table, "."); qualified {
+		template = procedureBody().ReplaceAllStringFunc(template, func(body string) string { return expandAs(body, name, "`"+name+"`") })
+	}
+	return expand(template, table)
 }
 
 // previousEntryPoints lists the procedures that clients of the previous version call.
@@ -189,6 +206,7 @@ const previousEntryPoints = "open renew end enter locate join update leave compl
 
 var (
 	procedureHeader = lazyregexp.New(`\{procedure\}(\w+)\(([^)]*)\)`)
+	procedureBody   = lazyregexp.New(`(?s)\{invoker\}.*?` + delimiter + `\n`)
 	parameterName   = lazyregexp.New(`\bp_\w+`)
 )
 

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
 // The queries select the privileges that the user lacks, separated by commas. Their parameter is the lock table.
@@ -62,6 +64,9 @@ func (s server) checkTable(ctx context.Context, o *sqldb.Options) {
 	case checkup.TableReadable:
 		required, optional = missing(missingForLocks), append(missing(missingForRecipes), missing(missingForFunctions)...)
 		err = errors.Join(err, s.db.QueryRowContext(ctx, "SELECT row_security_active($1::text)", s.table).Scan(&rowSecurity))
+		if len(optional) == 0 { // a denial would add an error to the server's log on every run
+			s.checkRecipes(ctx)
+		}
 		s.checkLogged(ctx)
 		s.checkChangeLog(ctx)
 	}
@@ -74,6 +79,16 @@ func (s server) checkTable(ctx context.Context, o *sqldb.Options) {
 	default:
 		s.CheckGrants(required, optional, checkup.LeasesOnly, postgresPage)
 	}
+}
+
+func (s server) checkRecipes(ctx context.Context) {
+	err := prepareRecipes(ctx, s.db, &sqldb.Options{Table: s.table, Existing: true})
+	if errors.Is(err, errRestoring) {
+		s.Add(checkup.LockTable, checkup.Critical, "let the restore finish, or repeat it", "%v", err)
+		return
+	}
+	found, unread := readInstallation(ctx, s.db, s.table)
+	routines.ReportSchema(s.Scope, cmp.Or(err, unread), found.version < routines.Version)
 }
 
 // checkLogged adds a finding only if a table is exempt from the durability that checkSettings has reported.

@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -61,6 +62,7 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 		Log: "SELECT kind, (entry).space, (entry).name, (entry).revision, (entry).id FROM " + table + "_changes ORDER BY xid DESC",
 	}
 	b = txstore.Backend{Ops: ops, Failovers: &ops.Failovers, Poll: txstore.DefaultPoll, CancelGrace: cancelGrace}
+	b.Restoring = func(ctx context.Context) bool { return errors.Is(checkRestore(ctx, db, table), errRestoring) }
 	var l *listener
 	if listen != nil {
 		l = newListener(listen, channel(table))

@@ -73,6 +73,8 @@ func classifyRecipes(err error) error {
 	switch code := sqlState(err); code {
 	case "42883", "42P01": // no such function or table
 		return missingRecipes(serverMessage(err), err)
+	case "42P10": // a restore adds the keys after the rows
+		return missingRecipes("a table has no primary key", err)
 	case "53100": // disk full
 		return fmt.Errorf("%w: %s", driver.ErrRefused, serverMessage(err))
 	}

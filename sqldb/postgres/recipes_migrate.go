@@ -43,7 +43,7 @@ func MigrateRecipes(ctx context.Context, db *sql.DB, opts *Options) error {
 
 // An installation describes the objects for recipes next to a lock table.
 type installation struct {
-	version    int  // 0 if any object is missing
+	version    int  // 0 if any object is missing, or if the functions refer to the former name of their schema
 	hasEntries bool // the table of entries exists
 }
 
@@ -51,7 +51,12 @@ type installation struct {
 // functions are created together.
 const installationQuery = `SELECT COALESCE((
 	SELECT max(COALESCE(substring(p.prosrc FROM '` + versionMarker + `([0-9]+)')::integer, 1)) FROM pg_proc p
-	WHERE p.pronamespace = c.relnamespace AND p.proname = (c.relname || '` + functionPrefix + `open')::name AND NOT EXISTS (
+	WHERE p.pronamespace = c.relnamespace AND p.proname = (c.relname || '` + functionPrefix + `open')::name
+	AND to_regclass($1::text || '_by_session') IS NOT NULL
+	AND EXISTS (SELECT FROM pg_index WHERE indrelid = to_regclass($1::text || '_entries') AND indisprimary)
+	AND NOT EXISTS (SELECT FROM unnest(p.proconfig) setting WHERE starts_with(setting, 'search_path=')
+		AND c.relnamespace::regnamespace::text <> ALL (string_to_array(substr(setting, 13), ', ')))
+	AND NOT EXISTS (
 		SELECT FROM unnest(` + suffixes + `) suffix
 		WHERE NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = c.relnamespace AND relname = (c.relname || suffix)::name))), 0),
 	EXISTS (SELECT FROM pg_class e JOIN pg_attribute a ON a.attrelid = e.oid
@@ -109,7 +114,9 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	case errors.Is(err, sqldb.ErrCreateDenied):
 		return cannotCreate(table, err)
 	case sqlState(err) == "42P01" && hasOrphanedEntries(ctx, db, table):
-		return cmp.Or(checkUnused(ctx, db, table), err)
+		return cmp.Or(checkRestore(ctx, db, table), checkUnused(ctx, db, table), err)
+	case sqlState(err) == "42P01", sqlState(err) == "42501": // a restore adds the grants last
+		return cmp.Or(checkRestore(ctx, db, table), err)
 	case err != nil:
 		return err
 	}
@@ -120,9 +127,12 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	if found.version == 0 {
 		return completeRecipes(ctx, db, &strict, found)
 	}
-	if err := sqldb.Fault(txstore.Check(ctx, backend.Ops)); errors.Is(err, recipes.ErrDenied) {
+	switch err := sqldb.Fault(txstore.Check(ctx, backend.Ops)); {
+	case errors.Is(err, recipes.ErrDenied):
 		return routines.InUse(err)
-	} else if err != nil || found.version >= routines.Version {
+	case errors.Is(err, recipes.ErrNoStore): // a single function is missing
+		return cmp.Or(checkRestore(ctx, db, table), checkUnused(ctx, db, table), err)
+	case err != nil, found.version >= routines.Version:
 		return err
 	}
 	if o.Existing {
@@ -136,6 +146,11 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 // completeRecipes creates the missing objects, or returns the reason why the client cannot use them.
 func completeRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options, found installation) error {
 	table, _ := o.TableName() // the caller has checked it
+	if found.hasEntries || !o.Existing {
+		if err := checkRestore(ctx, db, table); err != nil {
+			return err
+		}
+	}
 	if o.Existing {
 		missing := missingRecipes("their names start with "+table+"_", nil)
 		if found.hasEntries {
@@ -165,7 +180,7 @@ func checkUnused(ctx context.Context, db *sql.DB, table string) error {
 	case errors.Is(err, sql.ErrNoRows):
 		return nil
 	case err == nil:
-		return routines.Incomplete(table, "pg_dump --table")
+		return routines.Incomplete(table, "pg_dump --table or a renamed schema")
 	case errors.Is(Fault(err), recipes.ErrDenied):
 		return routines.InUse(Fault(err))
 	default:

@@ -87,6 +87,9 @@ const creationLock = "30521770278876268"
 // create creates the table unless it exists. For an unqualified name it never shadows a table later in the
 // search_path, and it refuses to create a second table unless the client chose its schema by setting search_path.
 func create(ctx context.Context, db *sql.DB, table string, policy publication.Policy) error {
+	if err := checkRestoreIfMissing(ctx, db, table); err != nil {
+		return err
+	}
 	// At a stricter level, the snapshot would predate the wait for the advisory lock.
 	tx, err := db.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
 	if err != nil {

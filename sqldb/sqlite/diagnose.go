@@ -16,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
 // Diagnose implements "lockctl doctor", and is not intended for other programs. It creates no file and changes none.
@@ -46,7 +47,7 @@ func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {
 		return nil
 	}
 	if err == nil {
-		checkChangeLog(ctx, r, file, table, o)
+		checkRecipes(ctx, r, file, table, o)
 	}
 	if err := sqlitefile.CheckWritable(file); err != nil {
 		r.Add(checkup.Permissions, checkup.Critical, grant, "%v", err)
@@ -81,7 +82,7 @@ func readTable(ctx context.Context, file, table string, o *sqldb.Options) error 
 	return checkup.CheckKey(keyed, sqldb.Fault(err))
 }
 
-func checkChangeLog(ctx context.Context, report *checkup.Report, file, table string, o *sqldb.Options) {
+func checkRecipes(ctx context.Context, report *checkup.Report, file, table string, o *sqldb.Options) {
 	source, err := newFileSource(file, leaseProfile(), o)
 	if err != nil {
 		report.Unknown(checkup.ChangeLog, err, "")
@@ -89,6 +90,7 @@ func checkChangeLog(ctx context.Context, report *checkup.Report, file, table str
 	}
 	r := newReader(source, o)
 	defer func() { _ = r.Close() }() // nothing was written
+	routines.ReportSchema(report.Scope, r.view(ctx, func(s *sqldb.Store) error { return findTables(ctx, s) }), false)
 	log := checkup.Log{
 		Table: table + "_changes", Order: "position", Micros: "logged_at",
 		Remedy: "make sure that the disk has free space, and that no trigger blocks DELETE on the table",

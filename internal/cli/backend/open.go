@@ -160,8 +160,11 @@ func (b Backend) openEither(ctx context.Context, o Options) (*Conn, error) {
 
 // rulesOutRecipes reports whether an error of openExisting is a reason to use the lease client.
 func rulesOutRecipes(err error, o Options) bool {
+	if errors.Is(err, txstore.ErrIncomplete) {
+		return false
+	}
 	return errors.Is(err, recipes.ErrNoStore) || errors.Is(err, recipes.ErrDenied) ||
-		o.Writes && errors.Is(err, recipes.ErrInvalid) && !errors.Is(err, txstore.ErrIncomplete) // an unrelated table has a needed name
+		o.Writes && errors.Is(err, recipes.ErrInvalid) // an unrelated table has a needed name
 }
 
 // warnOfFallback reports that err keeps a command from using the full client, unless there is no sign of recipes.
@@ -183,7 +186,9 @@ func (b Backend) openExisting(ctx context.Context, o Options) (*Conn, error) {
 	if incomplete := err; o.Writes && errors.Is(err, txstore.ErrIncomplete) {
 		o.NoCreate = false
 		if c, err = b.connect(ctx, b.Store.database.dial, o); err != nil {
-			b.note("cannot repair the schema: " + err.Error())
+			if err.Error() != incomplete.Error() {
+				b.note("cannot repair the schema: " + err.Error())
+			}
 			return nil, incomplete
 		}
 		b.note("recreated the missing parts of the schema for recipes")
@@ -193,7 +198,11 @@ func (b Backend) openExisting(ctx context.Context, o Options) (*Conn, error) {
 	}
 	if err := c.Recipes.Connect(ctx); err != nil { // the user may be allowed only to read the tables
 		_ = c.Client.Close() // it has no session
-		return nil, &reach.Error{Text: err.Error(), Kind: txstore.ErrInUse, Cause: err}
+		kind := txstore.ErrInUse
+		if errors.Is(err, recipes.ErrNoStore) && !errors.Is(err, recipes.ErrDenied) {
+			kind = txstore.ErrIncomplete
+		}
+		return nil, &reach.Error{Text: err.Error(), Kind: kind, Cause: err}
 	}
 	return c, nil
 }

@@ -40,6 +40,10 @@ func (b Backend) Schema() (table, script string, err error) {
 	}
 	preamble := ""
 	if b.Store.Schemes[0] == "postgres" {
+		if id, err := url.Parse(b.ID()); err == nil && params.Has("options") { // the driver knows their syntax
+			params.Set("schema", id.Query().Get("schema"))
+			params.Set("search_path", id.Query().Get("search_path"))
+		}
 		table, preamble = selectPostgresSchema(table, params)
 	}
 	return table, preamble + b.Store.database.ddl(table), nil

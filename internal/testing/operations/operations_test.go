@@ -35,6 +35,8 @@ type database struct {
 	// dump returns a function that restores the dump in place. dumpTables restores only tables, into a new database.
 	dump       func() (restore func())
 	dumpTables func() (url string)
+	// dumpScript returns a script that drops and restores everything, split after it has created the empty table of entries.
+	dumpScript func() (start, finish string)
 	// replica starts a replica. promote waits until it has caught up, and leaves the old primary running.
 	replica func() (addr string, promote func())
 	// limit moves the database to a small disk. It is called before the first use. fill takes the remaining space.
@@ -66,6 +68,11 @@ func TestOperations(t *testing.T) {
 		run    func(*testing.T, database)
 	}{
 		"Restore":        {all, testRestore},
+		"RestoreInPlace": {sqlServers, testRestoreInPlace},
+		"RestoredCopy":   {"MySQL", testRestoredCopy},
+		"RestoredGrants": {"MySQL", testRestoredGrants},
+		"RenamedSchema":  {"PostgreSQL", testRenamedSchema},
+		"SecondTable":    {"PostgreSQL", testScriptAddsNoSecondTable},
 		"PartialRestore": {withSQL, testPartialRestore},
 		"Failover":       {servers, testFailover},
 		"BrokenWaiter":   {servers, testFailoverAfterBreak},

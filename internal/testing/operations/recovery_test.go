@@ -3,7 +3,6 @@ package operations_test
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -17,43 +16,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
-
-// testRestore restores an item while a worker is waiting.
-func testRestore(t *testing.T, d database) {
-	c := dial(t, d.url, 0)
-	c.put(t, "restored")
-	restore, q := d.dump(), dial(t, d.url, 0).queue(t)
-	require.NoError(t, locktest.Lock(t, q.Take).Ack(t.Context()))
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // more than a watch's time between two reconciliations
-	defer cancel()
-	worker := locktest.Async(ctx, func(ctx context.Context) (*recipes.Item[string], error) {
-		for {
-			// The restore can end the session, and can briefly hide the tables.
-			if item, err := q.Take(ctx); !errors.Is(err, recipes.ErrLost) && !errors.Is(err, recipes.ErrNoStore) {
-				return item, err
-			}
-		}
-	})
-	testwait.Eventually(t, "the worker to wait", func() bool {
-		objects, err := c.Objects(ctx, recipes.Filter{})
-		return err == nil && len(objects) == 1
-	})
-	restore()
-	<-worker.Done()
-	require.Equal(t, "restored", worker.Granted(t).ID())
-}
-
-func testPartialRestore(t *testing.T, d database) {
-	c := dial(t, d.url, 0)
-	c.freeze(t)
-	c.put(t, "kept")
-	url := d.dumpTables()
-	for _, reader := range []string{"queue ls mail", "ls"} {
-		require.Contains(t, lockctl(t, d.cli, url, 64, reader), "the schema is incomplete")
-	}
-	require.Contains(t, lockctl(t, d.cli, url, 75, "hold deploy --try -- true"), "month end")
-	require.Contains(t, lockctl(t, d.cli, url, 0, "queue ls mail"), "kept")
-}
 
 // testFailover moves a waiter to the new primary, while the old one grants the lock to the waiter behind it.
 func testFailover(t *testing.T, d database) {

@@ -127,3 +127,24 @@ func testLatin1(t *testing.T, d database) {
 	_, err = plain.TryLock(t.Context())
 	locktest.RequireHeldBy(t, err, "7 – hotfix")
 }
+
+// testRenamedSchema also reuses the former name, so that stale functions would find tables there.
+func testRenamedSchema(t *testing.T, d database) {
+	dial(t, d.url, 0).freeze(t)
+	d.exec(t, `ALTER SCHEMA public RENAME TO "Renamed"`, "CREATE SCHEMA public")
+	dial(t, d.url+"&schema=public", 0)
+	renamed := d.url + "&schema=Renamed"
+	require.Contains(t, lockctl(t, d.cli, renamed, 64, "freeze --list"), "the schema is incomplete")
+	require.Contains(t, lockctl(t, d.cli, renamed, 75, "hold deploy --try -- true"), "month end")
+	require.Contains(t, lockctl(t, d.cli, renamed, 0, "freeze --list"), "month end")
+}
+
+func testScriptAddsNoSecondTable(t *testing.T, d database) {
+	d.exec(t, "CREATE SCHEMA locks")
+	d.shell(lockctl(t, d.cli, d.url+"&options=-csearch_path%3Dlocks", 0, "schema"))
+	script := lockctl(t, d.cli, d.url, 0, "schema")
+	d.shell("SET search_path = public, locks;\n" + script)
+	_, err := openDB(t, "pgx", d.url).ExecContext(t.Context(), script)
+	require.ErrorContains(t, err, "locks.distributed_locks is outside the search_path")
+	require.Zero(t, query[int](t, d.admin, "SELECT count(*) FROM pg_tables WHERE schemaname = 'public'"))
+}

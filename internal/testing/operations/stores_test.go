@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -43,9 +45,15 @@ func smallDisk(t *testing.T, dir string) (fill func() (free func())) {
 	}
 }
 
+func splitBefore(t *testing.T, text, separator string) (before, rest string) {
+	before, _, found := strings.Cut(text, separator)
+	require.True(t, found, separator)
+	return before, text[len(before):]
+}
+
 // needsOwnServer reports whether a scenario affects more than its database.
 func needsOwnServer(t *testing.T) bool {
-	return strings.HasSuffix(t.Name(), "/Failover") || strings.HasSuffix(t.Name(), "/FullStore")
+	return slices.Contains([]string{"Failover", "BrokenWaiter", "FullStore"}, path.Base(t.Name()))
 }
 
 func startPostgreSQL(t *testing.T) func(*testing.T) database {
@@ -72,6 +80,10 @@ func postgreSQL(t *testing.T, server *pgserver.Server) database {
 				return cmd.Run() == nil
 			})
 		}
+	}
+	d.dumpScript = func() (string, string) {
+		script := command(t, "", tool("pg_dump"), "--clean", d.url)
+		return splitBefore(t, regexp.MustCompile(`(?m)^\\(un)?restrict .*`).ReplaceAllString(script, ""), "\nCOPY ")
 	}
 	d.dumpTables = func() string {
 		target := postgreSQL(t, server)
@@ -133,6 +145,12 @@ func mySQL(t *testing.T, server *mariaserver.Server) database {
 	d.dump = func() func() {
 		script := dump("--no-create-info", "--insert-ignore") // only rows, so that no cursor becomes invalid
 		return func() { d.shell(script) }
+	}
+	d.dumpScript = func() (string, string) {
+		script := dump("--routines")
+		header, _ := splitBefore(t, script, "DROP TABLE") // it saves the settings that the end restores
+		start, finish := splitBefore(t, script, "LOCK TABLES `distributed_locks_entries`")
+		return start, header + finish
 	}
 	d.dumpTables = func() string {
 		target := mySQL(t, server)

@@ -2,10 +2,12 @@ package routines
 
 import (
 	"embed"
+	"errors"
 	"fmt"
 	"io/fs"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/lazyregexp"
 	"github.com/lockctl/lockctl/internal/oneline"
 	"github.com/lockctl/lockctl/internal/reach"
@@ -33,7 +35,19 @@ func WarnOutdated(o *sqldb.Options, cause error) {
 // Incomplete returns the error for a schema that has data but cannot be used. recipes.ErrNoStore would suggest that there
 // is no data. example is a way in which that happens.
 func Incomplete(table, example string) error {
-	return fmt.Errorf("%w: table %s_entries has data, but %w, as after %s: %s", recipes.ErrInvalid, table, txstore.ErrIncomplete, example, sqldb.SchemaAdvice)
+	return fmt.Errorf("%w: recipes are in use next to table %s, but %w, as after %s: %s", recipes.ErrInvalid, table, txstore.ErrIncomplete, example, sqldb.SchemaAdvice)
+}
+
+// ReportSchema adds a finding if the schema for recipes is incomplete or outdated. err is the result of dialing with
+// Options.Existing. Other checks report the other errors.
+func ReportSchema(s checkup.Scope, err error, outdated bool) {
+	const remedy = `as the owner of the tables, run the SQL that "lockctl schema" prints`
+	switch {
+	case errors.Is(err, txstore.ErrIncomplete):
+		s.Add(checkup.LockTable, checkup.Critical, remedy, "the schema for recipes is incomplete, so clients fail unless they may repair it")
+	case err == nil && outdated:
+		s.Add(checkup.LockTable, checkup.Info, remedy, "the schema for recipes lacks the fixes of version %d", Version)
+	}
 }
 
 // InUse makes err match txstore.ErrInUse.

@@ -70,6 +70,9 @@ CREATE TABLE IF NOT EXISTS {table}_revision (
 
 INSERT INTO {table}_revision VALUES (1, 0) ON DUPLICATE KEY UPDATE id = id//
 
+-- A restore creates an empty table before it loads the rows. This row, which is in no scope, shows that they are loaded.
+INSERT IGNORE INTO {table}_entries VALUES ('loaded', x'ffff', 0, '', 0, 0, '', '', '', 0, 0)//
+
 -- This row shows that recipes are in use to the users who can see only the lock table. It is never listed or pruned.
 INSERT IGNORE INTO {table} (name, id, token, locked_by, locked_at, expires_at)
 VALUES ({marker}, '', 0, '', UTC_TIMESTAMP(6), '9999-01-01')//

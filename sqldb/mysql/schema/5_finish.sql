@@ -10,13 +10,15 @@ BEGIN
 	EXECUTE lockctl_ddl;
 END//
 
--- A user who may acquire leases must also see freezes, so new objects inherit the lock table's grants.
+-- A user who may acquire leases must also see freezes, so new objects inherit the lock table's grants. A restore drops
+-- the grants on procedures, so the users of existing tables get those again. Procedures run with their caller's privileges.
 {procedure}inherit(p_new BOOLEAN) {invoker}
 BEGIN
 	DECLARE v_grantee, v_rights VARCHAR(400) CHARACTER SET utf8mb4;
 	DECLARE heirs CURSOR FOR
 		SELECT REPLACE(grantee, '@''''', ''), IF(SUM(privilege_type IN ('INSERT', 'UPDATE')) = 2, 'SELECT, INSERT, UPDATE, DELETE', 'SELECT')
-		FROM information_schema.table_privileges WHERE p_new AND {is_lock_table} AND grantee REGEXP '^''[[:alnum:]_.@ -]+''@''[[:alnum:]_.:%/-]*''$'
+		FROM information_schema.table_privileges
+		WHERE IF(p_new, {is_lock_table}, {is_entries_table}) AND grantee REGEXP '^''[[:alnum:]_.@ -]+''@''[[:alnum:]_.:%/-]*''$'
 		GROUP BY grantee HAVING SUM(privilege_type = 'SELECT') > 0;
 	OPEN heirs;
 	each_heir: LOOP
@@ -37,6 +39,7 @@ BEGIN
 	{begin_read};
 	SELECT COALESCE(MAX(serial_no), 0) INTO v_settled FROM {table}_changes;
 	{next_snapshot};
+	{require_restored};
 	SELECT TRUE INTO v_counter FROM {table}_revision WHERE id = 1;
 	IF NOT v_counter THEN
 		{no_counter};

@@ -1,0 +1,35 @@
+package txstore
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+func TestMissingSchemaIsTemporaryOnlyDuringRestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r restoreTracker
+		permanent := func(err error, restoring bool) bool {
+			return isPermanent(r.convert(t.Context(), err, func(context.Context) bool { return restoring }))
+		}
+		missing := errors.Join(recipes.ErrInvalid, recipes.ErrNoStore)
+		require.True(t, permanent(missing, false), "the schema has never worked")
+		require.False(t, permanent(nil, false))
+		require.True(t, permanent(recipes.ErrInvalid, true))
+		require.True(t, permanent(driver.ErrDenied, false))
+		require.False(t, permanent(driver.ErrDenied, true))
+		for start := time.Now(); time.Since(start) <= maxRestore; time.Sleep(time.Second) {
+			require.False(t, permanent(missing, false))
+		}
+		require.True(t, permanent(missing, false))
+		time.Sleep(2 * restoreGap)
+		require.False(t, permanent(missing, false), "this is another restore")
+	})
+}
