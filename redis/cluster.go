@@ -2,12 +2,16 @@ package redis
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A script can use only the keys of one hash slot. A prefix with a hash tag puts all locks into one slot, so a server that
@@ -70,4 +74,24 @@ func (o *ops) checkSlots(ctx context.Context) (tag string, _ error) {
 		return "", &reach.Error{Kind: recipes.ErrInvalid, Cause: recipes.ErrNoStore, Text: "the server is a Redis Cluster behind one address, " + needsHashTag}
 	}
 	return slotTag(n.layout.prefix), nil
+}
+
+// checkImported returns an error if the keys of recipes have the other hash tag, because they were copied between a cluster
+// and a single server. Starting without them would ignore their freezes and items.
+func (o *ops) checkImported(ctx context.Context, tag string) error {
+	l, other := o.node.layout, defaultTag
+	if hashTag(l.prefix) == "" || slotTag(l.prefix) == defaultTag {
+		return nil
+	}
+	if tag == defaultTag {
+		other = slotTag(l.prefix)
+	}
+	switch err := classifyError(o.node.client.HGet(ctx, l.recipeKey(other, "data"), "revision").Err()); {
+	case errors.Is(err, redis.Nil), errors.Is(err, driver.ErrDenied):
+		return nil
+	case err != nil:
+		return err
+	}
+	return &reach.Error{Kind: recipes.ErrInvalid, Cause: txstore.ErrIncomplete, Text: fmt.Sprintf(
+		"the keys %q must start with %s in this deployment: rename them as docs/reference/stores/redis.md describes", l.recipeKey(other, "*"), tag)}
 }

@@ -281,6 +281,7 @@ func (s *server) checkNode(ctx context.Context) {
 	}
 	s.checkWritable(ctx)
 	s.checkClusterState(ctx)
+	s.checkMigration(ctx)
 	s.checkReplication()
 }
 

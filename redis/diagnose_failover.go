@@ -3,6 +3,7 @@ package redis
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -111,6 +112,18 @@ func (s *server) checkClusterState(ctx context.Context) {
 	case !strings.Contains(info, "cluster_state:ok"), !strings.Contains(info, "cluster_slots_assigned:16384"):
 		s.Add(checkup.ReadOnly, checkup.Critical, `restore the masters and assign every slot; "redis-cli --cluster check" shows what is missing`,
 			"the cluster is down or has unassigned slots, so some or all locks are unavailable")
+	}
+}
+
+// checkMigration reports a slot of the prefix that this master is migrating, which other nodes do not list.
+func (s *server) checkMigration(ctx context.Context) {
+	migrating := "->-"
+	if hashTag(s.layout.prefix) != "" {
+		migrating = fmt.Sprintf("[%d->-", slotOf(s.layout.prefix))
+	}
+	if strings.Contains(s.client.ClusterNodes(ctx).Val(), migrating) { // checkClusterNodes reports an error
+		s.Add(checkup.ReadOnly, checkup.Warning, `let the resharding finish, or run "redis-cli --cluster fix" if it was interrupted`,
+			"a hash slot is migrating, so its locks and recipes are unavailable")
 	}
 }
 

@@ -88,6 +88,9 @@ func (o *ops) prepare(ctx context.Context, existing bool) error {
 	exists := r.flag()
 	err = *r.err
 	if err == nil && !exists {
+		if err := o.checkImported(ctx, tag); err != nil {
+			return err
+		}
 		if existing {
 			return &reach.Error{Kind: recipes.ErrInvalid, Cause: recipes.ErrNoStore, Text: fmt.Sprintf(
 				"no recipes have been used in this database with the prefix %q", o.node.layout.prefix)}

@@ -54,3 +54,16 @@ func TestHashTagOnSingleServer(t *testing.T) {
 	dialRecipes(t, "redis://"+server.Addr()+"?prefix={app}:", nil)
 	require.Equal(t, "{0}lockctl:recipes:{app}:#data", soleKey(t, server.Client(t), "*#data"))
 }
+
+func TestImportedRecipesAreNotIgnored(t *testing.T) {
+	t.Parallel()
+	ctx, single, cluster := testContext(t), redisserver.Start(t), redisserver.StartHiddenCluster(t)
+	for prefix, move := range map[string]struct{ from, to *redisserver.Server }{"{in}:": {single, cluster}, "{out}:": {cluster, single}} {
+		setRegister(t, dialRecipes(t, "redis://"+move.from.Addr()+"?prefix="+prefix, nil), "r", 1)
+		key := soleKey(t, move.from.Client(t), "*"+prefix+"#data")
+		require.NoError(t, move.to.Client(t).Restore(ctx, key, 0, move.from.Client(t).Dump(ctx, key).Val()).Err())
+		_, err := redis.DialRecipes(ctx, "redis://"+move.to.Addr()+"?prefix="+prefix, nil)
+		require.ErrorContains(t, err, "rename them")
+		require.NotErrorIs(t, err, recipes.ErrNoStore)
+	}
+}

@@ -159,6 +159,16 @@ func TestDoctorRedisClusterStateDenied(t *testing.T) {
 		finds(checkup.SingleMember, checkup.Info, "+cluster|nodes").lacks(checkup.SingleMember, checkup.Unknown).exits(allowed.code)
 }
 
+func TestDoctorRedisClusterMigration(t *testing.T) {
+	t.Parallel()
+	ctx, masters := t.Context(), redisserver.StartCluster(t)
+	url, owner := "redis://"+masters[0].Addr()+"?cluster=true&prefix=", masters[1].Client(t)
+	target := masters[0].Client(t).Do(ctx, "cluster", "myid").Val()
+	require.NoError(t, owner.Do(ctx, "cluster", "setslot", owner.ClusterKeySlot(ctx, "app").Val(), "migrating", target).Err())
+	doctor(t, url+"{app}:").finds(checkup.ReadOnly, checkup.Warning, "migrating")
+	doctor(t, url+"{other}:").lacks(checkup.ReadOnly, checkup.Warning)
+}
+
 func TestDoctorRedisSentinelFailures(t *testing.T) {
 	t.Parallel()
 	f := redisserver.StartFailoverWith(t, nil)
