@@ -84,6 +84,8 @@ type Backend struct {
 	URL string
 	// Address is an optional shorter form of URL that the history API also accepts. Backends may share an address.
 	Address string
+	// Identity is an optional canonical form of URL, by which the history API recognizes other spellings of it.
+	Identity string
 	// Act opens a client for one operator action. The client should use by as its owner, so that the action is
 	// attributed to the user. The console closes the client afterward. If Act is nil, the backend is read-only.
 	Act func(ctx context.Context, by recipes.Owner) (*operate.Client, error)

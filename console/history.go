@@ -317,8 +317,8 @@ func newBackendNames(backends []Backend, model *live.Model) backendNames {
 }
 
 // BackendURLHeader is the request header that distinguishes backends whose [Backend.Address] is the history API's backend
-// parameter. It lists percent-encoded candidates for [Backend.URL], separated by spaces. It is not a parameter, because
-// earlier releases reject unknown parameters.
+// parameter. It lists percent-encoded candidates for [Backend.Identity] and [Backend.URL], separated by spaces. It is not a
+// parameter, because earlier releases reject unknown parameters.
 const BackendURLHeader = "Lockctl-Backend-Url"
 
 // requested translates a backend's URL or address to its name in the console. It returns any other name unchanged.
@@ -326,6 +326,11 @@ const BackendURLHeader = "Lockctl-Backend-Url"
 func (n backendNames) requested(name, header string) string {
 	if name == "" || n.toRecorded[name] != "" {
 		return name
+	}
+	for escaped := range strings.FieldsSeq(header) {
+		if i := slices.IndexFunc(n.backends, func(b Backend) bool { return url.QueryEscape(b.Identity) == escaped }); i >= 0 {
+			return n.backends[i].Name
+		}
 	}
 	hasURL := func(b Backend) bool { return b.URL == name }
 	hasAddress := func(b Backend) bool { return b.Address == name }

@@ -129,6 +129,7 @@ func TestHistorySeparatesBackendsWithOneAddress(t *testing.T) {
 				require.Equal(t, 1, strings.Count(out, "because-"), out)
 			}
 		}
+		require.Contains(t, outputOn(t, address+"/0?prefix=staging:", "history", "--audit", "--record", string(c)), "because-staging")
 		if len(order) == 1 { // the address is unambiguous in this console
 			require.Contains(t, c.request(t, "/api/history?acts=true&backend="+url.QueryEscape(address), ""), "because-staging")
 		}

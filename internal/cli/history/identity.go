@@ -3,6 +3,7 @@ package history
 import (
 	"context"
 	"net/url"
+	"strings"
 
 	"github.com/lockctl/lockctl/internal/cli/backend"
 	"github.com/lockctl/lockctl/internal/recordurl"
@@ -74,7 +75,11 @@ func nameForWriting(ctx context.Context, db *recordurl.Record, b backend.Backend
 func selectBackend(ctx context.Context, source record.Source, b backend.Backend) (string, error) {
 	switch source := source.(type) {
 	case *consoleClient:
-		source.backendURLs = url.QueryEscape(b.WithLogin().Name()) + " " + url.QueryEscape(b.Name())
+		candidates := []string{b.WithLogin().ID(), b.ID(), b.WithLogin().Name(), b.Name()}
+		for i, candidate := range candidates {
+			candidates[i] = url.QueryEscape(candidate)
+		}
+		source.backendURLs = strings.Join(candidates, " ")
 	case *recordurl.Record:
 		if name, err := lookup(ctx, source, b); name != "" || err != nil {
 			return name, err

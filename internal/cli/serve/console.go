@@ -80,7 +80,7 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 	}
 	var shown []console.Backend
 	recorded := recorder.Claim(ctx, backends)
-	for i, name := range consoleNames(backends) {
+	for i, name := range consoleNames(backends, env.Logf) {
 		defer watchers[i].Close()
 		if watchers[i].noStore { // the console logs unreachable backends itself
 			env.Logf("%s has no lock table or database file yet; retrying in the background", backends[i].Name())
@@ -114,7 +114,10 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 
 // consoleBackend describes the watcher's backend to the console. An alias takes precedence over name.
 func (w *lazyWatcher) consoleBackend(name, recorded string) console.Backend {
-	b := console.Backend{Name: name, Client: w, Recorded: recorded, URL: w.backend.Name(), Address: w.backend.Address(), LocksOnly: w.locksOnly()}
+	b := console.Backend{
+		Name: name, Client: w, Recorded: recorded, LocksOnly: w.locksOnly(),
+		URL: w.backend.Name(), Address: w.backend.Address(), Identity: w.backend.ID(),
+	}
 	if alias := w.backend.Alias; alias != "" {
 		b.Name, b.Former = alias, name
 	}
@@ -137,8 +140,9 @@ func browserAddress(addr net.Addr) string {
 
 const maxNameLength = 50 // of a backend's name in the console, in bytes
 
-// consoleNames names each backend after its URL scheme and its first server or file. It numbers duplicates.
-func consoleNames(backends []backend.Backend) []string {
+// consoleNames names each backend after its URL scheme and its first server or file. It numbers duplicates, and
+// warns unless they have aliases.
+func consoleNames(backends []backend.Backend, logf func(format string, args ...any)) []string {
 	seen := map[string]int{}
 	var names []string
 	for _, b := range backends {
@@ -154,6 +158,9 @@ func consoleNames(backends []backend.Backend) []string {
 		name = strings.ToValidUTF8(name[:min(len(name), maxNameLength)], "") // truncation may split a character
 		if seen[name]++; seen[name] > 1 {
 			name = fmt.Sprintf("%s (%d)", name, seen[name])
+			if b.Alias == "" {
+				logf("warning: %s is shown as %q, so links and access rules depend on the order of the backends: name it with NAME=URL", b.Name(), name)
+			}
 		}
 		names = append(names, name)
 	}

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"fmt"
 	"net"
 	"strconv"
 	"strings"
@@ -27,12 +28,15 @@ func TestBrowserAddress(t *testing.T) {
 
 func TestConsoleNames(t *testing.T) {
 	t.Parallel()
+	var warnings []string
 	names := func(urls ...string) []string {
 		backends, err := backend.ParseList(&cmdutil.Env{}, urls, false, "", "")
 		require.NoError(t, err)
-		return consoleNames(backends)
+		return consoleNames(backends, func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) })
 	}
 	require.Equal(t, []string{"etcd a:1", "etcd a:1 (2)", "zk b:2"}, names("etcd://a:1,c:3", "etcd://a:1/other", "zk://b:2/root?ttl=4s"))
 	require.Equal(t, []string{"sqlite a.db", "sqlite b.db", "sqlite " + strings.Repeat("ä", 21)},
 		names("sqlite:/var/a.db", "sqlite:b.db?ttl=4s", "sqlite:/var/"+strings.Repeat("ä", 30)))
+	require.Len(t, warnings, 1)
+	require.Contains(t, warnings[0], `etcd://a:1/other is shown as "etcd a:1 (2)"`)
 }
