@@ -299,6 +299,11 @@ func TestRecipesAtMaxmemory(t *testing.T) {
 	_, err = r.CompareAndSwap(ctx, version, 2)
 	require.ErrorIs(t, err, driver.ErrRefused)
 	require.ErrorContains(t, err, "maxmemory")
+	expired, cancel := context.WithTimeout(ctx, 0)
+	defer cancel()
+	_, err = c.Freezes(expired)
+	require.ErrorContains(t, err, "maxmemory", "a caller that retries can time out in a read")
+	require.NotErrorIs(t, err, driver.ErrRefused)
 	for _, name := range []string{"a", "b"} {
 		_, err = queuedMutex(t, c, name).Lock(ctx)
 		require.ErrorIs(t, err, driver.ErrRefused, name)

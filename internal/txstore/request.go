@@ -38,6 +38,9 @@ func (s *Store) sendWithin(ctx context.Context, timeout time.Duration, request f
 		err = cmp.Or(ctx.Err(), err) // the grace period ends with a cancellation, even if ctx timed out
 	}
 	switch deadline, ok := ctx.Deadline(); {
+	case errors.Is(err, driver.ErrRefused): // keep only the text, because a later timeout has an unknown outcome
+		s.lastFailure.Store(&failure{errors.New(err.Error()), time.Now()})
+		return err
 	case err == nil, isFinal(err), errors.Is(err, context.Canceled):
 		return err
 	case !errors.Is(err, context.DeadlineExceeded):
