@@ -92,9 +92,9 @@ func (c *Client) replaceFreezes(ctx context.Context, match func(Freeze) bool, ne
 		removed = slices.DeleteFunc(slices.Clone(table), func(f Freeze) bool { return !match(f) })
 		table = slices.DeleteFunc(table, match)
 		switch {
-		case next == nil && old.ID == "":
+		case next == nil && len(removed) == 0 && malformed == nil:
 			return nil, nil
-		case next == nil: // write even without a change, because an earlier attempt may be visible but not yet replicated
+		case next == nil:
 		case len(table) >= maxFreezes && (next.Target != "*" || len(table) >= maxFreezes+emergencyFreezes):
 			return nil, fmt.Errorf(`%w: the backend has %d freezes; end some, or freeze "*"`, ErrFull, len(table))
 		default:

@@ -39,6 +39,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 			warnAboutOverriddenFlags(env, cmd.Flags())
 			warnAboutSplitValues(env, cmd.Flags())
 			env.Destructive = isDestructive(cmd, args)
+			env.Idempotent = env.Destructive || commandName(cmd) == "latch down"
 			return checkOutput(env, cmd)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {

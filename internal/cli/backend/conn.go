@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/parse"
 	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // RequestTimeout limits how long a command waits for a single response. For a backend, use [Conn.Timeout], which is
@@ -114,7 +115,26 @@ func ConnectWith(ctx context.Context, env *cmdutil.Env, policy TimeoutPolicy, o 
 	}
 	ctx, stop := policy(ctx, c)
 	c.ctx, c.stop = ctx, func() { stop(); cancel() }
+	if env.Idempotent {
+		if err := c.awaitReplicas(ctx); err != nil {
+			c.Close(&err)
+			return nil, nil, err
+		}
+	}
 	return ctx, c, nil
+}
+
+// awaitReplicas commits a write, which makes all earlier ones durable. Otherwise, a command that is repeated after a timeout
+// could find nothing left to do, and succeed although a failover would undo its first attempt.
+func (c *Conn) awaitReplicas(ctx context.Context) error {
+	if d := c.Backend.Store.database; d == nil || !d.syncReplicas {
+		return nil
+	}
+	// The command reports other errors itself, and may be able to free space without a session.
+	if err := c.OpenSession(ctx); errors.Is(err, recipes.ErrUnavailable) && !errors.Is(err, driver.ErrRefused) {
+		return err
+	}
+	return nil
 }
 
 // Close closes a connection from [ConnectWith], and updates the command's error. It replaces a failure with its

@@ -46,11 +46,12 @@ type dialFunc func(ctx context.Context, url string, o Options) (Client, error)
 
 // A database describes the full client of a SQL database or Redis, which needs more storage than the lease client.
 type database struct {
-	dial        dialFunc                  // returns a *recipes.Client
-	ddl         func(table string) string // nil if the store has no schema
-	missing     string                    // says that the full client's storage does not exist
-	leaseWakeUp string                    // Guarantees.WakeUp of the lease client
-	slowNotices bool                      // a holder learns of a break only when it renews its session
+	dial         dialFunc                  // returns a *recipes.Client
+	ddl          func(table string) string // nil if the store has no schema
+	missing      string                    // says that the full client's storage does not exist
+	leaseWakeUp  string                    // Guarantees.WakeUp of the lease client
+	slowNotices  bool                      // a holder learns of a break only when it renews its session
+	syncReplicas bool                      // a commit that times out can be visible before a synchronous replica has it
 }
 
 // missingTables is database.missing for a SQL database.
@@ -132,7 +133,7 @@ var stores = []Store{
 			return asClient(postgres.Dial(ctx, url, &postgres.Options{Options: o.database()}))
 		},
 		database: &database{
-			ddl: postgres.RecipesDDL, missing: missingTables, leaseWakeUp: "all waiters (NOTIFY)", slowNotices: true,
+			ddl: postgres.RecipesDDL, missing: missingTables, leaseWakeUp: "all waiters (NOTIFY)", slowNotices: true, syncReplicas: true,
 			dial: func(ctx context.Context, url string, o Options) (Client, error) {
 				return asClient(postgres.DialRecipes(ctx, url, &postgres.Options{Options: o.database()}))
 			},
@@ -147,7 +148,7 @@ var stores = []Store{
 			return asClient(mysql.Dial(ctx, url, &options))
 		},
 		database: &database{
-			ddl: mysql.RecipesDDL, missing: missingTables, leaseWakeUp: "polling", slowNotices: true,
+			ddl: mysql.RecipesDDL, missing: missingTables, leaseWakeUp: "polling", slowNotices: true, syncReplicas: true,
 			dial: func(ctx context.Context, url string, o Options) (Client, error) {
 				return asClient(mysql.DialRecipes(ctx, url, new(o.database())))
 			},

@@ -32,6 +32,7 @@ type Env struct {
 
 	SystemContexts string // path of the system's contexts file, or "" for none
 	Destructive    bool   // the command names its context before it connects
+	Idempotent     bool   // the command changes data, but may succeed without a write if it finds the change already made
 
 	Backends []string // the values of --backend
 	Contexts []string // the values of --context

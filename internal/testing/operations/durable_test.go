@@ -56,21 +56,14 @@ func TestUnreplicatedCommit(t *testing.T) {
 	require.EqualValues(t, 1, attempts[0].Granted(t))
 }
 
-// TestRepeatedUnfreezeWaitsForStandby repeats a write that another process has left visible on the primary.
-func TestRepeatedUnfreezeWaitsForStandby(t *testing.T) {
-	t.Parallel()
+// testRepeatedWrite repeats a command whose first attempt is visible on the primary, but is on no standby.
+func testRepeatedWrite(t *testing.T, d database) {
 	server := pgserver.Start(t, "-c", "synchronous_standby_names=*")
-	d := postgreSQL(t, server)
-	unreplicated, c := dial(t, d.url, 0), dial(t, d.url+"&synchronous_commit=on", 0)
-	unreplicated.freeze(t)
-	ended, err := unreplicated.Unfreeze(t.Context(), "deploy", "")
-	require.NoError(t, err)
-	require.NotNil(t, ended)
-	again := locktest.Async(t.Context(), func(ctx context.Context) (*recipes.Freeze, error) { return c.Unfreeze(ctx, "deploy", "") })
-	testwait.Eventually(t, "the wait for a standby", func() bool {
-		return query[bool](t, d.admin, "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
-	})
-	require.True(t, again.Waiting())
+	unreplicated := server.Database(t)
+	dial(t, unreplicated, 0)
+	lockctl(t, d.cli, unreplicated, 0, "barrier set maintenance")
+	url := unreplicated + "&synchronous_commit=on"
+	lockctl(t, d.cli, url, 69, "barrier set maintenance")
 	server.StartReplica(t)
-	require.Nil(t, again.Granted(t))
+	lockctl(t, d.cli, url, 0, "barrier set maintenance")
 }

@@ -78,6 +78,7 @@ func TestOperations(t *testing.T) {
 		"BrokenWaiter":   {servers, testFailoverAfterBreak},
 		"LossInOutage":   {servers, testLossInOutage},
 		"LossInRestore":  {"Redis", testLossInRestore},
+		"RepeatedWrite":  {"PostgreSQL", testRepeatedWrite},
 		"FullStore":      {all, testFullStore},
 		"SecondRole":     {servers, testSecondRole},
 		"Upgrade":        {all, testUpgrade},
