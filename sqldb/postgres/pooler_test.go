@@ -27,6 +27,7 @@ func TestPoolerErrorsSuggestTheParameter(t *testing.T) {
 		require.Error(t, err)
 		require.Equal(t, 1, strings.Count(err.Error(), "add pgbouncer=true"), err.Error())
 	}
+	dial(t, pooled+"&pgbouncer=true") // creates the lock table, with a statement that the history also uses
 	client, err := postgres.Dial(t.Context(), pooled, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close() })
