@@ -3,6 +3,7 @@ package txstore
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -11,6 +12,31 @@ import (
 
 // knownEntries lists the entries of locks' queues that Follow has reported, by ID.
 type knownEntries map[string]Key
+
+// interruptedFollows keeps what the calls of Follow that have returned knew, because an outage can make package recipes call
+// Follow again. Any list suits any call: a sink ignores the removal of an entry that it does not know.
+type interruptedFollows struct {
+	mu    sync.Mutex
+	lists []knownEntries
+}
+
+func (f *interruptedFollows) put(known knownEntries) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.lists = append(f.lists, known)
+}
+
+func (f *interruptedFollows) take() knownEntries {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	last := len(f.lists) - 1
+	if last < 0 {
+		return knownEntries{}
+	}
+	known := f.lists[last]
+	f.lists = f.lists[:last]
+	return known
+}
 
 // track returns a sink that keeps the list up to date.
 func (k knownEntries) track(sink func(driver.Event)) func(driver.Event) {

@@ -61,6 +61,8 @@ type Store struct {
 	throttle throttle
 	janitor  janitor
 
+	interrupted interruptedFollows
+
 	restore     restoreTracker
 	lastFailure atomic.Pointer[failure]
 

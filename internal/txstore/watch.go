@@ -40,8 +40,10 @@ func (s *Store) Follow(ctx context.Context, scope driver.Scope, _ driver.Positio
 // After any error it starts again with a snapshot, because a failover may have undone changes.
 func (s *Store) watch(ctx context.Context, scope driver.Scope, sink func(driver.Event), polled func()) error {
 	scope.First = false
-	known := knownEntries{}
+	var known knownEntries
 	if polled != nil {
+		known = s.interrupted.take()
+		defer s.interrupted.put(known)
 		sink = known.track(sink)
 	}
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {

@@ -96,7 +96,8 @@ func testLossInOutage(t *testing.T, d database) {
 func testLossInRestore(t *testing.T, d database) {
 	c := dial(t, d.url, 0)
 	link, url := d.link(t)
-	history, _ := recipetest.Follow(t, dial(t, url, 0), recipes.Position{})
+	follower := dial(t, url+"?poll=10ms", 0) // so that the poll of leases fails first, which restarts the whole watch
+	history, _ := recipetest.Follow(t, follower, recipes.Position{})
 	locktest.Lock(t, c.mutex(t, "kept").Lock)
 	released := locktest.Lock(t, c.mutex(t, "released").Lock)
 	restore := d.dump()
