@@ -33,7 +33,7 @@ func (s *Store) sendWithin(ctx context.Context, timeout time.Duration, request f
 	defer stop()
 	attempt, cancel := context.WithTimeout(lenient, timeout)
 	defer cancel()
-	err := s.restore.convert(attempt, request(attempt), s.backend.Restoring)
+	err := s.restore.convert(attempt, request(attempt))
 	if s.backend.CancelGrace > 0 && errors.Is(err, context.Canceled) {
 		err = cmp.Or(ctx.Err(), err) // the grace period ends with a cancellation, even if ctx timed out
 	}

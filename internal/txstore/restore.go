@@ -19,42 +19,52 @@ const (
 	maxRestore = 10 * time.Minute
 	// restoreGap is the time without a failure after which a restore is considered complete.
 	restoreGap = time.Minute
+	// grantDelay is how long the grants may take to follow the rest of the schema.
+	grantDelay = 15 * time.Second
 )
 
-// A restoreTracker recognizes the errors that a restore causes. The zero value is ready to use.
+// A restoreTracker recognizes the errors that a restore causes.
 type restoreTracker struct {
-	worked atomic.Bool // a request has succeeded
+	restoring func(context.Context) bool // Backend.Restoring
+	warn      func(context.Context, error)
+	worked    atomic.Bool // a request has succeeded
 
 	mu          sync.Mutex
 	first, last time.Time // the failures of the latest restore
 }
 
-// convert makes the result of a request temporary if a restore may have caused it. restoring is Backend.Restoring.
-func (r *restoreTracker) convert(ctx context.Context, err error, restoring func(context.Context) bool) error {
-	switch {
-	case restoring == nil:
-		return err
-	case err == nil:
+// convert makes the result of a request temporary if a restore may have caused it.
+func (r *restoreTracker) convert(ctx context.Context, err error) error {
+	if err == nil {
 		r.worked.Store(true)
 		return nil
-	case !r.worked.Load():
-		return err
-	case errors.Is(err, driver.ErrDenied):
-		if !restoring(ctx) {
-			return err
-		}
-	case !errors.Is(err, recipes.ErrNoStore):
+	}
+	denied := errors.Is(err, driver.ErrDenied)
+	if r.restoring == nil || !r.worked.Load() || !denied && !errors.Is(err, recipes.ErrNoStore) {
 		return err
 	}
+	started, ongoing := r.record(!denied || r.restoring(ctx))
+	if started { // callers may retry silently
+		r.warn(ctx, restoreError{})
+	}
+	if ongoing {
+		return restoreError{}
+	}
+	return err
+}
+
+// record records a failure, which may or may not be evidence of a restore.
+func (r *restoreTracker) record(evidence bool) (started, ongoing bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.last) > restoreGap {
-		r.first = time.Now()
+	now := time.Now()
+	if evidence {
+		if started = now.Sub(r.last) > restoreGap; started {
+			r.first = now
+		}
+		r.last = now
 	}
-	if r.last = time.Now(); r.last.Sub(r.first) > maxRestore {
-		return err
-	}
-	return restoreError{}
+	return started, now.Sub(r.last) < grantDelay && now.Sub(r.first) <= maxRestore
 }
 
 // A restoreError matches recipes.ErrNoStore, but no error that would keep a caller from retrying.

@@ -15,9 +15,11 @@ import (
 
 func TestMissingSchemaIsTemporaryOnlyDuringRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var r restoreTracker
+		warnings := 0
+		r := restoreTracker{warn: func(context.Context, error) { warnings++ }}
 		permanent := func(err error, restoring bool) bool {
-			return isPermanent(r.convert(t.Context(), err, func(context.Context) bool { return restoring }))
+			r.restoring = func(context.Context) bool { return restoring }
+			return isPermanent(r.convert(t.Context(), err))
 		}
 		missing := errors.Join(recipes.ErrInvalid, recipes.ErrNoStore)
 		require.True(t, permanent(missing, false), "the schema has never worked")
@@ -31,5 +33,9 @@ func TestMissingSchemaIsTemporaryOnlyDuringRestore(t *testing.T) {
 		require.True(t, permanent(missing, false))
 		time.Sleep(2 * restoreGap)
 		require.False(t, permanent(missing, false), "this is another restore")
+		require.False(t, permanent(driver.ErrDenied, false), "the grants come last")
+		time.Sleep(grantDelay)
+		require.True(t, permanent(driver.ErrDenied, false))
+		require.Equal(t, 2, warnings)
 	})
 }

@@ -104,7 +104,7 @@ func (s *session) RenewFor(ctx context.Context, ttl time.Duration) error {
 	number, expiry := s.roster.startRenewal(), time.Now().Add(ttl)
 	renewal, err := s.store.ops.Renew(ctx, s.id, ttl) // has a reserved connection
 	if err != nil {
-		return s.store.restore.convert(ctx, err, s.store.backend.Restoring) // closing Done would keep the error from explaining the loss
+		return s.store.restore.convert(ctx, err) // closing Done would keep the error from explaining the loss
 	}
 	s.lastTTL.Store(int64(ttl))
 	s.members.reportLost(renewal.Lost)

@@ -98,6 +98,7 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 		return nil, oneline.Join(err, s.Close())
 	}
 	s.janitor.warn = client.Warn
+	s.restore.restoring, s.restore.warn = b.Restoring, client.Warn
 	return client, nil
 }
 

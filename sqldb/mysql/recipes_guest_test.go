@@ -72,7 +72,7 @@ func testTablesStaySmall(t *testing.T, d testDB) {
 		_, err = ops.Changes(t.Context(), everything, cursor)
 		require.ErrorIs(t, err, txstore.ErrCursorExpired)
 	}
-	for _, table := range []string{"sessions", "lanes", "members", "entries WHERE name <> 'recent' AND space <> 'loaded'"} {
+	for _, table := range []string{"sessions", "lanes WHERE session <> ''", "members", "entries WHERE name <> 'recent' AND space <> 'loaded'"} {
 		require.Zero(t, d.count(t, "distributed_locks_"+table), table)
 	}
 	require.Equal(t, 2, d.count(t, "distributed_locks"), "one row per lock name, and the marker")

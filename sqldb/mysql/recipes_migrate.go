@@ -113,7 +113,12 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 
 // checkSchema is like txstore.Check, but also covers the tables that only writes use.
 func checkSchema(ctx context.Context, db *sql.DB, ops txstore.Ops, table string) error {
-	if err := txstore.Check(ctx, ops); err != nil {
+	err := txstore.Check(ctx, ops)
+	for err != nil && serverMessage(err) == notLoaded { // for at most a few seconds
+		_ = retry.Sleep(ctx, restorePause/2) // Check reports a cancellation
+		err = txstore.Check(ctx, ops)
+	}
+	if err != nil {
 		return err
 	}
 	if _, err := db.ExecContext(ctx, "SELECT 1 FROM "+table+"_lanes, "+table+"_members LIMIT 0"); errorNumber(err) == noSuchTable {

@@ -97,18 +97,29 @@ var macros = []string{
 	"{add_member}", "INSERT INTO {table}_members VALUES (p_name, p_id, p_session, io_lease) ON DUPLICATE KEY UPDATE lease = io_lease",
 	"{missing}", "SIGNAL SQLSTATE '42S02' SET MYSQL_ERRNO = " + strconv.Itoa(noSuchTable) + ", MESSAGE_TEXT =",
 	"{no_counter}", "{missing} 'the revision table is empty'",
-	// An older table lacks the row for other reasons, such as a dump of version 1 or a DELETE.
-	"{require_restored}", `BEGIN DECLARE v_loaded, v_new BOOLEAN DEFAULT FALSE;
-		SELECT TRUE INTO v_loaded FROM {table}_entries WHERE space = 'loaded' AND name = x'ffff' AND revision = 0;
-		IF NOT v_loaded THEN
-			SELECT ABS(TIMESTAMPDIFF(SECOND, create_time, NOW())) < 10 INTO v_new FROM information_schema.tables WHERE {is_entries_table};
-			IF v_new THEN {missing} 'the rows have not been restored yet'; END IF;
-		END IF;
-	END`,
+	"{require_leases}", requireLoaded("{table}", "{is_lock_table}", "name = {marker}"),
+	"{require_entries}", requireLoaded("{table}_entries", "{is_entries_table}", "space = 'loaded' AND name = x'ffff' AND revision = 0"),
+	"{require_lanes}", requireLoaded("{table}_lanes", "{is_lanes_table}", "session = '' AND lane = 0"),
 	"{declare_listed}", "DECLARE k_index, k_revision BIGINT; DECLARE k_space {space}; DECLARE k_name {name}; DECLARE k_id {id}",
 	"{listed_cursor}", `DECLARE listed CURSOR FOR SELECT i, space, UNHEX(name), revision, id FROM JSON_TABLE(CONVERT(p_keys USING utf8mb4), '$[*]' COLUMNS (
 		i INT PATH '$.i', space VARCHAR(32) PATH '$.space', name VARCHAR(1200) CHARACTER SET ascii PATH '$.name',
 		revision BIGINT PATH '$.revision', id VARCHAR(64) PATH '$.id')) AS listed_keys`,
+}
+
+// notLoaded is the error message of requireLoaded.
+const notLoaded = "the rows have not been restored yet"
+
+// requireLoaded returns a statement that fails if a new table lacks its permanent row. A restore creates an empty table just
+// before it loads the rows, and would stop at one that a client has inserted. An older table was emptied on purpose, or comes
+// from a dump of version 1.
+func requireLoaded(table, inCatalog, row string) string {
+	return fmt.Sprintf(`BEGIN DECLARE v_loaded, v_new BOOLEAN DEFAULT FALSE;
+		SELECT TRUE INTO v_loaded FROM %s WHERE %s;
+		IF NOT v_loaded THEN
+			SELECT ABS(TIMESTAMPDIFF(SECOND, create_time, NOW())) < 3 INTO v_new FROM information_schema.tables WHERE %s;
+			IF v_new THEN {missing} '%s'; END IF;
+		END IF;
+	END`, table, row, inCatalog, notLoaded)
 }
 
 // The macros that have arguments.
@@ -129,6 +140,7 @@ func expandAs(text, table, spelled string) string {
 		"FETCH $1; IF v_done THEN LEAVE $2; END IF; END")
 	replacer := strings.NewReplacer(slices.Concat(macros, []string{
 		"{table}_", table + "_", "{table}", spelled, "{is_lock_table}", isTable(table), "{is_entries_table}", isTable(table + "_entries"),
+		"{is_lanes_table}", isTable(table + "_lanes"),
 	})...)
 	for before := ""; text != before; {
 		before, text = text, replacer.Replace(text)

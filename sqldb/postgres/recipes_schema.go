@@ -63,12 +63,16 @@ func selectExisting(table string) string {
 		return ""
 	}
 	return "-- Use the existing lock table, because locks in a second one would not exclude its locks.\n" + doBlock(fmt.Sprintf(`DECLARE l record; BEGIN
-SELECT * INTO l FROM (%[2]s) layout (own, present, is_view, other, more, explicit);
-IF l.present THEN
+IF to_regclass('%[1]s') IS NOT NULL THEN
 	EXECUTE (SELECT 'SET LOCAL search_path = ' || relnamespace::regnamespace FROM pg_class WHERE oid = to_regclass('%[1]s'));
-ELSIF l.other <> '' AND NOT l.explicit THEN
+	RETURN;
+END IF;
+SELECT * INTO l FROM (%[2]s) layout (own, present, is_view, other, more, explicit);
+IF NOT l.present AND l.other <> '' AND NOT l.explicit THEN
 	RAISE 'the lock table %% is outside the search_path', l.other USING HINT = 'Set search_path first, or add schema=NAME to the URL.';
-END IF; END;`, table, strings.ReplaceAll(layoutQuery, "$1", "'"+table+"'"))) + ";\n\n"
+END IF;
+EXCEPTION WHEN insufficient_privilege THEN RAISE WARNING 'cannot check for lock tables in other schemas: %%', SQLERRM;
+END;`, table, strings.ReplaceAll(layoutQuery, "$1", "'"+table+"'"))) + ";\n\n"
 }
 
 // doBlock returns a DO statement. It avoids dollar quotes, which older versions of pgx misread (GO-2026-5004).
@@ -112,8 +116,6 @@ func recipesScript(given string) string {
 		"{session_lock}", "hashtextextended(p_session, 0)",
 		"{alive}", "EXISTS (SELECT FROM "+table+"_sessions WHERE id = p_session AND expires_at > clock_timestamp())",
 		"{missing_session}", `CASE WHEN r.session IS NULL OR (SELECT true FROM `+table+`_sessions WHERE id = r.session) THEN NULL ELSE r.session COLLATE "default" END`,
-		// A restore creates this index after it has loaded the rows. Until then, the tables can look empty.
-		"{require_restored}", "IF to_regclass('"+table+"_by_session') IS NULL THEN RAISE undefined_table USING MESSAGE = 'an index does not exist'; END IF;",
 		"{require_read_committed}", "IF current_setting('transaction_isolation') <> 'read committed' THEN RAISE SQLSTATE '"+wrongIsolation+"'; END IF;",
 	).Replace(template())
 }

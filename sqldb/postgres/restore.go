@@ -12,27 +12,28 @@ import (
 // errRestoring means that missing objects are about to return. Creating them would make the restore fail halfway.
 var errRestoring = errors.New("the database is being restored")
 
-// restoreQuery selects whether pg_restore is connected, and whether the table of entries lacks the indexes that any restore
-// drops first and creates last. The second sign also reveals a restore with psql.
-const restoreQuery = `SELECT EXISTS (SELECT FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore'),
-	EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass($1::text || '_entries') AND attname = 'lease'
-		AND (to_regclass($1::text || '_by_session') IS NULL OR NOT EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary)))`
+// The signs of a restore. Any restore, including one with psql, drops the indexes first and creates them after the rows.
+const (
+	restoreConnected = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore'"
+	entriesUnindexed = `SELECT 1 FROM pg_attribute WHERE attrelid = to_regclass($1::text || '_entries') AND attname = 'lease'
+	AND (to_regclass($1::text || '_by_session') IS NULL OR NOT EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary))`
+)
 
-// checkRestore returns errRestoring if a restore is in progress. On a server that hides its activity, it finds none.
-// The query must not run in a transaction, which that denial would abort.
+// checkRestore returns errRestoring if a restore is in progress. It ignores a sign that the user may not read.
 func checkRestore(ctx context.Context, db *sql.DB, table string) error {
-	var connected, unindexed bool
-	switch err := db.QueryRowContext(ctx, restoreQuery, table).Scan(&connected, &unindexed); {
-	case sqlState(err) == "42501":
-		return nil
-	case err != nil:
-		return Fault(err)
-	case connected:
-		return sqldb.Fault(fmt.Errorf("%w: retry when pg_restore has finished", errRestoring))
-	case unindexed:
-		return sqldb.Fault(fmt.Errorf("%w, because %s_entries lacks an index: if the restore has failed, repeat it", errRestoring, table))
+	check := func(advice, query string, args ...any) error {
+		switch err := db.QueryRowContext(ctx, query, args...).Scan(new(int)); {
+		case errors.Is(err, sql.ErrNoRows), sqlState(err) == "42501":
+			return nil
+		case err != nil:
+			return Fault(err)
+		}
+		return sqldb.Fault(fmt.Errorf("%w: %s", errRestoring, advice))
 	}
-	return nil
+	if err := check("retry when pg_restore has finished", restoreConnected); err != nil {
+		return err
+	}
+	return check(table+"_entries still lacks an index; if the restore has failed, repeat it", entriesUnindexed, table)
 }
 
 // checkRestoreIfMissing is like checkRestore, but ignores a restore of other tables next to an existing lock table.

@@ -53,7 +53,7 @@ func (m *mariaStore) leftovers(ctx context.Context, _ string) ([]string, error) 
 	rows, err := m.db.QueryContext(ctx, `
 		SELECT CONCAT(space, ' ', name, ' ', id) FROM distributed_locks_entries WHERE session <> '' OR space = 'item'
 		UNION ALL SELECT CONCAT('session ', id) FROM distributed_locks_sessions
-		UNION ALL SELECT CONCAT('lane of session ', session) FROM distributed_locks_lanes
+		UNION ALL SELECT CONCAT('lane of session ', session) FROM distributed_locks_lanes WHERE session <> ''
 		UNION ALL SELECT CONCAT('member of lease ', name) FROM distributed_locks_members
 		UNION ALL SELECT CONCAT('lease ', name) FROM distributed_locks WHERE id <> '' AND expires_at > UTC_TIMESTAMP(6)`)
 	if err != nil {

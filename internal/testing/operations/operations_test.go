@@ -69,6 +69,7 @@ func TestOperations(t *testing.T) {
 	}{
 		"Restore":        {all, testRestore},
 		"RestoreInPlace": {sqlServers, testRestoreInPlace},
+		"EmptiedTables":  {"MySQL", testEmptiedTables},
 		"RestoredCopy":   {"MySQL", testRestoredCopy},
 		"RestoredGrants": {"MySQL", testRestoredGrants},
 		"RenamedSchema":  {"PostgreSQL", testRenamedSchema},

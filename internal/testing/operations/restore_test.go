@@ -46,17 +46,22 @@ func testPartialRestore(t *testing.T, d database) {
 	require.Contains(t, lockctl(t, d.cli, url, 0, "queue ls mail"), "kept")
 }
 
-// testRestoreInPlace pauses a restore while the table of entries exists but is empty.
+// testRestoreInPlace pauses a restore while the table of entries exists but is empty. The dump predates the upgrade.
 func testRestoreInPlace(t *testing.T, d database) {
-	c := dial(t, d.url, 0)
-	c.freeze(t)
-	c.put(t, "restored")
+	d.shell(lockctl(t, d.releasedCLI, d.url, 0, "schema"))
+	lockctl(t, d.releasedCLI, d.url, 0, "freeze deploy --reason audit")
+	lockctl(t, d.releasedCLI, d.url, 0, "queue put mail x --id restored")
 	start, finish := d.dumpScript()
-	d.shell(start)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	_, err := c.Freezes(ctx)
-	require.ErrorIs(t, err, recipes.ErrUnavailable)
+	c := dial(t, d.url, 0)
+	require.NoError(t, c.Connect(t.Context()))
+	testwait.Eventually(t, "a read of the empty table to fail", func() bool {
+		d.shell(start)
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		_, err := c.Freezes(ctx) // on MySQL, this must follow within seconds
+		return errors.Is(err, recipes.ErrUnavailable)
+	})
+	testwait.Eventually(t, "a warning", func() bool { return len(c.warnings) > 0 && strings.Contains(<-c.warnings, "restore is in progress") })
 	worker := locktest.Async(t.Context(), func(ctx context.Context) (*recipes.Item[string], error) { return takeAcrossSessions(ctx, c.queue(t)) })
 	if strings.HasPrefix(d.url, "postgres") { // on MySQL, this state lasts only milliseconds
 		for _, args := range []string{"hold deploy --try -- true", "queue ls mail", "queue put mail x"} {
@@ -65,7 +70,22 @@ func testRestoreInPlace(t *testing.T, d database) {
 	}
 	d.shell(finish)
 	require.Equal(t, "restored", worker.Granted(t).ID())
-	require.Contains(t, lockctl(t, d.cli, d.url, 75, "hold deploy --try -- true"), "month end")
+	require.Contains(t, lockctl(t, d.cli, d.url, 75, "hold deploy --try -- true"), "audit")
+}
+
+// testEmptiedTables checks that clients leave a new, empty table to a restore, and use it if no rows follow.
+func testEmptiedTables(t *testing.T, d database) {
+	for _, suffix := range []string{"", "_lanes", "_entries"} {
+		table := "distributed_locks" + suffix
+		testwait.Eventually(t, "a write to wait for "+table, func() bool { // a slow machine can miss the period
+			c := dial(t, d.url, 0)
+			require.NoError(t, c.Connect(t.Context()))
+			d.exec(t, "CREATE TABLE fresh LIKE "+table, "RENAME TABLE "+table+" TO old, fresh TO "+table, "DROP TABLE old")
+			c.put(t, table)
+			locktest.Unlock(t, locktest.Lock(t, c.mutex(t, "deploy").Lock))
+			return len(c.warnings) > 0
+		})
+	}
 }
 
 // takeAcrossSessions is like Take, but continues if a restore ends the session.

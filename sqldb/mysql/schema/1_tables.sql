@@ -70,7 +70,8 @@ CREATE TABLE IF NOT EXISTS {table}_revision (
 
 INSERT INTO {table}_revision VALUES (1, 0) ON DUPLICATE KEY UPDATE id = id//
 
--- A restore creates an empty table before it loads the rows. This row, which is in no scope, shows that they are loaded.
+-- A restore creates an empty table before it loads the rows. These rows, which are never listed, show that it has.
+INSERT IGNORE INTO {table}_lanes VALUES ('', 0, 0)//
 INSERT IGNORE INTO {table}_entries VALUES ('loaded', x'ffff', 0, '', 0, 0, '', '', '', 0, 0)//
 
 -- This row shows that recipes are in use to the users who can see only the lock table. It is never listed or pruned.

@@ -28,6 +28,7 @@ BEGIN
 		SELECT COALESCE(id, ''), COALESCE(token, 0), expires_at INTO o_id, o_token, o_expires
 		FROM {table} FORCE INDEX (PRIMARY) WHERE name = p_name FOR UPDATE;
 		IF o_id IS NULL THEN
+			{require_leases};
 			{upsert_lease} name = name;
 		END IF;
 	UNTIL o_id IS NOT NULL END REPEAT;
@@ -67,6 +68,7 @@ body: BEGIN
 	IF p_old = 0 AND p_value IS NULL THEN
 		LEAVE body;
 	ELSEIF p_old = 0 THEN
+		{require_entries};
 		INSERT INTO {table}_entries VALUES (p_space, p_name, 0, '', p_version, 0, '', '', p_value, p_at, 0);
 	ELSEIF p_value IS NULL THEN
 		DELETE FROM {table}_entries WHERE {register};

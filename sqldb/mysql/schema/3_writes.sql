@@ -138,6 +138,9 @@ body: BEGIN
 		{fail 'over'};
 	END IF;
 	INSERT INTO {table}_lanes VALUES (p_session, p_lane, 0) ON DUPLICATE KEY UPDATE lane = lane;
+	IF ROW_COUNT() > 0 THEN
+		{require_lanes};
+	END IF;
 	UPDATE {table}_lanes SET latest = p_sequence WHERE session = p_session AND lane = p_lane AND latest < p_sequence;
 	IF ROW_COUNT() = 0 THEN
 		SELECT revision INTO v_position FROM {table}_entries FORCE INDEX (by_session) WHERE session = p_session AND id = p_id;

@@ -35,7 +35,7 @@ END//
 BEGIN
 	{reader};
 	{begin_read};
-	{require_restored};
+	{require_entries};
 	SELECT 'entry' AS tag, {columns} FROM {table}_entries WHERE {register};
 	{commit};
 END//
@@ -44,7 +44,7 @@ END//
 BEGIN
 	{reader};
 	{begin_read};
-	{require_restored};
+	{require_entries};
 	SELECT 'count' AS tag, COUNT(*) AS number FROM (
 		SELECT 1 FROM {table}_entries FORCE INDEX (PRIMARY) WHERE space = p_space AND {names} AND revision = 0 LIMIT p_limit) AS counted;
 	{commit};

@@ -39,7 +39,7 @@ BEGIN
 	{begin_read};
 	SELECT COALESCE(MAX(serial_no), 0) INTO v_settled FROM {table}_changes;
 	{next_snapshot};
-	{require_restored};
+	{require_entries};
 	SELECT TRUE INTO v_counter FROM {table}_revision WHERE id = 1;
 	IF NOT v_counter THEN
 		{no_counter};

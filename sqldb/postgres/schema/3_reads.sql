@@ -2,7 +2,6 @@
 
 CREATE OR REPLACE FUNCTION {fn}locate({key_parameters}) {result} LANGUAGE plpgsql STABLE {settings} AS $$
 BEGIN
-	{require_restored}
 	IF NOT {alive} THEN
 		{fail 'over'}
 	END IF;
@@ -28,14 +27,12 @@ END $$;
 
 CREATE OR REPLACE FUNCTION {fn}get(p_space text, p_name bytea) {result} LANGUAGE plpgsql STABLE {settings} AS $$
 BEGIN
-	{require_restored}
 	RETURN QUERY SELECT 'entry', r, NULL::bigint, NULL FROM {table}_entries r WHERE space = p_space AND name = p_name AND revision = 0;
 END $$;
 
 CREATE OR REPLACE FUNCTION {fn}read(p_space text, p_from bytea, p_to bytea, p_limit bigint, p_one_lock boolean)
 {result} LANGUAGE plpgsql STABLE {settings} AS $$
 BEGIN
-	{require_restored}
 	tag := 'cursor';
 	s := {fn}cursor();
 	RETURN NEXT;
@@ -59,7 +56,6 @@ END $$;
 
 CREATE OR REPLACE FUNCTION {fn}count(p_space text, p_from bytea, p_to bytea, p_limit bigint) {result} LANGUAGE plpgsql STABLE {settings} AS $$
 BEGIN
-	{require_restored}
 	tag := 'count';
 	SELECT count(*) INTO n FROM (
 		SELECT FROM {table}_entries WHERE space = p_space AND name >= p_from AND name < p_to AND revision = 0 LIMIT p_limit) found;
@@ -70,7 +66,6 @@ CREATE OR REPLACE FUNCTION {fn}probe(p_keys text) {result} LANGUAGE plpgsql STAB
 DECLARE
 	k record;
 BEGIN
-	{require_restored}
 	tag := 'state';
 	FOR k IN SELECT i, space, decode(name, 'hex') AS name, revision, id FROM {listed_keys} LOOP
 		SELECT r.version, {missing_session}, (
@@ -91,7 +86,6 @@ DECLARE
 	v_now timestamptz := clock_timestamp();
 	seen txid_snapshot := split_part(p_cursor, ' ', 1);
 BEGIN
-	{require_restored}
 	s := {fn}cursor();
 	-- The cursor is invalid if changes after it may have been pruned, after a restart, failover or restore, and on a
 	-- standby, whose snapshots do not list the running transactions.

@@ -5,7 +5,6 @@ DECLARE
 	v_before timestamptz;
 	v_expires timestamptz;
 BEGIN
-	{require_restored}
 	{require_read_committed}
 	PERFORM pg_advisory_xact_lock({session_lock});
 	v_now := clock_timestamp();
@@ -44,7 +43,6 @@ DECLARE
 	batch {table}_entries[];
 	r record;
 BEGIN
-	{require_restored}
 	{require_read_committed}
 	PERFORM pg_advisory_xact_lock({session_lock});
 	tag := 'done';
@@ -78,7 +76,6 @@ DECLARE
 	ahead {table}_entries;
 	acquired record;
 BEGIN
-	{require_restored}
 	PERFORM pg_advisory_xact_lock_shared({session_lock});
 	PERFORM {fn}lock({fn}stripe(p_name));
 	SELECT * INTO owner FROM {table}_sessions WHERE id = p_session AND expires_at > clock_timestamp();
@@ -135,7 +132,6 @@ DECLARE
 	stored {table}_entries;
 	acquired record;
 BEGIN
-	{require_restored}
 	PERFORM pg_advisory_xact_lock_shared({session_lock});
 	PERFORM {fn}lock({fn}stripe(p_name));
 	SELECT expires_at INTO v_expires FROM {table}_sessions WHERE id = p_session AND expires_at > clock_timestamp();
@@ -161,7 +157,6 @@ END $$;
 
 CREATE OR REPLACE FUNCTION {fn}update({key_parameters}, p_sequence bigint, p_value bytea) {result} LANGUAGE plpgsql {settings} AS $$
 BEGIN
-	{require_restored}
 	PERFORM {fn}lock({fn}stripe(p_name));
 	IF NOT {alive} THEN
 		{fail 'over'}
@@ -184,7 +179,6 @@ END $$;
 
 CREATE OR REPLACE FUNCTION {fn}leave({key_parameters}) {result} LANGUAGE plpgsql {settings} AS $$
 BEGIN
-	{require_restored}
 	PERFORM {fn}lock({fn}stripe(p_name));
 	IF {fn}remove(p_space, p_name, p_revision, p_id, 'delete', false) THEN
 		RETURN;
@@ -196,7 +190,6 @@ END $$;
 CREATE OR REPLACE FUNCTION {fn}complete(p_register_space text, p_space text, p_name bytea, p_revision bigint, p_id text,
 	p_old bigint, p_quiet boolean) {result} LANGUAGE plpgsql {settings} AS $$
 BEGIN
-	{require_restored}
 	PERFORM {fn}lock({fn}stripe(p_name));
 	IF NOT {fn}write(p_register_space, p_name, p_old, {fn}revision(), clock_timestamp(), NULL, p_quiet) THEN
 		{fail 'conflict'}
@@ -207,7 +200,6 @@ END $$;
 CREATE OR REPLACE FUNCTION {fn}swap(p_space text, p_name bytea, p_old bigint, p_value bytea, p_quiet boolean)
 {result} LANGUAGE plpgsql {settings} AS $$
 BEGIN
-	{require_restored}
 	PERFORM {fn}lock({fn}stripe(p_name));
 	tag := 'written';
 	e.version := {fn}revision();
@@ -223,7 +215,6 @@ CREATE OR REPLACE FUNCTION {fn}delete(p_keys text) {result} LANGUAGE plpgsql {se
 DECLARE
 	k record;
 BEGIN
-	{require_restored}
 	tag := 'deleted';
 	FOR k IN SELECT i, space, decode(name, 'hex') AS name, revision, quiet, {fn}stripe(decode(name, 'hex')) AS stripe
 		FROM {listed_keys} ORDER BY stripe
@@ -242,7 +233,6 @@ DECLARE
 	old txid_snapshot;
 	newest bigint;
 BEGIN
-	{require_restored}
 	IF NOT pg_try_advisory_xact_lock('{table}_entries'::regclass::oid::integer, -1)
 		OR EXISTS (SELECT FROM {table}_pruning WHERE clock_timestamp() - taken_at BETWEEN '0' AND '30 seconds') THEN
 		RETURN;
@@ -265,7 +255,6 @@ CREATE OR REPLACE FUNCTION {fn}open(p_session text, p_ttl bigint) {result} LANGU
 DECLARE
 	v_ttl interval := p_ttl * interval '1 microsecond';
 BEGIN
-	{require_restored}
 	PERFORM '{version_marker}';
 	-- A client with incomplete privileges must fail now, while it can still fall back to leases.
 	IF NOT (has_sequence_privilege('{table}_revision', 'UPDATE') AND (
