@@ -59,7 +59,7 @@ func testRestoreInPlace(t *testing.T, d database) {
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
 		_, err := c.Freezes(ctx) // on MySQL, this must follow within seconds
-		return errors.Is(err, recipes.ErrUnavailable)
+		return errors.Is(err, recipes.ErrUnavailable) && errors.Is(err, recipes.ErrNoStore)
 	})
 	testwait.Eventually(t, "a warning", func() bool { return len(c.warnings) > 0 && strings.Contains(<-c.warnings, "restore is in progress") })
 	worker := locktest.Async(t.Context(), func(ctx context.Context) (*recipes.Item[string], error) { return takeAcrossSessions(ctx, c.queue(t)) })

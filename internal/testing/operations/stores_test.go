@@ -160,7 +160,7 @@ func mySQL(t *testing.T, server *mariaserver.Server) database {
 	d.replica = func() (string, func()) {
 		replica := mariaserver.Start(t, "--server-id=2")
 		_, port, _ := strings.Cut(d.addr, ":")
-		follow := "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_USER = 'root', MASTER_PORT = " + port
+		follow := "CHANGE MASTER TO MASTER_HOST = '127.0.0.1', MASTER_USER = 'root', MASTER_SSL = 0, MASTER_PORT = " + port
 		if !mariaserver.IsMariaDB(t) {
 			follow = strings.NewReplacer("MASTER_", "SOURCE_", "MASTER", "REPLICATION SOURCE").Replace(follow)
 		}
