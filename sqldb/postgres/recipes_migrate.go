@@ -52,8 +52,8 @@ type installation struct {
 const installationQuery = `SELECT COALESCE((
 	SELECT max(COALESCE(substring(p.prosrc FROM '` + versionMarker + `([0-9]+)')::integer, 1)) FROM pg_proc p
 	WHERE p.pronamespace = c.relnamespace AND p.proname = (c.relname || '` + functionPrefix + `open')::name
-	AND to_regclass($1::text || '_by_session') IS NOT NULL
-	AND EXISTS (SELECT FROM pg_index WHERE indrelid = to_regclass($1::text || '_entries') AND indisprimary)
+	AND 2 <= (SELECT count(*) FROM pg_class e JOIN pg_index ON indrelid = e.oid AND indisunique
+		WHERE e.relnamespace = c.relnamespace AND e.relname = (c.relname || '_entries')::name)
 	AND NOT EXISTS (SELECT FROM unnest(p.proconfig) setting WHERE starts_with(setting, 'search_path=')
 		AND c.relnamespace::regnamespace::text <> ALL (string_to_array(substr(setting, 13), ', ')))
 	AND NOT EXISTS (

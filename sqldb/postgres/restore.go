@@ -13,10 +13,11 @@ import (
 var errRestoring = errors.New("the database is being restored")
 
 // The signs of a restore. Any restore, including one with psql, drops the indexes first and creates them after the rows.
+// The table of entries has two unique ones.
 const (
 	restoreConnected = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'pg_restore'"
 	entriesUnindexed = `SELECT 1 FROM pg_attribute WHERE attrelid = to_regclass($1::text || '_entries') AND attname = 'lease'
-	AND (to_regclass($1::text || '_by_session') IS NULL OR NOT EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisprimary))`
+	AND 2 > (SELECT count(*) FROM pg_index WHERE indrelid = attrelid AND indisunique)`
 )
 
 // checkRestore returns errRestoring if a restore is in progress. It ignores a sign that the user may not read.

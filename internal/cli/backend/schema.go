@@ -40,7 +40,7 @@ func (b Backend) Schema() (table, script string, err error) {
 	}
 	preamble := ""
 	if b.Store.Schemes[0] == "postgres" {
-		if id, err := url.Parse(b.ID()); err == nil && params.Has("options") { // the driver knows their syntax
+		if id, err := url.Parse(b.ID()); err == nil && b.invalid == nil && params.Has("options") { // the driver knows their syntax
 			params.Set("schema", id.Query().Get("schema"))
 			params.Set("search_path", id.Query().Get("search_path"))
 		}
