@@ -2,7 +2,9 @@ package jobtest
 
 import (
 	"context"
+	"math"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
@@ -240,8 +243,31 @@ func testEntryDeleted(t *testing.T, env *suite.Env) {
 		require.False(t, seen[s.tick], "%v was run twice", s.tick)
 		seen[s.tick] = true
 	}
-	require.Contains(t, a.lastEvent(job.Lost).Err.Error(), "newer fencing token")
-	require.ErrorIs(t, a.lastEvent(job.Lost).Err, recipes.ErrLost)
+	var lost *recipes.LostError
+	require.ErrorAs(t, a.lastEvent(job.Lost).Err, &lost)
+	if lost.Reason != recipes.LostBroken { // a renewal may find the entry missing before a write is fenced off
+		require.ErrorContains(t, lost, "newer fencing token")
+	}
+}
+
+// testFencedOff checks that a holder that still has its entry starts no run after a write with a newer fencing token.
+func testFencedOff(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	a := f.start("a", job.Options{}, nil).waitHolding(1)
+	f.advanceMinutes(1)
+	f.expect("a 1")
+	stored, err := recipes.NewRegisterIn[map[string]any](a.client, driver.SpaceJob, name)
+	require.NoError(t, err)
+	state, err := stored.Get(testwait.Context(t))
+	require.NoError(t, err)
+	state.Value["token"] = strconv.FormatInt(math.MaxInt64, 10)
+	_, err = stored.CompareAndSwap(testwait.Context(t), state.Version, state.Value)
+	require.NoError(t, err)
+	f.advanceMinutes(1)
+	err = a.lastEvent(job.Lost).Err
+	require.ErrorIs(t, err, recipes.ErrLost)
+	require.ErrorContains(t, err, "newer fencing token")
+	f.expect("a 1")
 }
 
 func testBroken(t *testing.T, env *suite.Env) {

@@ -46,6 +46,7 @@ var tests = []suite.Test{
 	{Name: "LostReplies", Run: testLostReplies},
 	{Name: "WaiterExpires", Run: testWaiterExpires},
 	{Name: "EntryDeleted", Run: testEntryDeleted},
+	{Name: "FencedOff", Run: testFencedOff},
 	{Name: "Broken", Run: testBroken},
 	{Name: "ReleaseRequest", Run: testReleaseRequest},
 	{Name: "Shutdown", Run: testShutdown},
