@@ -70,6 +70,10 @@ func TestReleasedHoldSharesLocksWithRecipes(t *testing.T) {
 		}
 		t.Run(store, func(t *testing.T) {
 			url := start(t)(t)
+			// The old release can fail if several of its processes create a SQLite file at the same time.
+			creator := old.start(t, url, "setup")
+			creator.waitForLine(t, "holding")
+			creator.terminate(t)
 			for name, args := range map[string]string{
 				"exclusive": "hold NAME --release-when-asked",
 				"shared":    "hold NAME --shared",
