@@ -11,15 +11,21 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"time"
 
 	"modernc.org/sqlite"
+	sqlite3 "modernc.org/sqlite/lib"
 
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 )
 
 // Memory is SQLite's file name for an in-memory database.
 const Memory = ":memory:"
+
+// busyTimeout is how long a connection waits for another connection's lock on the file.
+const busyTimeout = 2 * time.Second
 
 // Name returns the file name in a URL such as "sqlite:locks.db" or "sqlite:///var/lib/locks.db". It returns
 // ErrInvalid if the URL has none.
@@ -52,11 +58,35 @@ func DB(file, parameters string) (*sql.DB, error) {
 // Connector is like DB, but returns a connector that the caller can wrap.
 func Connector(file, parameters string) (driver.Connector, error) {
 	name := url.URL{Scheme: "file", Opaque: url.PathEscape(file)}
-	connector, err := sqlite.NewConnector(name.String() + "?_pragma=busy_timeout(2000)&_txlock=immediate&" + parameters)
+	connector, err := sqlite.NewConnector(fmt.Sprintf("%s?_pragma=busy_timeout(%d)&_txlock=immediate&%s", &name, busyTimeout.Milliseconds(), parameters))
 	if err != nil {
 		return nil, fmt.Errorf("sqlite file %s: %w", file, err)
 	}
-	return dirHintConnector{connector, filepath.Dir(file)}, nil
+	return dirHintConnector{retryConnector{connector}, filepath.Dir(file)}, nil
+}
+
+// A retryConnector retries for busyTimeout while the file is locked. Enabling WAL upgrades a read lock to a write lock,
+// for which SQLite ignores busy_timeout, so clients that create a file at the same time would otherwise fail.
+type retryConnector struct{ driver.Connector }
+
+// Connect implements driver.Connector.
+func (c retryConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	deadline := time.Now().Add(busyTimeout)
+	backoff := retry.Backoff{Max: busyTimeout / 20}
+	for {
+		conn, err := c.Connector.Connect(ctx)
+		if !isBusy(err) || time.Now().After(deadline) {
+			return conn, err
+		}
+		if stopped := retry.Sleep(ctx, backoff.Next()); stopped != nil {
+			return nil, fmt.Errorf("%w: %w", err, stopped)
+		}
+	}
+}
+
+func isBusy(err error) bool {
+	var sqliteErr *sqlite.Error
+	return errors.As(err, &sqliteErr) && sqliteErr.Code()&0xff == sqlite3.SQLITE_BUSY
 }
 
 // A dirHintConnector explains when the directory is missing. SQLite only reports "unable to open database file".

@@ -187,6 +187,22 @@ func TestConcurrentFirstUse(t *testing.T) {
 	}
 }
 
+func TestConcurrentFirstDial(t *testing.T) {
+	t.Parallel()
+	for range 50 {
+		file := newFile(t)
+		var wg sync.WaitGroup
+		for range 4 {
+			wg.Go(func() {
+				if c, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file), patient()); assert.NoError(t, err) {
+					assert.NoError(t, c.Close())
+				}
+			})
+		}
+		wg.Wait()
+	}
+}
+
 func TestRecipesInMemory(t *testing.T) {
 	t.Parallel()
 	var warnings []string
