@@ -217,3 +217,27 @@ func TestDescheduledCallIsNotRefusedLocally(t *testing.T) {
 		}
 	})
 }
+
+// A call can miss the lease, and be descheduled while a round leases the last tokens and starts a hold-off.
+func TestDescheduledCallSpendsTheRenewedLease(t *testing.T) {
+	const limit = 200
+	for _, config := range []Config{{Rate: PerSecond(100), Burst: limit}, {Rate: PerSecond(limit), Policy: Window}} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newFleet(t, memory.NewServer(), 1, 1, 0, config)[0]
+			b, err := l.bucket("")
+			require.NoError(t, err)
+			spent := 0
+			for ; !b.refusesLocally(1, l.now()); spent++ {
+				require.True(t, mustAllow(t, l, "").OK)
+				synctest.Wait()
+			}
+			require.Less(t, spent, limit, "the hold-off must start while tokens are left")
+
+			for ; spent <= limit; spent++ {
+				d, err := b.allowSlow(t.Context(), 1)
+				require.NoError(t, err)
+				require.Equal(t, spent < limit, d.OK, "%+v, after %d tokens", config, spent)
+			}
+		})
+	}
+}

@@ -104,14 +104,19 @@ func (b *bucket) allowSlow(ctx context.Context, n int64) (Decision, error) {
 		d.RetryAfter = Never
 		return d, nil
 	}
+	unreachable, refuses := b.rounds.unreachable(now), b.refusesLocally(n, now)
+	// A round may have added tokens and then started a hold-off since the call missed the lease, so check the lease last.
+	if left, now, ok := b.spend(n); ok {
+		return b.view.Load().decision(true, left, now), nil
+	}
 	b.usage.recordMiss(n)
 	switch {
-	case b.rounds.unreachable(now):
+	case unreachable:
 		if now >= b.rounds.next.Load() {
 			b.rounds.start() // probe the store without blocking the caller
 		}
 		return b.decideDegraded(n), nil
-	case b.refusesLocally(n, now):
+	case refuses:
 		return b.refuse(n), nil
 	}
 	return b.awaitDecision(ctx, n)

@@ -105,6 +105,7 @@ func TestTenantsHaveSeparateLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		handler, limiter, err := limitTenants(connect(t, memory.NewServer()), http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 		require.NoError(t, err)
+		defer func() { require.NoError(t, limiter.Close(t.Context())) }()
 		get := func(tenant, path string) int {
 			request, response := httptest.NewRequest(http.MethodGet, path, nil), httptest.NewRecorder()
 			request.Header.Set("X-Tenant", tenant)
@@ -117,7 +118,6 @@ func TestTenantsHaveSeparateLimits(t *testing.T) {
 		require.Equal(t, http.StatusTooManyRequests, get("acme", "/"))
 		require.Equal(t, http.StatusOK, get("acme", "/healthz"))
 		require.Equal(t, http.StatusOK, get("globex", "/"))
-		require.NoError(t, limiter.Close(t.Context()))
 	})
 }
 
@@ -125,6 +125,7 @@ func TestPartnerCallsAreThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limiter, err := newPartnerLimiter(connect(t, memory.NewServer()))
 		require.NoError(t, err)
+		defer func() { require.NoError(t, limiter.Close(t.Context())) }()
 		var calls []time.Time
 		for range 30 {
 			require.NoError(t, callPartner(t.Context(), limiter, func(context.Context) error {
@@ -135,7 +136,6 @@ func TestPartnerCallsAreThrottled(t *testing.T) {
 		for i := 10; i < len(calls); i++ {
 			require.GreaterOrEqual(t, calls[i].Sub(calls[i-10]), time.Second)
 		}
-		require.NoError(t, limiter.Close(t.Context()))
 	})
 }
 
