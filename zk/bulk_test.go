@@ -171,9 +171,10 @@ func TestCatchUpWaitsForLaggingServer(t *testing.T) {
 	require.ErrorIs(t, catchUp(canceled, lagging, func(context.Context) (int64, error) { return 1000, nil }), errServerBehind)
 }
 
-// testHoldSurvivesBulkReads lists and watches a queue that takes longer than the session timeout to download.
+// testHoldSurvivesBulkReads lists and watches a queue that takes longer than the session timeout to download. The
+// link is too slow for a renewal to wait for maxWindowBytes.
 func testHoldSurvivesBulkReads(t *testing.T, s *zkserver.Server) {
-	const items, itemBytes, bytesPerSecond, ttl = 40, 128 << 10, 2 << 20, 3 * time.Second
+	const items, itemBytes, bytesPerSecond, ttl = 100, 12 << 10, 112 << 10, 10 * time.Second
 	root := rootFor(t)
 	fillItems(t, s, root, "q", items, make([]byte, itemBytes))
 	proxy := startSlowProxy(t, s.Addrs()[0], bytesPerSecond)
@@ -209,10 +210,11 @@ func testHoldSurvivesBulkReads(t *testing.T, s *zkserver.Server) {
 // startSlowProxy starts a proxy that limits the rate of each connection's replies.
 func startSlowProxy(t *testing.T, server string, bytesPerSecond int64) (address string) {
 	const slices = 50 // per second
+	const maxCatchUp = 500 * time.Millisecond
 	return startProxy(t, server, func([]byte) {}, func(client, upstream net.Conn) {
-		tick := time.NewTicker(time.Second / slices)
-		defer tick.Stop()
-		for range tick.C {
+		// A ticker would drop ticks on a busy machine, and thus lower the rate.
+		for due := time.Now(); ; due = due.Add(max(time.Second/slices, time.Since(due)-maxCatchUp)) {
+			time.Sleep(time.Until(due))
 			if _, err := io.CopyN(client, upstream, bytesPerSecond/slices); err != nil {
 				return
 			}

@@ -169,7 +169,8 @@ func (r *queueReader) list(ctx context.Context) (names []string, changed <-chan 
 		if err := window.acquire(ctx); err != nil {
 			return nil, nil, err
 		}
-		defer func() { window.release(totalLen(names)) }()
+		start := time.Now()
+		defer func() { window.release(totalLen(names), time.Since(start)) }()
 	}
 	if r.fired != nil {
 		return r.zk.watches.children(ctx, r.dir)
@@ -197,8 +198,9 @@ func (r *queueReader) readEntries(ctx context.Context, names []string) error {
 		if err := window.acquire(ctx); err != nil {
 			return err
 		}
+		start := time.Now()
 		s, err := r.readEntry(ctx, names[i])
-		window.release(len(s.entry.Value))
+		window.release(len(s.entry.Value), time.Since(start))
 		if err != nil && !errors.Is(err, gozk.ErrNoNode) {
 			return err
 		}

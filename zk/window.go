@@ -10,7 +10,10 @@ const (
 	// maxWindowReads and maxWindowBytes limit the requests and the expected reply bytes in flight in one readWindow.
 	maxWindowReads = 32
 	maxWindowBytes = 256 << 10
-	// windowMemory is how long the size of a reply predicts the size of the next.
+	// minWindowBytes is the initial and lowest limit. It fits maxWindowReads small replies, whose round trips a smaller
+	// window would not shorten.
+	minWindowBytes = 16 << 10
+	// windowMemory is how long a reply predicts the size and the round trip of the next.
 	windowMemory = time.Second
 )
 
@@ -23,25 +26,31 @@ type readWindows struct {
 	entries      *readWindow // entries of one queue, if several are read
 }
 
-func newReadWindows() readWindows {
-	return readWindows{newReadWindow(0), newReadWindow(maxWindowBytes), newReadWindow(0)}
+// newReadWindows returns the windows of a session with the given effective TTL.
+func newReadWindows(ttl time.Duration) readWindows {
+	// An activityLog stops confirming renewals whose round trips exceed a quarter of maxLag. The rest of that time is
+	// for a window that overshoots, and for other traffic.
+	target := maxLag(ttl) / 10
+	return readWindows{newReadWindow(0, target), newReadWindow(minWindowBytes, target), newReadWindow(0, target)}
 }
 
-// A readWindow admits reads in FIFO order, and fewer at a time if recent replies were large. A nil *readWindow admits
-// all reads.
+// A readWindow admits reads in FIFO order, and fewer at a time if recent replies were large or slow. A nil *readWindow
+// admits all reads.
 type readWindow struct {
 	assumed int           // the expected size of a reply if there was none recently
+	target  time.Duration // a longer round trip shrinks the window
 	front   chan struct{} // held by the first waiter
 	freed   chan struct{} // wakes the first waiter
 
 	mu        sync.Mutex
 	inFlight  int
+	limit     int // the expected reply bytes that may be in flight
 	expected  int // the expected size of a reply
 	lastReply time.Time
 }
 
-func newReadWindow(assumed int) *readWindow {
-	return &readWindow{assumed: assumed, front: make(chan struct{}, 1), freed: make(chan struct{}, 1)}
+func newReadWindow(assumed int, target time.Duration) *readWindow {
+	return &readWindow{assumed: assumed, target: target, front: make(chan struct{}, 1), freed: make(chan struct{}, 1)}
 }
 
 // acquire waits until a read may be sent. If it returns nil, the caller must call release.
@@ -69,22 +78,28 @@ func (w *readWindow) tryAcquire() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.inFlight == 0 && time.Since(w.lastReply) > windowMemory {
-		w.expected = w.assumed
+		w.expected, w.limit = w.assumed, minWindowBytes
 	}
-	if w.inFlight > 0 && (w.inFlight >= maxWindowReads || (w.inFlight+1)*w.expected > maxWindowBytes) {
+	if w.inFlight > 0 && (w.inFlight >= maxWindowReads || (w.inFlight+1)*w.expected > w.limit) {
 		return false
 	}
 	w.inFlight++
 	return true
 }
 
-// release ends a read whose reply had the given size in bytes.
-func (w *readWindow) release(size int) {
+// release ends a read that took roundTrip, and whose reply had the given size in bytes.
+func (w *readWindow) release(size int, roundTrip time.Duration) {
 	if w == nil {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	switch {
+	case roundTrip > w.target:
+		w.limit = max(w.limit-size/2, minWindowBytes)
+	case 2*w.inFlight*w.expected > w.limit: // a mostly empty window says nothing about the link's capacity
+		w.limit = min(w.limit+size/2, maxWindowBytes)
+	}
 	w.inFlight--
 	w.expected, w.lastReply = max(size, w.expected*3/4), time.Now()
 	notify(w.freed)

@@ -35,7 +35,7 @@ type zkSession struct {
 }
 
 func newZKSession(c *conn, root string) *zkSession {
-	z := &zkSession{conn: c, root: root, windows: newReadWindows()}
+	z := &zkSession{conn: c, root: root}
 	z.ctx, z.cancel = context.WithCancelCause(context.Background())
 	z.watches.zk = z
 	return z
@@ -79,6 +79,7 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 			loss = t.Lost()
 		}
 	}
+	z.windows = newReadWindows(z.ttl)
 	dials := z.dials() // must be read before callers can set watches
 	if !z.conn.calls.Go(func() { z.monitor(fired, loss, dials) }) {
 		return driver.ErrClosed
