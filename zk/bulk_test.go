@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"io"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -177,13 +175,14 @@ func testHoldSurvivesBulkReads(t *testing.T, s *zkserver.Server) {
 	const items, itemBytes, bytesPerSecond, ttl = 100, 12 << 10, 112 << 10, 10 * time.Second
 	root := rootFor(t)
 	fillItems(t, s, root, "q", items, make([]byte, itemBytes))
-	proxy := startSlowProxy(t, s.Addrs()[0], bytesPerSecond)
-	opened, err := Open(testCtx(t), connect(t, []string{proxy}, ttl), withLongTimeouts(&Options{Root: root, TTL: ttl}))
+	link := linkTo(t, s.Addrs()[0])
+	link.Throttle(bytesPerSecond)
+	opened, err := Open(testCtx(t), connect(t, []string{link.Addr()}, ttl), withLongTimeouts(&Options{Root: root, TTL: ttl}))
 	require.NoError(t, err)
 	defer opened.Close()
 	holds := map[string]*recipes.Hold{}
 	var reads sync.WaitGroup
-	for name, c := range map[string]*recipes.Client{"Dial": dial(t, "zk://"+proxy+root, &Options{TTL: ttl}), "Open": opened} {
+	for name, c := range map[string]*recipes.Client{"Dial": dial(t, "zk://"+link.Addr()+root, &Options{TTL: ttl}), "Open": opened} {
 		holds[name] = lock(t, c, name)
 		filter := recipes.Filter{Name: "q"}
 		reads.Go(func() {
@@ -205,19 +204,4 @@ func testHoldSurvivesBulkReads(t *testing.T, s *zkserver.Server) {
 	for name, hold := range holds {
 		assert.NoError(t, hold.Unlock(testCtx(t)), name)
 	}
-}
-
-// startSlowProxy starts a proxy that limits the rate of each connection's replies.
-func startSlowProxy(t *testing.T, server string, bytesPerSecond int64) (address string) {
-	const slices = 50 // per second
-	const maxCatchUp = 500 * time.Millisecond
-	return startProxy(t, server, func([]byte) {}, func(client, upstream net.Conn) {
-		// A ticker would drop ticks on a busy machine, and thus lower the rate.
-		for due := time.Now(); ; due = due.Add(max(time.Second/slices, time.Since(due)-maxCatchUp)) {
-			time.Sleep(time.Until(due))
-			if _, err := io.CopyN(client, upstream, bytesPerSecond/slices); err != nil {
-				return
-			}
-		}
-	})
 }

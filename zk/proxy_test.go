@@ -107,13 +107,6 @@ func readPacketBody(conn io.Reader) ([]byte, error) {
 
 // startRewriteProxy starts a proxy that lets change modify each request before it is forwarded.
 func startRewriteProxy(t *testing.T, server string, change func(request []byte)) (address string) {
-	return startProxy(t, server, change, func(client, upstream net.Conn) {
-		_, _ = io.Copy(client, upstream) // ends with the connection
-	})
-}
-
-// startProxy is like startRewriteProxy, and calls copyReplies to forward each connection's replies.
-func startProxy(t *testing.T, server string, change func(request []byte), copyReplies func(client, upstream net.Conn)) (address string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	var conns sync.WaitGroup
@@ -130,7 +123,7 @@ func startProxy(t *testing.T, server string, change func(request []byte), copyRe
 		}
 		conns.Go(func() {
 			defer client.Close()
-			copyReplies(client, upstream)
+			_, _ = io.Copy(client, upstream) // ends with the connection
 		})
 		defer upstream.Close()
 		for {
