@@ -24,7 +24,7 @@ const (
 	leaseTTL = 2 * time.Second
 	// leasePoll keeps handoffs fast on stores that do not notify waiters.
 	leasePoll = 400 * time.Millisecond
-	// leaseRuns is how many runs share the server at a time. Many of them wait for a TTL.
+	// leaseRuns replaces concurrentRuns, because many runs wait for a TTL.
 	leaseRuns = 24
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// concurrentRuns is how many runs share the server at a time. A run mostly waits.
+// concurrentRuns is how many runs share the server at a time, at most; see throttle.
 const concurrentRuns = 16
 
 // Options describes a client that the suite needs. The suite closes the client.
@@ -102,7 +102,7 @@ func runAll(t *testing.T, scenarios []scenario, target target) {
 	if !target.simulated {
 		tier.Long(t)
 	}
-	s := &suite{target: target, slots: make(chan struct{}, cmp.Or(target.runs, concurrentRuns))}
+	s := &suite{target: target, throttle: newThrottle(cmp.Or(target.runs, concurrentRuns), cpusBusy)}
 	var all sync.WaitGroup
 	for _, sc := range scenarios {
 		all.Go(func() { t.Run(sc.name, func(t *testing.T) { s.runScenario(t, sc) }) })
@@ -114,7 +114,7 @@ func runAll(t *testing.T, scenarios []scenario, target target) {
 // A suite runs scenarios on one target.
 type suite struct {
 	target     target
-	slots      chan struct{} // limits the concurrent runs
+	throttle   *throttle
 	injections injections
 }
 
@@ -156,8 +156,8 @@ func (s *suite) runPlan(t *testing.T, sc scenario, p plan) {
 
 // try plays a scenario in a subtest, calls check, and reports whether the subtest succeeded.
 func (s *suite) try(t *testing.T, name string, sc scenario, p plan, check func(*testing.T, *run)) bool {
-	s.slots <- struct{}{}
-	defer func() { <-s.slots }()
+	s.throttle.enter()
+	defer s.throttle.leave()
 	play := func(t *testing.T) {
 		r := newRun(t, sc, s.target, p)
 		r.play()
