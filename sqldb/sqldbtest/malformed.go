@@ -62,7 +62,7 @@ func testMalformedRows(t *testing.T, d Database) {
 		m := mutex(t, c, name)
 		last := uint64(0)
 		for range 2 {
-			h, err := m.Lock(ctx) // not TryLock, because parallel tests also write to a SQLite file
+			h, err := m.Lock(ctx)
 			if name == "full" {
 				require.ErrorIs(t, err, recipes.ErrInvalid)
 				require.ErrorContains(t, err, "has reached its maximum")

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -60,7 +59,8 @@ type Database struct {
 const restartTest = "RestartWhileWaiting"
 
 // Run runs all tests against the database. If names are given, it runs only those tests from the lease store suite.
-// Tests run in parallel, except for the one that restarts the server.
+// Tests run in parallel, except for the one that restarts the server. If the database has no row locks, the
+// SQL-specific tests run one at a time.
 func Run(t *testing.T, d Database, names ...string) {
 	start := func(testing.TB) leasetest.Server { return server{d} }
 	if len(names) == 0 {
@@ -93,8 +93,8 @@ func Run(t *testing.T, d Database, names ...string) {
 	t.Run("shared", func(t *testing.T) {
 		for name, test := range tests {
 			t.Run(name, func(t *testing.T) {
-				// Without row locks, another test's transaction blocks all writes, and Prune does not wait that out.
-				if d.GuardStatement != nil || !strings.HasPrefix(name, "Prune") {
+				// Without row locks, one test's transaction would block the renewals of all the others.
+				if d.GuardStatement != nil {
 					t.Parallel()
 				}
 				test(t, d)
