@@ -353,7 +353,7 @@ func gatewayActors() []actor {
 				return err
 			}
 			defer func() {
-				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+				ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 				defer cancel()
 				err = errors.Join(err, limiter.Close(ctx))
 			}()

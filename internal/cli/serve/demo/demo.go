@@ -14,6 +14,9 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+// cleanupTimeout limits an actor's last requests. All actors stop at once, so the server is busy then.
+const cleanupTimeout = 10 * time.Second
+
 // An actor is a simulated process that calls step repeatedly.
 type actor struct {
 	owner recipes.Owner
@@ -25,6 +28,7 @@ type sim struct {
 	ctx    context.Context
 	client *recipes.Client
 	random *rand.Rand
+	logf   func(string, ...any)
 	round  int // number of completed steps
 }
 
@@ -68,7 +72,7 @@ func Start(ctx context.Context, b backend.Backend, logf func(string, ...any)) (s
 		}
 		random := rand.New(rand.NewPCG(uint64(i), 0)) // a fixed seed makes the demo repeatable
 		running.Go(func() {
-			err := actor.run(sim{ctx: ctx, client: c.Recipes, random: random})
+			err := actor.run(sim{ctx: ctx, client: c.Recipes, random: random, logf: logf})
 			if err = errors.Join(err, c.Client.Close()); err != nil && ctx.Err() == nil {
 				logf("demo worker %s: %v", actor.owner, err)
 			}

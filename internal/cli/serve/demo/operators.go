@@ -2,7 +2,6 @@ package demo
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/retry"
@@ -47,10 +46,12 @@ func freezeBilling(s sim) error {
 	if err == nil {
 		retry.Sleep(s.ctx, freezeFor)
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), time.Second)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), cleanupTimeout)
 	defer cancel()
-	_, endErr := s.client.Unfreeze(ctx, frozenPrefix, "the books are closed")
-	return errors.Join(err, endErr)
+	if _, err := s.client.Unfreeze(ctx, frozenPrefix, "the books are closed"); err != nil {
+		s.logf(`the demo's freeze may remain; end it with "lockctl unfreeze %s": %v`, frozenPrefix, err)
+	}
+	return err
 }
 
 // waitForUnfreeze cycles through a lock that the freeze covers.
