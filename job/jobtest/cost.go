@@ -13,6 +13,10 @@ import (
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
+// costTTL lets a busy machine delay a renewal by two seconds. After a longer gap, a ZooKeeper client reconnects, which
+// would add to the counts.
+const costTTL = 6 * suite.ShortTTL
+
 // testCost checks that a fleet sends only keep-alives between ticks, and that the cost of a tick does not depend on the
 // number of processes.
 func testCost(t *testing.T, env *suite.Env, limits Limits) {
@@ -21,13 +25,13 @@ func testCost(t *testing.T, env *suite.Env, limits Limits) {
 	var first *process
 	for i := range processes {
 		label := fmt.Sprint(i)
-		p := f.startWith(env.Client(t, recipetest.Options{Label: label, TTL: 3 * suite.ShortTTL}), label, 0, job.Options{}, nil)
+		p := f.startWith(env.Client(t, recipetest.Options{Label: label, TTL: costTTL}), label, 0, job.Options{}, nil)
 		p.waitQueued(i + 1)
 		if i == 0 {
 			first = p.waitHolding(1)
 		}
 	}
-	waitForQuiet(t, env)
+	waitForQuiet(t, env, processes)
 	before := env.Server.Cost(t)
 	testwait.Eventually(t, "ten renewals", func() bool { return env.Server.Cost(t).Sub(before).Renewals >= 10 })
 	cost := env.Server.Cost(t).Sub(before)
@@ -49,18 +53,19 @@ func testCost(t *testing.T, env *suite.Env, limits Limits) {
 	f.waitRuns(ticks)
 }
 
-// waitForQuiet waits until the clients have finished their startup requests and send only keep-alives.
-func waitForQuiet(t *testing.T, env *suite.Env) {
+// waitForQuiet waits until the clients have finished their startup requests and send only keep-alives. The last
+// of those requests verifies the hold, within half a TTL.
+func waitForQuiet(t *testing.T, env *suite.Env, clients int) {
 	t.Helper()
-	last := env.Server.Cost(t)
+	last, start := env.Server.Cost(t), time.Now()
 	renewals := last.Renewals
-	testwait.Eventually(t, "ten renewals without other requests", func() bool {
+	testwait.Eventually(t, "a round of renewals without other requests", func() bool {
 		now := env.Server.Cost(t)
 		other := now.Sub(last)
 		other.Renewals, other.Polls = 0, 0
 		if other != (recipetest.Cost{}) {
 			last, renewals = now, now.Renewals
 		}
-		return now.Renewals >= renewals+10
+		return now.Renewals >= renewals+clients && time.Since(start) > costTTL/2
 	})
 }
