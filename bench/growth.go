@@ -32,6 +32,7 @@ type growthEnv struct {
 	name    string // unique to this size; on a coordination store, also the root
 	size    int
 	window  time.Duration // the length of a measurement that runs for a fixed time
+	quick   bool          // a smoke test, which may share the machine
 }
 
 func workloads() []workload {
@@ -145,7 +146,7 @@ func (b *growthBench) runOnStore(ctx context.Context, w workload, s growthStore)
 	defer func() { err = errors.Join(err, server.close()) }()
 	for _, size := range sizes {
 		id := fmt.Sprintf("%s/%s/%d", w.name, s.name, size)
-		counts, err := w.run(ctx, growthEnv{store: s, backend: server, name: slug(id), size: size, window: window})
+		counts, err := w.run(ctx, growthEnv{store: s, backend: server, name: slug(id), size: size, window: window, quick: b.quick})
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", id, err)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
 	"github.com/lockctl/lockctl/ratelimit"
@@ -54,9 +55,14 @@ func measureOnce(ctx context.Context, env growthEnv) ([]report.Count, error) {
 
 // measureLimiter makes one request for each of env.size keys that the limiter has never seen.
 func measureLimiter(ctx context.Context, env growthEnv) ([]report.Count, error) {
+	// False rejections are measured at the default timeout, but on a busy machine, it would make Close fail.
+	options := &ratelimit.Options{Config: ratelimit.Config{Rate: ratelimit.PerSecond(10)}}
+	if env.quick {
+		options.Timeout = time.Minute
+	}
 	var m measurements
 	err := env.withClients(ctx, 1, func(clients []*recipes.Client) (err error) {
-		limiter, err := ratelimit.New(clients[0], "api", &ratelimit.Options{Config: ratelimit.Config{Rate: ratelimit.PerSecond(10)}})
+		limiter, err := ratelimit.New(clients[0], "api", options)
 		if err != nil {
 			return err
 		}

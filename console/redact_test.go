@@ -137,7 +137,7 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 		set("api")
 		set("api/secret-handset")
 		set("team/open-limiter")
-		own := must(ratelimit.New(d.client, "team/open-limiter", &ratelimit.Options{Config: config}))
+		own := must(ratelimit.New(d.client, "team/open-limiter", &ratelimit.Options{Config: config, Timeout: testwait.Timeout}))
 		must(own.Allow(ctx, ""))
 		require.NoError(d.t, own.Close(ctx))
 		set("removed")

@@ -56,7 +56,8 @@ func New(client *recipes.Client, work Work) (*Service, error) {
 	}
 	// The provider accepts ten emails per second in total, across all replicas.
 	provider, err := ratelimit.New(client, "emails/provider", &ratelimit.Options{
-		Config: ratelimit.Config{Rate: ratelimit.PerSecond(10), Burst: 10},
+		Config:  ratelimit.Config{Rate: ratelimit.PerSecond(10), Burst: 10},
+		Timeout: 5 * time.Second, // unlike a request handler, a worker can wait for a slow backend
 	})
 	if err != nil {
 		return nil, err

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func newLimiter(t testing.TB, c ratelimit.Config) *ratelimit.Limiter {
 	client, err := memory.Open(memory.NewServer(), nil)
 	require.NoError(t, err)
-	l, err := ratelimit.New(client, "my api", &ratelimit.Options{Config: c})
+	l, err := ratelimit.New(client, "my api", &ratelimit.Options{Config: c, Timeout: time.Minute})
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		require.NoError(t, l.Close(context.Background()))
