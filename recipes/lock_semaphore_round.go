@@ -64,13 +64,32 @@ func (r *permitRound) read(ctx context.Context, watch bool) (err error) {
 	if r.entries, err = s.completeTags(ctx, q, r.entries); err != nil {
 		return err
 	}
-	r.shrunk = len(r.entries) < surveyed
+	if r.shrunk = len(r.entries) < surveyed; r.shrunk {
+		if err := r.dropRemoved(ctx); err != nil {
+			return err
+		}
+	}
 	r.totals = make([]int64, len(r.entries)+1)
 	for i, e := range r.entries {
 		r.totals[i+1] = min(allPermits, r.totals[i]+int64(e.Tag)) // other recipes' tags are at least allPermits
 	}
 	r.limit, r.limitEntry, err = r.tickets[0].sem.rereadLimit(ctx, s)
 	return err
+}
+
+// dropRemoved drops the entries that were removed since the survey. Otherwise, a ticket could get the permits of an entry
+// that outlasted its own.
+func (r *permitRound) dropRemoved(ctx context.Context) error {
+	current, err := r.gate.session.queues.surveyor.Survey(ctx, r.gate.queue)
+	if err != nil {
+		return err
+	}
+	present := make(map[string]bool, len(current))
+	for _, e := range current {
+		present[e.ID] = true
+	}
+	r.entries = slices.DeleteFunc(r.entries, func(e driver.Surveyed) bool { return !present[e.ID] })
+	return nil
 }
 
 // decideAll replies to every ticket that need not wait. It returns the first of the others and its position, or nil.

@@ -69,9 +69,10 @@ func (qe *queueEntry) writerAhead(ctx context.Context) (*driver.Entry, error) {
 // stands for the end of the queue.
 //
 // It reads backward, because an Upgrade relies on a waiting writer to block the readers behind it. A reader that finds
-// that writer gone must then see the upgrade.
-func (s *session) lastWriter(ctx context.Context, q driver.Queue, ahead []driver.Surveyed, id string) (writer *driver.Entry, err error) {
-	reads := 0
+// that writer gone must then see the upgrade. If an entry ahead is gone, the reader's own may have been removed before
+// it, in which case lastWriter returns driver.ErrGone.
+func (s *session) lastWriter(ctx context.Context, q driver.Queue, ahead []driver.Surveyed, id string) (*driver.Entry, error) {
+	reads, shrunk := 0, false
 	for i := len(ahead) - 1; i >= 0; i-- {
 		e := ahead[i]
 		if e.Tag == readerTag && e.Entry == nil {
@@ -82,20 +83,30 @@ func (s *session) lastWriter(ctx context.Context, q driver.Queue, ahead []driver
 				return s.lastListedWriter(ctx, q, id)
 			}
 		}
-		if writer, err = s.readIfExclusive(ctx, q, e); writer != nil || err != nil {
-			return writer, err
+		switch entry, err := s.readSurveyed(ctx, q, e); {
+		case err != nil:
+			return nil, err
+		case entry == nil:
+			shrunk = true
+		case tagOf(*entry) != readerTag && !isShared(*entry):
+			return entry, nil
 		}
 	}
 	for _, e := range ahead {
 		first, err := s.readSurveyed(ctx, q, e)
-		switch {
-		case err != nil, first != nil && isShared(*first):
-			return nil, err
-		case first != nil:
-			return first, nil
+		if err != nil || first != nil && !isShared(*first) {
+			return first, err
 		}
+		if first != nil {
+			break
+		}
+		shrunk = true
 	}
-	return nil, nil
+	if !shrunk || id == "" {
+		return nil, nil
+	}
+	_, err := s.queues.surveyor.Read(ctx, q, id)
+	return nil, err
 }
 
 // lastListedWriter is like lastWriter, but lists the queue with its values.
@@ -112,13 +123,4 @@ func (s *session) lastListedWriter(ctx context.Context, q driver.Queue, id strin
 		entries = entries[:i]
 	}
 	return s.lastWriter(ctx, q, entries, id)
-}
-
-// readIfExclusive returns the entry that e describes if it exists and is exclusive.
-func (s *session) readIfExclusive(ctx context.Context, q driver.Queue, e driver.Surveyed) (*driver.Entry, error) {
-	entry, err := s.readSurveyed(ctx, q, e)
-	if entry == nil || tagOf(*entry) == readerTag || isShared(*entry) {
-		return nil, err
-	}
-	return entry, nil
 }

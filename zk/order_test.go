@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -388,5 +389,71 @@ func testFastHandoffChecksOwnNode(t *testing.T, s *zkserver.Server) {
 		}
 		require.NoError(t, err, "%+v", c)
 		require.NoError(t, waiter.Leave(ctx, own))
+	}
+}
+
+// testRemovedWaiterIsNotGranted releases a lock after a waiter has listed the queue, and before it reads the holder's
+// entry. If the waiter was removed first, it must not be granted the lock without an entry.
+func testRemovedWaiterIsNotGranted(t *testing.T, s *zkserver.Server) {
+	type acquireFunc = func(context.Context) (*recipes.Hold, error)
+	writer := func(t *testing.T, c *recipes.Client) acquireFunc { return rwMutexOf(t, c).Lock }
+	reader := func(t *testing.T, c *recipes.Client) acquireFunc { return rwMutexOf(t, c).RLock }
+	permit := func(t *testing.T, c *recipes.Client) acquireFunc {
+		sem, err := c.Semaphore("job", 1, nil)
+		require.NoError(t, err)
+		return sem.Lock
+	}
+	for name, tc := range map[string]struct {
+		acquire func(*testing.T, *recipes.Client) acquireFunc
+		wake    bool // the listing follows a wake-up, instead of the waiter's arrival
+	}{
+		"new writer": {writer, false}, "woken writer": {writer, true},
+		"new reader": {reader, false}, "woken reader": {reader, true},
+		"new permit": {permit, false},
+	} {
+		for _, removed := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s,removed=%v", name, removed), func(t *testing.T) {
+				eachConnection(t, func(t *testing.T, open func(string, Options) *recipes.Client) {
+					root := rootFor(t)
+					dir, admin, other := queueDir(root, "job"), connectTo(t, s), dial(t, urlFor(s, root), nil)
+					entries := func() []recipes.Entry {
+						l, err := other.Inspect(testCtx(t), "job")
+						require.NoError(t, err)
+						return l.Entries
+					}
+					hold := lock(t, other, "job")
+					holder := dir + "/" + entries()[0].ID
+					var armed atomic.Bool
+					armed.Store(!tc.wake)
+					stopped := make(chan struct{})
+					paused, resume := context.WithCancel(t.Context())
+					defer resume()
+					c := open(startHookProxy(t, s, holder, func(op int32, _ string, _ []byte) {
+						if op == opGetData && armed.Swap(false) {
+							close(stopped)
+							<-paused.Done()
+						}
+					}), Options{Root: root})
+					waiter := locktest.Async(testCtx(t), tc.acquire(t, c))
+					if tc.wake {
+						eventually(t, "the waiter to watch", func() bool { return slices.Contains(watchedPaths(t, s, c.SessionID()), holder) })
+						armed.Store(true)
+						require.NoError(t, hold.Publish(testCtx(t), 1))
+					}
+					testwait.Await(t, stopped, "the waiter to read the holder's entry")
+					if removed {
+						require.NoError(t, admin.Delete(dir+"/"+entries()[1].ID, anyVersion))
+					}
+					locktest.Unlock(t, hold)
+					resume()
+					if err := waiter.Wait(t).Err; removed && err != nil { // a new waiter may rejoin the queue instead
+						require.ErrorIs(t, err, recipes.ErrLost)
+						return
+					}
+					require.Len(t, entries(), 1, "the holder has an entry")
+					locktest.Unlock(t, waiter.Granted(t))
+				})
+			})
+		}
 	}
 }

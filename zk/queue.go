@@ -181,7 +181,7 @@ func (s *session) locate(ctx context.Context, dir string, own *driver.Entry, cre
 		return nil, err
 	}
 	if own.Revision != 0 {
-		ahead, err := s.watchPredecessor(ctx, own.Queue, dir, queue[:i])
+		ahead, err := s.predecessorOf(ctx, own.Queue, dir, queue, i)
 		if ahead != nil && ahead.ID == queue[0].name {
 			s.watchOwn(dir, own.Handle.(*ownNode))
 		}
@@ -192,7 +192,7 @@ func (s *session) locate(ctx context.Context, dir string, own *driver.Entry, cre
 		aheadErr error
 		wg       sync.WaitGroup
 	)
-	wg.Go(func() { ahead, aheadErr = s.watchPredecessor(ctx, own.Queue, dir, queue[:i]) })
+	wg.Go(func() { ahead, aheadErr = s.predecessorOf(ctx, own.Queue, dir, queue, i) })
 	err = s.readRevision(ctx, own, created.path)
 	wg.Wait()
 	if err = cmp.Or(err, aheadErr); err != nil {
@@ -265,6 +265,19 @@ func (z *zkSession) sortByCzxid(ctx context.Context, dir string, queue []contend
 	queue = slices.DeleteFunc(queue, func(c contender) bool { return c.czxid == 0 })
 	slices.SortFunc(queue, func(a, b contender) int { return cmp.Compare(a.czxid, b.czxid) })
 	return queue, err
+}
+
+// predecessorOf is watchPredecessor for the session's own entry at position i of a listing. If the entries ahead were
+// all deleted since the listing, that entry may have been deleted before them, in which case it returns driver.ErrGone.
+func (s *session) predecessorOf(ctx context.Context, q driver.Queue, dir string, queue []contender, i int) (*driver.Entry, error) {
+	ahead, err := s.watchPredecessor(ctx, q, dir, queue[:i])
+	if ahead != nil || err != nil || i == 0 {
+		return ahead, err
+	}
+	if _, err = s.zk.stat(ctx, dir+"/"+queue[i].name); errors.Is(err, gozk.ErrNoNode) {
+		return nil, driver.ErrGone
+	}
+	return nil, err
 }
 
 // watchPredecessor returns the last contender that still exists, with a watch on it if it is readable. Entries are only
@@ -367,17 +380,20 @@ func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, e
 		return nil, err
 	}
 	i := indexOf(queue, own.ID)
-	if i < 0 { // deleted by another client, or by a session expiry, which the sync reports
-		if err := s.zk.sync(ctx); err != nil {
-			return nil, err
-		}
-		s.zk.conn.budget.release(dir + "/" + own.ID)
-		return nil, driver.ErrGone
-	}
 	if i == 0 {
 		s.zk.handoffs.saveListing(own.ID, list)
 	}
-	return s.watchPredecessor(ctx, own.Queue, dir, queue[:i])
+	if i >= 0 {
+		if ahead, err := s.predecessorOf(ctx, own.Queue, dir, queue, i); !errors.Is(err, driver.ErrGone) {
+			return ahead, err
+		}
+	}
+	// The entry was deleted by another client, or by a session expiry, which the sync reports.
+	if err := s.zk.sync(ctx); err != nil {
+		return nil, err
+	}
+	s.zk.conn.budget.release(dir + "/" + own.ID)
+	return nil, driver.ErrGone
 }
 
 // Update implements driver.Session. A canceled write may still be in flight, so each write is

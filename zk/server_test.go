@@ -68,6 +68,7 @@ func TestServer(t *testing.T) {
 		"WatchResyncsAfterReconnect":      testWatchResyncsAfterReconnect,
 		"AwaitRecoversFromMissedEvent":    testAwaitRecoversFromMissedEvent,
 		"ReaderSeesUpgrade":               testReaderSeesUpgrade,
+		"RemovedWaiterIsNotGranted":       testRemovedWaiterIsNotGranted,
 		"ListBusyQueue":                   testListBusyQueue,
 		"TokenAfterLostCreateReply":       testTokenAfterLostCreateReply,
 		"LateDowngradeHasNoEffect":        testLateDowngradeHasNoEffect,
