@@ -274,7 +274,7 @@ func (s *session) predecessorOf(ctx context.Context, q driver.Queue, dir string,
 	if ahead != nil || err != nil || i == 0 {
 		return ahead, err
 	}
-	if _, err = s.zk.stat(ctx, dir+"/"+queue[i].name); errors.Is(err, gozk.ErrNoNode) {
+	if _, err = s.zk.statUnreadable(ctx, dir+"/"+queue[i].name); errors.Is(err, gozk.ErrNoNode) {
 		return nil, driver.ErrGone
 	}
 	return nil, err
