@@ -46,6 +46,9 @@ func (env *testEnv) waitForIdle(t *testing.T) {
 		now := env.server.Cost(t)
 		delta := now.Sub(last)
 		delta.Renewals, delta.Polls = 0, 0
+		if env.limits.RereadsHolds { // clients that renew out of phase never leave a second without reads
+			delta.Reads = 0
+		}
 		if delta != (Cost{}) {
 			last, since = now, time.Now()
 		}
