@@ -16,7 +16,7 @@ type permitRound struct {
 	entries      []driver.Surveyed
 	totals       []int64      // totals[i] is the number of permits ahead of entries[i], capped at allPermits
 	awaitRemoval func() error // nil if the survey has no watch
-	shrunk       bool         // entries were removed after the survey, so it may omit successors that have seen them
+	shrunk       bool         // entries may have left after the survey, so it may omit successors that have seen them
 	limit        int
 	limitEntry   driver.Entry
 }
@@ -60,11 +60,10 @@ func (r *permitRound) read(ctx context.Context, watch bool) (err error) {
 	if err != nil {
 		return err
 	}
-	surveyed := len(r.entries)
-	if r.entries, err = s.completeTags(ctx, q, r.entries); err != nil {
+	if r.entries, r.shrunk, err = s.completeTags(ctx, q, r.entries); err != nil {
 		return err
 	}
-	if r.shrunk = len(r.entries) < surveyed; r.shrunk {
+	if r.shrunk {
 		if err := r.dropRemoved(ctx); err != nil {
 			return err
 		}

@@ -69,10 +69,15 @@ func (qe *queueEntry) writerAhead(ctx context.Context) (*driver.Entry, error) {
 // stands for the end of the queue.
 //
 // It reads backward, because an Upgrade relies on a waiting writer to block the readers behind it. A reader that finds
-// that writer gone must then see the upgrade. If an entry ahead is gone, the reader's own may have been removed before
-// it, in which case lastWriter returns driver.ErrGone.
+// that writer gone must then see the upgrade. If an entry ahead is gone or may have been downgraded since the survey, the
+// reader's own may have been removed before that, in which case lastWriter returns driver.ErrGone.
 func (s *session) lastWriter(ctx context.Context, q driver.Queue, ahead []driver.Surveyed, id string) (*driver.Entry, error) {
-	reads, shrunk := 0, false
+	reads, changed := 0, false
+	read := func(e driver.Surveyed) (*driver.Entry, error) {
+		entry, err := s.readSurveyed(ctx, q, e)
+		changed = changed || entry == nil || e.Entry == nil && entry.Version != entry.Revision
+		return entry, err
+	}
 	for i := len(ahead) - 1; i >= 0; i-- {
 		e := ahead[i]
 		if e.Tag == readerTag && e.Entry == nil {
@@ -83,30 +88,31 @@ func (s *session) lastWriter(ctx context.Context, q driver.Queue, ahead []driver
 				return s.lastListedWriter(ctx, q, id)
 			}
 		}
-		switch entry, err := s.readSurveyed(ctx, q, e); {
-		case err != nil:
-			return nil, err
-		case entry == nil:
-			shrunk = true
-		case tagOf(*entry) != readerTag && !isShared(*entry):
-			return entry, nil
+		if entry, err := read(e); err != nil || entry != nil && tagOf(*entry) != readerTag && !isShared(*entry) {
+			return entry, err
 		}
 	}
 	for _, e := range ahead {
-		first, err := s.readSurveyed(ctx, q, e)
+		first, err := read(e)
 		if err != nil || first != nil && !isShared(*first) {
 			return first, err
 		}
 		if first != nil {
 			break
 		}
-		shrunk = true
 	}
-	if !shrunk || id == "" {
+	if !changed {
 		return nil, nil
 	}
-	_, err := s.queues.surveyor.Read(ctx, q, id)
-	return nil, err
+	return nil, s.checkQueued(ctx, q, id)
+}
+
+// checkQueued returns driver.ErrGone if id is not empty and its entry is gone.
+func (s *session) checkQueued(ctx context.Context, q driver.Queue, id string) (err error) {
+	if id != "" {
+		_, err = s.queues.surveyor.Read(ctx, q, id)
+	}
+	return err
 }
 
 // lastListedWriter is like lastWriter, but lists the queue with its values.
@@ -122,5 +128,8 @@ func (s *session) lastListedWriter(ctx context.Context, q driver.Queue, id strin
 		}
 		entries = entries[:i]
 	}
-	return s.lastWriter(ctx, q, entries, id)
+	if writer, err := s.lastWriter(ctx, q, entries, id); writer != nil || err != nil {
+		return writer, err
+	}
+	return nil, s.checkQueued(ctx, q, id) // a listing is not a snapshot
 }

@@ -106,17 +106,17 @@ func (s *session) readSurveyed(ctx context.Context, q driver.Queue, e driver.Sur
 
 // completeTags returns a survey in which every entry has a tag. It reads the entries that have none, such as those of
 // mutexes and of older versions, and omits any that are gone. The result has the same guarantee as driver.Store.List,
-// for the entries that were read.
-func (s *session) completeTags(ctx context.Context, q driver.Queue, entries []driver.Surveyed) (_ []driver.Surveyed, err error) {
+// for the entries that were read. shrunk reports whether it may omit entries that outlasted others in it.
+func (s *session) completeTags(ctx context.Context, q driver.Queue, entries []driver.Surveyed) (_ []driver.Surveyed, shrunk bool, err error) {
 	unread := 0
 	for _, e := range entries {
 		if e.Tag == 0 && e.Entry == nil {
 			unread++
 		}
 	}
-	if unread > maxSingleReads {
+	if shrunk = unread > maxSingleReads; shrunk {
 		if entries, err = (listSurveyor{store: s.client.reader}).Survey(ctx, q); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 	}
 	for i := len(entries) - 1; i >= 0; i-- {
@@ -125,11 +125,13 @@ func (s *session) completeTags(ctx context.Context, q driver.Queue, entries []dr
 			continue
 		}
 		if e.Entry, err = s.readSurveyed(ctx, q, *e); err != nil {
-			return nil, err
+			return nil, false, err
 		}
-		if e.Entry != nil {
+		if e.Entry == nil {
+			shrunk = true
+		} else {
 			e.Tag = tagOf(*e.Entry)
 		}
 	}
-	return slices.DeleteFunc(entries, func(e driver.Surveyed) bool { return e.Tag == 0 }), nil
+	return slices.DeleteFunc(entries, func(e driver.Surveyed) bool { return e.Tag == 0 }), shrunk, nil
 }

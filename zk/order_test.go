@@ -403,13 +403,40 @@ func testRemovedWaiterIsNotGranted(t *testing.T, s *zkserver.Server) {
 		require.NoError(t, err)
 		return sem.Lock
 	}
+	type holderFunc = func(t *testing.T, c *recipes.Client, dir string) (publish, release func())
+	ends := func(downgrade bool, untagged int) holderFunc {
+		return func(t *testing.T, c *recipes.Client, dir string) (publish, release func()) {
+			m, admin := rwMutexOf(t, c), connectTo(t, s)
+			hold := locktest.Lock(t, m.Lock)
+			for range untagged {
+				create(t, admin, dir+"/old-lock-", []byte(`{"kind":"rwmutex","mode":"shared","owner":{}}`),
+					gozk.FlagEphemeralSequential, gozk.WorldACL(gozk.PermAll))
+			}
+			release = func() { locktest.Unlock(t, hold) }
+			if downgrade {
+				release = func() { require.NoError(t, m.Downgrade(testCtx(t), hold)) }
+			}
+			return func() { require.NoError(t, hold.Publish(testCtx(t), 1)) }, release
+		}
+	}
+	unlocks := ends(false, 0)
+	lastNumber := func(t *testing.T, c *recipes.Client, dir string) (publish, release func()) {
+		defer locktest.Unlock(t, lock(t, c, "job")) // creates dir
+		admin := connectTo(t, s)
+		path := create(t, admin, dir+"/a-lock-2147483647", nil, gozk.FlagEphemeral, gozk.WorldACL(gozk.PermAll))
+		return nil, func() { require.NoError(t, admin.Delete(path, anyVersion)) }
+	}
 	for name, tc := range map[string]struct {
+		holder  holderFunc
 		acquire func(*testing.T, *recipes.Client) acquireFunc
 		wake    bool // the listing follows a wake-up, instead of the waiter's arrival
 	}{
-		"new writer": {writer, false}, "woken writer": {writer, true},
-		"new reader": {reader, false}, "woken reader": {reader, true},
-		"new permit": {permit, false},
+		"new writer": {unlocks, writer, false}, "woken writer": {unlocks, writer, true},
+		"new reader": {unlocks, reader, false}, "woken reader": {unlocks, reader, true},
+		"new permit":       {unlocks, permit, false},
+		"downgrade":        {ends(true, 0), reader, true},
+		"untagged readers": {ends(false, 2*maxConcurrentReads), reader, false},
+		"ambiguous order":  {lastNumber, writer, false},
 	} {
 		for _, removed := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s,removed=%v", name, removed), func(t *testing.T) {
@@ -421,15 +448,16 @@ func testRemovedWaiterIsNotGranted(t *testing.T, s *zkserver.Server) {
 						require.NoError(t, err)
 						return l.Entries
 					}
-					hold := lock(t, other, "job")
-					holder := dir + "/" + entries()[0].ID
+					publish, release := tc.holder(t, other, dir)
+					ahead := entries()
+					holder := dir + "/" + ahead[0].ID
 					var armed atomic.Bool
 					armed.Store(!tc.wake)
 					stopped := make(chan struct{})
 					paused, resume := context.WithCancel(t.Context())
 					defer resume()
-					c := open(startHookProxy(t, s, holder, func(op int32, _ string, _ []byte) {
-						if op == opGetData && armed.Swap(false) {
+					c := open(startHookProxy(t, s, holder, func(int32, string, []byte) {
+						if armed.Swap(false) {
 							close(stopped)
 							<-paused.Done()
 						}
@@ -438,19 +466,19 @@ func testRemovedWaiterIsNotGranted(t *testing.T, s *zkserver.Server) {
 					if tc.wake {
 						eventually(t, "the waiter to watch", func() bool { return slices.Contains(watchedPaths(t, s, c.SessionID()), holder) })
 						armed.Store(true)
-						require.NoError(t, hold.Publish(testCtx(t), 1))
+						publish()
 					}
 					testwait.Await(t, stopped, "the waiter to read the holder's entry")
 					if removed {
-						require.NoError(t, admin.Delete(dir+"/"+entries()[1].ID, anyVersion))
+						require.NoError(t, admin.Delete(dir+"/"+entries()[len(ahead)].ID, anyVersion))
 					}
-					locktest.Unlock(t, hold)
+					release()
 					resume()
 					if err := waiter.Wait(t).Err; removed && err != nil { // a new waiter may rejoin the queue instead
 						require.ErrorIs(t, err, recipes.ErrLost)
 						return
 					}
-					require.Len(t, entries(), 1, "the holder has an entry")
+					require.True(t, slices.ContainsFunc(entries(), func(e recipes.Entry) bool { return e.Session == c.SessionID() }), "the holder has an entry")
 					locktest.Unlock(t, waiter.Granted(t))
 				})
 			})

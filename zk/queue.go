@@ -262,9 +262,17 @@ func (z *zkSession) sortByCzxid(ctx context.Context, dir string, queue []contend
 		}
 		return ignoreNoNode(err)
 	})
-	queue = slices.DeleteFunc(queue, func(c contender) bool { return c.czxid == 0 })
 	slices.SortFunc(queue, func(a, b contender) int { return cmp.Compare(a.czxid, b.czxid) })
-	return queue, err
+	if err != nil || queue[0].czxid != 0 {
+		return queue, err
+	}
+	// A waiter that was read earlier may have been deleted first, and must not seem to have moved up.
+	list, err := z.children(ctx, dir)
+	names := slices.Sorted(slices.Values(list.Names))
+	return slices.DeleteFunc(queue, func(c contender) bool {
+		_, found := slices.BinarySearch(names, c.name)
+		return !found || c.czxid == 0
+	}), ignoreNoNode(err)
 }
 
 // predecessorOf is watchPredecessor for the session's own entry at position i of a listing. If the entries ahead were
