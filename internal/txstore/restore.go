@@ -12,25 +12,29 @@ import (
 )
 
 // Restoring a dump in place drops the schema, and then recreates its tables, rows, keys and grants one by one. For a client
-// that was already running, that is an outage, not a configuration error.
+// that was already running, that is an outage. A schema that stays away with no sign of a restore is a configuration error.
 
 const (
-	// maxRestore is how long a missing schema counts as an outage. After that, it was probably dropped for good.
+	// maxRestore is how long a restore counts as an outage. After that, it has probably failed.
 	maxRestore = 10 * time.Minute
 	// restoreGap is the time without a failure after which a restore is considered complete.
 	restoreGap = time.Minute
-	// grantDelay is how long the grants may take to follow the rest of the schema.
-	grantDelay = 15 * time.Second
+	// restoreGrace is how long a restore may show no sign: before it recreates what it has dropped, and before the grants.
+	restoreGrace = 15 * time.Second
+	// stepGap separates the failures of two steps of a restore, such as the tables that a MySQL dump replaces one at a time.
+	// It exceeds the delay between retries.
+	stepGap = 5 * time.Second
 )
 
 // A restoreTracker recognizes the errors that a restore causes.
 type restoreTracker struct {
 	restoring func(context.Context) bool // Backend.Restoring
 	warn      func(context.Context, error)
-	worked    atomic.Bool // a request has succeeded
+	worked    atomic.Bool // a request has succeeded, and the schema has not been dropped for good since
 
 	mu          sync.Mutex
 	first, last time.Time // the failures of the latest restore
+	progress    time.Time // its latest sign or step
 }
 
 // convert makes the result of a request temporary if a restore may have caused it.
@@ -43,28 +47,34 @@ func (r *restoreTracker) convert(ctx context.Context, err error) error {
 	if r.restoring == nil || !r.worked.Load() || !denied && !errors.Is(err, recipes.ErrNoStore) {
 		return err
 	}
-	started, ongoing := r.record(!denied || r.restoring(ctx))
+	started, ongoing := r.record(!denied, r.restoring(ctx))
 	if started { // callers may retry silently
 		r.warn(ctx, restoreError{})
 	}
 	if ongoing {
 		return restoreError{}
 	}
+	if !denied {
+		r.worked.Store(false)
+	}
 	return err
 }
 
-// record records a failure, which may or may not be evidence of a restore.
-func (r *restoreTracker) record(evidence bool) (started, ongoing bool) {
+// record records a failure, whether a missing object caused it, and whether the backend shows a sign of a restore.
+func (r *restoreTracker) record(missing, sign bool) (started, ongoing bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
-	if evidence {
+	if missing || sign {
 		if started = now.Sub(r.last) > restoreGap; started {
 			r.first = now
 		}
+		if sign || now.Sub(r.last) > stepGap {
+			r.progress = now
+		}
 		r.last = now
 	}
-	return started, now.Sub(r.last) < grantDelay && now.Sub(r.first) <= maxRestore
+	return started, now.Sub(r.progress) < restoreGrace && now.Sub(r.first) <= maxRestore
 }
 
 // A restoreError matches recipes.ErrNoStore, but no error that would keep a caller from retrying.

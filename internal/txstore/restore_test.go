@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -28,14 +29,21 @@ func TestMissingSchemaIsTemporaryOnlyDuringRestore(t *testing.T) {
 		require.True(t, permanent(driver.ErrDenied, false))
 		require.False(t, permanent(driver.ErrDenied, true))
 		for start := time.Now(); time.Since(start) <= maxRestore; time.Sleep(time.Second) {
-			require.False(t, permanent(missing, false))
+			require.False(t, permanent(missing, true))
 		}
-		require.True(t, permanent(missing, false))
+		require.True(t, permanent(missing, true))
 		time.Sleep(2 * restoreGap)
+		require.False(t, permanent(nil, false))
 		require.False(t, permanent(missing, false), "this is another restore")
 		require.False(t, permanent(driver.ErrDenied, false), "the grants come last")
-		time.Sleep(grantDelay)
+		time.Sleep(restoreGrace)
 		require.True(t, permanent(driver.ErrDenied, false))
+		for start := time.Now(); time.Since(start) < restoreGrace; time.Sleep(retry.DefaultMax) {
+			require.False(t, permanent(missing, false), "this is its next step")
+		}
+		require.True(t, permanent(missing, false), "nothing restores the schema")
+		time.Sleep(2 * restoreGap)
+		require.True(t, permanent(missing, false), "the schema has not returned")
 		require.Equal(t, 2, warnings)
 	})
 }

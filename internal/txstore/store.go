@@ -32,8 +32,8 @@ type Backend struct {
 	Notifier Notifier
 	// Failovers is nil if the backend has no replicas.
 	Failovers *Failovers
-	// Restoring reports whether a restore is in progress, which explains missing grants. It is nil if the backend's restores
-	// are atomic, so that a missing schema is never temporary.
+	// Restoring reports whether a restore is in progress, which explains missing objects and grants. It is nil if the
+	// backend's restores are atomic, so that a missing schema is never temporary.
 	Restoring func(ctx context.Context) bool
 	// Poll is the default of the longest polling interval, such as DefaultPoll.
 	Poll time.Duration

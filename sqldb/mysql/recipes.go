@@ -60,6 +60,6 @@ func (c *caller) newBackend(db *sql.DB, o sqldb.Options, owned bool) (b txstore.
 		Log:    "SELECT kind, space, name, revision, id FROM " + c.table + "_changes ORDER BY serial_no DESC",
 	}
 	ops.Store, err = sqldb.NewStore(db, d, &o, owned)
-	grantsRemain := func(context.Context) bool { return false } // they are not part of a database's dump
-	return txstore.Backend{Ops: ops, Leaser: leaser, Failovers: &ops.Failovers, Restoring: grantsRemain, Poll: txstore.DefaultPoll}, err
+	noSign := func(context.Context) bool { return false } // a dump replaces each object within moments, and has no grants
+	return txstore.Backend{Ops: ops, Leaser: leaser, Failovers: &ops.Failovers, Restoring: noSign, Poll: txstore.DefaultPoll}, err
 }

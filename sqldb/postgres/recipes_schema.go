@@ -57,7 +57,8 @@ func RecipesDDL(table string) string {
 		recipesScript(table) + "\nCOMMIT;\n"
 }
 
-// selectExisting returns a statement that keeps a script from creating a second lock table, by the same rules as create.
+// selectExisting returns a statement that makes a script use the lock table in the search_path. Unlike create, it only warns
+// about one elsewhere, because migrations run the script for tenants whose search_path comes from their role.
 func selectExisting(table string) string {
 	if strings.Contains(table, ".") {
 		return ""
@@ -69,7 +70,8 @@ IF to_regclass('%[1]s') IS NOT NULL THEN
 END IF;
 SELECT * INTO l FROM (%[2]s) layout (own, present, is_view, other, more, explicit);
 IF NOT l.present AND l.other <> '' AND NOT l.explicit THEN
-	RAISE 'the lock table %% is outside the search_path', l.other USING HINT = 'Set search_path first, or add schema=NAME to the URL.';
+	RAISE WARNING 'creating %%, whose locks do not exclude locks in %%', l.own, l.other
+		USING HINT = 'To share locks, drop the new tables, and add schema=NAME to the URL.';
 END IF;
 EXCEPTION WHEN insufficient_privilege THEN RAISE WARNING 'cannot check for lock tables in other schemas: %%', SQLERRM;
 END;`, table, strings.ReplaceAll(layoutQuery, "$1", "'"+table+"'"))) + ";\n\n"

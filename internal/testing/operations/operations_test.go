@@ -69,11 +69,12 @@ func TestOperations(t *testing.T) {
 	}{
 		"Restore":        {all, testRestore},
 		"RestoreInPlace": {sqlServers, testRestoreInPlace},
+		"DroppedTables":  {sqlServers, testDroppedTables},
 		"EmptiedTables":  {"MySQL", testEmptiedTables},
 		"RestoredCopy":   {"MySQL", testRestoredCopy},
 		"RestoredGrants": {"MySQL", testRestoredGrants},
 		"RenamedSchema":  {"PostgreSQL", testRenamedSchema},
-		"SecondTable":    {"PostgreSQL", testScriptAddsNoSecondTable},
+		"SecondTable":    {"PostgreSQL", testScriptWithOtherSchemas},
 		"PartialRestore": {withSQL, testPartialRestore},
 		"Failover":       {servers, testFailover},
 		"BrokenWaiter":   {servers, testFailoverAfterBreak},

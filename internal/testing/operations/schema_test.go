@@ -9,7 +9,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
@@ -139,12 +141,34 @@ func testRenamedSchema(t *testing.T, d database) {
 	require.Contains(t, lockctl(t, d.cli, renamed, 0, "freeze --list"), "month end")
 }
 
-func testScriptAddsNoSecondTable(t *testing.T, d database) {
+func testScriptWithOtherSchemas(t *testing.T, d database) {
 	d.exec(t, "CREATE SCHEMA locks")
 	d.shell(lockctl(t, d.cli, d.url+"&options=-csearch_path%3Dlocks", 0, "schema"))
 	script := lockctl(t, d.cli, d.url, 0, "schema")
 	d.shell("SET search_path = public, locks;\n" + script)
-	_, err := openDB(t, "pgx", d.url).ExecContext(t.Context(), script)
-	require.ErrorContains(t, err, "locks.distributed_locks is outside the search_path")
 	require.Zero(t, query[int](t, d.admin, "SELECT count(*) FROM pg_tables WHERE schemaname = 'public'"))
+
+	d.exec(t, "CREATE SCHEMA AUTHORIZATION CURRENT_USER") // a tenant, with the default search_path
+	config, err := pgconn.ParseConfig(d.url)
+	require.NoError(t, err)
+	var notices strings.Builder
+	config.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { notices.WriteString(n.Message) }
+	conn, err := pgconn.ConnectConfig(t.Context(), config)
+	require.NoError(t, err)
+	require.NoError(t, conn.Exec(t.Context(), script).Close())
+	require.NoError(t, conn.Close(t.Context()))
+	require.Contains(t, notices.String(), "do not exclude locks in locks.distributed_locks")
+	require.Equal(t, 2, query[int](t, d.admin, "SELECT count(*) FROM pg_tables WHERE tablename = 'distributed_locks_entries'"))
+}
+
+// testDroppedTables checks that a running client does not keep waiting for a restore that nobody has started.
+func testDroppedTables(t *testing.T, d database) {
+	c := dial(t, d.url, 0)
+	c.put(t, "first")
+	d.exec(t, "DROP TABLE distributed_locks_entries CASCADE")
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	_, err := takeAcrossSessions(ctx, c.queue(t))
+	require.ErrorIs(t, err, recipes.ErrInvalid)
+	require.ErrorIs(t, err, recipes.ErrNoStore)
 }
