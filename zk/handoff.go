@@ -43,7 +43,28 @@ type ownNode struct {
 	verified atomic.Pointer[watch] // the watch that Verify set, or nil
 }
 
-// watchOwn watches the waiter's own node if that is likely to save a listing. It does not wait for the reply.
+// firstPredecessor is predecessorOf for a new entry. If two clients take turns, the predecessor is usually gone by the time
+// it is read. The watch on the new node then saves the round trip that would check it; see aheadFromWatches.
+func (s *session) firstPredecessor(ctx context.Context, own driver.Entry, dir string, queue []contender, i int) (*driver.Entry, error) {
+	node := own.Handle.(*ownNode)
+	if i == 1 {
+		s.watchOwn(dir, node)
+	}
+	ahead, err := s.watchPredecessor(ctx, own.Queue, dir, queue[:i])
+	if i > 1 && ahead != nil && ahead.ID == queue[0].name {
+		s.watchOwn(dir, node)
+	}
+	if ahead != nil || err != nil || i == 0 {
+		return ahead, err
+	}
+	s.zk.handoffs.recordHandoff(dir)
+	if w := node.watch; w != nil && s.zk.await(ctx, w.ready) == nil && w.ctx.Err() == nil {
+		return nil, nil
+	}
+	return nil, s.checkExists(ctx, node.path)
+}
+
+// watchOwn watches the waiter's own node if that is likely to save a round trip. It does not wait for the reply.
 func (s *session) watchOwn(dir string, own *ownNode) {
 	if p := s.zk.conn.pipeline(); p != nil && s.zk.handoffs.contended(dir) {
 		own.watch = newWatch(watchKey{watchData, own.path})

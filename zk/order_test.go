@@ -383,6 +383,13 @@ func testFastHandoffChecksOwnNode(t *testing.T, s *zkserver.Server) {
 		for ahead != nil && err == nil {
 			ahead, err = waiter.Advance(ctx, own, *ahead)
 		}
+		// An outdated listing in Enter has the same result, with the existing watch and with a new one.
+		for _, lastHandoff := range []time.Time{{}, time.Now().Add(time.Hour)} {
+			waiter.zk.handoffs.acquired[dir] = lastHandoff
+			first, firstErr := waiter.firstPredecessor(ctx, own, dir, []contender{{name: held.ID}, {name: own.ID}}, 1)
+			require.Nil(t, first)
+			require.Equal(t, err, firstErr, "%+v", c)
+		}
 		if c.removed {
 			require.ErrorIs(t, err, driver.ErrGone, "%+v", c)
 			continue

@@ -181,11 +181,7 @@ func (s *session) locate(ctx context.Context, dir string, own *driver.Entry, cre
 		return nil, err
 	}
 	if own.Revision != 0 {
-		ahead, err := s.predecessorOf(ctx, own.Queue, dir, queue, i)
-		if ahead != nil && ahead.ID == queue[0].name {
-			s.watchOwn(dir, own.Handle.(*ownNode))
-		}
-		return ahead, err
+		return s.firstPredecessor(ctx, *own, dir, queue, i)
 	}
 	var (
 		ahead    *driver.Entry
@@ -282,10 +278,16 @@ func (s *session) predecessorOf(ctx context.Context, q driver.Queue, dir string,
 	if ahead != nil || err != nil || i == 0 {
 		return ahead, err
 	}
-	if _, err = s.zk.statUnreadable(ctx, dir+"/"+queue[i].name); errors.Is(err, gozk.ErrNoNode) {
-		return nil, driver.ErrGone
+	return nil, s.checkExists(ctx, dir+"/"+queue[i].name)
+}
+
+// checkExists returns driver.ErrGone if an entry's node has been deleted.
+func (s *session) checkExists(ctx context.Context, path string) error {
+	_, err := s.zk.statUnreadable(ctx, path)
+	if errors.Is(err, gozk.ErrNoNode) {
+		return driver.ErrGone
 	}
-	return nil, err
+	return err
 }
 
 // watchPredecessor returns the last contender that still exists, with a watch on it if it is readable. Entries are only
