@@ -12,7 +12,7 @@ import (
 )
 
 // Restoring a dump in place drops the schema, and then recreates its tables, rows, keys and grants one by one. For a client
-// that was already running, that is an outage. A schema that stays away with no sign of a restore is a configuration error.
+// that was already running, that is an outage. A schema that stays missing with no sign of a restore is a configuration error.
 
 const (
 	// maxRestore is how long a restore counts as an outage. After that, it has probably failed.
@@ -30,7 +30,7 @@ const (
 type restoreTracker struct {
 	restoring func(context.Context) bool // Backend.Restoring
 	warn      func(context.Context, error)
-	worked    atomic.Bool // a request has succeeded, and the schema has not been dropped for good since
+	worked    atomic.Bool // a request has succeeded, and the schema has not been dropped permanently since
 
 	mu          sync.Mutex
 	first, last time.Time // the failures of the latest restore
