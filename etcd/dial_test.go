@@ -164,6 +164,34 @@ func TestCloseLeavesUserClientOpen(t *testing.T) {
 	}
 }
 
+func TestCloseReportsUnconfirmedRevoke(t *testing.T) {
+	t.Parallel()
+	cluster := etcdtest.StartCluster(t, 1)
+	server := cluster.Leader(t)
+	c, err := etcd.Dial(t.Context(), "etcd://"+server.Addr(), &etcd.Options{
+		Client: recipes.ClientOptions{ConnectTimeout: waitTimeout, CloseTimeout: time.Second},
+	})
+	require.NoError(t, err)
+	require.NoError(t, c.Connect(t.Context()))
+	cluster.BlockWrites(t, server)
+	require.ErrorIs(t, c.Close(), recipes.ErrUnavailable)
+}
+
+// TestCloseRevokesIdleSession repeats, because a revoke that races with closing the connection is only rarely lost.
+func TestCloseRevokesIdleSession(t *testing.T) {
+	t.Parallel()
+	server := etcdtest.Start(t)
+	observer := server.Client(t)
+	for range 100 {
+		c := dial(t, "etcd://"+server.Addr(), nil)
+		unlock(t, lock(t, c, "job"))
+		require.NoError(t, c.Close())
+		leases, err := observer.Leases(t.Context())
+		require.NoError(t, err)
+		require.Empty(t, leases.Leases)
+	}
+}
+
 func TestOpenFailsForUnreachableOrClosedClient(t *testing.T) {
 	t.Parallel()
 	addr := unusedAddr(t)

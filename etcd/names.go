@@ -72,13 +72,6 @@ func (n *entryNames) isRemoved(key string) bool {
 	return !present && strings.HasPrefix(id, sessionID(n.lease)+"-")
 }
 
-// empty reports whether the session has no entries.
-func (n *entryNames) empty() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return len(n.present) == 0
-}
-
 // id formats an entry ID. The sequence number is prefixed with its length, so that IDs sort numerically.
 func (n *entryNames) id(number uint64) string {
 	digits := strconv.FormatUint(number, 16)

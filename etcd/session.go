@@ -8,10 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/lockctl/lockctl/internal/lifetime"
@@ -67,15 +65,12 @@ func (s *session) Done() <-chan struct{} { return s.done }
 // Prompt implements driver.Prompt.
 func (s *session) Prompt() bool { return true }
 
-// Close revokes the lease, which deletes all of its keys in one commit. If the session has no entries, Close waits only
-// until etcd has received the request, provided that the driver is connected to a single server.
+// Close revokes the lease, which deletes all of its keys in one commit. It waits for the reply even if the session has
+// no entries, because etcd can drop a request that it has already received when the connection closes.
 func (s *session) Close(ctx context.Context) error {
 	ended := s.running.Close()
 	s.stop()
 	<-ended
-	if s.store.conn != nil && !s.store.conn.hasAlternatives() && s.names.empty() && s.revokeAsync(ctx) == nil {
-		return nil
-	}
 	err := s.store.withRetry(ctx, func(ctx context.Context) error {
 		_, err := s.store.api().Revoke(ctx, s.lease)
 		return err
@@ -83,23 +78,6 @@ func (s *session) Close(ctx context.Context) error {
 	if errors.Is(err, driver.ErrSessionOver) {
 		return nil
 	}
-	return err
-}
-
-// revokeAsync sends the revoke request without waiting for the commit. It then reads a key on the same connection. The
-// reply to that read proves that etcd has received the request.
-func (s *session) revokeAsync(ctx context.Context) error {
-	// The request must not be canceled when the client is closed after this call.
-	streamCtx, cancel := context.WithCancel(clientv3.WithRequireLeader(context.WithoutCancel(ctx)))
-	defer context.AfterFunc(ctx, cancel)()
-	request, err := s.store.client.ActiveConnection().NewStream(streamCtx, &grpc.StreamDesc{}, pb.Lease_LeaseRevoke_FullMethodName)
-	if err != nil {
-		return err
-	}
-	if err := request.SendMsg(&pb.LeaseRevokeRequest{ID: int64(s.lease)}); err != nil {
-		return err
-	}
-	_, err = s.store.read(ctx, 0, s.key(), clientv3.WithKeysOnly())
 	return err
 }
 

@@ -78,15 +78,14 @@ func TestUncontendedHoldRequestCount(t *testing.T) {
 	require.Zero(t, code, stderr)
 	// The driver resends a request only after 500 ms without a reply, so the counts are exact for a faster run.
 	resends := int(time.Since(start) / (500 * time.Millisecond))
-	require.Eventually(t, func() bool { // lockctl exits without waiting for its session to be revoked
-		leases, err := client.Leases(t.Context())
-		return err == nil && len(leases.Leases) == 0
-	}, waitTimeout, 10*time.Millisecond)
+	leases, err := client.Leases(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, leases.Leases)
 	after := server.Counts(t)
 	writes, reads := after.Proposals-before.Proposals, after.Calls["Range"]-before.Calls["Range"]
 	require.GreaterOrEqual(t, writes, 4)
 	require.LessOrEqual(t, writes, 4+resends, "open the session, acquire, release, close the session")
-	require.LessOrEqual(t, reads, 4+resends, "including the concurrent check for a freeze")
+	require.LessOrEqual(t, reads, 3+resends, "including the concurrent check for a freeze")
 }
 
 // TestDev runs the scripts that start their own servers.
