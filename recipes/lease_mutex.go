@@ -267,6 +267,15 @@ func (c *leaseCore) releaseUnconfirmed(lease driver.Lease) {
 	}
 }
 
+// releaseIfClosed waits until a waiter has handled an unanswered request. If the client is closed by then, the waiter
+// may have been unable to start its own cleanup, so releaseIfClosed releases the lease.
+func (c *leaseCore) releaseIfClosed(handled <-chan struct{}, request driver.Lease) {
+	<-handled
+	if c.client.ctx.Err() != nil {
+		c.releaseUnconfirmed(request)
+	}
+}
+
 // outcomeUnknown reports whether a request that failed with err may have been applied anyway.
 func outcomeUnknown(err error) bool {
 	return err != nil && !isPermanent(err) && !errors.Is(err, driver.ErrTaken)
@@ -324,7 +333,8 @@ func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 	}
 	request, ttl := w.nextRequest()
 	c, retried := w.mutex.core, w.cleanup != nil
-	done := make(chan outcome, 1)
+	done, handled := make(chan outcome, 1), make(chan struct{})
+	defer close(handled)
 	start := time.Now()
 	reqCtx, cancel := context.WithTimeout(c.client.ctx, c.acquireTimeout())
 	run := c.client.spawn
@@ -346,8 +356,8 @@ func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 		}
 		c.requests.leave(classNormal)
 		done <- o
-		if outcomeUnknown(err) && c.client.ctx.Err() != nil {
-			c.client.wg.Go(func() { c.releaseUnconfirmed(request) }) // Close waits for this; the caller does not
+		if outcomeUnknown(err) {
+			c.client.wg.Go(func() { c.releaseIfClosed(handled, request) }) // Close waits for this; the caller does not
 		}
 	}) {
 		cancel()

@@ -127,6 +127,48 @@ func TestLateAcquireIsReleased(t *testing.T) {
 	})
 }
 
+// replylessLeaser applies each acquire request, but loses the reply.
+type replylessLeaser struct{ slowLeaser }
+
+func (*replylessLeaser) Prompt() bool { return true }
+
+func (s *replylessLeaser) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+	_, _ = s.slowLeaser.Acquire(ctx, want, ttl)
+	return want, errors.New("no reply")
+}
+
+// A hookedContext calls onErr whenever it is checked for cancellation.
+type hookedContext struct {
+	context.Context
+	onErr func()
+}
+
+func (c hookedContext) Err() error {
+	c.onErr()
+	return c.Context.Err()
+}
+
+// TestCloseRightAfterLostReplyReleasesLease closes the client after an acquire request has failed, but before Lock has
+// handled the failure.
+func TestCloseRightAfterLostReplyReleasesLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &replylessLeaser{}
+		c, err := recipes.NewLeaseClient(store, nil)
+		require.NoError(t, err)
+		m, err := c.Mutex("a", nil)
+		require.NoError(t, err)
+		_, err = m.Lock(hookedContext{t.Context(), func() {
+			if store.current().ID != "" {
+				go func() { _ = c.Close() }() // the call below returns the same result
+				synctest.Wait()
+			}
+		}})
+		require.ErrorIs(t, err, recipes.ErrClosed)
+		require.NoError(t, c.Close())
+		require.Empty(t, store.current().ID, "the lease should be free")
+	})
+}
+
 func TestSlowRenewalKeepsPublishedValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &slowLeaser{renewDelay: time.Second}
