@@ -232,6 +232,20 @@ type noRetryCmd struct{ *redis.Cmd }
 // NoRetry disables go-redis's retries for the command.
 func (noRetryCmd) NoRetry() bool { return true }
 
+// A cancelableArg is an argument that keeps its command from being sent once ctx is done. go-redis does not check the
+// context after a connection's handshake, so an abandoned acquire request could follow the release that is meant to undo
+// it. Encoding the arguments is the last step before the write.
+type cancelableArg struct {
+	ctx  context.Context
+	text string
+}
+
+// MarshalBinary implements encoding.BinaryMarshaler.
+func (a cancelableArg) MarshalBinary() ([]byte, error) { return []byte(a.text), a.ctx.Err() }
+
+// String returns the text, for hooks that log commands.
+func (a cancelableArg) String() string { return a.text }
+
 // run runs a script that may write.
 func (n *node) run(ctx context.Context, s script, keys []string, args ...string) (any, error) {
 	return n.inSlot(ctx, keys, func(ctx context.Context) (any, error) { return n.evalOnMaster(ctx, s, keys, args) })
@@ -293,6 +307,9 @@ func eval(ctx context.Context, server commander, s script, keys, args []string) 
 		request := append(make([]any, 0, 3+len(keys)+len(args)), command, script, strconv.Itoa(len(keys)))
 		for _, text := range slices.Concat(keys, args) {
 			request = append(request, text)
+		}
+		if s.acquires {
+			request[len(request)-1] = cancelableArg{ctx, args[len(args)-1]}
 		}
 		cmd := redis.NewCmd(ctx, request...)
 		err := server.Process(ctx, noRetryCmd{cmd})

@@ -3,6 +3,8 @@ package redis_test
 import (
 	"context"
 	"fmt"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -87,4 +89,43 @@ func TestExhaustedPoolExpiresHolds(t *testing.T) {
 	for _, name := range []string{"taken", "other"} {
 		require.NoError(t, fencedLock(t, c, name).Unlock(testContext(t)))
 	}
+}
+
+// TestAbandonedAcquireIsNotSent holds an acquire request in a connection's handshake until Close has sent its final
+// release. If the request were still sent, the lock would stay held for its TTL.
+func TestAbandonedAcquireIsNotSent(t *testing.T) {
+	t.Parallel()
+	server := redisserver.Start(t)
+	admin, other := server.Client(t), dial(t, "redis://"+server.Addr(), nil)
+	require.NoError(t, fencedLock(t, other, "job").Unlock(t.Context())) // loads the scripts
+	require.NoError(t, admin.ConfigResetStat(t.Context()).Err())
+
+	var connections atomic.Int32
+	handshake, finishHandshake := context.WithCancel(t.Context())
+	defer finishHandshake()
+	own := goredis.NewClient(&goredis.Options{Addr: server.Addr(), OnConnect: func(context.Context, *goredis.Conn) error {
+		if connections.Add(1) == 1 {
+			<-handshake.Done()
+		}
+		return nil
+	}})
+	t.Cleanup(func() { require.NoError(t, own.Close()) })
+	c, err := redis.Open(own, &redis.Options{Lease: recipes.LeaseOptions{TTL: time.Hour}})
+	require.NoError(t, err)
+	m, locked, closed := mutex(t, c, "job"), make(chan error, 1), make(chan error, 1)
+	go func() {
+		_, err := m.TryLock(t.Context())
+		locked <- err
+	}()
+	testwait.Eventually(t, "the handshake to start", func() bool { return connections.Load() > 0 })
+	go func() { closed <- c.Close() }()
+	testwait.Eventually(t, "the final release", func() bool {
+		return strings.Contains(admin.Info(t.Context(), "commandstats").Val(), "cmdstat_evalsha")
+	})
+	finishHandshake()
+	require.ErrorIs(t, <-locked, recipes.ErrClosed)
+	require.NoError(t, <-closed)
+
+	_, err = mutex(t, other, "job").TryLock(t.Context())
+	require.NoError(t, err)
 }

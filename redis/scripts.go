@@ -8,11 +8,20 @@ import (
 )
 
 // A script is a Lua script, which the server runs atomically.
-type script struct{ source, sha string }
+type script struct {
+	source, sha string
+	acquires    bool // must not be sent after its caller has abandoned it; see cancelableArg
+}
 
 func newScript(source string) script {
 	sum := sha1.Sum([]byte(source))
-	return script{source, hex.EncodeToString(sum[:])}
+	return script{source: source, sha: hex.EncodeToString(sum[:])}
+}
+
+func newAcquireScript(source string) script {
+	s := newScript(source)
+	s.acquires = true
+	return s
 }
 
 // Scripts return these placeholders instead of an ID for a key that is not a lock and must not be broken. The key's
@@ -116,7 +125,7 @@ var (
 	// acquireScript takes the arguments id, ttl and value. It resets the counter to the clock if the counter is
 	// malformed, or lags behind after data loss. The first lines are a fast path for a free lock, and return only the
 	// fencing token.
-	acquireScript = newScript(`
+	acquireScript = newAcquireScript(`
 local time = redis.call('TIME')
 local set = redis.pcall('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2])
 if set and set.ok then
@@ -161,7 +170,7 @@ return grant(number(meta[2]), number(meta[3]))`)
 
 	// voteScript is acquireScript for a Redlock node, without a fencing token. The id has the form "lease:attempt", and
 	// replaces earlier attempts of the same lease.
-	voteScript = newScript(`
+	voteScript = newAcquireScript(`
 if not redis.pcall('GET', KEYS[1]) then
 	local time = redis.call('TIME')
 	local now = time[1] .. string.format('%06d', time[2])
