@@ -31,6 +31,7 @@ type restoreTracker struct {
 	restoring func(context.Context) bool // Backend.Restoring
 	warn      func(context.Context, error)
 	worked    atomic.Bool // a request has succeeded, and the schema has not been dropped permanently since
+	changed   atomic.Bool // since the last failure, a request has had another result, such as a timeout on a table being loaded
 
 	mu          sync.Mutex
 	first, last time.Time // the failures of the latest restore
@@ -39,12 +40,15 @@ type restoreTracker struct {
 
 // convert makes the result of a request temporary if a restore may have caused it.
 func (r *restoreTracker) convert(ctx context.Context, err error) error {
-	if err == nil {
-		r.worked.Store(true)
-		return nil
-	}
 	denied := errors.Is(err, driver.ErrDenied)
-	if r.restoring == nil || !r.worked.Load() || !denied && !errors.Is(err, recipes.ErrNoStore) {
+	if !denied && !errors.Is(err, recipes.ErrNoStore) {
+		r.changed.Store(true)
+		if err == nil {
+			r.worked.Store(true)
+		}
+		return err
+	}
+	if r.restoring == nil || !r.worked.Load() {
 		return err
 	}
 	started, ongoing := r.record(!denied, r.restoring(ctx))
@@ -66,10 +70,12 @@ func (r *restoreTracker) record(missing, sign bool) (started, ongoing bool) {
 	defer r.mu.Unlock()
 	now := time.Now()
 	if missing || sign {
-		if started = now.Sub(r.last) > restoreGap; started {
+		// A gap between failures shows no progress by itself: the client may just have been idle.
+		advanced := r.changed.Swap(false) || sign
+		if started = advanced && now.Sub(r.last) > restoreGap; started {
 			r.first = now
 		}
-		if sign || now.Sub(r.last) > stepGap {
+		if sign || advanced && now.Sub(r.last) > stepGap {
 			r.progress = now
 		}
 		r.last = now

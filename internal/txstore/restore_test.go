@@ -38,6 +38,7 @@ func TestMissingSchemaIsTemporaryOnlyDuringRestore(t *testing.T) {
 		require.False(t, permanent(driver.ErrDenied, false), "the grants come last")
 		time.Sleep(restoreGrace)
 		require.True(t, permanent(driver.ErrDenied, false))
+		require.False(t, permanent(context.DeadlineExceeded, false), "a table is locked while it is loaded")
 		for start := time.Now(); time.Since(start) < restoreGrace; time.Sleep(retry.DefaultMax) {
 			require.False(t, permanent(missing, false), "this is its next step")
 		}
@@ -46,4 +47,18 @@ func TestMissingSchemaIsTemporaryOnlyDuringRestore(t *testing.T) {
 		require.True(t, permanent(missing, false), "the schema has not returned")
 		require.Equal(t, 2, warnings)
 	})
+}
+
+func TestDroppedSchemaIsPermanentForInfrequentRequests(t *testing.T) {
+	for _, interval := range []time.Duration{2 * stepGap, 2 * restoreGap, 2 * maxRestore} {
+		synctest.Test(t, func(t *testing.T) {
+			r := restoreTracker{restoring: func(context.Context) bool { return false }, warn: func(context.Context, error) {}}
+			missing := errors.Join(recipes.ErrInvalid, recipes.ErrNoStore)
+			require.NoError(t, r.convert(t.Context(), nil))
+			for start := time.Now(); time.Since(start) < restoreGrace; time.Sleep(interval) {
+				require.NotErrorIs(t, r.convert(t.Context(), missing), recipes.ErrInvalid, interval)
+			}
+			require.ErrorIs(t, r.convert(t.Context(), missing), recipes.ErrInvalid, interval)
+		})
+	}
 }
