@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/retry"
 )
 
 // Backoff bounds for retries after a transaction conflict.
@@ -56,6 +57,29 @@ func (s *Store) write(ctx context.Context, request func(*sql.Conn) error) error 
 		text += " (" + s.dialect.Blockers + ")"
 	}
 	return &reach.Error{Text: text, Kind: context.DeadlineExceeded, Cause: err}
+}
+
+// writeWithGrace is like write, but gives a login or a request that has started time to finish; see retry.StatementGrace.
+// That delays no caller, because package recipes does not wait for a Store that is not prompt.
+func (s *Store) writeWithGrace(ctx context.Context, request func(context.Context, *sql.Conn) error) error {
+	grace := retry.StatementGrace
+	if s.Prompt() {
+		grace = 0
+	}
+	lenient, stop := retry.WithGrace(ctx, grace)
+	defer stop()
+	blameCaller := func(err error) error { // the grace period ends with a cancellation, even if ctx timed out
+		if errors.Is(err, context.Canceled) {
+			return cmp.Or(ctx.Err(), err)
+		}
+		return err
+	}
+	return blameCaller(s.write(lenient, func(conn *sql.Conn) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return blameCaller(request(lenient, conn))
+	}))
 }
 
 // asWriter calls write, after the store's earlier writes if the database has a single writer.

@@ -223,10 +223,10 @@ var ErrReadOnly = errors.New("the database is read-only")
 // closedDBMessage is the text of the unexported error that database/sql returns for a closed DB.
 const closedDBMessage = "sql: database is closed"
 
-// Acquire implements driver.Leaser.
+// Acquire implements driver.Leaser. Unless the Store is prompt, a request that has started gets another 250 ms after ctx is done.
 func (s *Store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	got := want
-	err := s.write(ctx, func(conn *sql.Conn) (err error) {
+	err := s.writeWithGrace(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		got, err = s.acquireOn(ctx, conn, want, ttl)
 		return err
 	})

@@ -1,4 +1,4 @@
-// Package retry implements exponential backoff with jitter.
+// Package retry implements exponential backoff with jitter, and a grace period for requests that are costly to interrupt.
 package retry
 
 import (

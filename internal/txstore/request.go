@@ -29,7 +29,7 @@ func (s *Store) sendWithin(ctx context.Context, timeout time.Duration, request f
 			return s.explain(ctx.Err())
 		}
 	}
-	lenient, stop := withGrace(ctx, s.backend.CancelGrace)
+	lenient, stop := retry.WithGrace(ctx, s.backend.CancelGrace)
 	defer stop()
 	attempt, cancel := context.WithTimeout(lenient, timeout)
 	defer cancel()
@@ -50,23 +50,6 @@ func (s *Store) sendWithin(ctx context.Context, timeout time.Duration, request f
 		return s.explain(err)
 	}
 	return fmt.Errorf("%w from %s within %v", errNoReply, s.Engine(), timeout)
-}
-
-// withGrace returns a context that is canceled when ctx has been done for the grace period. If ctx is already done, it is
-// returned unchanged, so that no request starts.
-func withGrace(ctx context.Context, grace time.Duration) (_ context.Context, stop func()) {
-	if grace == 0 || ctx.Err() != nil {
-		return ctx, func() {}
-	}
-	lenient, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	unregister := context.AfterFunc(ctx, func() {
-		_ = retry.Sleep(lenient, grace) // ends early when the request does
-		cancel()
-	})
-	return lenient, func() {
-		unregister()
-		cancel()
-	}
 }
 
 // A failure is the error of a request that callers retry.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
@@ -61,5 +62,7 @@ func (c *caller) newBackend(db *sql.DB, o sqldb.Options, owned bool) (b txstore.
 	}
 	ops.Store, err = sqldb.NewStore(db, d, &o, owned)
 	noSign := func(context.Context) bool { return false } // a dump replaces each object within moments, and has no grants
-	return txstore.Backend{Ops: ops, Leaser: leaser, Failovers: &ops.Failovers, Restoring: noSign, Poll: txstore.DefaultPoll}, err
+	return txstore.Backend{
+		Ops: ops, Leaser: leaser, Failovers: &ops.Failovers, Restoring: noSign, Poll: txstore.DefaultPoll, CancelGrace: retry.StatementGrace,
+	}, err
 }

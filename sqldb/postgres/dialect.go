@@ -70,7 +70,6 @@ func dialect() sqldb.Dialect {
 		Conflict:      conflict,
 		Classify:      classify,
 		Blockers:      "LOCK TABLE, VACUUM FULL and CLUSTER block it: exclude the table, or keep locks in another database",
-		Prompt:        true,
 	}
 }
 

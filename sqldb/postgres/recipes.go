@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/lockctl/lockctl/internal/retry"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
@@ -47,10 +48,6 @@ func openRecipes(db *sql.DB, o Options, listen connectFunc, owned bool) (*recipe
 // pingTimeout limits listener.ping, which delays the delivery of notifications.
 const pingTimeout = time.Second
 
-// cancelGrace lets most statements finish when their caller gives up. To interrupt one, pgx discards its connection and
-// sends a cancel request, which can crash PgBouncer 1.18 and 1.19.
-const cancelGrace = 250 * time.Millisecond
-
 func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstore.Backend, err error) {
 	table, err := o.TableName()
 	if err != nil {
@@ -61,7 +58,7 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 		Call: (&caller{table: table}).call, Commit: emptyCommit(table),
 		Log: "SELECT kind, (entry).space, (entry).name, (entry).revision, (entry).id FROM " + table + "_changes ORDER BY xid DESC",
 	}
-	b = txstore.Backend{Ops: ops, Failovers: &ops.Failovers, Poll: txstore.DefaultPoll, CancelGrace: cancelGrace}
+	b = txstore.Backend{Ops: ops, Failovers: &ops.Failovers, Poll: txstore.DefaultPoll, CancelGrace: retry.StatementGrace}
 	b.Restoring = func(ctx context.Context) bool { return errors.Is(checkRestore(ctx, db, table), errRestoring) }
 	var l *listener
 	if listen != nil {

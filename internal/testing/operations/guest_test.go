@@ -1,14 +1,18 @@
 package operations_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -27,6 +31,44 @@ func testConnections(t *testing.T, d database) {
 		return query[int](t, d.admin, d.connections) > 2
 	})
 	require.Eventually(t, func() bool { return query[int](t, d.admin, d.connections) == 1 }, 40*time.Second, 100*time.Millisecond)
+}
+
+// testCanceledCalls cancels each call while its statement is in flight, as deadlines do when a client is overloaded.
+func testCanceledCalls(t *testing.T, d database) {
+	const calls = 40
+	link, url := d.link(t)
+	mutex, queue := leaseMutex(t, url, "job", time.Hour), dial(t, url, 0).queue(t)
+	link.Delay(2*time.Millisecond, 0)
+	for name, call := range map[string]func(context.Context) error{
+		"lease client": func(ctx context.Context) error {
+			hold, err := mutex.Lock(ctx)
+			if err != nil {
+				return err
+			}
+			return hold.Unlock(testwait.Context(t))
+		},
+		"full client": func(ctx context.Context) error {
+			_, err := queue.Put(ctx, "item", nil)
+			return err
+		},
+	} {
+		var seen sync.Map
+		var connections atomic.Int64
+		for range calls {
+			ctx, cancel := context.WithCancel(t.Context())
+			link.Observe(func(conn int, _ faultlink.Direction, _ []byte) {
+				if _, known := seen.LoadOrStore(conn, true); !known {
+					connections.Add(1)
+				}
+				cancel()
+			})
+			if err := call(ctx); err != nil {
+				require.ErrorIs(t, err, context.Canceled, name)
+			}
+			require.NoError(t, call(testwait.Context(t)), "%s: the canceled call must not block the next one", name)
+		}
+		assert.Less(t, connections.Load(), int64(calls*3/4), name)
+	}
 }
 
 func testReleasedRows(t *testing.T, d database) {

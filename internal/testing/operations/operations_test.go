@@ -88,6 +88,7 @@ func TestOperations(t *testing.T) {
 		"Downgrade":      {sqlServers, testReleaseOnNewSchema},
 		"ClockSetBack":   {all, testClockSetBack},
 		"Connections":    {sqlServers, testConnections},
+		"CanceledCalls":  {sqlServers, testCanceledCalls},
 		"ReleasedRows":   {withSQL, testReleasedRows},
 		"BlockedRenewal": {sqlServers, testBlockedRenewal},
 		"Latin1":         {"PostgreSQL", testLatin1},
@@ -175,7 +176,7 @@ func dial(t *testing.T, url string, ttl time.Duration) client {
 	return c
 }
 
-func leaseMutex(t *testing.T, url, name string, ttl time.Duration) *recipes.LeaseMutex {
+func leaseClient(t *testing.T, url string, ttl time.Duration) *recipes.LeaseClient {
 	t.Helper()
 	o := sqldb.Options{Lease: recipes.LeaseOptions{TTL: ttl, Client: recipes.ClientOptions{ConnectTimeout: testwait.Timeout}}}
 	var c *recipes.LeaseClient
@@ -192,7 +193,12 @@ func leaseMutex(t *testing.T, url, name string, ttl time.Duration) *recipes.Leas
 	}
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() }) // a standby may have stopped first
-	m, err := c.Mutex(name, nil)
+	return c
+}
+
+func leaseMutex(t *testing.T, url, name string, ttl time.Duration) *recipes.LeaseMutex {
+	t.Helper()
+	m, err := leaseClient(t, url, ttl).Mutex(name, nil)
 	require.NoError(t, err)
 	return m
 }
