@@ -24,14 +24,17 @@ const (
 	// stepGap separates the failures of two steps of a restore, such as the tables that a MySQL dump replaces one at a time.
 	// It exceeds the delay between retries.
 	stepGap = 5 * time.Second
+	// tableCheckTimeout limits a call of Backend.LacksTable, which blocks while a restore has locked a table.
+	tableCheckTimeout = time.Second
 )
 
 // A restoreTracker recognizes the errors that a restore causes.
 type restoreTracker struct {
-	restoring func(context.Context) bool // Backend.Restoring
-	warn      func(context.Context, error)
-	worked    atomic.Bool // a request has succeeded, and the schema has not been dropped permanently since
-	changed   atomic.Bool // since the last failure, a request has had another result, such as a timeout on a table being loaded
+	restoring  func(context.Context) bool // Backend.Restoring
+	lacksTable func(context.Context) bool // Backend.LacksTable
+	warn       func(context.Context, error)
+	worked     atomic.Bool // a request has succeeded, and the schema has not been dropped permanently since
+	broken     atomic.Bool // an object was missing, and the tables have not been complete since
 
 	mu          sync.Mutex
 	first, last time.Time // the failures of the latest restore
@@ -42,8 +45,7 @@ type restoreTracker struct {
 func (r *restoreTracker) convert(ctx context.Context, err error) error {
 	denied := errors.Is(err, driver.ErrDenied)
 	if !denied && !errors.Is(err, recipes.ErrNoStore) {
-		r.changed.Store(true)
-		if err == nil {
+		if r.recovered(ctx) && err == nil {
 			r.worked.Store(true)
 		}
 		return err
@@ -64,6 +66,23 @@ func (r *restoreTracker) convert(ctx context.Context, err error) error {
 	return err
 }
 
+// recovered reports whether the tables are complete, after a request that found nothing missing. That request alone proves
+// nothing, because it may have used other tables.
+func (r *restoreTracker) recovered(ctx context.Context) bool {
+	if !r.broken.Load() {
+		return true
+	}
+	if ctx.Err() == nil {
+		ctx, cancel := context.WithTimeout(ctx, tableCheckTimeout)
+		defer cancel()
+		if r.lacksTable(ctx) {
+			return false
+		}
+	}
+	r.broken.Store(false) // also after a timeout, which suggests that a table is being loaded
+	return true
+}
+
 // record records a failure, whether a missing object caused it, and whether the backend shows a sign of a restore.
 func (r *restoreTracker) record(missing, sign bool) (started, ongoing bool) {
 	r.mu.Lock()
@@ -71,7 +90,7 @@ func (r *restoreTracker) record(missing, sign bool) (started, ongoing bool) {
 	now := time.Now()
 	if missing || sign {
 		// A gap between failures shows no progress by itself: the client may just have been idle.
-		advanced := r.changed.Swap(false) || sign
+		advanced := !r.broken.Swap(true) || sign
 		if started = advanced && now.Sub(r.last) > restoreGap; started {
 			r.first = now
 		}

@@ -14,12 +14,16 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
+func always(result bool) func(context.Context) bool {
+	return func(context.Context) bool { return result }
+}
+
 func TestMissingSchemaIsTemporaryOnlyDuringRestore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		warnings := 0
-		r := restoreTracker{warn: func(context.Context, error) { warnings++ }}
+		r := restoreTracker{lacksTable: always(false), warn: func(context.Context, error) { warnings++ }}
 		permanent := func(err error, restoring bool) bool {
-			r.restoring = func(context.Context) bool { return restoring }
+			r.restoring = always(restoring)
 			return isPermanent(r.convert(t.Context(), err))
 		}
 		missing := errors.Join(recipes.ErrInvalid, recipes.ErrNoStore)
@@ -52,13 +56,18 @@ func TestMissingSchemaIsTemporaryOnlyDuringRestore(t *testing.T) {
 func TestDroppedSchemaIsPermanentForInfrequentRequests(t *testing.T) {
 	for _, interval := range []time.Duration{2 * stepGap, 2 * restoreGap, 2 * maxRestore} {
 		synctest.Test(t, func(t *testing.T) {
-			r := restoreTracker{restoring: func(context.Context) bool { return false }, warn: func(context.Context, error) {}}
+			r := restoreTracker{restoring: always(false), lacksTable: always(true), warn: func(context.Context, error) {}}
 			missing := errors.Join(recipes.ErrInvalid, recipes.ErrNoStore)
 			require.NoError(t, r.convert(t.Context(), nil))
 			for start := time.Now(); time.Since(start) < restoreGrace; time.Sleep(interval) {
 				require.NotErrorIs(t, r.convert(t.Context(), missing), recipes.ErrInvalid, interval)
+				require.NoError(t, r.convert(t.Context(), nil), "a request that uses other tables")
 			}
-			require.ErrorIs(t, r.convert(t.Context(), missing), recipes.ErrInvalid, interval)
+			for range 2 {
+				require.ErrorIs(t, r.convert(t.Context(), missing), recipes.ErrInvalid, interval)
+				require.NoError(t, r.convert(t.Context(), nil))
+				time.Sleep(interval)
+			}
 		})
 	}
 }

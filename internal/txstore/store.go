@@ -35,6 +35,8 @@ type Backend struct {
 	// Restoring reports whether a restore is in progress, which explains missing objects and grants. It is nil if the
 	// backend's restores are atomic, so that a missing schema is never temporary.
 	Restoring func(ctx context.Context) bool
+	// LacksTable reports whether a table is known to be missing. It is required if Restoring is set.
+	LacksTable func(ctx context.Context) bool
 	// Poll is the default of the longest polling interval, such as DefaultPoll.
 	Poll time.Duration
 	// WatchInbox makes each session watch its inbox, with hints or else by polling. Set it if that is cheap. Otherwise, a
@@ -98,7 +100,7 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 		return nil, oneline.Join(err, s.Close())
 	}
 	s.janitor.warn = client.Warn
-	s.restore.restoring, s.restore.warn = b.Restoring, client.Warn
+	s.restore.restoring, s.restore.lacksTable, s.restore.warn = b.Restoring, b.LacksTable, client.Warn
 	return client, nil
 }
 

@@ -64,5 +64,6 @@ func (c *caller) newBackend(db *sql.DB, o sqldb.Options, owned bool) (b txstore.
 	noSign := func(context.Context) bool { return false } // a dump replaces each object within moments, and has no grants
 	return txstore.Backend{
 		Ops: ops, Leaser: leaser, Failovers: &ops.Failovers, Restoring: noSign, Poll: txstore.DefaultPoll, CancelGrace: retry.StatementGrace,
+		LacksTable: ops.LacksTable("_sessions", "_lanes", "_entries", "_changes", "_members", "_revision"),
 	}, err
 }

@@ -60,6 +60,7 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 	}
 	b = txstore.Backend{Ops: ops, Failovers: &ops.Failovers, Poll: txstore.DefaultPoll, CancelGrace: retry.StatementGrace}
 	b.Restoring = func(ctx context.Context) bool { return errors.Is(checkRestore(ctx, db, table), errRestoring) }
+	b.LacksTable = ops.LacksTable("_sessions", "_lanes", "_entries", "_changes", "_pruning", "_revision")
 	var l *listener
 	if listen != nil {
 		l = newListener(listen, channel(table))

@@ -70,6 +70,7 @@ func TestOperations(t *testing.T) {
 		"Restore":        {all, testRestore},
 		"RestoreInPlace": {sqlServers, testRestoreInPlace},
 		"DroppedTables":  {sqlServers, testDroppedTables},
+		"MissingTable":   {sqlServers, testOneMissingTable},
 		"EmptiedTables":  {"MySQL", testEmptiedTables},
 		"RestoredCopy":   {"MySQL", testRestoredCopy},
 		"RestoredGrants": {"MySQL", testRestoredGrants},

@@ -2,6 +2,7 @@ package operations_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -171,4 +172,27 @@ func testDroppedTables(t *testing.T, d database) {
 	_, err := takeAcrossSessions(ctx, c.queue(t))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
+}
+
+// testOneMissingTable checks that requests on the remaining tables do not make a missing one look like a restore.
+func testOneMissingTable(t *testing.T, d database) {
+	c := dial(t, d.url, time.Hour)
+	counter, err := c.Counter("other")
+	require.NoError(t, err)
+	reportsInvalid := func() bool {
+		time.Sleep(6 * time.Second) // the client calls less often than it would retry
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := c.queue(t).Put(ctx, "item", nil)
+		_, _ = counter.Get(t.Context()) // does not need the table
+		return errors.Is(err, recipes.ErrInvalid)
+	}
+	c.put(t, "first")
+	d.exec(t, "ALTER TABLE distributed_locks_changes RENAME TO renamed")
+	require.Eventually(t, reportsInvalid, 2*time.Minute, time.Millisecond)
+
+	d.exec(t, "ALTER TABLE renamed RENAME TO distributed_locks_changes")
+	c.put(t, "second")
+	d.exec(t, "ALTER TABLE distributed_locks_changes RENAME TO renamed")
+	require.False(t, reportsInvalid(), "this could be a restore again")
 }

@@ -8,9 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
 )
@@ -255,6 +257,21 @@ func (o *Ops) Evicted(ctx context.Context) (keys []txstore.Key, err error) {
 		keys = append(keys, rec.Key)
 	}
 	return keys, err
+}
+
+// LacksTable returns a txstore.Backend.LacksTable for the lock table, and the tables that add the given suffixes to its name.
+func (o *Ops) LacksTable(suffixes ...string) func(context.Context) bool {
+	return func(ctx context.Context) bool {
+		tables := []string{o.Store.Table()}
+		for _, suffix := range suffixes {
+			tables = append(tables, o.Store.Table()+suffix)
+		}
+		err := o.Store.Do(ctx, func(conn *sql.Conn) error {
+			_, err := conn.ExecContext(ctx, "SELECT 1 FROM "+strings.Join(tables, ", ")+" LIMIT 0")
+			return err
+		})
+		return errors.Is(err, recipes.ErrNoStore)
+	}
 }
 
 // Prune implements txstore.Ops. The result is empty.
