@@ -36,7 +36,7 @@ linters:
         - (*go.etcd.io/etcd/client/v3.Client).Close
         - (*go.etcd.io/etcd/client/v3/concurrency.Session).Close
         # Sleep returns only the context's error. A caller that ignores it checks the context itself.
-        - github.com/lockctl/lockctl/internal/retry.Sleep
+        - github.com/lockctl/lockctl/internal/concurrency/retry.Sleep
         # These fail the test themselves, and return the matched error for further assertions.
         - github.com/lockctl/lockctl/internal/testing/locktest.RequireHeldBy
         - github.com/lockctl/lockctl/internal/testing/locktest.RequireLost
@@ -79,33 +79,33 @@ linters:
           files: ["**/recipes/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/lifetime
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/strictjson
-            - github.com/lockctl/lockctl/internal/weblink
+            - github.com/lockctl/lockctl/internal/concurrency/lifetime
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/text/strictjson
+            - github.com/lockctl/lockctl/internal/input/weblink
             - github.com/lockctl/lockctl/recipes/driver
         election:
           list-mode: strict
           files: ["**/election/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/strictjson
-            - github.com/lockctl/lockctl/internal/termtext
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/text/strictjson
+            - github.com/lockctl/lockctl/internal/text/termtext
             - github.com/lockctl/lockctl/recipes$
         job:
           list-mode: strict
           files: ["**/job/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/cronexpr
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/parse
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/strictjson
-            - github.com/lockctl/lockctl/internal/termtext
+            - github.com/lockctl/lockctl/internal/input/cronexpr
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/input/parse
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/text/strictjson
+            - github.com/lockctl/lockctl/internal/text/termtext
             - github.com/lockctl/lockctl/job/internal/clock
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
@@ -120,11 +120,11 @@ linters:
             - github.com/go-co-op/gocron/v2
         retry:
           list-mode: strict
-          files: ["**/internal/retry/*.go", "!$test"]
+          files: ["**/internal/concurrency/retry/*.go", "!$test"]
           allow: ["$gostd"]
         lifetime:
           list-mode: strict
-          files: ["**/internal/lifetime/*.go", "!$test"]
+          files: ["**/internal/concurrency/lifetime/*.go", "!$test"]
           allow: ["$gostd"]
         clock:
           list-mode: strict
@@ -135,9 +135,9 @@ linters:
           files: ["**/ratelimit/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/lifetime
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/parse
+            - github.com/lockctl/lockctl/internal/concurrency/lifetime
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/input/parse
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
         httplimit:
@@ -174,15 +174,15 @@ linters:
           files: ["**/lockctl/etcd/*.go", "**/etcd/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/checkup
-            - github.com/lockctl/lockctl/internal/lifetime
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/doctor/checkup
+            - github.com/lockctl/lockctl/internal/concurrency/lifetime
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
-            - github.com/lockctl/lockctl/internal/backendurl
-            - github.com/lockctl/lockctl/internal/reach
-            - github.com/lockctl/lockctl/internal/reload
-            - github.com/lockctl/lockctl/internal/tlsconfig
+            - github.com/lockctl/lockctl/internal/connect/backendurl
+            - github.com/lockctl/lockctl/internal/connect/reach
+            - github.com/lockctl/lockctl/internal/connect/reload
+            - github.com/lockctl/lockctl/internal/connect/tlsconfig
             - go.etcd.io/etcd/api/v3
             - go.etcd.io/etcd/client/v3
             - go.uber.org/zap
@@ -192,17 +192,17 @@ linters:
           files: ["**/zk/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/checkup
-            - github.com/lockctl/lockctl/internal/lifetime
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/parse
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/doctor/checkup
+            - github.com/lockctl/lockctl/internal/concurrency/lifetime
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/input/parse
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
-            - github.com/lockctl/lockctl/internal/backendurl
-            - github.com/lockctl/lockctl/internal/reach
-            - github.com/lockctl/lockctl/internal/reload
-            - github.com/lockctl/lockctl/internal/tlsconfig
+            - github.com/lockctl/lockctl/internal/connect/backendurl
+            - github.com/lockctl/lockctl/internal/connect/reach
+            - github.com/lockctl/lockctl/internal/connect/reload
+            - github.com/lockctl/lockctl/internal/connect/tlsconfig
             - github.com/lockctl/lockctl/zk/internal/wire
             - github.com/go-zookeeper/zk
         zk-wire:
@@ -210,10 +210,10 @@ linters:
           files: ["**/zk/internal/wire/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/lifetime
-            - github.com/lockctl/lockctl/internal/reload
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/tlsconfig
+            - github.com/lockctl/lockctl/internal/concurrency/lifetime
+            - github.com/lockctl/lockctl/internal/connect/reload
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/connect/tlsconfig
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/go-zookeeper/zk
         sqldb:
@@ -221,14 +221,14 @@ linters:
           files: ["**/sqldb/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/backendurl
-            - github.com/lockctl/lockctl/internal/parse
-            - github.com/lockctl/lockctl/internal/reach
-            - github.com/lockctl/lockctl/internal/lazyregexp
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/reload
-            - github.com/lockctl/lockctl/internal/scratch
+            - github.com/lockctl/lockctl/internal/connect/backendurl
+            - github.com/lockctl/lockctl/internal/input/parse
+            - github.com/lockctl/lockctl/internal/connect/reach
+            - github.com/lockctl/lockctl/internal/text/lazyregexp
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/connect/reload
+            - github.com/lockctl/lockctl/internal/doctor/scratch
             - github.com/lockctl/lockctl/internal/txstore
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
@@ -237,8 +237,8 @@ linters:
           files: ["**/internal/txstore/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
         databases:
@@ -246,18 +246,18 @@ linters:
           files: ["**/sqldb/internal/routines/*.go", "**/sqldb/postgres/*.go", "**/sqldb/mysql/*.go", "**/sqldb/sqlite/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/checkup
-            - github.com/lockctl/lockctl/internal/backendurl
-            - github.com/lockctl/lockctl/internal/parse
-            - github.com/lockctl/lockctl/internal/pooler
-            - github.com/lockctl/lockctl/internal/publication
-            - github.com/lockctl/lockctl/internal/reach
-            - github.com/lockctl/lockctl/internal/lazyregexp
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/sparepool
-            - github.com/lockctl/lockctl/internal/sqlitefile
-            - github.com/lockctl/lockctl/internal/tlsconfig
+            - github.com/lockctl/lockctl/internal/doctor/checkup
+            - github.com/lockctl/lockctl/internal/connect/backendurl
+            - github.com/lockctl/lockctl/internal/input/parse
+            - github.com/lockctl/lockctl/internal/database/pooler
+            - github.com/lockctl/lockctl/internal/database/publication
+            - github.com/lockctl/lockctl/internal/connect/reach
+            - github.com/lockctl/lockctl/internal/text/lazyregexp
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/database/sparepool
+            - github.com/lockctl/lockctl/internal/database/sqlitefile
+            - github.com/lockctl/lockctl/internal/connect/tlsconfig
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/lockctl/lockctl/internal/txstore
@@ -271,10 +271,10 @@ linters:
           files: ["**/record/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/pooler
-            - github.com/lockctl/lockctl/internal/publication
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/database/pooler
+            - github.com/lockctl/lockctl/internal/database/publication
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/recipes$
         redis:
@@ -282,19 +282,19 @@ linters:
           files: ["**/redis/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/checkup
-            - github.com/lockctl/lockctl/internal/lifetime
-            - github.com/lockctl/lockctl/internal/lazyregexp
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/parse
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/doctor/checkup
+            - github.com/lockctl/lockctl/internal/concurrency/lifetime
+            - github.com/lockctl/lockctl/internal/text/lazyregexp
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/input/parse
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
-            - github.com/lockctl/lockctl/internal/backendurl
-            - github.com/lockctl/lockctl/internal/reach
-            - github.com/lockctl/lockctl/internal/reload
-            - github.com/lockctl/lockctl/internal/scratch
-            - github.com/lockctl/lockctl/internal/tlsconfig
+            - github.com/lockctl/lockctl/internal/connect/backendurl
+            - github.com/lockctl/lockctl/internal/connect/reach
+            - github.com/lockctl/lockctl/internal/connect/reload
+            - github.com/lockctl/lockctl/internal/doctor/scratch
+            - github.com/lockctl/lockctl/internal/connect/tlsconfig
             - github.com/lockctl/lockctl/internal/txstore
             - github.com/redis/go-redis/v9
         dynamodb:
@@ -302,32 +302,32 @@ linters:
           files: ["**/dynamodb/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/checkup
-            - github.com/lockctl/lockctl/internal/authgrace
-            - github.com/lockctl/lockctl/internal/backendurl
-            - github.com/lockctl/lockctl/internal/envproxy
-            - github.com/lockctl/lockctl/internal/reach
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/scratch
+            - github.com/lockctl/lockctl/internal/doctor/checkup
+            - github.com/lockctl/lockctl/internal/connect/authgrace
+            - github.com/lockctl/lockctl/internal/connect/backendurl
+            - github.com/lockctl/lockctl/internal/connect/envproxy
+            - github.com/lockctl/lockctl/internal/connect/reach
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/doctor/scratch
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/aws/aws-sdk-go-v2
             - github.com/aws/smithy-go
         k8s:
           list-mode: strict
-          files: ["**/k8s/*.go", "**/internal/kubeapi/*.go", "**/internal/cli/runner/podlabel/*.go", "!$test"]
+          files: ["**/k8s/*.go", "**/internal/connect/kubeapi/*.go", "**/cmd/internal/runner/podlabel/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/checkup
-            - github.com/lockctl/lockctl/internal/authgrace
-            - github.com/lockctl/lockctl/internal/backendurl
-            - github.com/lockctl/lockctl/internal/kubeapi
-            - github.com/lockctl/lockctl/internal/reach
-            - github.com/lockctl/lockctl/internal/lazyregexp
-            - github.com/lockctl/lockctl/internal/oneline
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/termtext
+            - github.com/lockctl/lockctl/internal/doctor/checkup
+            - github.com/lockctl/lockctl/internal/connect/authgrace
+            - github.com/lockctl/lockctl/internal/connect/backendurl
+            - github.com/lockctl/lockctl/internal/connect/kubeapi
+            - github.com/lockctl/lockctl/internal/connect/reach
+            - github.com/lockctl/lockctl/internal/text/lazyregexp
+            - github.com/lockctl/lockctl/internal/text/oneline
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/text/termtext
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/recipes/driver
             - github.com/go-logr/logr
@@ -348,7 +348,7 @@ linters:
           files: ["**/telemetry/oteltrace/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/namegroup
+            - github.com/lockctl/lockctl/internal/text/namegroup
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/telemetry/internal/terms
             - go.opentelemetry.io/otel$
@@ -361,7 +361,7 @@ linters:
           files: ["**/telemetry/promtrace/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/namegroup
+            - github.com/lockctl/lockctl/internal/text/namegroup
             - github.com/lockctl/lockctl/recipes$
             - github.com/lockctl/lockctl/telemetry/internal/terms
             - github.com/prometheus/client_golang/prometheus
@@ -370,9 +370,9 @@ linters:
           files: ["**/operate/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/human
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/parse
+            - github.com/lockctl/lockctl/internal/format/human
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/input/parse
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/ratelimit$
             - github.com/lockctl/lockctl/recipes$
@@ -382,10 +382,10 @@ linters:
           allow:
             - $gostd
             - github.com/lockctl/lockctl/election$
-            - github.com/lockctl/lockctl/internal/backendurl
-            - github.com/lockctl/lockctl/internal/errorclass
-            - github.com/lockctl/lockctl/internal/parse
-            - github.com/lockctl/lockctl/internal/yamlfile
+            - github.com/lockctl/lockctl/internal/connect/backendurl
+            - github.com/lockctl/lockctl/internal/text/errorclass
+            - github.com/lockctl/lockctl/internal/input/parse
+            - github.com/lockctl/lockctl/internal/input/yamlfile
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/recipes$
             - go.yaml.in/yaml/v3
@@ -394,11 +394,11 @@ linters:
           files: ["**/problems/webhook/*.go", "!$test"]
           allow:
             - $gostd
-            - github.com/lockctl/lockctl/internal/envproxy
-            - github.com/lockctl/lockctl/internal/lazyregexp
-            - github.com/lockctl/lockctl/internal/reload
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/termtext
+            - github.com/lockctl/lockctl/internal/connect/envproxy
+            - github.com/lockctl/lockctl/internal/text/lazyregexp
+            - github.com/lockctl/lockctl/internal/connect/reload
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/text/termtext
             - github.com/lockctl/lockctl/problems$
         console:
           list-mode: strict
@@ -407,15 +407,15 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/console/access$
             - github.com/lockctl/lockctl/console/internal/
-            - github.com/lockctl/lockctl/internal/human
-            - github.com/lockctl/lockctl/internal/lazyregexp
-            - github.com/lockctl/lockctl/internal/recordlist
-            - github.com/lockctl/lockctl/internal/retry
-            - github.com/lockctl/lockctl/internal/spelling
-            - github.com/lockctl/lockctl/internal/statecsv
+            - github.com/lockctl/lockctl/internal/format/human
+            - github.com/lockctl/lockctl/internal/text/lazyregexp
+            - github.com/lockctl/lockctl/internal/history/recordlist
+            - github.com/lockctl/lockctl/internal/concurrency/retry
+            - github.com/lockctl/lockctl/internal/input/spelling
+            - github.com/lockctl/lockctl/internal/format/statecsv
             - github.com/lockctl/lockctl/internal/statejson
-            - github.com/lockctl/lockctl/internal/termtext
-            - github.com/lockctl/lockctl/internal/parse
+            - github.com/lockctl/lockctl/internal/text/termtext
+            - github.com/lockctl/lockctl/internal/input/parse
             - github.com/lockctl/lockctl/operate$
             - github.com/lockctl/lockctl/problems$
             - github.com/lockctl/lockctl/recipes$
@@ -430,7 +430,7 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/console/internal/live$
             - github.com/lockctl/lockctl/console/internal/ui
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/gorilla/websocket
         console-ui:
           list-mode: strict
@@ -442,13 +442,13 @@ linters:
             - github.com/lockctl/lockctl/console/internal/history
             - github.com/lockctl/lockctl/console/internal/live$
             - github.com/lockctl/lockctl/election$
-            - github.com/lockctl/lockctl/internal/human
-            - github.com/lockctl/lockctl/internal/lazyregexp
-            - github.com/lockctl/lockctl/internal/parse
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/format/human
+            - github.com/lockctl/lockctl/internal/text/lazyregexp
+            - github.com/lockctl/lockctl/internal/input/parse
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/lockctl/lockctl/internal/statejson
-            - github.com/lockctl/lockctl/internal/termtext
-            - github.com/lockctl/lockctl/internal/weblink
+            - github.com/lockctl/lockctl/internal/text/termtext
+            - github.com/lockctl/lockctl/internal/input/weblink
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/problems$
             - github.com/lockctl/lockctl/ratelimit$
@@ -464,7 +464,7 @@ linters:
             - github.com/lockctl/lockctl/console/internal/history
             - github.com/lockctl/lockctl/console/internal/live$
             - github.com/lockctl/lockctl/election$
-            - github.com/lockctl/lockctl/internal/namegroup
+            - github.com/lockctl/lockctl/internal/text/namegroup
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/problems$
             - github.com/lockctl/lockctl/ratelimit$
@@ -478,12 +478,12 @@ linters:
             - github.com/lockctl/lockctl/console/access$
             - github.com/lockctl/lockctl/console/internal/live$
             - github.com/lockctl/lockctl/console/internal/redact
-            - github.com/lockctl/lockctl/internal/errorclass
-            - github.com/lockctl/lockctl/internal/human
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/text/errorclass
+            - github.com/lockctl/lockctl/internal/format/human
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/lockctl/lockctl/internal/statejson
-            - github.com/lockctl/lockctl/internal/termtext
-            - github.com/lockctl/lockctl/internal/parse
+            - github.com/lockctl/lockctl/internal/text/termtext
+            - github.com/lockctl/lockctl/internal/input/parse
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/operate$
             - github.com/lockctl/lockctl/ratelimit$
@@ -494,7 +494,7 @@ linters:
           allow:
             - $gostd
             - github.com/lockctl/lockctl/console/internal/alerts
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/problems$
             - github.com/lockctl/lockctl/recipes$
@@ -506,7 +506,7 @@ linters:
             - $gostd
             - github.com/lockctl/lockctl/console/internal/live$
             - github.com/lockctl/lockctl/console/internal/redact
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/problems$
             - github.com/lockctl/lockctl/recipes$
@@ -527,9 +527,9 @@ linters:
           allow:
             - $gostd
             - github.com/lockctl/lockctl/election$
-            - github.com/lockctl/lockctl/internal/human
-            - github.com/lockctl/lockctl/internal/lazyregexp
-            - github.com/lockctl/lockctl/internal/retry
+            - github.com/lockctl/lockctl/internal/format/human
+            - github.com/lockctl/lockctl/internal/text/lazyregexp
+            - github.com/lockctl/lockctl/internal/concurrency/retry
             - github.com/lockctl/lockctl/internal/statejson
             - github.com/lockctl/lockctl/job$
             - github.com/lockctl/lockctl/ratelimit$
@@ -537,64 +537,64 @@ linters:
             - github.com/tidwall/btree
         cli-serve: # each CLI subpackage may import only the listed subpackages
           list-mode: lax
-          files: ["**/internal/cli/serve/*.go", "**/internal/cli/serve/demo/*.go", "!$test"]
+          files: ["**/cmd/internal/serve/*.go", "**/cmd/internal/serve/demo/*.go", "!$test"]
           allow:
-            - github.com/lockctl/lockctl/internal/cli/backend
-            - github.com/lockctl/lockctl/internal/cli/cmdutil
-            - github.com/lockctl/lockctl/internal/cli/history
-            - github.com/lockctl/lockctl/internal/cli/interrupt
-            - github.com/lockctl/lockctl/internal/cli/serve/demo
+            - github.com/lockctl/lockctl/cmd/internal/backend
+            - github.com/lockctl/lockctl/cmd/internal/cmdutil
+            - github.com/lockctl/lockctl/cmd/internal/history
+            - github.com/lockctl/lockctl/cmd/internal/interrupt
+            - github.com/lockctl/lockctl/cmd/internal/serve/demo
           deny: &cli-layers
-            - pkg: github.com/lockctl/lockctl/internal/cli
-              desc: this import points upward or sideways; see the layers in internal/cli/cli.go
+            - pkg: github.com/lockctl/lockctl/cmd/internal/cli
+              desc: this import points upward or sideways; see the layers in cmd/internal/cli/cli.go
         cli-runner:
           list-mode: lax
-          files: ["**/internal/cli/runner/*.go", "**/internal/cli/runner/*/*.go", "!$test"]
+          files: ["**/cmd/internal/runner/*.go", "**/cmd/internal/runner/*/*.go", "!$test"]
           allow:
-            - github.com/lockctl/lockctl/internal/cli/backend
-            - github.com/lockctl/lockctl/internal/cli/cmdutil
-            - github.com/lockctl/lockctl/internal/cli/interrupt
-            - github.com/lockctl/lockctl/internal/cli/output
-            - github.com/lockctl/lockctl/internal/cli/runner/
+            - github.com/lockctl/lockctl/cmd/internal/backend
+            - github.com/lockctl/lockctl/cmd/internal/cmdutil
+            - github.com/lockctl/lockctl/cmd/internal/interrupt
+            - github.com/lockctl/lockctl/cmd/internal/output
+            - github.com/lockctl/lockctl/cmd/internal/runner/
           deny: *cli-layers
         cli-history-output:
           list-mode: lax
-          files: ["**/internal/cli/history/*.go", "**/internal/cli/output/*.go", "!$test"]
+          files: ["**/cmd/internal/history/*.go", "**/cmd/internal/output/*.go", "!$test"]
           allow:
-            - github.com/lockctl/lockctl/internal/cli/backend
-            - github.com/lockctl/lockctl/internal/cli/cmdutil
-            - github.com/lockctl/lockctl/internal/cli/contexts
-            - github.com/lockctl/lockctl/internal/cli/interrupt
+            - github.com/lockctl/lockctl/cmd/internal/backend
+            - github.com/lockctl/lockctl/cmd/internal/cmdutil
+            - github.com/lockctl/lockctl/cmd/internal/contexts
+            - github.com/lockctl/lockctl/cmd/internal/interrupt
           deny: *cli-layers
         cli-backend:
           list-mode: lax
-          files: ["**/internal/cli/backend/*.go", "!$test"]
+          files: ["**/cmd/internal/backend/*.go", "!$test"]
           allow:
-            - github.com/lockctl/lockctl/internal/cli/cmdutil
-            - github.com/lockctl/lockctl/internal/cli/contexts
-            - github.com/lockctl/lockctl/internal/cli/interrupt
+            - github.com/lockctl/lockctl/cmd/internal/cmdutil
+            - github.com/lockctl/lockctl/cmd/internal/contexts
+            - github.com/lockctl/lockctl/cmd/internal/interrupt
           deny: *cli-layers
         cli-contexts:
           list-mode: lax
-          files: ["**/internal/cli/contexts/*.go", "!$test"]
+          files: ["**/cmd/internal/contexts/*.go", "!$test"]
           allow:
-            - github.com/lockctl/lockctl/internal/cli/cmdutil
+            - github.com/lockctl/lockctl/cmd/internal/cmdutil
           deny: *cli-layers
         cli-base:
           list-mode: lax
-          files: ["**/internal/cli/cmdutil/*.go", "**/internal/cli/help/*.go", "**/internal/cli/interrupt/*.go", "!$test"]
+          files: ["**/cmd/internal/cmdutil/*.go", "**/cmd/internal/help/*.go", "**/cmd/internal/interrupt/*.go", "!$test"]
           allow:
-            - github.com/lockctl/lockctl/internal/cli/interrupt
+            - github.com/lockctl/lockctl/cmd/internal/interrupt
           deny: *cli-layers
         cli-flags:
           list-mode: lax
-          files: ["**/internal/cli/*/**.go", "!**/internal/cli/help/*.go", "!$test"]
+          files: ["**/cmd/internal/cli/*/**.go", "!**/cmd/internal/help/*.go", "!$test"]
           deny:
             - pkg: github.com/spf13
               desc: commands and flags belong in package cli
         cli-drivers:
           list-mode: lax
-          files: ["**/internal/cli/**.go", "!**/internal/cli/backend/*.go", "!$test"]
+          files: ["**/cmd/internal/cli/**.go", "!**/cmd/internal/backend/*.go", "!$test"]
           deny:
             - {pkg: github.com/lockctl/lockctl/dynamodb, desc: use package backend}
             - {pkg: github.com/lockctl/lockctl/etcd, desc: use package backend}
@@ -628,11 +628,11 @@ linters:
             - modernc.org/sqlite
         servers-apart: # lockctl must start quickly, so it must not link a server
           list-mode: lax
-          files: ["**/internal/cli/**.go", "**/cmd/lockctl/*.go", "!$test"]
+          files: ["**/cmd/internal/cli/**.go", "**/cmd/lockctl/*.go", "!$test"]
           deny:
             - pkg: go.etcd.io/etcd/server
               desc: only lockctl-dev may link the etcd server
-            - pkg: github.com/lockctl/lockctl/internal/etcdserver
+            - pkg: github.com/lockctl/lockctl/internal/server/etcdserver
               desc: only lockctl-dev may link the etcd server
         telemetry-apart: # programs that don't use telemetry must not compile its dependencies
           list-mode: lax
@@ -642,7 +642,7 @@ linters:
             - "!**/telemetry/**/*.go"
             - "!**/console/console.go"
             - "!**/console/internal/metrics/*.go"
-            - "!**/internal/cli/serve/webhook_metrics.go"
+            - "!**/cmd/internal/serve/webhook_metrics.go"
           deny:
             - pkg: github.com/lockctl/lockctl/telemetry
               desc: telemetry is opt-in, so only applications may import it

@@ -25,9 +25,9 @@ RACE     = -race -gcflags=github.com/go-zookeeper/zk=-race=false -gcflags=modern
 RECIPES  = ./recipes/... ./election/... ./job/...
 RACY     = ^TestConformance$$/^shared$$/^(Exclusion|Local|Watch|QueueWorkers|CutWhileWaiting|ExpireWhileWaiting|Close)$$
 # The packages for "make test-stores", slowest first.
-DRIVERS  = ./internal/cli ./zk ./etcd ./sqldb/... ./redis/... ./k8s/... ./dynamodb/...
+DRIVERS  = ./cmd/internal/cli ./zk ./etcd ./sqldb/... ./redis/... ./k8s/... ./dynamodb/...
 # Small packages that rely on the behavior of a dependency.
-ADAPTERS = ./record/... ./internal/recordurl ./internal/etcdserver ./console/internal/live ./console/internal/stream \
+ADAPTERS = ./record/... ./internal/history/recordurl ./internal/server/etcdserver ./console/internal/live ./console/internal/stream \
            ./job/gocronlock ./ratelimit/echolimit ./ratelimit/grpclimit ./telemetry/...
 
 # The packages and the repeat count for "make soak".
@@ -106,7 +106,7 @@ sim: ## simulate SEEDS combinations of features and faults, and write the histor
 	@SIM_SEED='$(SEED)' SIM_SEEDS='$(SEEDS)' SIM_COUNT='$(COUNT)' SIM_DIR="$$PWD/bin/sim" \
 		$(GO) -C chaos/internal/sim test -vet off -timeout 0 -run '^TestSeeds$$'
 
-soak: $(if $(filter ./... ./k8s% ./internal/cli%,$(PKG)),kubernetes) $(if $(filter ./... ./internal/testing/proxies ./internal/testing/...,$(PKG)),oauth2-proxy)
+soak: $(if $(filter ./... ./k8s% ./cmd/... ./cmd/internal/cli%,$(PKG)),kubernetes) $(if $(filter ./... ./cmd/... ./cmd/internal/proxytest,$(PKG)),oauth2-proxy)
 soak: setup vet ## run the long tests with the race detector; PKG='./etcd ./chaos' selects packages
 	$(if $(filter-out ./chaos,$(PKG)),SOAK=1 $(TESTS) -p 1 -count $(COUNT) $(RACE) -skip '$(FAULTS)' $(filter-out ./chaos,$(PKG)))
 	$(if $(filter ./... ./chaos ./chaos/...,$(PKG)),SOAK=1 CHAOS_SEED=$(SOAK_SEED) $(TESTS) -count $(COUNT) -run '$(FAULTS)' ./chaos)

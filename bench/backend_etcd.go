@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
-	"github.com/lockctl/lockctl/internal/etcdserver"
-	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/internal/server/etcdserver"
+	"github.com/lockctl/lockctl/internal/server/freeport"
 )
 
 // serveEtcdCommand is the internal subcommand that runs one etcd member. Servers run as separate processes so that they

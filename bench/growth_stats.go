@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
-	"github.com/lockctl/lockctl/internal/recordurl"
+	"github.com/lockctl/lockctl/internal/history/recordurl"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )

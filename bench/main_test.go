@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/lockctl/lockctl/internal/cli"
+	"github.com/lockctl/lockctl/cmd/embedded"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/worktree"
@@ -23,7 +23,7 @@ import (
 // TestMain lets the test binary act as an etcd member, as a rate worker, or as lockctl if it is run under that name.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "lockctl" {
-		os.Exit(cli.Main(context.Background(), cli.FromOS()))
+		os.Exit(embedded.Main(context.Background(), os.Args[1:]))
 	}
 	if len(os.Args) == 3 && os.Args[1] == serveEtcdCommand {
 		exitOn(serveEtcd(os.Args[2], os.Stdin, os.Stdout))

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/internal/server/freeport"
 )
 
 // ratesCommand is the subcommand that benchmarks shared rate limits. It has a separate report, because time per

@@ -15,7 +15,7 @@ import (
 
 	"github.com/lockctl/lockctl/bench/internal/report"
 	"github.com/lockctl/lockctl/etcd"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes"
 )
 

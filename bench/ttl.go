@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
-	"github.com/lockctl/lockctl/internal/parse"
+	"github.com/lockctl/lockctl/internal/input/parse"
 )
 
 // ttlCommand is the subcommand that compares fixed TTLs with an adaptive one.

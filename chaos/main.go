@@ -28,7 +28,7 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
 	"github.com/lockctl/lockctl/chaos/internal/process"
 	"github.com/lockctl/lockctl/chaos/internal/worker"
-	"github.com/lockctl/lockctl/internal/cli"
+	"github.com/lockctl/lockctl/cmd/embedded"
 )
 
 // workerCommand is the internal subcommand that runs a worker.
@@ -71,9 +71,7 @@ func runIfChild(args []string, stdin io.Reader, stderr io.Writer) bool {
 	case len(args) == 2 && args[0] == process.EtcdCommand:
 		err = process.ServeEtcd(args[1])
 	case len(args) > 1 && args[0] == cluster.CLICommand:
-		p := cli.FromOS()
-		p.Args = args[1:]
-		os.Exit(cli.Main(context.Background(), p))
+		os.Exit(embedded.Main(context.Background(), args[1:]))
 	case len(args) == 1 && args[0] == cluster.IdleCommand:
 		ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 		<-ctx.Done()

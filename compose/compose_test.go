@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,13 +16,21 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/lockctl/lockctl/internal/cli"
-	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/cmd/embedded"
+	"github.com/lockctl/lockctl/internal/server/freeport"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
+
+// TestMain lets the test binary act as lockctl if it is run under that name.
+func TestMain(m *testing.M) {
+	if os.Args[0] == "lockctl" {
+		os.Exit(embedded.Main(context.Background(), os.Args[1:]))
+	}
+	m.Run()
+}
 
 // A service is a service in the output of "docker-compose config".
 type service struct {
@@ -152,15 +161,16 @@ func TestConsole(t *testing.T) {
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)
 	defer log.Close()
-	stdin, err := os.Open(os.DevNull)
+	self, err := os.Executable()
 	require.NoError(t, err)
-	defer stdin.Close()
 	lockctl := func(ctx context.Context, args ...string) int {
-		p := cli.Process{Stdin: stdin, Stdout: log, Stderr: log}
+		cmd := exec.CommandContext(ctx, self)
+		cmd.Args, cmd.Env, cmd.Stdout, cmd.Stderr = []string{"lockctl"}, []string{"PATH=" + os.Getenv("PATH")}, log, log
 		for _, arg := range args {
-			p.Args = append(p.Args, local.Replace(arg))
+			cmd.Args = append(cmd.Args, local.Replace(arg))
 		}
-		return cli.Main(ctx, p)
+		_ = cmd.Run() // the exit code is -1 if it did not start
+		return cmd.ProcessState.ExitCode()
 	}
 	healthy := func() bool { return lockctl(t.Context(), console.Healthcheck.Test[2:]...) == 0 }
 	require.False(t, healthy(), "the console is not running yet")

@@ -10,7 +10,7 @@ import (
 	"github.com/labstack/echo/v4"
 
 	"github.com/lockctl/lockctl/console/internal/ui"
-	"github.com/lockctl/lockctl/internal/statecsv"
+	"github.com/lockctl/lockctl/internal/format/statecsv"
 	"github.com/lockctl/lockctl/internal/statejson"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/etcd"
-	"github.com/lockctl/lockctl/internal/recordurl"
+	"github.com/lockctl/lockctl/internal/history/recordurl"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/problems"

@@ -18,10 +18,10 @@ import (
 	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
-	"github.com/lockctl/lockctl/internal/human"
-	"github.com/lockctl/lockctl/internal/lazyregexp"
-	"github.com/lockctl/lockctl/internal/parse"
+	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/console/internal/history"
-	"github.com/lockctl/lockctl/internal/recordlist"
+	"github.com/lockctl/lockctl/internal/history/recordlist"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"

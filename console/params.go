@@ -12,9 +12,9 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/action"
-	"github.com/lockctl/lockctl/internal/human"
-	"github.com/lockctl/lockctl/internal/parse"
-	"github.com/lockctl/lockctl/internal/spelling"
+	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/input/parse"
+	"github.com/lockctl/lockctl/internal/input/spelling"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -1,4 +1,4 @@
-// Package deploy tests the shipped files with Prometheus and systemd-analyze. The tests of package internal/cli run the
+// Package deploy tests the shipped files with Prometheus and systemd-analyze. The tests of package cmd/internal/cli run the
 // Kubernetes manifests.
 package deploy
 
@@ -23,7 +23,7 @@ import (
 
 	"github.com/lockctl/lockctl/console"
 	"github.com/lockctl/lockctl/election"
-	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/internal/server/freeport"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/job"

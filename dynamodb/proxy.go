@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"sync/atomic"
 
-	"github.com/lockctl/lockctl/internal/envproxy"
+	"github.com/lockctl/lockctl/internal/connect/envproxy"
 	"github.com/lockctl/lockctl/recipes"
 )
 

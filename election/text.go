@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"strconv"
 
-	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/internal/text/termtext"
 )
 
 // maxTextWidth is the width, in columns, to which text from other processes is truncated.

@@ -3,7 +3,7 @@ package etcd
 import (
 	"cmp"
 
-	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 )
 
 // Identify returns the identity of the data that a URL selects, without connecting. It is not intended for other programs.

@@ -8,7 +8,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/strictjson"
+	"github.com/lockctl/lockctl/internal/text/strictjson"
 	"github.com/lockctl/lockctl/recipes"
 )
 

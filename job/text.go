@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -21,7 +21,7 @@ import (
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
 
 	"github.com/lockctl/lockctl/election"
-	"github.com/lockctl/lockctl/internal/kubeapi"
+	"github.com/lockctl/lockctl/internal/connect/kubeapi"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/kubeserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"

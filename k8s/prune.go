@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/kubeapi"
+	"github.com/lockctl/lockctl/internal/connect/kubeapi"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 

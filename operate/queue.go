@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/parse"
+	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -3,7 +3,7 @@ package problems
 import (
 	"fmt"
 
-	"github.com/lockctl/lockctl/internal/errorclass"
+	"github.com/lockctl/lockctl/internal/text/errorclass"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/election"
-	"github.com/lockctl/lockctl/internal/parse"
+	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
 )

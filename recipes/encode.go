@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/lockctl/lockctl/internal/strictjson"
+	"github.com/lockctl/lockctl/internal/text/strictjson"
 )
 
 // marshal is like json.Marshal, but does not escape "<", ">" and "&".

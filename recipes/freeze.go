@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/oneline"
-	"github.com/lockctl/lockctl/internal/retry"
-	"github.com/lockctl/lockctl/internal/strictjson"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/oneline"
+	"github.com/lockctl/lockctl/internal/text/strictjson"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 

@@ -3,8 +3,8 @@ package recipes
 import (
 	"time"
 
-	"github.com/lockctl/lockctl/internal/retry"
-	"github.com/lockctl/lockctl/internal/strictjson"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/strictjson"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 

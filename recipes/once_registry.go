@@ -7,7 +7,7 @@ import (
 	"sync"
 	"weak"
 
-	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/text/oneline"
 )
 
 // A onceRegistry holds a client's ledgers, so that a program that calls NewOnce for each operation still shares a cache

@@ -13,7 +13,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/lockctl/lockctl/internal/weblink"
+	"github.com/lockctl/lockctl/internal/input/weblink"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 

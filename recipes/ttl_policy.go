@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
 // This file chooses a client's adaptive TTL. Safety does not depend on the choice; session_ttl.go applies it.

@@ -9,7 +9,7 @@ import (
 	"time"
 	"unique"
 
-	"github.com/lockctl/lockctl/internal/strictjson"
+	"github.com/lockctl/lockctl/internal/text/strictjson"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
 // The interval between a waiter's reads grows with its wait, and with the queue, because every waiter reads all of it.

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/pooler"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/database/pooler"
 	"github.com/lockctl/lockctl/recipes"
 )
 

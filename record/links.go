@@ -5,8 +5,8 @@ import (
 	"database/sql"
 	"slices"
 
-	"github.com/lockctl/lockctl/internal/oneline"
-	"github.com/lockctl/lockctl/internal/publication"
+	"github.com/lockctl/lockctl/internal/database/publication"
+	"github.com/lockctl/lockctl/internal/text/oneline"
 )
 
 // The link of an owner is in an optional column of lockctl_owners. Earlier releases name the columns that they read and

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/publication"
+	"github.com/lockctl/lockctl/internal/database/publication"
 	"github.com/lockctl/lockctl/recipes"
 )
 

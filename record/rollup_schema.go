@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/lockctl/lockctl/internal/publication"
+	"github.com/lockctl/lockctl/internal/database/publication"
 )
 
 // rollupTableNames lists the tables of rollupSchema for messages.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/publication"
+	"github.com/lockctl/lockctl/internal/database/publication"
 	"github.com/lockctl/lockctl/recipes"
 )
 

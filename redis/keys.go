@@ -7,8 +7,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/lockctl/lockctl/internal/lazyregexp"
-	"github.com/lockctl/lockctl/internal/scratch"
+	"github.com/lockctl/lockctl/internal/doctor/scratch"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 )
 
 // channelPrefix, followed by a lock's key, is the pub/sub channel for that lock's releases.

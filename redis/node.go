@@ -15,12 +15,12 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/lockctl/lockctl/internal/lazyregexp"
-	"github.com/lockctl/lockctl/internal/lifetime"
-	"github.com/lockctl/lockctl/internal/oneline"
-	"github.com/lockctl/lockctl/internal/reach"
-	"github.com/lockctl/lockctl/internal/retry"
-	"github.com/lockctl/lockctl/internal/scratch"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/doctor/scratch"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
+	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )

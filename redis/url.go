@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/backendurl"
-	"github.com/lockctl/lockctl/internal/parse"
-	"github.com/lockctl/lockctl/internal/reload"
-	"github.com/lockctl/lockctl/internal/tlsconfig"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
+	"github.com/lockctl/lockctl/internal/connect/reload"
+	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
+	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/recipes"
 )
 

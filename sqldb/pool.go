@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
 // Connections are scarce on a server that lockctl shares with an application. A pool from Dial grows only while requests

@@ -6,8 +6,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/backendurl"
-	"github.com/lockctl/lockctl/internal/reload"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
+	"github.com/lockctl/lockctl/internal/connect/reload"
 	"github.com/lockctl/lockctl/recipes"
 )
 

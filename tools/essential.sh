@@ -7,7 +7,7 @@
 # a busy machine.
 set -euo pipefail
 
-packages=(./internal/cli ./zk ./etcd ./sqldb/postgres ./sqldb/sqlite ./redis ./console)
+packages=(./cmd/internal/cli ./zk ./etcd ./sqldb/postgres ./sqldb/sqlite ./redis ./console)
 
 # Where there are two prefixes, the first is that of etcd and ZooKeeper, and the second is that of the databases.
 tests=(

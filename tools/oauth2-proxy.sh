@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs oauth2-proxy in the user's cache directory, where the tests in internal/testing/proxies find it.
+# Installs oauth2-proxy in the user's cache directory, where the tests in cmd/internal/proxytest find it.
 #
 #   oauth2-proxy.sh build   compiles the version below, unless it is already built (takes minutes)
 #   oauth2-proxy.sh quick   installs conda-forge's build with micromamba, unless oauth2-proxy is already installed

@@ -9,9 +9,9 @@ import (
 
 	gozk "github.com/go-zookeeper/zk"
 
-	"github.com/lockctl/lockctl/internal/lifetime"
-	"github.com/lockctl/lockctl/internal/reach"
-	"github.com/lockctl/lockctl/internal/tlsconfig"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/election"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/tier"
@@ -175,7 +175,7 @@ func TestDialWaitsOnlyForLiveEnsemble(t *testing.T) {
 	require.EqualError(t, err, silent.Addr().String()+" accepts connections but does not respond")
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 
-	// TestDownTimeout in internal/reach checks that DownTimeout aborts the attempt.
+	// TestDownTimeout in internal/connect/reach checks that DownTimeout aborts the attempt.
 	require.Equal(t, minClientTimeout, dialTarget(nil, false, nil).DownTimeout)
 	require.Equal(t, minClientTimeout, dialTarget(nil, false, &Options{}).DownTimeout)
 	require.Zero(t, dialTarget(nil, false, withLongTimeouts(nil)).DownTimeout, "an explicit timeout applies in full")

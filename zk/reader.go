@@ -10,7 +10,7 @@ import (
 
 	gozk "github.com/go-zookeeper/zk"
 
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )

@@ -6,9 +6,9 @@ import (
 	"context"
 	"os"
 
-	"github.com/lockctl/lockctl/internal/cli"
-	"github.com/lockctl/lockctl/internal/cli/serve"
-	"github.com/lockctl/lockctl/internal/etcdserver"
+	"github.com/lockctl/lockctl/cmd/internal/cli"
+	"github.com/lockctl/lockctl/cmd/internal/serve"
+	"github.com/lockctl/lockctl/internal/server/etcdserver"
 )
 
 func main() {

@@ -9,7 +9,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 
-	"github.com/lockctl/lockctl/internal/cli"
+	"github.com/lockctl/lockctl/cmd/internal/cli"
 )
 
 func main() {

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/lazyregexp"
-	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
+	"github.com/lockctl/lockctl/internal/text/termtext"
 )
 
 const (

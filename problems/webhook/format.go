@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/lazyregexp"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/problems"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/reload"
+	"github.com/lockctl/lockctl/internal/connect/reload"
 )
 
 // A keyring derives a receiver's signing keys from its secret. A secret with whitespace around it is ambiguous, because

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/envproxy"
-	"github.com/lockctl/lockctl/internal/reload"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/connect/envproxy"
+	"github.com/lockctl/lockctl/internal/connect/reload"
 	"github.com/lockctl/lockctl/problems"
 )
 

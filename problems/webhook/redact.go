@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/lazyregexp"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/reload"
+	"github.com/lockctl/lockctl/internal/connect/reload"
 )
 
 // The headers of a signed request.

@@ -5,7 +5,7 @@ import (
 	"net"
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/sqldb"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/checkup"
-	"github.com/lockctl/lockctl/internal/lazyregexp"
+	"github.com/lockctl/lockctl/internal/doctor/checkup"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 )
 
 // A walClient is a connection that receives the WAL.

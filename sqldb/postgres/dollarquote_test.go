@@ -18,7 +18,7 @@ import (
 func TestNoDollarQuotedStrings(t *testing.T) {
 	t.Parallel()
 	dollarQuote := regexp.MustCompile(`\$([A-Za-z_]\w*)?\$`)
-	for _, dir := range []string{"..", "../../record", "../../internal/recordurl", "../../examples/fencing"} {
+	for _, dir := range []string{"..", "../../record", "../../internal/history/recordurl", "../../examples/fencing"} {
 		require.NoError(t, filepath.WalkDir(dir, func(name string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 				return err

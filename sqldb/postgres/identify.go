@@ -12,9 +12,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/lockctl/lockctl/internal/backendurl"
-	"github.com/lockctl/lockctl/internal/lazyregexp"
-	"github.com/lockctl/lockctl/internal/oneline"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
+	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/sqldb"
 )
 

@@ -3,7 +3,7 @@ package postgres
 import (
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 )
 
 // execMode is pgx's parameter for how statements are sent. Its value exec needs no prepared statements.

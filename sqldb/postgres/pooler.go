@@ -5,7 +5,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/lockctl/lockctl/internal/lazyregexp"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 )
 
 // poolerLoginErrors maps PgBouncer's messages for a failed login to the codes that PostgreSQL uses. PgBouncer sends all of

@@ -4,7 +4,7 @@ import (
 	"context"
 	"database/sql"
 
-	"github.com/lockctl/lockctl/internal/publication"
+	"github.com/lockctl/lockctl/internal/database/publication"
 	"github.com/lockctl/lockctl/sqldb"
 )
 

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/publication"
-	"github.com/lockctl/lockctl/internal/reach"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/database/publication"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"

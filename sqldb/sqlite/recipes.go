@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/oneline"
-	"github.com/lockctl/lockctl/internal/reach"
-	"github.com/lockctl/lockctl/internal/sqlitefile"
+	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/database/sqlitefile"
+	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"

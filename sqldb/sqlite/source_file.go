@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/oneline"
-	"github.com/lockctl/lockctl/internal/reach"
-	"github.com/lockctl/lockctl/internal/sqlitefile"
+	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/database/sqlitefile"
+	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"

@@ -15,8 +15,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/lockctl/lockctl/internal/oneline"
-	"github.com/lockctl/lockctl/internal/sqlitefile"
+	"github.com/lockctl/lockctl/internal/database/sqlitefile"
+	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"

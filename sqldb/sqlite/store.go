@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/reach"
+	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
 )

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
 // SQLite has no queue for its write lock. A blocked writer sleeps for up to 100 ms between attempts, so a process that

@@ -73,7 +73,8 @@ func load(ctx context.Context, dir string, mode packages.LoadMode, patterns ...s
 // isPublic reports whether docs/reference/compatibility.md covers a package.
 func isPublic(p *packages.Package) bool {
 	elements := strings.Split(strings.TrimPrefix(p.PkgPath, p.Module.Path+"/"), "/")
-	return p.Name != "main" && len(p.GoFiles) > 0 && !slices.Contains(elements, "internal") && elements[0] != "bench" && elements[0] != "chaos"
+	return p.Name != "main" && len(p.GoFiles) > 0 && !slices.Contains(elements, "internal") &&
+		!slices.Contains([]string{"bench", "chaos", "cmd"}, elements[0])
 }
 
 // incompatibleChanges returns apidiff's message for each incompatible change, sorted.

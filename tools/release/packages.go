@@ -14,7 +14,7 @@ import (
 // manPages generates the compressed man pages and the shell completion scripts.
 func (r release) manPages() error {
 	env := []string{fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix()), "TZ=UTC"}
-	if _, err := output(env, "go", "run", modfile, "./internal/gen/manpages", r.sharedDir()); err != nil {
+	if _, err := output(env, "go", "run", modfile, "./cmd/internal/manual", r.sharedDir()); err != nil {
 		return err
 	}
 	dir := filepath.Join(r.sharedDir(), "man")

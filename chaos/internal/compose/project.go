@@ -24,7 +24,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
-	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/internal/server/freeport"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/lockctl/lockctl/etcd"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )

@@ -15,8 +15,8 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
-	"github.com/lockctl/lockctl/internal/etcdserver"
-	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/internal/server/etcdserver"
+	"github.com/lockctl/lockctl/internal/server/freeport"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
-	"github.com/lockctl/lockctl/internal/freeport"
+	"github.com/lockctl/lockctl/internal/server/freeport"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )

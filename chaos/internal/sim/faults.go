@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
 // The faults other than those of a link.

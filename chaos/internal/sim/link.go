@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
 // The faults of a link. Several can be active at once.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes"
 )
 

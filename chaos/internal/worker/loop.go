@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
 // A Loop describes a workload that a worker repeats.

@@ -15,7 +15,7 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/check"
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/chaos/internal/vault"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/errorclass"
+	"github.com/lockctl/lockctl/internal/text/errorclass"
 )
 
 // ErrorClass replaces the variable parts of an error message with "…". See [errorclass.Of].

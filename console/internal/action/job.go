@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/access"
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/access"
-	"github.com/lockctl/lockctl/internal/human"
-	"github.com/lockctl/lockctl/internal/parse"
+	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
-	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/internal/alerts"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"

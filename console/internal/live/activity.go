@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"

@@ -14,7 +14,7 @@ import (
 	"strconv"
 
 	"github.com/lockctl/lockctl/console/internal/action"
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 )
 
 // actionPage is the confirmation form of any action.

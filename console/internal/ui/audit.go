@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/lockctl/lockctl/console/internal/action"
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 )
 
 // plotHeight is the height of a chart's coordinate system. Its width is the number of intervals.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/election"
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/statejson"
-	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -13,7 +13,7 @@ import (
 	"net/url"
 
 	"github.com/lockctl/lockctl/console/internal/live"
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 )
 
 func freezeList(m freezesModel) templ.Component {

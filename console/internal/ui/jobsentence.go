@@ -3,7 +3,7 @@ package ui
 import (
 	"time"
 
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/job"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/a-h/templ"
 
 	"github.com/lockctl/lockctl/console/internal/live"
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 )
 
 // listModel is the data of the list page.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/human"
-	"github.com/lockctl/lockctl/internal/lazyregexp"
+	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/internal/live"
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 )
 
 // backendAlerts warns about backends that are not live. It contains no ages, so that screen readers announce it only

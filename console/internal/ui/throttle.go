@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/internal/live"
-	"github.com/lockctl/lockctl/internal/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
 // A throttle tells when to replace content that nearly every change affects. Replacing it each time would wake all

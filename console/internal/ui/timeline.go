@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/internal/history"
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )

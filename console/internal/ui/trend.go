@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/internal/live"
-	"github.com/lockctl/lockctl/internal/human"
+	"github.com/lockctl/lockctl/internal/format/human"
 )
 
 // recentResolution returns the resolution of the first charts of a trend. While the trend is short, an hour would be

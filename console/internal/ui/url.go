@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockctl/lockctl/console/internal/live"
-	"github.com/lockctl/lockctl/internal/parse"
-	"github.com/lockctl/lockctl/internal/termtext"
+	"github.com/lockctl/lockctl/internal/input/parse"
+	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -1,6 +1,7 @@
 package compat_test
 
 import (
+	"bytes"
 	"fmt"
 	"log"
 	"os"
@@ -58,9 +59,24 @@ func buildPeer(t *testing.T, version string) string {
 	require.NoError(t, err)
 	replace := map[string]string{}
 	for _, file := range files {
-		replace[filepath.Join(tree, "internal/testing/compat", file)] = file
+		replace[filepath.Join(tree, "internal/testing/compat", file)] = withImportsOf(t, tree, file)
 	}
 	return build(t, version, tree, "./internal/testing/compat/peer", "-overlay", overlay(t, replace), "-tags", peerTags[version])
+}
+
+// withImportsOf returns a source file of the peer whose imports exist in tree. Up to v0.0.3, package recordurl was
+// directly under internal.
+func withImportsOf(t *testing.T, tree, file string) string {
+	t.Helper()
+	const old, current = "internal/recordurl", "internal/history/recordurl"
+	if _, err := os.Stat(filepath.Join(tree, old)); err != nil {
+		return file
+	}
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	adapted := filepath.Join(t.TempDir(), filepath.Base(file))
+	require.NoError(t, os.WriteFile(adapted, bytes.ReplaceAll(text, []byte(current), []byte(old)), 0o600))
+	return adapted
 }
 
 // buildCLI compiles the lockctl command of a version. See build.

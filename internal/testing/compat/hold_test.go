@@ -12,7 +12,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/cli/cmdutil"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
@@ -55,7 +54,7 @@ func requireExcluded(ctx context.Context, t *testing.T, h holder, url, name stri
 	out, err := exec.CommandContext(ctx, h.program, h.commandLine(url, name, "--timeout", "1500ms", "--", "true")...).CombinedOutput()
 	exit, _ := errors.AsType[*exec.ExitError](err)
 	require.NotNil(t, exit, "%s acquired the lock: %s", h.args, out)
-	require.Equal(t, cmdutil.ExitNotAcquired, exit.ExitCode(), string(out))
+	require.Equal(t, 75, exit.ExitCode(), string(out))
 }
 
 // TestReleasedHoldSharesLocksWithRecipes passes a lock back and forth between the released "lockctl hold", which knows

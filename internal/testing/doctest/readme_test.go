@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/backendurl"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 )
 
 // testReadme runs the README's programs, and each of its lines that TestDocs has not run.

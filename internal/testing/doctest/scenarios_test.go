@@ -65,8 +65,8 @@ var scenarios = []scenario{
 	{match: "lockctl cas builds", poll: "lockctl get builds || :", want: `^1\n$`},
 
 	// docs/reference/history.md
-	{match: "lockctl console --record", skip: true}, // internal/cli, on a free port
+	{match: "lockctl console --record", skip: true}, // cmd/internal/cli, on a free port
 
 	// docs/operations.md
-	{match: "lockctl console --listen :8700", skip: true}, // internal/cli, on a free port
+	{match: "lockctl console --listen :8700", skip: true}, // cmd/internal/cli, on a free port
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/lockctl/lockctl/internal/etcdserver"
+	"github.com/lockctl/lockctl/internal/server/etcdserver"
 )
 
 // A Cluster is a multi-member etcd cluster for one test.

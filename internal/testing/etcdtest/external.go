@@ -12,7 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"github.com/lockctl/lockctl/internal/etcdserver"
+	"github.com/lockctl/lockctl/internal/server/etcdserver"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/etcdserver"
+	"github.com/lockctl/lockctl/internal/server/etcdserver"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 

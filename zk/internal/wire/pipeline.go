@@ -8,7 +8,7 @@ import (
 
 	gozk "github.com/go-zookeeper/zk"
 
-	"github.com/lockctl/lockctl/internal/lifetime"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 )
 
 // A Pipeline writes requests directly to a network connection of go-zookeeper, between the library's own requests.

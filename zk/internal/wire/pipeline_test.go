@@ -10,7 +10,7 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/internal/lifetime"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 )
 
 // A discardConn discards all writes.

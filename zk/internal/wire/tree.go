@@ -15,9 +15,9 @@ import (
 
 	gozk "github.com/go-zookeeper/zk"
 
-	"github.com/lockctl/lockctl/internal/lifetime"
-	"github.com/lockctl/lockctl/internal/reload"
-	"github.com/lockctl/lockctl/internal/tlsconfig"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/connect/reload"
+	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 

@@ -1,0 +1,168 @@
+package output
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/lockctl/lockctl/cmd/internal/backend"
+	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/internal/text/termtext"
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// LimiterJSON is the JSON form of a rate limiter.
+type LimiterJSON struct {
+	Header
+	Rate      string            `json:"rate"`
+	Burst     int64             `json:"burst,omitempty"`
+	Slack     int64             `json:"slack"`
+	Policy    string            `json:"policy"`
+	Mode      string            `json:"mode"`
+	Period    string            `json:"period"`
+	Level     int64             `json:"level"`
+	Out       int64             `json:"out"`
+	Processes []processJSON     `json:"processes"`
+	Admitted  int64             `json:"admitted"`
+	Denied    int64             `json:"denied"`
+	Degraded  bool              `json:"degraded"`
+	Version   string            `json:"version"`
+	At        time.Time         `json:"at,omitzero"`
+	Refused   []rejectedKeyJSON `json:"refused,omitempty"`
+}
+
+// rejectedKeyJSON is a key whose requests were rejected. The key is untrusted input.
+type rejectedKeyJSON struct {
+	Key    string `json:"key"` // "" for the limiter's own budget
+	Lately int64  `json:"lately"`
+	Tokens int64  `json:"tokens"`
+}
+
+// processJSON is a process that uses the limiter. Its strings are untrusted input.
+type processJSON struct {
+	ID       string `json:"id"`
+	Who      string `json:"who"`
+	Out      int64  `json:"out"`
+	Demand   int64  `json:"demand"`
+	Degraded bool   `json:"degraded"`
+}
+
+// NewLimiterJSON returns the JSON form of a limiter's state.
+func NewLimiterJSON(header Header, s ratelimit.State) LimiterJSON {
+	out := LimiterJSON{
+		Header: header, Rate: s.Config.Rate.String(), Burst: s.Config.Burst, Slack: s.Config.Slack,
+		Policy: string(s.Config.Policy), Mode: string(s.Config.Mode), Period: s.Config.Period.String(),
+		Level: s.Level, Out: s.Out(), Processes: []processJSON{}, Admitted: s.Admitted, Denied: s.Denied,
+		Degraded: s.Degraded(), Version: statejson.Token(s.Version), At: statejson.Time(s.At),
+	}
+	for _, p := range s.Processes {
+		out.Processes = append(out.Processes, processJSON(p))
+	}
+	for _, r := range s.Refused {
+		out.Refused = append(out.Refused, rejectedKeyJSON{r.Key, r.Lately(time.Now()), r.Tokens})
+	}
+	return out
+}
+
+// limiterRows returns a limiter's settings and counters as name-value pairs.
+func limiterRows(s ratelimit.State) [][2]string {
+	rows := [][2]string{
+		{"limit", operate.Allows(s.Config)}, {"mode", LimiterMode(s.Config)}, {"available", fmt.Sprint(s.Level)},
+		{"leased", leasedText(s)},
+		{"admitted", fmt.Sprint(s.Admitted)}, {"rejected", fmt.Sprint(s.Denied)},
+		{"updated", Age(s.At, time.Now()) + " ago"}, // "available" omits tokens that have accrued since
+	}
+	if s.Degraded() {
+		rows = append(rows, [2]string{"degraded", "a process made decisions while the backend was unreachable"})
+	}
+	return rows
+}
+
+// LimiterMode describes a limiter's mode and, in leased mode, its period.
+func LimiterMode(c ratelimit.Config) string {
+	if c.Mode == ratelimit.Leased {
+		return string(c.Mode) + ", period " + c.Period.String()
+	}
+	return string(c.Mode)
+}
+
+// leasedText returns the number of leased tokens and, if there are any, of the processes that use the limiter.
+func leasedText(s ratelimit.State) string {
+	switch {
+	case s.Out() == 0:
+		return "0"
+	case len(s.Processes) == 1:
+		return fmt.Sprintf("%d (1 process)", s.Out())
+	}
+	return fmt.Sprintf("%d (%d processes)", s.Out(), len(s.Processes))
+}
+
+// WriteLimiter writes a limiter's settings, token leases and rejected keys as text.
+func WriteLimiter(w io.Writer, name string, s ratelimit.State) error {
+	if err := writeFields(w, append([][2]string{{"limiter", name}}, limiterRows(s)...)); err != nil {
+		return err
+	}
+	return writeTables(w, processesTable(s), rejectedKeysTable(s, time.Now()))
+}
+
+// rejectedKeysTable lists the keys with the most rejections.
+func rejectedKeysTable(s ratelimit.State, now time.Time) termtext.Table {
+	table := termtext.Table{Header: []string{"REJECTED KEY", "RECENT", "TOTAL"}, AlignRight: []bool{false, true, true}}
+	for _, r := range s.Refused {
+		key := clipCell(r.Key)
+		if r.Key == "" {
+			key = "(requests without a key)"
+		}
+		table.Rows = append(table.Rows, []string{key, fmt.Sprint(r.Lately(now)), fmt.Sprint(r.Tokens)})
+	}
+	return table
+}
+
+// processesTable lists the processes that use a limiter, with their leased tokens.
+func processesTable(s ratelimit.State) termtext.Table {
+	table := termtext.Table{Header: []string{"PROCESS", "LEASED", "DEMAND/S", ""}, AlignRight: []bool{false, true, true, false}}
+	for _, p := range s.Processes {
+		status := ""
+		if p.Degraded {
+			status = "degraded"
+		}
+		table.Rows = append(table.Rows, []string{clipCell(p.Who), fmt.Sprint(p.Out), fmt.Sprint(p.Demand), status})
+	}
+	return table
+}
+
+// WriteLimiters lists limiters in the selected format. It logs and skips a limiter whose state is malformed.
+func WriteLimiters(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) error {
+	table := termtext.Table{
+		Header:     []string{"NAME", "RATE", "BURST", "MODE", "AVAILABLE", "LEASED", "PROCESSES", "ADMITTED", "REJECTED"},
+		AlignRight: []bool{false, true, true, false, true, true, true, true, true},
+	}
+	for _, o := range objects {
+		s, err := ratelimit.StateOf(o)
+		switch {
+		case err != nil:
+			env.Logf("%v", err)
+			continue
+		case env.JSON():
+			if err := WriteJSON(env, NewLimiterJSON(NewHeader(c, o.Name), s)); err != nil {
+				return err
+			}
+			continue
+		}
+		burst := fmt.Sprint(s.Config.Burst)
+		if s.Config.Policy == ratelimit.Window {
+			burst = "window"
+		}
+		table.Rows = append(table.Rows, []string{
+			termtext.Escape(o.Name), s.Config.Rate.String(), burst, string(s.Config.Mode), fmt.Sprint(s.Level), fmt.Sprint(s.Out()),
+			fmt.Sprint(len(s.Processes)), fmt.Sprint(s.Admitted), fmt.Sprint(s.Denied),
+		})
+	}
+	if len(table.Rows) == 0 {
+		return nil
+	}
+	return table.Write(env.Stdout)
+}

@@ -1,0 +1,76 @@
+package runner
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/cmd/internal/output"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// reportInterval is the shortest time between two reports of one wait.
+const reportInterval = time.Minute
+
+// ReportsWaits reports whether to log what lockctl is waiting for. On a terminal or in a CI log, silence would look like
+// a hang. Under cron, any output would be mailed.
+func (r *Runner) ReportsWaits() bool { return r.Verbose || !r.Quiet && r.Env.Attended() }
+
+// ReportLongWait is like Env.ReportLongWait, and honors --quiet.
+func (r *Runner) ReportLongWait(what string) (stop func()) {
+	if r.Quiet {
+		return func() {}
+	}
+	return r.Env.ReportLongWait(what)
+}
+
+// A waitReporter logs what blocks a command, and again when that changes. A command waits for one lock at a time.
+type waitReporter struct {
+	log func(format string, args ...any)
+
+	mu      sync.Mutex
+	quiet   *time.Timer       // runs for reportInterval after a report; otherwise nil
+	pending *recipes.WaitInfo // the latest change during that time
+	readAt  time.Time         // of pending
+}
+
+func (w *waitReporter) trace() *recipes.Trace {
+	return &recipes.Trace{
+		Blocked: w.blocked,
+		GaveUp:  func(context.Context, recipes.HoldInfo) { w.reset() },
+		Granted: func(ctx context.Context, _ recipes.HoldInfo) context.Context {
+			w.reset()
+			return ctx
+		},
+	}
+}
+
+func (w *waitReporter) blocked(_ context.Context, info recipes.WaitInfo) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.pending, w.readAt = &info, time.Now(); w.quiet == nil {
+		w.flushLocked()
+	}
+}
+
+func (w *waitReporter) flushLocked() {
+	if w.quiet = nil; w.pending == nil {
+		return
+	}
+	w.log("%s", output.WaitReport(*w.pending, time.Since(w.readAt), time.Now()))
+	w.pending = nil
+	w.quiet = time.AfterFunc(reportInterval, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.flushLocked()
+	})
+}
+
+func (w *waitReporter) reset() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.quiet != nil {
+		w.quiet.Stop()
+	}
+	w.quiet, w.pending = nil, nil
+}
