@@ -22,8 +22,8 @@ func (e conflictError) Error() string { return string(e) }
 func (conflictError) Unwrap() error   { return recipes.ErrConflict }
 
 // A control holds what operators have asked of a job. It has its own register, because a holder treats any foreign write
-// to the record as a conflict, and older versions would drop the fields. The holder reads it before each run, and when it
-// is probed.
+// to the record as a conflict, and older versions would drop the fields. The holder reads it before each run, and when
+// [RunNow] wakes it with a probe.
 type control struct {
 	Pause   *Paused   `json:"pause,omitempty"`
 	Resumed time.Time `json:"resumed,omitzero"` // when the last pause was ended by Resume

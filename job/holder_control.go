@@ -93,7 +93,8 @@ func (h *holder) suspended(ctx context.Context) (bool, error) {
 // serveRequest performs the pending manual run, if there is one that may start. It reports whether it did anything.
 //
 // The attempt is stored first, which proves that this process is still the holder. Taking the request comes last, so a
-// request that is still pending has certainly not run.
+// request that is still pending has certainly not run. Taking it is a compare-and-swap, so a request is either taken or
+// withdrawn, never both.
 func (h *holder) serveRequest(ctx context.Context) (bool, error) {
 	r := h.orders.pending()
 	if r == nil || r.ID == h.refused {

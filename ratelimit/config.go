@@ -246,7 +246,8 @@ func (c Config) period() time.Duration {
 	return max(time.Duration(fits), minInterval)
 }
 
-// leaseTTL returns how long leased tokens remain valid.
+// leaseTTL returns how long leased tokens remain valid. Expiry is safe because the process stops spending them 5% early by
+// its own clock, whereas other processes drop the lease only after logical time has passed its end.
 func (c Config) leaseTTL() time.Duration { return max(3*c.period(), time.Second) }
 
 func invalid(field, problem string) error {

@@ -21,6 +21,9 @@ type Decision struct {
 	// RetryAfter is how long to wait before retrying, or 0 if OK is true. If no other caller takes the
 	// tokens, any process admits the request after that time. If the request exceeds Limit, RetryAfter is
 	// Never and Err returns ErrTooMany.
+	//
+	// For a busy key, RetryAfter can be several periods longer than necessary. It assumes that other processes
+	// spend all of their leased tokens, and includes the time until each of them next contacts the backend.
 	RetryAfter time.Duration
 	// Degraded reports whether the backend was unreachable, so that Options.OnUnavailable made the decision.
 	Degraded bool

@@ -22,7 +22,8 @@
 // commit, and rejecting one costs a read. While it is in use, a limiter also reads its configuration four times
 // per second.
 //
-// A new key costs one write, because the limiter tries to create it without reading it first. Idle keys are deleted
+// A new key costs one request (two on ZooKeeper), because the limiter tries to create it without reading it first.
+// A stored key costs one more if it was evicted from memory or last written by another process. Idle keys are deleted
 // in the background, up to 100 per write.
 //
 // # Upper bound
@@ -105,7 +106,8 @@
 //
 // This package returns the errors of package recipes. An unreachable backend is not an error; see
 // [Decision.Degraded]. A call does fail if access is denied, the limiter is closed, the limiter has no
-// configuration ([ErrUnset]), or there is no room for a new key ([recipes.ErrFull]).
+// configuration ([ErrUnset]), its name refers to data that another program has stored, or there is no room
+// for a new key ([recipes.ErrFull]).
 //
 // A request for more tokens than the limiter's capacity can never succeed. Wait and Reserve return [ErrTooMany].
 // Allow and Take return a rejection whose RetryAfter is [Never] and whose Err method returns ErrTooMany.

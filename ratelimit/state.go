@@ -156,6 +156,9 @@ func Summary(o recipes.Object) string {
 // limiter apply the change within a second. A key inherits its limiter's configuration until Set is called
 // for the key itself; see [KeyName].
 //
+// After the burst is raised, existing keys fill up to it at the normal rate, and new keys start full. Tokens
+// that were already spent still count after a change of policy.
+//
 // Set returns [recipes.ErrInvalid] if the name or configuration is invalid, and otherwise the errors of
 // [recipes.Register.Update].
 func Set(ctx context.Context, c *recipes.Client, name string, config Config) (State, error) {

@@ -39,7 +39,8 @@ type grant struct {
 
 func (g grant) admits() bool { return slices.Contains(g.calls, true) }
 
-// apply applies an update that is computed at the given moment of the process's clock.
+// apply applies an update that is computed at the given moment of the process's clock. It refills the budget, subtracts
+// the spent tokens from the process's lease, and grants new ones. One compare-and-swap stores all three steps.
 func (s *record) apply(u update, c *clock, moment int64) grant {
 	to := c.at(moment, s)
 	s.Lag = c.lag()
