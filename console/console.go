@@ -260,7 +260,12 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 //	                            └─▶ alerts.Evaluator ──────────────┘
 //
 // The metrics and the JSON API read the model and the evaluator on request. Actions write to the store, and their
-// effects return through the watcher.
+// effects return through the watcher. They call package operate, as the CLI does.
+//
+// Access control precedes rendering: a restricted user reads a mirror. The history database has no mirror, so each
+// handler that reads it must filter its own queries.
+//
+// Each internal package may import only those after it: stream, ui, metrics, action, history, alerts, redact, live.
 func (c *Console) build(backends []Backend) {
 	o := c.opts
 	var sources []live.Source

@@ -37,7 +37,9 @@ const (
 // savePosition updates a backend's position, unless another writer is already further ahead.
 const savePosition = `UPDATE lockctl_backends SET epoch = $1, revision = $2, at = $3 WHERE id = $4 AND NOT (epoch = $1 AND revision > $2)`
 
-// write stores a batch. It is idempotent.
+// write stores a batch. It is idempotent, because a row's key derives from data in the store and the more precise time
+// wins. The position is saved in the same transaction as the rows. A writer can therefore be killed at any time, and
+// several writers can run concurrently.
 func (r *Record) write(ctx context.Context, backend string, b *batch) error {
 	err := r.tryWrite(ctx, backend, b)
 	if err != nil { // after a failover, the new server may lack the cached rows

@@ -10,7 +10,7 @@
 //     request took at least [Options.Slow], a rate limiter could not reach the backend, a job's
 //     holder has another schedule, or the client has a warning for operators (see [recipes.Trace].Warned).
 //   - Info: a process gained or gave up the leadership of an election or job, a call waited at least
-//     [Options.Slow], a job run completed, or a session was opened or closed.
+//     [Options.Slow], a job run completed, a session was opened or closed, or an adaptive TTL changed.
 //   - Debug: all other waits and holds, and failed requests, whose errors are returned to the caller.
 //
 // User-supplied text appears only in attributes, never in the message. The attributes are engine, kind, name,
