@@ -7,6 +7,9 @@
 //     [Runner.WaitForSignal] keeps the object until lockctl is interrupted.
 //  4. [Runner.Release] releases the object, and returns the error that determines the exit code.
 //  5. [Runner.Close] closes the connection.
+//
+// For example, "lockctl hold" gives Acquire a function that calls [backend.Conn.Lock], which acquires the lock on any
+// store. [cmdutil.ExitCode] converts the final error to the exit code.
 package runner
 
 import (

@@ -17,7 +17,13 @@ type badRange struct {
 
 const unsupported = "is older than lockctl supports"
 
-// badVersions lists the ranges by product. docs/reference/cli/doctor.md gives the source of each.
+// badVersions lists the ranges by product. The sources for etcd are:
+//
+//   - Its production recommendation: https://github.com/etcd-io/etcd/blob/main/CHANGELOG/README.md
+//   - For 3.4: https://github.com/kubernetes/website/pull/40816
+//   - For 3.5.3 to 3.5.5: https://github.com/kubernetes/kubernetes/pull/114093
+//
+// The store pages in docs/reference explain the ranges for ZooKeeper and PgBouncer.
 var badVersions = map[string][]badRange{
 	"etcd": {
 		{"0", "3.4", unsupported, "3.4.22, 3.5.6 or later"},
