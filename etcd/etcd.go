@@ -106,8 +106,13 @@ func (o *Options) withDefaults() (Options, error) {
 // Open reads one key to verify the connection. Within ClientOptions.ConnectTimeout, it succeeds or returns
 // [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrInvalid] or the context's error.
 //
-// Set DialKeepAliveTime on the etcd client. The driver avoids a member that stops responding, but only the keepalive
-// can replace a connection that has died silently.
+// Set DialKeepAliveTime to 10 s and DialKeepAliveTimeout to 3 s on the etcd client. The driver routes requests around a
+// member that stops responding, but only the keepalive can replace a connection that has died silently. Until then, the
+// etcd client logs a warning for each rerouted request. Routed requests bypass any wrappers of the client's KV, Lease
+// and Watcher.
+//
+// To match the latency of [Dial], set grpc.WithStaticStreamWindowSize and grpc.WithStaticConnWindowSize to 16 MiB.
+// Otherwise, gRPC sends a ping after each reply.
 //
 // Use [Dial] if the cluster requires a password. The etcd client cannot replace an expired auth token on etcd 3.4,
 // or a token issued before a restore. Its calls then time out as if the cluster were unreachable.

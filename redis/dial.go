@@ -24,7 +24,12 @@ const (
 	minReadTimeout        = defaultConnectTimeout
 )
 
-// Dial connects to Redis. The URL has one of these forms:
+// Dial connects to Redis.
+//
+// Dial returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO order, and ignores
+// freezes. Choose [DialRecipes] unless that is enough and you need fewer ACL rules, or locks spread over a whole cluster.
+//
+// The URL has one of these forms:
 //
 //	redis://host:6379/0?ttl=15s                       a single server and a database number
 //	redis://host:26379,host,host/0?master=mymaster    Sentinels and the name of their master

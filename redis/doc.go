@@ -33,7 +33,7 @@
 //   - Setting the server's clock forward expires locks early.
 //   - A server under memory pressure can evict held locks and stored values. Set maxmemory-policy to
 //     noeviction.
-//   - The waiters of lease clients are not served in FIFO order.
+//   - Lease clients do not serve waiters in FIFO order, and ignore freezes.
 //   - Redlock has no fencing tokens and makes additional assumptions. See [OpenRedlock] and
 //     docs/reference/stores/redlock.md.
 //

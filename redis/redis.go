@@ -36,6 +36,9 @@ type Options struct {
 // Sentinel failover client) or a *redis.ClusterClient. Closing the lock client does not close the go-redis client.
 // Open sends no requests.
 //
+// Like [Dial], Open returns a lease client, which has only mutexes and elections and ignores freezes. Choose
+// [OpenRecipes] for FIFO locks, freezes and the other recipes.
+//
 // Open returns [recipes.ErrInvalid] if the options are invalid. It also rejects a *redis.Ring, which reassigns keys
 // when a server is down and could therefore grant a lock to a second holder.
 //

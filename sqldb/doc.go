@@ -28,7 +28,7 @@
 //
 //   - A failover to a lagging replica can restore an old state, in which a held lock is free or has a previous
 //     holder. Use synchronous replication, or use Guard, which checks the lock in the same database as the data.
-//   - Waiters are not served in FIFO order.
+//   - Waiters are not served in FIFO order, and freezes are ignored.
 //   - SQLite works only for processes on one machine, and requires a file system with working file locks.
 //
 // # The lock table

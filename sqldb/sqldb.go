@@ -44,6 +44,9 @@ type Options struct {
 	Warn func(problem string)
 	// MaxConns limits the pool of a client from Dial or DialRecipes, not counting a connection that listens. It must be at
 	// least 2, because one is reserved for renewals. Defaults to 5. SQLite ignores it.
+	//
+	// MariaDB can show many more connections for a lease client: a canceled statement leaves the pool, but stays on the
+	// server while it waits for a row that another transaction has locked.
 	MaxConns int
 	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions

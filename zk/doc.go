@@ -59,6 +59,7 @@
 //     to 30 seconds late, plus 20 ms for each object of its kind.
 //   - A client that is connected to the ensemble's leader can briefly miss a write that another client has completed
 //     through a follower. For example, TryLock can return [recipes.ErrHeld] just after the holder's Unlock returned.
+//     A partitioned leader also serves stale reads until it detects the partition. Neither affects mutual exclusion.
 //
 // # TTL
 //
@@ -91,6 +92,8 @@
 // with mTLS. With a user, only that user has access:
 //
 //	zk://ann@zk1:2281/locks?tls=true
+//
+// ACLs are not based on client certificates, because hosts with different certificates could then not share locks.
 //
 // ZooKeeper accepts any user name and password. A wrong password shows up as [recipes.ErrDenied] when a node's ACL
 // rejects a request. Give each application its own root and permission to create nodes below it. Existing nodes keep

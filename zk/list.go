@@ -42,7 +42,8 @@ func (s *store) List(ctx context.Context, scope driver.Scope) (entries []driver.
 // syncedSession returns a session whose server has caught up with the leader.
 //
 // That is not quite linearizable. The leader answers its own clients' syncs without waiting until it has applied all
-// committed writes, and a follower may already have acknowledged one. Only a write would close that gap.
+// committed writes, and a follower may already have acknowledged one. Nor does a sync need a quorum, so a partitioned
+// leader keeps answering until it steps down. Only a write would close these gaps.
 func (s *store) syncedSession(ctx context.Context) (z *zkSession, err error) {
 	err = s.withConnectTimeout(ctx, func(ctx context.Context) error {
 		z, err = s.awaitSession(ctx, true)

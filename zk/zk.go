@@ -181,7 +181,8 @@ func rootProblem(root string) string {
 // leaves the connection and its session open.
 //
 // Set [Options.TTL] to the connection's session timeout. Create the connection with [Dialer]; otherwise, one
-// unresponsive server can cause all locks to be lost. Options.TLS is not used.
+// unresponsive server can cause all locks to be lost. Don't set WithMaxBufferSize, because the listing of a large queue
+// can exceed it. Options.TLS is not used.
 //
 // Open reads one node to verify the connection. On failure, it returns [recipes.ErrUnavailable],
 // [recipes.ErrDenied], [recipes.ErrInvalid] or the context's error.

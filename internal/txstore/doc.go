@@ -8,7 +8,8 @@
 //
 //   - Sessions, each with a TTL and an expiry time. A session is expired once that time has passed by the
 //     backend's clock. An expired session cannot be renewed, but its entries stay in their queues until a client that
-//     notices them calls EndSession. There is no daemon.
+//     notices them calls EndSession. There is no daemon. Readers don't skip those entries, unless they may not write,
+//     because a renewal may still be committing. EndSession and Renew exclude each other, which decides that race.
 //   - Entries, which belong to a session, and registers, which don't.
 //   - A log of the changes in the last half minute or so, which watches read with a cursor.
 //
@@ -16,6 +17,11 @@
 //
 // The entries of a lock's queue hold the lock's lease together, which excludes lease clients; see
 // [driver.LeaseJoiner]. An entry is a member if its Lease equals the ID of the lock's lease. [Ops.Join] has the rules.
+//
+// The queue orders, and the lease excludes. The operation that adds an entry also joins the lease and draws the entry's
+// fencing token, renewals of the session extend the lease, and the last member to leave releases it. A lock and unlock
+// therefore cost two requests. If a lease client or a guarded transaction is in the way, the entry stays pending, and
+// joins once it has reached the front.
 //
 // # Notifications
 //

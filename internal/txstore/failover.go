@@ -9,6 +9,7 @@ import (
 // A waiter draws its fencing token when it joins the queue. A former primary can grant a larger one after the waiter's
 // session has expired there, or after an operator has removed its entry. In the first case, a renewal has revealed the
 // failover by then. In the second, the read that finds the waiter at the front can be its first request to the new primary.
+// Both requests therefore identify the server, and an entry from another server is replaced instead of granted.
 
 // Failovers counts how often the server behind a backend has changed. The zero value is ready to use.
 type Failovers struct {

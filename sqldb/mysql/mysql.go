@@ -36,6 +36,9 @@ func DDL(table string) string { return ddl(table)[0] }
 // Open returns a client that uses db, which must use the driver github.com/go-sql-driver/mysql. Closing the client
 // does not close db. Open sends no requests and does not create the table; see [Migrate]. It returns
 // [recipes.ErrInvalid] if the options are invalid.
+//
+// Like [Dial], Open returns a lease client, which has only mutexes and elections and ignores freezes. Choose
+// [OpenRecipes] for FIFO locks, freezes and the other recipes.
 func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	return sqldb.Open(db, dialect(), opts, false)
 }
@@ -45,6 +48,10 @@ func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 // path of a Unix socket), the TLS parameters tls, cacert, cert, key, server-name and fingerprint, and the URLs of other
 // MySQL clients; see docs/reference/urls.md. Other parameters are passed to the MySQL driver, which sets those that it
 // does not know as session variables.
+//
+// Dial returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO order, and ignores
+// freezes. Choose [DialRecipes] unless that is enough and you want only one table and no stored procedures, or the server
+// supports only Dial, as Galera does.
 //
 // Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if access is denied,
 // and [recipes.ErrUnavailable] if the backend is unreachable.

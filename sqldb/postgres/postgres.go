@@ -73,6 +73,9 @@ func DDL(table string) string { return ddl(table)[0] }
 // Open returns a client that uses db, which can use any PostgreSQL driver. Closing the client does not close db.
 // Open sends no requests and does not create the table; see [Migrate]. It returns [recipes.ErrInvalid] if the
 // options are invalid.
+//
+// Like [Dial], Open returns a lease client, which has only mutexes and elections and ignores freezes. Choose
+// [OpenRecipes] for FIFO locks, freezes and the other recipes.
 func Open(db *sql.DB, opts *Options) (*recipes.LeaseClient, error) {
 	o := opts.orDefaults()
 	return open(db, o, o.listenFunc(), false)
@@ -155,6 +158,9 @@ func (s *store) acquireOnce(ctx context.Context, want driver.Lease, ttl time.Dur
 // form "postgres://user@host:5432/database?ttl=15s". Besides the parameters of [sqldb.ReadURL], it accepts listen,
 // pgbouncer, socket (the path of a Unix socket), the TLS parameters tls, cacert, cert, key, server-name and fingerprint,
 // and the URLs of other PostgreSQL clients; see docs/reference/urls.md. Other parameters are passed to pgx.
+//
+// Dial returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO order, and ignores
+// freezes. Choose [DialRecipes] unless that is enough and you want only one table and no stored functions.
 //
 // The client listens for release notifications unless the URL has listen=false. Behind a transaction-mode pooler,
 // set pgbouncer=true, which disables listening and prepared statements. Options.ListenURL can then bypass the pooler.

@@ -50,10 +50,15 @@ func DDL(table string) string { return ddl(table)[0] }
 // Open returns a client that uses db. Closing the client does not close db. Open sends no requests and does not
 // create the table; see [Migrate]. It returns [recipes.ErrInvalid] if the options are invalid.
 //
-// Set busy_timeout on db. Otherwise, concurrent requests fail and are retried later.
+// Like [Dial], Open returns a lease client, which has only mutexes and elections and ignores freezes. Choose
+// [OpenRecipes] for FIFO locks, freezes and the other recipes.
+//
+// Set busy_timeout on db. Otherwise, concurrent requests fail and are retried later. Durability follows db's
+// synchronous setting. To use an attached database, set Options.Table to "SCHEMA.TABLE", and attach it on every connection.
 //
 // If the file is deleted or replaced, holds are lost at their next renewal and later calls return ErrInvalid. To
-// recover, close db, then open a new database and a new client.
+// recover, close db, then open a new database and a new client. A replacement before the client's first request is
+// detected only if another client, Migrate or Guard has already used the same connection.
 func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	source, err := newPoolSource(db, dialect(), opts, false)
 	if err != nil {
@@ -64,6 +69,9 @@ func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 
 // Dial opens a SQLite file. The URL has the form "sqlite:locks.db?ttl=15s" or "sqlite:///var/lib/locks.db", and its
 // parameters are ttl, poll and table. For tests, "sqlite::memory:" opens a database that no other client can see.
+//
+// Dial returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO order, and ignores
+// freezes. Choose [DialRecipes] unless that is enough and you want only one table.
 //
 // By default, Dial creates the file and the table if they are missing, and enables write-ahead logging (WAL). With
 // Options.Existing, it does neither, and a client that only reads does not modify the file or need write
