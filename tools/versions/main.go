@@ -73,7 +73,7 @@ func (r runner) run(ctx context.Context, names []string) error {
 		if ctx.Err() != nil {
 			return fmt.Errorf("interrupted during %s", row.name)
 		}
-		line := fmt.Sprintf("%-17s %5.0fs  %s", row.name, time.Since(start).Seconds(), strings.ReplaceAll(res.String(), "*", ""))
+		line := fmt.Sprintf("%-17s %5.0fs  %s", row.name, time.Since(start).Seconds(), res)
 		if res.err != nil {
 			line += ": " + res.err.Error()
 		}

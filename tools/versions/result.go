@@ -21,15 +21,26 @@ type result struct {
 
 func (r result) ok() bool { return r.ran && r.err == nil }
 
-// String returns the text for the table.
-func (r result) String() string {
+// status returns the text for the table. It omits the counts, which change with every new test.
+func (r result) status() string {
 	switch {
 	case !r.ran:
 		return "**Not run**"
-	case r.failed > 0:
-		return fmt.Sprintf("**Failed** %d of %d", r.failed, r.failed+r.passed)
 	case r.err != nil:
 		return "**Failed**"
+	}
+	return "Passed"
+}
+
+// String returns the text for the terminal.
+func (r result) String() string {
+	switch {
+	case !r.ran:
+		return "Not run"
+	case r.failed > 0:
+		return fmt.Sprintf("Failed %d of %d", r.failed, r.failed+r.passed)
+	case r.err != nil:
+		return "Failed"
 	case r.skipped > 0:
 		return fmt.Sprintf("Passed %d, skipped %d", r.passed, r.skipped)
 	}

@@ -56,5 +56,5 @@ func updateTable(path string, all []row, changed row, res result) error {
 }
 
 func tableLine(r row, res result) string {
-	return fmt.Sprintf("| `%s` | %s | %s | %s |", r.name, strings.Join(res.versions, ", "), r.source, res)
+	return fmt.Sprintf("| `%s` | %s | %s | %s |", r.name, strings.Join(res.versions, ", "), r.source, res.status())
 }

@@ -51,7 +51,7 @@ func newFixture(t *testing.T, rows ...row) runner {
 		"go.mod":              "module fixture\n\ngo 1.24\n",
 		"store/store_test.go": fixtureTests,
 		"tools/tests.sh":      "#!/bin/sh\nexec '" + script + "' \"$@\"\n",
-		tablePage:             "before\n\n" + tableHeader + "| `removed` | DB 0.1 | Debian | Passed 1 |\n\nafter\n",
+		tablePage:             "before\n\n" + tableHeader + "| `removed` | DB 0.1 | Debian | Passed |\n\nafter\n",
 	} {
 		path := filepath.Join(root, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o700)); err != nil {
@@ -78,27 +78,32 @@ func TestOnlyACompleteRunOnTheRightServerPasses(t *testing.T) {
 	t.Setenv("TEST_DB", "/inherited/server")
 	here := bundled("here")
 	for _, tc := range []struct {
-		row  row
-		want string
+		row           row
+		want, printed string
 	}{
-		{fixtureRow("pass", here, "DB 1.0", "TestPass"), "| DB 1.0 | here | Passed 2, skipped 1 |"},
-		{fixtureRow("any version", here, "DB", "TestPass"), "| DB 1.0 | here | Passed 2, skipped 1 |"},
-		{fixtureRow("inherited selection", here, "DB 1.0", "TestSelected"), "| DB 1.0 | here | Passed 1 |"},
-		{fixtureRow("failure", here, "DB 1.0", "TestFail"), "| DB 1.0 | here | **Failed** 1 of 2 |"},
-		{fixtureRow("failure in cleanup", here, "DB 1.0", "TestFailInCleanup"), "| DB 1.0 | here | **Failed** 1 of 2 |"},
-		{fixtureRow("crash", here, "DB 1.0", "TestPass", "TestExit"), "| DB 1.0 | here | **Failed** |"},
-		{fixtureRow("skipped suite", here, "DB 1.0", "TestPass", "TestSkip"), "| DB 1.0 | here | **Failed** |"},
-		{fixtureRow("renamed suite", here, "DB 1.0", "TestPass", "TestGone"), "| DB 1.0 | here | **Failed** |"},
-		{fixtureRow("no server", here, "DB 1.0", "TestNoServer"), "|  | here | **Failed** |"},
-		{fixtureRow("other version", here, "DB 1", "TestPass"), "| DB 1.0 | here | **Failed** |"},
-		{fixtureRow("other product", here, "Fork", "TestPass"), "| DB 1.0 | here | **Failed** |"},
-		{fixtureRow("not installed", debian{"db", "/nonexistent"}, "DB", "TestPass"), "|  | Debian | **Not run** |"},
+		{fixtureRow("pass", here, "DB 1.0", "TestPass"), "| DB 1.0 | here | Passed |", "Passed 2, skipped 1"},
+		{fixtureRow("any version", here, "DB", "TestPass"), "| DB 1.0 | here | Passed |", "Passed 2, skipped 1"},
+		{fixtureRow("inherited selection", here, "DB 1.0", "TestSelected"), "| DB 1.0 | here | Passed |", "Passed 1"},
+		{fixtureRow("failure", here, "DB 1.0", "TestFail"), "| DB 1.0 | here | **Failed** |", "Failed 1 of 2"},
+		{fixtureRow("failure in cleanup", here, "DB 1.0", "TestFailInCleanup"), "| DB 1.0 | here | **Failed** |", "Failed 1 of 2"},
+		{fixtureRow("crash", here, "DB 1.0", "TestPass", "TestExit"), "| DB 1.0 | here | **Failed** |", "Failed"},
+		{fixtureRow("skipped suite", here, "DB 1.0", "TestPass", "TestSkip"), "| DB 1.0 | here | **Failed** |", "Failed"},
+		{fixtureRow("renamed suite", here, "DB 1.0", "TestPass", "TestGone"), "| DB 1.0 | here | **Failed** |", "Failed"},
+		{fixtureRow("no server", here, "DB 1.0", "TestNoServer"), "|  | here | **Failed** |", "Failed"},
+		{fixtureRow("other version", here, "DB 1", "TestPass"), "| DB 1.0 | here | **Failed** |", "Failed"},
+		{fixtureRow("other product", here, "Fork", "TestPass"), "| DB 1.0 | here | **Failed** |", "Failed"},
+		{fixtureRow("not installed", debian{"db", "/nonexistent"}, "DB", "TestPass"), "|  | Debian | **Not run** |", "Not run"},
 	} {
 		t.Run(tc.row.name, func(t *testing.T) {
 			t.Parallel()
+			var out strings.Builder
 			r := newFixture(t, tc.row)
+			r.out = &out
 			if err := r.run(t.Context(), nil); (err == nil) != strings.Contains(tc.want, "Passed") {
 				t.Errorf("run returned %v", err)
+			}
+			if _, summary, _ := strings.Cut(out.String(), "=== summary"); !strings.Contains(summary, tc.printed) {
+				t.Errorf("the summary lacks %q: %s", tc.printed, summary)
 			}
 			if got, want := page(t, r), "before\n\n"+tableHeader+"| `"+tc.row.name+"` "+tc.want+"\n\nafter\n"; got != want {
 				t.Errorf("got:\n%s\nwant:\n%s", got, want)
@@ -119,7 +124,7 @@ func TestPartialRunKeepsOtherRows(t *testing.T) {
 	if err := r.run(t.Context(), []string{"missing"}); err == nil {
 		t.Error("a missing server passed")
 	}
-	want := "| `kept` | DB 1.0 | here | Passed 7 |\n| `missing` |  | Debian | **Not run** |\n| `added` |  | here | **Not run** |\n"
+	want := "| `kept` | DB 1.0 | here | Passed |\n| `missing` |  | Debian | **Not run** |\n| `added` |  | here | **Not run** |\n"
 	if got := page(t, r); !strings.Contains(got, tableHeader+want+"\n") {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}
