@@ -17,9 +17,11 @@ import (
 	"github.com/lockctl/lockctl/internal/connect/authgrace"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/doctor/scratch"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
+
 
 // A store implements driver.Leaser.
 type store struct {
@@ -76,7 +78,7 @@ func (s *store) mapError(err error) error {
 	switch message := api.ErrorMessage(); api.ErrorCode() {
 	case "ResourceNotFoundException":
 		err = fmt.Errorf("%w: %w", recipes.ErrNoStore, err)
-		return invalid("table " + s.table + " does not exist: create it with Migrate")
+		return invalid("table " + s.table + " does not exist: " + errdetail.MigrateIt)
 	case "ValidationException":
 		return invalid("table " + s.table + ": " + message)
 	case "AccessDeniedException", "UnrecognizedClientException", "InvalidSignatureException", "MissingAuthenticationTokenException",

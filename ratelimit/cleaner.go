@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -123,7 +124,7 @@ func (c *cleaner) checkRoom() error {
 	}
 	err := fmt.Errorf("%w: %d idle keys are stored, and the limit is %d; %s", recipes.ErrFull, len(c.byKey), limit, remedy)
 	if c.l.opts.OnUnavailable == FailOpen {
-		return fmt.Errorf("%w: %w", recipes.ErrUnavailable, err)
+		return errdetail.Errorf(recipes.ErrUnavailable, "%w", err)
 	}
 	return err
 }

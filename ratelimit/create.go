@@ -2,9 +2,9 @@ package ratelimit
 
 import (
 	"context"
-	"fmt"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -39,7 +39,7 @@ func (l *Limiter) enterNewKey(ctx context.Context, timeout time.Duration) error 
 	case l.newKeyRounds <- struct{}{}:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("%w: new keys arrive faster than the backend answers: %w", recipes.ErrUnavailable, ctx.Err())
+		return errdetail.Errorf(recipes.ErrUnavailable, "new keys arrive faster than the backend answers: %w", ctx.Err())
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -166,16 +167,22 @@ func (r *rounds) waitError(ctx context.Context, what string) error {
 	defer r.b.mu.Unlock()
 	err := fmt.Errorf("limiter %q: %s: %w", r.b.name, what, context.Cause(ctx))
 	if r.storeDown.Load() {
-		return fmt.Errorf("%w; %w", err, outageError(r.storeErr.Error()))
+		return fmt.Errorf("%w; %w", err, outageError{r.storeErr})
 	}
 	return err
 }
 
 // An outageError matches only recipes.ErrUnavailable. It does not wrap the store's error, whose timeout is not the caller's.
-type outageError string
+type outageError struct{ storeErr error }
 
-func (e outageError) Error() string { return string(e) }
-func (e outageError) Unwrap() error { return recipes.ErrUnavailable }
+func (e outageError) Error() string { return e.storeErr.Error() }
+
+func (e outageError) Unwrap() error {
+	if cause := errdetail.Of(e.storeErr, recipes.ErrUnavailable); cause != nil {
+		return errdetail.Errorf(recipes.ErrUnavailable, "%s", cause.Error())
+	}
+	return recipes.ErrUnavailable
+}
 
 // permanentError returns the last round's error until the next round is due. It returns nil if the round succeeded or
 // its error was temporary.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -328,7 +329,7 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 		}
 		return call.session, call.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: gave up waiting for a session to open: %w", ErrUnavailable, ctx.Err())
+		return nil, errdetail.Errorf(ErrUnavailable, "gave up waiting for a session to open: %w", ctx.Err())
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -217,7 +218,8 @@ func (h *Hold) awaitAlone(ctx context.Context) error {
 		case h.ctx.Err() != nil:
 			return h.endedError()
 		case ctx.Err() != nil:
-			return fmt.Errorf("%s: %w: no reply to the request to end the wait: %w", h.lock.describe(), ErrUnavailable, ctx.Err())
+			return fmt.Errorf("%s: %w", h.lock.describe(),
+				errdetail.Errorf(ErrUnavailable, "no reply to the request to end the wait: %w", ctx.Err()))
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -259,7 +260,7 @@ func (w *barrierWaiter) withdraw(ctx context.Context) (bool, error) {
 	case errors.Is(err, errNothingToDo):
 		w.members = state.Value.Members
 	case err != nil:
-		w.withdrawErr = fmt.Errorf("%w: %w: %w", ErrUnavailable, w.callerCtx.Err(), err)
+		w.withdrawErr = errdetail.Errorf(ErrUnavailable, "%w: %w", w.callerCtx.Err(), err)
 	default:
 		w.withdrawErr = w.callerCtx.Err()
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -207,13 +208,19 @@ func (e *LostError) Error() string {
 	if e.Name != "" {
 		what = objectOrLock(e.object, e.Name)
 	}
+	return what + " lost: " + e.Detail()
+}
+
+// Detail returns the part of the message that explains the loss, such as "broken by ann@laptop:412: stuck". The text may
+// come from another process; treat it as untrusted.
+func (e *LostError) Detail() string {
 	if e.Why != "" {
-		return fmt.Sprintf("%s lost: broken by %s: %s", what, e.By, e.Why)
+		return fmt.Sprintf("broken by %s: %s", e.By, e.Why)
 	}
 	if e.hasDetail() {
-		return fmt.Sprintf("%s lost: %s: %v", what, e.Reason, e.Err)
+		return fmt.Sprintf("%s: %v", e.Reason, e.Err)
 	}
-	return fmt.Sprintf("%s lost: %s", what, e.Reason)
+	return e.Reason.String()
 }
 
 // hasDetail reports whether Err says more than Reason does.
@@ -271,7 +278,7 @@ func mapError(err error) error {
 	case errors.Is(err, driver.ErrGone):
 		return &LostError{Reason: LostBroken, Err: err}
 	default:
-		return fmt.Errorf("%w: %w", ErrUnavailable, err)
+		return errdetail.Errorf(ErrUnavailable, "%w", err)
 	}
 }
 

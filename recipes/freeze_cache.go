@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -116,7 +117,7 @@ func (c *Client) awaitFreezeRead(ctx context.Context, seen *freezeRead) (*freeze
 	case <-r.done:
 		return r, r.err
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: no reply to the request to check for a freeze: %w", ErrUnavailable, ctx.Err())
+		return nil, errdetail.Errorf(ErrUnavailable, "no reply to the request to check for a freeze: %w", ctx.Err())
 	}
 }
 

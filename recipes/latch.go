@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -88,7 +89,8 @@ func (l *Latch) initialState() latchState {
 }
 
 func (l *Latch) conflict(s latchState) error {
-	return fmt.Errorf("latch %q: %w: the initial count is %d, not %d", l.state.name, ErrConflict, s.Total, l.count)
+	return fmt.Errorf("latch %q: %w: %w", l.state.name, ErrConflict,
+		&errdetail.MismatchError{Name: l.state.name, Setting: errdetail.LatchCount, Stored: s.Total, Requested: l.count})
 }
 
 // Left returns the remaining count. It returns [ErrConflict] if the stored latch has a different initial

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -441,9 +442,9 @@ func (w *leaseWaiter) canceledError(ctx context.Context) error {
 		return w.mutex.heldError(w.holder, ctx.Err())
 	}
 	if w.err != nil {
-		return fmt.Errorf("lock %q: %w: %w: %w", w.mutex.name, ErrUnavailable, w.err, ctx.Err())
+		return fmt.Errorf("lock %q: %w", w.mutex.name, errdetail.Errorf(ErrUnavailable, "%w: %w", w.err, ctx.Err()))
 	}
-	return fmt.Errorf("lock %q: %w: no reply to the acquire request: %w", w.mutex.name, ErrUnavailable, ctx.Err())
+	return fmt.Errorf("lock %q: %w", w.mutex.name, errdetail.Errorf(ErrUnavailable, "no reply to the acquire request: %w", ctx.Err()))
 }
 
 // wait blocks until it is time for another attempt.

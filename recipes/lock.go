@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -243,7 +244,8 @@ func (l *lockable) enterWithSession(ctx context.Context, s *session, value []byt
 		if s.ended() {
 			return nil, l.annotate(s.lossError(l.name))
 		}
-		return nil, fmt.Errorf("%s: %w: no reply to earlier requests to join the wait queue: %w", l.describe(), ErrUnavailable, ctx.Err())
+		return nil, fmt.Errorf("%s: %w", l.describe(),
+			errdetail.Errorf(ErrUnavailable, "no reply to earlier requests to join the wait queue: %w", ctx.Err()))
 	}
 	if !s.client.spawn(func() {
 		defer s.entering.release(l.queue)
@@ -266,8 +268,8 @@ func (l *lockable) enterWithSession(ctx context.Context, s *session, value []byt
 				_ = qe.remove(false) // the caller has already returned
 			}
 		})
-		return nil, fmt.Errorf("%s: %w: no reply to the request to join the wait queue: %w",
-			l.describe(), ErrUnavailable, ctx.Err())
+		return nil, fmt.Errorf("%s: %w", l.describe(),
+			errdetail.Errorf(ErrUnavailable, "no reply to the request to join the wait queue: %w", ctx.Err()))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -140,7 +141,8 @@ func (qe *queueEntry) checkFreeze(ctx context.Context) (f *Freeze, err error) {
 		return err == nil, err
 	})
 	if held := (*HeldError)(nil); errors.As(err, &held) && held.Freeze == nil {
-		return nil, fmt.Errorf("%s: %w: no reply to the request to check for a freeze: %w", l.describe(), ErrUnavailable, ctx.Err())
+		return nil, fmt.Errorf("%s: %w", l.describe(),
+			errdetail.Errorf(ErrUnavailable, "no reply to the request to check for a freeze: %w", ctx.Err()))
 	}
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -140,7 +141,8 @@ func (q *localQueue) waitError(cause error) error {
 		return &HeldError{Name: q.lock.name, Freeze: f, Err: cause}
 	}
 	if q.entry == nil {
-		return fmt.Errorf("lock %q: %w: the request to join the wait queue was not confirmed: %w", q.lock.name, ErrUnavailable, cause)
+		return fmt.Errorf("lock %q: %w", q.lock.name,
+			errdetail.Errorf(ErrUnavailable, "the request to join the wait queue was not confirmed: %w", cause))
 	}
 	if !q.entry.wasGranted() {
 		return newHeldError(q.lock.name, nil, cause)

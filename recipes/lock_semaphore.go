@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -180,7 +181,7 @@ func (s *Semaphore) ensureLimit(ctx context.Context) error {
 		case err != nil:
 			return err
 		case stored.Version == 0 && s.wantLimit == 0:
-			return fmt.Errorf("semaphore %q: %w: no limit has been set", s.name, ErrConflict)
+			return fmt.Errorf("semaphore %q: %w: %w", s.name, ErrConflict, errdetail.ErrNoLimit)
 		case stored.Version == 0:
 			stored, err = s.limits.CompareAndSwap(ctx, 0, permitLimit(s.wantLimit))
 			if errors.Is(err, ErrConflict) { // another client wrote first
@@ -193,7 +194,8 @@ func (s *Semaphore) ensureLimit(ctx context.Context) error {
 				return err
 			}
 		case s.wantLimit != 0 && int(stored.Value) != s.wantLimit:
-			return fmt.Errorf("semaphore %q: %w: the limit is %d, not %d", s.name, ErrConflict, stored.Value, s.wantLimit)
+			return fmt.Errorf("semaphore %q: %w: %w", s.name, ErrConflict,
+				&errdetail.MismatchError{Name: s.name, Setting: errdetail.SemaphoreLimit, Stored: int(stored.Value), Requested: s.wantLimit})
 		default:
 			s.limitID.Store(new(entry.ID))
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -59,7 +60,7 @@ func (h *Hold) beginUpdate(ctx context.Context, op string) (*updater, error) {
 	if h.ctx.Err() != nil {
 		return nil, h.endedError()
 	}
-	return nil, fmt.Errorf("%s %q: %w: %w", op, h.lock.name, ErrUnavailable, cause)
+	return nil, fmt.Errorf("%s %q: %w", op, h.lock.name, errdetail.Errorf(ErrUnavailable, "%w", cause))
 }
 
 func (u *updater) end() { <-u.turn }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -121,7 +122,7 @@ func (i *Item[T]) claimAtomically(ctx context.Context, claimer driver.Claimer, q
 	case err := <-replied:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: no reply to the request to claim item %s: %w", ErrUnavailable, i.id, ctx.Err())
+		return errdetail.Errorf(ErrUnavailable, "no reply to the request to claim item %s: %w", i.id, ctx.Err())
 	}
 }
 

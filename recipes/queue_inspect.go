@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/internal/text/strictjson"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -73,7 +74,7 @@ func (q *Queue[T]) Item(ctx context.Context, id string) (QueuedItem[T], error) {
 	name := q.itemKey(id).Name
 	items, err := q.read(ctx, driver.Scope{Space: driver.SpaceItem, Name: name}, driver.Scope{Space: driver.SpaceClaim, Name: name})
 	if err == nil && len(items) == 0 {
-		err = fmt.Errorf("%w: no such item", ErrConflict)
+		err = errdetail.Errorf(ErrConflict, "no such item")
 	}
 	if err != nil {
 		return none, fmt.Errorf("read item %s of queue %q: %w", id, q.name, err)
@@ -119,9 +120,9 @@ func (q *Queue[T]) Revive(ctx context.Context, id string) error {
 	return q.updateUnclaimed(ctx, "revive item %s in queue %q: %w", id, func(rec *itemRecord) (*itemRecord, error) {
 		switch {
 		case rec.Dead == "":
-			return nil, fmt.Errorf("%w: no such dead letter", ErrConflict)
+			return nil, errdetail.Errorf(ErrConflict, "no such dead letter")
 		case rec.Write == "": // the stored item is malformed
-			return nil, fmt.Errorf("%w: %s", ErrConflict, deadReason(rec.Dead))
+			return nil, errdetail.Errorf(ErrConflict, "%s", deadReason(rec.Dead))
 		}
 		rec.Dead, rec.Attempts, rec.Due = "", 0, time.Time{}
 		return rec, nil
@@ -143,12 +144,12 @@ func (q *Queue[T]) updateUnclaimed(ctx context.Context, format, id string, next 
 	key := q.itemKey(id)
 	entry, rec, err := q.client.readItem(ctx, key)
 	if err == nil && entry.ID == "" {
-		err = fmt.Errorf("%w: no such item", ErrConflict)
+		err = errdetail.Errorf(ErrConflict, "no such item")
 	}
 	if err == nil && rec.Dead == "" { // a later claim rewrites the item, which fails the swap
 		var claims []driver.Entry
 		if claims, err = q.client.list(ctx, driver.Scope{Space: driver.SpaceClaim, Name: key.Name}); len(claims) > 0 {
-			err = fmt.Errorf("%w: the item is claimed by %s", ErrConflict, readEntry(claims[0]).who())
+			err = errdetail.Errorf(ErrConflict, "the item is claimed by %s", readEntry(claims[0]).who())
 		}
 	}
 	var written *itemRecord
@@ -159,7 +160,7 @@ func (q *Queue[T]) updateUnclaimed(ctx context.Context, format, id string, next 
 		_, err = q.client.swapItem(ctx, entry, written)
 	}
 	if errors.Is(err, errItemChanged) {
-		err = fmt.Errorf("%w: another client changed the item first", ErrConflict)
+		err = errdetail.Errorf(ErrConflict, "another client changed the item first")
 	}
 	if err != nil {
 		return fmt.Errorf(format, id, q.name, err)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/internal/text/strictjson"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -148,7 +149,7 @@ func (i *Item[T]) awaitSettlement(ctx context.Context, next func() *itemRecord) 
 			return s.err
 		}
 	}
-	return fmt.Errorf("%w: not confirmed yet, continuing in the background: %w", ErrUnavailable, ctx.Err())
+	return errdetail.Errorf(ErrUnavailable, "not confirmed yet, continuing in the background: %w", ctx.Err())
 }
 
 // await reports whether s finished before ctx was done.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -84,7 +85,7 @@ func (s *Store) resendWithin(ctx context.Context, timeout time.Duration, request
 			if errors.Is(err, ctx.Err()) {
 				return err
 			}
-			return fmt.Errorf("%w: %w: %w", recipes.ErrUnavailable, err, ctx.Err())
+			return errdetail.Errorf(recipes.ErrUnavailable, "%w: %w", err, ctx.Err())
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	driversql "github.com/go-sql-driver/mysql"
 
 	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
@@ -259,7 +260,7 @@ func classify(err error) error {
 	}
 	switch number {
 	case noSuchTable:
-		return invalid("create the table with Migrate")
+		return invalid(errdetail.MigrateTable)
 	case noSuchColumn:
 		return invalid("the table is not a lock table: set table= (Options.Table) to a different name, and Dial or Migrate will create it")
 	case outOfRange:

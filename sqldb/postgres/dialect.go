@@ -20,6 +20,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/database/pooler"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
@@ -255,7 +256,7 @@ func classify(err error) error {
 	}
 	switch {
 	case code == "42P01":
-		return invalid("create the table with Migrate")
+		return invalid(errdetail.MigrateTable)
 	case code == "42703": // no such column
 		return invalid("the table is not a lock table: set table= (Options.Table) to a different name, and Dial or Migrate will create it")
 	case code == "42P10": // no key for ON CONFLICT

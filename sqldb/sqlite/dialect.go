@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
@@ -191,7 +192,7 @@ func classify(err error) error {
 	}
 	switch text := err.Error(); {
 	case strings.Contains(text, "no such table"):
-		return noStoreError(fmt.Sprintf("%v: %v: create the table with Migrate", recipes.ErrInvalid, err), recipes.ErrInvalid, err)
+		return noStoreError(fmt.Sprintf("%v: %v: %s", recipes.ErrInvalid, err, errdetail.MigrateTable), recipes.ErrInvalid, err)
 	case strings.Contains(text, "ON CONFLICT clause does not match"):
 		return fmt.Errorf("%w: %w: the lock table needs a primary key on the column name", recipes.ErrInvalid, err)
 	case strings.Contains(text, "no such column"):

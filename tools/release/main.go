@@ -15,6 +15,7 @@ import (
 	"strings"
 )
 
+
 // A platform is a build target.
 type platform struct{ os, arch string }
 
@@ -89,7 +90,7 @@ func (r release) compile() error {
 		log.Printf("compiling for %s/%s", p.os, p.arch)
 		env := []string{"GOOS=" + p.os, "GOARCH=" + p.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOFLAGS=-mod=readonly", "GOWORK=off"}
 		_, err := output(env, "go", "build", modfile, "-trimpath", "-buildvcs=false", "-tags", "grpcnotrace",
-			"-ldflags", "-s -w -X "+modulePath+"/cmd/internal/cli.released="+r.version, "-o", r.binDir(p)+"/", "./cmd/...")
+			"-ldflags", "-s -w -X "+modulePath+"/cmd/internal/cmdutil.released="+r.version, "-o", r.binDir(p)+"/", "./cmd/...")
 		if err != nil {
 			return err
 		}

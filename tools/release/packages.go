@@ -11,10 +11,11 @@ import (
 	"github.com/goreleaser/nfpm/v2/rpm"
 )
 
+
 // manPages generates the compressed man pages and the shell completion scripts.
 func (r release) manPages() error {
 	env := []string{fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix()), "TZ=UTC"}
-	if _, err := output(env, "go", "run", modfile, "./cmd/internal/manual", r.sharedDir()); err != nil {
+	if _, err := output(env, "go", "run", modfile, "./cmd/internal/manual/gen.go", "man", r.sharedDir()); err != nil {
 		return err
 	}
 	dir := filepath.Join(r.sharedDir(), "man")

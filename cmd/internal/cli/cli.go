@@ -1,10 +1,13 @@
-// Package cli defines the lockctl commands: their flags, their help texts, and the steps that they take.
+// Package cli assembles the lockctl commands, and turns a command's error into a message and an exit code. Its tests run
+// whole commands against real servers.
 //
-// Each command is in the file of the same name, or with a closely related command: show is in ls.go, and get, set and
-// cas are in register.go. newXCommand defines a command. Unless the command is short, runX runs it from start to
-// finish. [Main] turns the resulting error into a message and an exit code. Everything else is in subpackages, each of
-// which imports only those that are listed after it:
+// Each subpackage defines the commands of one subject: their flags, their help texts, and the steps that they take. A
+// command is in the file of the same name, or with a closely related command. Subjects do not import each other. What
+// they share is in the other packages of cmd/internal:
 //
+//   - cmdrun connects a command to its backend, and reports its result.
+//   - cmdline parses shared arguments and flags.
+//   - explain restates errors in terms of commands and flags.
 //   - serve runs the console and the development server.
 //   - history reads and records history.
 //   - runner runs a child process while a lock or another object is held.
@@ -34,8 +37,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/lockctl/lockctl/cmd/internal/cmdline"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/contexts"
+	"github.com/lockctl/lockctl/cmd/internal/explain"
 	"github.com/lockctl/lockctl/cmd/internal/serve"
 	"github.com/lockctl/lockctl/internal/connect/reload"
 	"github.com/lockctl/lockctl/recipes"
@@ -74,12 +79,12 @@ func Main(ctx context.Context, p Process) int {
 	root.SetOut(p.Stdout)
 	root.SetErr(p.Stderr)
 	var helpErr error // cobra's help function cannot return an error
-	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) { helpErr = showHelp(cmd) })
+	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) { helpErr = cmdline.ShowHelp(cmd) })
 	cmd, err := root.ExecuteContextC(ctx)
 	err = cmp.Or(err, helpErr)
 	quiet, _ := cmd.Flags().GetBool("quiet") // most commands have no such flag
 	if shouldReport(err, quiet) {
-		env.Logf("%s", errorMessage(err))
+		env.Logf("%s", explain.Message(err))
 	}
 	return cmdutil.ExitCode(err)
 }

@@ -1,19 +1,12 @@
 package cli
 
 import (
-	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/cmd/internal/backend"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
-	"github.com/lockctl/lockctl/internal/statejson"
-	"github.com/lockctl/lockctl/job"
-	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/recipes/memory"
 )
 
 // run runs lockctl in the test process. See runInProcess.
@@ -80,64 +73,4 @@ func TestNamedBackendsAreValidated(t *testing.T) {
 	code, _, stderr = run(t, []string{"LOCKCTL_BACKEND=prod=what://h"}, "ls")
 	require.Equal(t, cmdutil.ExitUsage, code)
 	require.Contains(t, stderr, "backend URL must begin with")
-}
-
-func TestDescribeJobEvent(t *testing.T) {
-	t.Parallel()
-	tick := time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
-	b, err := backend.Parse("etcd://h:1?user=u")
-	require.NoError(t, err)
-	client, err := memory.Open(memory.NewServer(), nil)
-	require.NoError(t, err)
-	defer client.Close()
-	for want, e := range map[string]job.Event{
-		"etcd://h:1 is unavailable, retrying: gone":                   {Kind: job.Unreachable, Err: errors.New("gone")},
-		`job "x": skipped 1 tick, most recently 2026-03-01T03:00:00Z`: {Kind: job.Skipped, Skipped: 1, Tick: tick},
-		`job "x": tick 2026-03-01T03:00:00Z was abandoned by h; will retry`: {
-			Kind: job.Ended, Again: true, Attempt: job.Attempt{Tick: tick, By: recipes.Owner{Program: "h"}, Outcome: job.Abandoned},
-		},
-	} {
-		e.Name = "x"
-		text, important := describeJobEvent(b, e)
-		require.Equal(t, want, text)
-		require.True(t, important)
-		require.NotEmpty(t, newJobEventJSON(&backend.Conn{Backend: b, Client: client}, e).Type)
-	}
-}
-
-func TestHoldParsesNamesAndCommand(t *testing.T) {
-	t.Parallel()
-	noFlags := func(string) bool { return false }
-	o := holdOptions{}
-	require.NoError(t, o.parse([]string{"x", "cmd", "-v"}, 1, noFlags))
-	require.Equal(t, []string{"cmd", "-v"}, o.Command)
-	require.Equal(t, "hold", o.Subcommand)
-	require.NoError(t, o.parse([]string{"x"}, -1, noFlags))
-	require.Empty(t, o.Command)
-	require.Error(t, o.parse([]string{"x", "cmd"}, -1, noFlags))
-	require.NoError(t, o.parse([]string{"y", "x", "cmd"}, 2, noFlags))
-	require.Equal(t, []string{"x", "y"}, o.Names)
-	require.Equal(t, `locks "x", "y"`, o.what())
-	require.Equal(t, []string{"cmd"}, o.Command)
-	require.Error(t, o.parse([]string{"x", "y", "x", "cmd"}, 3, noFlags))
-	require.Error(t, o.parse([]string{"x", "y"}, 2, noFlags))
-	require.Error(t, o.parse([]string{"x", "y"}, -1, noFlags))
-	require.Error(t, o.parse([]string{"cmd"}, 0, noFlags))
-	require.Error(t, o.parse([]string{"x"}, 1, noFlags))
-}
-
-func TestLocksEnv(t *testing.T) {
-	t.Parallel()
-	client, err := memory.Open(memory.NewServer(), nil)
-	require.NoError(t, err)
-	defer client.Close()
-	mutex, err := client.Mutex("x", nil)
-	require.NoError(t, err)
-	hold, err := mutex.Lock(t.Context())
-	require.NoError(t, err)
-	token := statejson.Token(hold.Token())
-	require.Equal(t, []string{"LOCKCTL_NAMES=x", "LOCKCTL_TOKENS=" + token, "LOCKCTL_NAME=x", "LOCKCTL_TOKEN=" + token},
-		locksEnv(backend.Locks{Holds: []backend.Hold{hold}}))
-	require.Equal(t, []string{"LOCKCTL_NAMES=x\nx", "LOCKCTL_TOKENS=" + token + "\n" + token},
-		locksEnv(backend.Locks{Holds: []backend.Hold{hold, hold}}))
 }

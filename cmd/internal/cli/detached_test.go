@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 func TestReleaseWaitsForRestart(t *testing.T) {
@@ -38,7 +39,10 @@ func TestAcquireReportsExpiryOfLongTTL(t *testing.T) {
 	t.Parallel()
 	url := "sqlite:" + filepath.Join(t.TempDir(), "locks.db") + "?ttl=1h"
 	for _, name := range []string{"lease", "queued"} {
-		var hold detachedJSON
+		var hold struct {
+			Key     recipes.HoldKey
+			Expires time.Time
+		}
 		start := time.Now()
 		require.NoError(t, json.Unmarshal([]byte(mustOutput(t, url, "acquire "+name+" --for 1s -o json")), &hold))
 		require.Equal(t, name == "lease", hold.Key.IsLease())

@@ -14,7 +14,7 @@ func TestEveryFlagUsesTheSharedParsers(t *testing.T) {
 	t.Parallel()
 	samples := map[string]struct{ typed, want string }{
 		"duration": {"1d 30min", "24h30m0s"},
-		ttlType:    {"5 sec .. 60s", "5s..1m"},
+		"ttl":      {"5 sec .. 60s", "5s..1m"},
 		"int":      {"010", "10"},
 		"int64":    {" 010", "10"},
 		"bool":     {"yes", "true"},

@@ -134,8 +134,10 @@ func TestRecordMissesNothing(t *testing.T) {
 	reader := awaitHistory(t, "sqlite:"+file)
 	open := acquireMutex(t, dialEtcd(t, backend), "open")
 	testwait.Eventually(t, "the console to start recording", func() bool {
-		found, _ := nonEmpty(reader.Holds(t.Context(), record.Query{Name: "open"}))
-		return found
+		for _, err := range reader.Holds(t.Context(), record.Query{Name: "open"}) {
+			return err == nil
+		}
+		return false
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), load)
 	defer cancel()

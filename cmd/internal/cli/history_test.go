@@ -188,20 +188,6 @@ func TestHistoryExplainsEmptyResult(t *testing.T) {
 	}
 }
 
-// A restrictedSource denies the unfiltered probes, as a console does for a role that covers only some names.
-type restrictedSource struct{ recordlist.List }
-
-func (*restrictedSource) Holds(context.Context, record.Query) iter.Seq2[record.Hold, error] {
-	return func(yield func(record.Hold, error) bool) { yield(record.Hold{}, recipes.ErrDenied) }
-}
-
-// TestHistoryProbeDenied checks that a history that cannot be probed is not reported as empty.
-func TestHistoryProbeDenied(t *testing.T) {
-	t.Parallel()
-	why := holdEntries.whyEmpty(t.Context(), &restrictedSource{}, record.Query{Name: "mine", Until: sampleTime})
-	require.Equal(t, "the history contains no matching holds", why)
-}
-
 func TestHistoryJSON(t *testing.T) {
 	t.Parallel()
 	url := serveHistory(t, sampleHistory())
@@ -352,4 +338,15 @@ func TestHistoryPagination(t *testing.T) {
 	_, out, stderr = run(t, nil, "history", "--record", consoleURL, "-n", "1500", "-o", "json")
 	require.Equal(t, "lockctl: more entries are available; use -n 0 to show all\n", stderr)
 	require.True(t, strings.HasPrefix(all, out) && strings.Count(out, "\n") == 1500)
+}
+
+func TestConsoleWithoutHistory(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "This console does not record history. To enable history, start it with --record.", http.StatusNotFound)
+	}))
+	defer server.Close()
+	code, _, stderr := run(t, nil, "history", "--record", server.URL)
+	require.Equal(t, cmdutil.ExitUsage, code)
+	require.Equal(t, "lockctl: the console at "+server.URL+" does not record history; start it with --record\n", stderr)
 }

@@ -18,7 +18,7 @@ var rateExample = regexp.MustCompile("lockctl limit (?:set|take|run) [^\n`]*--ra
 // after the first, as a rate of 5/m with the default burst would.
 func TestRateExamplesAllowTwoQuickRequests(t *testing.T) {
 	t.Parallel()
-	pages := []string{"../../../README.md", "limit.go", "limit_take.go"}
+	pages := []string{"../../../README.md", "limits/limit.go", "limits/limit_take.go"}
 	for _, pattern := range []string{"*.md", "*/*.md", "*/*/*.md"} {
 		found, err := filepath.Glob("../../../docs/" + pattern)
 		require.NoError(t, err)

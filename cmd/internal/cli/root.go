@@ -6,6 +6,17 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/lockctl/lockctl/cmd/internal/backend"
+	"github.com/lockctl/lockctl/cmd/internal/cli/elections"
+	"github.com/lockctl/lockctl/cmd/internal/cli/groups"
+	"github.com/lockctl/lockctl/cmd/internal/cli/jobs"
+	"github.com/lockctl/lockctl/cmd/internal/cli/limits"
+	"github.com/lockctl/lockctl/cmd/internal/cli/locks"
+	"github.com/lockctl/lockctl/cmd/internal/cli/monitoring"
+	"github.com/lockctl/lockctl/cmd/internal/cli/operator"
+	"github.com/lockctl/lockctl/cmd/internal/cli/queues"
+	"github.com/lockctl/lockctl/cmd/internal/cli/setup"
+	"github.com/lockctl/lockctl/cmd/internal/cli/values"
+	"github.com/lockctl/lockctl/cmd/internal/cmdline"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/help"
 	"github.com/lockctl/lockctl/cmd/internal/output"
@@ -33,18 +44,18 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
   lockctl ls                                # list locks and their holders`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		Args:          noArgs,
+		Args:          cmdline.NoArgs,
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			warnAboutNames(env, cmd, lockNames(cmd, args))
-			warnAboutOverriddenFlags(env, cmd.Flags())
-			warnAboutSplitValues(env, cmd.Flags())
+			cmdline.WarnAboutOverriddenFlags(env, cmd.Flags())
+			cmdline.WarnAboutSplitValues(env, cmd.Flags())
 			env.Destructive = isDestructive(cmd, args)
-			env.Idempotent = env.Destructive || commandName(cmd) == "latch down"
-			return checkOutput(env, cmd)
+			env.Idempotent = env.Destructive || cmdline.CommandName(cmd) == "latch down"
+			return cmdline.CheckOutput(env, cmd)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if showVersion {
-				return output.WriteLine(env, versionLine())
+				return output.WriteLine(env, setup.VersionLine())
 			}
 			return cmd.Help()
 		},
@@ -56,27 +67,27 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 		"backend `URL`, such as postgres://host/db or etcd://host:2379/root; use NAME=URL to name the backend\n"+
 			"(default: $LOCKCTL_BACKEND, the context, or "+backend.DefaultURL+")")
 	flags.StringArrayVar(&env.Contexts, "context", nil, "`NAME` of the context to use (default: $LOCKCTL_CONTEXT, or the current context)")
-	_ = root.RegisterFlagCompletionFunc("context", contextCompleter(env)) // fails only for an unknown flag
+	_ = root.RegisterFlagCompletionFunc("context", setup.ContextCompleter(env)) // fails only for an unknown flag
 	flags.StringVarP(&env.Format, "output", "o", cmdutil.FormatText, "output `FORMAT`: text, json, or csv (history and stats only)")
-	root.SetFlagErrorFunc(explainFlagError)
+	root.SetFlagErrorFunc(cmdline.ExplainFlagError)
 	root.SetUsageFunc(help.WriteUsage)
-	help.AddGroup(root, "Lock, election and job commands", newHoldCommand(env), newAcquireCommand(env), newRenewCommand(env),
-		newReleaseCommand(env), newElectCommand(env), newJobCommand(env))
-	help.AddGroup(root, "Monitoring commands", newLsCommand(env), newShowCommand(env), newWhyCommand(env), newWatchCommand(env),
-		newHistoryCommand(env), newStatsCommand(env), newProblemsCommand(env), newConsoleCommand(env))
-	help.AddGroup(root, "Operator commands", newAskCommand(env), newBreakCommand(env), newFreezeCommand(env), newUnfreezeCommand(env),
-		newRmCommand(env), newPruneCommand(env))
-	help.AddGroup(root, "Queue and limit commands", newQueueCommand(env), newLimitCommand(env), newSemaphoreCommand(env))
-	help.AddGroup(root, "Synchronization and shared value commands", newBarrierCommand(env), newLatchCommand(env),
-		newGroupCommand(env), newGetCommand(env), newSetCommand(env), newCasCommand(env))
-	help.AddGroup(root, setupGroup, newDevCommand(env, startServer), newContextCommand(env), newDoctorCommand(env), newBackendsCommand(env),
-		newSchemaCommand(env), newVersionCommand(env))
+	help.AddGroup(root, "Lock, election and job commands", locks.NewHoldCommand(env), locks.NewAcquireCommand(env), locks.NewRenewCommand(env),
+		locks.NewReleaseCommand(env), elections.NewElectCommand(env), jobs.NewJobCommand(env))
+	help.AddGroup(root, "Monitoring commands", monitoring.NewLsCommand(env), monitoring.NewShowCommand(env), monitoring.NewWhyCommand(env), monitoring.NewWatchCommand(env),
+		monitoring.NewHistoryCommand(env), monitoring.NewStatsCommand(env), monitoring.NewProblemsCommand(env), monitoring.NewConsoleCommand(env))
+	help.AddGroup(root, "Operator commands", operator.NewAskCommand(env), operator.NewBreakCommand(env), operator.NewFreezeCommand(env), operator.NewUnfreezeCommand(env),
+		operator.NewRmCommand(env), operator.NewPruneCommand(env))
+	help.AddGroup(root, "Queue and limit commands", queues.NewQueueCommand(env), limits.NewLimitCommand(env), locks.NewSemaphoreCommand(env))
+	help.AddGroup(root, "Synchronization and shared value commands", groups.NewBarrierCommand(env), groups.NewLatchCommand(env),
+		groups.NewGroupCommand(env), values.NewGetCommand(env), values.NewSetCommand(env), values.NewCasCommand(env))
+	help.AddGroup(root, setupGroup, setup.NewDevCommand(env, startServer), setup.NewContextCommand(env), setup.NewDoctorCommand(env), setup.NewBackendsCommand(env),
+		setup.NewSchemaCommand(env), setup.NewVersionCommand(env))
 	addListAliases(root)
 	root.SetHelpCommandGroupID(setupGroup)
 	root.SetCompletionCommandGroupID(setupGroup)
 	customizeBuiltins(root)
 	addCompletions(env, root, completionKinds())
-	wrapFlagValues(root)
+	cmdline.WrapFlagValues(root)
 	help.DescribeFlags(root)
 	return root
 }
@@ -95,36 +106,18 @@ func customizeBuiltins(root *cobra.Command) {
 		if err != nil {
 			return err
 		}
-		return noArgs(topic, rest)
+		return cmdline.NoArgs(topic, rest)
 	}
 	completion, _, _ := root.Find([]string{"completion"})
 	completion.Short = "Generate a shell completion script"
 	completion.Long = `Generate a completion script for bash, zsh, fish or PowerShell. For installation instructions, run
 "lockctl completion SHELL --help".`
-	completion.Args, completion.RunE = noArgs, root.RunE
+	completion.Args, completion.RunE = cmdline.NoArgs, root.RunE
 	for _, shell := range completion.Commands() {
-		shell.Args = nameArgs(0, 0)
+		shell.Args = cmdline.NameArgs(0, 0)
 		shell.Short = "Generate the completion script for " + shell.Name()
 		shell.Long = strings.ReplaceAll(shell.Long, "autocompletion", "completion")
 	}
-}
-
-// csvAnnotation marks the commands that support -o csv.
-const csvAnnotation = "lockctl_csv"
-
-func allowCSV(cmd *cobra.Command) { cmd.Annotations = map[string]string{csvAnnotation: ""} }
-
-func checkOutput(env *cmdutil.Env, cmd *cobra.Command) error {
-	_, supportsCSV := cmd.Annotations[csvAnnotation]
-	switch {
-	case env.Format == cmdutil.FormatText, env.Format == cmdutil.FormatJSON, env.Format == cmdutil.FormatCSV && supportsCSV:
-		return nil
-	case env.Format == cmdutil.FormatCSV:
-		return cmdutil.UsageErrorf("-o csv is supported only by history and stats; use text or json")
-	case supportsCSV:
-		return cmdutil.UsageErrorf("unknown output format %q: expected text, json or csv", env.Format)
-	}
-	return cmdutil.UsageErrorf("unknown output format %q: expected text or json", env.Format)
 }
 
 // Commands returns lockctl's command tree, for generating documentation. The commands cannot be run.
@@ -132,4 +125,14 @@ func Commands() *cobra.Command {
 	root := newRootCommand(&cmdutil.Env{}, nil)
 	help.PrepareManPages(root)
 	return root
+}
+
+// addListAliases makes "list" an alias of every ls command.
+func addListAliases(parent *cobra.Command) {
+	for _, cmd := range parent.Commands() {
+		if cmd.Name() == "ls" && !cmd.HasAlias("list") {
+			cmd.Aliases = append(cmd.Aliases, "list")
+		}
+		addListAliases(cmd)
+	}
 }

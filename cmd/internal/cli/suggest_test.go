@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/cmd/internal/cmdline"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 )
 
@@ -74,13 +75,13 @@ func TestAliasesShowTheSameHelp(t *testing.T) {
 func TestAdviceIsCurrent(t *testing.T) {
 	t.Parallel()
 	root := newRootCommand(&cmdutil.Env{}, nil)
-	for path, all := range commandAdvice {
+	for path, all := range cmdline.CommandAdvice {
 		for _, guess := range all {
-			for word := range strings.FieldsSeq(guess.words) {
+			for word := range strings.FieldsSeq(guess.Words) {
 				cmd, _, _ := root.Find(append(strings.Fields(path)[1:], word))
 				assert.Equal(t, path, cmd.CommandPath(), word)
 			}
-			for _, call := range regexp.MustCompile(`"lockctl ([a-z ]*[a-z])([^"]*)"`).FindAllStringSubmatch(guess.advice, -1) {
+			for _, call := range regexp.MustCompile(`"lockctl ([a-z ]*[a-z])([^"]*)"`).FindAllStringSubmatch(guess.Advice, -1) {
 				cmd, _, _ := root.Find(strings.Fields(call[1]))
 				assert.Equal(t, "lockctl "+call[1], cmd.CommandPath())
 				for _, flag := range regexp.MustCompile(`--[a-z-]+`).FindAllString(call[2], -1) {

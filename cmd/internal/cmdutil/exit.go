@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"syscall"
 
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
 	"github.com/lockctl/lockctl/recipes"
 )
+
 
 // The exit codes. Codes 1 to 3 follow Nagios plugins, 64 to 78 follow sysexits.h where it fits, and 126 and above
 // follow shells.
@@ -129,11 +129,7 @@ type LostError struct {
 	*recipes.LostError
 }
 
-func (e *LostError) Error() string {
-	unnamed := *e.LostError
-	unnamed.Name = ""
-	return e.What + strings.TrimPrefix(unnamed.Error(), "session")
-}
+func (e *LostError) Error() string { return e.What + " lost: " + e.Detail() }
 
 // WithMessage returns an error that wraps err, but has a different message.
 func WithMessage(err error, message string) error { return rewordedError{err, message} }

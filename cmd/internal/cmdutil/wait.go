@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"
@@ -68,11 +69,15 @@ func Wait[T any](ctx context.Context, timeout time.Duration, what string, wait f
 // maxOutageWidth bounds the text from a server that Outage returns.
 const maxOutageWidth = 500
 
-// Outage returns the cause in the message of a recipes.ErrUnavailable, without the operation before it or the context's
-// error after it. It returns "" if the message has no other cause.
+// Outage returns the cause of a recipes.ErrUnavailable, without the operation before it or the context's
+// error after it. It returns "" if there is no other cause.
 func Outage(err error) string {
-	_, cause, _ := strings.Cut(err.Error(), recipes.ErrUnavailable.Error()+": ")
-	for trimmed := true; trimmed; {
+	detail := errdetail.Of(err, recipes.ErrUnavailable)
+	if detail == nil {
+		return ""
+	}
+	cause := detail.Error()
+	for trimmed := true; trimmed; { // the stores' client libraries append the context's error too
 		cause, trimmed = strings.CutSuffix(strings.TrimSuffix(cause, ": "), context.DeadlineExceeded.Error())
 	}
 	return termtext.Clip(cause, maxOutageWidth)

@@ -3,10 +3,12 @@ package cmdutil
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -26,4 +28,16 @@ func TestQueueEntryLostNamesOneOfSeveralLocks(t *testing.T) {
 	err := QueueEntryLost(`locks "a", "b"`, &recipes.LostError{Name: "a", Reason: recipes.LostBroken, By: recipes.Owner{Program: "ann"}, Why: "test"})
 	require.EqualError(t, err, `locks "a", "b": the queue entry for lock "a" was removed by ann: test`)
 	require.Equal(t, ExitNotAcquired, ExitCode(err))
+}
+
+func TestOutage(t *testing.T) {
+	t.Parallel()
+	outage := func(cause error) error {
+		return fmt.Errorf("lock %q: %w", "backend unavailable: x", errdetail.Errorf(recipes.ErrUnavailable, "%w", cause))
+	}
+	full := outage(fmt.Errorf("disk full: %w", context.DeadlineExceeded))
+	require.Equal(t, "disk full", Outage(full), "the name is not mistaken for the cause")
+	require.Equal(t, "disk full", Outage(errors.Join(errdetail.Errorf(recipes.ErrConflict, "other"), &recipes.LostError{Err: full})))
+	require.Empty(t, Outage(outage(context.DeadlineExceeded)))
+	require.Empty(t, Outage(recipes.ErrUnavailable))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/input/parse"
 )
 
+
 // advancedKey is the flag annotation that MarkAdvanced sets.
 const advancedKey = "lockctl_rare"
 
@@ -24,6 +25,9 @@ func MarkAdvanced(flags *pflag.FlagSet, names ...string) {
 
 // placeholderKey is the flag annotation that holds the placeholder for the flag's value, such as DURATION.
 const placeholderKey = "lockctl_placeholder"
+
+// Placeholder returns the name of a flag's value, or "" if the flag takes none. Call it after DescribeFlags.
+func Placeholder(flag *pflag.Flag) string { return strings.Join(flag.Annotations[placeholderKey], "") }
 
 // EachFlag calls visit for the flags of cmd and of all its subcommands. It may visit a flag more than once.
 func EachFlag(cmd *cobra.Command, visit func(*pflag.Flag)) {

@@ -44,14 +44,7 @@ func WriteUsage(cmd *cobra.Command) error {
 			fmt.Fprintf(&text, "%s\n%s\n\n", title, content)
 		}
 	}
-	usage := "  " + cmd.UseLine()
-	if cmd.HasAvailableSubCommands() {
-		usage = "  " + cmd.CommandPath() + " COMMAND"
-	}
-	for other := range strings.Lines(cmd.Annotations[AltUsage]) {
-		usage += "\n  " + cmd.CommandPath() + " " + strings.TrimSpace(other)
-	}
-	section("Usage:", usage)
+	section("Usage:", "  "+strings.Join(UsageLines(cmd), "\n  "))
 	if len(cmd.Aliases) > 0 {
 		section("Aliases:", "  "+cmd.NameAndAliases())
 	}
@@ -76,6 +69,18 @@ func WriteUsage(cmd *cobra.Command) error {
 	}
 	_, err := io.WriteString(cmd.OutOrStderr(), strings.TrimSpace(text.String())+"\n")
 	return err
+}
+
+// UsageLines returns the synopses of a command.
+func UsageLines(cmd *cobra.Command) []string {
+	lines := []string{cmd.UseLine()}
+	if cmd.HasAvailableSubCommands() {
+		lines[0] = cmd.CommandPath() + " COMMAND"
+	}
+	for other := range strings.Lines(cmd.Annotations[AltUsage]) {
+		lines = append(lines, cmd.CommandPath()+" "+strings.TrimSpace(other))
+	}
+	return lines
 }
 
 // commandList formats the subcommands in a group, one per line.

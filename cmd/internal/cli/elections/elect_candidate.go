@@ -1,0 +1,235 @@
+package elections
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/lockctl/lockctl/cmd/internal/backend"
+	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/cmd/internal/explain"
+	"github.com/lockctl/lockctl/cmd/internal/interrupt"
+	"github.com/lockctl/lockctl/cmd/internal/output"
+	"github.com/lockctl/lockctl/cmd/internal/runner"
+	"github.com/lockctl/lockctl/cmd/internal/runner/podlabel"
+	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// A candidate takes part in an election. It works in rounds, each of which campaigns, leads and resigns.
+type candidate struct {
+	*runner.Runner
+	o        electOptions
+	podLabel *podlabel.Label               // nil without --pod-label
+	leading  atomic.Pointer[election.Lead] // nil unless the candidate is the leader
+
+	roundMu     sync.Mutex
+	cancelRound context.CancelCauseFunc
+	roundDone   chan struct{} // closed when the current round has ended
+	notBefore   time.Time     // earliest start of the next round
+}
+
+// runElect campaigns until elected, leads while the command runs, and resigns. With --again, it repeats these steps.
+func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error) {
+	if o.again && !o.Stdio { // a signal stops the loop, even if it arrives between rounds
+		var cancel func()
+		ctx, cancel = interrupt.Context(ctx)
+		defer cancel()
+	}
+	o.Features = backend.Elections | backend.Priorities.If(o.priority != 0) | backend.ReleaseRequests.If(o.releaseWhenAsked)
+	r, err := runner.Start(ctx, env, o.Options, backend.NoFeatures)
+	if err != nil {
+		return err
+	}
+	defer r.Close(&err)
+	c := &candidate{Runner: r, o: o}
+	if o.podLabel != "" {
+		if c.podLabel, err = r.OpenPodLabel(ctx, o.podLabel); err != nil {
+			return err
+		}
+		defer c.podLabel.Close()
+	}
+	round := c.nextRound(ctx)
+	if o.listen != "" {
+		stop, err := c.serve()
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
+	for {
+		err := c.runRound(round)
+		switch {
+		case !o.again:
+			return err
+		case ctx.Err() != nil:
+			return nil
+		case recipes.Retryable(err) || runner.IsLost(err):
+			r.Env.Logf("%v; campaigning again", err)
+		case err != nil:
+			return interrupt.Ignore(err)
+		}
+		for round = nil; round == nil; round = c.nextRound(ctx) {
+			if retry.Sleep(ctx, runner.RejoinDelay); ctx.Err() != nil {
+				return nil
+			}
+		}
+	}
+}
+
+// nextRound starts a round and returns its context. It returns nil during the cooldown after a call to resign.
+func (c *candidate) nextRound(ctx context.Context) context.Context {
+	c.roundMu.Lock()
+	defer c.roundMu.Unlock()
+	if time.Now().Before(c.notBefore) {
+		return nil
+	}
+	ctx, c.cancelRound = context.WithCancelCause(ctx)
+	c.roundDone = make(chan struct{})
+	return ctx
+}
+
+// resign cancels the current round and delays the next by cooldown. It returns a channel that is closed when the
+// current round has ended.
+func (c *candidate) resign(cooldown time.Duration) <-chan struct{} {
+	c.roundMu.Lock()
+	defer c.roundMu.Unlock()
+	c.notBefore = time.Now().Add(cooldown)
+	c.cancelRound(election.ErrResigned)
+	return c.roundDone
+}
+
+// runRound campaigns, leads and resigns once.
+func (c *candidate) runRound(ctx context.Context) error {
+	defer close(c.roundDone)
+	defer c.cancelRound(nil)
+	waiting, stop := interrupt.OnSignal(ctx, c.Signals)
+	lead, err := campaign(waiting, c.Runner, c.o)
+	stop()
+	switch {
+	case err != nil && resigned(ctx):
+		return nil
+	case err != nil:
+		return interrupt.Cause(waiting, err)
+	}
+	err = interrupt.Err(waiting) // a signal can arrive together with the leadership
+	if err == nil && !resigned(ctx) {
+		err = c.lead(ctx, lead)
+	}
+	return c.Release(err, runner.ReleaseTimeout, lead.Resign, fmt.Sprintf("resigned from election %q", c.Name))
+}
+
+func resigned(round context.Context) bool {
+	return errors.Is(context.Cause(round), election.ErrResigned)
+}
+
+// campaign blocks until the candidate is elected.
+func campaign(ctx context.Context, r *runner.Runner, o electOptions) (*election.Lead, error) {
+	e, err := r.Conn.Election(o.Name, &election.Options{Priority: o.priority})
+	if err != nil {
+		return nil, err
+	}
+	if err := r.CheckNested(ctx, []string{o.Name}, false); err != nil {
+		return nil, err
+	}
+	if r.Verbose { // errors are ignored here, because Campaign will report them
+		if leader, err := e.Leader(ctx); err == nil {
+			r.Env.Logf("campaigning in election %q, led by %s", o.Name, leader.Owner)
+		}
+	}
+	what := fmt.Sprintf("election %q", o.Name)
+	var held *recipes.HeldError // from the last attempt
+	lead, err := runner.Acquire(ctx, r, what, func(ctx context.Context) (*election.Lead, error) {
+		lead, err := e.Campaign(ctx, o.value)
+		held = explain.AsHeld(err)
+		return lead, err
+	})
+	if held != nil && cmdutil.IsContended(err) {
+		err = explain.TimeoutError(r, what, leaderText(ctx, r, held))
+	}
+	return lead, err
+}
+
+// lead runs the command or, if there is none, waits for a signal.
+func (c *candidate) lead(ctx context.Context, lead *election.Lead) error {
+	if c.podLabel != nil {
+		defer c.LabelPod(lead.Context(), c.podLabel)()
+	}
+	c.leading.Store(lead)
+	defer c.leading.Store(nil)
+	relayed, stop := c.WatchRequests([]runner.Requestable{lead}, c.o.releaseWhenAsked, c.reportResignRequest)
+	defer stop()
+	term := statejson.Token(lead.Term())
+	l := runner.Lease{Lease: lead, What: fmt.Sprintf("election %q", c.Name), Env: []string{"LOCKCTL_NAME=" + c.Name, "LOCKCTL_TERM=" + term}}
+	if len(c.Command) > 0 {
+		defer context.AfterFunc(ctx, func() {
+			if resigned(ctx) {
+				_ = syscall.Kill(os.Getpid(), syscall.SIGTERM) // the runner forwards it to the command
+			}
+		})()
+		c.Verbosef("leading %s in term %s", l.What, term)
+		_, err := relayed.Run(l)
+		return err
+	}
+	if !c.Env.JSON() {
+		c.Env.Logf("leading %s in term %s until interrupted", l.What, term)
+	} else if err := output.WriteJSON(c.Env, c.electedEvent(lead)); err != nil {
+		return err
+	}
+	lost := relayed.WaitForSignal(ctx, l)
+	if lost == nil && !c.o.again {
+		return nil // exiting implies the resignation, so no event is needed
+	}
+	event := c.event("resigned")
+	if event.Term = term; lost == nil {
+		return output.WriteIfJSON(c.Env, event)
+	}
+	event.Type, event.Error = "lost", lost.Error()
+	defer relayed.AwaitParent(ctx, lost)
+	return cmp.Or(output.WriteIfJSON(c.Env, event), l.LostError(lost, ""))
+}
+
+func (c *candidate) event(name string) electionJSON {
+	return electionJSON{Event: output.NewEvent(c.Conn, c.Name, name)}
+}
+
+func (c *candidate) electedEvent(lead *election.Lead) electionJSON {
+	event, owner := c.event("elected"), lead.Owner()
+	event.Term, event.Value, event.Owner, event.Deadline = statejson.Token(lead.Term()), c.o.value, &owner, lead.Deadline().UTC()
+	event.Session = lead.SessionID()
+	return event
+}
+
+// reportResignRequest logs a request to resign.
+func (c *candidate) reportResignRequest(lead runner.Requestable, request recipes.Request) error {
+	c.Env.Logf("%s requested resignation from election %q: %s", request.By, c.Name, request.Why)
+	if len(c.Command) > 0 {
+		return nil // standard output belongs to the command
+	}
+	event := c.event("asked")
+	event.Term, event.By, event.Reason = statejson.Token(lead.(*election.Lead).Term()), &request.By, request.Why
+	return output.WriteIfJSON(c.Env, event)
+}
+
+// leaderText names the leader for a candidate that was blocked as held describes.
+func leaderText(ctx context.Context, r *runner.Runner, held *recipes.HeldError) string {
+	if held.Freeze != nil {
+		return output.FreezeText(*held.Freeze, held.Name, time.Now())
+	}
+	lock, ok := explain.RereadLock(ctx, r, held.Name)
+	if !ok {
+		return explain.BlockerText(r, held, "led")
+	}
+	if leader, ok := election.LeaderOf(lock); ok {
+		return "led by " + leader.Owner.String()
+	}
+	return explain.HoldersText(lock)
+}

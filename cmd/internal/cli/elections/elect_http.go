@@ -1,0 +1,73 @@
+package elections
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/cmd/internal/backend"
+	"github.com/lockctl/lockctl/cmd/internal/serve"
+	"github.com/lockctl/lockctl/internal/input/parse"
+)
+
+// defaultResignCooldown is how long a candidate stays out of the election after /resign. It matches the default
+// termination grace period of a pod.
+const defaultResignCooldown = 30 * time.Second
+
+// serve starts the HTTP server of --listen, which is used by probes, lifecycle hooks and the application container.
+func (c *candidate) serve() (stop func(), err error) {
+	listener, err := serve.Listen(c.o.listen, "--listen")
+	if err != nil {
+		return nil, err
+	}
+	routes := http.NewServeMux()
+	routes.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	routes.HandleFunc("GET /leader", c.serveLeader)
+	routes.HandleFunc("POST /resign", c.serveResign)
+	server := &http.Server{Handler: routes, ReadHeaderTimeout: backend.RequestTimeout, IdleTimeout: time.Minute}
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = server.Serve(listener) }) // health probes detect an early failure
+	return func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = server.Shutdown(ctx) // lets a pending /resign request complete
+		_ = server.Close()
+		serving.Wait()
+	}, nil
+}
+
+func (c *candidate) serveLeader(w http.ResponseWriter, _ *http.Request) {
+	event, status := c.event("waiting"), http.StatusServiceUnavailable
+	// After the process has been paused, this handler can run before the timer that cancels the context.
+	if lead := c.leading.Load(); lead != nil && lead.Context().Err() == nil && time.Now().Before(lead.Deadline()) {
+		event, status = c.electedEvent(lead), http.StatusOK
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(event) // fails only if the client has disconnected
+}
+
+func (c *candidate) serveResign(w http.ResponseWriter, r *http.Request) {
+	// Service meshes and browsers also connect over loopback, so the Host and Origin headers are checked too.
+	if !serve.IsLoopback(r.RemoteAddr) || !serve.IsLoopback(r.Host) || r.Header.Get("Origin") != "" {
+		http.Error(w, "/resign accepts only local, non-browser requests to 127.0.0.1", http.StatusForbidden)
+		return
+	}
+	cooldown := defaultResignCooldown
+	if query := r.URL.Query(); query.Has("for") {
+		var err error
+		if cooldown, err = parse.Duration(query.Get("for")); err != nil || cooldown < 0 {
+			http.Error(w, "for= must be a duration, such as 90s", http.StatusBadRequest)
+			return
+		}
+	}
+	select {
+	case <-c.resign(cooldown):
+		fmt.Fprintln(w, "resigned")
+	case <-r.Context().Done():
+	}
+}

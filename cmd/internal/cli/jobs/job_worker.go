@@ -1,0 +1,243 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/cmd/internal/backend"
+	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/cmd/internal/explain"
+	"github.com/lockctl/lockctl/cmd/internal/output"
+	"github.com/lockctl/lockctl/cmd/internal/runner"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/job"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// A jobWorker runs a command for each tick of a job.
+type jobWorker struct {
+	*runner.Runner
+	attempts runner.AttemptOptions
+	minHold  time.Duration
+	stdin    *os.File           // the command's standard input
+	cancel   context.CancelFunc // stops the job
+	tails    runner.Tails
+
+	mu              sync.Mutex
+	forward         chan os.Signal // signals for the running command; nil between runs
+	stopping        bool           // no further run may start
+	lastStart       time.Time
+	reportedMinHold bool
+	result          error // determines the exit code once the job is stopped
+}
+
+// handleSignals handles signals until done is closed.
+func (w *jobWorker) handleSignals(done <-chan struct{}) {
+	for {
+		select {
+		case sig := <-w.Signals:
+			if w.handleSignal(sig) {
+				_ = w.Conn.Recipes.Close() // releases the lock immediately; Runner.Close gets the same error and reports it
+			}
+		case <-done:
+			return
+		}
+	}
+}
+
+// handleSignal forwards sig to the running command, and makes that run the last. Between runs, it stops the job.
+// SIGUSR1 and SIGUSR2 are only forwarded, and never stop the job. handleSignal reports whether to release the lock
+// without waiting for --min-hold.
+func (w *jobWorker) handleSignal(sig os.Signal) (release bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	shutdown := !runner.IsCommandSignal(sig)
+	w.stopping = w.stopping || shutdown
+	switch {
+	case w.forward != nil:
+		select {
+		case w.forward <- sig:
+		default: // drop the signal if the buffer is full
+		}
+	case shutdown:
+		w.cancel()
+		if time.Since(w.lastStart) >= w.minHold {
+			return false
+		}
+		if w.reportedMinHold {
+			return true
+		}
+		w.reportedMinHold = true
+		explain.ReportMinHold(w.Runner, fmt.Sprintf("job %q", w.Name), w.minHold)
+	}
+	return false
+}
+
+// stop stops the job and makes runJob return result.
+func (w *jobWorker) stop(result error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.stopping, w.result = true, result
+	w.cancel()
+}
+
+// runTick runs the command for one tick. If a shutdown signal arrives during the run, lockctl exits with the command's
+// exit code. If the command fails with its output closed, lockctl exits so that another process can take over.
+func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
+	forward := make(chan os.Signal, 16)
+	if !w.setForward(forward) {
+		return context.Canceled
+	}
+	l := runner.Lease{
+		Lease: jobLease{run, ctx}, What: fmt.Sprintf("job %q", w.Name), Stdin: w.stdin,
+		Env: []string{
+			"LOCKCTL_NAME=" + w.Name,
+			"LOCKCTL_TOKEN=" + statejson.Token(run.Token),
+			"LOCKCTL_TICK=" + run.Tick.Format(time.RFC3339Nano),
+			"LOCKCTL_ATTEMPT=" + strconv.Itoa(run.Attempt),
+			"LOCKCTL_MISSED=" + strconv.Itoa(run.Missed),
+			"LOCKCTL_MANUAL=" + map[bool]string{false: "0", true: "1"}[run.Manual != nil],
+		},
+	}
+	stdout := w.Env.Stdout
+	if w.Env.JSON() {
+		stdout = w.Env.Stderr // standard output is reserved for events
+	}
+	tail := runner.NewStderrTail(stdout, w.Env.Stderr)
+	l.Stdout, l.Stderr = tail.Files()
+	l.Stdout = cmp.Or(l.Stdout, stdout)
+	r := w.WithSignals(forward).Attempt(l, w.attempts)
+	run.Report(commandExitCode(r.Err), w.tails.Finish(tail))
+	if !w.setForward(nil) || cmdutil.IsBrokenPipe(r.Err) {
+		w.stop(r.Err)
+	}
+	w.WarnIfInterrupted(fmt.Sprintf("tick %s of job %q", run.Tick.Format(time.RFC3339Nano), w.Name), r)
+	return r.Err
+}
+
+// commandExitCode returns the exit code of a command that ended with err, or -1 if it has none.
+func commandExitCode(err error) int {
+	var exit *cmdutil.ExitError
+	switch {
+	case err == nil:
+		return 0
+	case errors.As(err, &exit) && !runner.IsLost(err):
+		return exit.Code
+	}
+	return -1
+}
+
+// setForward sets the channel that receives signals. It reports false if the job is stopping.
+func (w *jobWorker) setForward(forward chan os.Signal) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.stopping {
+		forward = nil
+	}
+	if forward != nil {
+		w.lastStart = time.Now()
+	}
+	w.forward = forward
+	return !w.stopping
+}
+
+// A jobLease adapts a job.Run for use in a runner.Lease.
+type jobLease struct {
+	*job.Run
+	ctx context.Context // canceled when the lock is lost
+}
+
+func (l jobLease) Context() context.Context { return l.ctx }
+
+// notify reports a job event.
+func (w *jobWorker) notify(e job.Event) {
+	if w.Env.JSON() {
+		err := output.WriteJSON(w.Env, newJobEventJSON(w.Conn, e))
+		if err != nil && e.Kind != job.Overrun { // during an overrun, stopping would terminate the running command
+			w.stop(err)
+		}
+	}
+	text, important := describeJobEvent(w.Conn.Backend, e)
+	if e.Kind == job.Overrun && w.attempts.MaxRun > 0 {
+		important = false // --max-run already limits the run
+	}
+	if important || w.Verbose {
+		w.Env.Logf("%s", text)
+	}
+}
+
+// describeJobEvent returns the message for e, and reports whether to log it even without --verbose.
+func describeJobEvent(b backend.Backend, e job.Event) (text string, important bool) {
+	switch e.Kind {
+	case job.Holding, job.Started:
+		return e.String(), false
+	case job.Ended:
+		return e.String(), e.Attempt.Outcome != job.Completed
+	case job.Overrun:
+		return e.String() + "; use --max-run DURATION to limit the run time", true
+	case job.ScheduleDiffers:
+		return e.String() + "; stop the processes with the outdated schedule, or give this job another name", true
+	case job.Unreachable:
+		return fmt.Sprintf("%s is unavailable, retrying: %v", b.Name(), e.Err), true
+	}
+	return e.String(), true
+}
+
+// jobEventJSON is an event in the JSON output of "lockctl job".
+type jobEventJSON struct {
+	output.Event
+	Token   string         `json:"token,omitempty"`
+	Tick    time.Time      `json:"tick,omitzero"`
+	Attempt int            `json:"attempt,omitempty"`
+	Missed  int            `json:"missed,omitempty"`
+	By      *recipes.Owner `json:"by,omitempty"`
+	Again   bool           `json:"again,omitempty"`
+	Skipped int            `json:"skipped,omitempty"`
+	Next    time.Time      `json:"next,omitzero"`
+	Reason  string         `json:"reason,omitempty"`
+	Error   string         `json:"error,omitempty"`
+	Manual  bool           `json:"manual,omitempty"`
+	Until   time.Time      `json:"until,omitzero"`
+
+	Schedule       string `json:"schedule,omitempty"`
+	HolderSchedule string `json:"holder_schedule,omitempty"`
+}
+
+func newJobEventJSON(c *backend.Conn, e job.Event) jobEventJSON {
+	out := jobEventJSON{
+		Event: output.NewEvent(c, e.Name, e.Kind.String()),
+		Again: e.Again, Skipped: e.Skipped, Tick: e.Tick, Next: e.Next,
+	}
+	if e.Err != nil {
+		out.Error = e.Err.Error()
+	}
+	switch e.Kind {
+	case job.Holding:
+		out.Token = statejson.Token(e.Token)
+	case job.ScheduleDiffers, job.ScheduleMatches:
+		out.By, out.Schedule, out.HolderSchedule = &e.Holder, e.Schedule, e.HolderSchedule
+	case job.Suspended:
+		if p := e.Pause; p != nil {
+			out.Type, out.By, out.Reason, out.Until = "paused", &p.By, p.Reason, p.Until
+		} else if f := e.Freeze; f != nil {
+			out.Type, out.By, out.Reason, out.Until = "frozen", &f.By, f.Reason, f.Until
+		}
+	case job.Asked:
+		by := e.Request.By
+		out.By, out.Reason = &by, e.Request.Why
+	case job.Started, job.Overrun, job.Ended, job.Unrecorded:
+		by := e.Attempt.By
+		out.Tick, out.Attempt, out.Missed = e.Attempt.Tick, e.Attempt.Attempt, e.Attempt.Missed
+		out.Token, out.By, out.Manual = statejson.Token(e.Attempt.Token), &by, e.Attempt.Manual != nil
+		if e.Kind == job.Ended {
+			out.Type = string(e.Attempt.Outcome)
+		}
+	}
+	return out
+}

@@ -1,0 +1,85 @@
+package locks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/cmd/internal/explain"
+	"github.com/lockctl/lockctl/cmd/internal/output"
+	"github.com/lockctl/lockctl/cmd/internal/runner"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// awaitLocks is the wait of "hold" and "acquire". It calls lock, which must use the current r.Conn, and explains a failure.
+// If the locks turn out to be frozen, it calls undo, replaces r.Conn and starts over.
+func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(context.Context) error, undo func(context.Context)) (err error) {
+	if o.Path == "" {
+		r.Conn.PrefetchFreezes(ctx)
+	}
+	if o.OverrideFreeze != "" && r.Conn.RecipesDenied {
+		r.Env.Logf("warning: --override-freeze is not recorded, because this user has no access to freezes and ignores them")
+	}
+	if !o.Try && o.Path == "" {
+		if err := r.CheckNested(ctx, o.Names, o.Shared || o.Semaphore); err != nil {
+			return err
+		}
+		explain.ReportHolders(ctx, r, o.Names)
+	}
+	var held *recipes.HeldError // from the last attempt
+	attempt := func(ctx context.Context) (_ struct{}, err error) {
+		if err = lock(ctx); err == nil {
+			if full := r.Conn.ReopenIfFrozen(ctx, o.Names[0]); full != nil {
+				undo(ctx)
+				_ = r.Conn.Client.Close() // releases the lease, which otherwise expires
+				r.Conn = full
+				err = lock(ctx)
+			}
+		}
+		held = explain.AsHeld(err)
+		return struct{}{}, err
+	}
+	if o.Try {
+		_, err = cmdutil.Wait(r.WithEnclosing(ctx), 0, o.what(), attempt)
+	} else {
+		_, err = runner.Acquire(ctx, r, o.what(), attempt)
+	}
+	switch {
+	case held != nil:
+		return explainHeld(ctx, r, o, held, err)
+	case o.Semaphore && errors.Is(err, recipes.ErrConflict):
+		return explain.LimitConflict(o.Names[0], err)
+	}
+	return err
+}
+
+// explainHeld returns the error for a hold command that failed with err after being blocked as held describes.
+func explainHeld(ctx context.Context, r *runner.Runner, o holdOptions, held *recipes.HeldError, err error) error {
+	expired := cmdutil.IsContended(err)
+	switch {
+	case held.Freeze != nil && o.Try:
+		return explain.FrozenError(fmt.Sprintf("lock %q", held.Name), held)
+	case held.Freeze != nil && expired:
+		return explain.TimeoutError(r, o.what(), output.FreezeText(*held.Freeze, held.Name, time.Now()))
+	}
+	// An exclusive --try reads the first entry, so its error already names a holder.
+	tried := o.Try && (o.Shared || o.Semaphore)
+	if !expired && !tried {
+		return err
+	}
+	text := explain.BlockerText(r, held, "held")
+	if o.Path == "" { // a lock at a custom path cannot be inspected
+		if lock, ok := explain.RereadLock(ctx, r, held.Name); ok {
+			text = explain.HoldersText(lock)
+		}
+	}
+	if tried || len(o.Names) > 1 {
+		text = fmt.Sprintf("lock %q is %s", held.Name, text)
+	}
+	if tried {
+		return cmdutil.Contendedf("%s", text)
+	}
+	return explain.TimeoutError(r, o.what(), text)
+}

@@ -1,0 +1,147 @@
+package queues
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lockctl/lockctl/cmd/internal/backend"
+	"github.com/lockctl/lockctl/cmd/internal/cmdline"
+	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/cmd/internal/help"
+	"github.com/lockctl/lockctl/cmd/internal/runner"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+const queueTakeHelp = `Wait for an item, claim it, and run a command with the item on standard input. A string is passed
+without quotes, and any other value is passed as the stored JSON. With --follow, keep processing items
+until interrupted. With --drain, keep processing items until none is pending, which includes waiting
+for retries and for other workers. With --ack instead of a command, print the item and then remove it.
+
+If the command exits with code 0, the item is acknowledged and removed. Otherwise, the item is retried
+after --retry-after, or becomes a dead letter after --max-attempts attempts. The end of the command's
+standard error is saved with a failed item; see "lockctl queue show". If the worker dies, the item is
+redelivered.
+
+Termination signals are forwarded to the running command. If the command then exits with code 0, the
+item counts as complete. With --finish, lockctl first gives the command time to complete.
+If the command is still running when that time is up, lockctl
+forwards the signal, and the item is redelivered regardless of the exit code.
+
+Environment variables set for the command:
+  LOCKCTL_ITEM      the item, unless it exceeds 64 KiB or contains a NUL byte
+  LOCKCTL_NAME      the queue name
+  LOCKCTL_ID        the item ID
+  LOCKCTL_ATTEMPT   the attempt number, starting at 1
+  LOCKCTL_TOKEN     the fencing token
+  LOCKCTL_OWNER     the identity of this worker
+  LOCKCTL_DEADLINE  when the claim expires unless it is renewed
+
+lockctl exits with the command's exit code, 128+n if signal n killed it, or:
+   64  invalid input
+   69  backend unavailable
+   75  no item arrived within --timeout
+   76  the claim was lost while the item was being processed
+   77  access denied
+  126  command cannot be run
+  127  command not found
+  141  standard output was closed; the attempt does not count
+
+With --follow, lockctl exits with code 0 when interrupted, and otherwise only with 64, 69 (at startup),
+75, 77, 126, 127 or 141.
+
+With --drain, lockctl exits with code 0 only if the queue is empty. It does not pass on the command's
+exit code, exits with 128+n if signal n interrupts it, and also uses these codes:
+   65  no item is pending, but the queue has dead letters
+   78  items are pending, but the queue is paused until "lockctl queue resume"`
+
+func newQueueTakeCommand(env *cmdutil.Env) *cobra.Command {
+	o := takeOptions{}
+	cmd := &cobra.Command{
+		Use:         "take NAME [flags] -- CMD [ARGS...]",
+		Annotations: map[string]string{help.AltUsage: "NAME --ack [flags]"},
+		Short:       "Claim an item and process it with a command",
+		Long:        queueTakeHelp,
+		Example: `  lockctl queue take emails -- ./send.sh
+  lockctl queue take emails --follow --finish 1m --retry-after 5m -- ./send.sh
+  lockctl queue take emails --drain -- ./send.sh && ./report.sh
+  lockctl queue take emails --ack`,
+		Args: cmdline.NameArgs(1, 1<<10),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.parse(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {
+				return err
+			}
+			return runQueueTake(cmd.Context(), env, o)
+		},
+	}
+	flags := cmd.Flags()
+	flags.BoolVarP(&o.follow, "follow", "f", false, "keep processing items until interrupted")
+	flags.BoolVar(&o.drain, "drain", false, "keep processing items until none is pending, including retries and items that other workers hold")
+	flags.BoolVar(&o.ack, "ack", false, "print the item and remove it, instead of running a command")
+	flags.DurationVar(&o.retryAfter, "retry-after", 30*time.Second, "`DURATION`: delay before a failed item is retried")
+	flags.IntVar(&o.maxAttempts, "max-attempts", 10, "`NUMBER` of attempts before an item becomes a dead letter; use the same value for all workers")
+	cmdline.AddWaitFlags(flags, &o.Timeout)
+	cmdline.AddAttemptFlags(flags, &o.AttemptOptions, "attempt")
+	cmdline.AddRunFlags(flags, &o.Options, "`DURATION` after which the item of a crashed worker is redelivered")
+	help.MarkAdvanced(flags, "max-attempts", "retry-after")
+	return cmd
+}
+
+// takeOptions are the flags and arguments of queue take.
+type takeOptions struct {
+	runner.Options
+	runner.AttemptOptions
+	follow      bool
+	drain       bool
+	ack         bool
+	retryAfter  time.Duration
+	maxAttempts int
+}
+
+func (o *takeOptions) parse(args []string, dash int, isSet func(flag string) bool) error {
+	if err := cmdline.ParseRunArgs(&o.Options, "queue take NAME", "queue", args, dash, isSet); err != nil {
+		return err
+	}
+	switch {
+	case len(o.Command) == 0 && !o.ack:
+		return cmdutil.UsageErrorf("specify a command after \"--\" to process the item, or use --ack to print and remove it")
+	case o.ack && (isSet("finish") || isSet("max-run")):
+		return cmdutil.UsageErrorf("--finish and --max-run require a command and cannot be combined with --ack")
+	case len(o.Command) > 0 && o.ack:
+		return cmdutil.UsageErrorf("--ack cannot be combined with a command; the item is acknowledged when the command exits with code 0")
+	case o.follow && o.drain:
+		return cmdutil.UsageErrorf("--follow and --drain are mutually exclusive")
+	case o.retryAfter < 0:
+		return cmdutil.UsageErrorf("--retry-after must not be negative")
+	case o.maxAttempts < 1:
+		return cmdutil.UsageErrorf("--max-attempts must be at least 1, not %d", o.maxAttempts)
+	}
+	return cmdline.CheckAttemptFlags(o.AttemptOptions, isSet)
+}
+
+// runQueueTake processes one item or, with --follow or --drain, keeps processing items.
+func runQueueTake(ctx context.Context, env *cmdutil.Env, o takeOptions) (err error) {
+	r, err := runner.Start(ctx, env, o.Options, backend.Recipes)
+	if err != nil {
+		return err
+	}
+	defer r.Close(&err)
+	q, err := recipes.NewQueue[json.RawMessage](r.Conn.Recipes, o.Name, &recipes.QueueOptions{MaxAttempts: o.maxAttempts})
+	if err != nil {
+		return err
+	}
+	w := &queueWorker{Runner: r, queue: q, o: o}
+	defer w.tails.Stop()
+	switch {
+	case o.follow:
+		r.Env.NotifyReady("")
+		return w.follow(ctx)
+	case o.drain:
+		r.Env.NotifyReady("")
+		return w.drain(ctx)
+	}
+	_, err = w.processNext(ctx)
+	return err
+}
