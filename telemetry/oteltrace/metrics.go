@@ -6,7 +6,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/lockctl/lockctl/internal/text/namegroup"
+	"github.com/lockctl/lockctl/internal/format/namegroup"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/telemetry/internal/terms"
 )

@@ -43,7 +43,7 @@ import (
 	"go.opentelemetry.io/otel/metric"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/lockctl/lockctl/internal/text/namegroup"
+	"github.com/lockctl/lockctl/internal/format/namegroup"
 	"github.com/lockctl/lockctl/recipes"
 )
 

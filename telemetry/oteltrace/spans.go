@@ -10,7 +10,7 @@ import (
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/trace"
 
-	"github.com/lockctl/lockctl/internal/text/namegroup"
+	"github.com/lockctl/lockctl/internal/format/namegroup"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/telemetry/internal/terms"
 )

@@ -3,7 +3,7 @@ package promtrace
 import (
 	"context"
 
-	"github.com/lockctl/lockctl/internal/text/namegroup"
+	"github.com/lockctl/lockctl/internal/format/namegroup"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/telemetry/internal/terms"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lockctl/lockctl/console/internal/live"
-	"github.com/lockctl/lockctl/internal/text/namegroup"
+	"github.com/lockctl/lockctl/internal/format/namegroup"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
