@@ -9,4 +9,40 @@
 //
 // If an operation's outcome is unknown, because the reply was lost or the process was killed, the checks
 // assume that it may have taken effect at any time after the request.
+//
+// # Checks
+//
+// A [Violation] names one of these checks. The harness and the workers perform some of them, and record the result.
+//
+//   - exclusion: at a grant, every earlier holder's context is canceled. Semaphores stay within their limits.
+//   - overlap: after a break or a terminated session, the holder stops within one TTL of the next grant.
+//   - tokens, terms: fencing tokens and election terms increase.
+//   - fence: a holder whose write is rejected either knows that it lost the lock or was paused.
+//   - model: register and lock histories are linearizable.
+//   - items: every accepted item is processed at least once, by one worker at a time, and is acknowledged once.
+//   - limits: limiters admit at most burst + rate × window.
+//   - counter, ticks: an increment is applied, and a tick starts, at most once.
+//   - once: all callers receive the same result.
+//   - group, round: every live member appears in its group, and every double-barrier round has the required size.
+//   - barrier, latch: no process passes a closed barrier or latch.
+//   - expiry, seized, asked, broken: holders detect an expired session or a break within one TTL, with the correct cause.
+//   - freeze: no lock is granted between the return of a freeze and the start of its removal.
+//   - deadlock: no deadlock is reported among nested locks whose cycles always resolve.
+//   - errors: errors.Is can classify every error.
+//   - liveness, worker, left, goroutines, close: clients make progress, no worker exits unexpectedly, and nothing leaks.
+//   - console, memory: the console always responds, its responses are bounded, and no process grows without limit.
+//   - stream: after each fault, a new lock appears on a console WebSocket that stays open throughout.
+//   - survival: in the stock profile, a fault interrupts no client other than its target.
+//   - activity: the run performed enough operations for the other checks to be meaningful.
+//
+// The simulator omits console, memory, stream and survival, and adds these:
+//
+//   - cause: only a break, MaxHold or a fault that affects the process causes a lost hold or ErrUnavailable.
+//   - cancel: a call to acquire returns promptly at its deadline. Detached holds, jobs, Once and double barriers may
+//     clean up first.
+//   - listed: Inspect never lists a holder of a reader/writer lock as a waiter.
+//   - multi: the context of a MultiHold is canceled when any of its holds ends.
+//   - trace: each traced wait, hold and session ends exactly once.
+//
+// A new recipe needs a check here, a workload in package worker, and an operation kind in package history.
 package check

@@ -9,4 +9,9 @@
 //
 // Simulated time stops while any goroutine waits for a mutex. A run therefore panics if the code under test holds a contended
 // mutex during a request or a sleep.
+//
+// In a history, w2.3 is worker 2 after two restarts. Each worker freezes its own prefix of the locks' names, such as
+// zero-degr*. A panic ends all runs without a history, and the first line of its stack trace shows the seed.
+//
+// To simulate another way to acquire a lock, add it to ways in worker/combined.go.
 package sim

@@ -1,5 +1,16 @@
 // Package compat tests the working tree against the released commits. Each version must read the other's data, and
 // they must share locks, elections, queues, rate limits and the history during a rolling update.
+//
+// A stored format may change only by adding data that older versions can ignore. They ignore unknown JSON fields,
+// spaces, tables and columns, and drop the fields if they rewrite a record. Some additions rely on more than that:
+//
+//   - On etcd, they ignore the value of a session key, and the deduplication keys under <root>/session/. They write
+//     their own tombstones under <root>/void/ or <root>/dedup/.
+//   - On SQL databases and Redis, they see a joint lease as an ordinary one. A SQL database maintains the held index
+//     and the first_token trigger for them.
+//   - On DynamoDB, they compare recordVersionNumber only for equality, as the AWS lock client does.
+//   - In the history, they see the id: and claim: rows of lockctl_backends as additional backends and aliases, and keep
+//     recording under the address.
 package compat_test
 
 import (
@@ -189,7 +200,7 @@ func checkReads(t *testing.T, url, writer, reader string, more func(t *testing.T
 	storing.stop(t)
 }
 
-// storeMore adds data that 33a9585 does not understand to a queue that it reads: a pause, which its workers ignore,
+// storeMore adds data that v0.0.1 does not understand to a queue that it reads: a pause, which its workers ignore,
 // and a replaced item.
 func storeMore(t *testing.T, url string) {
 	ctx, c := t.Context(), dial(t, url)

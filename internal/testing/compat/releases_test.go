@@ -17,9 +17,9 @@ import (
 
 // The released commits, as listed in docs/reference/compatibility.md.
 const (
-	firstRelease  = "33a9585"
-	secondRelease = "292d0c5"  // the first with a history database
-	thirdRelease  = "1f72a4b6" // the first with recipes on SQL databases and Redis
+	firstRelease  = "33a9585"  // v0.0.1
+	secondRelease = "292d0c5"  // v0.0.2, the first with a history database
+	thirdRelease  = "1f72a4b6" // v0.0.3, the first with recipes on SQL databases and Redis
 )
 
 var releases = []string{firstRelease, secondRelease, thirdRelease}

@@ -13,7 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
-// checkSharedPermits has old and new processes share a semaphore and an RWMutex. 292d0c5 does not tag its entries.
+// checkSharedPermits has old and new processes share a semaphore and an RWMutex. v0.0.2 does not tag its entries.
 // Every process must keep acquiring both, and the limit must hold.
 func checkSharedPermits(t *testing.T, url string, p programs) {
 	const limit = 5

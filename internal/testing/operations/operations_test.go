@@ -1,5 +1,7 @@
 // Package operations tests the recipes against what operators do to a database: dumps and restores, failovers, full
 // disks, restricted roles and schema upgrades. Each scenario runs on every store to which it applies.
+//
+// Filling a disk requires permission to mount a tmpfs. On Oracle's MySQL, the tests need 8.0.29 or later.
 package operations_test
 
 import (
@@ -55,7 +57,7 @@ type database struct {
 	cli, releasedCLI string
 }
 
-// firstSchemaRelease is the release that introduced version 1 of the schema.
+// firstSchemaRelease is the commit of v0.0.3, which introduced version 1 of the schema.
 const firstSchemaRelease = "1f72a4b6"
 
 func TestOperations(t *testing.T) {

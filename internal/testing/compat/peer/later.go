@@ -14,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// later runs the commands that need the API of 292d0c5.
+// later runs the commands that need the API of v0.0.2.
 func (b *backend) later(ctx context.Context, command string, args []string) error {
 	switch command {
 	case "store-later":
@@ -97,7 +97,7 @@ func (b *backend) record(ctx context.Context, url, name string) error {
 	return r.Close()
 }
 
-// printHistory prints every field that the history of 292d0c5 stores, and the statistics.
+// printHistory prints every field that the history of v0.0.2 stores, and the statistics.
 func printHistory(ctx context.Context, url string) error {
 	r, err := recordurl.Open(ctx, url, &recordurl.Options{Options: record.Options{ReadOnly: true}})
 	if err != nil {

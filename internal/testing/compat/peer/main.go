@@ -1,6 +1,6 @@
 // Command peer uses the packages as a user's program would. It is compiled against each released commit and against
-// the working tree, so it may use only the API of 33a9585, in later.go that of 292d0c5, and in recipes.go that of
-// 1f72a4b6. The prefix "recipes+" in a database's URL selects the full client instead of the lease client.
+// the working tree, so it may use only the API of v0.0.1, in later.go that of v0.0.2, and in recipes.go that of
+// v0.0.3. The prefix "recipes+" in a database's URL selects the full client instead of the lease client.
 //
 //	peer store URL                  stores one object of each kind, and holds it until stdin is closed
 //	peer check URL                  verifies what store has stored
@@ -10,7 +10,7 @@
 //
 // These commands are missing with the build tag firstrelease:
 //
-//	peer store-later URL            stores the data that 292d0c5 added
+//	peer store-later URL            stores the data that v0.0.2 added
 //	peer check-later URL            verifies what store-later has stored
 //	peer record URL HISTORY NAME    records the history until stdin is closed
 //	peer history URL HISTORY        prints the history

@@ -14,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/sqldb/sqlite"
 )
 
-// dialRecipes returns a database's full client, which needs the API of 1f72a4b6.
+// dialRecipes returns a database's full client, which needs the API of v0.0.3.
 func dialRecipes(ctx context.Context, url string) (*recipes.Client, error) {
 	switch scheme, _, _ := strings.Cut(url, ":"); scheme {
 	case "postgres":
