@@ -12,6 +12,8 @@ import (
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/throttle"
+	"github.com/lockctl/lockctl/recipes/internal/ttlpolicy"
 )
 
 const (
@@ -107,8 +109,8 @@ type Client struct {
 	bridge        *bridge        // nil unless the store shares its locks with lease clients
 	borrowed      bool           // another client owns reader; see withOwnSession
 	opts          ClientOptions
-	ttlPolicy     *ttlPolicy // nil if the TTL is fixed
-	defaultConfig lockConfig // shared by all locks that have default options
+	ttlPolicy     *ttlpolicy.Policy // nil if the TTL is fixed
+	defaultConfig lockConfig        // shared by all locks that have default options
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelCauseFunc
@@ -116,7 +118,7 @@ type Client struct {
 	pool   *lifetime.Pool
 
 	onces   *onceRegistry
-	updates updateGates
+	updates throttle.UpdateGates
 	freezes freezeCache
 	shared  sharedReads
 

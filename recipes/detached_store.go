@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
 // detachedHolds extends and removes the detached holds of a backend.
@@ -86,7 +87,7 @@ func (s detachedHolds) extend(ctx context.Context, key HoldKey, d time.Duration,
 			return s.queues.Extend(ctx, e, value, ttl, sequence)
 		default:
 			lease := driver.Lease{Name: key.name, ID: key.id, Token: key.token, Value: withRevision(value, sequence), Detached: true}
-			return s.leases.requests.do(ctx, classNormal, func() error { return s.leases.leaser.Renew(ctx, lease, ttl) })
+			return s.leases.requests.Do(ctx, throttle.Normal, func() error { return s.leases.leaser.Renew(ctx, lease, ttl) })
 		}
 	})
 	switch {
@@ -108,7 +109,7 @@ func (s detachedHolds) release(ctx context.Context, key HoldKey) (released bool,
 			err = s.queues.Remove(ctx, e)
 		} else {
 			lease := driver.Lease{Name: key.name, ID: key.id, Token: key.token}
-			err = s.leases.requests.do(ctx, classRelease, func() error { return s.leases.leaser.Release(ctx, lease) })
+			err = s.leases.requests.Do(ctx, throttle.Release, func() error { return s.leases.leaser.Release(ctx, lease) })
 		}
 		unconfirmed = unconfirmed || err != nil && !errors.Is(err, driver.ErrGone)
 		return err

@@ -202,8 +202,8 @@ func (h *historyBuilder) handleEvent(ev driver.Event) {
 func (h *historyBuilder) finishSnapshot() {
 	for key, q := range h.queues {
 		h.markGranted(key, q, "")
-		for i := range q.entries {
-			h.emitHold(key, &q.entries[i])
+		for i := range q.Entries() {
+			h.emitHold(key, &q.Entries()[i])
 		}
 	}
 	h.previous, h.unreachable, h.catchingUp = nil, false, true
@@ -300,7 +300,7 @@ func (h *historyBuilder) put(e driver.Entry) {
 	} else if known := h.previous[e.Queue].hold(e.ID); known != nil && known.token == hold.token {
 		hold.granted, hold.outcome = known.granted, known.outcome
 	}
-	q.put(hold)
+	q.Put(hold)
 	if h.snapshotAt.IsZero() {
 		h.markGranted(e.Queue, q, e.ID)
 		h.emitHold(e.Queue, q.hold(e.ID))
@@ -315,7 +315,7 @@ func (h *historyBuilder) emitHold(key driver.Queue, hold *trackedHold) {
 // ID except, because the caller does.
 func (h *historyBuilder) markGranted(key driver.Queue, q *trackedQueue, except string) {
 	for i := range h.countAdmitted(q) {
-		hold := &q.entries[i]
+		hold := &q.Entries()[i]
 		if !hold.granted.IsZero() || hold.isPending() {
 			continue
 		}
@@ -338,8 +338,8 @@ func (h *historyBuilder) remove(ev driver.Event) {
 	if known == nil {
 		return
 	}
-	hold := *known // copy it, because q.remove shifts the entries
-	q.remove(hold.id)
+	hold := *known // copy it, because q.Remove shifts the entries
+	q.Remove(hold.id)
 	earliest := hold.granted.After
 	if hold.granted.Exact() {
 		earliest = hold.granted.At
@@ -362,7 +362,7 @@ func (h *historyBuilder) remove(ev driver.Event) {
 	h.emit(Event{Type: EventHold, Hold: record})
 	switch {
 	case missed:
-	case len(q.entries) == 0:
+	case q.Len() == 0:
 		delete(h.queues, key)
 	default:
 		h.markGranted(key, q, "")
@@ -381,10 +381,10 @@ func laterOf(a, b time.Time) time.Time {
 // ended, so only a complete stream supports that inference.
 func (h *historyBuilder) applyItemWrite(ev driver.Event) {
 	q := h.queues[driver.Queue{Space: driver.SpaceClaim, Name: ev.Entry.Queue.Name}]
-	if q == nil || len(q.entries) == 0 {
+	if q == nil || q.Len() == 0 {
 		return
 	}
-	outcome := q.entries[0].ensureOutcome()
+	outcome := q.Entries()[0].ensureOutcome()
 	if ev.Type == driver.Put {
 		outcome.writes++
 		outcome.written = ev.Entry.ID

@@ -6,19 +6,22 @@ import (
 	"unique"
 
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/mirror"
 )
 
 // A trackedQueue holds the entries of one queue for a historyBuilder. There can be very many of them, and most have
 // a single entry.
-type trackedQueue struct{ sortedList[trackedHold] }
+type trackedQueue struct{ holdList }
+
+type holdList = mirror.List[trackedHold, holdKeyer]
 
 // hold returns the entry with the given ID, or nil. The pointer is valid until q changes.
 func (q *trackedQueue) hold(id string) *trackedHold {
 	if q == nil {
 		return nil
 	}
-	if i := q.find(id); i >= 0 {
-		return &q.entries[i]
+	if i := q.Find(id); i >= 0 {
+		return &q.Entries()[i]
 	}
 	return nil
 }
@@ -66,7 +69,9 @@ func newTrackedHold(e driver.Entry) trackedHold {
 	}
 }
 
-func (p trackedHold) sortKey() (id string, order uint64) {
+type holdKeyer struct{}
+
+func (holdKeyer) Key(p trackedHold) (id string, order uint64) {
 	return p.id, queueOrder(p.token, p.attrs.Value().plain)
 }
 
@@ -104,12 +109,12 @@ func (p *trackedHold) record(key driver.Queue) HoldRecord {
 // countAdmitted returns the number of entries at the head of q that hold the lock unless they are pending. A semaphore
 // usually has few holders and may have many waiters, so it examines prefixes of increasing length.
 func (h *historyBuilder) countAdmitted(q *trackedQueue) int {
-	if len(q.entries) == 0 || q.entries[0].attrs.Value().permits <= 0 {
-		return countSharedHolders(q.entries)
+	if q.Len() == 0 || q.Entries()[0].attrs.Value().permits <= 0 {
+		return countSharedHolders(q.Entries())
 	}
 	held := 0
-	for h.scratch = h.scratch[:0]; held == len(h.scratch) && held < len(q.entries); held = countHolders(h.scratch) {
-		for _, p := range q.entries[held:min(8*held+8, len(q.entries))] {
+	for h.scratch = h.scratch[:0]; held == len(h.scratch) && held < q.Len(); held = countHolders(h.scratch) {
+		for _, p := range q.Entries()[held:min(8*held+8, q.Len())] {
 			c := p.attrs.Value()
 			h.scratch = append(h.scratch, Entry{Permits: c.permits, admission: c.admission})
 		}

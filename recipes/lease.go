@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
 const (
@@ -121,7 +122,7 @@ func NewLeaseClient(leaser driver.Leaser, opts *LeaseOptions) (*LeaseClient, err
 type leaseCore struct {
 	leaser   *leaseDriver
 	store    *leaseStore
-	requests *requestScheduler // admits every request to leaser
+	requests *throttle.Scheduler // admits every request to leaser
 	maxHolds int
 	variable bool          // the TTL is adaptive, and can change with each request; see driver.VariableTTL
 	ttl      time.Duration // the fixed or the shortest TTL
@@ -165,7 +166,7 @@ func (c *leaseCore) Owner() Owner { return c.client.Owner() }
 // TTL returns how long a lease lasts without renewal. For an adaptive TTL, it returns the current target.
 func (c *leaseCore) TTL() time.Duration {
 	if p := c.client.ttlPolicy; p != nil {
-		return p.target()
+		return p.Target()
 	}
 	return c.ttl
 }
@@ -388,4 +389,26 @@ func (c *leaseCore) removeSession(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.sessions, s)
+}
+
+// release releases a lease, ahead of any acquisitions that are waiting to be sent.
+func (c *leaseCore) release(ctx context.Context, lease driver.Lease) error {
+	return c.requests.Do(ctx, throttle.Release, func() error { return c.leaser.Release(ctx, lease) })
+}
+
+// acquireTimeout limits an acquire request, and separately its wait for a slot. With one timeout for both, an overloaded
+// client would send only requests that are about to be canceled.
+func (c *leaseCore) acquireTimeout() time.Duration {
+	return min(c.client.opts.ConnectTimeout, c.TTL()/renewDivisor)
+}
+
+// enterToAcquire waits for a slot of throttle.Normal for an acquire request.
+func (c *leaseCore) enterToAcquire(ctx context.Context) error {
+	if c.requests.TryEnter(throttle.Normal) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.acquireTimeout())
+	defer cancel()
+	defer context.AfterFunc(c.client.ctx, cancel)()
+	return c.requests.Enter(ctx, throttle.Normal)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
 // LeaseMutexOptions configures a [LeaseMutex]. A nil *LeaseMutexOptions selects the defaults.
@@ -282,7 +283,7 @@ func outcomeUnknown(err error) bool {
 	return err != nil && !isPermanent(err) && !errors.Is(err, driver.ErrTaken)
 }
 
-// admit waits until an acquire request may be sent, and takes a slot of classNormal for it. If admit returns false and
+// admit waits until an acquire request may be sent, and takes a slot of throttle.Normal for it. If admit returns false and
 // no error, the attempt is inconclusive.
 func (w *leaseWaiter) admit(ctx context.Context) (bool, error) {
 	c := w.mutex.core
@@ -293,7 +294,7 @@ func (w *leaseWaiter) admit(ctx context.Context) (bool, error) {
 	switch {
 	case err == nil:
 		if err := c.checkRoom(); err != nil {
-			c.requests.leave(classNormal)
+			c.requests.Leave(throttle.Normal)
 			return false, fmt.Errorf("lock %q: %w", w.mutex.name, err)
 		}
 		return true, nil
@@ -346,7 +347,7 @@ func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 	if !run(func() {
 		defer cancel()
 		lease, err := c.leaser.Acquire(reqCtx, request, ttl)
-		c.client.ttlPolicy.observe(time.Since(start))
+		c.client.ttlPolicy.Observe(time.Since(start))
 		o := outcome{lease: lease, err: err}
 		if err == nil {
 			held := &leaseSession{core: c, lease: lease, firstTTL: ttl, lastTTL: ttl, renewSem: make(chan struct{}, 1)}
@@ -355,14 +356,14 @@ func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 			}
 			o.session = c.startSession(held, start)
 		}
-		c.requests.leave(classNormal)
+		c.requests.Leave(throttle.Normal)
 		done <- o
 		if outcomeUnknown(err) {
 			c.client.wg.Go(func() { c.releaseIfClosed(handled, request) }) // Close waits for this; the caller does not
 		}
 	}) {
 		cancel()
-		c.requests.leave(classNormal)
+		c.requests.Leave(throttle.Normal)
 		return nil, ErrClosed
 	}
 	select {

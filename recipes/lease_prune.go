@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
 const (
@@ -77,7 +78,7 @@ func (c *leaseCore) prunePass(ctx context.Context, request driver.PruneRequest, 
 	for {
 		var batch driver.Pruned
 		var took time.Duration
-		err := c.requests.do(ctx, classBulk, func() (err error) {
+		err := c.requests.Do(ctx, throttle.Bulk, func() (err error) {
 			ctx, cancel := context.WithTimeout(ctx, c.client.opts.ConnectTimeout)
 			defer cancel()
 			start := time.Now()

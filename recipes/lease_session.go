@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
 // A leaseSession adapts a lease to sessionDriver, so that the rest of the package can treat it as a session with a
@@ -53,10 +54,10 @@ var errRenewalQueued = fmt.Errorf("a renewal was not sent because the client's e
 // awaitRenewal implements renewalQueue. It waits for a slot without a timeout, because a renewal that rejoined the queue could starve.
 func (s *leaseSession) awaitRenewal(owner *session) error {
 	defer time.AfterFunc(owner.ttl()/renewDivisor, func() { owner.renewalFailed(errRenewalQueued) }).Stop()
-	return s.core.requests.enter(owner.ctx, classRenewal)
+	return s.core.requests.Enter(owner.ctx, throttle.Renewal)
 }
 
-func (s *leaseSession) renewalDone() { s.core.requests.leave(classRenewal) }
+func (s *leaseSession) renewalDone() { s.core.requests.Leave(throttle.Renewal) }
 
 func (s *leaseSession) Renew(ctx context.Context) error { return s.RenewFor(ctx, s.firstTTL) }
 
@@ -73,7 +74,7 @@ func (s *leaseSession) RenewFor(ctx context.Context, ttl time.Duration) error {
 }
 
 // renew renews the lease that the given function returns. Calls are serialized so that the store receives values in
-// order, except for those of abandoned requests. The caller must have a slot of the requestScheduler, so that a renewal
+// order, except for those of abandoned requests. The caller must have a slot of the throttle.Scheduler, so that a renewal
 // never waits for a publication that is still queued. A ttl of 0 repeats the latest one.
 func (s *leaseSession) renew(ctx context.Context, ttl time.Duration, lease func() driver.Lease) error {
 	select {
@@ -105,10 +106,10 @@ func (s *leaseSession) Update(ctx context.Context, own driver.Entry, value []byt
 	}
 	queued, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := s.core.requests.enter(queued, classNormal); err != nil {
+	if err := s.core.requests.Enter(queued, throttle.Normal); err != nil {
 		return own, err
 	}
-	defer s.core.requests.leave(classNormal)
+	defer s.core.requests.Leave(throttle.Normal)
 	ctx, stop := context.WithTimeout(ctx, timeout)
 	defer stop()
 	return own, s.renew(ctx, 0, func() driver.Lease {

@@ -11,12 +11,13 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/strictjson"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
 // A leaseStore is a storeReader that presents each lease as a queue with one entry.
 type leaseStore struct {
 	leaser   *leaseDriver
-	requests *requestScheduler
+	requests *throttle.Scheduler
 	interval time.Duration // polling interval
 	timeout  time.Duration // per request
 }
@@ -24,7 +25,7 @@ type leaseStore struct {
 // newLeaseStore returns a store whose timeout the caller must set.
 func newLeaseStore(leaser driver.Leaser, o LeaseOptions) *leaseStore {
 	drv := resolveLeaser(leaser, o.Client.Trace)
-	return &leaseStore{leaser: drv, requests: newRequestScheduler(drv.poolSize), interval: o.Poll}
+	return &leaseStore{leaser: drv, requests: throttle.NewScheduler(drv.poolSize), interval: o.Poll}
 }
 
 func (s *leaseStore) Engine() string { return s.leaser.Engine() }
@@ -35,12 +36,12 @@ func (s *leaseStore) List(ctx context.Context, scope driver.Scope) ([]driver.Ent
 	if scope.Space != "" && scope.Space != driver.SpaceLock {
 		return nil, nil
 	}
-	class := classNormal
+	class := throttle.Normal
 	if scope.Prefix {
-		class = classBulk
+		class = throttle.Bulk
 	}
 	var leases []driver.Lease
-	err := s.requests.do(ctx, class, func() (err error) {
+	err := s.requests.Do(ctx, class, func() (err error) {
 		leases, err = s.leaser.List(ctx, scope)
 		return err
 	})
@@ -89,7 +90,7 @@ func (s *leaseStore) leaseOf(ctx context.Context, name, id string, token uint64)
 	if !strings.Contains(id, "…") {
 		return lease, nil
 	}
-	err := s.requests.do(ctx, classNormal, func() error {
+	err := s.requests.Do(ctx, throttle.Normal, func() error {
 		leases, err := s.leaser.List(ctx, driver.Scope{Name: name})
 		for _, l := range leases {
 			if sanitizeID(l.ID, maxText) == id {

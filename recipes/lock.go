@@ -239,7 +239,7 @@ func (l *lockable) enterWithSession(ctx context.Context, s *session, value []byt
 	if err := s.track(qe); err != nil {
 		return nil, err
 	}
-	if !s.entering.acquire(ctx, s.ctx.Done(), l.queue) {
+	if !s.entering.Acquire(ctx, s.ctx.Done(), l.queue) {
 		s.untrack(qe)
 		if s.ended() {
 			return nil, l.annotate(s.lossError(l.name))
@@ -248,10 +248,10 @@ func (l *lockable) enterWithSession(ctx context.Context, s *session, value []byt
 			errdetail.Errorf(ErrUnavailable, "no reply to earlier requests to join the wait queue: %w", ctx.Err()))
 	}
 	if !s.client.spawn(func() {
-		defer s.entering.release(l.queue)
+		defer s.entering.Release(l.queue)
 		replied <- qe.create(value, send)
 	}) {
-		s.entering.release(l.queue)
+		s.entering.Release(l.queue)
 		s.untrack(qe)
 		return nil, ErrClosed
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/assign"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 	maxPartitionMembers = 2000
 
 	maxShards     = 4096
-	maxWeight     = 100
+	maxWeight     = assign.MaxWeight
 	defaultSettle = time.Second
 
 	// shardSeparator separates a partition's name from a shard number. Neither can contain it, so one partition's
@@ -159,7 +160,7 @@ func (p *Partition) Shards() int { return p.shards }
 
 // ShardOf returns the shard that key belongs to. The result is stable across processes and versions: it is
 // the first eight bytes of the key's SHA-256 hash, read as a big-endian integer, modulo the number of shards.
-func (p *Partition) ShardOf(key string) int { return shardOf(key, p.shards) }
+func (p *Partition) ShardOf(key string) int { return assign.ShardOf(key, p.shards) }
 
 // queue returns the wait queue of a shard.
 func (p *Partition) queue(shard int) driver.Queue {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/assign"
 )
 
 // parseMembers returns the members that spec lists in join order, followed by an entry of another program. Each
@@ -109,7 +110,11 @@ func TestOldMemberForcesRendezvous(t *testing.T) {
 		present = append(present, memberMeta{Member: fmt.Sprintf("host-%d", i), Weight: 1, Even: i != 3})
 	}
 	m.reassign(present, 0)
-	for shard, owner := range rendezvous(shards, hosts(shards)) {
+	var candidates []assign.Candidate
+	for _, n := range present {
+		candidates = append(candidates, assign.NewCandidate("jobs", n.Member, n.Weight))
+	}
+	for shard, owner := range assign.Rendezvous(shards, candidates) {
 		require.Equal(t, present[owner].Member, m.owners[shard])
 	}
 	present[3].Leaving = true

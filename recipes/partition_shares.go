@@ -2,8 +2,11 @@ package recipes
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
+
+	"github.com/lockctl/lockctl/recipes/internal/assign"
 )
 
 // This file computes a member's assignment from the metadata of all members, and publishes the member's own shards.
@@ -17,7 +20,7 @@ const maxDeparted = 50
 func (m *partitionMember) reassign(present []memberMeta, own int) {
 	var staying []memberMeta
 	names := map[string]int{}
-	me, evenly := noOwner, true
+	me, evenly := assign.NoOwner, true
 	m.hasPeers = false
 	for i, n := range present {
 		if n.Leaving {
@@ -42,6 +45,38 @@ func (m *partitionMember) reassign(present []memberMeta, own int) {
 		_, m.published[shard] = slices.BinarySearch(staying[owner].Has, shard)
 		m.owners[shard], m.mine[shard] = staying[owner].Member, owner == me
 	}
+}
+
+// assignShards returns the index in members of each shard's owner. The members must have distinct names, and names
+// must map each name to its index. It uses sticky assignment if evenly is true, and rendezvous hashing otherwise.
+func (p *Partition) assignShards(members []memberMeta, names map[string]int, evenly bool) []int {
+	candidates := make([]assign.Candidate, len(members))
+	for i, n := range members {
+		candidates[i] = assign.NewCandidate(p.name, n.Member, n.Weight)
+	}
+	if !evenly {
+		return assign.Rendezvous(p.shards, candidates)
+	}
+	owners := slices.Repeat([]int{assign.NoOwner}, p.shards)
+	set := func(shards []int, owner int) {
+		for _, shard := range shards {
+			if shard >= 0 && shard < p.shards {
+				owners[shard] = owner
+			}
+		}
+	}
+	for i, n := range members {
+		set(n.Has, i) // if two members list a shard, the later one took it over
+	}
+	for _, n := range members {
+		for _, name := range slices.Sorted(maps.Keys(n.Had)) {
+			if owner, rejoined := names[name]; rejoined && members[owner].Has == nil {
+				set(n.Had[name], owner)
+			}
+		}
+	}
+	assign.Rebalance(owners, candidates)
+	return owners
 }
 
 // trackDepartures records the members that have departed and the shards that they owned.

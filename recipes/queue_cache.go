@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/itemindex"
+	"github.com/lockctl/lockctl/recipes/internal/mirror"
 )
 
 const (
@@ -34,12 +36,12 @@ type itemCache struct {
 	startedAt time.Time
 
 	mu           sync.Mutex
-	index        *itemIndex
+	index        *itemindex.Index
 	live         map[string]bool // by space: whether its watch is up to date
 	syncTime     time.Duration   // how long the initial sync of both watches took
 	changed      chan struct{}   // closed at the next change; nil if no caller is waiting for one
 	err          error           // why a watch ended
-	storedPause  registerCell[driver.Entry]
+	storedPause  mirror.Register[driver.Entry]
 	pause        *observedPause // nil if the queue is not paused
 	lastUnpaused time.Time      // when the queue was last seen unpaused; zero if never
 	working      int            // the number of items that this process took and has not settled
@@ -60,7 +62,7 @@ func (q *Queue[T]) acquireCache(start bool) *itemCache {
 		}
 		ctx, stop := context.WithCancel(q.client.ctx)
 		q.cache = &itemCache{
-			stop: stop, startedAt: time.Now(), index: newItemIndex(), live: map[string]bool{}, lastUnpaused: q.lastUnpaused,
+			stop: stop, startedAt: time.Now(), index: itemindex.New(), live: map[string]bool{}, lastUnpaused: q.lastUnpaused,
 		}
 		items, claims := q.scope(driver.SpaceItem), q.scope(driver.SpaceClaim)
 		items.Coalesce, claims.PresenceOnly = coalesceRewrites, true
@@ -123,7 +125,7 @@ func (q *Queue[T]) dropCache(c *itemCache) {
 func (c *itemCache) worthKeeping() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.err == nil && c.working > 0 && len(c.index.items) >= max(minBacklog, c.unusedEvents)
+	return c.err == nil && c.working > 0 && c.index.Len() >= max(itemindex.MinBacklog, c.unusedEvents)
 }
 
 // claimFrom claims an item that c has returned, as claim does, and records the result in c.
@@ -134,7 +136,7 @@ func (q *Queue[T]) claimFrom(ctx context.Context, c *itemCache, id string) (*Ite
 	switch {
 	case item != nil:
 		c.working, c.unusedEvents = c.working+1, 0
-		c.index.markWon(id, item.entry.Revision, time.Now())
+		c.index.MarkWon(id, item.entry.Revision, time.Now())
 		context.AfterFunc(item.Context(), func() {
 			q.mu.Lock()
 			defer q.mu.Unlock()
@@ -143,10 +145,10 @@ func (q *Queue[T]) claimFrom(ctx context.Context, c *itemCache, id string) (*Ite
 			}
 		})
 	case err != nil:
-		c.index.unskip(id, time.Now())
+		c.index.Unskip(id, time.Now())
 		c.notify()
 	default:
-		c.index.lostRace(time.Now())
+		c.index.LostRace(time.Now())
 	}
 	return item, err
 }
@@ -156,7 +158,7 @@ func (c *itemCache) endWork() (large bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.working--
-	return len(c.index.items) >= minBacklog
+	return c.index.Len() >= itemindex.MinBacklog
 }
 
 // watch starts a goroutine that passes the events in scope to apply until ctx is done.
@@ -182,7 +184,7 @@ func (c *itemCache) fail(err error) {
 
 // applyItem handles an event from the watch of the items.
 func (c *itemCache) applyItem(ev driver.Event) {
-	var version itemVersion
+	var version itemindex.Version
 	if ev.Type == driver.Put {
 		version = readItemVersion(ev.Entry) // decoding a large value must not block the workers
 	}
@@ -190,13 +192,21 @@ func (c *itemCache) applyItem(ev driver.Event) {
 	defer c.mu.Unlock()
 	switch now := time.Now(); ev.Type {
 	case driver.Reset:
-		c.index.clearItems()
+		c.index.ClearItems()
 	case driver.Put:
-		c.index.putItem(ev.Entry, version, c.live[driver.SpaceItem], now)
+		c.index.PutItem(itemID(ev.Entry.Queue.Name), version, c.live[driver.SpaceItem], now)
 	case driver.Delete:
-		c.index.removeItem(ev.Entry, now)
+		c.index.RemoveItem(itemID(ev.Entry.Queue.Name), ev.Entry.ID, now)
 	}
 	c.finishEvent(driver.SpaceItem, ev.Type)
+}
+
+func readItemVersion(e driver.Entry) itemindex.Version {
+	rec := readRecord(e)
+	return itemindex.Version{
+		EntryID: e.ID, Revision: e.Revision,
+		Priority: rec.Priority, First: rec.First, Due: rec.Due, Attempts: rec.Attempts, Dead: rec.Dead != "",
+	}
 }
 
 // applyClaim handles an event from the watch of the claims, which include the pause.
@@ -206,16 +216,16 @@ func (c *itemCache) applyClaim(ev driver.Event) {
 	now, ofPause := time.Now(), isPause(ev.Entry.Queue)
 	switch {
 	case ev.Type == driver.Reset:
-		c.index.clearClaims(now)
-		c.storedPause = registerCell[driver.Entry]{} // c.pause stays in effect until Synced
+		c.index.ClearClaims(now)
+		c.storedPause = mirror.Register[driver.Entry]{} // c.pause stays in effect until Synced
 	case ev.Type == driver.Put && ofPause:
-		c.storedPause.put(ev.Entry, ev.Entry)
+		c.storedPause.Put(ev.Entry, ev.Entry)
 	case ev.Type == driver.Delete && ofPause:
-		c.storedPause.remove(ev.Entry.ID)
+		c.storedPause.Remove(ev.Entry.ID)
 	case ev.Type == driver.Put:
-		c.index.putClaim(ev.Entry, now)
+		c.index.PutClaim(itemID(ev.Entry.Queue.Name), ev.Entry.ID, ev.Entry.Session, now)
 	case ev.Type == driver.Delete:
-		c.index.removeClaim(itemID(ev.Entry.Queue.Name), ev.Entry.ID, now)
+		c.index.RemoveClaim(itemID(ev.Entry.Queue.Name), ev.Entry.ID, now)
 	}
 	if ev.Type == driver.Synced || ofPause && c.live[driver.SpaceClaim] {
 		c.applyPause(now)
@@ -232,7 +242,7 @@ func (c *itemCache) finishEvent(space string, event driver.EventType) {
 		c.unusedEvents++
 	}
 	if !c.isLive() {
-		if len(c.index.items) == slowLoadItems {
+		if c.index.Len() == slowLoadItems {
 			c.notify()
 		}
 		return
@@ -247,7 +257,7 @@ func (c *itemCache) finishEvent(space string, event driver.EventType) {
 func (c *itemCache) loadingBacklog() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.syncTime == 0 && !c.isLive() && len(c.index.items) >= slowLoadItems
+	return c.syncTime == 0 && !c.isLive() && c.index.Len() >= slowLoadItems
 }
 
 // awaitLoaded blocks until the cache is up to date, its watch fails or ctx is done.
@@ -293,11 +303,8 @@ func (c *itemCache) watchErr() error {
 func (c *itemCache) stored(id string) driver.Entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	item := c.index.items[id]
-	if item == nil {
-		return driver.Entry{}
-	}
-	return driver.Entry{ID: item.entryID, Revision: item.revision}
+	version := c.index.Version(id)
+	return driver.Entry{ID: version.EntryID, Revision: version.Revision}
 }
 
 func (c *itemCache) isLive() bool { return c.live[driver.SpaceItem] && c.live[driver.SpaceClaim] }
@@ -314,16 +321,10 @@ func (c *itemCache) next(now time.Time, session string) (id string, wait time.Du
 	if left := c.pausedFor(now); left > 0 {
 		return "", left, c.nextChange(), nil
 	}
-	x := c.index
-	if wait = x.advance(now); x.ready.Len() == 0 {
-		return "", wait, c.nextChange(), nil
+	if wait = c.index.Advance(now); c.index.Ready() == 0 {
+		return "", min(wait, maxIdleWait), c.nextChange(), nil
 	}
-	item := x.ready.items[0]
-	if x.hasBacklog() && x.rivals.recent(now) > 0 {
-		item = x.pick(session, now)
-	}
-	x.markPicked(item, now)
-	return item.id, 0, nil, nil
+	return c.index.PickInOrder(session, now), 0, nil, nil
 }
 
 // pick returns an item near the head of the queue for a worker to claim without the dispatch lock, or "" if fewer than
@@ -334,10 +335,8 @@ func (c *itemCache) pick(now time.Time, session string) (id string) {
 	if c.err != nil || !c.isLive() || c.pausedFor(now) > 0 {
 		return ""
 	}
-	if c.index.advance(now); c.index.ready.Len() < 2 { // leave the last item to the holder of the dispatch lock
+	if c.index.Advance(now); c.index.Ready() < 2 { // leave the last item to the holder of the dispatch lock
 		return ""
 	}
-	item := c.index.pick(session, now)
-	c.index.markPicked(item, now)
-	return item.id
+	return c.index.Pick(session, now)
 }

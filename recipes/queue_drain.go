@@ -81,8 +81,8 @@ func (c *itemCache) appearsEnded() (ended bool, changed <-chan struct{}, err err
 	if c.err != nil || !c.isLive() {
 		return false, c.nextChange(), c.err
 	}
-	idle := c.index.pending == 0 || c.pause != nil && c.pause.duration == 0
-	return idle && !c.index.hasWorkers(), c.nextChange(), nil
+	idle := c.index.Pending() == 0 || c.pause != nil && c.pause.duration == 0
+	return idle && !c.index.HasWorkers(), c.nextChange(), nil
 }
 
 // checkEnd reads the queue. It returns nil if there is something to wait for, and otherwise the reason to stop.

@@ -53,11 +53,11 @@ func (p *observedPause) remaining(now time.Time) time.Duration {
 
 // applyPause updates c.pause from c.storedPause. The caller must hold c.mu.
 func (c *itemCache) applyPause(now time.Time) {
-	if c.storedPause.empty() {
+	if c.storedPause.Empty() {
 		c.pause, c.lastUnpaused = nil, now
 		return
 	}
-	latest := c.storedPause.latest()
+	latest := c.storedPause.Latest()
 	if c.pause != nil && c.pause.stored.Revision == latest.Revision {
 		return // reported again after a reconnect
 	}

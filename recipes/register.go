@@ -138,8 +138,8 @@ func (r *Register[T]) CompareAndSwap(ctx context.Context, version uint64, value 
 //
 // After [ErrUnavailable], the outcome may be unknown; see [Register.CompareAndSwap].
 func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Versioned[T], error) {
-	turn := r.client.updates.begin(ctx, r.queue)
-	defer turn.end()
+	turn := r.client.updates.Begin(ctx, r.queue)
+	defer turn.End()
 	known, err := r.Snapshot(ctx)
 	for backoff := (retry.Backoff{Initial: retry.DefaultInitial / 4, Max: retry.DefaultMax / 4}); ; {
 		if err != nil {
@@ -153,7 +153,7 @@ func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Version
 		if swapErr == nil || !errors.Is(swapErr, ErrConflict) {
 			return written.Versioned, swapErr
 		}
-		if known = written; turn.afterConflict(ctx) {
+		if known = written; turn.AfterConflict(ctx) {
 			known, err = r.Snapshot(ctx)
 		} else if !known.Known() { // if the conflicting value is known, retry immediately
 			backoff.Wait(ctx)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
 // A session wraps a driver's session. It renews the session, and ends it locally when the deadline passes, even if
@@ -34,7 +35,7 @@ type session struct {
 	// These are nil if the store has no wait queues.
 	queues   *storeSession
 	gates    *permitGates
-	entering enterSlots
+	entering throttle.EnterSlots
 
 	verification chan struct{} // closed when the latest verification has ended; used only by the renewal in flight
 	verifyDenied atomic.Bool   // it has warned about missing permissions
@@ -60,7 +61,7 @@ const (
 	marginDivisor = 8  // the margin between the deadline and the expiry in the store
 	renewDivisor  = 4  // the timeout of a renewal, and the default interval between renewals
 	retryDivisor  = 20 // the interval between failed renewals
-	outageDivisor = 2  // the outage that a session survives; see untilOutageEnd
+	outageDivisor = 2  // the outage that a session survives; see untilOutageEnd and package ttlpolicy
 )
 
 // A sessionDriver is the store's side of a session: a storeSession or a leaseSession.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/ttlpolicy"
 )
 
 // This file applies an adaptive TTL to sessions and leases. Two rules keep the deadline ahead of the store's expiry:
@@ -16,6 +17,30 @@ import (
 //   - A request never shortens what an earlier request has secured, even if its reply is lost; see nextTTL.
 //
 // If the driver makes no promise, a session keeps its first TTL, and the target applies from the next session.
+
+// longestAdaptiveTTL is the longest TTL that every driver.VariableTTL supports.
+const longestAdaptiveTTL = 30 * 24 * time.Hour
+
+// adaptTTL makes the client's TTL adaptive, if the range has more than one value. The client must not be in use yet.
+func (c *Client) adaptTTL(shortest, longest time.Duration) {
+	if longest <= shortest {
+		return
+	}
+	engine := c.Engine()
+	c.ttlPolicy = ttlpolicy.New(shortest, longest)
+	c.wg.Go(func() { // exits when the client is closed
+		c.ttlPolicy.Monitor(c.ctx, func(from, to time.Duration) { c.opts.Trace.ttlChanged(engine, from, to) })
+	})
+}
+
+// SetTargetTTL sets the target of an adaptive TTL, for example before a step that is known to stall the process. The
+// value is rounded up to a step within the configured range. It applies from the next renewal, or on etcd and ZooKeeper
+// from the next session, and then keeps adapting. SetTargetTTL does nothing if the TTL is fixed.
+func (c *Client) SetTargetTTL(ttl time.Duration) {
+	if p := c.ttlPolicy; p != nil {
+		p.SetTarget(ttl)
+	}
+}
 
 // ttl returns the TTL of the session's last successful renewal, or else its first TTL.
 func (s *session) ttl() time.Duration { return time.Duration(s.confirmedTTL.Load()) }
@@ -26,7 +51,7 @@ func (s *session) nextTTL(now time.Time) (ttl time.Duration, isTarget bool) {
 	if s.variable == nil {
 		return s.ttl(), true
 	}
-	target := s.client.ttlPolicy.target()
+	target := s.client.ttlPolicy.Target()
 	left, _ := s.remaining(now)
 	secured := (left + s.margin() + time.Millisecond - 1).Truncate(time.Millisecond) // stores count in milliseconds
 	ttl = max(target, min(secured, s.ttl()))
@@ -36,7 +61,7 @@ func (s *session) nextTTL(now time.Time) (ttl time.Duration, isTarget bool) {
 // observeDelay reports to the client's policy how overdue the next successful renewal is.
 func (s *session) observeDelay() {
 	if p := s.client.ttlPolicy; p != nil {
-		p.observe(-s.untilRenewal())
+		p.Observe(-s.untilRenewal())
 	}
 }
 
@@ -107,7 +132,7 @@ func (s *session) idle() bool {
 // must hold c.mu.
 func (c *Client) rotateLocked() {
 	s := c.current
-	if c.ttlPolicy == nil || s == nil || s.variable != nil || s.requestedTTL == c.ttlPolicy.target() || !s.idle() {
+	if c.ttlPolicy == nil || s == nil || s.variable != nil || s.requestedTTL == c.ttlPolicy.Target() || !s.idle() {
 		return
 	}
 	c.current = nil
@@ -131,7 +156,7 @@ func (c *Client) openSession(ctx context.Context) (_ *storeSession, requested ti
 	if c.ttlPolicy == nil {
 		drv, err = c.store.Connect(ctx)
 	} else {
-		requested = c.ttlPolicy.target()
+		requested = c.ttlPolicy.Target()
 		drv, err = c.store.adaptive.ConnectFor(ctx, requested)
 	}
 	if err != nil {

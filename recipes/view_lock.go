@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/mirror"
 )
 
 // A lockModel models a lock: its wait queue, plus the limit of a semaphore or the state of a job.
@@ -13,10 +14,10 @@ type lockModel struct {
 	queueOnly  bool // treat all entries as the wait queue, whatever their space
 	keepSource bool // keep each entry's driver.Entry
 	queue      entryList
-	limit      registerCell[State]
-	job        registerCell[State]
-	control    registerCell[json.RawMessage] // of a job
-	waits      *sortedList[waitRecord]       // allocated on demand, because most locks never have one
+	limit      mirror.Register[State]
+	job        mirror.Register[State]
+	control    mirror.Register[json.RawMessage] // of a job
+	waits      *waitList                        // allocated on demand, because most locks never have one
 
 	holders []holderTime // one per holder, in order
 	freedAt time.Time    // when the lock was seen to become free; zero while it is held
@@ -31,23 +32,23 @@ type holderTime struct {
 func (m *lockModel) put(e driver.Entry, _ string) {
 	switch {
 	case m.queueOnly:
-		m.queue.put(m.read(e))
+		m.queue.Put(m.read(e))
 	case e.Queue.Space == driver.SpaceLimit:
-		m.limit.put(e, readSemaphoreState(e))
+		m.limit.Put(e, readSemaphoreState(e))
 	case e.Queue.Space == driver.SpaceJob:
-		m.job.put(e, readJobState(e))
+		m.job.Put(e, readJobState(e))
 	case e.Queue.Space == driver.SpaceJobControl:
 		control, _, _ := readStored[json.RawMessage](e)
-		m.control.put(e, compactJSON(control))
+		m.control.Put(e, compactJSON(control))
 	case e.Queue.Space == driver.SpaceWait:
 		if w, ok := readWaitRecord(e); ok {
 			if m.waits == nil {
-				m.waits = &sortedList[waitRecord]{}
+				m.waits = &waitList{}
 			}
-			m.waits.put(w)
+			m.waits.Put(w)
 		}
 	default:
-		m.queue.put(m.read(e))
+		m.queue.Put(m.read(e))
 	}
 }
 
@@ -63,25 +64,25 @@ func (m *lockModel) read(e driver.Entry) Entry {
 func (m *lockModel) remove(q driver.Queue, _ string, id string) {
 	switch {
 	case m.queueOnly:
-		m.queue.remove(id)
+		m.queue.Remove(id)
 	case q.Space == driver.SpaceLimit:
-		m.limit.remove(id)
+		m.limit.Remove(id)
 	case q.Space == driver.SpaceJob:
-		m.job.remove(id)
+		m.job.Remove(id)
 	case q.Space == driver.SpaceJobControl:
-		m.control.remove(id)
+		m.control.Remove(id)
 	case q.Space == driver.SpaceWait:
 		if m.waits != nil {
-			m.waits.remove(id)
+			m.waits.Remove(id)
 		}
 	default:
-		m.queue.remove(id)
+		m.queue.Remove(id)
 	}
 }
 
 // updateHolders recomputes the holders, and records now as the grant time of any new ones.
 func (m *lockModel) updateHolders(now time.Time) {
-	holders := m.queue.entries[:countHolders(m.queue.entries)]
+	holders := m.queue.Entries()[:countHolders(m.queue.Entries())]
 	same := 0
 	for same < min(len(m.holders), len(holders)) && m.holders[same].token == holders[same].Token {
 		same++
@@ -114,7 +115,7 @@ func (m *lockModel) inherit(earlier model) {
 }
 
 func (m *lockModel) snapshot(name string) Object {
-	o := Object{Name: name, Entries: m.queue.share(), HeldSince: m.freedAt, State: m.limit.latest()}
+	o := Object{Name: name, Entries: m.queue.Share(), HeldSince: m.freedAt, State: m.limit.Latest()}
 	o.Kind, o.Holding = m.kind(), countHolders(o.Entries)
 	if o.Holding > 0 {
 		o.HoldingSince = make([]time.Time, o.Holding)
@@ -127,12 +128,12 @@ func (m *lockModel) snapshot(name string) Object {
 			o.HoldingSince[i] = o.Entries[i].acquired
 		}
 	}
-	if job, ok := m.job.latest().(JobState); ok && (o.Kind == KindJob || o.State == nil) {
-		job.Control = m.control.latest()
+	if job, ok := m.job.Latest().(JobState); ok && (o.Kind == KindJob || o.State == nil) {
+		job.Control = m.control.Latest()
 		o.State = job
 	}
 	if m.waits != nil {
-		o.addWaits(m.waits.entries)
+		o.addWaits(m.waits.Entries())
 	}
 	if o.Holding > 0 {
 		o.HeldSince = o.HoldingSince[0]
@@ -141,20 +142,20 @@ func (m *lockModel) snapshot(name string) Object {
 }
 
 func (m *lockModel) empty() bool {
-	return len(m.queue.entries) == 0 && m.limit.empty() && m.job.empty() && m.control.empty() && (m.waits == nil || len(m.waits.entries) == 0)
+	return m.queue.Len() == 0 && m.limit.Empty() && m.job.Empty() && m.control.Empty() && (m.waits == nil || m.waits.Len() == 0)
 }
 
 // kind returns the kind of the first entry, if that is a valid kind of lock. Without entries, it derives the kind
 // from the stored state.
 func (m *lockModel) kind() Kind {
 	switch {
-	case len(m.queue.entries) > 0:
-		if kind := m.queue.entries[0].Kind; kind.valid() && kind.Family() == KindLock {
+	case m.queue.Len() > 0:
+		if kind := m.queue.Entries()[0].Kind; kind.valid() && kind.Family() == KindLock {
 			return kind
 		}
-	case !m.job.empty():
+	case !m.job.Empty():
 		return KindJob
-	case !m.limit.empty():
+	case !m.limit.Empty():
 		return KindSemaphore
 	}
 	return KindLock

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/text/strictjson"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/mirror"
 )
 
 // A model assembles an object from the entries that a listing or a watch reports. Each family selects its model.
@@ -23,46 +24,11 @@ type model interface {
 }
 
 // An entryList mirrors one queue, in order.
-type entryList = sortedList[Entry]
+type entryList = mirror.List[Entry, entryKeyer]
 
-func (e Entry) sortKey() (id string, order uint64) { return e.ID, queueOrder(e.Token, e.plain) }
+type entryKeyer struct{}
 
-// A registerCell mirrors the decoded value of a register. On stores that implement a write by replacing one entry
-// with another, it may briefly contain both.
-type registerCell[T any] struct {
-	values *sortedList[cellValue[T]] // allocated on demand, because most locks never have a value
-}
-
-type cellValue[T any] struct {
-	id       string
-	revision uint64
-	value    T
-}
-
-func (v cellValue[T]) sortKey() (id string, order uint64) { return v.id, v.revision }
-
-func (c *registerCell[T]) put(e driver.Entry, value T) {
-	if c.values == nil {
-		c.values = &sortedList[cellValue[T]]{}
-	}
-	c.values.put(cellValue[T]{e.ID, e.Revision, value})
-}
-
-func (c *registerCell[T]) remove(id string) {
-	if c.values != nil {
-		c.values.remove(id)
-	}
-}
-
-// latest returns the current value, or the zero value if there is none.
-func (c *registerCell[T]) latest() (value T) {
-	if !c.empty() {
-		value = c.values.entries[len(c.values.entries)-1].value
-	}
-	return value
-}
-
-func (c *registerCell[T]) empty() bool { return c.values == nil || len(c.values.entries) == 0 }
+func (entryKeyer) Key(e Entry) (id string, order uint64) { return e.ID, queueOrder(e.Token, e.plain) }
 
 // readStored decodes a register's entry. On error, value is the zero value.
 func readStored[T any](e driver.Entry) (value T, written Written, err error) {
@@ -133,60 +99,60 @@ func readOnceState(e driver.Entry) State {
 type valueModel struct {
 	kind Kind
 	read func(e driver.Entry) State
-	cell registerCell[State]
+	cell mirror.Register[State]
 }
 
-func (m *valueModel) put(e driver.Entry, _ string)               { m.cell.put(e, m.read(e)) }
-func (m *valueModel) remove(_ driver.Queue, _ string, id string) { m.cell.remove(id) }
+func (m *valueModel) put(e driver.Entry, _ string)               { m.cell.Put(e, m.read(e)) }
+func (m *valueModel) remove(_ driver.Queue, _ string, id string) { m.cell.Remove(id) }
 func (m *valueModel) snapshot(name string) Object {
-	return Object{Kind: m.kind, Name: name, State: m.cell.latest()}
+	return Object{Kind: m.kind, Name: name, State: m.cell.Latest()}
 }
-func (m *valueModel) empty() bool { return m.cell.empty() }
+func (m *valueModel) empty() bool { return m.cell.Empty() }
 
 // A limiterModel models a rate limiter, which exists as long as its record does.
 type limiterModel struct {
-	record  registerCell[State]
-	refused registerCell[json.RawMessage]
+	record  mirror.Register[State]
+	refused mirror.Register[json.RawMessage]
 }
 
 func (m *limiterModel) put(e driver.Entry, _ string) {
 	if e.Queue.Space == driver.SpaceRefused {
 		refused, _, _ := readStored[json.RawMessage](e)
-		m.refused.put(e, compactJSON(refused))
+		m.refused.Put(e, compactJSON(refused))
 	} else {
-		m.record.put(e, readLimiterState(e))
+		m.record.Put(e, readLimiterState(e))
 	}
 }
 
 func (m *limiterModel) remove(q driver.Queue, _ string, id string) {
 	if q.Space == driver.SpaceRefused {
-		m.refused.remove(id)
+		m.refused.Remove(id)
 	} else {
-		m.record.remove(id)
+		m.record.Remove(id)
 	}
 }
 
 func (m *limiterModel) snapshot(name string) Object {
-	o := Object{Kind: KindLimiter, Name: name, State: m.record.latest()}
+	o := Object{Kind: KindLimiter, Name: name, State: m.record.Latest()}
 	if s, ok := o.State.(LimiterState); ok {
-		s.Refused = m.refused.latest()
+		s.Refused = m.refused.Latest()
 		o.State = s
 	}
 	return o
 }
 
-func (m *limiterModel) empty() bool { return m.record.empty() && m.refused.empty() }
+func (m *limiterModel) empty() bool { return m.record.Empty() && m.refused.Empty() }
 
 // A groupModel models a group. Every entry is a member.
 type groupModel struct{ members entryList }
 
-func (m *groupModel) put(e driver.Entry, _ string)               { m.members.put(internEntry(e)) }
-func (m *groupModel) remove(_ driver.Queue, _ string, id string) { m.members.remove(id) }
+func (m *groupModel) put(e driver.Entry, _ string)               { m.members.Put(internEntry(e)) }
+func (m *groupModel) remove(_ driver.Queue, _ string, id string) { m.members.Remove(id) }
 func (m *groupModel) snapshot(name string) Object {
-	members := m.members.share()
+	members := m.members.Share()
 	return Object{Kind: KindGroup, Name: name, Entries: members, Holding: len(members)}
 }
-func (m *groupModel) empty() bool { return len(m.members.entries) == 0 }
+func (m *groupModel) empty() bool { return m.members.Len() == 0 }
 
 // A partitionModel models a partition: its members, and a wait queue for each shard.
 type partitionModel struct {
@@ -197,7 +163,7 @@ type partitionModel struct {
 func (m *partitionModel) put(e driver.Entry, part string) {
 	entry := internEntry(e)
 	if e.Queue.Space == driver.SpacePartition {
-		m.members.put(entry)
+		m.members.Put(entry)
 		return
 	}
 	entry.Part = part
@@ -206,7 +172,7 @@ func (m *partitionModel) put(e driver.Entry, part string) {
 
 func (m *partitionModel) remove(q driver.Queue, part, id string) {
 	if q.Space == driver.SpacePartition {
-		m.members.remove(id)
+		m.members.Remove(id)
 	} else {
 		removeFrom(m.shards, part, id)
 	}
@@ -218,18 +184,18 @@ func (m *partitionModel) snapshot(name string) Object {
 	slices.SortFunc(owners, func(a, b Entry) int {
 		return cmp.Or(cmp.Compare(len(a.Part), len(b.Part)), cmp.Compare(a.Part, b.Part)) // numeric order
 	})
-	o := Object{Kind: KindPartition, Name: name, Entries: slices.Concat(m.members.entries, owners, waiting)}
+	o := Object{Kind: KindPartition, Name: name, Entries: slices.Concat(m.members.Entries(), owners, waiting)}
 	o.Holding = len(o.Entries) - len(waiting)
 	return o
 }
 
-func (m *partitionModel) empty() bool { return len(m.members.entries) == 0 && len(m.shards) == 0 }
+func (m *partitionModel) empty() bool { return m.members.Len() == 0 && len(m.shards) == 0 }
 
 // firstOfEach returns the first entry of each queue and all remaining entries, both sorted by fencing token.
 func firstOfEach(queues map[string]*entryList) (first, waiting []Entry) {
 	for _, q := range queues {
-		first = append(first, q.entries[0])
-		waiting = append(waiting, q.entries[1:]...)
+		first = append(first, q.Entries()[0])
+		waiting = append(waiting, q.Entries()[1:]...)
 	}
 	slices.SortFunc(first, byToken)
 	slices.SortFunc(waiting, byToken)
@@ -239,7 +205,7 @@ func firstOfEach(queues map[string]*entryList) (first, waiting []Entry) {
 // A roundModel models a double barrier.
 type roundModel struct {
 	queue  entryList
-	rounds registerCell[*storedRounds]
+	rounds mirror.Register[*storedRounds]
 }
 
 type storedRounds struct {
@@ -256,17 +222,17 @@ func readRounds(e driver.Entry) *storedRounds {
 
 func (m *roundModel) put(e driver.Entry, _ string) {
 	if e.Queue.Space == driver.SpaceRound {
-		m.rounds.put(e, readRounds(e))
+		m.rounds.Put(e, readRounds(e))
 	} else {
-		m.queue.put(internEntry(e))
+		m.queue.Put(internEntry(e))
 	}
 }
 
 func (m *roundModel) remove(q driver.Queue, _ string, id string) {
 	if q.Space == driver.SpaceRound {
-		m.rounds.remove(id)
+		m.rounds.Remove(id)
 	} else {
-		m.queue.remove(id)
+		m.queue.Remove(id)
 	}
 }
 
@@ -274,11 +240,11 @@ func (m *roundModel) remove(q driver.Queue, _ string, id string) {
 func (m *roundModel) snapshot(name string) Object {
 	o := Object{Kind: KindDoubleBarrier, Name: name}
 	var round storedRounds
-	if s := m.rounds.latest(); s != nil {
+	if s := m.rounds.Latest(); s != nil {
 		round, o.State = *s, s.state
 	}
 	var waiting []Entry
-	for _, e := range m.queue.entries {
+	for _, e := range m.queue.Entries() {
 		switch {
 		case round.members[e.ID]:
 			o.Entries = append(o.Entries, e)
@@ -291,17 +257,17 @@ func (m *roundModel) snapshot(name string) Object {
 	return o
 }
 
-func (m *roundModel) empty() bool { return len(m.queue.entries) == 0 && m.rounds.empty() }
+func (m *roundModel) empty() bool { return m.queue.Len() == 0 && m.rounds.Empty() }
 
 // A onceModel models a Once: a wait queue for each key, and the results.
 type onceModel struct {
 	keys    map[string]*entryList
-	results registerCell[State]
+	results mirror.Register[State]
 }
 
 func (m *onceModel) put(e driver.Entry, part string) {
 	if e.Queue.Space == driver.SpaceResult {
-		m.results.put(e, readOnceState(e))
+		m.results.Put(e, readOnceState(e))
 		return
 	}
 	entry := internEntry(e)
@@ -311,7 +277,7 @@ func (m *onceModel) put(e driver.Entry, part string) {
 
 func (m *onceModel) remove(q driver.Queue, part, id string) {
 	if q.Space == driver.SpaceResult {
-		m.results.remove(id)
+		m.results.Remove(id)
 	} else {
 		removeFrom(m.keys, part, id)
 	}
@@ -320,12 +286,12 @@ func (m *onceModel) remove(q driver.Queue, part, id string) {
 func (m *onceModel) snapshot(name string) Object {
 	running, waiting := firstOfEach(m.keys)
 	return Object{
-		Kind: KindOnce, Name: name, State: m.results.latest(),
+		Kind: KindOnce, Name: name, State: m.results.Latest(),
 		Entries: slices.Concat(running, waiting), Holding: len(running),
 	}
 }
 
-func (m *onceModel) empty() bool { return len(m.keys) == 0 && m.results.empty() }
+func (m *onceModel) empty() bool { return len(m.keys) == 0 && m.results.Empty() }
 
 func byToken(a, b Entry) int { return cmp.Compare(a.Token, b.Token) }
 
@@ -336,12 +302,12 @@ func putInto(queues map[string]*entryList, part string, entry Entry) {
 		q = &entryList{}
 		queues[part] = q
 	}
-	q.put(entry)
+	q.Put(entry)
 }
 
 func removeFrom(queues map[string]*entryList, part, id string) {
 	if q := queues[part]; q != nil {
-		if q.remove(id); len(q.entries) == 0 {
+		if q.Remove(id); q.Len() == 0 {
 			delete(queues, part)
 		}
 	}

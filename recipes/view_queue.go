@@ -5,14 +5,15 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/mirror"
 )
 
 // A queueModel models a work queue: its items without their values, the claims, the idle workers and the pause.
 type queueModel struct {
-	stored      map[string]*registerCell[*ItemInfo] // by item ID, without workers
-	claims      map[string]*entryList               // by item ID
+	stored      map[string]*mirror.Register[*ItemInfo] // by item ID, without workers
+	claims      map[string]*entryList                  // by item ID
 	idleWorkers entryList
-	pause       registerCell[*QueuePause]
+	pause       mirror.Register[*QueuePause]
 
 	// The items combined with their workers, by ID and in delivery order, as of the last call of inOrder. Snapshots
 	// share ordered, so it is never modified.
@@ -23,7 +24,7 @@ type queueModel struct {
 
 func newQueueModel() *queueModel {
 	return &queueModel{
-		stored: map[string]*registerCell[*ItemInfo]{}, claims: map[string]*entryList{},
+		stored: map[string]*mirror.Register[*ItemInfo]{}, claims: map[string]*entryList{},
 		items: map[string]*ItemInfo{}, changed: map[string]bool{},
 	}
 }
@@ -31,10 +32,10 @@ func newQueueModel() *queueModel {
 func (m *queueModel) put(e driver.Entry, id string) {
 	switch {
 	case e.Queue.Space == driver.SpaceTurn:
-		m.idleWorkers.put(internEntry(e))
+		m.idleWorkers.Put(internEntry(e))
 		return
 	case isPause(e.Queue):
-		m.pause.put(e, readPause(e))
+		m.pause.Put(e, readPause(e))
 		return
 	case e.Queue.Space == driver.SpaceClaim:
 		entry := internEntry(e)
@@ -52,26 +53,26 @@ func (m *queueModel) put(e driver.Entry, id string) {
 func (m *queueModel) putItem(e driver.Entry, id string, rec *itemRecord) {
 	c := m.stored[id]
 	if c == nil {
-		c = &registerCell[*ItemInfo]{}
+		c = &mirror.Register[*ItemInfo]{}
 		m.stored[id] = c
 	}
-	c.put(e, rec.info(id))
+	c.Put(e, rec.info(id))
 	m.markChanged(id)
 }
 
 func (m *queueModel) remove(q driver.Queue, part, id string) {
 	switch {
 	case q.Space == driver.SpaceTurn:
-		m.idleWorkers.remove(id)
+		m.idleWorkers.Remove(id)
 		return
 	case isPause(q):
-		m.pause.remove(id)
+		m.pause.Remove(id)
 		return
 	case q.Space == driver.SpaceClaim:
 		removeFrom(m.claims, part, id)
 	default:
 		if c := m.stored[part]; c != nil {
-			if c.remove(id); c.empty() {
+			if c.Remove(id); c.Empty() {
 				delete(m.stored, part)
 			}
 		}
@@ -100,9 +101,9 @@ func (m *queueModel) inOrder() []*ItemInfo {
 			delete(m.items, id)
 		}
 		if stored := m.stored[id]; stored != nil {
-			item := *stored.latest()
+			item := *stored.Latest()
 			if claims := m.claims[id]; claims != nil {
-				item.setWorker(claims.entries[0])
+				item.setWorker(claims.Entries()[0])
 			}
 			m.items[id], added = &item, append(added, &item)
 		}
@@ -153,10 +154,10 @@ func (m *queueModel) snapshot(name string) Object {
 	}
 	slices.SortFunc(claimed, (*ItemInfo).compare)
 	for _, item := range claimed {
-		o.Entries = append(o.Entries, m.claims[item.ID].entries[0])
+		o.Entries = append(o.Entries, m.claims[item.ID].Entries()[0])
 	}
 	o.Holding = len(o.Entries)
-	o.Entries = append(o.Entries, m.idleWorkers.entries...)
+	o.Entries = append(o.Entries, m.idleWorkers.Entries()...)
 	pause := m.paused(o.Entries)
 	if len(ordered) > 0 || len(o.Entries) > 0 || pause != nil {
 		o.State = QueueState{Items: slices.Clip(ordered), Pause: pause}
@@ -166,7 +167,7 @@ func (m *queueModel) snapshot(name string) Object {
 
 // paused returns the current pause, including the workers that ignore it, or nil.
 func (m *queueModel) paused(workers []Entry) *QueuePause {
-	stored := m.pause.latest()
+	stored := m.pause.Latest()
 	if stored == nil || stored.expired(time.Now()) {
 		return nil
 	}
@@ -180,5 +181,5 @@ func (m *queueModel) paused(workers []Entry) *QueuePause {
 }
 
 func (m *queueModel) empty() bool {
-	return len(m.stored) == 0 && len(m.claims) == 0 && len(m.idleWorkers.entries) == 0 && m.pause.empty()
+	return len(m.stored) == 0 && len(m.claims) == 0 && m.idleWorkers.Len() == 0 && m.pause.Empty()
 }

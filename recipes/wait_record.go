@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/text/strictjson"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/mirror"
 )
 
 // maxRecordedHolds limits the holds that a waitRecord lists. A deadlock through the others goes undetected.
@@ -39,7 +40,12 @@ type holdRef struct {
 	Session string `json:"session"`
 }
 
-func (w waitRecord) sortKey() (id string, order uint64) { return w.id, w.revision }
+// A waitList mirrors the records of one lock, in order.
+type waitList = mirror.List[waitRecord, waitKeyer]
+
+type waitKeyer struct{}
+
+func (waitKeyer) Key(w waitRecord) (id string, order uint64) { return w.id, w.revision }
 
 func (l *lockable) newWaitRecord(kind Kind, since time.Time) waitRecord {
 	return waitRecord{entryMeta: entryMeta{Kind: kind, Owner: l.owner, Since: since.UTC(), Version: entryVersion}}

@@ -1,4 +1,4 @@
-package recipes
+package itemindex
 
 import (
 	"fmt"
@@ -23,7 +23,7 @@ type pickSimulation struct {
 func (s pickSimulation) run(t *testing.T) (lost float64, longestFirst time.Duration) {
 	const deliveries, size = 1500, 1800
 	type worker struct {
-		index   *itemIndex
+		index   *Index
 		session string
 		busyTo  time.Time
 		item    string
@@ -31,13 +31,13 @@ func (s pickSimulation) run(t *testing.T) (lost float64, longestFirst time.Durat
 	random, now := rand.New(rand.NewPCG(1, 2)), time.Now()
 	workers := make([]*worker, len(s.work))
 	for i := range workers {
-		workers[i] = &worker{index: newItemIndex(), session: fmt.Sprintf("694d9b5f%08x", i)}
+		workers[i] = &worker{index: New(), session: fmt.Sprintf("694d9b5f%08x", i)}
 		for n := range size {
-			workers[i].index.putItem(indexEntry(fmt.Sprint(n), "value", 1, ""), itemVersion{first: uint64(n)}, false, now)
+			workers[i].index.PutItem(fmt.Sprint(n), Version{EntryID: "value", Revision: 1, First: uint64(n)}, false, now)
 		}
 	}
 	events := map[int64][]func(){} // by millisecond
-	publish := func(apply func(*itemIndex)) {
+	publish := func(apply func(*Index)) {
 		at := now.Add(s.lag).UnixMilli()
 		for _, w := range workers {
 			events[at] = append(events[at], func() { apply(w.index) })
@@ -53,25 +53,25 @@ func (s pickSimulation) run(t *testing.T) (lost float64, longestFirst time.Durat
 				continue
 			}
 			if id := w.item; id != "" {
-				publish(func(x *itemIndex) {
-					x.removeClaim(id, w.session, now)
-					x.removeItem(indexEntry(id, "value", 1, ""), now)
+				publish(func(x *Index) {
+					x.RemoveClaim(id, w.session, now)
+					x.RemoveItem(id, "value", now)
 				})
 			}
 			if w.item = ""; i == 0 && s.stop > 0 && len(taken) > s.stop {
 				continue
 			}
-			w.index.advance(now)
-			item := w.index.pick(w.session, now)
+			w.index.Advance(now)
+			item := w.index.choose(w.session, now)
 			require.Contains(t, w.index.head(maxSpread), item)
 			if w.index.markPicked(item, now); taken[item.id] {
-				w.index.lostRace(now)
+				w.index.LostRace(now)
 				lost, w.busyTo = lost+1, now.Add(2*time.Millisecond)
 				continue
 			}
 			taken[item.id], w.item = true, item.id
 			w.busyTo = now.Add(s.work[i]/2 + time.Duration(random.Int64N(int64(s.work[i]))))
-			publish(func(x *itemIndex) { x.putClaim(indexEntry(item.id, w.session, 1, w.session), now) })
+			publish(func(x *Index) { x.PutClaim(item.id, w.session, w.session, now) })
 		}
 		for ; taken[fmt.Sprint(first)]; first++ {
 			longestFirst, firstSince = max(longestFirst, now.Sub(firstSince)), now
@@ -115,16 +115,16 @@ func TestBusyWorkersRarelyPickTheSameItem(t *testing.T) {
 // TestSpreadWithoutSessions uses a watch that does not report the sessions of claims.
 func TestSpreadWithoutSessions(t *testing.T) {
 	t.Parallel()
-	x, now := newItemIndex(), time.Now()
+	x, now := New(), time.Now()
 	for n := range 10 {
-		x.putItem(indexEntry(fmt.Sprint(n), "value", 1, ""), itemVersion{first: uint64(n)}, false, now)
+		x.PutItem(fmt.Sprint(n), Version{EntryID: "value", Revision: 1, First: uint64(n)}, false, now)
 	}
 	x.markPicked(x.items["0"], now)
-	x.putClaim(indexEntry("0", "own", 2, ""), now)
+	x.PutClaim("0", "own", "", now)
 	require.Equal(t, 1, x.rivals.spread("a", now), "a worker's own claims don't affect the order")
-	x.putClaim(indexEntry("1", "other", 3, ""), now)
+	x.PutClaim("1", "other", "", now)
 	require.Equal(t, 3, x.rivals.spread("a", now))
 	require.Equal(t, "2", x.head(1)[0].id)
-	x.clearClaims(now)
+	x.ClearClaims(now)
 	require.Equal(t, 1, x.rivals.spread("a", now))
 }

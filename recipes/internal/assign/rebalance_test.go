@@ -1,4 +1,4 @@
-package recipes
+package assign
 
 import (
 	"fmt"
@@ -10,22 +10,22 @@ import (
 )
 
 // unowned returns an assignment in which no shard has an owner.
-func unowned(shards int) []int { return slices.Repeat([]int{noOwner}, shards) }
+func unowned(shards int) []int { return slices.Repeat([]int{NoOwner}, shards) }
 
 // TestRebalanceVectors checks results that an independent program computed. They must never change, because members
 // of all versions must agree on the assignment.
 func TestRebalanceVectors(t *testing.T) {
 	ten := unowned(10)
-	rebalance(ten, hosts(10))
+	Rebalance(ten, hosts(10))
 	require.Equal(t, []int{8, 4, 3, 6, 1, 7, 2, 9, 5, 0}, ten)
 	weighted := unowned(24)
 	candidates := hosts(4)
 	candidates[1].weight = 3
-	rebalance(weighted, candidates)
+	Rebalance(weighted, candidates)
 	require.Equal(t, []int{1, 1, 3, 1, 0, 3, 2, 1, 1, 0, 1, 1, 0, 0, 3, 1, 1, 2, 1, 3, 2, 1, 2, 1}, weighted)
 	joined := slices.Clone(weighted)
-	joined[5] = noOwner
-	rebalance(joined, append(candidates, newCandidate("jobs", "host-4", 2)))
+	joined[5] = NoOwner
+	Rebalance(joined, append(candidates, NewCandidate("jobs", "host-4", 2)))
 	require.Equal(t, []int{1, 4, 3, 1, 0, 4, 2, 1, 4, 4, 1, 1, 0, 0, 3, 4, 1, 2, 1, 3, 2, 1, 4, 1}, joined)
 }
 
@@ -38,7 +38,7 @@ func TestRebalanceIsEvenAndMinimal(t *testing.T) {
 	for range 200 {
 		owners := unowned(1 + rnd.IntN(200))
 		candidates := hosts(1 + rnd.IntN(30))
-		rebalance(owners, candidates)
+		Rebalance(owners, candidates)
 		for joins := range 20 {
 			switch gone := rnd.IntN(len(candidates)); {
 			case rnd.IntN(5) == 0:
@@ -48,16 +48,16 @@ func TestRebalanceIsEvenAndMinimal(t *testing.T) {
 				for shard, owner := range owners {
 					switch {
 					case owner == gone:
-						owners[shard] = noOwner
+						owners[shard] = NoOwner
 					case owner > gone:
 						owners[shard]--
 					}
 				}
 			default:
-				candidates = append(candidates, newCandidate("jobs", fmt.Sprint("new-", joins), 1))
+				candidates = append(candidates, NewCandidate("jobs", fmt.Sprint("new-", joins), 1))
 			}
 			before := slices.Clone(owners)
-			rebalance(owners, candidates)
+			Rebalance(owners, candidates)
 			least := minMoves(t, before, owners, candidates)
 			require.Equal(t, least, differences(before, owners), "%d shards, %d members", len(owners), len(candidates))
 			requireConvergence(t, rnd, before, owners, candidates)
@@ -67,7 +67,7 @@ func TestRebalanceIsEvenAndMinimal(t *testing.T) {
 
 // minMoves checks that each candidate has its exact share, rounded up or down, and returns the minimum number of
 // moves that achieves that.
-func minMoves(t *testing.T, before, after []int, candidates []candidate) int {
+func minMoves(t *testing.T, before, after []int, candidates []Candidate) int {
 	t.Helper()
 	total := 0
 	for _, c := range candidates {
@@ -75,7 +75,7 @@ func minMoves(t *testing.T, before, after []int, candidates []candidate) int {
 	}
 	had, gives, takes := make([]int, len(candidates)), 0, 0
 	for _, owner := range before {
-		if owner == noOwner {
+		if owner == NoOwner {
 			gives++
 		} else {
 			had[owner]++
@@ -101,27 +101,27 @@ func differences(a, b []int) int {
 	return n
 }
 
-// requireConvergence checks that rebalance reaches the same result if some moves are already complete or in
+// requireConvergence checks that Rebalance reaches the same result if some moves are already complete or in
 // progress, and if the members are in a different order.
-func requireConvergence(t *testing.T, rnd *rand.Rand, before, after []int, candidates []candidate) {
+func requireConvergence(t *testing.T, rnd *rand.Rand, before, after []int, candidates []Candidate) {
 	t.Helper()
 	between := slices.Clone(before)
 	for shard := range between {
 		if before[shard] != after[shard] {
-			between[shard] = []int{before[shard], after[shard], noOwner}[rnd.IntN(3)]
+			between[shard] = []int{before[shard], after[shard], NoOwner}[rnd.IntN(3)]
 		}
 	}
 	order := rnd.Perm(len(candidates))
-	shuffled, positions := make([]candidate, len(order)), make([]int, len(order))
+	shuffled, positions := make([]Candidate, len(order)), make([]int, len(order))
 	for pos, i := range order {
 		shuffled[pos], positions[i] = candidates[i], pos
 	}
 	for shard, owner := range between {
-		if owner != noOwner {
+		if owner != NoOwner {
 			between[shard] = positions[owner]
 		}
 	}
-	rebalance(between, shuffled)
+	Rebalance(between, shuffled)
 	for shard, pos := range between {
 		require.Equal(t, after[shard], order[pos], "shard %d", shard)
 	}
@@ -131,9 +131,9 @@ func requireConvergence(t *testing.T, rnd *rand.Rand, before, after []int, candi
 func TestRebalanceScales(t *testing.T) {
 	candidates := hosts(1001)
 	owners := unowned(10_000)
-	rebalance(owners, candidates[:1000])
+	Rebalance(owners, candidates[:1000])
 	require.Equal(t, slices.Repeat([]int{10}, 1000), shardCounts(owners, 1000))
 	before := slices.Clone(owners)
-	rebalance(owners, candidates)
+	Rebalance(owners, candidates)
 	require.Equal(t, 9, differences(before, owners), "only the new member's share should move")
 }

@@ -1,9 +1,11 @@
-package recipes
+package itemindex
 
 import (
 	"hash/fnv"
 	"math/rand/v2"
 	"time"
+
+	"github.com/lockctl/lockctl/recipes/internal/splitmix"
 )
 
 // This file keeps busy workers from picking the same item. Random picks are not enough: while a watch lags, most items
@@ -91,8 +93,26 @@ func (r *rivals) active(session string, now time.Time) (hashes []uint64) {
 	return hashes
 }
 
-// pick returns the ready item that the session should claim. There must be at least one.
-func (x *itemIndex) pick(session string, now time.Time) *indexedItem {
+// Pick returns the ID of an item near the head of the queue that other sessions are unlikely to pick. At least one item
+// must be ready. The item is then skipped for a while; report the outcome of the claim with MarkWon, LostRace or Unskip.
+func (x *Index) Pick(session string, now time.Time) (id string) {
+	item := x.choose(session, now)
+	x.markPicked(item, now)
+	return item.id
+}
+
+// PickInOrder is like Pick, but returns the first ready item unless other workers are busy with a backlog.
+func (x *Index) PickInOrder(session string, now time.Time) (id string) {
+	if x.hasBacklog() && x.rivals.recent(now) > 0 {
+		return x.Pick(session, now)
+	}
+	item := x.ready.items[0]
+	x.markPicked(item, now)
+	return item.id
+}
+
+// choose returns the ready item that the session should claim. There must be at least one.
+func (x *Index) choose(session string, now time.Time) *indexedItem {
 	own, others := hashSession(session), x.rivals.active(session, now)
 	head := x.head(x.rivals.spread(session, now))
 	if len(others) == 0 { // any other workers have only just started, or the watch does not report sessions
@@ -121,9 +141,9 @@ func (x *itemIndex) pick(session string, now time.Time) *indexedItem {
 	return best
 }
 
-// lostRace records that a picked item was no longer available. With a backlog, that reveals another worker before the
+// LostRace records that a picked item was no longer available. With a backlog, that reveals another worker before the
 // watch does.
-func (x *itemIndex) lostRace(now time.Time) {
+func (x *Index) LostRace(now time.Time) {
 	if x.hasBacklog() {
 		x.rivals.finished(now)
 	}
@@ -137,4 +157,6 @@ func hashSession(session string) uint64 {
 }
 
 // itemWeight returns a session's weight for an item. The session with the highest weight ranks first.
-func itemWeight(item *indexedItem, session uint64) uint64 { return mix64(mix64(item.first) ^ session) }
+func itemWeight(item *indexedItem, session uint64) uint64 {
+	return splitmix.Hash(splitmix.Hash(item.First) ^ session)
+}

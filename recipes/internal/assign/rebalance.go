@@ -1,9 +1,8 @@
-package recipes
+package assign
 
 import (
 	"cmp"
 	"container/heap"
-	"maps"
 	"slices"
 )
 
@@ -17,50 +16,13 @@ import (
 //
 // The published shards may be out of date by any subset of the moves. That does not affect the result, because a
 // completed move drops out of the computation without changing the remaining ones.
-//
-// All processes must compute the same result. The arithmetic therefore uses only integers and must never change.
 
-// noOwner is the owner index of an unowned shard.
-const noOwner = -1
-
-// assignShards returns the index in members of each shard's owner. The members must have distinct names, and names
-// must map each name to its index. It uses sticky assignment if evenly is true, and rendezvous hashing otherwise.
-func (p *Partition) assignShards(members []memberMeta, names map[string]int, evenly bool) []int {
-	candidates := make([]candidate, len(members))
-	for i, n := range members {
-		candidates[i] = newCandidate(p.name, n.Member, n.Weight)
-	}
-	if !evenly {
-		return rendezvous(p.shards, candidates)
-	}
-	owners := slices.Repeat([]int{noOwner}, p.shards)
-	set := func(shards []int, owner int) {
-		for _, shard := range shards {
-			if shard >= 0 && shard < p.shards {
-				owners[shard] = owner
-			}
-		}
-	}
-	for i, n := range members {
-		set(n.Has, i) // if two members list a shard, the later one took it over
-	}
-	for _, n := range members {
-		for _, name := range slices.Sorted(maps.Keys(n.Had)) {
-			if owner, rejoined := names[name]; rejoined && members[owner].Has == nil {
-				set(n.Had[name], owner)
-			}
-		}
-	}
-	rebalance(owners, candidates)
-	return owners
-}
-
-// rebalance modifies owners so that the shares are even. Each element of owners is an index into candidates, or
-// noOwner. candidates must not be empty.
-func rebalance(owners []int, candidates []candidate) {
+// Rebalance modifies owners so that the shares are even. Each element of owners is an index into candidates, or
+// NoOwner. candidates must not be empty.
+func Rebalance(owners []int, candidates []Candidate) {
 	load := make([]int, len(candidates))
 	for _, owner := range owners {
-		if owner != noOwner {
+		if owner != NoOwner {
 			load[owner]++
 		}
 	}
@@ -71,7 +33,7 @@ func rebalance(owners []int, candidates []candidate) {
 			underloaded = append(underloaded, i)
 		}
 	}
-	surplus := func(owner int) bool { return owner == noOwner || load[owner] > quotas[owner] }
+	surplus := func(owner int) bool { return owner == NoOwner || load[owner] > quotas[owner] }
 	var moves moveHeap
 	for shard, owner := range owners {
 		if surplus(owner) && len(underloaded) > 0 {
@@ -93,7 +55,7 @@ func rebalance(owners []int, candidates []candidate) {
 		}
 		heap.Pop(&moves)
 		owners[m.shard] = m.to
-		if from != noOwner {
+		if from != NoOwner {
 			load[from]--
 		}
 		if load[m.to]++; load[m.to] == quotas[m.to] {
@@ -104,7 +66,7 @@ func rebalance(owners []int, candidates []candidate) {
 
 // quotas returns the number of shards that each candidate should own. It rounds the exact shares down and
 // distributes the remainder: first to candidates that already own more than that, and then by largest fraction.
-func quotas(shards int, candidates []candidate, load []int) []int {
+func quotas(shards int, candidates []Candidate, load []int) []int {
 	total := 0
 	for _, c := range candidates {
 		total += c.clampedWeight()
@@ -130,7 +92,7 @@ func quotas(shards int, candidates []candidate, load []int) []int {
 }
 
 // clampedWeight returns the weight, limited to the valid range because another process published it.
-func (c candidate) clampedWeight() int { return min(max(c.weight, 1), maxWeight) }
+func (c Candidate) clampedWeight() int { return min(max(c.weight, 1), MaxWeight) }
 
 // A move assigns a shard to a candidate.
 type move struct {
@@ -139,10 +101,10 @@ type move struct {
 }
 
 // bestMove returns the move of shard to the candidate in underloaded that has the largest hash for it.
-func bestMove(shard int, underloaded []int, candidates []candidate) move {
-	best := move{shard: shard, to: noOwner}
+func bestMove(shard int, underloaded []int, candidates []Candidate) move {
+	best := move{shard: shard, to: NoOwner}
 	for _, i := range underloaded {
-		if hash := candidates[i].hash(shard, 0); best.to == noOwner || hash > best.hash {
+		if hash := candidates[i].hash(shard, 0); best.to == NoOwner || hash > best.hash {
 			best.to, best.hash = i, hash
 		}
 	}

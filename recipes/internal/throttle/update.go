@@ -1,4 +1,4 @@
-package recipes
+package throttle
 
 import (
 	"context"
@@ -11,13 +11,13 @@ import (
 // maxGateTurn is how long one update can keep a client's other updates of the same register waiting.
 const maxGateTurn = time.Second
 
-// updateGates makes a client's contending updates of a register take turns, in FIFO order. Otherwise, each successful
+// UpdateGates makes a client's contending updates of a register take turns, in FIFO order. Otherwise, each successful
 // write would make all of the others conflict. A register has a gate only from a conflict until its updates have
 // finished. The zero value is ready to use.
 //
 // Gates are only an optimization. If a turn is slow, because of an outage or of the caller's function, the gate opens
 // for all of its waiters.
-type updateGates struct {
+type UpdateGates struct {
 	mu    sync.Mutex
 	gates map[driver.Queue]*updateGate
 }
@@ -25,31 +25,31 @@ type updateGates struct {
 type updateGate struct {
 	turn   chan struct{} // contains a value during a turn
 	opened chan struct{} // closed after a slow turn
-	users  int           // the updates that have or await a turn; guarded by updateGates.mu
+	users  int           // the updates that have or await a turn; guarded by UpdateGates.mu
 }
 
-// An updateTurn is one update's passage through a gate.
-type updateTurn struct {
-	gates    *updateGates
+// An UpdateTurn is one update's passage through a gate.
+type UpdateTurn struct {
+	gates    *UpdateGates
 	register driver.Queue
 	gate     *updateGate // nil until the update has joined one
 	slow     *time.Timer // opens the gate; nil until the turn starts
 }
 
-// begin starts an update. If the register has a gate, it waits for a turn or until ctx is done. The caller must call end.
-func (g *updateGates) begin(ctx context.Context, register driver.Queue) *updateTurn {
-	t := &updateTurn{gates: g, register: register}
+// Begin starts an update. If the register has a gate, it waits for a turn or until ctx is done. The caller must call End.
+func (g *UpdateGates) Begin(ctx context.Context, register driver.Queue) *UpdateTurn {
+	t := &UpdateTurn{gates: g, register: register}
 	t.await(ctx, false)
 	return t
 }
 
-// afterConflict waits for a turn or until ctx is done, unless the update has already passed a gate. It reports whether
+// AfterConflict waits for a turn or until ctx is done, unless the update has already passed a gate. It reports whether
 // it had to wait, in which case the register has probably changed again.
-func (t *updateTurn) afterConflict(ctx context.Context) (waited bool) {
+func (t *UpdateTurn) AfterConflict(ctx context.Context) (waited bool) {
 	return t.gate == nil && t.await(ctx, true)
 }
 
-func (t *updateTurn) await(ctx context.Context, create bool) (waited bool) {
+func (t *UpdateTurn) await(ctx context.Context, create bool) (waited bool) {
 	g := t.gates
 	g.mu.Lock()
 	if t.gate = g.gates[t.register]; t.gate == nil {
@@ -76,7 +76,7 @@ func (t *updateTurn) await(ctx context.Context, create bool) (waited bool) {
 }
 
 // open releases all waiters. The turn never ends, so a gate opens at most once.
-func (t *updateTurn) open() {
+func (t *UpdateTurn) open() {
 	t.gates.mu.Lock()
 	defer t.gates.mu.Unlock()
 	if t.gates.gates[t.register] == t.gate {
@@ -85,8 +85,8 @@ func (t *updateTurn) open() {
 	close(t.gate.opened)
 }
 
-// end lets the next update proceed.
-func (t *updateTurn) end() {
+// End lets the next update proceed.
+func (t *UpdateTurn) End() {
 	if t.gate == nil {
 		return
 	}

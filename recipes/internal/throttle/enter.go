@@ -1,4 +1,4 @@
-package recipes
+package throttle
 
 import (
 	"context"
@@ -7,24 +7,24 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// maxEntering limits a session's concurrent requests to join one queue. Each of them may read the whole queue, so a burst
-// of callers could otherwise keep the store too busy to renew any session.
+// maxEntering is the number of slots per queue.
 const maxEntering = 8
 
-// enterSlots enforces maxEntering. The zero value is ready to use.
-type enterSlots struct {
+// EnterSlots limits a session's concurrent requests to join one queue. Each of them may read the whole queue, so a burst
+// of callers could otherwise keep the store too busy to renew any session. The zero value is ready to use.
+type EnterSlots struct {
 	mu      sync.Mutex
 	byQueue map[driver.Queue]*queueSlots
 }
 
 type queueSlots struct {
 	taken chan struct{} // a semaphore
-	users int           // callers that hold or await a slot; guarded by enterSlots.mu
+	users int           // callers that hold or await a slot; guarded by EnterSlots.mu
 }
 
-// acquire waits for a slot, and reports false if ctx is done or ended is closed first. After true, the caller must call
-// release.
-func (e *enterSlots) acquire(ctx context.Context, ended <-chan struct{}, q driver.Queue) bool {
+// Acquire waits for a slot, and reports false if ctx is done or ended is closed first. After true, the caller must call
+// Release.
+func (e *EnterSlots) Acquire(ctx context.Context, ended <-chan struct{}, q driver.Queue) bool {
 	e.mu.Lock()
 	slots := e.byQueue[q]
 	if slots == nil {
@@ -51,10 +51,11 @@ func (e *enterSlots) acquire(ctx context.Context, ended <-chan struct{}, q drive
 	return false
 }
 
-func (e *enterSlots) release(q driver.Queue) { <-e.leave(q).taken }
+// Release frees a slot that Acquire has taken.
+func (e *EnterSlots) Release(q driver.Queue) { <-e.leave(q).taken }
 
 // leave removes a user of the queue's slots, and returns them.
-func (e *enterSlots) leave(q driver.Queue) *queueSlots {
+func (e *EnterSlots) leave(q driver.Queue) *queueSlots {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	slots := e.byQueue[q]

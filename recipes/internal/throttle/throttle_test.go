@@ -1,0 +1,71 @@
+package throttle
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+func TestSchedulerReservesSlotForRenewals(t *testing.T) {
+	s := NewScheduler(2)
+	require.True(t, s.TryEnter(Normal))
+	require.False(t, s.TryEnter(Release))
+	require.True(t, s.TryEnter(Renewal))
+	require.False(t, s.TryEnter(Renewal))
+}
+
+func TestSchedulerServesClassesByPriority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewScheduler(1)
+		require.True(t, s.TryEnter(Normal))
+		var served []Class
+		for _, class := range []Class{Bulk, Normal, Release, Renewal} {
+			go func() {
+				assert.NoError(t, s.Do(t.Context(), class, func() error {
+					served = append(served, class)
+					return nil
+				}))
+			}()
+			synctest.Wait()
+		}
+		s.Leave(Normal)
+		synctest.Wait()
+		require.Equal(t, []Class{Renewal, Release, Bulk, Normal}, served)
+	})
+}
+
+func TestEnterSlotsLimitEachQueue(t *testing.T) {
+	var slots EnterSlots
+	busy, other, ended := driver.Queue{Name: "busy"}, driver.Queue{Name: "other"}, make(chan struct{})
+	close(ended) // Acquire fails instead of waiting
+	for range maxEntering {
+		require.True(t, slots.Acquire(t.Context(), ended, busy))
+	}
+	require.False(t, slots.Acquire(t.Context(), ended, busy))
+	require.True(t, slots.Acquire(t.Context(), ended, other))
+	slots.Release(other)
+	for range maxEntering {
+		slots.Release(busy)
+	}
+	require.Empty(t, slots.byQueue)
+}
+
+func TestUpdateGateClosesOnConflictAndOpensAfterSlowTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var gates UpdateGates
+		register, start := driver.Queue{Name: "n"}, time.Now()
+		slow, next := gates.Begin(t.Context(), register), gates.Begin(t.Context(), register)
+		require.False(t, slow.AfterConflict(t.Context()))
+		require.Zero(t, time.Since(start))
+		require.True(t, next.AfterConflict(t.Context()))
+		require.Equal(t, maxGateTurn, time.Since(start))
+		next.End()
+		slow.End()
+		require.Empty(t, gates.gates)
+	})
+}
