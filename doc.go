@@ -1,5 +1,6 @@
 // Package lockctl is the root of a toolkit for distributed locks, leader election, scheduled jobs, work
-// queues and rate limits. It contains no code itself; import the packages listed below.
+// queues and rate limits. It contains no code itself. Start with package
+// [github.com/lockctl/lockctl/recipes], whose overview has an example and the ten names that most programs need.
 //
 // # Connecting
 //

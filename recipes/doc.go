@@ -1,9 +1,7 @@
-// Package recipes provides distributed locks and other primitives, called recipes, that coordinate processes
-// across machines. It also lets you inspect the holders and waiters of each. The package depends on no other
-// module.
+// Package recipes provides distributed locks, work queues and other primitives, called recipes, that
+// coordinate processes across machines.
 //
-// Get a [Client] from a driver: etcd.Dial, zk.Dial, their Open counterparts, or memory.Open. The client
-// creates recipes such as [Mutex], and acquiring a lock returns a [Hold].
+// Get a client from the driver for your store, create a recipe, and use it:
 //
 //	client, err := etcd.Dial(ctx, "etcd://127.0.0.1:2379", nil)
 //	…
@@ -11,24 +9,70 @@
 //	mutex, err := client.Mutex("jobs/daily", nil)
 //	…
 //	err = mutex.Do(ctx, func(ctx context.Context, hold *recipes.Hold) error {
-//		return run(ctx, hold.Token())
+//		return run(ctx, hold.Token()) // ctx is canceled if the lock is lost
 //	})
 //
-// # Recipes
+// # Start here
 //
-//   - [Mutex], [RWMutex] and [Semaphore] are locks. [Multi] acquires several locks as a unit.
-//   - [Latch], [Barrier] and [DoubleBarrier] make processes wait for each other.
-//   - [Register] and [Counter] are shared values.
-//   - [Group] tracks which processes are alive.
+// Most programs need only these ten names:
+//
+//   - [Client] is the connection to a store. Create one per process, and close it when you are done.
+//   - [Mutex] is an exclusive lock. Its Do method acquires the lock, calls a function and releases the lock.
+//   - [Hold] is one acquisition of a lock. Its context is canceled if the lock is lost, and its fencing token
+//     lets a resource reject the late writes of an earlier holder.
+//   - [RWMutex] is a lock for many readers or one writer.
+//   - [Semaphore] is a lock for a limited number of holders.
+//   - [Queue] distributes work items among workers, with retries and dead letters.
+//   - [Register] is a shared value that processes can watch and update atomically.
+//   - [ErrHeld] means that another owner holds the lock.
+//   - [ErrLost] means that a hold ended before it was released, so another owner may have the lock.
+//   - [ErrUnavailable] means that the store is unreachable or could not serve the request.
+//
+// Leader election, scheduled jobs and rate limits use the same client, and are in packages election, job and
+// ratelimit.
+//
+// # Getting a client
+//
+// This package depends on no other module. Each store has a driver package, which returns one of three clients:
+//
+//   - A [Client] runs every recipe. Call Dial in package etcd or zk, or DialRecipes in package postgres, mysql,
+//     sqlite or redis. For unit tests, memory.Open needs no server.
+//   - A [LeaseClient] provides only [LeaseMutex], which is not FIFO and ignores freezes. Dial returns one for
+//     Kubernetes, DynamoDB, SQL databases and Redis.
+//   - An [UnfencedClient] is a lease client without fencing tokens, for Redlock.
+//
+// They are separate types so that using a feature that the store lacks is a compile error.
+//
+// # More recipes
+//
+//   - [Multi] acquires several locks as a unit.
+//   - [Client.AcquireDetached] acquires a lock that outlives the process, as in a CI pipeline.
 //   - [Once] runs an operation once per key and records the result.
-//   - [Queue] distributes work items among workers.
-//   - [Partition] divides shards among members.
+//   - [Counter] is a shared integer.
+//   - [Group] tracks which processes are alive, and [Partition] divides shards among them.
+//   - [Latch], [Barrier] and [DoubleBarrier] make processes wait for each other.
 //
-// [Client.Objects] lists the objects that these recipes create, with their participants and stored state.
-// [Client.Watch] streams changes to them.
+// To collect logs, metrics or spans from any recipe, give the client a [Trace].
 //
-// These recipes require a [Client], which runs on etcd, ZooKeeper, SQL databases and Redis. A [LeaseClient] provides
-// only [LeaseMutex], but also runs on Kubernetes and DynamoDB.
+// # For operators' tools
+//
+// About a third of the package serves tools such as the lockctl command and the console. Applications can
+// skip these names:
+//
+//   - Listing: [Client.Objects], [Client.Inspect] and [Client.Watch], with [Object], [Entry], [Kind], [Change],
+//     and [State] and its implementations.
+//   - Diagnosis: [Client.Explain], [Client.Deadlocks], [Client.Probe] and [FindNestedWaits].
+//   - Intervention: [Client.Ask], [Client.Break], [Client.Freeze] and [Client.Remove].
+//   - History: [Client.Follow], with [Event] and [HoldRecord].
+//   - Audit log: [Client.NoteAct], [Client.Acts] and [Client.WatchActs], with [Act].
+//
+// # For authors of drivers and recipes
+//
+// A driver implements the interfaces of package [driver], and calls [NewClient], [NewLeaseClient],
+// [NewBridgedClient] or [NewUnfencedClient]. [Hold.Pin] gives it the stored entry of a hold.
+//
+// A recipe in another package can build on [NewRegisterIn], [Snapshot], [Mutex.LockBy], [Hold.Waiters],
+// [Hold.Probed], [Client.MarkPresent] and [Client.Warn].
 //
 // # Terminology
 //

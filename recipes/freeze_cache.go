@@ -15,7 +15,8 @@ import (
 
 // A client caches the freezes, and may rely on them for freezeValidity from the time at which it sent the read. Freeze
 // waits for longer than that after its write, so it needs no confirmation from any client, and a dead one cannot delay
-// it. As with a session's deadline, the clocks need to run at similar rates, but need not agree.
+// it. As with a session's deadline, the clocks need to run at similar rates, but need not agree. Every grant checks
+// the cache, but an idle client reads nothing.
 //
 // All versions must agree on these durations: a client must never rely on a read for longer than any Freeze waits.
 const (

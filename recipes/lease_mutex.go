@@ -14,6 +14,17 @@ import (
 	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
+// A lease store has no sessions or ordered queues, but can grant a name to one owner for a limited time:
+//
+//	Lock:    call Acquire with a unique ID until the store grants the lease
+//	         between attempts, wait for a release notification, or poll with jitter
+//	         grant the hold, unless the deadline has passed, counting from when the request was sent
+//	Hold:    renew the lease; cancel the context at the deadline, or when the store reports that the lease is gone
+//	Unlock:  cancel the hold's context, stop renewing, and then retry Release until the store confirms
+//
+// A request whose reply was lost can still arrive late, and acquire the lease after Unlock or a canceled wait. The
+// client therefore keeps releasing that ID; see releaseUnconfirmed.
+
 // LeaseMutexOptions configures a [LeaseMutex]. A nil *LeaseMutexOptions selects the defaults.
 type LeaseMutexOptions struct {
 	// Label, MinHold, MaxHold, Kind and Publish have the same meaning as in [MutexOptions].

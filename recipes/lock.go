@@ -15,6 +15,11 @@ import (
 // A lock is a FIFO queue in the store. A caller adds an entry, waits until nothing ahead excludes it, and then holds
 // the lock until it removes the entry. This file implements that flow from top to bottom, for every kind of lock and
 // for both Lock and TryLock. session.go decides when a hold is lost.
+//
+//	Lock:    Enter the queue, which returns the new entry and its predecessor
+//	         while there is a predecessor, Await it, and then read the next one with Ahead
+//	         grant the hold, unless a freeze applies or the session's deadline has passed
+//	Unlock:  cancel the hold's context, and then retry Leave until the store confirms
 
 // A contender supplies the steps in which the kinds of locks differ: see lockMode and permitRequest.
 type contender interface {

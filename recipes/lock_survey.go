@@ -12,7 +12,8 @@ import (
 )
 
 // A mutex depends only on its predecessor, but a semaphore or a reader depends on every entry ahead. Such a recipe tags
-// its entry with what others need to know, and surveys the queue, which reports tags instead of values.
+// its entry with what others need to know, and surveys the queue, which reports tags instead of values. Older
+// versions neither write nor read tags, so an entry without one must be read.
 
 // A tag from 1 to math.MaxInt32 is the number of permits that a semaphore's entry requests. readerTag marks an entry that
 // was created as shared. Any other tag stands for an exclusive entry.

@@ -15,7 +15,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// This file folds journal entries into the results register. once_ledger.go describes the protocol.
+// This file folds journal entries into the results register. once_ledger.go describes the protocol. A fold starts
+// when its batch is full (see foldDivisor), after foldDelay, on Close, or if another caller is waiting for a key.
 
 const (
 	// A sweep for the journal entries of crashed processes starts at most once per sweepInterval, and takes at most

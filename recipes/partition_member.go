@@ -11,6 +11,16 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
+// A partition consists of a Group of members and one wait queue per shard. There is no coordinator: each member computes
+// the same assignment from the member list (partition_shares.go), and then acts on each shard:
+//
+//   - If the shard is assigned to it, the member joins the shard's queue, and starts the work at the front.
+//   - If it holds another member's shard, it waits for Settle and for that member to join the queue. It then stops the
+//     work and leaves the queue.
+//   - If it is only waiting for another member's shard, it leaves the queue.
+//
+// The queues provide mutual exclusion even while the members disagree about the assignment.
+
 const (
 	// maxConcurrentRequests limits a member's in-flight requests to acquire and release shards. It does not limit
 	// the number of shards that the member waits for.

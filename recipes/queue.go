@@ -13,6 +13,16 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
+// Each item is a register, and a claim is a session entry in a queue with the item's name. Idle workers wait on a
+// dispatch lock, which preserves order and prevents a thundering herd:
+//
+//	Put:     create the item with compare-and-swap (queue_put.go)
+//	Take:    acquire the dispatch lock, unless several items are available
+//	         watch the items and claims, and pick an item that is due and unclaimed (queue_cache.go)
+//	         add the claim and count the attempt (queue_claim.go); release the dispatch lock
+//	Ack:     delete the item with compare-and-swap, and remove the claim (queue_item.go)
+//	Return:  reschedule or dead-letter the item with compare-and-swap, and then remove the claim
+
 const (
 	defaultMaxAttempts = 10
 	// maxItemID is the maximum length of an item's ID, in bytes.

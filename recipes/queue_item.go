@@ -34,7 +34,8 @@ type Item[T any] struct {
 	pending *settlement // nil unless one of them is in progress
 }
 
-// A settlement is an in-progress Ack, Return or Release. err is set before done is closed.
+// A settlement is an in-progress Ack, Return or Release. It continues if its caller stops waiting, because a leftover
+// claim would block the item for every worker. err is set before done is closed.
 type settlement struct {
 	done chan struct{}
 	err  error

@@ -191,7 +191,7 @@ func (q *Queue[T]) replace(ctx context.Context, id string, rec itemRecord) (PutR
 				return result, err
 			}
 			switch found := result.Found; {
-			case found.Worker != nil:
+			case found.Worker != nil: // the claim stays, so the new value is not delivered until it ends
 				rec.After = found.claim
 			case found.Dead == "":
 				rec.First = found.first
@@ -230,7 +230,7 @@ func (q *Queue[T]) itemInfo(ctx context.Context, e driver.Entry) (*ItemInfo, err
 func newPutID() string { return rand.Text()[:13] + "." }
 
 // putID returns the prefix of Write that identifies the item's Put, and that workers preserve when they rewrite the
-// item. It is empty if a process of 1f72a4b6 or earlier has written or rewritten the item.
+// item. It is empty if a process of v0.0.3 or earlier has written or rewritten the item.
 func (r *itemRecord) putID() string { return r.Write[:strings.IndexByte(r.Write, '.')+1] }
 
 // samePut reports whether e originates from the same Put as r.
@@ -246,7 +246,7 @@ func (r *itemRecord) samePut(e driver.Entry) bool {
 	return r.By == stored.By && r.At.Equal(stored.At) && r.Priority == stored.Priority && sameJSON(r.Value, stored.Value)
 }
 
-// sameJSON reports whether a and b are equal apart from whitespace, which workers of 33a9585 remove.
+// sameJSON reports whether a and b are equal apart from whitespace, which workers of v0.0.1 remove.
 func sameJSON(a, b []byte) bool {
 	var x, y bytes.Buffer
 	return bytes.Equal(a, b) || json.Compact(&x, a) == nil && json.Compact(&y, b) == nil && bytes.Equal(x.Bytes(), y.Bytes())

@@ -16,6 +16,23 @@
 // Each entry belongs to a session and is removed when that session ends. A register is a queue with at most one
 // entry, which belongs to no session. Package recipes implements every recipe once, as an algorithm over queues.
 //
+// # Spaces
+//
+// Queues are grouped into spaces, one per purpose; see [SpaceLock] for the list. An object, such as a lock or a
+// work queue, consists of queues in one or more spaces. These objects use several:
+//
+//	Object          Queues of session entries           Registers
+//	lock            lock, wait                          limit (semaphore); job, job-control (job)
+//	work queue      claim (per item), turn              item (per item), claim (the pause)
+//	partition       partition, shard (per shard)
+//	double barrier  double-barrier                      round
+//	Once            once (per key)                      result, pending (per key)
+//	rate limiter                                        rate, refused
+//
+// A queue per item, shard or key is a part. Its name consists of the object's name, [PartSeparator] and the
+// part's name, so one prefix covers an object in each space. Listings and watches may report the parts in any
+// order. Other packages add spaces of registers, so a driver must accept spaces that it does not know.
+//
 // # Required guarantees
 //
 //   - Ordering: the revisions of a queue's entries increase in the order in which the store applied the Enter
@@ -28,10 +45,20 @@
 //   - Freshness: the state that Enter and Ahead report existed at some instant during the call, and is no older
 //     than any event that caused Await to return.
 //
-// A session should implement [Verifier] if it must support thousands of long holds.
+// # Optional interfaces
 //
-// A session may also implement [Surveyor], which keeps semaphores and shared locks cheap with hundreds of holders, and
-// [RenewalPacer]. A store that is also a lease store implements [LeaseJoiner], so that both kinds of client share locks.
+// The following interfaces only make recipes cheaper. For each, package recipes has a fallback that uses just
+// [Store] and [Session]:
+//
+//   - [Advancer] saves a read when a waiter wakes up.
+//   - [Surveyor] keeps semaphores and shared locks cheap with hundreds of holders.
+//   - [Verifier] lets a session support thousands of long holds.
+//   - [Claimer] takes or acknowledges a work item in one transaction.
+//   - [Counter] and [BatchDeleter] count and delete registers in bulk.
+//
+// Others add a feature. For example, a [Detacher] supports detached holds, an [AdaptiveStore] supports adaptive
+// TTLs, and a [RenewalPacer] requests more frequent renewals. A store that is also a lease store implements
+// [LeaseJoiner], so that both kinds of client share locks.
 //
 // # Restrictions
 //
