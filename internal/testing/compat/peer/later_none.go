@@ -8,5 +8,5 @@ import (
 )
 
 func (s *backend) later(_ context.Context, command string, _ []string) error {
-	return fmt.Errorf("33a9585 has no command %q", command)
+	return fmt.Errorf("v0.0.1 has no command %q", command)
 }

@@ -10,5 +10,5 @@ import (
 )
 
 func dialRecipes(_ context.Context, url string) (*recipes.Client, error) {
-	return nil, fmt.Errorf("%s has no recipes before 1f72a4b6", url)
+	return nil, fmt.Errorf("%s has no recipes before v0.0.3", url)
 }
