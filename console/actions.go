@@ -155,13 +155,16 @@ func (c *Console) apiAction(ec echo.Context) error {
 
 // actionResult is the response of /api/act. See action.Outcome.
 type actionResult struct {
-	Done      string `json:"done"`
-	Count     int    `json:"count,omitempty"`
-	Left      int    `json:"left,omitempty"`
-	Skipped   int    `json:"passed,omitempty"`
-	Ignoring  int    `json:"ignoring,omitempty"`
-	Pending   bool   `json:"pending,omitempty"`
-	Unaudited bool   `json:"unaudited,omitempty"`
+	Done string `json:"done"` // the action that was performed
+	// Count is the number of items processed. For "freeze", it is the number of covered locks that are still held.
+	Count int `json:"count,omitempty"`
+	// Left is the number of items that were not processed before the time limit. For "unfreeze", it is the number of
+	// other freezes that still apply.
+	Left      int  `json:"left,omitempty"`
+	Skipped   int  `json:"passed,omitempty"`    // the number of items skipped because another process had changed them
+	Ignoring  int  `json:"ignoring,omitempty"`  // for "freeze", the number of processes that were seen to ignore freezes
+	Pending   bool `json:"pending,omitempty"`   // for "run", true if the run was requested but has not started yet
+	Unaudited bool `json:"unaudited,omitempty"` // true if the action succeeded, but its audit entry could not be written
 }
 
 // An auditLog stores the audit entries of backends that have no audit log of their own. [*record.Record] implements it.

@@ -36,10 +36,10 @@ type control struct {
 
 // Paused describes the pause of a job. Its strings were written by another process; treat them as untrusted.
 type Paused struct {
-	By     recipes.Owner `json:"by"`
-	At     time.Time     `json:"at"`
-	Until  time.Time     `json:"until,omitzero"` // zero if the pause lasts until Resume
-	Reason string        `json:"reason,omitempty"`
+	By     recipes.Owner `json:"by"`               // the process that paused the job
+	At     time.Time     `json:"at"`               // when the job was paused
+	Until  time.Time     `json:"until,omitzero"`   // when the pause expires; unset if it lasts until the job is resumed
+	Reason string        `json:"reason,omitempty"` // the reason for the pause
 }
 
 // String returns a human-readable description of who paused the job, until when and why, without escaping.

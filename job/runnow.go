@@ -18,9 +18,9 @@ import (
 // A Trigger identifies the request for a manual run. Its strings were written by another process; treat them
 // as untrusted.
 type Trigger struct {
-	ID     string        `json:"id"`
-	By     recipes.Owner `json:"by"`
-	Reason string        `json:"reason,omitempty"`
+	ID     string        `json:"id"`               // the request's ID
+	By     recipes.Owner `json:"by"`               // the process that requested the run
+	Reason string        `json:"reason,omitempty"` // the reason for the run
 }
 
 // A request asks the holder for a manual run. The holder takes it, or the requester withdraws it, with a

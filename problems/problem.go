@@ -15,31 +15,31 @@ import (
 // Fields may be added, but are never renamed and never change their meaning. Names and text come from other
 // processes, so escape them before displaying them.
 type Problem struct {
-	// ID identifies the problem. It is the same whenever the same rule matches the same object, even after a
-	// restart.
+	// ID is the problem's ID. It is the same whenever the same rule matches the same object, even after a restart.
 	ID       string   `json:"id"`
-	Rule     string   `json:"rule"`
-	Severity Severity `json:"severity"`
-	Backend  string   `json:"backend"`
-	Engine   string   `json:"engine,omitempty"`
-	Kind     string   `json:"kind,omitempty"` // the object's kind; "" for a backend problem
-	Name     string   `json:"name"`           // the object's name; "" for a backend problem
-	// Since is when the underlying condition, such as the hold or the wait, started. It is zero if unknown.
+	Rule     string   `json:"rule"`             // the name of the rule
+	Severity Severity `json:"severity"`         // "warning" or "critical"
+	Backend  string   `json:"backend"`          // the backend's name or URL; a console reports its own name for the backend
+	Engine   string   `json:"engine,omitempty"` // the store, such as "etcd"
+	Kind     string   `json:"kind,omitempty"`   // the object's kind; unset for a backend problem
+	Name     string   `json:"name"`             // the object's name; "" for a backend problem
+	// Since is when the underlying condition, such as the hold or the wait, started. It is unset if unknown. For a loss
+	// that was not observed, it is the latest possible time.
 	Since time.Time `json:"since,omitzero"`
 	// Begun is when the condition became a problem.
 	Begun time.Time `json:"begun"`
-	Text  string    `json:"text"` // a human-readable description
-	// Acknowledged is set if an operator has acknowledged the problem, which then needs no attention until
-	// the acknowledgement expires.
+	Text  string    `json:"text"` // a human-readable description; the wording may change
+	// Acknowledged is set if an operator has acknowledged the problem, which then needs no attention until the
+	// acknowledgement expires. Only a console reports it.
 	Acknowledged *Acknowledgement `json:"acknowledged,omitempty"`
 }
 
 // An Acknowledgement records who acknowledged a problem, why, and until when.
 type Acknowledgement struct {
-	By     recipes.Owner `json:"by"`
-	Reason string        `json:"reason"`
-	At     time.Time     `json:"at"`
-	Until  time.Time     `json:"until"`
+	By     recipes.Owner `json:"by"`     // the operator who acknowledged the problem
+	Reason string        `json:"reason"` // the reason that the operator gave
+	At     time.Time     `json:"at"`     // when the problem was acknowledged
+	Until  time.Time     `json:"until"`  // when the acknowledgement expires
 }
 
 // problemID derives a problem's ID from the attributes that never change while it is active.

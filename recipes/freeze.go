@@ -24,10 +24,10 @@ const emergencyFreezes = 10
 type Freeze struct {
 	// Target is a name, or a prefix if it ends in "/" or "*". The "*" is not part of the prefix.
 	Target string    `json:"target"`
-	Until  time.Time `json:"until,omitzero"` // zero if the freeze lasts until Unfreeze
-	Reason string    `json:"reason,omitempty"`
-	By     Owner     `json:"by"`
-	At     time.Time `json:"at"` // by the clock of the process in By
+	Until  time.Time `json:"until,omitzero"`   // when the freeze expires; unset if it lasts until the target is unfrozen
+	Reason string    `json:"reason,omitempty"` // the reason for the freeze
+	By     Owner     `json:"by"`               // the process that set the freeze
+	At     time.Time `json:"at"`               // when the freeze was set, by that process's clock
 }
 
 // Prefix returns the prefix of the names that f covers. ok is false if f covers a single name.

@@ -22,10 +22,11 @@ type Failure struct {
 	// Output is the attempt's diagnostic output. Only the last 2 KiB are kept.
 	Output string `json:"output,omitempty"`
 
-	// Attempt is the attempt number. It starts at 1, and restarts when a dead letter is requeued. [Item.Fail]
-	// sets Attempt, At and By.
+	// Attempt is the attempt number. It starts at 1, and restarts when a dead letter is requeued.
+	//
+	// [Item.Fail] sets Attempt, At and By.
 	Attempt int       `json:"attempt"`
-	At      time.Time `json:"at"` // by the worker's clock
+	At      time.Time `json:"at"` // when the attempt failed, by the worker's clock
 	By      Owner     `json:"by"` // the worker
 }
 

@@ -18,36 +18,40 @@ const (
 
 // A Hold is the history of one wait and, if it succeeded, of the hold that followed.
 type Hold struct {
-	Backend string        `json:"backend"`
-	Name    string        `json:"name"`
-	Kind    string        `json:"kind"`
-	State   string        `json:"state"`
-	Owner   recipes.Owner `json:"owner"`
-	Token   string        `json:"token,omitempty"`
-	Since   time.Time     `json:"since,omitzero"` // when the wait started
+	Backend string `json:"backend"` // the object's backend
+	Name    string `json:"name"`    // the name of the object that was held or waited for
+	Kind    string `json:"kind"`    // the object's kind
+	// State is "waiting", "held" or "ended". An "ended" entry without "granted" is a wait that never acquired the lock.
+	State string        `json:"state"`
+	Owner recipes.Owner `json:"owner"`           // the holder or waiter
+	Token string        `json:"token,omitempty"` // the fencing token
+	Since time.Time     `json:"since,omitzero"`  // when the wait began, by the owner's clock if available, or else the backend's
 
-	// If an event was not observed, the field with the suffix After is its lower bound, and the other its upper bound.
-	Granted      time.Time `json:"granted,omitzero"`
+	Granted time.Time `json:"granted,omitzero"` // when the lock was granted
+	// GrantedAfter is present if the exact time was not observed. The lock was granted between "granted_after" and
+	// "granted".
 	GrantedAfter time.Time `json:"granted_after,omitzero"`
-	Ended        time.Time `json:"ended,omitzero"`
-	EndedAfter   time.Time `json:"ended_after,omitzero"`
+	Ended        time.Time `json:"ended,omitzero"` // when the hold or wait ended
+	// EndedAfter is present if the exact time was not observed. The hold ended between "ended_after" and "ended".
+	EndedAfter time.Time `json:"ended_after,omitzero"`
 
-	Waited Seconds `json:"waited,omitzero"`
-	Held   Seconds `json:"held,omitzero"`
-	// A duration that is not known exactly has bounds instead.
-	WaitedLeast Seconds `json:"waited_least,omitzero"`
-	WaitedMost  Seconds `json:"waited_most,omitzero"`
-	HeldLeast   Seconds `json:"held_least,omitzero"`
-	HeldMost    Seconds `json:"held_most,omitzero"`
+	Waited      Seconds `json:"waited,omitzero"`       // the wait time in seconds, if known exactly; omitted during the wait
+	Held        Seconds `json:"held,omitzero"`         // the hold time in seconds, if known exactly; omitted during the hold
+	WaitedLeast Seconds `json:"waited_least,omitzero"` // a lower bound in seconds, if the exact wait time is unknown
+	WaitedMost  Seconds `json:"waited_most,omitzero"`  // an upper bound in seconds, if the exact wait time is unknown
+	HeldLeast   Seconds `json:"held_least,omitzero"`   // a lower bound in seconds, if the exact hold time is unknown
+	HeldMost    Seconds `json:"held_most,omitzero"`    // an upper bound in seconds, if the exact hold time is unknown
 
-	End     string         `json:"end,omitempty"` // how the hold ended
-	By      *recipes.Owner `json:"by,omitempty"`  // the operator who broke it
-	Reason  string         `json:"reason,omitempty"`
-	Part    string         `json:"part,omitempty"`
-	ID      string         `json:"id,omitempty"`
-	Session string         `json:"session,omitempty"`
-	Mode    string         `json:"mode,omitempty"` // "shared"
-	Permits int            `json:"permits,omitempty"`
+	// End is how the hold ended: "released", "broken", "session" (the session was closed or expired) or "unknown". For a
+	// queue item, it is "done", "returned" or "dead", and for a job tick, "done" or "failed".
+	End     string         `json:"end,omitempty"`
+	By      *recipes.Owner `json:"by,omitempty"`      // the operator who broke the lock
+	Reason  string         `json:"reason,omitempty"`  // why the lock was broken, or why the tick failed
+	Part    string         `json:"part,omitempty"`    // the queue item, key or shard that the entry refers to
+	ID      string         `json:"id,omitempty"`      // the entry's ID
+	Session string         `json:"session,omitempty"` // the owner's session ID
+	Mode    string         `json:"mode,omitempty"`    // "shared" for an entry in shared mode
+	Permits int            `json:"permits,omitempty"` // the number of semaphore permits held or requested
 }
 
 // Seconds is a duration that encodes as a JSON number. The zero value is an unknown duration.
@@ -103,16 +107,20 @@ func (h Hold) Record() record.Hold {
 
 // An Act is an audit entry.
 type Act struct {
-	Backend string        `json:"backend"`
-	Name    string        `json:"name"`
-	Kind    string        `json:"kind"`
-	Act     string        `json:"act"` // "break"
-	By      recipes.Owner `json:"by"`
-	At      time.Time     `json:"at,omitzero"`
-	Reason  string        `json:"reason,omitempty"`
-	Part    string        `json:"part,omitempty"`
-	Before  string        `json:"before,omitempty"` // the old value, as display text
-	After   string        `json:"after,omitempty"`
+	Backend string `json:"backend"` // the object's backend
+	Name    string `json:"name"`    // the name of the object that the action affected
+	Kind    string `json:"kind"`    // the object's kind
+	// Act is the action: "ask", "break", "limit", "requeue", "remove", "pause", "resume", "reset", "run", "freeze",
+	// "unfreeze", "override", "set", "lift", "acknowledge" or "unacknowledge". Other values are possible.
+	Act    string        `json:"act"`
+	By     recipes.Owner `json:"by"`               // the operator who performed the action
+	At     time.Time     `json:"at,omitzero"`      // when the action was performed, by the operator's clock
+	Reason string        `json:"reason,omitempty"` // the reason that the operator gave
+	Part   string        `json:"part,omitempty"`   // the ID of the affected queue item or hold
+	// Before is a human-readable description of the state before the action. For "break" and "ask", it is "holder" or
+	// "waiter", followed by the owner.
+	Before string `json:"before,omitempty"`
+	After  string `json:"after,omitempty"` // a human-readable description of the state after the action
 }
 
 // NewAct converts an audit entry.
@@ -133,47 +141,48 @@ func (a Act) Record() record.Act {
 
 // A History is a page of holds or audit entries, newest first.
 type History struct {
-	Holds *[]Hold `json:"holds,omitempty"`
-	Acts  *[]Act  `json:"acts,omitempty"`
-	Next  string  `json:"next,omitempty"` // the cursor of the next page; "" if there is none
+	Holds *[]Hold `json:"holds,omitempty"` // the holds, unless the request has "acts=true"
+	Acts  *[]Act  `json:"acts,omitempty"`  // the audit entries, if the request has "acts=true"
+	Next  string  `json:"next,omitempty"`  // the "cursor" parameter for the next page; omitted on the last page
 }
 
 // Stats summarizes holds.
 type Stats struct {
-	Holds   int64  `json:"holds"`   // granted holds
-	GaveUp  int64  `json:"gave_up"` // abandoned waits
-	Broken  int64  `json:"broken"`
-	Expired int64  `json:"expired"` // holds that ended with their sessions
-	Unknown int64  `json:"unknown"` // holds that ended in an unknown way
-	Waited  Times  `json:"waited"`
-	Held    Times  `json:"held"`
-	Hours   []Hour `json:"hours"`
-	Names   []Name `json:"names"` // the objects with the most holds
+	Holds   int64 `json:"holds"`   // the number of holds granted
+	GaveUp  int64 `json:"gave_up"` // the number of waits that ended without acquiring the lock
+	Broken  int64 `json:"broken"`  // the number of holds that were broken
+	Expired int64 `json:"expired"` // the number of holds that ended because their session ended
+	Unknown int64 `json:"unknown"` // the number of holds that ended in an unknown way
+	Waited  Times `json:"waited"`  // the wait times that are known exactly
+	Held    Times `json:"held"`    // the hold times that are known exactly
+	// Hours are the holds per hour. Hours without holds are omitted, as are holds whose time is not known to the hour.
+	Hours []Hour `json:"hours"`
+	Names []Name `json:"names"` // up to ten objects with the most holds
 }
 
 // Times summarizes the durations that are known exactly. If there are none, only the count is set.
 type Times struct {
-	Count int64   `json:"count"`
-	Mean  Seconds `json:"mean,omitzero"`
-	P50   Seconds `json:"p50,omitzero"`
-	P99   Seconds `json:"p99,omitzero"`
-	Most  Seconds `json:"most,omitzero"`
+	Count int64   `json:"count"`         // the number of durations; if it is 0, the other fields are omitted
+	Mean  Seconds `json:"mean,omitzero"` // the mean, in seconds
+	P50   Seconds `json:"p50,omitzero"`  // the median, in seconds
+	P99   Seconds `json:"p99,omitzero"`  // the 99th percentile, in seconds
+	Most  Seconds `json:"most,omitzero"` // the maximum, in seconds
 
-	Approximate bool `json:"approximate,omitempty"` // applies to P50 and P99
+	Approximate bool `json:"approximate,omitempty"` // true if "p50" and "p99" are accurate only to within 0.4%
 }
 
 // An Hour counts the holds that were granted in one hour.
 type Hour struct {
-	Start time.Time `json:"start"`
-	Holds int64     `json:"holds"`
+	Start time.Time `json:"start"` // the start of the hour
+	Holds int64     `json:"holds"` // the number of holds granted in that hour
 }
 
 // A Name counts the holds of one object.
 type Name struct {
-	Backend string `json:"backend"`
-	Name    string `json:"name"`
-	Kind    string `json:"kind"`
-	Holds   int64  `json:"holds"`
+	Backend string `json:"backend"` // the object's backend
+	Name    string `json:"name"`    // the object's name
+	Kind    string `json:"kind"`    // the object's kind
+	Holds   int64  `json:"holds"`   // the object's number of holds
 }
 
 // NewStats converts statistics.

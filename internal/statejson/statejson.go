@@ -1,5 +1,6 @@
 // Package statejson defines the JSON for objects and history that the CLI and the console share. It is part of the
 // contract in docs/reference/json.md: fields may be added, but never removed, renamed or given another type.
+// tools/jsondoc generates that page's tables from the comments here, so they refer to fields by their JSON names.
 //
 // Text fields were written by other processes, and are not escaped.
 package statejson
@@ -14,30 +15,53 @@ import (
 )
 
 // State is an object's stored state, for embedding. The fields that are set depend on the object's kind.
+//
+// Values of "kind":
+//   - "group": The holders are the members in join order, with their metadata in "published".
+//   - "partition": The holders are the members, followed by the holder of each shard, with the shard number in
+//     "part". The waiters are members that wait for a shard.
+//   - "queue": The holders are workers that have claimed an item, with the item's ID in "part". The waiters are
+//     workers that wait for an item. Fields: "tally", "items", "paused".
+//   - "register", "counter": A stored value. Fields: "value".
+//   - "latch": Its "state" is "open" or "closed". Fields: "count", "left".
+//   - "barrier": Its "state" is "set".
+//   - "double-barrier": The holders have entered, and the waiters wait for the next round. Fields: "count", "round".
+//   - "limiter": Its stored state is internal, and may change. Use
+//     ["limit show"](docs/reference/json.md#rate-limit-commands) instead. Fields: "value".
+//   - "once": The holders are running an operation, with its key in "part". The waiters wait for a result. Fields:
+//     "keys".
 type State struct {
-	Version string         `json:"version,omitempty"` // a decimal number
-	By      *recipes.Owner `json:"by,omitempty"`      // the last writer
-	At      time.Time      `json:"at,omitzero"`       // the time of the last write
+	// Version is the version of the stored state, which increases with each write. Groups, partitions and queues have no
+	// "version", "by" or "at". Among locks, only semaphores and jobs have them.
+	Version string         `json:"version,omitempty"`
+	By      *recipes.Owner `json:"by,omitempty"` // the last writer
+	At      time.Time      `json:"at,omitzero"`  // the time of the last write, by the writer's clock
 
-	Limit int                       `json:"limit,omitempty"` // of a semaphore
-	Value json.RawMessage           `json:"value,omitempty"` // of a register, a counter, a job or a limiter
-	Count int                       `json:"count,omitempty"` // of a latch or a double barrier
-	Left  *int                      `json:"left,omitempty"`  // of a latch
-	Round *uint64                   `json:"round,omitempty"` // of a double barrier
-	Keys  []string                  `json:"keys,omitempty"`  // of a once
-	Items []Item                    `json:"items,omitempty"` // of a queue
-	Tally map[recipes.ItemState]int `json:"tally,omitempty"` // of a queue's items, by state
+	Limit int `json:"limit,omitempty"` // a semaphore's total number of permits
+	// Value is the value of a register or counter, or the stored state of a job or limiter. A job's "schedule",
+	// "completed", "current" and "last" are as in [job state](docs/reference/json.md#job-state), and its other fields
+	// may change.
+	Value json.RawMessage `json:"value,omitempty"`
+	Count int             `json:"count,omitempty"` // a latch's initial count, or a double barrier's processes per round
+	Left  *int            `json:"left,omitempty"`  // a latch's remaining count
+	Round *uint64         `json:"round,omitempty"` // a double barrier's round number
+	Keys  []string        `json:"keys,omitempty"`  // the keys with a recorded result, oldest first
+	Items []Item          `json:"items,omitempty"` // a queue's items in delivery order, with dead letters last
+	// Tally is the number of a queue's items in each state: "ready", "delayed", "taken" and "dead". States without items
+	// are omitted.
+	Tally map[recipes.ItemState]int `json:"tally,omitempty"`
 
-	Paused *Pause `json:"paused,omitempty"` // of a paused queue
+	Paused *Pause `json:"paused,omitempty"` // the queue's pause, while it is paused
 }
 
 // Pause is the pause of a queue.
 type Pause struct {
-	By        recipes.Owner   `json:"by"`
-	At        time.Time       `json:"at,omitzero"`
-	Until     time.Time       `json:"until,omitzero"`
-	Reason    string          `json:"reason,omitempty"`
-	IgnoredBy []recipes.Owner `json:"ignored_by,omitempty"` // workers that are too old to support pauses
+	By     recipes.Owner `json:"by"`               // the process that paused the queue
+	At     time.Time     `json:"at,omitzero"`      // when the queue was paused, by that process's clock
+	Until  time.Time     `json:"until,omitzero"`   // when the queue resumes automatically
+	Reason string        `json:"reason,omitempty"` // the reason for the pause
+	// IgnoredBy are the workers that keep claiming items because their version does not support pausing.
+	IgnoredBy []recipes.Owner `json:"ignored_by,omitempty"`
 }
 
 // NewPause converts a pause.
@@ -47,17 +71,21 @@ func NewPause(p *recipes.QueuePause) *Pause {
 
 // Item is an item of a queue, without its value.
 type Item struct {
-	ID       string            `json:"id"`
-	State    recipes.ItemState `json:"state"`
-	Priority int               `json:"priority"`
-	Attempts int               `json:"attempts"`
-	By       recipes.Owner     `json:"by"`
-	At       time.Time         `json:"at,omitzero"`
-	Due      time.Time         `json:"due,omitzero"`
-	Worker   *recipes.Owner    `json:"worker,omitempty"`
-	Follows  bool              `json:"follows,omitempty"` // the worker is processing the item that this one replaced
-	Dead     string            `json:"dead,omitempty"`    // why it is a dead letter
-	Error    string            `json:"last_error,omitempty"`
+	ID       string            `json:"id"`               // the item's ID
+	State    recipes.ItemState `json:"state"`            // "ready", "delayed", "taken" or "dead"
+	Priority int               `json:"priority"`         // the priority; higher priorities are delivered first
+	Attempts int               `json:"attempts"`         // the number of attempts so far
+	By       recipes.Owner     `json:"by"`               // the process that added the item
+	At       time.Time         `json:"at,omitzero"`      // when the item was added, by that process's clock
+	Due      time.Time         `json:"due,omitzero"`     // the earliest delivery time
+	Worker   *recipes.Owner    `json:"worker,omitempty"` // the worker that has claimed a "taken" item
+	// Follows is true if this item replaced one that "worker" is still processing. This item is delivered after that
+	// attempt ends.
+	Follows bool   `json:"follows,omitempty"`
+	Dead    string `json:"dead,omitempty"` // why the item is a dead letter
+	// Error is the error that the worker reported for the last failed attempt, with the last line of that attempt's
+	// output.
+	Error string `json:"last_error,omitempty"`
 }
 
 // New converts a state. now determines which queue items are due.
@@ -110,21 +138,32 @@ func NewItem(item *recipes.ItemInfo, now time.Time) Item {
 
 // An Entry is a participant in an object, such as a holder, a waiter or a member.
 type Entry struct {
-	ID      string `json:"id"`
-	Session string `json:"session,omitempty"`
-	Kind    string `json:"kind,omitempty"`
+	ID      string `json:"id"`                // the entry's ID, which is unique within the object and is never reused
+	Session string `json:"session,omitempty"` // the session ID, in the format that the store's own tools display
+	Kind    string `json:"kind,omitempty"`    // the recipe that created the entry; omitted if a third-party client created it
 	recipes.Owner
-	Mode      string          `json:"mode,omitempty"` // "shared"
-	Since     time.Time       `json:"since,omitzero"`
-	Token     string          `json:"token,omitempty"`
-	Value     []byte          `json:"value,omitempty"`     // the raw value of another program's entry, in base64
-	Published json.RawMessage `json:"published,omitempty"` // the owner's published value
-	Part      string          `json:"part,omitempty"`      // the queue item or once key
-	Permits   int             `json:"permits,omitempty"`   // of a semaphore
-	Frozen    bool            `json:"frozen,omitempty"`    // the owner waits for a freeze to end
-	Expires   time.Time       `json:"expires,omitzero"`    // of a detached hold
+	Mode string `json:"mode,omitempty"` // "shared" for an entry in shared mode
+	// Since is when the entry joined the wait queue, by the owner's clock if available, or else the backend's.
+	Since time.Time `json:"since,omitzero"`
+	// Token is a holder's fencing token, or a lower bound on the token that a waiter will receive. It is omitted on
+	// Redlock.
+	Token string `json:"token,omitempty"`
+	// Value is the base64-encoded content of a third-party entry. It is present only if "kind" is omitted.
+	Value []byte `json:"value,omitempty"`
+	// Published is the data that the owner has published. An election leader publishes "lead", an object with "term",
+	// "value" and "since".
+	Published json.RawMessage `json:"published,omitempty"`
+	Part      string          `json:"part,omitempty"`    // the queue item, key or shard that the entry refers to
+	Permits   int             `json:"permits,omitempty"` // the number of semaphore permits held or requested
+	// Frozen is true for a waiter that is waiting for a [freeze](docs/reference/cli/waiting.md#freeze) to end. Such a
+	// waiter has no "token".
+	Frozen bool `json:"frozen,omitempty"`
+	// Expires is when a [detached hold](docs/reference/cli/locks.md#acquire-renew-and-release) expires.
+	Expires time.Time `json:"expires,omitzero"`
 
-	TTL float64 `json:"ttl_seconds,omitempty"` // the owner's current TTL, if it is adaptive
+	// TTL is the current TTL of an owner with an [adaptive TTL](docs/reference/stores.md#adaptive-ttl). It is omitted if
+	// the TTL is fixed.
+	TTL float64 `json:"ttl_seconds,omitempty"`
 }
 
 // NewEntry converts an entry.

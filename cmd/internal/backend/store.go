@@ -81,11 +81,11 @@ func (s Store) leasesOnly() Store {
 
 // Guarantees summarize a store for a user who is choosing one.
 type Guarantees struct {
-	Consistency string `json:"consistency"`
-	Order       string `json:"order"`    // the order in which waiters acquire a lock
-	Fencing     string `json:"fencing"`  // whether holds have fencing tokens
-	WakeUp      string `json:"wake_up"`  // which waiters a release wakes
-	Failover    string `json:"failover"` // what a failover can lose
+	Consistency string `json:"consistency"` // the store's consistency model
+	Order       string `json:"order"`       // the order in which waiters acquire a lock
+	Fencing     string `json:"fencing"`     // whether holds have fencing tokens
+	WakeUp      string `json:"wake_up"`     // which waiters a release wakes
+	Failover    string `json:"failover"`    // what a failover can lose
 }
 
 // Stores returns the supported stores.

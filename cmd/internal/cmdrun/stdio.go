@@ -53,11 +53,11 @@ func CheckStdioArgs(o runner.Options, args []string, dash int, isSet func(flag s
 
 // exitEventJSON is the last event under --stdio. It has no backend, because that may be what is invalid.
 type exitEventJSON struct {
-	Type  string    `json:"event"`
-	Time  time.Time `json:"time"`
-	Name  string    `json:"name"`
-	Code  int       `json:"code"`
-	Error string    `json:"error,omitempty"`
+	Type  string    `json:"event"`           // always "exit"
+	Time  time.Time `json:"time"`            // when the command finished, by the local clock
+	Name  string    `json:"name"`            // the name of the lock or election
+	Code  int       `json:"code"`            // the exit code
+	Error string    `json:"error,omitempty"` // why the command failed
 }
 
 // WithStdio calls run. With --stdio, it cancels run's context when standard input closes, and reports the result as an event.

@@ -14,16 +14,16 @@ import (
 
 // A Context is a named backend. It never contains a password. Its JSON form is part of "lockctl context ls -o json".
 type Context struct {
-	Name             string `json:"name"`
-	Backend          string `json:"url"`
-	PasswordFile     string `json:"password_file,omitempty"`
-	CACert           string `json:"cacert,omitempty"`
-	Cert             string `json:"cert,omitempty"`
-	Key              string `json:"key,omitempty"`
-	Console          string `json:"console,omitempty"`
-	ConsoleTokenFile string `json:"console_token_file,omitempty"`
+	Name             string `json:"name"`                         // the context's name
+	Backend          string `json:"url"`                          // the backend's URL, with its parameters
+	PasswordFile     string `json:"password_file,omitempty"`      // the file that contains the password
+	CACert           string `json:"cacert,omitempty"`             // the CA certificate file
+	Cert             string `json:"cert,omitempty"`               // the client certificate file
+	Key              string `json:"key,omitempty"`                // the client certificate's private key file
+	Console          string `json:"console,omitempty"`            // the console's URL
+	ConsoleTokenFile string `json:"console_token_file,omitempty"` // the file that contains the console's API token
 
-	File string `json:"file,omitempty"` // the file that defines the context
+	File string `json:"file,omitempty"` // the file that defines the context; "context ls" always prints it
 }
 
 // A Setting is one field of a context.

@@ -9,9 +9,9 @@ import (
 // contextJSON is a line of "lockctl context ls -o json".
 type contextJSON struct {
 	contexts.Context
-	Display string `json:"backend"`
-	Current bool   `json:"current"`
-	Active  bool   `json:"active"`
+	Display string `json:"backend"` // the backend's URL, as other commands print it
+	Current bool   `json:"current"` // true if "context use" selected this context
+	Active  bool   `json:"active"`  // true if commands use this context in this environment
 }
 
 // WriteContexts lists contexts. current is the name that the files set, and active is the name that commands use.

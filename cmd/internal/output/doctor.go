@@ -13,10 +13,10 @@ import (
 
 // A Finding is the result of one of doctor's checks, as JSON.
 type Finding struct {
-	Backend string `json:"backend"`
-	Engine  string `json:"engine"`
+	Backend string `json:"backend"` // the backend's name or URL
+	Engine  string `json:"engine"`  // the store, such as "etcd"
 	checkup.Finding
-	Ignored bool `json:"ignored,omitempty"`
+	Ignored bool `json:"ignored,omitempty"` // true if "--ignore" lists the check
 }
 
 // WriteFindings prints the findings of each backend. As text, it omits ignored findings and, unless all is set, passed checks.

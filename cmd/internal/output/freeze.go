@@ -12,11 +12,11 @@ import (
 // FreezeJSON is the JSON form of a freeze. Name is its target.
 type FreezeJSON struct {
 	Header
-	Prefix bool          `json:"prefix"`
-	Until  time.Time     `json:"until,omitzero"`
-	Reason string        `json:"reason,omitempty"`
-	By     recipes.Owner `json:"by"`
-	At     time.Time     `json:"at"`
+	Prefix bool          `json:"prefix"`           // true if the target, which is in "name", is a prefix
+	Until  time.Time     `json:"until,omitzero"`   // when the freeze expires
+	Reason string        `json:"reason,omitempty"` // the reason for the freeze
+	By     recipes.Owner `json:"by"`               // the process that set the freeze
+	At     time.Time     `json:"at"`               // when the freeze was set, by that process's clock
 }
 
 // NewFreezeJSON returns the JSON form of a freeze on c's backend.

@@ -36,11 +36,11 @@ func WriteMembers(env *cmdutil.Env, header Header, members []recipes.Member) err
 
 // memberJSON is a member of a group.
 type memberJSON struct {
-	ID      string          `json:"id"`
-	Session string          `json:"session"`
-	Owner   *recipes.Owner  `json:"owner"`
-	Since   time.Time       `json:"since,omitzero"`
-	Meta    json.RawMessage `json:"meta,omitempty"`
+	ID      string          `json:"id"`             // the member's ID, which is never reused
+	Session string          `json:"session"`        // the member's session
+	Owner   *recipes.Owner  `json:"owner"`          // the member's process
+	Since   time.Time       `json:"since,omitzero"` // when the member joined, by its own clock
+	Meta    json.RawMessage `json:"meta,omitempty"` // the member's metadata
 }
 
 // listedMemberJSON is a line of "lockctl group ls -o json".
@@ -70,7 +70,7 @@ func WriteMemberChanges(env *cmdutil.Env, c *backend.Conn, name string, previous
 // membersJSON is a line of "lockctl group watch -o json".
 type membersJSON struct {
 	Event
-	Members []memberJSON `json:"members"`
+	Members []memberJSON `json:"members"` // all current members
 }
 
 // writeMemberLines writes a line for each member that has joined, left or changed its metadata.

@@ -27,38 +27,45 @@ func WriteJobState(env *cmdutil.Env, header Header, s job.State) error {
 // jobStateJSON is the output of "lockctl job --state -o json".
 type jobStateJSON struct {
 	Header
-	Schedule  string           `json:"schedule,omitempty"`
-	Completed time.Time        `json:"completed,omitzero"`
-	Next      time.Time        `json:"next,omitzero"`
-	Running   bool             `json:"running"`
-	Current   *attemptJSON     `json:"current,omitempty"`
-	Last      *attemptJSON     `json:"last,omitempty"`
-	Holder    *statejson.Entry `json:"holder,omitempty"`
-	Waiting   int              `json:"waiting"`
+	// Schedule is an interval, such as "@every 1h0m0s", or "CRON_TZ=" followed by a time zone and a cron expression. It
+	// is omitted if no process has run the job.
+	Schedule  string    `json:"schedule,omitempty"`
+	Completed time.Time `json:"completed,omitzero"` // the most recent completed tick
+	// Next is the next tick. It is in the past if no process has started it yet, or if the attempt in "current" is
+	// delaying it.
+	Next    time.Time `json:"next,omitzero"`
+	Running bool      `json:"running"` // true if the attempt in "current" is running
+	// Current is the attempt for an unfinished tick: it is running, it is waiting for a retry, or its process died.
+	Current *attemptJSON     `json:"current,omitempty"`
+	Last    *attemptJSON     `json:"last,omitempty"`   // the scheduled attempt that ended most recently
+	Holder  *statejson.Entry `json:"holder,omitempty"` // the process that holds the job's lock
+	Waiting int              `json:"waiting"`          // the number of processes waiting for the job's lock
 
-	Pause     *job.Paused     `json:"pause,omitempty"`
-	Frozen    *recipes.Freeze `json:"frozen,omitempty"`
-	Requested *job.Trigger    `json:"requested,omitempty"`
-	Manual    *attemptJSON    `json:"manual,omitempty"`
-	Recent    []*attemptJSON  `json:"recent,omitempty"`
+	Pause     *job.Paused     `json:"pause,omitempty"`     // the job's pause
+	Frozen    *recipes.Freeze `json:"frozen,omitempty"`    // the freeze that is keeping a due run from starting
+	Requested *job.Trigger    `json:"requested,omitempty"` // the request for a manual run that has not started
+	Manual    *attemptJSON    `json:"manual,omitempty"`    // the manual run that is in progress, or whose process died
+	// Recent are the last 10 attempts that ended, including manual ones, newest first.
+	Recent []*attemptJSON `json:"recent,omitempty"`
 }
 
 // attemptJSON is one attempt to run a tick.
 type attemptJSON struct {
-	Tick    time.Time     `json:"tick"`
-	Attempt int           `json:"attempt"`
-	Missed  int           `json:"missed,omitempty"`
-	Token   string        `json:"token"`
-	Session string        `json:"session"`
-	By      recipes.Owner `json:"by"`
-	Started time.Time     `json:"started"`
-	Ended   time.Time     `json:"ended,omitzero"`
-	Outcome string        `json:"outcome,omitempty"`
-	Error   string        `json:"error,omitempty"`
+	Tick    time.Time     `json:"tick"`              // the scheduled time of the tick
+	Attempt int           `json:"attempt"`           // the attempt number, starting at 1
+	Missed  int           `json:"missed,omitempty"`  // the number of missed ticks that this run covers
+	Token   string        `json:"token"`             // the fencing token
+	Session string        `json:"session"`           // the session of the process that ran the attempt
+	By      recipes.Owner `json:"by"`                // the process that ran the attempt
+	Started time.Time     `json:"started"`           // when the attempt started, by that process's clock
+	Ended   time.Time     `json:"ended,omitzero"`    // when the attempt ended, by that process's clock
+	Outcome string        `json:"outcome,omitempty"` // "completed", "failed" or "abandoned"
+	Error   string        `json:"error,omitempty"`   // why the attempt failed
 
-	ExitCode *int         `json:"exit_code,omitempty"`
-	Output   string       `json:"output,omitempty"`
-	Trigger  *job.Trigger `json:"trigger,omitempty"`
+	ExitCode *int `json:"exit_code,omitempty"` // the command's exit code
+	// Output is the end of the command's standard error. It is present only in "recent" and for "job run --wait".
+	Output  string       `json:"output,omitempty"`
+	Trigger *job.Trigger `json:"trigger,omitempty"` // the request, for a manual run
 }
 
 func newJobStateJSON(header Header, s job.State) jobStateJSON {
@@ -181,13 +188,13 @@ func indentOutput(output string) (text string) {
 // jobRunJSON is the output of "lockctl job run -o json".
 type jobRunJSON struct {
 	Header
-	*attemptJSON
+	attemptJSON
 }
 
 // WriteJobRun writes a manual run. As text, it writes only the outcome of a run that was awaited, to standard error.
 func WriteJobRun(env *cmdutil.Env, header Header, a job.Attempt, awaited bool) error {
 	if env.JSON() {
-		return WriteJSON(env, jobRunJSON{header, newAttemptJSON(&a)})
+		return WriteJSON(env, jobRunJSON{header, *newAttemptJSON(&a)})
 	}
 	if !awaited {
 		return nil

@@ -17,37 +17,37 @@ import (
 // LimiterJSON is the JSON form of a rate limiter.
 type LimiterJSON struct {
 	Header
-	Rate      string            `json:"rate"`
-	Burst     int64             `json:"burst,omitempty"`
-	Slack     int64             `json:"slack"`
-	Policy    string            `json:"policy"`
-	Mode      string            `json:"mode"`
-	Period    string            `json:"period"`
-	Level     int64             `json:"level"`
-	Out       int64             `json:"out"`
-	Processes []processJSON     `json:"processes"`
-	Admitted  int64             `json:"admitted"`
-	Denied    int64             `json:"denied"`
-	Degraded  bool              `json:"degraded"`
-	Version   string            `json:"version"`
-	At        time.Time         `json:"at,omitzero"`
-	Refused   []rejectedKeyJSON `json:"refused,omitempty"`
+	Rate      string            `json:"rate"`              // the rate, such as "100/s"
+	Burst     int64             `json:"burst,omitempty"`   // the burst size; omitted for the "window" policy
+	Slack     int64             `json:"slack"`             // the number of tokens by which the limit may be exceeded
+	Policy    string            `json:"policy"`            // "bucket" (token bucket) or "window" (sliding window)
+	Mode      string            `json:"mode"`              // "leased" or "exact"
+	Period    string            `json:"period"`            // the duration that a batch of leased tokens covers, such as "1s"
+	Level     int64             `json:"level"`             // the tokens available as of the last write
+	Out       int64             `json:"out"`               // the tokens that processes have leased and may not have spent yet
+	Processes []processJSON     `json:"processes"`         // the processes that lease tokens
+	Admitted  int64             `json:"admitted"`          // the tokens admitted since the limiter was created
+	Denied    int64             `json:"denied"`            // the tokens rejected since the limiter was created
+	Degraded  bool              `json:"degraded"`          // true if any of the processes is degraded
+	Version   string            `json:"version"`           // the version of the last write
+	At        time.Time         `json:"at,omitzero"`       // the time of the last write
+	Refused   []rejectedKeyJSON `json:"refused,omitempty"` // the keys with the most rejections; only in "limit show"
 }
 
 // rejectedKeyJSON is a key whose requests were rejected. The key is untrusted input.
 type rejectedKeyJSON struct {
-	Key    string `json:"key"` // "" for the limiter's own budget
-	Lately int64  `json:"lately"`
-	Tokens int64  `json:"tokens"`
+	Key    string `json:"key"`    // the key, or "" for requests without a key
+	Lately int64  `json:"lately"` // the tokens rejected in the last 5 to 10 minutes
+	Tokens int64  `json:"tokens"` // the tokens rejected since the key entered this list
 }
 
 // processJSON is a process that uses the limiter. Its strings are untrusted input.
 type processJSON struct {
-	ID       string `json:"id"`
-	Who      string `json:"who"`
-	Out      int64  `json:"out"`
-	Demand   int64  `json:"demand"`
-	Degraded bool   `json:"degraded"`
+	ID       string `json:"id"`       // the ID under which the process leases tokens
+	Who      string `json:"who"`      // the process's identity
+	Out      int64  `json:"out"`      // the tokens that the process has leased
+	Demand   int64  `json:"demand"`   // the process's demand, in tokens per second
+	Degraded bool   `json:"degraded"` // true if the process has made decisions without reaching the backend
 }
 
 // NewLimiterJSON returns the JSON form of a limiter's state.

@@ -15,25 +15,33 @@ import (
 
 // objectJSON is the JSON form of any object in ls, show and watch.
 type objectJSON struct {
-	Backend string            `json:"backend"`
-	Engine  string            `json:"engine"`
-	Name    string            `json:"name"`
-	Status  string            `json:"state"` // "held" or "free" for a lock
-	Token   string            `json:"token,omitempty"`
-	Since   time.Time         `json:"since,omitzero"`
+	Header
+	Status string `json:"state"`           // "held" for a lock with holders, and "free" for a lock without
+	Token  string `json:"token,omitempty"` // the fencing token of a lock's first holder; omitted on Redlock
+	// Since is when the holder acquired the lock, by its own clock. It is omitted if the holder did not record that
+	// time. In "watch", it is when lockctl saw the lock change hands.
+	Since time.Time `json:"since,omitzero"`
+	// Holders are the current holders. A shared lock or semaphore can have several, and a free lock has none.
 	Holders []statejson.Entry `json:"holders"`
+	// Waiters are the waiters in queue order, starting with the one that will acquire the lock next.
 	Waiters []statejson.Entry `json:"waiters"`
-	Kind    string            `json:"kind"`
-	Summary string            `json:"summary"` // human-readable
+	// Kind is the kind of a lock's first holder: "mutex", "rwmutex", "semaphore", "election", "job", or a custom kind
+	// set by the holder's program. If there is no holder, or the holder is a third-party client, the kind is "semaphore"
+	// or "job" if a semaphore limit or job state is stored under this name, and "lock" otherwise.
+	Kind    string `json:"kind"`
+	Summary string `json:"summary"` // a human-readable description of the state; the wording may change
 
-	WaitersUnknown bool `json:"waiters_unknown,omitempty"` // Waiters is empty because the backend has no wait queue
+	// WaitersUnknown is true on [lease stores](docs/reference/cli.md#lease-stores), which have no wait queue, and on a
+	// database [without the tables for recipes](docs/reference/cli.md#sql-databases-and-redis). In that case, "waiters"
+	// is always empty, although the lock may have waiters.
+	WaitersUnknown bool `json:"waiters_unknown,omitempty"`
 	statejson.State
 }
 
 func newObjectJSON(c *backend.Conn, o recipes.Object) objectJSON {
 	now, o := time.Now(), election.InOrder(o)
 	out := objectJSON{
-		Backend: c.Backend.Address(), Engine: c.Client.Engine(), Name: o.Name, Status: statejson.Status(o), Since: statejson.Time(o.HeldSince),
+		Header: NewHeader(c, o.Name), Status: statejson.Status(o), Since: statejson.Time(o.HeldSince),
 		Holders: []statejson.Entry{}, Waiters: []statejson.Entry{}, Kind: string(o.Kind), Summary: human.Summary(o, now),
 		State: statejson.New(o.State, now), WaitersUnknown: !c.Backend.Supports(backend.WaitQueue),
 	}

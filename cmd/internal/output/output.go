@@ -1,7 +1,9 @@
 // Package output formats the objects, history and statistics that commands read, as text tables, JSON or CSV.
 //
-// The JSON types here and in the commands are documented in docs/reference/json.md. Fields may be added, but are never
-// removed, renamed or given another type. Text that another process wrote is escaped before it reaches a terminal.
+// The JSON types here and in the commands are documented in docs/reference/json.md, which tools/jsondoc generates from
+// their comments. Fields may be added, but are never removed, renamed or given another type.
+//
+// Text that another process wrote is escaped before it reaches a terminal.
 package output
 
 import (
@@ -77,9 +79,13 @@ func escapeJSON(line []byte) []byte {
 
 // A Header holds the fields that start the JSON of every named object.
 type Header struct {
+	// Backend is the backend's URL without parameters, except for the "context" or "kubeconfig" parameter that
+	// identifies a Kubernetes cluster.
 	Backend string `json:"backend"`
-	Engine  string `json:"engine"`
-	Name    string `json:"name"`
+	// Engine is the store: "etcd", "zookeeper", "kubernetes", "postgres", "mysql", "sqlite", "redis", "redlock" or
+	// "dynamodb".
+	Engine string `json:"engine"`
+	Name   string `json:"name"` // the name of the lock, queue or other object
 }
 
 // NewHeader returns the header for the named object on c's backend.
@@ -89,8 +95,8 @@ func NewHeader(c *backend.Conn, name string) Header {
 
 // An Event holds the fields that start the JSON of every event of a named object.
 type Event struct {
-	Type string    `json:"event"`
-	Time time.Time `json:"time"`
+	Type string    `json:"event"` // the event's type
+	Time time.Time `json:"time"`  // when lockctl observed the event, by the local clock
 	Header
 }
 

@@ -46,8 +46,8 @@ func WriteItems(env *cmdutil.Env, header Header, items []QueuedItem, now time.Ti
 type itemJSON struct {
 	Header
 	statejson.Item
-	Failures []recipes.Failure `json:"failures,omitempty"`
-	Value    json.RawMessage   `json:"value,omitempty"`
+	Failures []recipes.Failure `json:"failures,omitempty"` // the item's last 10 failed attempts
+	Value    json.RawMessage   `json:"value,omitempty"`    // the item's value
 }
 
 func itemsTable(s recipes.QueueState, now time.Time) termtext.Table {

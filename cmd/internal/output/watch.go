@@ -31,14 +31,22 @@ func NewViewer(env *cmdutil.Env, conn func() *backend.Conn) Viewer {
 }
 
 // watchEventJSON is a line of "lockctl watch -o json".
+//
+// Values of "event":
+//   - "lock": The current state of a lock. After the state "free", the lock has no more events until it is used
+//     again. Fields: "lock".
+//   - "object": The current state of another object, which is "gone" if the object was removed. Fields: "object".
+//   - "synced": All existing objects have been reported. Later events are live changes.
+//   - "unreachable": The backend is unreachable, and lockctl keeps retrying. After it reconnects, it prints any
+//     changes, followed by "synced". Fields: "error".
 type watchEventJSON struct {
-	Event   string      `json:"event"`
-	Time    time.Time   `json:"time"`
-	Backend string      `json:"backend"`
-	Engine  string      `json:"engine"`
-	Lock    *objectJSON `json:"lock,omitempty"`   // for "lock"
-	Object  *objectJSON `json:"object,omitempty"` // for "object"
-	Error   string      `json:"error,omitempty"`  // for "unreachable"
+	Event   string      `json:"event"`            // the event's type
+	Time    time.Time   `json:"time"`             // when lockctl observed the event, by the local clock
+	Backend string      `json:"backend"`          // the backend's URL
+	Engine  string      `json:"engine"`           // the store, such as "etcd"
+	Lock    *objectJSON `json:"lock,omitempty"`   // the lock
+	Object  *objectJSON `json:"object,omitempty"` // the object, if it is not a lock
+	Error   string      `json:"error,omitempty"`  // why the backend is unreachable
 }
 
 // jsonViewer writes each change as a JSON object.

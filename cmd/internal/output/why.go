@@ -25,27 +25,27 @@ type Why struct {
 
 // A cause is one finding of "lockctl why".
 type cause struct {
-	Cause  string           `json:"cause"`
-	Blocks bool             `json:"blocks"`
-	Text   string           `json:"text"`
-	Owner  *recipes.Owner   `json:"owner,omitempty"`
-	Until  time.Time        `json:"until,omitzero"`
-	Waits  []nestedWaitJSON `json:"waits,omitempty"`
+	Cause  string           `json:"cause"`           // the [type of cause](docs/reference/cli/waiting.md#why)
+	Blocks bool             `json:"blocks"`          // true if this cause blocks a request
+	Text   string           `json:"text"`            // a human-readable description
+	Owner  *recipes.Owner   `json:"owner,omitempty"` // the process responsible, such as the holder
+	Until  time.Time        `json:"until,omitzero"`  // when the freeze or pause expires
+	Waits  []nestedWaitJSON `json:"waits,omitempty"` // the nested waits, for "nested" and "deadlock"
 }
 
 type nestedWaitJSON struct {
-	Owner    recipes.Owner `json:"owner"`
-	Holds    string        `json:"holds"`
-	WaitsFor string        `json:"waits_for"`
-	Since    time.Time     `json:"since"`
+	Owner    recipes.Owner `json:"owner"`     // the process that holds one lock and waits for another
+	Holds    string        `json:"holds"`     // the name of the lock that the process holds
+	WaitsFor string        `json:"waits_for"` // the name of the lock that the process waits for
+	Since    time.Time     `json:"since"`     // when the wait began
 }
 
 // whyJSON is the output of "lockctl why -o json".
 type whyJSON struct {
 	Header
-	Blocked    bool    `json:"blocked"`
-	Causes     []cause `json:"causes"`
-	EstimateMS int64   `json:"estimate_ms,omitempty"`
+	Blocked    bool    `json:"blocked"`               // true if any of the causes blocks a request
+	Causes     []cause `json:"causes"`                // the findings, the most fundamental first
+	EstimateMS int64   `json:"estimate_ms,omitempty"` // the estimated wait of a new request, in milliseconds
 }
 
 // WriteWhy writes the findings about a name in the selected format, the most fundamental first.

@@ -61,7 +61,7 @@ func descriptor(f *os.File) (fd int32) {
 // interruptedJSON is the event for the first signal under --stdio.
 type interruptedJSON struct {
 	output.Event
-	Signal string `json:"signal"`
+	Signal string `json:"signal"` // the signal's name, such as "SIGTERM"
 }
 
 // waitForParent implements WaitForSignal under --stdio, where ctx is canceled when the parent has finished its work. A

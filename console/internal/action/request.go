@@ -141,11 +141,19 @@ const (
 )
 
 // An Error explains to the user why an action was not performed.
+//
+// Values of "error":
+//   - "invalid": A form field is invalid (status 400). Fields: "field".
+//   - "denied": The console's access rules or the backend denied the action (status 403).
+//   - "held": Another process holds, is using or has changed the object (status 409). Fields: "holder".
+//   - "gone": The object no longer exists, or the lock is not held (status 410).
+//   - "failed": The action failed for another reason (status 500).
+//   - "unreachable": The backend is unreachable or timed out (status 503). The action may still have taken effect.
 type Error struct {
-	Code    Code           `json:"error"`
-	Message string         `json:"message"`
-	Field   string         `json:"field,omitempty"`  // the invalid field
-	Holder  *recipes.Owner `json:"holder,omitempty"` // the lock's current holder
+	Code    Code           `json:"error"`            // the error code
+	Message string         `json:"message"`          // a human-readable explanation
+	Field   string         `json:"field,omitempty"`  // the name of the invalid form field
+	Holder  *recipes.Owner `json:"holder,omitempty"` // the current holder, if the object is a lock
 }
 
 func (e *Error) Error() string { return e.Message }

@@ -79,11 +79,11 @@ func Severities() []Severity { return []Severity{Critical, Unknown, Warning, Inf
 
 // A Finding is the result of one check.
 type Finding struct {
-	ID       ID       `json:"id"`
-	Severity Severity `json:"severity"`
-	Member   string   `json:"member,omitempty"` // a server's address, or "" for the whole backend
-	Text     string   `json:"text"`
-	Remedy   string   `json:"remedy,omitempty"` // "" only for OK
+	ID       ID       `json:"id"`               // the [check](docs/reference/cli/doctor.md#checks)
+	Severity Severity `json:"severity"`         // "critical", "unknown", "warning", "info" or "ok"
+	Member   string   `json:"member,omitempty"` // the server's address, unless the finding concerns the whole backend
+	Text     string   `json:"text"`             // a human-readable description of what was found
+	Remedy   string   `json:"remedy,omitempty"` // what to do; present unless the severity is "ok"
 
 	Err error `json:"-"` // why an Unknown check could not run; it matches an error of package recipes
 }

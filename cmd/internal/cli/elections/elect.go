@@ -130,15 +130,27 @@ func (o *electOptions) parse(args []string, dash int, isSet func(flag string) bo
 }
 
 // electionJSON is an event in the JSON output of "lockctl elect".
+//
+// Values of "event":
+//   - "elected": This candidate became the leader. Fields: "term", "value", "owner", "session", "deadline".
+//   - "asked": This leader received a release request. Fields: "term", "by", "reason".
+//   - "resigned": This leader resigned. Printed only with "--again". Fields: "term".
+//   - "lost": The leadership was lost. Fields: "term", "error".
+//   - "waiting": This candidate is not the leader. Returned only by the "/leader" endpoint of "--listen".
+//   - "leader": With "--observe", the current leader. Printed again if its value changes. Fields: "term", "value",
+//     "owner", "session", "since".
+//   - "vacant": With "--observe", there is no leader. Observers always see this event between two leaders.
+//   - "unreachable": With "--observe", the backend is unreachable, so the leader is unknown. A "leader" or "vacant"
+//     event follows after reconnecting. Fields: "error".
 type electionJSON struct {
 	output.Event
-	Term     string         `json:"term,omitempty"`
-	Value    string         `json:"value,omitempty"`
-	Owner    *recipes.Owner `json:"owner,omitempty"`
-	Session  string         `json:"session,omitempty"`
-	Since    time.Time      `json:"since,omitzero"`
-	Deadline time.Time      `json:"deadline,omitzero"`
-	Error    string         `json:"error,omitempty"`
-	By       *recipes.Owner `json:"by,omitempty"`     // for "asked"
-	Reason   string         `json:"reason,omitempty"` // for "asked"
+	Term     string         `json:"term,omitempty"`    // the leader's term
+	Value    string         `json:"value,omitempty"`   // the value that the leader has published
+	Owner    *recipes.Owner `json:"owner,omitempty"`   // the leader
+	Session  string         `json:"session,omitempty"` // the leader's session ID
+	Since    time.Time      `json:"since,omitzero"`    // when the term began, by the leader's clock
+	Deadline time.Time      `json:"deadline,omitzero"` // when the leadership would be lost if lockctl stopped renewing it
+	Error    string         `json:"error,omitempty"`   // why the leadership was lost, or the backend is unreachable
+	By       *recipes.Owner `json:"by,omitempty"`      // the process that requested the release
+	Reason   string         `json:"reason,omitempty"`  // the reason for the request
 }

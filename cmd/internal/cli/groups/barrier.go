@@ -137,6 +137,6 @@ func checkCount(count int) error {
 // barrierStateJSON is the JSON output of the barrier and latch commands.
 type barrierStateJSON struct {
 	output.Header
-	State string `json:"state"`
-	Left  *int   `json:"left,omitempty"` // remaining count; latches only
+	State string `json:"state"`          // "set", "lifted" or "entered" for a barrier; "closed" or "open" for a latch
+	Left  *int   `json:"left,omitempty"` // a latch's remaining count
 }

@@ -124,11 +124,15 @@ func useMembership(ctx context.Context, r *runner.Runner, m *recipes.Membership,
 }
 
 // membershipJSON is an event in the JSON output of "lockctl group join" without a command.
+//
+// Values of "event":
+//   - "joined": This process joined the group. Fields: "id", "owner", "meta", "deadline".
+//   - "lost": The membership was lost. Fields: "id", "error".
 type membershipJSON struct {
-	output.Event                 // "joined" or "lost"
-	ID           string          `json:"id"`
-	Owner        *recipes.Owner  `json:"owner,omitempty"`
-	Meta         json.RawMessage `json:"meta,omitempty"`
-	Deadline     time.Time       `json:"deadline,omitzero"`
-	Error        string          `json:"error,omitempty"`
+	output.Event
+	ID       string          `json:"id"`                // the member's ID, which is never reused
+	Owner    *recipes.Owner  `json:"owner,omitempty"`   // this process
+	Meta     json.RawMessage `json:"meta,omitempty"`    // the member's metadata
+	Deadline time.Time       `json:"deadline,omitzero"` // when the membership would be lost if lockctl stopped renewing it
+	Error    string          `json:"error,omitempty"`   // why the membership was lost
 }

@@ -190,23 +190,45 @@ func describeJobEvent(b backend.Backend, e job.Event) (text string, important bo
 }
 
 // jobEventJSON is an event in the JSON output of "lockctl job".
+//
+// Values of "event":
+//   - "holding": This process acquired the job's lock and will run the upcoming ticks. Fields: "token", "next".
+//   - "started": The command started for a tick. Fields: Attempt fields.
+//   - "overrun": The command is still running, and is delaying the next tick. Printed at most once per attempt.
+//     Fields: Attempt fields, "next".
+//   - "completed": The command exited with code 0, and the result was recorded. Fields: Attempt fields.
+//   - "failed": The command failed, and the result was recorded. Fields: Attempt fields, "error".
+//   - "abandoned": This process found an earlier attempt whose process died or lost the lock. That attempt may have
+//     done some or all of its work. Fields: Attempt fields.
+//   - "unrecorded": An attempt ended, but its result could not be recorded. Fields: Attempt fields, "error".
+//   - "skipped": One or more ticks were skipped. Fields: "skipped", "tick".
+//   - "asked": This process received a release request. The next waiter acquires the lock once the current run has
+//     finished. Fields: "by", "reason".
+//   - "paused", "frozen": A run is due, but a pause or a freeze keeps it from starting. Fields: "by", "reason",
+//     "until".
+//   - "lost": This process lost the lock or its queue entry, and is rejoining the wait queue. Fields: "error".
+//   - "unreachable": The backend is unreachable. This process keeps retrying. Fields: "error".
+//   - "schedule-differs": This process is waiting, and the holder has another schedule or time zone. Printed again
+//     when the holder's schedule changes. Fields: "schedule", "holder_schedule", "by" (the holder).
+//   - "schedule-matches": After "schedule-differs", this process's schedule has taken effect. Fields: "schedule",
+//     "holder_schedule", "by" (the holder).
 type jobEventJSON struct {
 	output.Event
-	Token   string         `json:"token,omitempty"`
-	Tick    time.Time      `json:"tick,omitzero"`
-	Attempt int            `json:"attempt,omitempty"`
-	Missed  int            `json:"missed,omitempty"`
-	By      *recipes.Owner `json:"by,omitempty"`
-	Again   bool           `json:"again,omitempty"`
-	Skipped int            `json:"skipped,omitempty"`
-	Next    time.Time      `json:"next,omitzero"`
-	Reason  string         `json:"reason,omitempty"`
-	Error   string         `json:"error,omitempty"`
-	Manual  bool           `json:"manual,omitempty"`
-	Until   time.Time      `json:"until,omitzero"`
+	Token   string         `json:"token,omitempty"`   // the fencing token
+	Tick    time.Time      `json:"tick,omitzero"`     // the scheduled time of the tick, or of the latest skipped tick
+	Attempt int            `json:"attempt,omitempty"` // the attempt number, starting at 1
+	Missed  int            `json:"missed,omitempty"`  // the number of missed ticks that this run covers
+	By      *recipes.Owner `json:"by,omitempty"`      // the process behind the attempt, request, pause or freeze
+	Again   bool           `json:"again,omitempty"`   // true if a failed or abandoned tick will be retried
+	Skipped int            `json:"skipped,omitempty"` // the number of skipped ticks, capped at 1000
+	Next    time.Time      `json:"next,omitzero"`     // the time of the next tick
+	Reason  string         `json:"reason,omitempty"`  // the reason for the request, pause or freeze
+	Error   string         `json:"error,omitempty"`   // the error message
+	Manual  bool           `json:"manual,omitempty"`  // true in the events of a manual run
+	Until   time.Time      `json:"until,omitzero"`    // when the pause or freeze expires
 
-	Schedule       string `json:"schedule,omitempty"`
-	HolderSchedule string `json:"holder_schedule,omitempty"`
+	Schedule       string `json:"schedule,omitempty"`        // this process's schedule
+	HolderSchedule string `json:"holder_schedule,omitempty"` // the holder's schedule
 }
 
 func newJobEventJSON(c *backend.Conn, e job.Event) jobEventJSON {

@@ -258,5 +258,5 @@ Exits with code 75 if pruning does not finish within --timeout. Run the command 
 // pruneJSON is the JSON output of "lockctl limit prune".
 type pruneJSON struct {
 	output.Header
-	Removed int `json:"removed"`
+	Removed int `json:"removed"` // the number of keys that were removed
 }

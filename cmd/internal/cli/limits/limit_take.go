@@ -128,12 +128,14 @@ func runLimitTake(ctx context.Context, env *cmdutil.Env, name string, o tokenOpt
 // decisionJSON is the JSON output of "lockctl limit take".
 type decisionJSON struct {
 	output.Header
-	OK         bool    `json:"ok"`
-	Tokens     int64   `json:"tokens"`
-	Limit      int64   `json:"limit"`
-	Remaining  int64   `json:"remaining"`
-	ResetAfter float64 `json:"reset_after"`           // seconds
-	RetryAfter float64 `json:"retry_after,omitempty"` // seconds; omitted if ok, or if a retry can never succeed
+	OK         bool    `json:"ok"`          // true if the tokens were taken
+	Tokens     int64   `json:"tokens"`      // the tokens requested
+	Limit      int64   `json:"limit"`       // the maximum number of tokens that can be available at once
+	Remaining  int64   `json:"remaining"`   // the tokens still available
+	ResetAfter float64 `json:"reset_after"` // the seconds until all tokens are available again
+	// RetryAfter is the number of seconds to wait before retrying. It is present only if the request was rejected and a
+	// retry can succeed.
+	RetryAfter float64 `json:"retry_after,omitempty"`
 }
 
 func newDecisionJSON(header output.Header, n int64, d ratelimit.Decision) decisionJSON {

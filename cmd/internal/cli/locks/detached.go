@@ -88,9 +88,9 @@ print a notice and exit with code 0. A later holder of the same lock is never af
 // detachedJSON is the JSON output of "acquire" and "renew".
 type detachedJSON struct {
 	output.Header
-	Key     recipes.HoldKey `json:"key"`
-	Token   string          `json:"token,omitempty"`
-	Expires time.Time       `json:"expires"`
+	Key     recipes.HoldKey `json:"key"`             // the key that "renew" and "release" require
+	Token   string          `json:"token,omitempty"` // the fencing token
+	Expires time.Time       `json:"expires"`         // when the hold expires unless it is renewed
 }
 
 func newDetachedJSON(c *backend.Conn, hold recipes.DetachedHold) detachedJSON {

@@ -213,15 +213,21 @@ func reportReleaseRequest(r *runner.Runner, hold backend.Hold, request recipes.R
 }
 
 // holdEventJSON is a line of "lockctl hold -o json" without a command.
+//
+// Values of "event":
+//   - "held": This process acquired the lock. Printed only when holding a single lock. Fields: "token", "owner",
+//     "session", "deadline".
+//   - "asked": This process received a release request. Fields: "token", "by", "reason".
+//   - "lost": The lock was lost. Fields: "token", "error".
 type holdEventJSON struct {
 	output.Event
-	Token    string         `json:"token,omitempty"`
-	Owner    *recipes.Owner `json:"owner,omitempty"`   // for "held"
-	Session  string         `json:"session,omitempty"` // for "held"
-	Deadline time.Time      `json:"deadline,omitzero"` // for "held"
-	Error    string         `json:"error,omitempty"`   // for "lost"
-	By       *recipes.Owner `json:"by,omitempty"`      // for "asked"
-	Reason   string         `json:"reason,omitempty"`  // for "asked"
+	Token    string         `json:"token,omitempty"`   // the fencing token
+	Owner    *recipes.Owner `json:"owner,omitempty"`   // this process
+	Session  string         `json:"session,omitempty"` // this process's session ID
+	Deadline time.Time      `json:"deadline,omitzero"` // when the lock would be lost if lockctl stopped renewing it
+	Error    string         `json:"error,omitempty"`   // why the lock was lost
+	By       *recipes.Owner `json:"by,omitempty"`      // the process that requested the release
+	Reason   string         `json:"reason,omitempty"`  // the reason for the request
 }
 
 func newHoldEvent(r *runner.Runner, event string, hold backend.Hold) holdEventJSON {

@@ -82,5 +82,5 @@ func readSemaphoreLimit(ctx context.Context, client *recipes.Client, name string
 // semaphoreJSON is the JSON output of "lockctl semaphore".
 type semaphoreJSON struct {
 	output.Header
-	Limit int `json:"limit"`
+	Limit int `json:"limit"` // the total number of permits
 }

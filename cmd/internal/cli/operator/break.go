@@ -216,6 +216,6 @@ func confirm(ctx context.Context, env *cmdutil.Env, lock recipes.Object, context
 // breakJSON is the JSON output of "lockctl break".
 type breakJSON struct {
 	output.Header
-	Reason string          `json:"reason"`
-	Entry  statejson.Entry `json:"entry"`
+	Reason string          `json:"reason"` // the reason that the operator gave
+	Entry  statejson.Entry `json:"entry"`  // the entry that was removed
 }

@@ -95,8 +95,8 @@ func targetArgs(cmd *cobra.Command, args []string) error {
 // freezeResultJSON is the JSON output of "lockctl freeze".
 type freezeResultJSON struct {
 	output.FreezeJSON
-	Held      []string        `json:"held"`
-	IgnoredBy []recipes.Owner `json:"ignored_by"`
+	Held      []string        `json:"held"`       // the names of the covered locks that are still held
+	IgnoredBy []recipes.Owner `json:"ignored_by"` // the processes that cannot honor the freeze
 }
 
 func runFreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target string, o recipes.FreezeOptions) error {

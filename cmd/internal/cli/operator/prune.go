@@ -92,7 +92,7 @@ func pruneLocks(ctx context.Context, env *cmdutil.Env, c *backend.Conn, opts *re
 
 // lockPruneJSON is the JSON output of "lockctl prune".
 type lockPruneJSON struct {
-	Backend string `json:"backend"`
-	Engine  string `json:"engine"`
-	Removed int    `json:"removed"`
+	Backend string `json:"backend"` // the backend's URL
+	Engine  string `json:"engine"`  // the store, such as "postgres"
+	Removed int    `json:"removed"` // the number of records that were deleted
 }

@@ -90,7 +90,7 @@ func writePause(env *cmdutil.Env, header output.Header, objects []recipes.Object
 type queuePauseJSON struct {
 	output.Header
 	statejson.Pause
-	Working int `json:"working"` // number of claimed items
+	Working int `json:"working"` // the number of items still in progress
 }
 
 func newQueueResumeCommand(env *cmdutil.Env) *cobra.Command {
@@ -118,5 +118,5 @@ func newQueueResumeCommand(env *cmdutil.Env) *cobra.Command {
 // resumeJSON is the JSON output of "lockctl queue resume".
 type resumeJSON struct {
 	output.Header
-	Resumed bool `json:"resumed"` // false if the queue was not paused
+	Resumed bool `json:"resumed"` // true if the queue had been paused
 }

@@ -126,7 +126,7 @@ func describeItemState(item *recipes.ItemInfo, now time.Time) string {
 // putJSON is the JSON output of "lockctl queue put".
 type putJSON struct {
 	output.Header
-	ID    string          `json:"id"`
-	Added bool            `json:"added"`
-	Found *statejson.Item `json:"found,omitempty"` // the existing item with the same ID
+	ID    string          `json:"id"`              // the item's ID
+	Added bool            `json:"added"`           // true if the item was added
+	Found *statejson.Item `json:"found,omitempty"` // the existing item with the same ID, if there was one
 }

@@ -195,10 +195,10 @@ func (w *queueWorker) print(i *item) error {
 // takeJSON is the JSON output of "lockctl queue take --ack".
 type takeJSON struct {
 	output.Header
-	ID      string          `json:"id"`
-	Attempt int             `json:"attempt"`
-	Token   string          `json:"token"`
-	Value   json.RawMessage `json:"value"`
+	ID      string          `json:"id"`      // the item's ID
+	Attempt int             `json:"attempt"` // the attempt number, starting at 1
+	Token   string          `json:"token"`   // the claim's fencing token
+	Value   json.RawMessage `json:"value"`   // the item's value
 }
 
 // ack acknowledges an item, which removes it from the queue.

@@ -70,9 +70,9 @@ latency by repeatedly acquiring and releasing a temporary lock. This also runs t
 type comparisonJSON struct {
 	System string `json:"system"` // the store's URL scheme
 	backend.Guarantees
-	Recipes  string            `json:"recipes"`            // which recipes the store runs
+	Recipes  string            `json:"recipes"`            // the recipes that the store runs: "all", "locks, elections" or "locks"
 	Caveat   string            `json:"caveat,omitempty"`   // what to know before choosing the store
-	Findings []checkup.Finding `json:"findings,omitempty"` // those that did not pass
+	Findings []checkup.Finding `json:"findings,omitempty"` // the backend's findings that are not "ok"
 	*latencyJSON
 }
 
@@ -83,11 +83,11 @@ func newComparison(store backend.Store, guarantees backend.Guarantees, m *latenc
 
 // latencyJSON is the measured latency of a backend.
 type latencyJSON struct {
-	Backend    string  `json:"backend"`
-	Cycles     int     `json:"cycles"`
-	Acquire    float64 `json:"acquire_ms"` // median
-	AcquireP99 float64 `json:"acquire_p99_ms"`
-	Release    float64 `json:"release_ms"` // median
+	Backend    string  `json:"backend"`        // the backend that was measured
+	Cycles     int     `json:"cycles"`         // the number of times that the lock was acquired and released
+	Acquire    float64 `json:"acquire_ms"`     // the median acquisition latency, in milliseconds
+	AcquireP99 float64 `json:"acquire_p99_ms"` // the 99th percentile of the acquisition latency, in milliseconds
+	Release    float64 `json:"release_ms"`     // the median release latency, in milliseconds
 }
 
 // runBackends compares the configured backends or, if there are none, all supported stores.

@@ -46,7 +46,7 @@ the schema of an earlier version. It is safe to run again, and does not affect l
 
 // schemaJSON is the JSON output of "lockctl schema".
 type schemaJSON struct {
-	Backend string `json:"backend"`
-	Table   string `json:"table"`
-	SQL     string `json:"sql"`
+	Backend string `json:"backend"` // the backend's URL
+	Table   string `json:"table"`   // the name of the lock table
+	SQL     string `json:"sql"`     // the SQL script
 }

@@ -18,7 +18,7 @@ func NewVersionCommand(env *cmdutil.Env) *cobra.Command {
 		Short: "Print the version",
 		Args:  cmdline.NameArgs(0, 0),
 		RunE: func(*cobra.Command, []string) error {
-			return cmdrun.WriteResult(env, VersionLine(), map[string]string{"version": cmdutil.Version(), "go": runtime.Version()})
+			return cmdrun.WriteResult(env, VersionLine(), versionJSON{Go: runtime.Version(), Version: cmdutil.Version()})
 		},
 	}
 }
@@ -26,4 +26,10 @@ func NewVersionCommand(env *cmdutil.Env) *cobra.Command {
 // VersionLine returns the text that "lockctl version" prints.
 func VersionLine() string {
 	return fmt.Sprintf("lockctl %s (%s)", cmdutil.Version(), runtime.Version())
+}
+
+// versionJSON is the JSON output of "lockctl version".
+type versionJSON struct {
+	Go      string `json:"go"`      // the version of Go that built lockctl
+	Version string `json:"version"` // the version of lockctl
 }

@@ -138,8 +138,8 @@ func newRegisterJSON(c *backend.Conn, name string, v recipes.Versioned[json.RawM
 // registerJSON is the JSON output of get, set and cas.
 type registerJSON struct {
 	output.Header
-	Version string          `json:"version"`
-	Value   json.RawMessage `json:"value"`
-	By      *recipes.Owner  `json:"by"`
-	At      time.Time       `json:"at,omitzero"`
+	Version string          `json:"version"`     // the version, which increases with each write
+	Value   json.RawMessage `json:"value"`       // the register's value
+	By      *recipes.Owner  `json:"by"`          // the last writer
+	At      time.Time       `json:"at,omitzero"` // the time of the last write, by the writer's clock
 }
