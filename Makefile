@@ -60,7 +60,7 @@ VULNDB   ?= https://vuln.go.dev
 
 .PHONY: test test-unit test-essential test-stores test-system test-race test-current check
 .PHONY: all build release sim soak versions fuzz setup setup-essential kubernetes oauth2-proxy vet lint api generate generated
-.PHONY: modules tidy update vuln bench chaos cluster-up cluster-down cluster-test clean
+.PHONY: modules tidy update vuln bench figures chaos cluster-up cluster-down cluster-test clean
 
 all: build test
 
@@ -80,7 +80,7 @@ test-essential: ## run the tests that tools/essential.sh lists
 	./tools/essential.sh $(TESTS)
 
 check: lint generated modules api ## run the static checks, and test the tools
-	$(GO) -C tools test ./stages ./versions
+	$(GO) -C tools test ./stages ./versions ./jsondoc
 
 test-stores: setup ## run every test of the drivers and the CLI
 	$(TESTS) $(DRIVERS)
@@ -143,11 +143,12 @@ api: ## fail if the exported Go API is incompatible with a released commit; see 
 	$(GO) -C tools test ./apigate
 	$(GO) -C tools run ./apigate
 
-generate: ## generate Go files from the templates
+generate: ## generate Go files from the templates, and the CLI and JSON references from the code
 	$(GO) generate ./...
+	$(GO) -C tools run ./jsondoc
 
 generated: generate ## fail if generated files are out of date
-	git diff --exit-code -- '*_templ.go'
+	git diff --exit-code -- '*_templ.go' docs/reference/cli/commands.md docs/reference/json.md
 
 modules: ## fail if a modfile is not tidy, go.mod exceeds tools/floors/floors.txt, or current.mod is older than go.mod
 	$(GO) mod tidy -diff
@@ -175,6 +176,9 @@ bench: ## benchmark against other libraries, and write the reports into bin/
 	$(BENCH) growth -o bin/performance-growth.md
 	$(BENCH) recipes -o bin/performance-recipes.md
 	$(BENCH) ttl >bin/performance-ttl.md
+
+figures: setup ## run the benchmarks that docs/design/performance.md publishes, and write the reports into bin/figures
+	./tools/figures.sh
 
 chaos: setup ## inject faults into an ENGINE (etcd, zookeeper, postgres, postgres-standby, mariadb or redis) with a PROFILE (fast or stock) for DURATION, and write REPORT
 	$(GO) run -modfile=$(MODFILE) ./chaos -engine $(ENGINE) -profile $(PROFILE) -duration $(DURATION) -seed $(or $(SEED),0) -report $(REPORT)
