@@ -22,7 +22,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-
 // A store implements driver.Leaser.
 type store struct {
 	client   *dynamodb.Client

@@ -15,7 +15,6 @@ import (
 	"strings"
 )
 
-
 // A platform is a build target.
 type platform struct{ os, arch string }
 

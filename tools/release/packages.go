@@ -11,7 +11,6 @@ import (
 	"github.com/goreleaser/nfpm/v2/rpm"
 )
 
-
 // manPages generates the compressed man pages and the shell completion scripts.
 func (r release) manPages() error {
 	env := []string{fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix()), "TZ=UTC"}

@@ -11,7 +11,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-
 // The exit codes. Codes 1 to 3 follow Nagios plugins, 64 to 78 follow sysexits.h where it fits, and 126 and above
 // follow shells.
 const (

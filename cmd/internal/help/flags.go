@@ -11,7 +11,6 @@ import (
 	"github.com/lockctl/lockctl/internal/input/parse"
 )
 
-
 // advancedKey is the flag annotation that MarkAdvanced sets.
 const advancedKey = "lockctl_rare"
 
