@@ -14,7 +14,8 @@ import (
 // that locks and unlocks repeatedly would be slowed down more and more by its own deleted keys. So its entry IDs
 // increase, and its reads skip the range of IDs that it has already deleted.
 
-// entryNames generates a session's entry IDs, and tracks which of the entries may still exist.
+// entryNames generates a session's entry IDs, and tracks which of the entries may still exist. An ID has a sequence
+// number besides the lease ID, so that a predecessor that rejoins the queue is distinguishable from its earlier entry.
 type entryNames struct {
 	lease clientv3.LeaseID
 

@@ -77,7 +77,7 @@ type PauseOptions struct {
 
 // Pause stops the named job from starting scheduled runs and retries, in all processes. A run that has started
 // or is just starting finishes, and [RunNow] still works. Ticks that come due during the pause are missed ticks;
-// see Options.Missed. Pausing again replaces the pause. Processes of versions before v0.1.0 ignore it; see
+// see Options.Missed. Pausing again replaces the pause. Processes of versions before v0.0.3 ignore it; see
 // [recipes.Entry.IsLegacy].
 //
 // Pause returns [ErrNoJob], [recipes.ErrInvalid], and the errors of [recipes.Register.Update]. It is safe to retry.

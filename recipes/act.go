@@ -61,7 +61,8 @@ const (
 	maxActBytes = 32 << 10
 )
 
-// actLog is the value of the audit log's register.
+// actLog is the value of the audit log's register. Inbox entries could not serve as the log, because one could be
+// deleted before every observer had read it.
 type actLog struct {
 	Total uint64 `json:"total"` // counts all entries ever added, so that watchers can identify new ones
 	Acts  []Act  `json:"acts"`  // oldest first

@@ -123,7 +123,7 @@ type FreezeResult struct {
 //
 // Once Freeze has returned nil, nothing else that the freeze covers is granted, not even a retained lock or a
 // handoff between goroutines. To guarantee that, Freeze waits for about 4.5 s, until no client may rely on an earlier
-// read. A [LeaseClient] and versions before v0.1.0 ignore freezes; see FreezeResult.IgnoredBy.
+// read. A [LeaseClient] and versions before v0.0.3 ignore freezes; see FreezeResult.IgnoredBy.
 //
 // Freeze writes an audit entry. It returns [ErrInvalid], [ErrFull] if the backend has 100 active freezes and
 // target is not "*", [ErrUnavailable], [ErrDenied], [ErrClosed] or the context's error. If the store confirmed the

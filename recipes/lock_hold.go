@@ -13,7 +13,7 @@ import (
 )
 
 // handoffBits is the number of low bits in a fencing token that count handoffs within a process. A handoff does not
-// write to the store, so it has no revision of its own.
+// write to the store, so it has no revision of its own. The remaining bits are the revision that created the entry.
 const handoffBits = 12
 
 // maxRevision is the largest revision whose fencing tokens fit in 63 bits, the range of a SQL bigint. An etcd

@@ -165,7 +165,7 @@ func internEntry(e driver.Entry) Entry {
 func (e Entry) IsLease() bool { return e.plain }
 
 // IsLegacy reports whether the owner of a lock's entry ignores freezes, probes and the pause of a job. That is
-// the case for a version before v0.1.0, for another program, and if [Entry.IsLease] is true.
+// the case for a version before v0.0.3, for another program, and if [Entry.IsLease] is true.
 func (e Entry) IsLegacy() bool { return !e.current || e.plain }
 
 // Frozen returns the freeze for whose end a waiter has left the lock's wait queue, as the waiter last saw it. It

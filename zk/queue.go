@@ -138,6 +138,7 @@ type createResult struct {
 // error is in the result.
 func (s *session) sendCreate(ctx context.Context, a *attempt, value []byte) (createResult, error) {
 	path := a.dir + "/" + a.nextPrefix()
+	// ZooKeeper processes a connection's requests in order, so a pipelined listing includes the new node.
 	if p := s.zk.conn.pipeline(); p != nil { // create and list in one round trip
 		create, list := wire.Create(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL), wire.Children(a.dir)
 		if err := s.zk.await(ctx, p.Send(&s.zk.conn.calls, create, list)); err != nil {
