@@ -47,11 +47,12 @@ var layers = []string{
 	"dynamodb etcd k8s recipes/memory redis sqldb/* zk election job ratelimit",
 	"internal/database sqldb/internal",
 	"sqldb",
-	"internal/connect internal/doctor internal/txstore",
+	"internal/connect internal/checkup internal/txstore",
 	// The core.
 	"recipes",
 	"recipes/internal",
 	// Helpers.
+	"internal/yamlfile",
 	"internal/input internal/server",
 	"internal/concurrency internal/text recipes/driver",
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/dynamodb"
-	"github.com/lockctl/lockctl/internal/doctor/scratch"
+	"github.com/lockctl/lockctl/internal/checkup/scratch"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/recipes"
 )

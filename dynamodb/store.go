@@ -14,9 +14,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/dynamodb/types"
 	"github.com/aws/smithy-go"
 
+	"github.com/lockctl/lockctl/internal/checkup/scratch"
 	"github.com/lockctl/lockctl/internal/connect/authgrace"
 	"github.com/lockctl/lockctl/internal/connect/reach"
-	"github.com/lockctl/lockctl/internal/doctor/scratch"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"

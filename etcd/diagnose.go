@@ -19,10 +19,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 

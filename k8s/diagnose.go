@@ -10,8 +10,8 @@ import (
 
 	"k8s.io/client-go/rest"
 
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/connect/kubeapi"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
 )
 
 // Diagnose implements "lockctl doctor", and is not intended for other programs. It changes no object.

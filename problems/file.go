@@ -11,7 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/lockctl/lockctl/internal/input/parse"
-	"github.com/lockctl/lockctl/internal/input/yamlfile"
+	"github.com/lockctl/lockctl/internal/yamlfile"
 	"github.com/lockctl/lockctl/recipes"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
+	"github.com/lockctl/lockctl/internal/checkup"
 )
 
 // Replication is always asynchronous on Redis, so users often ignore that check. Whatever prevents a failover is therefore

@@ -12,7 +12,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
+	"github.com/lockctl/lockctl/internal/checkup"
 )
 
 const (

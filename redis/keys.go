@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/lockctl/lockctl/internal/doctor/scratch"
+	"github.com/lockctl/lockctl/internal/checkup/scratch"
 	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 )
 

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/checkup/scratch"
 	"github.com/lockctl/lockctl/internal/connect/reach"
-	"github.com/lockctl/lockctl/internal/doctor/scratch"
 	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"

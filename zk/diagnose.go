@@ -16,9 +16,9 @@ import (
 
 	gozk "github.com/go-zookeeper/zk"
 
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 

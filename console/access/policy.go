@@ -15,7 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/lockctl/lockctl/internal/connect/reload"
-	"github.com/lockctl/lockctl/internal/input/yamlfile"
+	"github.com/lockctl/lockctl/internal/yamlfile"
 )
 
 // The default headers in which a proxy passes the authenticated user and the user's groups.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
 	"github.com/lockctl/lockctl/sqldb"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
+	"github.com/lockctl/lockctl/internal/checkup"
 )
 
 const (

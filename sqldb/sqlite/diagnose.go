@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/database/sqlitefile"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"

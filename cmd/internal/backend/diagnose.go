@@ -6,10 +6,10 @@ import (
 	"errors"
 
 	"github.com/lockctl/lockctl/dynamodb"
+	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/checkup/scratch"
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/kubeapi"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
-	"github.com/lockctl/lockctl/internal/doctor/scratch"
 	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/kubeapi"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
 	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"

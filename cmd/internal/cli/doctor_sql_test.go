@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
 	"github.com/lockctl/lockctl/internal/testing/pgbouncer"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"

@@ -16,7 +16,7 @@ import (
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/output"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/server/freeport"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"

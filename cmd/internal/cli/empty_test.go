@@ -15,7 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
-	"github.com/lockctl/lockctl/internal/doctor/scratch"
+	"github.com/lockctl/lockctl/internal/checkup/scratch"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"

@@ -16,7 +16,7 @@ import (
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/internal/connect/reload"
-	"github.com/lockctl/lockctl/internal/input/yamlfile"
+	"github.com/lockctl/lockctl/internal/yamlfile"
 )
 
 // A File is the content of a contexts file.

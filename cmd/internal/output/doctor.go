@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/text/termtext"
 )

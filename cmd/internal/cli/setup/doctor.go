@@ -19,7 +19,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/help"
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
 	"github.com/lockctl/lockctl/cmd/internal/output"
-	"github.com/lockctl/lockctl/internal/doctor/checkup"
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
