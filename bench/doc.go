@@ -10,7 +10,7 @@
 //	go run ./bench recipes                 compare the recipes on databases and Redis with simpler alternatives
 //	go run ./bench ttl                     compare fixed TTLs with an adaptive one, under growing stalls
 //
-// docs/design/performance.md publishes the main figures. Update it from a new report.
+// docs/design/performance.md publishes the main figures, which "make figures" measures.
 //
 // Bench starts etcd, ZooKeeper, the databases, Redis, dynalite and the Kubernetes API server on free loopback
 // ports, and removes them afterward. The report marks servers and libraries that are not installed as not

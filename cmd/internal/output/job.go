@@ -63,7 +63,8 @@ type attemptJSON struct {
 	Error   string        `json:"error,omitempty"`   // why the attempt failed
 
 	ExitCode *int `json:"exit_code,omitempty"` // the command's exit code
-	// Output is the end of the command's standard error. It is present only in "recent" and for "job run --wait".
+	// Output is the end of the command's standard error, and of its standard output if both go to the same file.
+	// It is present only in "recent" and for "job run --wait".
 	Output  string       `json:"output,omitempty"`
 	Trigger *job.Trigger `json:"trigger,omitempty"` // the request, for a manual run
 }
