@@ -110,7 +110,7 @@ func etcdScenarios() []scenario {
 			[]report.Goal{report.AtMost(1.15, sameCommits).Because(whyHandoffBaseline), report.Faster(1.5, etcdMutex).Because(whyHandoff64)},
 		},
 		{
-			"inside-64", "64 goroutines in one process compete for one lock (concurrency.Mutex uses 64 sessions)", "handoff", 64,
+			"inside-64", "64 goroutines compete for one lock (concurrency.Mutex uses 64 sessions)", "handoff", 64,
 			[]contender{{ours, report.Ours, lockctlSharedMutex}, stock},
 			[]report.Goal{report.Faster(10, etcdMutex)},
 		},
