@@ -17,11 +17,16 @@ func bareRedis(ctx context.Context, c *clientSet, env benchEnv, addrs []string) 
 	var released <-chan *goredis.Message
 	if env.clients > 1 {
 		sub := client.Subscribe(ctx, name)
-		c.closers = append(c.closers, sub.Close)
 		if _, err := sub.Receive(ctx); err != nil { // the subscription confirmation
-			return nil, err
+			return nil, errors.Join(err, sub.Close())
 		}
 		released = sub.Channel()
+		c.closers = append(c.closers, func() error {
+			err := sub.Close()
+			for range released { // go-redis's goroutine cannot exit while the channel is full
+			}
+			return err
+		})
 	}
 	return func(ctx context.Context, granted func()) error {
 		for {
