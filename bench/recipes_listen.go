@@ -25,13 +25,13 @@ type background func(ctx context.Context, c *clientSet, env benchEnv) (listeners
 // listenScenarios measures what lockctl's clients cost the other users of a PostgreSQL database.
 func listenScenarios() []scenario {
 	const alone, holders = "alone", "16 idle holders"
-	oneMutex := recipes.Filter{Kinds: []recipes.Kind{recipes.KindMutex}, Name: "watched"}
+	oneRegister := recipes.Filter{Kinds: []recipes.Kind{recipes.KindRegister}, Name: "watched"} // a watch of a lock spans spaces, so it polls
 	contenders := func(subject storeDial) []contender {
 		return []contender{
 			{alone, report.Ours, beside(subject)},
 			{holders, report.Ours, beside(subject, idleHolders)},
 			{"16 waiters", report.Ours, beside(subject, waiters)},
-			{"16 watchers of a mutex", report.Ours, beside(subject, watchers(oneMutex, neighbors))},
+			{"16 watchers of a register", report.Ours, beside(subject, watchers(oneRegister, neighbors))},
 			{"16 watchers of everything", report.Ours, beside(subject, watchers(recipes.Filter{}, 0))}, // they poll
 		}
 	}

@@ -38,7 +38,7 @@ hour, and lockctl has evicted it from memory before its next request.
   time until at most 1%% remained, or the timeout of 20 s. lockctl's change log and index are single keys that expire later.
 
 **Cost of LISTEN (listen-mutex, listen-write).** One client is measured, and the row names the other clients of the database.
-Waiters and the watchers of a mutex listen. The watchers of everything poll, as the console does, and idle holders only renew
+Waiters and the watchers of a register listen. The watchers of everything poll, as the console does, and idle holders only renew
 their sessions. *100 holds/s* is one more client whose queued mutex notifies all listeners.
 
 ## Environment
