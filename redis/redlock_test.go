@@ -126,6 +126,32 @@ func (n *redlockFixture) holders(t testing.TB, name string) []string {
 	return all
 }
 
+// occupyMajority sets the lock's key to "another" on the first three nodes, as another program would.
+func (n *redlockFixture) occupyMajority(t testing.TB, name string) {
+	t.Helper()
+	for _, s := range n.servers[:3] {
+		set, err := s.Client(t).SetNX(testContext(t), name, "another", outlastingTTL).Result()
+		require.NoError(t, err)
+		require.True(t, set, "the key already exists on %s", s.Addr())
+	}
+}
+
+// watchRelease returns a function that waits until the server has deleted a lock's key. A missing key does not prove
+// that, because Redlock calls return once a majority has replied, and the other votes may still be in flight.
+func watchRelease(t testing.TB, s *redisserver.Server) (await func()) {
+	t.Helper()
+	sub := s.Client(t).PSubscribe(testContext(t), "*")
+	t.Cleanup(func() { require.NoError(t, sub.Close()) })
+	_, err := sub.ReceiveTimeout(testContext(t), waitTimeout) // confirms the subscription
+	require.NoError(t, err)
+	return func() {
+		t.Helper()
+		message, err := sub.ReceiveTimeout(testContext(t), waitTimeout)
+		require.NoError(t, err, "waiting for a release on %s", s.Addr())
+		require.IsType(t, &goredis.Message{}, message)
+	}
+}
+
 func unfencedLock(t testing.TB, c *recipes.UnfencedClient, name string) *recipes.UnfencedHold {
 	t.Helper()
 	m, err := c.Mutex(name, nil)
@@ -155,6 +181,8 @@ func awaitRenewal(t testing.TB, h *recipes.UnfencedHold) {
 const (
 	longTTL  = 20 * time.Second
 	shortTTL = 4 * time.Second
+	// outlastingTTL is longer than any wait, so that a test cannot mistake a key's expiry for its removal.
+	outlastingTTL = 5 * waitTimeout
 )
 
 // TestRedlockToleratesMinorityDown checks that locks work with one or two of five nodes down, but not with three.
@@ -229,14 +257,13 @@ func TestRedlockNodeDataLoss(t *testing.T) {
 func TestRedlockRollsBackMinority(t *testing.T) {
 	t.Parallel()
 	n := newRedlockFixture(t)
-	for _, s := range n.servers[:3] {
-		require.NoError(t, s.Client(t).SetNX(testContext(t), "partial", "another", waitTimeout).Err())
-	}
-	c := n.dial(t, nil, longTTL)
+	n.occupyMajority(t, "partial")
+	awaitFourth, awaitFifth := watchRelease(t, n.servers[3]), watchRelease(t, n.servers[4])
+	c := n.dial(t, nil, outlastingTTL)
 	require.ErrorIs(t, tryUnfenced(t, c, "partial"), recipes.ErrHeld)
-	eventually(t, "the minority's keys to be removed", func() bool {
-		return strings.Join(n.holders(t, "partial"), ",") == "another,another,another,,"
-	})
+	awaitFourth()
+	awaitFifth()
+	require.Equal(t, []string{"another", "another", "another", "", ""}, n.holders(t, "partial"))
 	require.Equal(t, "another", soleHolder(t, c, "partial").ID)
 	for _, s := range n.servers[:3] {
 		require.NoError(t, s.Client(t).Del(testContext(t), "partial").Err())
@@ -248,19 +275,15 @@ func TestRedlockRollsBackMinority(t *testing.T) {
 func TestRedlockRollsBackLateVote(t *testing.T) {
 	t.Parallel()
 	n := newRedlockFixture(t)
-	c := n.dial(t, n.link, 2*shortTTL)
-	require.NoError(t, unfencedLock(t, c, "late").Unlock(testContext(t))) // connects
-	eventually(t, "no node to have the key", func() bool { return strings.Join(n.holders(t, "late"), "") == "" })
-	for _, s := range n.servers[:3] {
-		require.NoError(t, s.Client(t).SetNX(testContext(t), "late", "another", waitTimeout).Err())
-	}
+	n.occupyMajority(t, "late")
+	awaitPrompt, awaitLate := watchRelease(t, n.servers[3]), watchRelease(t, n.servers[4])
+	c := n.dial(t, n.link, outlastingTTL)
 	n.link.links[4].Stall(faultlink.Requests)
 	require.ErrorIs(t, tryUnfenced(t, c, "late"), recipes.ErrHeld)
-	eventually(t, "the request to be in flight", func() bool { return n.link.links[4].Buffered() > 0 })
+	awaitPrompt()
 	n.link.Resume()
-	eventually(t, "the keys to be removed", func() bool {
-		return strings.Join(n.holders(t, "late"), ",") == "another,another,another,,"
-	})
+	awaitLate()
+	require.Equal(t, []string{"another", "another", "another", "", ""}, n.holders(t, "late"))
 }
 
 // TestRedlockEarlyReleaseLeavesNoKeys releases locks as soon as they are granted, before all nodes have voted.
