@@ -178,7 +178,7 @@ func (m *LeaseMutex) tryLock(ctx context.Context) (*Hold, error) {
 
 // Do acquires the lock, calls f and releases the lock. See [Mutex.Do].
 func (m *LeaseMutex) Do(ctx context.Context, f func(ctx context.Context, hold *Hold) error) error {
-	return do(ctx, m.Lock, m.minHold+m.client.opts.CloseTimeout, f)
+	return Do(ctx, m, f)
 }
 
 // newLease returns a lease request with a unique ID.

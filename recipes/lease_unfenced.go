@@ -65,7 +65,7 @@ func (m *UnfencedMutex) TryLock(ctx context.Context) (*UnfencedHold, error) {
 
 // Do acquires the lock, calls f and releases the lock. See [Mutex.Do].
 func (m *UnfencedMutex) Do(ctx context.Context, f func(ctx context.Context, hold *UnfencedHold) error) error {
-	return do(ctx, m.Lock, m.mutex.minHold+m.mutex.client.opts.CloseTimeout, f)
+	return Do(ctx, m, f)
 }
 
 func unfenced(h *Hold, err error) (*UnfencedHold, error) {

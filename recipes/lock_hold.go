@@ -214,7 +214,7 @@ func (h *Hold) pinLocked() bool {
 // case, because Unlock itself cancels it: Unlock then waits for at most MinHold plus CloseTimeout.
 func (h *Hold) Unlock(ctx context.Context) error {
 	if derivedFromHold(ctx, func(from *Hold) bool { return from == h }) {
-		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.lock.minHold+h.lock.client.opts.CloseTimeout)
+		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.lock.releaseTimeout())
 		defer cancel()
 		ctx = bounded
 	}

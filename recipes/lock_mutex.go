@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -244,27 +243,8 @@ func (m *Mutex) TryLock(ctx context.Context) (*Hold, error) {
 //
 // Do returns f's error joined with any error from the release. If the lock was lost while f was running, the
 // result matches [ErrLost] even if f returned nil.
+//
+// To limit only the wait, or to skip the work if the lock is held, use [TryDo].
 func (m *Mutex) Do(ctx context.Context, f func(ctx context.Context, hold *Hold) error) error {
-	return do(ctx, m.Lock, m.minHold+m.client.opts.CloseTimeout, f)
-}
-
-// do calls f while holding a lock. releaseTimeout limits the wait for the release.
-func do[H Held](ctx context.Context, lock func(context.Context) (H, error), releaseTimeout time.Duration, f func(context.Context, H) error) (err error) {
-	hold, err := lock(ctx)
-	if err != nil {
-		return err
-	}
-	workCtx, cancel := context.WithCancelCause(hold.Context())
-	stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
-	defer func() {
-		stop()
-		cancel(nil)
-		releaseCtx, cancelRelease := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
-		defer cancelRelease()
-		err = oneline.Join(err, hold.Unlock(releaseCtx))
-	}()
-	if ctx.Err() != nil { // a retained or handed-off lock is granted without a look at ctx
-		return ctx.Err()
-	}
-	return f(workCtx, hold)
+	return Do(ctx, m, f)
 }
