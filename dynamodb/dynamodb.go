@@ -22,7 +22,6 @@ import (
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
-	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -155,11 +154,15 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	if err != nil {
 		return nil, err
 	}
-	if err := prepare(ctx, client, &o, service(region, endpoint)); err != nil {
-		if endpoint == "" { // otherwise prepare knew the URL
-			err = explainProxy(err)
+	err = leases.Prepare(ctx, func(ctx context.Context) error {
+		err := prepare(ctx, client, &o, service(region, endpoint))
+		if err != nil && endpoint == "" { // otherwise prepare knew the URL
+			return explainProxy(err)
 		}
-		return nil, oneline.Join(err, leases.Close())
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	return leases, nil
 }

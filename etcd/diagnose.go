@@ -75,8 +75,7 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 		o.tls = tlsconfig.Fixed(m.WatchTLS(o.tls.Config()))
 	}
 	s := newStore(o)
-	client, err := open(ctx, s, o, reach.Service{Servers: servers, TLS: o.tls != nil, TLSParam: "tls=true"},
-		func(ctx context.Context) error { return s.dial(ctx, servers, o) })
+	client, err := open(ctx, s, o, reach.Service{Servers: servers, TLS: o.tls != nil, TLSParam: "tls=true"})
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		d.shared.Do(func() { d.report.CheckGrants([]string{"read permission for " + o.Root + "/"}, nil, "", etcdPage) })
 	}

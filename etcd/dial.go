@@ -37,8 +37,24 @@ const readRetryDelay = 200 * time.Millisecond
 // sizing sends a ping after each reply, which adds about 10% to the latency of a lock.
 const flowControlWindow = 16 << 20
 
-// dial creates the etcd client that the store owns.
+// dial creates the etcd client, unless an earlier attempt has done so, and logs in.
 func (s *store) dial(ctx context.Context, servers []string, o Options) error {
+	if s.client == nil {
+		if err := s.createClient(servers, o); err != nil {
+			return err
+		}
+	}
+	if o.User == "" {
+		return nil
+	}
+	return s.retryFrom(ctx, s.requestTimeout, func(ctx context.Context) error { // password hashing is slow
+		_, err := s.client.Authenticate(ctx, o.User, o.Password)
+		return err
+	})
+}
+
+// createClient creates the etcd client that the store owns, without waiting for a connection.
+func (s *store) createClient(servers []string, o Options) error {
 	auth := &authenticator{store: s, password: o.password}
 	options := []grpc.DialOption{
 		grpc.WithChainUnaryInterceptor(s.recordError, auth.intercept), grpc.WithPerRPCCredentials(auth),
@@ -75,13 +91,7 @@ func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 	}
 	s.client, s.conn, conn.setEndpoints = client, conn, client.SetEndpoints
 	auth.started.Store(true)
-	if o.User == "" {
-		return nil
-	}
-	return s.retryFrom(ctx, s.requestTimeout, func(ctx context.Context) error { // password hashing is slow
-		_, err := client.Authenticate(ctx, o.User, o.Password)
-		return err
-	})
+	return nil
 }
 
 // endpoints returns the client library's names for a URL's servers.

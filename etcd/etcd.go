@@ -54,7 +54,8 @@ type Options struct {
 	// set, etcd must have authentication enabled.
 	User, Password string
 	// FailFast makes Dial return after about a second if no server accepts connections. By default, Dial
-	// retries until Client.ConnectTimeout, because the servers may still be starting.
+	// retries until Client.ConnectTimeout, because the servers may still be starting. Client.AllowUnavailable
+	// implies FailFast.
 	FailFast bool
 	// Warn, if not nil, receives human-readable warnings. Dial calls it once before connecting if a password
 	// would be sent to a remote host without TLS. Open calls it if the client uses a password with etcd 3.4.
@@ -126,11 +127,7 @@ func Open(ctx context.Context, client *clientv3.Client, opts *Options) (*recipes
 	}
 	s := newStore(o)
 	s.client = client
-	c, err := open(ctx, s, o, reach.Service{Servers: client.Endpoints(), CallerSupplied: true}, func(context.Context) error { return nil })
-	if err == nil {
-		s.detectOldServer(ctx, o.Warn)
-	}
-	return c, err
+	return open(ctx, s, o, reach.Service{Servers: client.Endpoints(), CallerSupplied: true})
 }
 
 // clientProblem returns the reason why client cannot be used, or "" if it can.
@@ -161,9 +158,7 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 		return nil, err
 	}
 	s := newStore(o)
-	service := reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"}
-	client, err := open(ctx, s, o, service, func(ctx context.Context) error { return s.dial(ctx, u.Servers, o) })
-	return client, o.tls.Explain(err)
+	return open(ctx, s, o, reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"})
 }
 
 // resolveURL parses a URL, merges it with opts, and reports any warnings about the result.
@@ -209,24 +204,29 @@ func optionsFromURL(u backendurl.URL, opts *Options) (Options, error) {
 }
 
 // open creates the client, connects, and verifies that etcd responds.
-func open(ctx context.Context, s *store, o Options, service reach.Service, connect func(context.Context) error) (*recipes.Client, error) {
+func open(ctx context.Context, s *store, o Options, service reach.Service) (*recipes.Client, error) {
 	client, err := recipes.NewClient(s, &o.Client)
 	if err != nil {
 		return nil, err
 	}
-	service.Protocol, service.FailFast = reach.Etcd, o.FailFast
-	err = service.Connect(ctx, o.Client.ConnectTimeout, func(ctx context.Context) error {
-		err := connect(ctx)
-		if err == nil {
-			err = ctx.Err()
+	service.Protocol, service.FailFast = reach.Etcd, o.FailFast || o.Client.AllowUnavailable
+	connect := func(ctx context.Context) (err error) {
+		if !service.CallerSupplied {
+			err = s.dial(ctx, service.Servers, o)
 		}
-		if err == nil {
+		if err = cmp.Or(err, ctx.Err()); err == nil {
 			err = s.probe(ctx)
 		}
 		return s.explainConnectError(err)
+	}
+	err = client.Prepare(ctx, func(ctx context.Context) error {
+		err := service.Connect(ctx, o.Client.ConnectTimeout, connect)
+		if err == nil && service.CallerSupplied {
+			s.detectOldServer(ctx, o.Warn)
+		}
+		return o.tls.Explain(err)
 	})
 	if err != nil {
-		_ = client.Close() // the first error is the one to report
 		return nil, err
 	}
 	return client, nil

@@ -26,7 +26,7 @@ func DialPatiently(ctx context.Context, url string, opts *Options) (*recipes.Cli
 	}
 	s := newStore(o)
 	s.requestTimeout = time.Minute
-	return open(ctx, s, o, reach.Service{Servers: u.Servers}, func(ctx context.Context) error { return s.dial(ctx, u.Servers, o) })
+	return open(ctx, s, o, reach.Service{Servers: u.Servers})
 }
 
 // SetMaxReplay overrides maxReplay for a store from NewStore.

@@ -14,7 +14,6 @@ import (
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/kubeapi"
-	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -94,16 +93,17 @@ func connect(ctx context.Context, config *rest.Config, o *Options) (*kubeapi.Cli
 	if err != nil {
 		return nil, nil, err
 	}
-	err = api.Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
+	discover := func(ctx context.Context) error {
 		var found struct{ GroupVersion string } // API discovery needs no Role
 		err := api.Do(ctx, http.MethodGet, "/apis/"+apiVersion, nil, &found)
 		if err == nil && found.GroupVersion != apiVersion {
 			return errors.New("the server does not provide the Kubernetes Lease API")
 		}
 		return err
-	})
+	}
+	err = client.Prepare(ctx, func(ctx context.Context) error { return api.Connect(ctx, o.Lease.Client.ConnectTimeout, discover) })
 	if err != nil {
-		return nil, nil, oneline.Join(err, client.Close())
+		return nil, nil, err
 	}
 	return api, client, nil
 }

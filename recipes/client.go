@@ -47,6 +47,15 @@ type ClientOptions struct {
 	RenewalsPerTTL int
 	// Trace receives the client's events. Defaults to nil, which disables tracing and has no overhead.
 	Trace *Trace
+	// AllowUnavailable makes Dial return a client instead of [ErrUnavailable], so that a service can start while its
+	// backend is down. Dial still makes one attempt, which can take ConnectTimeout, and still fails if the URL is
+	// invalid or the backend denies access. Defaults to false.
+	//
+	// The client reports the outage as described for [Trace].Warned, and retries about once per second. Until it has
+	// completed Dial's checks and created any missing tables, recipes behave as in any other outage, and [Client.Ping]
+	// returns the reason. If the backend then rejects the client, calls return the error that Dial would have returned,
+	// and the client retries at least every 30 s.
+	AllowUnavailable bool
 }
 
 func (o *ClientOptions) withDefaults() (ClientOptions, error) {
@@ -100,8 +109,8 @@ func (o *ClientOptions) withDefaults() (ClientOptions, error) {
 // the next call that needs a session opens a new one. With an adaptive TTL on etcd and ZooKeeper, such a call
 // also replaces a session that has no holds or waits and an outdated TTL.
 //
-// Create a Client with a driver's Open or Dial function, and use one per process and backend. A Client is
-// safe for concurrent use.
+// Create a Client with lockctl.Dial or a driver's Open or Dial function, and use one per process and backend.
+// A Client is safe for concurrent use.
 type Client struct {
 	reader        storeReader
 	store         *storeDriver   // nil for a lease store, which has no sessions or registers

@@ -61,11 +61,11 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	if err != nil {
 		return nil, oneline.Join(err, redisClient.Close())
 	}
-	err = t.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
+	err = client.Prepare(ctx, t.setup(o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
 		return t.ping(ctx, redisClient)
-	})
+	}))
 	if err != nil {
-		return nil, oneline.Join(t.tls.Explain(err), client.Close())
+		return nil, err
 	}
 	return client, nil
 }
@@ -81,6 +81,11 @@ func resolve(rawURL string, opts *Options) (*target, *Options, error) {
 		return nil, nil, err
 	}
 	return t, &o, t.apply(&o)
+}
+
+// setup returns a function that calls connect with a timeout, and diagnoses any failure.
+func (t *target) setup(timeout time.Duration, connect func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error { return t.tls.Explain(t.service().Connect(ctx, timeout, connect)) }
 }
 
 func (t *target) ping(ctx context.Context, client redis.UniversalClient) error {

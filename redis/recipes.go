@@ -9,7 +9,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockctl/lockctl/internal/connect/reach"
-	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -41,14 +40,14 @@ func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Cl
 	if err != nil {
 		return nil, err
 	}
-	err = t.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
+	err = client.Prepare(ctx, t.setup(o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
 		if err := t.ping(ctx, ops.node.client); err != nil {
 			return err
 		}
 		return ops.prepare(ctx, o.Existing)
-	})
+	}))
 	if err != nil {
-		return nil, oneline.Join(t.tls.Explain(err), client.Close())
+		return nil, err
 	}
 	return client, nil
 }

@@ -118,11 +118,11 @@ func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*rec
 		}
 		return nil, err
 	}
-	err = t.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
+	err = client.Prepare(ctx, t.setup(o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
 		return t.explainConnectError(leaser.ping(ctx))
-	})
+	}))
 	if err != nil {
-		return nil, oneline.Join(t.tls.Explain(err), client.Close())
+		return nil, err
 	}
 	return client, nil
 }

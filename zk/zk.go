@@ -227,8 +227,7 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 	if err != nil {
 		return nil, err
 	}
-	client, err := open(ctx, newStore(nil, u.Servers, o), o, dialTarget(u.Servers, o.tls != nil, opts))
-	return client, o.tls.Explain(err)
+	return open(ctx, newStore(nil, u.Servers, o), o, dialTarget(u.Servers, o.tls != nil, opts))
 }
 
 // dialTarget describes the servers that Dial connects to. opts are the caller's options, without defaults.
@@ -300,8 +299,10 @@ func open(ctx context.Context, s *store, o Options, target reach.Service) (*reci
 		return nil, oneline.Join(err, s.Close())
 	}
 	target.Protocol = reach.ZooKeeper
-	if err := target.Connect(ctx, o.Client.ConnectTimeout, s.probe); err != nil {
-		_ = client.Close() // the first error is the one to report
+	err = client.Prepare(ctx, func(ctx context.Context) error {
+		return o.tls.Explain(target.Connect(ctx, o.Client.ConnectTimeout, s.probe))
+	})
+	if err != nil {
 		return nil, err
 	}
 	return client, nil

@@ -16,7 +16,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
@@ -66,7 +65,7 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 }
 
 // dialURL opens a pool for a URL, calls prepare, which sends the first requests, and returns a client that owns the pool.
-func dialURL[C io.Closer](ctx context.Context, rawURL string, opts *sqldb.Options,
+func dialURL[C sparepool.Client](ctx context.Context, rawURL string, opts *sqldb.Options,
 	open func(db *sql.DB, o *sqldb.Options, owned bool) (C, error), prepare func(context.Context, *sql.DB, *sqldb.Options) error,
 ) (none C, err error) {
 	t, o, err := resolveURL(rawURL, opts)
@@ -80,7 +79,7 @@ func dialURL[C io.Closer](ctx context.Context, rawURL string, opts *sqldb.Option
 		}
 		return db, err
 	}
-	connect := func(db *sql.DB) error {
+	connect := func(ctx context.Context, db *sql.DB) error {
 		return t.connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error { return prepare(ctx, db, o) })
 	}
 	return sparepool.Dial(ctx, openPool, connect, func(db *sql.DB, owned bool) (C, error) { return open(db, o, owned) })

@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"io"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -172,7 +171,7 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 }
 
 // dial opens a pool for a URL, calls prepare, which sends the first requests, and returns a client that owns the pool.
-func dial[C io.Closer](
+func dial[C sparepool.Client](
 	ctx context.Context, rawURL string, opts *Options,
 	open func(db *sql.DB, o Options, listen connectFunc, owned bool) (C, error),
 	prepare func(context.Context, *sql.DB, *sqldb.Options) error,
@@ -193,7 +192,7 @@ func dial[C io.Closer](
 		listen = connector.connect
 	}
 	openPool := func() (*sql.DB, error) { return connector.open(), nil }
-	connect := func(db *sql.DB) error {
+	connect := func(ctx context.Context, db *sql.DB) error {
 		return connector.tls.Explain(connector.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
 			if o.Table != common.Table { // the schema parameter qualified it
 				if err := checkSchemaParameter(ctx, db, &o.Options); err != nil {

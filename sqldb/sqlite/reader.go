@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -55,8 +54,12 @@ func openExisting(ctx context.Context, file string, o *sqldb.Options) (*recipes.
 	if err != nil {
 		return nil, err
 	}
-	if _, err := r.list(ctx, driver.Scope{}); err != nil {
-		return nil, oneline.Join(fmt.Errorf("sqlite file %s: %w", file, sqldb.Fault(err)), client.Close())
+	err = client.Prepare(ctx, func(ctx context.Context) error {
+		_, err := r.list(ctx, driver.Scope{})
+		return dialError(file, err)
+	})
+	if err != nil {
+		return nil, err
 	}
 	return client, nil
 }

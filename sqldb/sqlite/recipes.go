@@ -48,10 +48,13 @@ func DialRecipes(ctx context.Context, rawURL string, opts *sqldb.Options) (*reci
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(o.Lease.Client.ConnectTimeout, defaultConnectTimeout))
-	defer cancel()
-	if err := connect(ctx); err != nil {
-		return nil, oneline.Join(fmt.Errorf("sqlite file %s: %w", file, sqldb.Fault(err)), client.Close())
+	err = client.Prepare(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, cmp.Or(o.Lease.Client.ConnectTimeout, defaultConnectTimeout))
+		defer cancel()
+		return dialError(file, connect(ctx))
+	})
+	if err != nil {
+		return nil, err
 	}
 	return client, nil
 }

@@ -101,10 +101,21 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 	if err != nil {
 		return nil, err
 	}
-	if err := source.use(ctx, 0, true, func(*sqldb.Store, string) error { return nil }); err != nil {
-		return nil, oneline.Join(fmt.Errorf("sqlite file %s: %w", file, sqldb.Fault(err)), client.Close())
+	err = client.Prepare(ctx, func(ctx context.Context) error {
+		return dialError(file, source.use(ctx, 0, true, func(*sqldb.Store, string) error { return nil }))
+	})
+	if err != nil {
+		return nil, err
 	}
 	return client, nil
+}
+
+// dialError converts the result of the first access to a file, which may be nil.
+func dialError(file string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("sqlite file %s: %w", file, sqldb.Fault(err))
 }
 
 // parseURL returns the file that a URL names, and a copy of opts with the URL's parameters.
