@@ -1,10 +1,16 @@
 // Package lockctl is the root of a toolkit for distributed locks, leader election, scheduled jobs, work
-// queues and rate limits. It contains no code itself. Start with package
-// [github.com/lockctl/lockctl/recipes], whose overview has an example and the ten names that most programs need.
+// queues and rate limits. [Dial] returns a client. Package [github.com/lockctl/lockctl/recipes] has an overview of
+// what to do with it, including the ten names that most programs need.
 //
 // # Connecting
 //
-// Import the driver for your store, and call one of its functions to get a client:
+// Import the drivers of the stores that your program supports, and pass a URL to [Dial]:
+//
+//	import _ "github.com/lockctl/lockctl/redis"
+//
+//	client, err := lockctl.Dial(ctx, "redis://127.0.0.1:6379", nil)
+//
+// To use an existing connection, a driver's own options, or a store that has only leases, call the driver directly:
 //
 //   - etcd, zk: Dial and Open return a client for every recipe
 //   - sqldb/postgres, sqldb/mysql, sqldb/sqlite, redis: DialRecipes and OpenRecipes return a client for every

@@ -43,8 +43,8 @@ var layers = []string{
 	"internal/format/statecsv internal/history",
 	"internal/statejson operate problems telemetry",
 	"internal/format job/gocronlock record",
-	// Drivers, and beside them the recipes that have their own package.
-	"dynamodb etcd k8s recipes/memory redis sqldb/* zk election job ratelimit",
+	// Drivers, and beside them the recipes that have their own package. "lockctl" is the root package.
+	"lockctl dynamodb etcd k8s recipes/memory redis sqldb/* zk election job ratelimit",
 	"internal/database sqldb/internal",
 	"sqldb",
 	"internal/connect internal/checkup internal/txstore",
@@ -58,6 +58,7 @@ var layers = []string{
 }
 
 const (
+	module    = "github.com/lockctl/lockctl"
 	drivers   = "dynamodb etcd k8s redis sqldb zk"
 	programs  = "bench chaos cmd examples"
 	testTools = "bench chaos"
@@ -88,7 +89,6 @@ var confined = map[string]string{
 func TestImportsFollowTheLayers(t *testing.T) {
 	t.Parallel()
 	worktree.Track(t)
-	const module = "github.com/lockctl/lockctl"
 	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f",
 		`{{.Standard}}|{{.ImportPath}}|{{join .Imports " "}}|{{join .Deps " "}}`, "./...")
 	list.Stderr = t.Output()
@@ -98,13 +98,12 @@ func TestImportsFollowTheLayers(t *testing.T) {
 	for line := range strings.Lines(string(out)) { // a package comes after its dependencies
 		fields := strings.Split(line, "|")
 		standard[fields[1]] = fields[0] == "true"
-		pkg, ours := strings.CutPrefix(fields[1], module+"/")
-		if !ours {
+		if !within(fields[1], module) {
 			continue
 		}
 		for dep := range strings.FieldsSeq(fields[3]) {
 			if !standard[dep] {
-				assert.Empty(t, violation(pkg, strings.TrimPrefix(dep, module+"/"), slices.Contains(strings.Fields(fields[2]), dep)))
+				assert.Empty(t, violation(shorten(fields[1]), shorten(dep), slices.Contains(strings.Fields(fields[2]), dep)))
 				checked++
 			}
 		}
@@ -118,11 +117,19 @@ func TestLayersRejectWrongImports(t *testing.T) {
 		"recipes job", "etcd zk", "sqldb/mysql sqldb/postgres", "console etcd", "recipes/internal/x recipes", "new recipes",
 		"cmd/internal/cli/locks cmd/internal/cli/jobs", "cmd/internal/output redis", "cmd/internal/runner github.com/spf13/cobra",
 		"cmd/lockctl go.etcd.io/etcd/server/v3", "recipes example.com/module", "job internal/testing/soak", "job github.com/redis/go-redis",
-		"examples/service internal/text/oneline",
+		"examples/service internal/text/oneline", "lockctl redis", "lockctl example.com/module",
 	} {
 		pkg, dep, _ := strings.Cut(wrong, " ")
 		assert.NotEmpty(t, violation(pkg, dep, true), wrong)
 	}
+}
+
+// shorten returns the name that the tables use for an import path.
+func shorten(pkg string) string {
+	if pkg == module {
+		return "lockctl"
+	}
+	return strings.TrimPrefix(pkg, module+"/")
 }
 
 // violation returns why pkg must not depend on dep, or "" if it may.
@@ -138,7 +145,7 @@ func violation(pkg, dep string, direct bool) string {
 	host, _, _ := strings.Cut(dep, "/")
 	external := strings.Contains(host, ".")
 	switch {
-	case external && within(pkg, "recipes"):
+	case external && within(pkg, "lockctl recipes"):
 		return fmt.Sprintf("%s compiles %s, but must need no third-party module", pkg, dep)
 	case !direct:
 		return ""

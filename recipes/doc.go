@@ -1,9 +1,9 @@
 // Package recipes provides distributed locks, work queues and other primitives, called recipes, that
 // coordinate processes across machines.
 //
-// Get a client from the driver for your store, create a recipe, and use it:
+// Import the driver for your store, get a client, create a recipe, and use it:
 //
-//	client, err := etcd.Dial(ctx, "etcd://127.0.0.1:2379", nil)
+//	client, err := lockctl.Dial(ctx, "etcd://127.0.0.1:2379", nil)
 //	…
 //	defer client.Close()
 //	mutex, err := client.Mutex("jobs/daily", nil)
@@ -18,6 +18,7 @@
 //
 //   - [Client] is the connection to a store. Create one per process, and close it when you are done.
 //   - [Mutex] is an exclusive lock. Its Do method acquires the lock, calls a function and releases the lock.
+//     [TryDo] does the same for any lock, but limits the wait.
 //   - [Hold] is one acquisition of a lock. Its context is canceled if the lock is lost, and its fencing token
 //     lets a resource reject the late writes of an earlier holder.
 //   - [RWMutex] is a lock for many readers or one writer.
@@ -35,8 +36,8 @@
 //
 // This package depends on no other module. Each store has a driver package, which returns one of three clients:
 //
-//   - A [Client] runs every recipe. Call Dial in package etcd or zk, or DialRecipes in package postgres, mysql,
-//     sqlite or redis. For unit tests, memory.Open needs no server.
+//   - A [Client] runs every recipe. Call lockctl.Dial, Dial in package etcd or zk, or DialRecipes in package
+//     postgres, mysql, sqlite or redis. For unit tests, memory.Open needs no server.
 //   - A [LeaseClient] provides only [LeaseMutex], which is not FIFO and ignores freezes. Dial returns one for
 //     Kubernetes, DynamoDB, SQL databases and Redis.
 //   - An [UnfencedClient] is a lease client without fencing tokens, for Redlock.
@@ -69,7 +70,8 @@
 // # For authors of drivers and recipes
 //
 // A driver implements the interfaces of package [driver], and calls [NewClient], [NewLeaseClient],
-// [NewBridgedClient] or [NewUnfencedClient]. [Hold.Pin] gives it the stored entry of a hold.
+// [NewBridgedClient] or [NewUnfencedClient], and then [Client.Prepare]. [Hold.Pin] gives it
+// the stored entry of a hold.
 //
 // A recipe in another package can build on [NewRegisterIn], [Snapshot], [Mutex.LockBy], [Hold.Waiters],
 // [Hold.Probed], [Client.MarkPresent] and [Client.Warn].
