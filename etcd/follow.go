@@ -8,14 +8,14 @@ import (
 	"strings"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"github.com/lockctl/lockctl/recipes/driver"
 )
+
 
 // maxReplay is the maximum number of past revisions that Follow replays. While a watch catches up, etcd rescans the
 // whole backlog for every 1,000 revisions, and blocks writes during each scan. A scan takes up to a third of a second
@@ -103,7 +103,7 @@ func precedes(earlier, now driver.Position) bool {
 func (s *store) oldestRevision(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := s.openWatch(ctx, s.root+"/", 1)
+	stream, err := s.openWatch(ctx, s.root+"/", clientv3.GetPrefixRangeEnd(s.root+"/"), 1)
 	for err == nil {
 		var resp *pb.WatchResponse
 		if resp, err = stream.Recv(); err == nil && resp.CompactRevision != 0 {

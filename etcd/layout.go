@@ -65,6 +65,14 @@ func (s *store) scopePrefix(scope driver.Scope) string {
 	}
 }
 
+// scopeEnd returns the end of the range of keys that starts at scopePrefix.
+func (s *store) scopeEnd(scope driver.Scope) string {
+	if scope.Raw == "" && scope.Prefix && scope.Space == "" {
+		return s.root + "/" + driver.SpaceRecord
+	}
+	return clientv3.GetPrefixRangeEnd(s.scopePrefix(scope))
+}
+
 // queueOf returns the queue that key belongs to, and reports whether that queue is in scope.
 func (s *store) queueOf(key string, scope driver.Scope) (driver.Queue, bool) {
 	if scope.Raw != "" {

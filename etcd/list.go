@@ -129,8 +129,7 @@ type pager struct {
 
 // newPager returns a pager for the given revision, or for the current one if that is 0.
 func (s *store) newPager(scope driver.Scope, revision int64) *pager {
-	prefix := s.scopePrefix(scope)
-	p := &pager{store: s, scope: scope, revision: revision, from: prefix, end: clientv3.GetPrefixRangeEnd(prefix)}
+	p := &pager{store: s, scope: scope, revision: revision, from: s.scopePrefix(scope), end: s.scopeEnd(scope)}
 	switch p.to = p.end; {
 	case scope.Prefix:
 		p.keys, p.scope.IDsOnly = firstPageKeys, false

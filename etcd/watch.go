@@ -9,12 +9,11 @@ import (
 	"sync"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -98,7 +97,7 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 		resetWatchdog = func() {}
 	}
 	resetWatchdog()
-	stream, err := s.openWatch(ctx, s.scopePrefix(scope), from)
+	stream, err := s.openWatch(ctx, s.scopePrefix(scope), s.scopeEnd(scope), from)
 	if err != nil {
 		return s.mapError(err)
 	}
@@ -160,10 +159,10 @@ func reportSnapshot(ctx context.Context, pages *pager, at driver.Position, timeo
 	return err
 }
 
-// openWatch watches all keys with the prefix on a dedicated stream. The client library's watches are unsuitable: they
+// openWatch watches a range of keys on a dedicated stream. The client library's watches are unsuitable: they
 // reconnect silently, leak a stream if they are canceled during creation, and cannot request progress while
 // disconnected.
-func (s *store) openWatch(ctx context.Context, prefix string, revision int64) (pb.Watch_WatchClient, error) {
+func (s *store) openWatch(ctx context.Context, from, to string, revision int64) (pb.Watch_WatchClient, error) {
 	stream, err := pb.NewWatchClient(s.router).Watch(ctx,
 		grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
@@ -171,7 +170,7 @@ func (s *store) openWatch(ctx context.Context, prefix string, revision int64) (p
 	}
 	return stream, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
 		CreateRequest: &pb.WatchCreateRequest{
-			Key: []byte(prefix), RangeEnd: []byte(clientv3.GetPrefixRangeEnd(prefix)), StartRevision: revision,
+			Key: []byte(from), RangeEnd: []byte(to), StartRevision: revision,
 		},
 	}})
 }

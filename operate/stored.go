@@ -14,7 +14,7 @@ import (
 )
 
 // Remove deletes an object's stored state; see [recipes.Client.Remove]. The seen argument is the object as the
-// caller last observed it. An interrupted removal of a queue is logged too.
+// caller last observed it. An interrupted removal of a queue or a Once is logged too.
 func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string) error {
 	if err := c.requireRecipes("stored objects"); err != nil {
 		return err
@@ -30,9 +30,11 @@ func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string)
 	return err
 }
 
-// MayBePartial reports whether [Client.Remove] may have deleted some of an object's items before it returned err.
+// MayBePartial reports whether [Client.Remove] may have deleted some items of a queue, or results of a Once,
+// before it returned err.
 func MayBePartial(removed recipes.Object, err error) bool {
-	return removed.Kind == recipes.KindQueue && (errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, context.Canceled) ||
+	once, _ := removed.State.(recipes.OnceState)
+	return (removed.Kind == recipes.KindQueue || once.Retention > 0) && (errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, context.Canceled) ||
 		errors.Is(err, context.DeadlineExceeded))
 }
 

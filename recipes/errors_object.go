@@ -78,7 +78,7 @@ func (r *Register[T]) describe() string {
 		kind = "double barrier"
 	case driver.SpaceLimit:
 		kind = "semaphore"
-	case driver.SpaceResult, spaceJournal:
+	case driver.SpaceResult, driver.SpaceRecord, driver.SpaceRetention, spaceJournal:
 		kind = "once"
 	}
 	return fmt.Sprintf("%s %q", kind, r.name)

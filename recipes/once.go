@@ -3,7 +3,7 @@ package recipes
 import (
 	"bytes"
 	"context"
-	"encoding/json"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 
@@ -11,77 +11,77 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-const (
-	// The maximum sizes of one result and of all retained results, in bytes of JSON.
-	maxOnceResult = 64 << 10
-	maxOnceTotal  = 192 << 10
+// maxOnceResult is the maximum size of a result, in bytes of JSON.
+const maxOnceResult = 64 << 10
 
-	defaultKeep = 100
-	maxKeep     = 1000
-)
+// ErrKeyReused means that [Once.DoWithFingerprint] found the result of a different request under the same key. The error
+// also matches [ErrConflict].
+var ErrKeyReused = errors.New("the key was already used for a different request")
 
-// OnceOptions configures a [Once]. A nil *OnceOptions selects the defaults.
-type OnceOptions struct {
-	// Keep is the number of results to retain, at most 1000. The oldest results are evicted when there are
-	// more than Keep, or when their total size exceeds 192 KiB. Several busy clients may retain up to twice as
-	// many. All users of a name should set the same value. Defaults to 100.
-	Keep int
-}
-
-// A Once deduplicates operations by key. The first caller with a key runs the operation and records its
-// result. As long as that result is retained, other callers with the same key receive it without running the
+// A Once deduplicates operations by idempotency key. The first caller with a key runs the operation and records its
+// result. For OnceOptions.Retention, other callers with the same key receive that result without running the
 // operation. A Once is safe for concurrent use.
 //
 // # Guarantees
 //
 //   - While a key is retained, every caller with that key receives the same recorded result.
-//   - A caller that is waiting for the key's lock when the operation returns receives its result, even if
-//     that result is evicted before the caller's turn.
-//   - A failed operation is not recorded, so the next caller runs it again.
+//   - No result is evicted before its retention has passed. At OnceOptions.MaxKeys, new keys are refused instead.
+//   - A failed operation is not recorded, so the next caller runs it again. To make an outcome such as a declined
+//     payment final, return it as a result instead of an error.
 //
 // # Non-guarantees
 //
-//   - An operation can run more than once if a caller crashes or loses its session after starting the
-//     operation and before recording the result. Exactly-once effects require the cooperation of the resource
-//     that the operation changes, so pass it the hold's fencing token.
-//   - A key is evicted after OnceOptions.Keep newer keys have been recorded.
+// An operation can run more than once if a caller crashes or loses its session after starting the operation and
+// before recording the result. Exactly-once effects require the cooperation of the resource that the operation
+// changes, so pass it the key or the hold's fencing token.
 //
 // If the results are written to a database anyway, a unique constraint on the key is simpler and gives
 // stronger guarantees.
 //
 // # Costs
 //
-// A caller that finds a recorded result costs one read, or two if the results have changed since the client
-// last read them. A caller that runs the operation costs three commits: two to join and leave the key's wait
-// queue, and one to write the results, which are stored as a single value.
-//
-// If a client records more than one result per second, or callers contend or wait, each result is first written to a
-// journal, which costs two more small commits. The client merges the journal into the results in batches, so
-// the cost per key does not depend on OnceOptions.Keep. It keeps each key's lock until then, normally for at
-// most a second after Do has returned, and [Client.Close] merges the last batch.
-//
-// Versions of this package without the journal wait for that lock and then find the result. If the client
-// crashes or loses its session before the merge, such a version can run the operation again.
+// A recorded key costs one read. A new key costs three reads and three commits, regardless of the number of keys.
+// Clients that record results also delete the expired ones in the background. If no such client is running, expired
+// results are ignored, but take up space until one starts or until [Client.Remove].
 type Once[T any] struct {
 	ledger *onceLedger
 }
 
+// A oncePolicy stores the results of a Once, and retains them by age (once_age.go) or by count (once_count.go). Methods
+// return a nil record if the key has no result.
+type oncePolicy interface {
+	// peek looks up the key without its lock. It may miss a result.
+	peek(ctx context.Context, call *onceCall) (*onceRecord, error)
+	// admit looks up the key under its lock. If it returns neither a record nor an error, the operation may run.
+	admit(ctx context.Context, call *onceCall) (*onceRecord, error)
+	// record stores r unless the key already has a result, and returns the result that ends up recorded.
+	record(ctx context.Context, call *onceCall, r onceRecord) (*onceRecord, error)
+	// replace replaces the ledger's results register with next.
+	replace(ctx context.Context, old *onceView, added, next onceResults) error
+	// close finishes the background work, before the client closes.
+	close(ctx context.Context) error
+}
+
+// A onceCall is the state of one call of Do.
+type onceCall struct {
+	key         string
+	fingerprint []byte // a digest, or nil
+	hold        *Hold  // the key's lock, once it is acquired
+	// The ledger's results register before the caller acquired the lock, and afterward. unlocked may be nil.
+	unlocked, locked *onceView
+	// vacant is the key's record as read under the lock, if it is missing or expired.
+	vacant Snapshot[onceRecord]
+}
+
 // NewOnce returns the [Once] with the given name, without contacting the backend. Names follow the rules of
-// [NewRegister]. A nil opts selects the defaults. It returns [ErrInvalid] if the name or an option is
-// invalid.
+// [NewRegister], but can have at most 479 bytes with OnceOptions.Retention, which new programs should always set.
+// NewOnce returns [ErrInvalid] if the name or an option is invalid.
 func NewOnce[T any](c *Client, name string, opts *OnceOptions) (*Once[T], error) {
-	keep := defaultKeep
-	if opts != nil && opts.Keep != 0 {
-		keep = opts.Keep
-	}
-	if keep < 0 || keep > maxKeep {
-		return nil, &InvalidError{Field: "OnceOptions.Keep", Problem: fmt.Sprintf("must be between 1 and %d, not %d", maxKeep, keep)}
-	}
-	results, err := newRegister[onceResults](c, driver.SpaceResult, name)
+	config, err := opts.resolve(c, name)
 	if err != nil {
 		return nil, err
 	}
-	return &Once[T]{c.onces.ledger(results, keep)}, nil
+	return &Once[T]{c.onces.ledger(c, config)}, nil
 }
 
 // Name returns the name of the Once.
@@ -98,38 +98,57 @@ func (o *Once[T]) Name() string { return o.ledger.name }
 //   - Once a result is recorded, Do returns it with a nil error, even if the lock was lost or could not be
 //     released. If the lock was lost while f was running, this may be another caller's result.
 //   - If f fails, Do records nothing and returns f's error.
-//   - If f succeeds but recording fails, Do returns f's result together with the error, and the next caller
-//     may run the operation again. The error is [ErrInvalid] if the result cannot be stored, or else
-//     [ErrUnavailable], [ErrDenied] or [ErrClosed].
+//   - If the backend does not accept f's result within the client's CloseTimeout, Do returns the result together with
+//     [ErrUnavailable], [ErrDenied] or [ErrClosed]. The client keeps the lock and retries until it is closed.
+//   - If f's result is too large or cannot be encoded, Do returns it together with [ErrInvalid]. Later callers with
+//     the key receive that error without running f.
 //
-// Do returns [ErrConflict] if the recorded result cannot be decoded as a T. Other errors are those of
-// [Mutex.Lock].
+// Do returns [ErrFull] without calling f if there is no room for a new key, and [ErrConflict] if the recorded result
+// cannot be decoded as a T. Other errors are those of [Mutex.Lock].
 func (o *Once[T]) Do(ctx context.Context, key string, f func(ctx context.Context, hold *Hold) (T, error)) (T, error) {
+	return o.do(ctx, &onceCall{key: key}, f)
+}
+
+// DoWithFingerprint is like [Once.Do], but returns [ErrKeyReused] if the key's result was recorded with a different
+// fingerprint. The fingerprint identifies the request, and can be its whole body, because only a SHA-256 digest is stored.
+// A result that Do recorded matches any fingerprint.
+//
+// DoWithFingerprint returns [ErrInvalid] unless OnceOptions.Retention is set.
+func (o *Once[T]) DoWithFingerprint(
+	ctx context.Context, key string, fingerprint []byte, f func(ctx context.Context, hold *Hold) (T, error),
+) (T, error) {
+	if o.ledger.retention == 0 {
+		return *new(T), &InvalidError{Field: "OnceOptions.Retention", Problem: "must be set to use fingerprints"}
+	}
+	digest := sha256.Sum256(fingerprint)
+	return o.do(ctx, &onceCall{key: key, fingerprint: digest[:]}, f)
+}
+
+func (o *Once[T]) do(ctx context.Context, call *onceCall, f func(context.Context, *Hold) (T, error)) (T, error) {
 	var none T
-	mutex, err := o.keyMutex(key)
+	mutex, err := o.keyMutex(call.key)
 	if err != nil {
 		return none, err
 	}
-	value, found, unlocked, err := o.ledger.peek(ctx, key)
+	policy := o.ledger.policy
+	found, err := policy.peek(ctx, call)
 	if err != nil {
 		return none, err
 	}
-	if found {
-		return o.decode(key, value)
+	if found != nil {
+		return o.decode(call, found)
 	}
 	var result T
 	var recorded bool // result is the recorded result
 	var recordErr error
 	lock := func(ctx context.Context) (*Hold, error) { return o.lock(ctx, mutex) }
-	err = do(ctx, lock, o.ledger.client.opts.CloseTimeout, func(ctx context.Context, hold *Hold) error {
-		call := &onceCall{key: key, hold: hold, unlocked: unlocked}
-		value, found, err := o.ledger.lookup(ctx, call)
-		if found {
-			result, err = o.decode(key, value)
-			recorded = err == nil
-		}
-		if found || err != nil {
+	err = do(ctx, lock, o.ledger.client.opts.CloseTimeout, func(ctx context.Context, hold *Hold) (err error) {
+		call.hold = hold
+		if found, err = policy.admit(ctx, call); found != nil || err != nil {
 			return err
+		}
+		if !hold.live() { // the next holder may have run the operation since the lookup
+			return context.Cause(hold.Context())
 		}
 		if result, err = f(ctx, hold); err != nil {
 			result = none
@@ -142,13 +161,12 @@ func (o *Once[T]) Do(ctx context.Context, key string, f func(ctx context.Context
 	if recorded {
 		return result, nil
 	}
-	if errors.Is(err, ErrLost) && recordErr == nil {
-		// The lock was lost, but another caller may have recorded a result in the meantime.
-		if value, found, _, peekErr := o.ledger.peek(ctx, key); found && peekErr == nil {
-			if kept, err := o.decode(key, value); err == nil {
-				return kept, nil
-			}
-		}
+	if found == nil && errors.Is(err, ErrLost) && recordErr == nil {
+		// Another caller may have recorded a result in the meantime. If not, err is the better explanation.
+		found, _ = policy.peek(ctx, call)
+	}
+	if found != nil {
+		return o.decode(call, found)
 	}
 	return result, oneline.Join(err, recordErr)
 }
@@ -187,26 +205,34 @@ func (o *Once[T]) lock(ctx context.Context, mutex *Mutex) (*Hold, error) {
 	}
 }
 
-// decode decodes the recorded result for key.
-func (o *Once[T]) decode(key string, value json.RawMessage) (T, error) {
+// decode returns the outcome of a call whose key has the record r.
+func (o *Once[T]) decode(call *onceCall, r *onceRecord) (T, error) {
 	var result, none T
-	if err := decodeValue(value, &result); err != nil {
-		return none, fmt.Errorf("once %q: %w: cannot decode the result for key %q as %T: %w", o.Name(), ErrConflict, key, result, err)
+	if call.fingerprint != nil && r.Fingerprint != nil && !bytes.Equal(call.fingerprint, r.Fingerprint) {
+		return none, fmt.Errorf("once %q: key %q %w: %w; use a new key", o.Name(), call.key, ErrConflict, ErrKeyReused)
+	}
+	if r.Problem != "" {
+		return none, fmt.Errorf("once %q: the operation for key %q has already run, but its result could not be stored: %w",
+			o.Name(), call.key, &InvalidError{Field: "result", Problem: r.Problem})
+	}
+	if err := decodeValue(r.Value, &result); err != nil {
+		return none, fmt.Errorf("once %q: %w: cannot decode the result for key %q as %T: %w", o.Name(), ErrConflict, call.key, result, err)
 	}
 	return result, nil
 }
 
 // record stores result unless the key already has one, and returns the result that ends up recorded.
 func (o *Once[T]) record(ctx context.Context, call *onceCall, result T) (T, error) {
-	value, err := encodeValue("result", result, maxOnceResult)
-	if err != nil {
-		return result, err
+	value, encodeErr := encodeValue("result", result, maxOnceResult)
+	own := onceRecord{Key: call.key, Fingerprint: call.fingerprint, Value: value}
+	if invalid, ok := errors.AsType[*InvalidError](encodeErr); ok {
+		own.Problem = sanitize(invalid.Problem)
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.ledger.client.opts.CloseTimeout)
 	defer cancel()
-	kept, err := o.ledger.record(ctx, call, value)
-	if err != nil || bytes.Equal(kept, value) {
-		return result, err
+	kept, err := o.ledger.policy.record(ctx, call, own)
+	if err != nil || bytes.Equal(kept.Value, value) && bytes.Equal(kept.Fingerprint, own.Fingerprint) {
+		return result, oneline.Join(encodeErr, err)
 	}
-	return o.decode(call.key, kept)
+	return o.decode(call, kept)
 }

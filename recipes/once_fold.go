@@ -164,7 +164,7 @@ func (l *onceLedger) foldInto(ctx context.Context, view *onceView, batch []*pend
 	for _, p := range batch {
 		if _, found := final[p.key]; !found {
 			final[p.key] = p.entry.Value
-			added = append(added, onceResult{Key: p.key, Value: p.entry.Value, Revision: p.entry.Version})
+			added = append(added, onceResult{Key: p.key, Value: p.entry.Value, Revision: p.entry.Version, At: p.entry.At.Unix()})
 		}
 		p.value = final[p.key]
 	}
@@ -174,7 +174,7 @@ func (l *onceLedger) foldInto(ctx context.Context, view *onceView, batch []*pend
 	l.mu.Lock()
 	busy := l.busy && !l.closing
 	l.mu.Unlock()
-	return l.results.swap(ctx, view, view.with(added, l.keep, busy && view.large()))
+	return l.policy.replace(ctx, view, added, view.with(added, l.keep, busy && view.large()))
 }
 
 // foldError returns the error for a caller whose context is done before its fold.

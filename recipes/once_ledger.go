@@ -13,8 +13,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// The results of a Once are stored in one register, which is all that older versions read. Rewriting it for each key
-// is expensive and contended, so there are two ways to record a result:
+// With retention by count, the results of a Once are stored in one register, which is all that older versions read.
+// Rewriting it for each key is expensive and contended, so there are two ways to record a result:
 //
 //   - Directly, with one compare-and-swap. This requires that the register is not in journaling mode, and has not
 //     changed since before the caller acquired the key's lock, and that no other caller is waiting for that lock.
@@ -49,9 +49,9 @@ type journalEntry = Snapshot[json.RawMessage]
 // A onceLedger looks up and records the results of a Once. All of a client's Once values with the same name and
 // options share one.
 type onceLedger struct {
+	onceConfig
 	client  *Client
-	name    string
-	keep    int
+	policy  oncePolicy
 	results onceCache
 	writing atomic.Bool // a direct write is in flight
 
@@ -62,14 +62,6 @@ type onceLedger struct {
 	folds      foldQueue
 	nextSweep  time.Time
 	sweeping   bool
-}
-
-// A onceCall describes a caller that holds a key's lock and has found no result.
-type onceCall struct {
-	key  string
-	hold *Hold
-	// The results register before the caller acquired the lock, and afterward.
-	unlocked, locked *onceView
 }
 
 // part returns the queue for key in the given space.
@@ -84,7 +76,7 @@ func (l *onceLedger) journal(key string) *Register[json.RawMessage] {
 func (l *onceLedger) readJournal(ctx context.Context, key string) (journalEntry, error) {
 	entry, err := l.journal(key).Snapshot(ctx)
 	if errors.Is(err, ErrConflict) {
-		err = fmt.Errorf("once %q: %w: the result for key %q is malformed; remove the object to start over", l.name, ErrConflict, key)
+		err = malformedResult(l.name, key)
 	}
 	return entry, err
 }
@@ -169,7 +161,7 @@ func (l *onceLedger) noteRecord() bool {
 // journal.
 func (l *onceLedger) writeDirectly(ctx context.Context, call *onceCall, value json.RawMessage, busy bool) (done bool, err error) {
 	base := call.unlocked
-	if base.journaling() || base.Version != l.results.cached().Version || !l.writing.CompareAndSwap(false, true) {
+	if base == nil || base.journaling() || base.Version != l.results.cached().Version || !l.writing.CompareAndSwap(false, true) {
 		return false, nil
 	}
 	defer l.writing.Store(false)
@@ -181,7 +173,8 @@ func (l *onceLedger) writeDirectly(ctx context.Context, call *onceCall, value js
 			return false, err
 		}
 	}
-	err = l.results.swap(ctx, base, base.with(onceResults{{Key: call.key, Value: value}}, l.keep, busy && base.large()))
+	added := onceResults{{Key: call.key, Value: value, At: time.Now().Unix()}}
+	err = l.policy.replace(ctx, base, added, base.with(added, l.keep, busy && base.large()))
 	if errors.Is(err, ErrConflict) || errors.Is(err, errOutcomeUnknown) && ctx.Err() == nil {
 		return false, nil
 	}

@@ -8,6 +8,7 @@ import (
 	"weak"
 
 	"github.com/lockctl/lockctl/internal/text/oneline"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A onceRegistry holds a client's ledgers, so that a program that calls NewOnce for each operation still shares a cache
@@ -19,22 +20,22 @@ type onceRegistry struct {
 	closing bool
 }
 
-type onceConfig struct {
-	name string
-	keep int
-}
-
-// ledger returns the ledger for a results register, and creates it if there is none.
-func (r *onceRegistry) ledger(results *Register[onceResults], keep int) *onceLedger {
-	config := onceConfig{results.name, keep}
+// ledger returns the ledger for a name and options, and creates it if there is none.
+func (r *onceRegistry) ledger(c *Client, config onceConfig) *onceLedger {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if l := r.ledgers[config].Value(); l != nil {
 		return l
 	}
+	results := &Register[onceResults]{client: c, name: config.name, queue: driver.Queue{Space: driver.SpaceResult, Name: config.name}}
 	l := &onceLedger{
-		client: results.client, name: results.name, keep: keep, results: onceCache{register: results},
+		client: c, onceConfig: config, results: onceCache{register: results},
 		closing: r.closing, folds: foldQueue{unretired: map[*pendingResult]struct{}{}},
+	}
+	if records := (onceRecords{c, config.name, config.retention}); config.retention > 0 {
+		l.policy = newAgePolicy(l, records)
+	} else {
+		l.policy = &countPolicy{ledger: l, records: records}
 	}
 	if r.ledgers == nil {
 		r.ledgers = map[onceConfig]weak.Pointer[onceLedger]{}
@@ -53,7 +54,7 @@ func (r *onceRegistry) prune(config onceConfig) {
 	}
 }
 
-// close folds all pending results, and makes later callers wait for their own folds.
+// close stores all pending results, and makes later callers wait for their own folds.
 func (r *onceRegistry) close(ctx context.Context) error {
 	var ledgers []*onceLedger
 	r.mu.Lock()
@@ -72,6 +73,7 @@ func (r *onceRegistry) close(ctx context.Context) error {
 	}
 	var errs error
 	for _, l := range ledgers {
+		errs = oneline.Join(errs, l.policy.close(ctx))
 		if _, err := l.flush(ctx); err != nil {
 			errs = oneline.Join(errs, fmt.Errorf("once %q: recent results remain in the journal, which older versions do not read: %w", l.name, err))
 		}

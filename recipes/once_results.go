@@ -9,6 +9,9 @@ import (
 	"strconv"
 )
 
+// maxOnceTotal is the maximum size of all results in the ledger, in bytes of JSON.
+const maxOnceTotal = 192 << 10
+
 // onceResult is the recorded result for one key. Older versions know only Key and Value, and drop the other fields
 // when they rewrite the results.
 type onceResult struct {
@@ -17,7 +20,9 @@ type onceResult struct {
 	// Revision is the store revision at which the result was recorded, or 0 if unknown. It keeps the results in
 	// order when several processes fold their journal entries at different times.
 	Revision uint64 `json:"revision,omitempty"`
-	// Late is set instead of Revision on a result that was added out of order. It does not count toward Keep.
+	// At is when the result was recorded, in Unix seconds, or 0 if unknown.
+	At int64 `json:"at,omitempty"`
+	// Late is set instead of Revision and At on a result that was added out of order. It does not count toward Keep.
 	Late bool `json:"late,omitempty"`
 	// Journaling is set on the newest result while the register is in journaling mode. See once_ledger.go.
 	Journaling bool `json:"journaling,omitempty"`
@@ -37,6 +42,9 @@ func (r onceResult) encode() []byte {
 	data := r.encodePair()
 	if r.Revision != 0 {
 		data = appendRawField(data, "revision", strconv.AppendUint(nil, r.Revision, 10))
+	}
+	if r.At != 0 {
+		data = appendRawField(data, "at", strconv.AppendInt(nil, r.At, 10))
 	}
 	if r.Late {
 		data = appendRawField(data, "late", json.RawMessage("true"))
@@ -74,7 +82,7 @@ func (all onceResults) insert(r onceResult, keep int) onceResults {
 	case newer == 0:
 		return append(all, r)
 	case newer > keep/2, size > maxOnceTotal/2, i > 0 && all[i-1].Revision == 0:
-		r.Revision, r.Late = 0, true
+		r.Revision, r.At, r.Late = 0, 0, true
 		return append(all, r)
 	}
 	return slices.Insert(all, i, r)
@@ -121,6 +129,15 @@ func (v *onceView) large() bool { return v.size() > smallOnceRegister }
 
 // journaling reports whether the register is in journaling mode.
 func (v *onceView) journaling() bool { return len(v.Value) > 0 && v.Value[len(v.Value)-1].Journaling }
+
+// evicted returns those of v's results and the added ones that next lacks.
+func (v *onceView) evicted(added, next onceResults) onceResults {
+	kept := make(map[string]bool, len(next))
+	for _, r := range next {
+		kept[r.Key] = true
+	}
+	return slices.DeleteFunc(slices.Concat(v.Value, added), func(r onceResult) bool { return kept[r.Key] })
+}
 
 // with returns the register's next value, which adds results for keys that v lacks.
 func (v *onceView) with(added onceResults, keep int, journaling bool) onceResults {

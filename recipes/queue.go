@@ -113,7 +113,7 @@ type Queue[T any] struct {
 	opts     QueueOptions
 	template metaTemplate
 	dispatch lockable // the lock that idle workers wait on; only its holder waits for items
-	limit    itemLimit
+	limit    sizeLimit
 
 	mu           sync.Mutex
 	cache        *itemCache // nil while the queue is not being watched
@@ -150,7 +150,7 @@ func NewQueue[T any](c *Client, name string, opts *QueueOptions) (*Queue[T], err
 		return nil, err
 	}
 	return &Queue[T]{
-		client: c, name: name, opts: o, limit: itemLimit{sem: make(chan struct{}, 1)},
+		client: c, name: name, opts: o, limit: newSizeLimit(),
 		template: newTemplate(KindQueue, modePausable, c.opts.Owner),
 		dispatch: lockable{
 			client: c, name: name, lockConfig: &c.defaultConfig,

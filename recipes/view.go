@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -90,7 +91,7 @@ func (c *Client) Objects(ctx context.Context, filter Filter) ([]Object, error) {
 	cache.keepSource = true
 	cache.apply(driver.Event{Type: driver.Reset})
 	for _, s := range spaces {
-		entries, err := c.list(ctx, filter.scope(s))
+		entries, err := c.listSpace(ctx, filter, s)
 		if err != nil {
 			return nil, fmt.Errorf("list objects: %w", err)
 		}
@@ -149,6 +150,15 @@ func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
 //
 // Deprecated: Use [Client.Inspect] to read a lock's state, or [Mutex.Lock] to acquire it.
 func (c *Client) Lock(ctx context.Context, name string) (Object, error) { return c.Inspect(ctx, name) }
+
+// listSpace returns the entries in s that may belong to the selected objects.
+func (c *Client) listSpace(ctx context.Context, filter Filter, s space) ([]driver.Entry, error) {
+	entries, err := c.list(ctx, filter.scope(s))
+	if s.optional && errors.Is(err, ErrDenied) {
+		return nil, nil
+	}
+	return entries, err
+}
 
 func (c *Client) list(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
 	if c.ctx.Err() != nil {

@@ -61,6 +61,8 @@ type space struct {
 	values bool // the space contains stored state rather than participants
 	parts  bool // an object can have several queues in the space
 	only   Kind // the only kind that uses the space; "" for the whole family
+	// optional means that the space counts as empty if access is denied, because permissions may predate it.
+	optional bool
 }
 
 // families lists all families in display order.
@@ -103,7 +105,11 @@ var families = []*family{
 		activeSummary: func(o Object) string { return fmt.Sprintf("%d in the current round", o.Holding) },
 	},
 	{
-		kind: KindOnce, spaces: []space{{name: driver.SpaceOnce, parts: true}, {name: driver.SpaceResult, values: true}},
+		kind: KindOnce,
+		spaces: []space{
+			{name: driver.SpaceOnce, parts: true}, {name: driver.SpaceResult, values: true},
+			{name: driver.SpaceRetention, values: true, optional: true},
+		},
 		newModel: func() model { return &onceModel{keys: map[string]*entryList{}} },
 		holder:   RoleWorker, activeSummary: Object.runningSummary,
 	},

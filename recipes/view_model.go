@@ -261,24 +261,33 @@ func (m *roundModel) empty() bool { return m.queue.Len() == 0 && m.rounds.Empty(
 
 // A onceModel models a Once: a wait queue for each key, and the results.
 type onceModel struct {
-	keys    map[string]*entryList
-	results mirror.Register[State]
+	keys      map[string]*entryList
+	results   mirror.Register[State]
+	retention mirror.Register[State]
 }
 
 func (m *onceModel) put(e driver.Entry, part string) {
-	if e.Queue.Space == driver.SpaceResult {
+	switch e.Queue.Space {
+	case driver.SpaceResult:
 		m.results.Put(e, readOnceState(e))
-		return
+	case driver.SpaceRetention:
+		m.retention.Put(e, readState(e, func(w Written, s retentionState) State {
+			return OnceState{Written: w, Retention: s.Retention, MaxKeys: s.MaxKeys}
+		}))
+	default:
+		entry := internEntry(e)
+		entry.Part = part
+		putInto(m.keys, part, entry)
 	}
-	entry := internEntry(e)
-	entry.Part = part
-	putInto(m.keys, part, entry)
 }
 
 func (m *onceModel) remove(q driver.Queue, part, id string) {
-	if q.Space == driver.SpaceResult {
+	switch q.Space {
+	case driver.SpaceResult:
 		m.results.Remove(id)
-	} else {
+	case driver.SpaceRetention:
+		m.retention.Remove(id)
+	default:
 		removeFrom(m.keys, part, id)
 	}
 }
@@ -286,12 +295,28 @@ func (m *onceModel) remove(q driver.Queue, part, id string) {
 func (m *onceModel) snapshot(name string) Object {
 	running, waiting := firstOfEach(m.keys)
 	return Object{
-		Kind: KindOnce, Name: name, State: m.results.Latest(),
+		Kind: KindOnce, Name: name, State: m.state(),
 		Entries: slices.Concat(running, waiting), Holding: len(running),
 	}
 }
 
-func (m *onceModel) empty() bool { return len(m.keys) == 0 && m.results.Empty() }
+// state combines both kinds of retention, which coexist while a Once switches between them.
+func (m *onceModel) state() State {
+	if m.results.Empty() {
+		return m.retention.Latest()
+	}
+	s, ok := m.results.Latest().(OnceState)
+	if !ok {
+		return m.results.Latest()
+	}
+	byAge, _ := m.retention.Latest().(OnceState)
+	if s.Retention, s.MaxKeys = byAge.Retention, byAge.MaxKeys; byAge.Version > s.Version {
+		s.Written = byAge.Written
+	}
+	return s
+}
+
+func (m *onceModel) empty() bool { return len(m.keys) == 0 && m.results.Empty() && m.retention.Empty() }
 
 func byToken(a, b Entry) int { return cmp.Compare(a.Token, b.Token) }
 

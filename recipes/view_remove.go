@@ -26,7 +26,8 @@ import (
 // prevent a process from starting to use the object during the call. Other errors are [ErrInvalid],
 // [ErrUnavailable], [ErrDenied] and [ErrClosed]. The removal may then be incomplete, so call Remove again.
 //
-// Remove costs up to five listings, plus the commits of [Client.DeleteSnapshots].
+// Remove costs up to five listings, and one per page of the results of a Once, plus the commits of
+// [Client.DeleteSnapshots].
 func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 	if err := validateName(name); err != nil {
 		return err
@@ -34,6 +35,9 @@ func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 	var failingSince time.Time                              // of the first in a series of failures other than conflicts
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) { // after a failed delete, list the values again
 		values, err := c.storedValues(ctx, kind, name)
+		if err == nil && kind == KindOnce { // first, so that an interrupted removal leaves the object visible
+			err = c.removeRecords(ctx, name, values)
+		}
 		if err != nil {
 			return fmt.Errorf("remove %s %q: %w", kind, name, err)
 		}
@@ -48,6 +52,18 @@ func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 			failingSince = time.Now()
 		}
 	}
+}
+
+// removeRecords deletes the records of a Once that has the given stored values.
+func (c *Client) removeRecords(ctx context.Context, name string, values []driver.Entry) error {
+	if len(name) > maxRecordsName {
+		return nil
+	}
+	err := onceRecords{client: c, name: name}.deleteAll(ctx)
+	if errors.Is(err, ErrDenied) && !slices.ContainsFunc(values, func(e driver.Entry) bool { return e.Queue.Space == driver.SpaceRetention }) {
+		return nil // permissions that predate records must keep working
+	}
+	return err
 }
 
 // deleteValues deletes register entries in batches. It returns driver.ErrConflict if any of them has changed.
@@ -68,7 +84,7 @@ func (c *Client) deleteValues(ctx context.Context, values []driver.Entry) (confl
 func (c *Client) storedValues(ctx context.Context, kind Kind, name string) ([]driver.Entry, error) {
 	var values []driver.Entry
 	for _, space := range kind.spaces() {
-		entries, err := c.list(ctx, Filter{Name: name}.scope(space))
+		entries, err := c.listSpace(ctx, Filter{Name: name}, space)
 		if err != nil {
 			return nil, err
 		}

@@ -81,10 +81,14 @@ type DoubleBarrierState struct {
 	Round uint64 // the round number; 0 before the first round
 }
 
-// OnceState lists the keys for which a [Once] has recorded results, oldest first.
+// OnceState is the stored state of a [Once].
 type OnceState struct {
 	Written
+	// Keys lists the results that are retained by count, oldest first. Those that are retained by age are never listed.
 	Keys []string
+	// Retention and MaxKeys are the [OnceOptions] of a recent client. They are 0 if results are retained only by count.
+	Retention time.Duration
+	MaxKeys   int
 }
 
 // QueueState is the stored state of a queue. Items are in the order in which they would be delivered if all
@@ -230,11 +234,10 @@ func (s DoubleBarrierState) summary(o Object, _ time.Time) string {
 }
 
 func (s OnceState) summary(o Object, _ time.Time) string {
-	results := "results"
-	if len(s.Keys) == 1 {
-		results = "result"
+	if s.Retention > 0 {
+		return fmt.Sprintf("%d running, results kept for %s", o.Holding, strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(s.Retention.String()))
 	}
-	return fmt.Sprintf("%d running, %d %s stored", o.Holding, len(s.Keys), results)
+	return fmt.Sprintf("%d running, %s stored", o.Holding, pluralize(len(s.Keys), "result"))
 }
 
 func (s QueueState) summary(_ Object, now time.Time) string {

@@ -26,6 +26,9 @@ func (s *store) Count(ctx context.Context, scope driver.Scope, limit int) (n int
 // count tries increasingly expensive upper bounds until one is below limit: the number of containers in the space, and
 // then the number in scope. A container can outlive its value by minutes, so the last step checks a sample of them.
 func (s *store) count(ctx context.Context, z *zkSession, scope driver.Scope, limit int) (int, error) {
+	if scope.Space == driver.SpaceRecord {
+		return s.countRecords(ctx, z, scope)
+	}
 	stat, err := z.stat(ctx, s.spacePath(scope.Space))
 	if err != nil {
 		return 0, ignoreNoNode(err)

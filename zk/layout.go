@@ -30,6 +30,9 @@ func (s *store) spacePath(name string) string {
 
 // dir returns the path of a queue's node.
 func (s *store) dir(q driver.Queue) (string, error) {
+	if q.Space == driver.SpaceRecord {
+		return s.recordDir(q.Name)
+	}
 	if q.Raw == "" {
 		return s.opts.Root + "/" + q.Space + "/" + driver.Escape(q.Name), nil
 	}
@@ -77,6 +80,9 @@ func (s *store) makeDir(ctx context.Context, z *zkSession, dir string) error {
 }
 
 func (s *store) makeNode(ctx context.Context, z *zkSession, node string, flag int32) error {
+	if s.isRecordNode(node) {
+		flag = gozk.FlagContainer
+	}
 	err := z.create(ctx, node, flag, s.opts.ACL)
 	if errors.Is(err, gozk.ErrNoNode) && node != "/" {
 		if err = s.makeNode(ctx, z, path.Dir(node), gozk.FlagPersistent); err == nil {

@@ -107,6 +107,10 @@ func (s *store) list(ctx context.Context, z *zkSession, scope driver.Scope) ([]d
 // listSpaces returns the queues in scope. If skipLarge is set, it returns the names of large spaces instead of listing
 // them.
 func (s *store) listSpaces(ctx context.Context, z *zkSession, scope driver.Scope, spaces []string, skipLarge bool) (queues []driver.Queue, large []string, err error) {
+	if scope.Space == driver.SpaceRecord {
+		queues, err = s.listRecords(ctx, z, scope)
+		return queues, nil, err
+	}
 	var mu sync.Mutex
 	listSpace := func(ctx context.Context, space string) error {
 		if skipLarge {
@@ -149,7 +153,7 @@ func (s *store) readQueues(ctx context.Context, z *zkSession, scope driver.Scope
 		r.firstOnly, r.behind, r.idsOnly, r.bulk = scope.First, scope.Behind, scope.IDsOnly && !scope.Prefix, scope.Prefix
 		all[i], _, err = r.read(ctx)
 		// The parts of one object, such as a work queue's items, must not seem to be missing.
-		if scope.Prefix && !strings.HasSuffix(scope.Name, driver.PartSeparator) && errors.Is(err, driver.ErrDenied) {
+		if scope.Prefix && !strings.Contains(scope.Name, driver.PartSeparator) && errors.Is(err, driver.ErrDenied) {
 			return nil // belongs to another application; see Limitations in the package comment
 		}
 		return ignoreNoNode(err)

@@ -29,7 +29,7 @@ import (
 //   - "limiter": Its stored state is internal, and may change. Use
 //     ["limit show"](docs/reference/json.md#rate-limit-commands) instead. Fields: "value".
 //   - "once": The holders are running an operation, with its key in "part". The waiters wait for a result. Fields:
-//     "keys".
+//     "retention_seconds", "max_keys", "keys".
 type State struct {
 	// Version is the version of the stored state, which increases with each write. Groups, partitions and queues have no
 	// "version", "by" or "at". Among locks, only semaphores and jobs have them.
@@ -45,13 +45,16 @@ type State struct {
 	Count int             `json:"count,omitempty"` // a latch's initial count, or a double barrier's processes per round
 	Left  *int            `json:"left,omitempty"`  // a latch's remaining count
 	Round *uint64         `json:"round,omitempty"` // a double barrier's round number
-	Keys  []string        `json:"keys,omitempty"`  // the keys with a recorded result, oldest first
+	Keys  []string        `json:"keys,omitempty"`  // the keys whose results are retained by count, oldest first
 	Items []Item          `json:"items,omitempty"` // a queue's items in delivery order, with dead letters last
 	// Tally is the number of a queue's items in each state: "ready", "delayed", "taken" and "dead". States without items
 	// are omitted.
 	Tally map[recipes.ItemState]int `json:"tally,omitempty"`
 
 	Paused *Pause `json:"paused,omitempty"` // the queue's pause, while it is paused
+
+	Retention float64 `json:"retention_seconds,omitempty"` // how long a Once keeps results; absent if it retains them by count
+	MaxKeys   int     `json:"max_keys,omitempty"`          // the number of results at which a Once refuses new keys
 }
 
 // Pause is the pause of a queue.
@@ -108,7 +111,7 @@ func New(state recipes.State, now time.Time) State {
 	case recipes.DoubleBarrierState:
 		j.Count, j.Round = s.Count, &s.Round
 	case recipes.OnceState:
-		j.Keys = s.Keys
+		j.Keys, j.Retention, j.MaxKeys = s.Keys, s.Retention.Seconds(), s.MaxKeys
 	case recipes.QueueState:
 		j.Tally = s.Count(now)
 		for _, item := range s.Items {

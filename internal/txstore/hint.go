@@ -32,8 +32,10 @@ type Notifier interface {
 	Listen(ctx context.Context, topic string, ready func(), deliver func(Hint)) error
 }
 
-// hinted reports whether changes in a space are announced at all. Rate limiters write often, and no recipe waits for them.
-func hinted(space string) bool { return space != driver.SpaceRate && space != driver.SpaceRefused }
+// hinted reports whether changes in a space are announced at all. The exceptions are written often, and no recipe waits for them.
+func hinted(space string) bool {
+	return space != driver.SpaceRate && space != driver.SpaceRefused && space != driver.SpaceRecord
+}
 
 // throttled reports whether a busy client may omit the hints for any change in a space. Elsewhere it omits only those for
 // new entries, which no Await depends on.

@@ -26,7 +26,7 @@
 //	work queue      claim (per item), turn              item (per item), claim (the pause)
 //	partition       partition, shard (per shard)
 //	double barrier  double-barrier                      round
-//	Once            once (per key)                      result, pending (per key)
+//	Once            once (per key)                      once-retention, ~record (per key); result, pending (per key)
 //	rate limiter                                        rate, refused
 //
 // A queue per item, shard or key is a part. Its name consists of the object's name, [PartSeparator] and the

@@ -195,7 +195,7 @@ const (
 	SpaceBarrier  = "barrier"  // registers that have a value while a barrier is set
 	SpaceGroup    = "group"    // Group members
 	SpaceOnce     = "once"     // callers that run a Once operation, with the key as the part name
-	SpaceResult   = "result"   // registers that store the results of Once operations
+	SpaceResult   = "result"   // registers that store the results of a Once with retention by count
 	SpaceJob      = "job"      // registers that store the state of package job
 	SpaceRate     = "rate"     // registers that store the state of package ratelimit
 	SpaceRefused  = "refused"  // registers that list each rate limiter's most rejected keys
@@ -211,6 +211,12 @@ const (
 
 	SpaceInbox = "inbox" // requests to a session, named by the session's ID
 	SpaceAct   = "act"   // a register that stores recent audit entries
+
+	SpaceRetention = "once-retention" // registers that store the options and the sweep of a Once with retention by age
+	// SpaceRecord has a register for each key of such a Once, with a hexadecimal hash as the part name. There can be millions,
+	// so a Scope selects them only if it names both this space and their object, and they are never watched. The space
+	// sorts after all others, so that a range can exclude it.
+	SpaceRecord = "~record"
 
 	SpaceDoubleBarrier = "double-barrier" // participants that have entered or are waiting to enter
 	SpaceRound         = "round"          // registers that store the rounds of double barriers
@@ -240,8 +246,8 @@ func (q Queue) IsRegister() bool {
 }
 
 // A Scope selects queues. By default, it selects the queue called Name in Space. With Prefix, it selects every
-// queue in Space whose name starts with Name, and an empty Space matches all spaces. With Raw, it selects only the
-// queue at that path.
+// queue in Space whose name starts with Name, and an empty Space matches all spaces except SpaceRecord. With Raw, it
+// selects only the queue at that path.
 type Scope struct {
 	Space  string
 	Name   string
@@ -274,7 +280,7 @@ func (s Scope) Has(q Queue) bool {
 		return s.Raw == q.Raw
 	}
 	if s.Prefix {
-		return (s.Space == q.Space || s.Space == "") && strings.HasPrefix(q.Name, s.Name)
+		return (s.Space == q.Space || s.Space == "" && q.Space != SpaceRecord) && strings.HasPrefix(q.Name, s.Name)
 	}
 	return s.Space == q.Space && s.Name == q.Name
 }

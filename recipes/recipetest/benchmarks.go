@@ -223,7 +223,7 @@ func benchQueue(b *testing.B, c *recipes.Client, name string) func(ctx context.C
 }
 
 func benchOnce(b *testing.B, c *recipes.Client, name string) func(ctx context.Context) error {
-	once, err := recipes.NewOnce[int](c, name, &recipes.OnceOptions{Keep: 1})
+	once, err := recipes.NewOnce[int](c, name, &recipes.OnceOptions{Retention: time.Second})
 	require.NoError(b, err)
 	n := 0
 	return func(ctx context.Context) error {
@@ -234,7 +234,7 @@ func benchOnce(b *testing.B, c *recipes.Client, name string) func(ctx context.Co
 }
 
 func benchStoredResult(b *testing.B, c *recipes.Client, name string) func(ctx context.Context) error {
-	once, err := recipes.NewOnce[int](c, name, nil)
+	once, err := recipes.NewOnce[int](c, name, &recipes.OnceOptions{Retention: time.Hour})
 	require.NoError(b, err)
 	return func(ctx context.Context) error {
 		_, err := once.Do(ctx, "key", func(context.Context, *recipes.Hold) (int, error) { return 1, nil })

@@ -20,7 +20,9 @@ end
 local function log(member, kind, replaces, row)
 	local space = match(member, '^%S*')
 	local key, previous = base .. 'log:' .. space, heads[space] or call('HGET', data, 'log:' .. space)
-	if not previous then previous, new_spaces = '0-0', new_spaces .. ' ' .. space end
+	-- A scope without a space covers those in the list of spaces, which therefore omits the records of a Once.
+	if not previous and space ~= '~record' then new_spaces = new_spaces .. ' ' .. space end
+	previous = previous or '0-0'
 	local id, record = revision .. (logged == 0 and '-0' or '-' .. logged), kind .. ' ' .. clock .. ' ' .. replaces .. ' ' .. row
 	heads[space], logged = id, logged + 1
 	local added = try('XADD', key, 'NOMKSTREAM', 'MAXLEN', '~', '{max_changes}', id, 'previous', previous, 'member', member, 'change', record)

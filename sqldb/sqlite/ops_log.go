@@ -68,7 +68,8 @@ func (op *operation) changes(scope driver.Scope, after int64) (changes []txstore
 	var s rowScanner
 	var kind string
 	var loggedAt int64
-	op.each("SELECT "+rowColumns+", kind, logged_at FROM {table}_changes WHERE "+inRange+" AND ? IN ('', space) AND position > ? AND kind <> '' ORDER BY position",
+	op.each("SELECT "+rowColumns+", kind, logged_at FROM {table}_changes WHERE "+inRange+" AND ? IN ('', space) AND space <> '"+driver.SpaceRecord+"'"+
+		" AND position > ? AND kind <> '' ORDER BY position",
 		rangeArgs(scope, scope.Space, after), s.dest(&kind, &loggedAt), func() bool {
 			change := txstore.Change{Kind: txstore.ChangeKind(kind), Row: s.row(), Age: op.now.Sub(time.UnixMicro(loggedAt))}
 			if change.Queue.IsRegister() {

@@ -33,7 +33,7 @@ func (o *ops) Get(ctx context.Context, register driver.Queue) (txstore.Row, erro
 func (o *ops) Read(ctx context.Context, scope driver.Scope) (txstore.Snapshot, error) {
 	const (
 		selectAll = "SELECT " + rowColumns + ", " + missingSession + " FROM {table}_entries e WHERE " + inRange
-		allSpaces = selectAll + " ORDER BY space, name, revision"
+		allSpaces = selectAll + " AND space < '" + driver.SpaceRecord + "' ORDER BY space, name, revision"
 		oneSpace  = selectAll + " AND space = ? ORDER BY name, revision"
 	)
 	query, args := allSpaces, rangeArgs(scope)

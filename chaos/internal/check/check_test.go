@@ -344,6 +344,17 @@ func TestChecksOnSampleHistories(t *testing.T) {
 			4 b.1 1 called once o
 			5 b.1 1 ran once o id=k
 			6 b.1 1 granted once o id=k_a.1/1`},
+		"once by age reruns without a crash": {[]string{"once"}, `
+			1 a.1 1 called once charge
+			1 b.1 1 called once charge
+			2 a.1 1 ran once charge id=k ids=s
+			4 b.1 1 ran once charge id=k ids=t`},
+		"once by age reruns after the loss of a session": {nil, `
+			1 a.1 1 called once charge
+			1 b.1 1 called once charge
+			2 a.1 1 ran once charge id=k ids=s
+			3 a.1 0 ended - - id=s
+			4 b.1 1 ran once charge id=k ids=t`},
 		"once returns two results for one key": {[]string{"once"}, `
 			1 a.1 1 called once o
 			2 b.1 1 called once o

@@ -3,7 +3,6 @@ package check
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
@@ -80,51 +79,6 @@ func (c *checker) checkRealTimeOrder(known []*op) {
 		if largest != nil && o.value <= largest.value {
 			c.violation("counter", o.granted, "%v returned the stale value %d after %v had returned %d", o, o.value, largest, largest.value)
 			return
-		}
-	}
-}
-
-// onceRetention is the minimum time for which a Once keeps a result.
-const onceRetention = time.Minute
-
-// checkOnces checks that all callers with the same key receive the same result, from a call that had already started. A
-// call that starts after the result was returned must not run the function again.
-func (c *checker) checkOnces() {
-	type firstResult struct {
-		result string
-		o      *op
-	}
-	first := map[string]firstResult{}
-	called := map[string]time.Duration{}
-	for _, o := range c.ops {
-		if o.kind == history.Once {
-			called[o.key.String()] = o.called
-		}
-	}
-	for _, o := range c.ops {
-		if o.kind != history.Once || o.granted == never {
-			continue
-		}
-		key, result, _ := strings.Cut(o.id, " ")
-		at, known := called[result]
-		if !known || at > o.granted {
-			c.violation("once", o.granted, "%v returned a result for key %q from operation %q, which had not started", o, key, result)
-		}
-		switch other, ok := first[o.name+" "+key]; {
-		case !ok:
-			first[o.name+" "+key] = firstResult{result, o}
-		case other.result != result:
-			c.violation("once", o.granted, "%v returned %q for key %q, but %v returned %q", o, result, key, other.o, other.result)
-		}
-	}
-	for _, e := range c.events {
-		o := c.byKey[opKey{e.Proc, e.Op}]
-		if e.Type != history.Ran || o == nil || c.mayBeStale(o) {
-			continue
-		}
-		c.countCase("once")
-		if prev := first[e.Name+" "+e.ID].o; prev != nil && prev.granted < o.called && e.T < prev.granted+onceRetention {
-			c.violation("once", e.T, "%v ran the function for key %q again, although %v had already received its result", o, e.ID, prev)
 		}
 	}
 }

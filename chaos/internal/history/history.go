@@ -2,9 +2,7 @@
 // injector did or observed. All processes timestamp their events with the same monotonic clock.
 package history
 
-import (
-	"time"
-)
+import "time"
 
 // An EventType identifies what happened in an event.
 type EventType string
@@ -48,8 +46,9 @@ const (
 
 	Started  EventType = "started" // the process started, with the given PID
 	Session  EventType = "session" // the process opened session ID
+	Ended    EventType = "ended"   // the process considers session ID over
 	Stalled  EventType = "stalled" // the process was not running from Since until T
-	Ran      EventType = "ran"     // the function of a Once is running for key ID
+	Ran      EventType = "ran"     // the function of a Once is running for key ID, in the session IDs[0]
 	LongHold EventType = "keeping" // the process started a long hold, as the harness requested
 	Stopped  EventType = "stopped" // the process is exiting; Err and Leaked report errors and leaked goroutines
 
@@ -169,3 +168,9 @@ type Recorder interface {
 	// Wall returns the true wall-clock time, even if the process's clock is shifted.
 	Wall() time.Time
 }
+
+// The Once called AgedOnce retains results for OnceRetention. Any other retains them by count, for longer than that.
+const (
+	AgedOnce      = "charge"
+	OnceRetention = 10 * time.Second
+)

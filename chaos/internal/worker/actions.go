@@ -55,7 +55,7 @@ func (p *Process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGrou
 		c, err := p.client.Counter(spec.Name)
 		return func(ctx context.Context, l *loop) { l.increment(ctx, c) }, err
 	case history.Once:
-		once, err := recipes.NewOnce[string](p.client, spec.Name, &recipes.OnceOptions{Keep: onceKeep})
+		once, err := recipes.NewOnce[string](p.client, spec.Name, onceOptions(spec.Name))
 		return func(ctx context.Context, l *loop) { l.doOnce(ctx, once) }, err
 	case history.Shard:
 		partition, err := p.client.Partition(spec.Name, shards, &recipes.PartitionOptions{Settle: settleDelay})

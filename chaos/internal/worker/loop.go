@@ -58,6 +58,7 @@ func DefaultLoops() []Loop {
 		{Kind: history.Limiter, Name: ExactLimiter},
 		{Kind: history.Counter, Name: "visits"},
 		{Kind: history.Once, Name: "pay"},
+		{Kind: history.Once, Name: history.AgedOnce},
 		{Kind: history.Shard, Name: "shards"},
 		{Kind: history.Group, Name: "team"},
 		{Kind: history.Round, Name: "rounds"},

@@ -3,11 +3,13 @@ package worker
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/recipes"
 )
+
 
 // Loops with quick operations pause between them, so that they don't slow down the other workloads.
 const (
@@ -37,30 +39,54 @@ func (l *loop) operation(ctx context.Context, e history.Event, do func(ctx conte
 	return value, true
 }
 
-// All workers derive a Once's key from the current time, so they use the same key concurrently. Results are kept for
-// much longer than a call takes.
+// All workers derive a Once's key from the current time, so they use the same key concurrently.
 const (
 	onceEvery = 500 * time.Millisecond
 	onceKeep  = 200
 )
 
+func onceOptions(name string) *recipes.OnceOptions {
+	if name == history.AgedOnce {
+		return &recipes.OnceOptions{Retention: history.OnceRetention}
+	}
+	return &recipes.OnceOptions{Keep: onceKeep} //nolint:staticcheck // must keep working
+}
+
 // doOnce calls Once.Do. The result identifies the operation that ran the function.
 func (l *loop) doOnce(ctx context.Context, once *recipes.Once[string]) {
 	l.pause(ctx, minPause, maxPause)
-	key := fmt.Sprint(int64(l.log.Now() / onceEvery))
+	at := l.log.Now()
+	if once.Name() == history.AgedOnce && l.oneIn(4) { // a late retry, which may race with the expiry
+		at -= time.Duration(l.rand.Int64N(int64(history.OnceRetention * 3 / 2)))
+	}
+	key := fmt.Sprint(int64(at / onceEvery))
 	e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Once, Name: once.Name()})
 	defer cancel()
-	result, err := once.Do(waitCtx, key, func(ctx context.Context, _ *recipes.Hold) (string, error) {
+	var recorded atomic.Bool
+	result, err := once.Do(waitCtx, key, func(held context.Context, hold *recipes.Hold) (string, error) {
 		ran := e
-		ran.Type, ran.ID = history.Ran, key
+		ran.Type, ran.ID, ran.IDs = history.Ran, key, []string{hold.SessionID()}
 		l.log.Add(ran)
-		l.work(ctx)
+		l.pollSession(ctx, hold.SessionID(), time.Now().Add(history.OnceRetention), &recorded)
+		l.work(held)
 		return fmt.Sprintf("%s/%d", l.config.Proc, e.Op), nil
 	})
 	if err != nil {
 		l.recordFailure(ctx, e, err)
 		return
 	}
+	recorded.Store(true)
 	e.Type, e.ID = history.Granted, key+" "+result
 	l.log.Add(e)
+}
+
+// pollSession records an Ended event if a session ends before the deadline, and before stop is set. A hold's context
+// would not do, because a Once keeps its lock after a failed call.
+func (l *loop) pollSession(ctx context.Context, id string, deadline time.Time, stop *atomic.Bool) {
+	switch {
+	case ctx.Err() != nil || l.client.SessionID() != id:
+		l.log.Add(history.Event{Type: history.Ended, ID: id})
+	case !stop.Load() && time.Now().Before(deadline):
+		time.AfterFunc(20*time.Millisecond, func() { l.pollSession(ctx, id, deadline, stop) })
+	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+
 // ShowObjects writes objects in detail, as text or as JSON. The text names those of the freezes that cover an object.
 func ShowObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object, freezes []recipes.Freeze) error {
 	if env.JSON() {
@@ -53,7 +54,9 @@ func writeObject(w io.Writer, b backend.Backend, o recipes.Object, now time.Time
 	case recipes.QueueState:
 		tables = []termtext.Table{itemsTable(s, now), entriesTable(o, o.Waiters())}
 	case recipes.OnceState:
-		tables = []termtext.Table{entriesTable(o, o.Entries), keysTable(s)}
+		if tables = []termtext.Table{entriesTable(o, o.Entries)}; s.Retention == 0 { // otherwise the list is incomplete
+			tables = append(tables, keysTable(s))
+		}
 	case recipes.LimiterState:
 		if limiter, err := ratelimit.StateOf(o); err == nil {
 			tables = []termtext.Table{processesTable(limiter), rejectedKeysTable(limiter, now)}

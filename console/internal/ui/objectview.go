@@ -184,8 +184,16 @@ func (v objectView) document() string {
 
 // keys returns the keys for which a Once has recorded a result.
 func (v objectView) keys() []string {
+	if s := v.once(); s.Retention == 0 { // otherwise the list is incomplete
+		return s.Keys
+	}
+	return nil
+}
+
+// once returns the state of a Once, or the zero value.
+func (v objectView) once() recipes.OnceState {
 	s, _ := v.State.(recipes.OnceState)
-	return s.Keys
+	return s
 }
 
 // written returns the author, time and version of the stored state.

@@ -5,20 +5,23 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
 )
 
+
 // TestOldVersionFindsJournaledResults has v0.0.2 repeat a key just after the current version has recorded it, while the
 // result is only in the journal. Neither version may run an operation that the other has recorded.
 func TestOldVersionFindsJournaledResults(t *testing.T) {
 	old := buildPeer(t, secondRelease)
 	t.Parallel()
-	for _, name := range []string{"etcd", "ZooKeeper"} {
+	for _, name := range []string{"etcd", "ZooKeeper", "etcd by age"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			name, byAge := strings.CutSuffix(name, " by age")
 			ctx, url := t.Context(), stores()[name](t)(t)
 			c := dial(t, url)
 			once, err := recipes.NewOnce[string](c, "payments", &recipes.OnceOptions{Keep: 1000})
@@ -33,6 +36,10 @@ func TestOldVersionFindsJournaledResults(t *testing.T) {
 				return result
 			}
 			do("large enough for the journal", 10<<10)
+			if byAge {
+				once, err = recipes.NewOnce[string](c, "payments", &recipes.OnceOptions{Retention: time.Hour})
+				require.NoError(t, err)
+			}
 
 			peer := run(t, old, "once", url)
 			peer.waitForLine(t, "ready")

@@ -93,7 +93,8 @@ BEGIN
 		SELECT 'cursor' AS tag, v_last AS text;
 		CALL {fn}expiries(v_now);
 		SELECT kind AS tag, {columns}, GREATEST(v_now - logged, 0) AS number FROM {table}_changes
-		WHERE serial_no > v_seen AND serial_no <= v_last AND (p_space = '' OR space = p_space) AND {names} ORDER BY serial_no LIMIT p_limit;
+		WHERE serial_no > v_seen AND serial_no <= v_last AND (p_space = '' AND space <> '~record' OR space = p_space) AND {names}
+		ORDER BY serial_no LIMIT p_limit;
 	ELSE
 		SELECT 'outdated' AS tag;
 	END IF;

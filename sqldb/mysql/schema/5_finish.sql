@@ -53,7 +53,7 @@ BEGIN
 	CALL {fn}expiries(v_now);
 	IF p_space = '' THEN
 		SELECT 'entry' AS tag, {columns}, {missing_session} AS text FROM {table}_entries e FORCE INDEX (PRIMARY)
-		WHERE {names} ORDER BY space, name, revision;
+		WHERE space < '~record' AND {names} ORDER BY space, name, revision;
 	ELSE
 		SELECT 'entry' AS tag, {columns}, {missing_session} AS text FROM {table}_entries e FORCE INDEX (PRIMARY)
 		WHERE space = p_space AND {names} ORDER BY name, revision LIMIT p_limit;

@@ -47,7 +47,7 @@ BEGIN
 	RETURN QUERY SELECT * FROM {fn}expiries();
 	IF p_space = '' THEN
 		RETURN QUERY SELECT 'entry', r, NULL::bigint, {missing_session} FROM {table}_entries r
-		WHERE name >= p_from AND name < p_to ORDER BY space, name, revision;
+		WHERE space < '~record' AND name >= p_from AND name < p_to ORDER BY space, name, revision;
 	ELSE
 		RETURN QUERY SELECT 'entry', r, NULL::bigint, {missing_session} FROM {table}_entries r
 		WHERE space = p_space AND name >= p_from AND name < p_to ORDER BY name, revision LIMIT p_limit;
@@ -101,5 +101,6 @@ BEGIN
 		UNION ALL
 		SELECT * FROM {table}_changes WHERE xid = ANY (ARRAY(SELECT txid_snapshot_xip(seen)))
 	) unseen
-	WHERE p_space IN ('', (entry).space) AND (entry).name >= p_from AND (entry).name < p_to ORDER BY revision LIMIT p_limit;
+	WHERE (p_space = (entry).space OR p_space = '' AND (entry).space <> '~record')
+		AND (entry).name >= p_from AND (entry).name < p_to ORDER BY revision LIMIT p_limit;
 END $$;

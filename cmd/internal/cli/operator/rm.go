@@ -17,6 +17,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+
 // removeTimeout limits a removal. It is long because a queue can have many items.
 const removeTimeout = 10 * time.Minute
 
@@ -72,7 +73,7 @@ func runRm(ctx context.Context, env *cmdutil.Env, c *backend.Conn, name string, 
 	for _, o := range objects {
 		if err := cmdrun.NewOperator(env, c).Remove(removeCtx, o, reason); err != nil {
 			if operate.MayBePartial(o, err) {
-				env.Logf("some items of queue %q may have been deleted; run the command again to delete the rest", name)
+				env.Logf("some items of %s %q may have been deleted; run the command again to delete the rest", o.Kind, name)
 			}
 			return explain.ConflictAsNotAcquired(err)
 		}

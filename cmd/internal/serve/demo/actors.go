@@ -14,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+
 // A lockWorker cycles through a list of locks.
 type lockWorker struct {
 	owner recipes.Owner
@@ -98,7 +99,7 @@ func paymentActors() []actor {
 			if err := s.holdLock(calls.Locker(1+(s.round+host)%3), 5*time.Second, time.Second); err != nil {
 				return err
 			}
-			orders, err := recipes.NewOnce[string](s.client, "payments/capture", &recipes.OnceOptions{Keep: 12})
+			orders, err := recipes.NewOnce[string](s.client, "payments/capture", &recipes.OnceOptions{Retention: 24 * time.Hour})
 			if err != nil {
 				return err
 			}

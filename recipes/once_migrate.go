@@ -1,0 +1,123 @@
+package recipes
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+// This file lets an agePolicy take over from retention by count, and run alongside processes that still use it. Older
+// versions know only the ledger, so while its results register exists:
+//
+//   - Lookups read the ledger too, and new results are also written to it.
+//   - Its results are imported as records, by each pass of the sweeper and before this client evicts them.
+//   - The records of its keys are not deleted, because they would be imported again.
+//
+// The sweeper deletes the register once it has no unexpired imported result. Only retention by count recreates it.
+
+// lookupLedger returns the key's result in the ledger, or nil. It sets call.locked.
+func (p *agePolicy) lookupLedger(ctx context.Context, call *onceCall) (_ *onceRecord, err error) {
+	if call.locked, err = p.ledger.results.current(ctx); err != nil || call.locked.Version == 0 {
+		return nil, err
+	}
+	value, found, err := p.ledger.lookup(ctx, call)
+	if !found {
+		return nil, err
+	}
+	return &onceRecord{Value: value}, nil
+}
+
+// saveToBoth stores r as a record and in the ledger. The record normally goes first, because an import would lack the
+// fingerprint. After the loss of the lock, the ledger decides, because another process may have recorded a result there.
+func (p *agePolicy) saveToBoth(ctx context.Context, call *onceCall, r onceRecord) (*onceRecord, error) {
+	if !call.hold.live() {
+		value, found, _, err := p.ledger.peek(ctx, call.key)
+		if err != nil {
+			return nil, err
+		}
+		if found {
+			r = onceRecord{Key: r.Key, Value: value, Imported: true}
+		}
+	}
+	kept, err := p.records.create(ctx, call.vacant, r)
+	if err == nil && kept.Problem == "" && !kept.Imported {
+		_, err = p.ledger.record(ctx, call, kept.Value)
+	}
+	return kept, err
+}
+
+func (p *agePolicy) replace(ctx context.Context, old *onceView, added, next onceResults) error {
+	if old.Version == 0 { // the migration has just ended
+		_, err := p.importResults(ctx, added, time.Time{})
+		return err
+	}
+	if _, err := p.importResults(ctx, old.evicted(added, next), time.Time{}); err != nil {
+		return err
+	}
+	return p.ledger.results.swap(ctx, old, next)
+}
+
+// importResults gives each result a record. It reports whether any of the records was imported and has not expired.
+func (p *agePolicy) importResults(ctx context.Context, results onceResults, storeNow time.Time) (recent bool, first error) {
+	const concurrency = 16
+	var mu sync.Mutex
+	for batch := range slices.Chunk(results, concurrency) {
+		var wg sync.WaitGroup
+		for _, r := range batch {
+			wg.Go(func() {
+				imported, err := p.importResult(ctx, r, storeNow)
+				mu.Lock()
+				defer mu.Unlock()
+				if recent = recent || imported; first == nil && !errors.Is(err, ErrConflict) { // a malformed record affects only its key
+					first = err
+				}
+			})
+		}
+		if wg.Wait(); first != nil {
+			break
+		}
+	}
+	return recent, first
+}
+
+func (p *agePolicy) importResult(ctx context.Context, r onceResult, storeNow time.Time) (recent bool, err error) {
+	s, err := p.records.read(ctx, r.Key)
+	if err != nil {
+		return false, err
+	}
+	if s.Version != 0 && !p.superseded(s, r.Value) {
+		return s.Value.Imported && !p.records.expired(s, storeNow), nil
+	}
+	_, err = p.records.create(ctx, s, onceRecord{Key: r.Key, Value: r.Value, Imported: true})
+	return true, err
+}
+
+// superseded reports whether a value in the ledger is from a run after the record s had expired.
+func (p *agePolicy) superseded(s Snapshot[onceRecord], value json.RawMessage) bool {
+	return p.records.expired(s, time.Time{}) && !bytes.Equal(compactJSON(s.Value.Value), compactJSON(value))
+}
+
+// migrate imports the ledger's results, and deletes its register if no process seems to retain by count anymore.
+func (p *agePolicy) migrate(ctx context.Context, storeNow time.Time) error {
+	const attempts = 10 // each checks only the results that were added during the previous one
+	checked := &onceView{}
+	for range attempts {
+		view, err := p.ledger.results.current(ctx)
+		if err != nil {
+			return err
+		}
+		added := slices.DeleteFunc(slices.Clone(view.Value), func(r onceResult) bool { return checked.byKey[r.Key] != nil })
+		if recent, err := p.importResults(ctx, added, storeNow); recent || err != nil {
+			return err
+		}
+		if err := view.Delete(ctx); !errors.Is(err, ErrConflict) {
+			return err
+		}
+		checked = view
+	}
+	return nil // the next pass tries again
+}

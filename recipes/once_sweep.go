@@ -1,0 +1,200 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/hexrange"
+	"github.com/lockctl/lockctl/recipes/internal/throttle"
+)
+
+const (
+	// sweepPasses is the number of passes over all records per retention period, which is also how often each is read.
+	sweepPasses = 4
+	// announceInterval is how often a busy client checks that the Once is listed, which Client.Remove undoes.
+	announceInterval = 5 * time.Second
+	sweepStepTimeout = time.Minute
+)
+
+// A retentionState represents the records of a Once in listings, and stores the progress of the sweep.
+type retentionState struct {
+	Retention time.Duration   `json:"retention_ns"`
+	MaxKeys   int             `json:"max_keys"`
+	Cursor    hexrange.Prefix `json:"cursor"` // where the next page starts
+	Due       time.Time       `json:"due"`    // when to sweep that page
+}
+
+// A onceSweeper deletes expired records. All clients share one sweep, which visits the pages at an even pace. A client
+// claims a page by advancing the cursor. If it then crashes, the page waits for the next pass.
+//
+// The stores' own expiry is not used: most have none, and Redis may evict a key early if it has a TTL.
+type onceSweeper struct {
+	policy    *agePolicy
+	state     *Register[retentionState]
+	period    time.Duration // of one pass
+	announced atomic.Pointer[time.Time]
+	forced    throttle.Cooldown // limits the steps that are taken early because the Once is full
+	stopping  context.Context
+	cancel    context.CancelFunc
+
+	mu    sync.Mutex
+	until time.Time     // when this client's records will have been deleted
+	done  chan struct{} // closed when run returns; nil if it is not running
+}
+
+func newOnceSweeper(p *agePolicy) *onceSweeper {
+	l := p.ledger
+	s := &onceSweeper{
+		policy: p, period: l.retention / sweepPasses,
+		state: &Register[retentionState]{client: l.client, name: l.name, queue: driver.Queue{Space: driver.SpaceRetention, Name: l.name}},
+	}
+	s.stopping, s.cancel = context.WithCancel(context.Background()) // the client's context would keep s from being collected
+	return s
+}
+
+// read returns the stored state, and that state with this client's options. Malformed state starts a new pass.
+func (s *onceSweeper) read(ctx context.Context) (Snapshot[retentionState], retentionState, error) {
+	stored, err := s.state.Snapshot(ctx)
+	state, now := stored.Value, time.Now().UTC()
+	if errors.Is(err, ErrConflict) || !state.Cursor.Valid() {
+		state, err = retentionState{}, nil
+	}
+	switch {
+	case state.Due.IsZero(), state.Due.After(now.Add(2 * s.period)): // the writer had a longer retention or a wrong clock
+		state.Due = now
+	case state.Due.Before(now.Add(-s.period)): // one pass is enough to catch up
+		state.Due = now.Add(-s.period)
+	}
+	state.Retention, state.MaxKeys = s.policy.ledger.retention, s.policy.ledger.maxKeys
+	return stored, state, err
+}
+
+// announce stores the state if it is missing. The first call also updates its options.
+func (s *onceSweeper) announce(ctx context.Context) error {
+	last := s.announced.Load()
+	if last != nil && time.Since(*last) < announceInterval {
+		return nil
+	}
+	stored, state, err := s.read(ctx)
+	outdated := stored.Value.Retention != state.Retention || stored.Value.MaxKeys != state.MaxKeys
+	if err == nil && (stored.Version == 0 || last == nil && outdated) {
+		_, err = stored.Swap(ctx, state)
+	}
+	if err != nil && !errors.Is(err, ErrConflict) {
+		return err
+	}
+	s.announced.Store(new(time.Now()))
+	return nil
+}
+
+// start keeps the sweep running until a record that is written now has been deleted.
+func (s *onceSweeper) start() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.until = time.Now().Add(s.policy.ledger.retention + 3*s.period)
+	if s.done == nil && s.stopping.Err() == nil && s.state.client.spawn(s.run) {
+		s.done = make(chan struct{})
+	}
+}
+
+// stop waits for the step in progress, so that short-lived processes do their share.
+func (s *onceSweeper) stop(ctx context.Context) {
+	s.mu.Lock()
+	s.cancel()
+	done := s.done
+	s.mu.Unlock()
+	if done != nil {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (s *onceSweeper) run() {
+	client := s.state.client
+	defer context.AfterFunc(client.ctx, s.cancel)()
+	for failing := false; ; {
+		start := time.Now()
+		ctx, cancel := context.WithTimeout(client.ctx, sweepStepTimeout)
+		wait, err := s.step(ctx, false)
+		cancel()
+		if err != nil {
+			if wait = min(s.period, time.Minute); !failing && client.ctx.Err() == nil {
+				client.Warn(client.ctx, fmt.Errorf("once %q: cannot delete expired results, retrying: %w", s.state.name, err))
+			}
+		}
+		failing = err != nil
+		_ = retry.Sleep(s.stopping, max(wait, time.Since(start))) // catching up takes at most half of the time
+		if s.finish(!failing && wait > 0) {
+			return
+		}
+	}
+}
+
+// finish reports whether run should return, and marks it as returned if so.
+func (s *onceSweeper) finish(caughtUp bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stopping.Err() == nil && (!caughtUp || time.Now().Before(s.until)) {
+		return false
+	}
+	close(s.done)
+	s.done = nil
+	return true
+}
+
+// step sweeps the next page if it is due or force is set, and returns the time until the following one is due.
+func (s *onceSweeper) step(ctx context.Context, force bool) (wait time.Duration, err error) {
+	count := s.policy.records.counter(ctx)
+	stored, state, err := s.read(ctx)
+	if wait = time.Until(state.Due); err != nil || wait > 0 && !force {
+		return wait, err
+	}
+	if stored.Version == 0 { // do not bring back a Once that was removed
+		if n, err := count("", 1); n == 0 || err != nil {
+			return s.period, err
+		}
+	}
+	first := state.Cursor == ""
+	page, err := state.Cursor.Narrow(recordPage, count)
+	if err != nil {
+		return 0, err
+	}
+	if state.Cursor = page.Next(); wait <= 0 {
+		state.Due = state.Due.Add(time.Duration(page.Share() * float64(s.period)))
+	}
+	claim, err := stored.Swap(ctx, state)
+	switch {
+	case errors.Is(err, ErrConflict) && !force: // another client has claimed the page
+		return time.Until(state.Due), nil
+	case errors.Is(err, ErrConflict) && ctx.Err() == nil:
+		return s.step(ctx, force)
+	case err == nil:
+		err = s.sweep(ctx, page, first, claim.Stored)
+	}
+	return time.Until(state.Due), err
+}
+
+// sweep deletes the expired records of a page, which may be the first of a pass.
+func (s *onceSweeper) sweep(ctx context.Context, page hexrange.Prefix, first bool, storeNow time.Time) error {
+	p := s.policy
+	if first {
+		if err := p.migrate(ctx, storeNow); err != nil {
+			return err
+		}
+	}
+	ledger, err := p.ledger.results.current(ctx)
+	if err != nil {
+		return err
+	}
+	return p.records.deletePage(ctx, page, func(r Snapshot[onceRecord]) bool {
+		return p.records.expired(r, storeNow) && ledger.byKey[r.Value.Key] == nil
+	})
+}

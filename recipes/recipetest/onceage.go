@@ -1,0 +1,90 @@
+package recipetest
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/recipes"
+)
+
+func onceWith(t testing.TB, c *recipes.Client, opts recipes.OnceOptions) *recipes.Once[string] {
+	t.Helper()
+	o, err := recipes.NewOnce[string](c, "payments", &opts)
+	require.NoError(t, err)
+	return o
+}
+
+// resultOf returns the recorded result for key, where the operation returns result.
+func resultOf(t *testing.T, o *recipes.Once[string], key, result string) string {
+	t.Helper()
+	kept, err := o.Do(context.Background(), key, returns(result))
+	require.NoError(t, err)
+	return kept
+}
+
+// testOnceByAge fills a Once to its limit, which takes several pages to remove.
+func testOnceByAge(t *testing.T, env *testEnv) {
+	const keys = 520
+	ctx, opts := context.Background(), recipes.OnceOptions{Retention: time.Hour, MaxKeys: keys + 1}
+	c, other := env.client(t, Options{}), env.client(t, Options{})
+	o := onceWith(t, c, opts)
+	_, err := o.DoWithFingerprint(ctx, "ann/1", []byte("$5"), returns("first"))
+	require.NoError(t, err)
+	var runs atomic.Int64
+	doKeys(t, o, 0, keys, 8, &runs)
+
+	o = onceWith(t, other, opts)
+	doKeys(t, o, 0, keys, 8, &runs)
+	require.EqualValues(t, keys, runs.Load())
+	_, err = o.Do(ctx, "one too many", nil)
+	require.ErrorIs(t, err, recipes.ErrFull)
+	_, err = o.DoWithFingerprint(ctx, "ann/1", []byte("$6"), nil)
+	require.ErrorIs(t, err, recipes.ErrKeyReused)
+	require.Equal(t, "first", resultOf(t, o, "ann/1", "again"))
+
+	objects := listObjects(t, other, recipes.Filter{})
+	require.Len(t, objects, 1)
+	require.Equal(t, "0 running, results kept for 1h", objects[0].Summary(time.Now()))
+
+	require.NoError(t, c.Close())
+	require.NoError(t, other.Close())
+	c = env.client(t, Options{})
+	require.NoError(t, c.Remove(ctx, recipes.KindOnce, "payments"))
+	require.Empty(t, listObjects(t, c, recipes.Filter{}))
+	o = onceWith(t, c, recipes.OnceOptions{Retention: time.Hour, MaxKeys: 1}) // full if any record remains
+	require.Equal(t, "again", resultOf(t, o, "ann/1", "again"))
+}
+
+// testOnceExpiry checks that a key runs again after its retention, and that expired results make room for new keys.
+func testOnceExpiry(t *testing.T, env *testEnv) {
+	o := onceWith(t, env.client(t, Options{}), recipes.OnceOptions{Retention: time.Second, MaxKeys: 1})
+	start := time.Now()
+	resultOf(t, o, "a", "first")
+	eventually(t, "the result to expire", func() bool { return resultOf(t, o, "a", "again") == "again" })
+	require.Greater(t, time.Since(start), 990*time.Millisecond)
+	eventually(t, "the result to be deleted", func() bool {
+		_, err := o.Do(context.Background(), "b", returns("x"))
+		if err != nil {
+			require.ErrorIs(t, err, recipes.ErrFull)
+		}
+		return err == nil
+	})
+	require.Greater(t, time.Since(start), 1990*time.Millisecond)
+}
+
+// testOnceSwitch checks that both kinds of retention share their results.
+func testOnceSwitch(t *testing.T, env *testEnv) {
+	byCount := once(t, env.client(t, Options{}), 2)
+	byAge := onceWith(t, env.client(t, Options{}), recipes.OnceOptions{Retention: time.Hour})
+	for i := range 3 {
+		resultOf(t, byCount, fmt.Sprint("count-", i), "count")
+		resultOf(t, byAge, fmt.Sprint("age-", i), "age")
+		require.Equal(t, "count", resultOf(t, byAge, fmt.Sprint("count-", i), "again"))
+		require.Equal(t, "age", resultOf(t, byCount, "age-0", "again"))
+	}
+}
