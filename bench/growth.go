@@ -40,7 +40,8 @@ func workloads() []workload {
 	return []workload{
 		{"queue", "Work queue", "items", []int{1_000, 10_000, 50_000}, coordination, measureQueue},
 		{"semaphore", "Semaphore", "permits", []int{50, 500}, coordination, measureSemaphore},
-		{"once", "Once", "results kept", []int{100, 1_000}, coordination, measureOnce},
+		{"once", "Once", "results kept", []int{1_000, 100_000}, coordination, measureOnce},
+		{"once", "Once on databases", "results kept", []int{1_000, 1_000_000}, []growthStore{postgresGrowth, redisGrowth}, measureOnce},
 		{"limiter", "Rate limiter", "keys", []int{10_000, 100_000}, coordination, measureLimiter},
 		{"ls", "Listing locks", "released locks", []int{5_000, 50_000}, []growthStore{postgresGrowth, mariaGrowth, sqliteGrowth, redisGrowth}, measureListing},
 		{"stats", "History statistics", "holds", []int{500_000, 5_000_000}, []growthStore{sqliteGrowth, postgresGrowth}, measureStats},

@@ -23,7 +23,7 @@ type cost struct {
 
 // measure calls f, which performs n operations on a coordination store, and returns the cost of one.
 func (e growthEnv) measure(ctx context.Context, n int, f func() error) (cost, error) {
-	requestsBefore, err := e.backend.sum(ctx, e.store.requestMetric)
+	requestsBefore, err := e.requests(ctx)
 	if err != nil {
 		return cost{}, err
 	}
@@ -32,12 +32,20 @@ func (e growthEnv) measure(ctx context.Context, n int, f func() error) (cost, er
 		return cost{}, err
 	}
 	elapsed, after := time.Since(start), processCost()
-	requestsAfter, err := e.backend.sum(ctx, e.store.requestMetric)
+	requestsAfter, err := e.requests(ctx)
 	each := func(total float64) float64 { return total / float64(n) }
 	return cost{
 		millis: each(millis(elapsed)), cpuMillis: each(after.cpuMillis - before.cpuMillis), requests: each(requestsAfter - requestsBefore),
 		received: each(after.received - before.received), sent: each(after.sent - before.sent),
 	}, err
+}
+
+// requests returns the number of requests that the server has received, or NaN if it has no such metric.
+func (e growthEnv) requests(ctx context.Context) (float64, error) {
+	if e.store.requestMetric == "" {
+		return math.NaN(), nil
+	}
+	return e.backend.sum(ctx, e.store.requestMetric)
 }
 
 // processCost returns the CPU time and the I/O of this process so far.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/lockctl/lockctl"
+
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/zk"
@@ -56,7 +58,14 @@ func (e growthEnv) leaseURL() string {
 	return e.store.url(e.backend.addrs(), e.backend.(*leaseBackend).file)
 }
 
-// withClients calls f with n clients of a coordination store, each with an open session, and then closes them.
+func (e growthEnv) dial(ctx context.Context) (*recipes.Client, error) {
+	if e.store.dial == nil {
+		return lockctl.Dial(ctx, e.leaseURL(), nil)
+	}
+	return e.store.dial(ctx, strings.Join(e.backend.addrs(), ","), e.name)
+}
+
+// withClients calls f with n clients, each with an open session, and then closes them.
 func (e growthEnv) withClients(ctx context.Context, n int, f func([]*recipes.Client) error) (err error) {
 	var clients []*recipes.Client
 	defer func() {
@@ -65,7 +74,7 @@ func (e growthEnv) withClients(ctx context.Context, n int, f func([]*recipes.Cli
 		}
 	}()
 	for range n {
-		c, err := e.store.dial(ctx, strings.Join(e.backend.addrs(), ","), e.name)
+		c, err := e.dial(ctx)
 		if err != nil {
 			return err
 		}

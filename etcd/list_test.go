@@ -212,3 +212,21 @@ func TestHoldSurvivesBulkReads(t *testing.T) {
 	require.NoError(t, context.Cause(hold.Context()))
 	unlock(t, hold)
 }
+
+func TestListingSkipsRecords(t *testing.T) {
+	t.Parallel()
+	server := etcdtest.Start(t)
+	writer := server.Client(t)
+	putItems(t, writer, "/test", "a", 40, 10)
+	put(t, writer, "/test/~record/pay%00ab/value", "{}")
+	store := etcd.NewStore(newEtcdClient(t, server.Addr(), onRange(func(_ *pb.RangeRequest, resp *pb.RangeResponse) {
+		for _, kv := range resp.Kvs {
+			assert.NotContains(t, string(kv.Key), driver.SpaceRecord)
+		}
+	})), "/test", time.Minute, time.Minute)
+	for name, read := range snapshotReaders {
+		entries, err := read(testwait.Context(t), store, driver.Scope{Prefix: true})
+		require.NoError(t, err, name)
+		require.Len(t, entries, 40, name)
+	}
+}

@@ -17,6 +17,7 @@ import (
 	"github.com/lockctl/lockctl/sqldb/mysql"
 )
 
+
 // largeServer is enough for the tests that have hundreds of clients at once, and for every test's tables.
 var largeServer = []string{"--max-connections=1500", "--innodb-buffer-pool-size=128M", "--innodb-file-per-table=OFF"}
 
@@ -82,7 +83,7 @@ func TestRecipes(t *testing.T) {
 			"Exclusion", "FIFO", "Names", "Tokens", "ExpireWhileHolding", "ExpireWhileWaiting", "LostReplyToLock", "Watch", "Follow",
 			"Publish", "Register", "RegisterUpdate", "Break", "Ask", "Guard", "GuardSeveral", "GuardTurns", "RWOrder", "SemaphoreOrder",
 			"QueueWorkers", "QueueWorkerDies", "QueueLostReply", "QueueLimit", "ObjectsRemove", "NothingLeft", "CostOfCycle",
-			"Detached", "DetachedExpiry")
+			"Detached", "DetachedExpiry", "OnceByAge", "OnceExpiry")
 	})
 }
 

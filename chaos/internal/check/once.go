@@ -9,7 +9,6 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-
 // onceExpiries returns the earliest time at which the result of each key can expire, by the Once's name and the key.
 func (c *checker) onceExpiries() map[string]time.Duration {
 	expiries := map[string]time.Duration{}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -38,8 +39,9 @@ func (e ensemble) leftovers(sessions bool) (left []string, err error) {
 	for _, entry := range entries {
 		left = appendLeftover(left, entry.Queue, entry.Value)
 	}
-	if sessions && len(e.server.Left("")) > len(entries) {
+	records, recordsErr := store.List(context.Background(), driver.Scope{Space: driver.SpaceRecord, Name: history.AgedOnce + driver.PartSeparator, Prefix: true})
+	if sessions && len(e.server.Left("")) > len(entries)+len(records) {
 		left = append(left, "a session")
 	}
-	return left, err
+	return left, errors.Join(err, recordsErr)
 }

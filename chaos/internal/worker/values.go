@@ -10,7 +10,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-
 // Loops with quick operations pause between them, so that they don't slow down the other workloads.
 const (
 	minPause = 50 * time.Millisecond

@@ -12,7 +12,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-
 // TestOldVersionFindsJournaledResults has v0.0.2 repeat a key just after the current version has recorded it, while the
 // result is only in the journal. Neither version may run an operation that the other has recorded.
 func TestOldVersionFindsJournaledResults(t *testing.T) {

@@ -26,6 +26,7 @@ func tests(d Database) (all []suite.Test) {
 		"HandoffChangesLeaseToken":   testHandoffChangesLeaseToken,
 		"PausedHolderLearnsOfBreak":  testPausedHolderLearnsOfBreak,
 		"BrokenDetachedHold":         testBrokenDetachedHold,
+		"RecordsAreNotListed":        testRecordsAreNotListed,
 		"UndoneWrites":               testUndoneWrites,
 		"RejectedWritesNameTheCause": testRejectedWritesNameTheCause,
 		"RepeatedRequests":           testRepeatedRequests,

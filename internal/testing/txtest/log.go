@@ -248,3 +248,26 @@ func testReadOnlyClientOmitsExpired(t *testing.T, e env) {
 	require.Empty(t, objects)
 	require.NotEmpty(t, e.Left(t, e.Root))
 }
+
+// testRecordsAreNotListed checks that a scope of all spaces transfers neither the records of a Once nor their changes.
+func testRecordsAreNotListed(t *testing.T, e env) {
+	once, err := recipes.NewOnce[int](e.client(t, "", 0), "pay", &recipes.OnceOptions{Retention: time.Hour})
+	require.NoError(t, err)
+	e.withBackend(t, e.name, func(ctx context.Context, b txstore.Backend) {
+		all := driver.Scope{Prefix: true}
+		before, err := b.Ops.Read(ctx, all)
+		require.NoError(t, err)
+		_, err = once.Do(ctx, "key", func(context.Context, *recipes.Hold) (int, error) { return 1, nil })
+		require.NoError(t, err)
+		batch, err := b.Ops.Changes(ctx, all, before.Cursor)
+		require.NoError(t, err)
+		require.NotEmpty(t, batch.Changes)
+		for _, change := range batch.Changes {
+			require.NotEqual(t, driver.SpaceRecord, change.Queue.Space)
+		}
+		after, err := b.Ops.Read(ctx, all)
+		require.NoError(t, err)
+		require.Len(t, after.Rows, 1)
+		require.Equal(t, driver.SpaceRetention, after.Rows[0].Queue.Space)
+	})
+}
