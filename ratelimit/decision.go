@@ -46,13 +46,15 @@ var (
 )
 
 // Err returns nil if the request was admitted, [ErrTooMany] if it can never be admitted, and [ErrRefused]
-// otherwise.
+// otherwise. If the decision is Degraded, the error matches [recipes.ErrUnavailable] as well as ErrRefused.
 func (d Decision) Err() error {
 	switch {
 	case d.OK:
 		return nil
 	case d.RetryAfter == Never:
 		return tooMany(d.Limit)
+	case d.Degraded:
+		return fmt.Errorf("%w: %w: retry after %v", recipes.ErrUnavailable, ErrRefused, d.RetryAfter)
 	}
 	return fmt.Errorf("%w: retry after %v", ErrRefused, d.RetryAfter)
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/labstack/echo/v4"
@@ -104,4 +105,19 @@ func TestExempt(t *testing.T) {
 	require.NoError(t, l.Close(t.Context()))
 	get("/", http.StatusServiceUnavailable)
 	probe()
+}
+
+func TestOutageIsNotAnExceededLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, link := newLimiter(t)
+		limit, err := echolimit.New(l, nil)
+		require.NoError(t, err)
+		e := echo.New()
+		e.Use(limit)
+		link.StallBoth()
+		defer link.Resume()
+		w := httptest.NewRecorder()
+		e.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
+		require.Equal(t, http.StatusServiceUnavailable, w.Code)
+	})
 }

@@ -7,9 +7,10 @@
 //		grpc.ChainStreamInterceptor(limit.Stream()),
 //	)
 //
-// Each unary call and each new stream costs one token. A rejected call fails with the status code
-// ResourceExhausted, and its "retry-after" trailer contains the number of seconds to wait. If the
-// limiter returns an error instead of a decision, the call fails with the code Unavailable.
+// Each unary call and each new stream costs one token. A call over the limit fails with the status code
+// ResourceExhausted, and its "retry-after" trailer contains the number of seconds to wait. A call that
+// is rejected because the backend is unreachable has the same trailer, but the code Unavailable. If the
+// limiter returns an error instead of a decision, the call fails with Unavailable and has no trailer.
 //
 // Calls to the standard health service, grpc.health.v1.Health, are exempt by default, so that a
 // busy server does not fail its liveness probe. See [Options] to change which calls are exempt.
@@ -17,7 +18,6 @@ package grpclimit
 
 import (
 	"context"
-	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -141,6 +141,9 @@ func (l *Limit) admit(ctx context.Context, method string) (metadata.MD, error) {
 		return nil, status.Error(codes.ResourceExhausted, "the call costs more tokens than the rate limit allows at once")
 	}
 	wait := int64(max(math.Ceil(d.RetryAfter.Seconds()), 1))
-	return metadata.Pairs("retry-after", strconv.FormatInt(wait, 10)),
-		status.Error(codes.ResourceExhausted, fmt.Sprintf("too many calls: try again after %d s", wait))
+	trailer := metadata.Pairs("retry-after", strconv.FormatInt(wait, 10))
+	if d.Degraded {
+		return trailer, status.Errorf(codes.Unavailable, "the rate limit can't be checked: try again after %d s", wait)
+	}
+	return trailer, status.Errorf(codes.ResourceExhausted, "too many calls: try again after %d s", wait)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -218,4 +219,14 @@ func TestNilLimiter(t *testing.T) {
 	t.Parallel()
 	_, err := grpclimit.New(nil, nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
+}
+
+func TestOutageIsNotAnExceededLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, link := newLimiter(t)
+		link.StallBoth()
+		_, err := handleAppUnary(nil, t.Context(), nil, grpclimit.Unary(l, nil))
+		require.Equal(t, codes.Unavailable, status.Code(err))
+		require.ErrorContains(t, err, "try again after")
+	})
 }

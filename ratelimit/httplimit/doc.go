@@ -7,7 +7,7 @@
 //		Exempt: func(r *http.Request) bool { return r.URL.Path == "/healthz" },
 //	})
 //
-// A rejected request receives status 429, a Retry-After header, and an RFC 9457 problem details
+// A request over the limit receives status 429, a Retry-After header, and an RFC 9457 problem details
 // body. Responses to admitted and rejected requests carry the RateLimit and RateLimit-Policy
 // headers of the IETF draft (draft-ietf-httpapi-ratelimit-headers, version 10). Both are lists
 // of structured fields, such as
@@ -21,6 +21,9 @@
 //
 // The remaining quota is this process's estimate: other processes may hold more tokens, or may be
 // about to take the remaining ones.
+//
+// A request that is rejected because the backend is unreachable receives status 503 and only the
+// Retry-After header; see ratelimit.Options.OnUnavailable.
 //
 // Exempt requests bypass the limiter and receive none of these headers; see [Options].
 package httplimit

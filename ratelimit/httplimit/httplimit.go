@@ -29,6 +29,7 @@ type Options struct {
 	// Refuse writes the response to a rejected request. The rate-limit headers are already set. If
 	// the request costs more than the limiter's capacity, the decision's Err is
 	// ratelimit.ErrTooMany and there is no Retry-After header, because a retry cannot succeed.
+	// If the decision is Degraded, the reason is an unreachable backend, not an exceeded limit.
 	// Defaults to Problem.
 	Refuse func(http.ResponseWriter, *http.Request, ratelimit.Decision)
 	// OnError is called when the limiter returns an error instead of a decision: the limiter is
@@ -115,7 +116,7 @@ func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
 			l.opts.OnError(r, err)
 		}
 		// Respond even if the context is done: after a server-side deadline, the client is still waiting.
-		writeProblem(w, problem{Title: "Service unavailable", Status: http.StatusServiceUnavailable, Detail: "The rate limit can't be checked."})
+		writeUnavailable(w)
 		return false
 	}
 	l.SetHeader(w.Header(), d)
@@ -125,12 +126,14 @@ func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
 	return d.OK
 }
 
-// SetHeader adds the RateLimit and RateLimit-Policy headers for a decision. It also sets
-// Retry-After if the request was rejected and a retry can succeed.
+// SetHeader adds the RateLimit and RateLimit-Policy headers for a decision, unless an outage caused
+// a rejection. It also sets Retry-After if the request was rejected and a retry can succeed.
 func (l *Limit) SetHeader(h http.Header, d ratelimit.Decision) {
-	// Add instead of Set: the headers list every policy that applies to the request.
-	h.Add("RateLimit-Policy", fmt.Sprintf("%q;q=%d;w=%d", l.opts.Policy, d.Rate.Tokens, seconds(d.Rate.Per)))
-	h.Add("RateLimit", fmt.Sprintf("%q;r=%d;t=%d", l.opts.Policy, d.Remaining, seconds(d.ResetAfter)))
+	if d.OK || !d.Degraded { // otherwise, the headers would claim that the client has used up its quota
+		// Add instead of Set: the headers list every policy that applies to the request.
+		h.Add("RateLimit-Policy", fmt.Sprintf("%q;q=%d;w=%d", l.opts.Policy, d.Rate.Tokens, seconds(d.Rate.Per)))
+		h.Add("RateLimit", fmt.Sprintf("%q;r=%d;t=%d", l.opts.Policy, d.Remaining, seconds(d.ResetAfter)))
+	}
 	if !d.OK && d.RetryAfter != ratelimit.Never {
 		h.Set("Retry-After", strconv.FormatInt(max(seconds(d.RetryAfter), 1), 10))
 	}
@@ -149,8 +152,13 @@ type problem struct {
 }
 
 // Problem responds with status 429 and an RFC 9457 problem details body, whose type is the IETF
-// draft's "quota-exceeded". It is the default for [Options.Refuse].
+// draft's "quota-exceeded". If the decision is Degraded, the status is 503 instead. Problem is the
+// default for [Options.Refuse].
 func Problem(w http.ResponseWriter, _ *http.Request, d ratelimit.Decision) {
+	if d.Degraded {
+		writeUnavailable(w)
+		return
+	}
 	detail := "The request costs more tokens than the rate limit allows at once."
 	if d.RetryAfter != ratelimit.Never {
 		detail = fmt.Sprintf("Try again after %d s.", max(seconds(d.RetryAfter), 1))
@@ -165,6 +173,10 @@ func Problem(w http.ResponseWriter, _ *http.Request, d ratelimit.Decision) {
 		p.Violated = []string{strings.Trim(name, `"`)}
 	}
 	writeProblem(w, p)
+}
+
+func writeUnavailable(w http.ResponseWriter) {
+	writeProblem(w, problem{Title: "Service unavailable", Status: http.StatusServiceUnavailable, Detail: "The rate limit can't be checked."})
 }
 
 func writeProblem(w http.ResponseWriter, p problem) {

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -239,4 +240,27 @@ func TestByAddress(t *testing.T) {
 	} {
 		require.Equal(t, want, httplimit.ByAddress(&http.Request{RemoteAddr: from}), from)
 	}
+}
+
+func TestOutageIsNotAnExceededLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, link := newLinkedLimiter(t)
+		h, err := httplimit.New(http.NotFoundHandler(), l, nil)
+		require.NoError(t, err)
+		link.StallBoth()
+		defer link.Resume()
+		w := serve(t, h, "192.0.2.1:1", "/")
+		require.Equal(t, http.StatusServiceUnavailable, w.Code)
+		require.NotEmpty(t, w.Header().Get("Retry-After"))
+		require.Empty(t, w.Header().Get("RateLimit"))
+		require.NotContains(t, w.Body.String(), "quota-exceeded")
+
+		h, err = httplimit.New(http.NotFoundHandler(), l, &httplimit.Options{Refuse: func(w http.ResponseWriter, _ *http.Request, d ratelimit.Decision) {
+			assert.ErrorIs(t, d.Err(), recipes.ErrUnavailable)
+			assert.ErrorIs(t, d.Err(), ratelimit.ErrRefused)
+			w.WriteHeader(http.StatusTeapot)
+		}})
+		require.NoError(t, err)
+		require.Equal(t, http.StatusTeapot, serve(t, h, "192.0.2.1:1", "/").Code)
+	})
 }
