@@ -47,7 +47,7 @@ type Options struct {
 	// a configuration must already be stored; otherwise, calls return ErrUnset.
 	Config Config
 	// OnUnavailable determines whether requests are admitted while the backend is unreachable. Defaults to
-	// FailClosed.
+	// FailClosed. To start a process during an outage, also set [recipes.ClientOptions].AllowUnavailable.
 	OnUnavailable Unavailable
 	// Timeout is how long a decision waits for an unresponsive backend, from 1 ms to 1 minute. After a timeout,
 	// decisions for that key are immediate until the backend responds again or the key has been idle for two
@@ -71,10 +71,10 @@ type Options struct {
 	//
 	// Deprecated: Leave Clock nil.
 	Clock func() time.Time
-	// OnChange, if not nil, is called when the stored configuration is first seen to differ from Config, and on
-	// every later change. Log these calls to notice a limit that was changed in the program but not in the
-	// backend. key is "" for the limiter's own configuration, which is reported even if the program uses only
-	// other keys.
+	// OnChange is called when the stored configuration is first seen to differ from Config, and on every later
+	// change. key is "" for the limiter's own configuration, which is reported even if the program uses only
+	// other keys. By default, the limiter logs a warning, once per change, if its own stored configuration
+	// overrides Config; see [recipes.Trace].Warned.
 	//
 	// Calls are sequential, on a goroutine that Close waits for. OnChange may therefore use the limiter, but
 	// must not close it.

@@ -102,14 +102,18 @@ func (b *bucket) updateView(change func(*view)) {
 	v := *old
 	change(&v)
 	b.view.Store(&v)
-	if v.config != old.config && b.l.opts.OnChange != nil {
-		b.l.notifyChange(b.key, v.config)
+	switch {
+	case v.config == old.config:
+	case b.l.opts.OnChange != nil:
+		b.l.notifyChange(b.l.opts.OnChange, b.key, v.config)
+	case b.key == "" && b.l.opts.Config != (Config{}): // a key either inherits this configuration, or differs on purpose
+		b.l.notifyChange(b.l.warnIfOverridden, b.key, v.config)
 	}
 }
 
-// notifyChange calls Options.OnChange after all earlier calls have returned. It uses a separate goroutine because the
+// notifyChange calls onChange after all earlier calls have returned. It uses a separate goroutine because the
 // callback may use the limiter. l.mu must be held.
-func (l *Limiter) notifyChange(key string, c Config) {
+func (l *Limiter) notifyChange(onChange func(string, Config), key string, c Config) {
 	prev, done := l.notified, make(chan struct{})
 	l.notified = done
 	l.spawnLocked(func() {
@@ -117,6 +121,6 @@ func (l *Limiter) notifyChange(key string, c Config) {
 		if prev != nil {
 			<-prev
 		}
-		l.opts.OnChange(key, c)
+		onChange(key, c)
 	})
 }
