@@ -101,7 +101,15 @@ func cutOff(t *testing.T, rawURL string) (_ string, restore func()) {
 func TestStartWhileTheStoreIsDown(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) (url string, restore func()){
-		"etcd":       func(t *testing.T) (string, func()) { return cutOff(t, "etcd://"+etcdtest.Start(t).Addr()) },
+		"etcd": func(t *testing.T) (string, func()) {
+			server := etcdtest.Start(t)
+			admin := server.Client(t)
+			must(admin.UserAdd(t.Context(), "root", "s3cret"))
+			must(admin.UserGrantRole(t.Context(), "root", "root"))
+			must(admin.AuthEnable(t.Context()))
+			server.Stop()
+			return "etcd://root:s3cret@" + server.Addr(), func() { server.Start(t) }
+		},
 		"ZooKeeper":  func(t *testing.T) (string, func()) { return cutOff(t, "zk://"+zkserver.Start(t, 1).Addrs()[0]) },
 		"PostgreSQL": func(t *testing.T) (string, func()) { return cutOff(t, pgserver.Start(t).Database(t)) },
 		"Redis":      func(t *testing.T) (string, func()) { return cutOff(t, "valkey://"+redisserver.Start(t).Addr()) },
