@@ -161,3 +161,18 @@ func TestWorkerRetriesAFailedEmail(t *testing.T) {
 		require.Zero(t, left)
 	})
 }
+
+func TestRefreshIsSkippedWhileTheLockIsHeld(t *testing.T) {
+	t.Setenv("LOCKCTL_BACKEND", "sqlite::memory:")
+	client, err := dialBackend(t.Context())
+	require.NoError(t, err)
+	defer client.Close()
+	mutex, err := client.Mutex("shared", nil)
+	require.NoError(t, err)
+	errRan := errors.New("the refresh ran")
+	refresh := func(context.Context, *recipes.Hold) error { return errRan }
+	require.ErrorIs(t, refreshCache(t.Context(), mutex, refresh), errRan)
+	require.NoError(t, updateAccount(t.Context(), mutex, func(context.Context, *recipes.Hold) error {
+		return refreshCache(t.Context(), mutex, refresh)
+	}))
+}

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/lockctl/lockctl/examples/fencing/internal/demo"
+	"github.com/lockctl/lockctl"
 	"github.com/lockctl/lockctl/examples/fencing/internal/pausetest"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/tier"
@@ -126,7 +126,7 @@ func TestWriteCostsOneCommit(t *testing.T) {
 	server, backend := pausetest.Etcd(t)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	locks, err := demo.Dial(ctx, backend)
+	locks, err := lockctl.Dial(ctx, backend, nil)
 	require.NoError(t, err)
 	mutex, err := locks.Mutex("cost", nil)
 	require.NoError(t, err)

@@ -10,6 +10,7 @@ import (
 
 	_ "github.com/jackc/pgx/v5/stdlib" // registers the "pgx" driver
 
+	"github.com/lockctl/lockctl"
 	"github.com/lockctl/lockctl/examples/fencing/internal/demo"
 	"github.com/lockctl/lockctl/examples/fencing/row"
 	"github.com/lockctl/lockctl/recipes"
@@ -29,7 +30,7 @@ func run(ctx context.Context, p *demo.Program) error {
 		return err
 	}
 	defer db.Close()
-	client, err := demo.Dial(ctx, *backend)
+	client, err := lockctl.Dial(ctx, *backend, nil)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	_ "modernc.org/sqlite" // registers the "sqlite" driver
 
+	"github.com/lockctl/lockctl"
 	"github.com/lockctl/lockctl/examples/fencing/internal/demo"
 	"github.com/lockctl/lockctl/examples/fencing/row"
 	"github.com/lockctl/lockctl/recipes"
@@ -25,7 +26,7 @@ func run(ctx context.Context, p *demo.Program) error {
 		return err
 	}
 	defer db.Close()
-	client, err := demo.Dial(ctx, *backend)
+	client, err := lockctl.Dial(ctx, *backend, nil)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/examples/fencing/internal/demo"
+	"github.com/lockctl/lockctl"
 	"github.com/lockctl/lockctl/examples/fencing/internal/pausetest"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
@@ -131,7 +131,7 @@ func testLateRequest(t *testing.T, f *fixture) {
 
 // testVersionConflict checks that WriteHeld detects a write by a client that did not acquire the lock.
 func testVersionConflict(t *testing.T, f *fixture) {
-	client, err := demo.Dial(context.Background(), f.Backend)
+	client, err := lockctl.Dial(context.Background(), f.Backend, nil)
 	require.NoError(t, err)
 	mutex, err := client.Mutex(f.Lock, nil)
 	require.NoError(t, err)

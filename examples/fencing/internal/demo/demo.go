@@ -11,12 +11,11 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 
-	"github.com/lockctl/lockctl/etcd"
+	_ "github.com/lockctl/lockctl/etcd" // lets -backend accept etcd:// URLs
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/zk"
+	_ "github.com/lockctl/lockctl/zk" // lets -backend accept zk:// URLs
 )
 
 // Exit codes of the programs.
@@ -75,17 +74,6 @@ func Env(variable, fallback string) string {
 		return value
 	}
 	return fallback
-}
-
-// Dial connects to the etcd or ZooKeeper backend at url.
-func Dial(ctx context.Context, url string) (*recipes.Client, error) {
-	switch scheme, _, _ := strings.Cut(url, "://"); scheme {
-	case "etcd":
-		return etcd.Dial(ctx, url, nil)
-	case "zk":
-		return zk.Dial(ctx, url, nil)
-	}
-	return nil, errors.New("backend URL must start with etcd:// or zk://")
 }
 
 // Pause reports that the lock is held and, if -wait is set, waits for Enter. It returns a

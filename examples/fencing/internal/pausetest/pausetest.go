@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/examples/fencing/internal/demo"
+	"github.com/lockctl/lockctl"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/soak"
@@ -148,7 +148,7 @@ func RequireFailure(t *testing.T, code int, wantErr string, args ...string) {
 
 func (r Resource) dial(t *testing.T) *recipes.Client {
 	t.Helper()
-	client, err := demo.Dial(within(t), r.Backend+"?ttl="+longTTL.String())
+	client, err := lockctl.Dial(within(t), r.Backend+"?ttl="+longTTL.String(), nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	return client
