@@ -24,10 +24,17 @@ var Dialect = dialect
 // Backend returns the backend of a client from DialRecipes, without contacting the server.
 func Backend(url, table string) (b txstore.Backend, err error) {
 	_, err = dial(context.Background(), url, &Options{Options: sqldb.Options{Table: table}},
-		func(db *sql.DB, o Options, listen connectFunc, owned bool) (io.Closer, error) {
+		func(db *sql.DB, o Options, listen connectFunc, owned bool) (bareClient, error) {
 			b, err = newBackend(db, o, listen, owned)
-			return b.Leaser, err
+			return bareClient{b.Leaser}, err
 		},
 		func(context.Context, *sql.DB, *sqldb.Options) error { return nil })
 	return b, err
+}
+
+// A bareClient stands in for the client of a backend.
+type bareClient struct{ io.Closer }
+
+func (bareClient) Prepare(ctx context.Context, setup func(context.Context) error) error {
+	return setup(ctx)
 }

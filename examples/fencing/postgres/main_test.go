@@ -150,7 +150,7 @@ func testInvalidInput(t *testing.T, f *fixture) {
 		pausetest.RequireFailure(t, 2, wantErr, args...)
 	}
 	for wantErr, args := range map[string][]string{
-		"must start with etcd:// or zk://": {"-backend", "redis://127.0.0.1", "-database", unreachable, "value"},
+		"must begin with etcd://":          {"-backend", "unknown:", "-database", unreachable, "value"},
 		"has an invalid server":            {"-backend", "etcd://127.0.0.1:port", "-database", unreachable, "value"},
 		"create tables: cannot parse":      {"-backend", f.Backend, "-database", "postgres://127.0.0.1:port/x", "value"},
 		"create tables: failed to connect": {"-backend", f.Backend, "-database", unreachable, "value"},
