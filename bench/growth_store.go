@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl"
-
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/zk"

@@ -6,13 +6,13 @@
 //
 //	go run ./examples/service -listen 127.0.0.1:8081
 //	go run ./examples/service -listen 127.0.0.1:8082
-//	curl 127.0.0.1:8081 -d '{"to": "ann@example.org", "text": "Hello"}'
+//	curl 127.0.0.1:8081 -H 'Idempotency-Key: 17' -d '{"to": "ann@example.org", "text": "Hello"}'
 //
 // To use another store, change only the URL. With -backend sqlite:emails.db, the replicas need no server. On Redis, a
 // failover can undo acknowledged writes, so an email can be lost or sent twice.
 //
 // An interrupted replica finishes sending its current email before it exits. All coordination code is in
-// service.go, and service_test.go tests it without a server.
+// service.go and api.go, and service_test.go tests it without a server.
 package main
 
 import (
@@ -29,6 +29,17 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/lockctl/lockctl"
+	"github.com/lockctl/lockctl/recipes"
+
+	// A real service imports only the drivers of the stores that it supports.
+	_ "github.com/lockctl/lockctl/etcd"
+	_ "github.com/lockctl/lockctl/redis"
+	_ "github.com/lockctl/lockctl/sqldb/mysql"
+	_ "github.com/lockctl/lockctl/sqldb/postgres"
+	_ "github.com/lockctl/lockctl/sqldb/sqlite"
+	_ "github.com/lockctl/lockctl/zk"
 )
 
 func main() {
@@ -45,7 +56,8 @@ func main() {
 // run runs a replica until ctx is canceled. On shutdown, it stops accepting requests and finishes the work
 // in progress. It closes the client last, because both the HTTP server and the workers use it.
 func run(ctx context.Context, backend, listen string, work Work) error {
-	client, err := dial(ctx, backend)
+	// A replica that starts during an outage connects as soon as the backend is back.
+	client, err := lockctl.Dial(ctx, backend, &recipes.ClientOptions{AllowUnavailable: true})
 	if err != nil {
 		return err
 	}
@@ -69,7 +81,7 @@ func run(ctx context.Context, backend, listen string, work Work) error {
 		return server.Shutdown(shutdownCtx)
 	})
 	group.Go(func() error { return service.Run(groupCtx) })
-	return group.Wait()
+	return errors.Join(group.Wait(), service.Close())
 }
 
 // stubWork is a stand-in for the real work that only logs each call.
@@ -80,6 +92,10 @@ var stubWork = Work{
 	},
 	Report: func(_ context.Context, tick time.Time) error {
 		slog.Info("write the report", "until", tick)
+		return nil
+	},
+	Sync: func(context.Context) error {
+		slog.Info("download the unsubscribed addresses")
 		return nil
 	},
 	Listen: func(ctx context.Context) error {

@@ -1,11 +1,8 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"time"
@@ -34,6 +31,8 @@ type Work struct {
 	// Listen receives bounce notifications from the provider until ctx is canceled. The provider
 	// allows only one connection.
 	Listen func(ctx context.Context) error
+	// Sync downloads the provider's list of unsubscribed addresses. Two downloads must not overlap.
+	Sync func(ctx context.Context) error
 }
 
 // sendTimeout limits the time spent on one email, which also bounds the shutdown time.
@@ -46,6 +45,7 @@ type Service struct {
 	provider *ratelimit.Limiter
 	report   *job.Job
 	listener *election.Election
+	api      *api
 }
 
 // New returns a replica. Replicas coordinate with each other if their clients use the same backend and root.
@@ -74,7 +74,11 @@ func New(client *recipes.Client, work Work) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Service{work, emails, provider, report, listener}, nil
+	api, err := newAPI(client, emails, work)
+	if err != nil {
+		return nil, err
+	}
+	return &Service{work, emails, provider, report, listener, api}, nil
 }
 
 // Run does this replica's share of the work until ctx is canceled. It returns after the work in progress
@@ -83,6 +87,7 @@ func (s *Service) Run(ctx context.Context) error {
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error { return s.sendMails(groupCtx) })
 	group.Go(func() error {
+		// An error or a panic is logged and recorded as a failed run.
 		return s.report.Run(groupCtx, func(ctx context.Context, run *job.Run) error {
 			return s.work.Report(ctx, run.Tick)
 		})
@@ -95,14 +100,10 @@ func (s *Service) Run(ctx context.Context) error {
 			return nil // resign; the next leader, possibly this replica, reconnects
 		}, &election.RunOptions{Again: true})
 	})
-	err := group.Wait()
-	if ctx.Err() != nil { // a requested shutdown is not an error
-		err = nil
+	if err := group.Wait(); ctx.Err() == nil { // a requested shutdown is not an error
+		return err
 	}
-
-	closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-	defer cancel()
-	return cmp.Or(err, s.provider.Close(closeCtx)) // Close returns unused rate-limit tokens
+	return nil
 }
 
 // sendMails sends emails one at a time until ctx is canceled.
@@ -144,27 +145,12 @@ func (s *Service) send(item *recipes.Item[Mail]) {
 	}
 }
 
-// ServeHTTP enqueues the email in a POST request with the body {"to": …, "text": …}. A retry with the same
-// Idempotency-Key header does not add a duplicate while the first email is still in the queue.
-func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var mail Mail
-	if r.Method != http.MethodPost {
-		http.Error(w, "method not allowed: use POST", http.StatusMethodNotAllowed)
-		return
-	}
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&mail); err != nil || mail.To == "" {
-		http.Error(w, `invalid body: expected {"to": "ann@example.org", "text": "…"}`, http.StatusBadRequest)
-		return
-	}
-	id, err := s.emails.Put(r.Context(), mail, &recipes.PutOptions{ID: r.Header.Get("Idempotency-Key")})
-	switch {
-	case errors.Is(err, recipes.ErrInvalid):
-		http.Error(w, err.Error(), http.StatusBadRequest)
-	case err != nil:
-		slog.Error("failed to enqueue an email", "error", err)
-		http.Error(w, "try again later", http.StatusServiceUnavailable)
-	default:
-		w.WriteHeader(http.StatusAccepted)
-		fmt.Fprintln(w, id)
-	}
+// ServeHTTP serves the endpoints in api.go.
+func (s *Service) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.api.ServeHTTP(w, r) }
+
+// Close returns the unused rate-limit tokens. Call it after Run has returned and the HTTP server has stopped.
+func (s *Service) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	return errors.Join(s.provider.Close(ctx), s.api.callers.Close(ctx))
 }

@@ -51,6 +51,10 @@ func (f *fleet) start(sendTime time.Duration) (s *Service, stop func()) {
 			f.reports = append(f.reports, tick)
 			return nil
 		},
+		Sync: func(ctx context.Context) error {
+			time.Sleep(time.Minute)
+			return ctx.Err()
+		},
 		Listen: func(ctx context.Context) error {
 			f.addListeners(1)
 			defer f.addListeners(-1)
@@ -65,6 +69,7 @@ func (f *fleet) start(sendTime time.Duration) (s *Service, stop func()) {
 	stop = sync.OnceFunc(func() {
 		cancel()
 		require.NoError(f.t, <-done)
+		require.NoError(f.t, s.Close())
 		require.NoError(f.t, client.Close())
 	})
 	f.t.Cleanup(stop) // if the test ends early
@@ -128,9 +133,28 @@ func TestRepeatedRequestAddsNoSecondMail(t *testing.T) {
 		require.Equal(t, http.StatusAccepted, post(s, "ann", "order 7"))
 		require.Equal(t, http.StatusAccepted, post(s, "ann", "order 7"))
 		require.Equal(t, http.StatusBadRequest, post(s, "", ""))
+		time.Sleep(23 * time.Hour) // the email has long left the queue
+		require.Equal(t, http.StatusAccepted, post(s, "ann", "order 7"))
+		require.Equal(t, http.StatusUnprocessableEntity, post(s, "bob", "order 7"))
 		time.Sleep(time.Minute)
 		stop()
 		require.Equal(t, map[string]int{"ann": 1}, f.sentCounts())
+	})
+}
+
+func TestSyncsDoNotOverlap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, statuses := newFleet(t), make(chan int)
+		for range 2 {
+			s, _ := f.start(0)
+			go func() {
+				response := httptest.NewRecorder()
+				s.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/sync", nil))
+				statuses <- response.Code
+			}()
+		}
+		require.Equal(t, http.StatusConflict, <-statuses)
+		require.Equal(t, http.StatusNoContent, <-statuses)
 	})
 }
 

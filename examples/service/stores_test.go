@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl"
 	"github.com/lockctl/lockctl/internal/server/freeport"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
@@ -134,7 +135,7 @@ func TestOnlyTheURLDependsOnTheStore(t *testing.T) {
 
 func awaitScheduledReport(t *testing.T, backend string) {
 	t.Helper()
-	client, err := dial(t.Context(), backend)
+	client, err := lockctl.Dial(t.Context(), backend, nil)
 	require.NoError(t, err)
 	defer client.Close()
 	testwait.Eventually(t, "a replica to schedule the report", func() bool {
