@@ -84,6 +84,9 @@
 // lost. Afterward, [Options.Missed] determines what happens to the missed ticks. Job.Run retries until its
 // context is done, and reports the outage to [Options.Notify]. Errors are those of package recipes.
 //
+// A run fails if its work function returns an error or panics. The job continues, and logs the failure with package
+// log/slog; see [Options.Notify]. A panic on another goroutine that the run has started still crashes the program.
+//
 // A run that hangs blocks all later ticks. [Options.MaxRun] cancels a run's context after a timeout, and
 // [Options.Overrun] is called when a run blocks the next tick.
 //

@@ -109,7 +109,8 @@ type Options struct {
 	// label of the client's owner.
 	Label string
 	// Notify, if not nil, is called for each event, on the goroutine that called Job.Run. It must return
-	// quickly.
+	// quickly. If it is nil, runs that fail, are abandoned or cannot be recorded are logged to the default
+	// logger of package log/slog. A panic is logged in either case.
 	Notify func(Event)
 	// Overrun, if not nil, is called with an Overrun event when a run blocks the next tick, for example
 	// because it hangs. It is called at most once per attempt, on another goroutine, while the run is still
@@ -121,6 +122,16 @@ type Options struct {
 func (o Options) Validate() error {
 	_, err := o.plan()
 	return err
+}
+
+// Next returns the schedule's first tick after the given time, in UTC, or the zero time if there is none within five
+// years. It returns [recipes.ErrInvalid] if the schedule is invalid.
+func (o Options) Next(after time.Time) (time.Time, error) {
+	s, err := newSchedule(o)
+	if err != nil {
+		return time.Time{}, err
+	}
+	return s.next(after), nil
 }
 
 // plan validates the options and fills in the defaults.
@@ -180,6 +191,8 @@ type Job struct {
 	rotate      bool
 	notify      func(Event)
 	overrun     func(Event)
+
+	logsFailures bool // Options.Notify is nil
 }
 
 // New returns the job with the given name, which follows the rules of [recipes.Client.Mutex]. It sends no
@@ -206,11 +219,12 @@ func New(c *recipes.Client, name string, opts *Options) (*Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Notify == nil {
-		o.Notify = func(Event) {}
+	logsFailures := o.Notify == nil
+	if logsFailures {
+		o.Notify = logUnknownOutcome
 	}
 	return &Job{
-		client: c, name: name, plan: p, mutex: mutex, state: state, control: control,
+		client: c, name: name, plan: p, mutex: mutex, state: state, control: control, logsFailures: logsFailures,
 		minHold: o.MinHold, maxRun: o.MaxRun, finishGrace: o.Finish, rotate: o.Rotate, notify: o.Notify, overrun: o.Overrun,
 	}, nil
 }

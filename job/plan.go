@@ -1,8 +1,6 @@
 package job
 
 import (
-	"errors"
-	"fmt"
 	"strings"
 	"time"
 )
@@ -148,18 +146,4 @@ func (p *plan) upcoming(r record, now time.Time) time.Time {
 // clip truncates text to maxTextLen bytes and removes invalid UTF-8.
 func clip(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxTextLen)], "")
-}
-
-// The outcomes of a work function that did not return.
-var (
-	errPanicked = errors.New("the run panicked")
-	errExited   = errors.New("the run called runtime.Goexit")
-)
-
-// panicError returns the outcome of a work function that panicked with value.
-func panicError(value any) error {
-	if err, ok := value.(error); ok {
-		return fmt.Errorf("%w: %w", errPanicked, err)
-	}
-	return fmt.Errorf("%w: %v", errPanicked, value)
 }

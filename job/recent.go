@@ -30,13 +30,18 @@ func withRecent(recent []Attempt, a Attempt) []Attempt {
 // the run's outcome; see State.Recent. Only the last 2 KiB of output are kept. Pass a negative exit code if
 // there is none. Report has no effect after the work function has returned.
 func (r *Run) Report(exitCode int, output string) {
-	report := runReport{output: strings.ToValidUTF8(output[max(0, len(output)-maxOutput):], "")}
+	report := runReport{output: outputTail(output)}
 	if exitCode >= 0 {
 		report.exitCode = &exitCode
 	}
 	if r.report != nil {
 		r.report.Store(&report)
 	}
+}
+
+// outputTail returns the part of a run's output that is stored.
+func outputTail(output string) string {
+	return strings.ToValidUTF8(output[max(0, len(output)-maxOutput):], "")
 }
 
 type runReport struct {

@@ -125,8 +125,8 @@ type Attempt struct {
 	Outcome Outcome   `json:"outcome,omitempty"`
 	// Error is the reason for a failure, truncated to 256 bytes.
 	Error string `json:"error,omitempty"`
-	// ExitCode and Output are what the run passed to [Run.Report], if anything. The stored state has Output only in
-	// State.Recent.
+	// ExitCode and Output are what the run passed to [Run.Report], if anything. After a panic, Output ends with the
+	// stack trace. The stored state has Output only in State.Recent.
 	ExitCode *int   `json:"exit_code,omitempty"`
 	Output   string `json:"output,omitempty"`
 	// Manual is the request for a run that [RunNow] started, and otherwise nil.

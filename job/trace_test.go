@@ -75,16 +75,13 @@ func TestTraceReportsEachRunOnce(t *testing.T) {
 				require.NoError(t, err)
 				run, stop := context.WithCancel(t.Context())
 				defer stop()
-				func() {
-					defer func() { _ = recover() }()
-					_ = j.Run(run, func(ctx context.Context, run *Run) error {
-						defer stop()
-						require.NoError(t, ctx.Err())
-						require.Equal(t, run.Tick, ctx.Value(span{}))
-						time.Sleep(time.Second)
-						return tc.work(ctx, func() { server.Expire(client.SessionID()) })
-					})
-				}()
+				_ = j.Run(run, func(ctx context.Context, run *Run) error {
+					defer stop()
+					require.NoError(t, ctx.Err())
+					require.Equal(t, run.Tick, ctx.Value(span{}))
+					time.Sleep(time.Second)
+					return tc.work(ctx, func() { server.Expire(client.SessionID()) })
+				})
 
 				require.Len(t, started, 1)
 				require.Len(t, ended, 1)

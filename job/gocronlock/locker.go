@@ -5,6 +5,10 @@
 // gocron does not stop a job when its lock or leadership is lost. A job that must stop should get its context
 // and fencing token from [Locker.Hold] or [Elector.Lead]. This package does not record which ticks were run
 // or missed; use package job for that.
+//
+// gocron calls the jobs itself, and recovers from a panic only if the job has a gocron.AfterJobRunsWithPanic
+// listener. Add one, or a job that panics crashes each scheduler in turn. To log failed runs, add
+// gocron.AfterJobRunsWithError.
 package gocronlock
 
 import (

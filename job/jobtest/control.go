@@ -126,6 +126,9 @@ func testRunNowRaces(t *testing.T, env *suite.Env) {
 	work := func(_ context.Context, run *job.Run) error {
 		mu.Lock()
 		defer mu.Unlock()
+		if run.Manual == nil { // the cleanup advances the clock
+			return nil
+		}
 		ran[run.Manual.ID]++
 		return nil
 	}

@@ -93,22 +93,23 @@ func testAtLeastOnceCrash(t *testing.T, env *suite.Env) {
 	require.Equal(t, tick(2), c.state().Completed, "results returned after a loss should not be recorded")
 }
 
-// testPanic checks that a panic is recorded as a failure, and that the next holder takes over without waiting for a TTL
-// or for MinHold.
+// testPanic checks that a panic is recorded as a failure with its stack trace, and that the same holder retries the tick.
 func testPanic(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
-	o := job.Options{Delivery: job.AtLeastOnce, MinHold: time.Hour}
-	a := f.start("a", o, func(context.Context, *job.Run) error { panic("out of ideas") }).waitHolding(1)
-	b := f.start("b", o, nil).waitQueued(2)
+	a := f.start("a", job.Options{Delivery: job.AtLeastOnce}, func(_ context.Context, run *job.Run) error {
+		if run.Attempt == 1 {
+			panic("out of ideas")
+		}
+		return nil
+	}).waitHolding(1)
 	f.advanceMinutes(1)
-	testwait.Await(t, a.done, "the panic")
-	require.Equal(t, "out of ideas", a.panicValue)
-	b.waitEvents(job.Holding, 1)
-	s := b.state()
+	a.waitEvents(job.Ended, 1)
+	s := a.state()
 	require.Equal(t, job.Failed, s.Last.Outcome)
-	require.Contains(t, s.Last.Error, "panicked")
+	require.Equal(t, "the run panicked: out of ideas", s.Last.Error)
+	require.Contains(t, s.Recent()[0].Output, "jobtest.testPanic")
 	f.advanceMinutes(0.5)
-	f.expect("a 1", "b 1 attempt 2")
+	f.expect("a 1", "a 1 attempt 2")
 }
 
 // testLossPrecedesTakeover stalls the holder's link during a run. The run's context must be canceled before another

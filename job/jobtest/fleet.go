@@ -61,15 +61,14 @@ func newFleet(t *testing.T, env *suite.Env) *fleet {
 
 // A process is one member of a fleet.
 type process struct {
-	fleet      *fleet
-	label      string
-	client     *recipes.Client
-	job        *job.Job
-	clock      *clock.FakeClock
-	cancel     context.CancelFunc
-	done       chan struct{} // closed when Run has returned
-	err        error         // the result of Run
-	panicValue any           // the value that Run panicked with, if any
+	fleet  *fleet
+	label  string
+	client *recipes.Client
+	job    *job.Job
+	clock  *clock.FakeClock
+	cancel context.CancelFunc
+	done   chan struct{} // closed when Run has returned
+	err    error         // the result of Run
 
 	mu     sync.Mutex
 	events []job.Event
@@ -97,7 +96,6 @@ func (f *fleet) startWith(c *recipes.Client, label string, skew time.Duration, o
 	p.cancel = cancel
 	go func() {
 		defer close(p.done)
-		defer func() { p.panicValue = recover() }()
 		p.err = p.job.Run(clock.With(ctx, p.clock), func(ctx context.Context, run *job.Run) error {
 			f.enter(ctx, p, run)
 			if work == nil {

@@ -327,7 +327,7 @@ func ingestActors() []actor {
 func reportActors() []actor {
 	return fleet("reporter", "app", []string{"app-2", "app-3"}, func(int) func(sim) error {
 		return func(s sim) error {
-			j, err := job.New(s.client, "reports/hourly", &job.Options{Every: 30 * time.Second, Rotate: true})
+			j, err := job.New(s.client, "reports/hourly", &job.Options{Every: 30 * time.Second, Rotate: true, Notify: ignoreEvent})
 			if err != nil {
 				return err
 			}

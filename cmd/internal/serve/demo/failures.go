@@ -53,8 +53,12 @@ func nightlyActor() actor {
 	}}
 }
 
+// ignoreEvent keeps simulated failures out of the log.
+func ignoreEvent(job.Event) {}
+
 // runJob runs the nightly job until ctx is done, which is not an error.
 func (s sim) runJob(ctx context.Context, opts *job.Options, work func(context.Context, *job.Run) error) error {
+	opts.Notify = ignoreEvent
 	j, err := job.New(s.client, nightlyJob, opts)
 	if err != nil {
 		return err
