@@ -51,7 +51,7 @@ type Options struct {
 	LeasesOnly bool
 	// MaxConns limits the pool of a SQL database; see sqldb.Options.
 	MaxConns int
-	// RetryFor is how long ConnectWith keeps trying to reach the backend. By default, it tries once.
+	// RetryFor is how long ConnectWith and OpenRetrying keep trying to reach the backend. By default, they try once.
 	RetryFor time.Duration
 	// Trace receives the client's events, if it is not nil.
 	Trace *recipes.Trace
@@ -108,7 +108,7 @@ func ConnectWith(ctx context.Context, env *cmdutil.Env, policy TimeoutPolicy, o 
 		b.announce(env)
 	}
 	ctx, cancel := interrupt.Context(ctx)
-	c, err := b.openRetrying(ctx, env, o)
+	c, err := b.OpenRetrying(ctx, env, o)
 	if err != nil {
 		defer cancel()
 		return nil, nil, interrupt.Cause(ctx, err)

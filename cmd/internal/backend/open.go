@@ -43,9 +43,12 @@ func (b Backend) Open(ctx context.Context, o Options) (c *Conn, err error) {
 	return c, b.explainUnavailable(ctx, err)
 }
 
-// openRetrying calls Open until the backend is reachable or o.RetryFor has elapsed. It does not wait for the default
+// Forever is the value of Options.RetryFor that sets no limit.
+const Forever = 100 * 365 * 24 * time.Hour
+
+// OpenRetrying calls Open until the backend is reachable or o.RetryFor has elapsed. It does not wait for the default
 // backend, which suggests that the user forgot to select one.
-func (b Backend) openRetrying(ctx context.Context, env *cmdutil.Env, o Options) (*Conn, error) {
+func (b Backend) OpenRetrying(ctx context.Context, env *cmdutil.Env, o Options) (*Conn, error) {
 	deadline := time.Now().Add(o.RetryFor)
 	for first := true; ; first = false {
 		c, err := b.Open(ctx, o)
@@ -53,7 +56,9 @@ func (b Backend) openRetrying(ctx context.Context, env *cmdutil.Env, o Options) 
 		if !unreachable || b.isDefault || !time.Now().Before(deadline) {
 			return c, err
 		}
-		if first {
+		if first && o.RetryFor == Forever {
+			env.Logf("%v; retrying until the backend is reachable", err)
+		} else if first {
 			env.Logf("%v; retrying for up to %v", err, o.RetryFor)
 		}
 		if retry.Sleep(ctx, retry.Jitter(time.Second)) != nil {

@@ -41,6 +41,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/contexts"
 	"github.com/lockctl/lockctl/cmd/internal/explain"
+	"github.com/lockctl/lockctl/cmd/internal/runner/supervise"
 	"github.com/lockctl/lockctl/cmd/internal/serve"
 	"github.com/lockctl/lockctl/internal/connect/reload"
 	"github.com/lockctl/lockctl/recipes"
@@ -73,6 +74,13 @@ func FromOS() Process {
 func Main(ctx context.Context, p Process) int {
 	reload.SharePipes() // a command may dial its backend several times
 	env := &cmdutil.Env{Args: p.Args, Environ: p.Env, Stdin: p.Stdin, Stdout: p.Stdout, Stderr: p.Stderr, SystemContexts: p.SystemContexts}
+	if len(p.Args) == 1 && p.Args[0] == supervise.IsolatedArg {
+		err := supervise.IsolatedMain()
+		if err != nil {
+			env.Logf("%v", err)
+		}
+		return cmdutil.ExitCode(err)
+	}
 	root := newRootCommand(env, p.StartServer)
 	root.SetArgs(p.Args)
 	root.SetIn(p.Stdin)

@@ -159,6 +159,10 @@ func execute(l supervise.Lease, c supervise.Command) (supervise.Result, error) {
 			return result, nil
 		}
 		err = rootCause(err)
+	case c.User != nil && errors.Is(err, syscall.EPERM):
+		err = fmt.Errorf("%w: lockctl may not switch to user ID %d; it needs CAP_SETUID and CAP_SETGID", syscall.EPERM, c.User.Uid)
+	case c.Dir != "" && (isMissing(err) || errors.Is(err, fs.ErrPermission)):
+		err = fmt.Errorf("%w; check the program and its working directory, %s", rootCause(err), c.Dir)
 	case isMissing(err) && isRegular(path):
 		err = cmdutil.WithMessage(err, "the file exists, but its interpreter or dynamic loader does not; it may be built for another C library")
 	default:

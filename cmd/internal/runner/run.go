@@ -43,7 +43,7 @@ func (Unlimited) Deadline() time.Time { return time.Now().AddDate(100, 0, 0) }
 // to the command, if any, and an error that carries lockctl's exit code unless the command succeeded.
 func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 	c := supervise.Command{
-		Path: r.path, Args: r.Command, Env: r.commandEnv(l),
+		Path: r.path, Args: r.Command, Env: r.commandEnv(l), Dir: r.process.Dir, User: r.process.User, Isolated: r.Scheduler,
 		Stdin: cmp.Or(l.Stdin, r.Env.Stdin), Stdout: cmp.Or(l.Stdout, r.Env.Stdout), Stderr: cmp.Or(l.Stderr, r.Env.Stderr),
 		Signals: r.Signals, AllProcesses: r.AllProcesses, Suspender: r.suspender,
 		Log:          func(message string) { r.Env.Logf("%s", r.explainLeaseLoss(l.explain(message))) },
@@ -52,11 +52,15 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 	if r.Conn != nil {
 		c.TTL = r.Conn.TTL
 	}
+	if r.Scheduler {
+		c.Log = func(message string) { r.Env.Logf("%s: %s", l.What, message) }
+	} else {
+		r.Env.NotifyReady("holding " + cmp.Or(l.What, "nothing"))
+		defer r.Env.NotifyStatus("")
+	}
 	if r.Verbose {
 		c.Trace = c.Log
 	}
-	r.Env.NotifyReady("holding " + cmp.Or(l.What, "nothing"))
-	defer r.Env.NotifyStatus("")
 	result, err := execute(l, c)
 	switch {
 	case err != nil: // the command did not start
@@ -146,14 +150,14 @@ var leaseVariables = []string{
 // from an enclosing lockctl, and with those that select the same backend.
 func (r *Runner) commandEnv(l Lease) []string {
 	_, unlimited := l.Lease.(Unlimited)
-	env := slices.DeleteFunc(slices.Clone(r.Env.Environ), func(e string) bool {
+	var env []string
+	if r.process.User == nil {
+		env = setVariables(slices.Clone(r.Env.Environ), r.Conn.Backend.Exports()...)
+	}
+	env = slices.DeleteFunc(setVariables(env, r.process.Env...), func(e string) bool {
 		name, _, _ := strings.Cut(e, "=")
 		return slices.Contains(leaseVariables, name) || (name == pidsVariable || name == sessionsVariable) && !unlimited
 	})
-	for _, export := range r.Conn.Backend.Exports() {
-		name, _, _ := strings.Cut(export, "=")
-		env = append(slices.DeleteFunc(env, func(e string) bool { return strings.HasPrefix(e, name+"=") }), export)
-	}
 	env = append(env, l.Env...)
 	if unlimited {
 		return env

@@ -54,6 +54,10 @@ type Options struct {
 	Within       []string // the sessions of other holds that cannot end before this one; see WithEnclosing
 	AllProcesses bool     // see supervise.Command
 	HoldsNothing bool     // the child runs without a lease that could be lost
+
+	// Scheduler is for a command that runs many children concurrently and reloads on SIGHUP. Start then waits for an
+	// unreachable backend.
+	Scheduler bool
 }
 
 // A Runner holds the connection and the signal handlers of a command that runs a child process.
@@ -63,7 +67,8 @@ type Runner struct {
 	Conn    *backend.Conn
 	Signals <-chan os.Signal // from interrupt.Notify; Run forwards them to the child
 
-	path             string // of the executable; "" if there is no command
+	path             string  // of the executable; "" if there is no command
+	process          Process // see WithProcess
 	suspender        *supervise.Suspender
 	warnedUnkillable *sync.Once
 	restoreSignals   func()
@@ -97,13 +102,16 @@ func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Fea
 		return nil, err
 	}
 	r.handleSignals()
-	connecting, stop := interrupt.OnSignal(ctx, r.Signals)
 	options := backend.Options{Require: require, Flags: o.Features, Writes: true, TTL: o.TTL, Owner: owner}
 	options.MaxConns = 2 // one process does little at a time, but a fleet has many
-	if r.ReportsWaits() {
+	var ignored []os.Signal
+	if o.Scheduler {
+		options.RetryFor, ignored = backend.Forever, append([]os.Signal{syscall.SIGHUP}, CommandSignals...)
+	} else if r.ReportsWaits() {
 		options.Trace = (&waitReporter{log: env.Logf}).trace()
 	}
-	r.Conn, err = b.Open(connecting, options)
+	connecting, stop := interrupt.OnSignal(ctx, r.Signals, ignored...)
+	r.Conn, err = b.OpenRetrying(connecting, env, options)
 	stop()
 	if err = cmp.Or(interrupt.Err(connecting), interrupt.Cause(connecting, err)); err != nil {
 		r.Close(&err)

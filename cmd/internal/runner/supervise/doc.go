@@ -31,6 +31,9 @@
 //
 // If this process is killed, a shell that runs alongside the command finds and kills what remains. See watcher.sh.
 //
+// A process cannot attribute an orphan to one of several commands. Concurrent commands therefore each get a supervisor
+// process, to which this process relays the lease through a pipe. See Command.Isolated.
+//
 // # Terminal
 //
 // The command starts in a background process group, so that other programs in the same pipeline keep the foreground.

@@ -3,6 +3,7 @@
 package supervise
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,14 @@ type Command struct {
 	Path string   // path of the executable
 	Args []string // arguments, starting with the command's name
 	Env  []string // environment variables, as "name=value"
+	Dir  string   // working directory; "" for that of this process
+
+	// User is the identity to run the command with, or nil for that of this process.
+	User *syscall.Credential
+
+	// Isolated delegates the supervision to a new process, so that several commands can run concurrently. The command
+	// then has no controlling terminal. See [IsolatedArg].
+	Isolated bool
 
 	// Stdin, Stdout and Stderr are passed directly to the command.
 	Stdin, Stdout, Stderr *os.File
@@ -63,6 +72,8 @@ type Command struct {
 	// OnUnkillable is like Log, but is called at most once, when Run first finds processes that it could not terminate
 	// if the lease were lost, because they run as another user.
 	OnUnkillable func(processes string)
+
+	program string // the process name of a nested lockctl, if this process has another
 }
 
 // A Result describes how a command ended.
@@ -94,11 +105,15 @@ const (
 )
 
 // Run starts the command and waits until it and its descendants have exited. It returns an error, as from
-// [os.StartProcess], only if the command could not be started.
+// [os.StartProcess], only if the command could not be started or its supervisor process died.
 //
-// Run reaps the orphans that this process inherits, so calls must not overlap. It does not reap children in this
-// process's own group, because the Kubernetes and AWS clients run credential helpers and need their exit codes.
+// Run reaps the orphans that this process inherits, so calls must not overlap unless all of them set Command.Isolated.
+// It does not reap children in this process's own group, because the Kubernetes and AWS clients run credential helpers
+// and need their exit codes.
 func Run(lease Lease, c Command) (Result, error) {
+	if c.Isolated {
+		return runIsolated(lease, c)
+	}
 	defer adoptOrphans()()
 
 	defer c.Suspender.pause()()
@@ -108,6 +123,7 @@ func Run(lease Lease, c Command) (Result, error) {
 		tty: openTerminal(), reporter: newReporter(), tree: newProcessTree(c.AllProcesses),
 	}
 	defer s.reporter.close()
+	s.tree.name = cmp.Or(c.program, s.tree.name)
 	s.sigchld = notify(1, syscall.SIGCHLD)
 	s.jobSignals = notify(8, syscall.SIGTSTP, syscall.SIGWINCH)
 	s.sigcont = notify(1, syscall.SIGCONT)
@@ -122,10 +138,13 @@ func Run(lease Lease, c Command) (Result, error) {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 	}
+	sys := sysProcAttr(s.watcher != nil)
+	sys.Credential = c.User
 	process, err := os.StartProcess(c.Path, c.Args, &os.ProcAttr{
 		Env:   c.Env,
 		Files: []*os.File{c.Stdin, c.Stdout, c.Stderr},
-		Sys:   sysProcAttr(s.watcher != nil),
+		Dir:   c.Dir,
+		Sys:   sys,
 	})
 	if err != nil {
 		return Result{}, err
