@@ -4,6 +4,6 @@ set -e
 # because it may still own files.
 [ "$1" = remove ] || [ "$1" = 0 ] || exit 0
 if [ -d /run/systemd/system ]; then
-	systemctl stop lockctl-console.service 'lockctl-job@*.service' 'lockctl-hold@*.service' || true
-	systemctl disable --quiet lockctl-console.service lockctl-job@.service lockctl-hold@.service || true
+	systemctl stop lockctl-console.service 'lockctl-cron@*.service' 'lockctl-job@*.service' 'lockctl-hold@*.service' || true
+	systemctl disable --quiet lockctl-console.service lockctl-cron@.service lockctl-job@.service lockctl-hold@.service || true
 fi

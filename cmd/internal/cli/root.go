@@ -72,7 +72,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	root.SetFlagErrorFunc(cmdline.ExplainFlagError)
 	root.SetUsageFunc(help.WriteUsage)
 	help.AddGroup(root, "Lock, election and job commands", locks.NewHoldCommand(env), locks.NewAcquireCommand(env), locks.NewRenewCommand(env),
-		locks.NewReleaseCommand(env), elections.NewElectCommand(env), jobs.NewJobCommand(env))
+		locks.NewReleaseCommand(env), elections.NewElectCommand(env), jobs.NewJobCommand(env), jobs.NewCronCommand(env))
 	help.AddGroup(root, "Monitoring commands", monitoring.NewLsCommand(env), monitoring.NewShowCommand(env), monitoring.NewWhyCommand(env), monitoring.NewWatchCommand(env),
 		monitoring.NewHistoryCommand(env), monitoring.NewStatsCommand(env), monitoring.NewProblemsCommand(env), monitoring.NewConsoleCommand(env))
 	help.AddGroup(root, "Operator commands", operator.NewAskCommand(env), operator.NewBreakCommand(env), operator.NewFreezeCommand(env), operator.NewUnfreezeCommand(env),

@@ -161,6 +161,8 @@ func scriptCondition(t *testing.T, name string) (bool, error) {
 			t.Cleanup(free)
 		}
 		return err == nil, nil
+	case "root":
+		return os.Geteuid() == 0, nil
 	case "etcdctl": // etcdctl is installed; CI must have it
 		_, err := exec.LookPath(name)
 		return err == nil || os.Getenv("CI") != "", nil

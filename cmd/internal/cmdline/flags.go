@@ -126,7 +126,13 @@ func ParseRunArgs(o *runner.Options, usage, what string, args []string, dash int
 		return NoCommandError(usage)
 	case len(o.Command) == 0 && o.AllProcesses:
 		return cmdutil.UsageErrorf("--all-processes requires a command: lockctl %s -- CMD", usage)
-	case isSet("ttl"):
+	}
+	return CheckRunFlags(o, isSet)
+}
+
+// CheckRunFlags validates the flags of AddRunFlags, and records in o which of them are set.
+func CheckRunFlags(o *runner.Options, isSet func(flag string) bool) error {
+	if isSet("ttl") {
 		if err := backend.CheckTTL("--ttl", o.TTL); err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ test "$(stat -c %U:%a /etc/lockctl/lockctl.env)" = root:600
 
 # systemd must accept the units without warnings, and lockctl must accept their command lines. Each command
 # gets as far as connecting to the backend, which is unreachable (exit code 69).
-test -z "$(systemd-analyze verify --man=no lockctl-console.service lockctl-job@x.service lockctl-hold@x.service 2>&1)"
+test -z "$(systemd-analyze verify --man=no lockctl-console.service lockctl-cron@x.service lockctl-job@x.service lockctl-hold@x.service 2>&1)"
 for unit in /usr/lib/systemd/system/lockctl-*; do
 	code=0
 	LOCKCTL_BACKEND=etcd://127.0.0.1:1 SCHEDULE=@daily COMMAND=true CONSOLE_OPTIONS='--listen 0.0.0.0:0' \

@@ -1,9 +1,8 @@
-// Package jobs defines the job command.
+// Package jobs defines the job and cron commands.
 package jobs
 
 import (
 	"context"
-	"os"
 	"sync"
 	"time"
 
@@ -22,7 +21,8 @@ import (
 )
 
 const jobHelp = `Run a command on a schedule until interrupted. Start the same "lockctl job" on several machines,
-and only one of them runs the command for each tick (scheduled time).
+and only one of them runs the command for each tick (scheduled time). To run many jobs in one process,
+use "lockctl cron".
 
 Jobs require etcd, ZooKeeper, PostgreSQL, MySQL, SQLite or Redis. On Redis, a failover or restart can undo
 acknowledged writes, so a tick can run twice. The same applies to a failover of a SQL database with
@@ -107,11 +107,6 @@ func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 		return err
 	}
 	defer r.Close(&err)
-	null, err := os.Open(os.DevNull)
-	if err != nil {
-		return err
-	}
-	defer null.Close()
 	if err := r.CheckNested(ctx, []string{o.Name}, false); err != nil {
 		return err
 	}
@@ -122,9 +117,7 @@ func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w := &jobWorker{Runner: r, attempts: o.AttemptOptions, minHold: o.job.MinHold, stdin: null, cancel: cancel}
-	o.job.Notify, o.job.Overrun = w.notify, w.notify
-	j, err := job.New(r.Conn.Recipes, o.Name, &o.job)
+	w, err := newJobWorker(&jobCommand{Runner: r}, o, cancel)
 	if err != nil {
 		return err
 	}
@@ -132,8 +125,7 @@ func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() { w.handleSignals(done) })
-	defer w.tails.Detach()
-	err = j.Run(r.WithEnclosing(ctx), w.runTick)
+	err = w.run(r.WithEnclosing(ctx))
 	close(done)
 	wg.Wait()
 	if ctx.Err() != nil {

@@ -23,22 +23,27 @@ func scheduleNotes(expression, location string, local *time.Location, getenv fun
 		return nil
 	}
 	notes := cronexpr.Notes(fields)
-	if hasZone {
-		return notes
+	if note := zoneNote(fields, local, getenv); note != "" && !hasZone {
+		notes = append(notes, note)
 	}
+	return notes
+}
+
+// zoneNote returns a note if cron(8) would run an expression at other times than in UTC, and otherwise "".
+func zoneNote(fields []string, local *time.Location, getenv func(string) string) string {
 	name, zone := expectedZone(local, getenv)
 	switch {
 	case zone == nil && cmdline.UTCRule().MatchString(name):
-		return notes
+		return ""
 	case zone != nil && offsetsAre(zone, 24*time.Hour), zone != nil && offsetsAre(zone, time.Hour) && cronexpr.EveryHour(fields):
-		return notes
+		return ""
 	}
 	suggestion := name
 	if _, err := time.LoadLocation(name); err != nil || name == "" {
 		suggestion = "ZONE"
 	}
-	return append(notes, fmt.Sprintf("is scheduled in UTC, not in the local time zone (%s); add --location %s, or --location UTC to confirm",
-		cmp.Or(name, time.Now().In(local).Format("MST")), suggestion))
+	return fmt.Sprintf("is scheduled in UTC, not in the local time zone (%s); add --location %s, or --location UTC to confirm",
+		cmp.Or(name, time.Now().In(local).Format("MST")), suggestion)
 }
 
 // expectedZone returns the time zone in which cron(8) would read an expression. name is "" if it is unknown. zone is

@@ -6,6 +6,7 @@ import (
 	_ "time/tzdata" // so that time zones work on a system without a time zone database
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdline"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
@@ -14,6 +15,8 @@ import (
 	"github.com/lockctl/lockctl/internal/input/cronexpr"
 	"github.com/lockctl/lockctl/job"
 )
+
+const ttlHelp = "`DURATION` after which another process takes over if this one crashes"
 
 // jobOptions are the flags and arguments of job.
 type jobOptions struct {
@@ -32,19 +35,29 @@ func (o *jobOptions) addFlags(cmd *cobra.Command) {
 	flags.DurationVar(&o.job.Every, "every", 0, "`DURATION`: interval between ticks; ticks are aligned to the Unix epoch")
 	flags.StringVar(&o.job.Cron, "cron", "", "cron `EXPRESSION`: minute, hour, day, month and weekday, with an optional leading seconds field")
 	flags.StringVar(&o.location, "location", "", "time `ZONE` for --cron, such as Europe/Berlin (default: UTC, regardless of TZ)")
-	flags.BoolVar(&o.atLeastOnce, "at-least-once", false, "retry a tick if the command fails or the process crashes (default: at most once)")
-	flags.IntVar(&o.job.MaxAttempts, "attempts", 0, "maximum `NUMBER` of attempts per tick, with --at-least-once (default: 3)")
-	flags.DurationVar(&o.job.RetryPause, "retry-pause", 0, "`DURATION`: delay before a retry, with --at-least-once (default: 10s)")
-	flags.StringVar(&o.missed, "missed", "skip", "`POLICY` for missed ticks: skip, once (one run for all of them) or each (one run per tick)")
-	flags.IntVar(&o.job.MaxMissed, "max-missed", 0, "maximum `NUMBER` of missed ticks to run, with --missed each (default: 10)")
-	flags.DurationVar(&o.job.Grace, "grace", 0, "`DURATION` after which a late tick counts as missed, with --missed skip (default: 1m)")
 	flags.DurationVar(&o.job.MinHold, "min-hold", 0, "minimum `DURATION` to hold the job's lock after each run starts")
-	flags.BoolVar(&o.job.Rotate, "rotate", false, "pass the job to the next waiter after each tick")
 	flags.BoolVar(&o.state, "state", false, "show the last tick, the next tick and the current holder")
 	flags.BoolVar(&o.reset, "reset", false, "clear the job's stored state and resume from the next tick")
-	cmdline.AddAttemptFlags(flags, &o.AttemptOptions, "run")
-	cmdline.AddRunFlags(flags, &o.Options, "`DURATION` after which another process takes over if this one crashes")
+	o.addPolicyFlags(flags)
+	o.addTuningFlags(flags)
+	cmdline.AddRunFlags(flags, &o.Options, ttlHelp)
 	help.MarkAdvanced(flags, "attempts", "grace", "max-missed", "min-hold", "retry-pause", "rotate", "reset")
+}
+
+// addPolicyFlags adds the flags that job and cron share. A comment in a crontab can also set them.
+func (o *jobOptions) addPolicyFlags(flags *pflag.FlagSet) {
+	flags.BoolVar(&o.atLeastOnce, "at-least-once", false, "retry a tick if the command fails or the process crashes (default: at most once)")
+	flags.StringVar(&o.missed, "missed", "skip", "`POLICY` for missed ticks: skip, once (one run for all of them) or each (one run per tick)")
+	cmdline.AddAttemptFlags(flags, &o.AttemptOptions, "run")
+}
+
+// addTuningFlags adds the other flags of job that a comment in a crontab can set.
+func (o *jobOptions) addTuningFlags(flags *pflag.FlagSet) {
+	flags.IntVar(&o.job.MaxAttempts, "attempts", 0, "maximum `NUMBER` of attempts per tick, with --at-least-once (default: 3)")
+	flags.DurationVar(&o.job.RetryPause, "retry-pause", 0, "`DURATION`: delay before a retry, with --at-least-once (default: 10s)")
+	flags.IntVar(&o.job.MaxMissed, "max-missed", 0, "maximum `NUMBER` of missed ticks to run, with --missed each (default: 10)")
+	flags.DurationVar(&o.job.Grace, "grace", 0, "`DURATION` after which a late tick counts as missed, with --missed skip (default: 1m)")
+	flags.BoolVar(&o.job.Rotate, "rotate", false, "pass the job to the next waiter after each tick")
 }
 
 // parse stores and validates the arguments and flags. The arguments from index dash onward followed "--".

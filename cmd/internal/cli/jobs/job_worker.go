@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/cmd/internal/backend"
@@ -25,8 +26,10 @@ type jobWorker struct {
 	*runner.Runner
 	attempts runner.AttemptOptions
 	minHold  time.Duration
-	stdin    *os.File           // the command's standard input
-	cancel   context.CancelFunc // stops the job
+	job      *job.Job
+	command  atomic.Pointer[jobCommand] // for the next run
+	outages  *outageLog                 // nil unless several workers share the client
+	cancel   context.CancelFunc         // stops the job
 	tails    runner.Tails
 
 	mu              sync.Mutex
@@ -35,6 +38,27 @@ type jobWorker struct {
 	lastStart       time.Time
 	reportedMinHold bool
 	result          error // determines the exit code once the job is stopped
+}
+
+// A jobCommand is what a job runs.
+type jobCommand struct {
+	*runner.Runner
+	input string // the command's standard input
+}
+
+// newJobWorker returns a worker. cancel must cancel the context that is passed to its run method.
+func newJobWorker(command *jobCommand, o jobOptions, cancel context.CancelFunc) (w *jobWorker, err error) {
+	w = &jobWorker{Runner: command.Runner, attempts: o.AttemptOptions, minHold: o.job.MinHold, cancel: cancel}
+	w.command.Store(command)
+	o.job.Notify, o.job.Overrun = w.notify, w.notify
+	w.job, err = job.New(w.Conn.Recipes, w.Name, &o.job)
+	return w, err
+}
+
+// run runs the job until ctx is canceled or a permanent error occurs.
+func (w *jobWorker) run(ctx context.Context) error {
+	defer w.tails.Detach()
+	return w.job.Run(ctx, w.runTick)
 }
 
 // handleSignals handles signals until done is closed.
@@ -90,12 +114,18 @@ func (w *jobWorker) stop(result error) {
 // runTick runs the command for one tick. If a shutdown signal arrives during the run, lockctl exits with the command's
 // exit code. If the command fails with its output closed, lockctl exits so that another process can take over.
 func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
+	command := w.command.Load()
+	stdin, closeStdin, err := runner.OpenInput(command.input)
+	if err != nil {
+		return err
+	}
+	defer closeStdin()
 	forward := make(chan os.Signal, 16)
 	if !w.setForward(forward) {
 		return context.Canceled
 	}
 	l := runner.Lease{
-		Lease: jobLease{run, ctx}, What: fmt.Sprintf("job %q", w.Name), Stdin: w.stdin,
+		Lease: jobLease{run, ctx}, What: fmt.Sprintf("job %q", w.Name), Stdin: stdin,
 		Env: []string{
 			"LOCKCTL_NAME=" + w.Name,
 			"LOCKCTL_TOKEN=" + statejson.Token(run.Token),
@@ -112,7 +142,7 @@ func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
 	tail := runner.NewStderrTail(stdout, w.Env.Stderr)
 	l.Stdout, l.Stderr = tail.Files()
 	l.Stdout = cmp.Or(l.Stdout, stdout)
-	r := w.WithSignals(forward).Attempt(l, w.attempts)
+	r := command.WithSignals(forward).Attempt(l, w.attempts)
 	run.Report(commandExitCode(r.Err), w.tails.Finish(tail))
 	if !w.setForward(nil) || cmdutil.IsBrokenPipe(r.Err) {
 		w.stop(r.Err)
@@ -167,9 +197,27 @@ func (w *jobWorker) notify(e job.Event) {
 	if e.Kind == job.Overrun && w.attempts.MaxRun > 0 {
 		important = false // --max-run already limits the run
 	}
+	if e.Kind == job.ScheduleDiffers && w.Scheduler {
+		text = e.String() + "; update and reload the crontab on every host"
+	}
+	if e.Kind == job.Unreachable && !w.outages.due() {
+		return
+	}
 	if important || w.Verbose {
 		w.Env.Logf("%s", text)
 	}
+}
+
+// An outageLog keeps the workers of one client from all logging the same outage.
+type outageLog struct{ last atomic.Pointer[time.Time] }
+
+// due reports whether to log an outage now. For a nil outageLog, it always reports true.
+func (l *outageLog) due() bool {
+	if l == nil {
+		return true
+	}
+	last, now := l.last.Load(), time.Now()
+	return (last == nil || now.Sub(*last) > 10*time.Second) && l.last.CompareAndSwap(last, &now)
 }
 
 // describeJobEvent returns the message for e, and reports whether to log it even without --verbose.

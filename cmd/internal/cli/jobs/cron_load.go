@@ -1,0 +1,184 @@
+package jobs
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/lockctl/lockctl/cmd/internal/cmdline"
+	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/cmd/internal/runner"
+	"github.com/lockctl/lockctl/internal/input/cronexpr"
+	"github.com/lockctl/lockctl/internal/input/crontab"
+	"github.com/lockctl/lockctl/job"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/memory"
+)
+
+// A cronJob is a crontab line that is ready to run on this host.
+type cronJob struct {
+	crontab.Entry
+	options jobOptions
+	process runner.Process
+}
+
+// schedule returns the job's cron expression, including its time zone.
+func (j cronJob) schedule() string {
+	if j.options.location == "" {
+		return j.Schedule
+	}
+	return "CRON_TZ=" + j.options.location + " " + j.Schedule
+}
+
+// A cronLoader turns the entries of a crontab into jobs, and adds the problems that depend on the host or the flags.
+type cronLoader struct {
+	cronOptions
+	*crontab.File
+	env       *cmdutil.Env
+	offline   *recipes.Client // validates names without a backend
+	notedZone bool
+}
+
+// loadCrontab reads the file and logs its problems. The jobs that it returns along with an error must not be run.
+func loadCrontab(env *cmdutil.Env, o cronOptions) (jobs []cronJob, err error) {
+	text, info, err := readCrontab(o.file)
+	if err != nil {
+		return nil, cmdutil.UsageErrorf("cannot read the crontab: %w", err)
+	}
+	l := &cronLoader{cronOptions: o, File: crontab.Parse(text, o.userColumn), env: env}
+	if l.offline, err = memory.Open(memory.NewServer(), nil); err != nil {
+		return nil, err
+	}
+	defer l.offline.Close()
+	l.checkFile(info)
+	for _, e := range l.Entries {
+		e.User = cmp.Or(e.User, o.spoolUser)
+		j := cronJob{Entry: e}
+		if j.options, err = l.jobOptions(e); err == nil {
+			l.noteSchedule(j)
+			j.process, err = l.process(e)
+			jobs = append(jobs, j)
+		}
+		if err != nil {
+			l.Errorf(e.Line, "%v", err)
+		}
+	}
+	return jobs, l.report()
+}
+
+func readCrontab(path string) (string, os.FileInfo, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // opening a FIFO would block
+	if err != nil {
+		return "", nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return "", nil, err
+	}
+	if !info.Mode().IsRegular() { // a pipe has no stable name, and would be empty on a reload
+		return "", nil, fmt.Errorf("%s is not a regular file; specify one crontab file", path)
+	}
+	data, err := io.ReadAll(io.LimitReader(f, crontab.MaxSize+1))
+	return string(data), info, err
+}
+
+// isSpool reports whether cron keeps personal crontabs in dir, which ends with a slash. They are named after their users.
+func isSpool(dir string) bool {
+	return slices.ContainsFunc([]string{"/spool/cron/", "/cron/crontabs/", "/cron/tabs/", "/at/tabs/", "/etc/crontabs/"},
+		func(spool string) bool { return strings.HasSuffix(dir, spool) })
+}
+
+// checkFile warns about the file as a whole.
+func (l *cronLoader) checkFile(info os.FileInfo) {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 && (l.spoolUser == "" || l.userColumn) &&
+		(stat.Uid != 0 || info.Mode()&0o002 != 0 || info.Mode()&0o020 != 0 && stat.Gid != 0) {
+		l.Warnf(0, "another user can edit this file, and thus run commands as root; use chown root and chmod go-w, or run lockctl as that user")
+	}
+	if l.spoolUser != "" || l.path == "/etc/crontab" || filepath.Dir(l.path) == "/etc/cron.d" {
+		l.Warnf(0, "if a cron daemon runs on this host, it also runs every line; move the file, for example to /etc/lockctl/cron.d")
+	}
+	if len(l.Entries) == 0 && len(l.Problems) == 0 {
+		l.Warnf(0, "the file has no jobs")
+	}
+}
+
+// jobOptions returns the options of the equivalent "lockctl job", whose flags parse the entry's settings.
+func (l *cronLoader) jobOptions(e crontab.Entry) (o jobOptions, err error) {
+	var cmd cobra.Command
+	flags := cmd.Flags()
+	o.addPolicyFlags(flags)
+	o.addTuningFlags(flags)
+	cmdline.WrapFlagValues(&cmd)
+	o = l.defaults
+	for _, setting := range e.Settings {
+		name, value, hasValue := strings.Cut(setting, "=")
+		flag := flags.Lookup(name)
+		if flag == nil || !hasValue && flag.NoOptDefVal == "" {
+			return o, fmt.Errorf(`invalid setting %q in the comment; write settings as in "# lockctl: name=backup at-least-once max-run=1h"`, setting)
+		}
+		if !hasValue {
+			value = flag.NoOptDefVal
+		}
+		if err := flags.Set(name, value); err != nil {
+			return o, err
+		}
+	}
+	o.Name, o.job.Cron, o.location = l.prefix+e.Name, e.Schedule, cmp.Or(e.Env["CRON_TZ"], o.location)
+	if strings.HasPrefix(e.Schedule, "@every ") {
+		o.location = ""
+	}
+	if err := (job.Options{Cron: e.Schedule}).Validate(); err != nil {
+		return o, cmdutil.FlagError(err, map[string]string{"Options.Cron": "the schedule"})
+	}
+	if err := o.buildJobOptions(flags.Changed); err != nil {
+		return o, err
+	}
+	_, err = job.New(l.offline, o.Name, &o.job)
+	return o, err
+}
+
+// noteSchedule warns about a surprising schedule, and once per file about the time zone.
+func (l *cronLoader) noteSchedule(j cronJob) {
+	fields := strings.Fields(j.Schedule)
+	if fields[0] == "@every" {
+		return
+	}
+	for _, note := range cronexpr.Notes(fields) {
+		l.Warnf(j.Line, "the job %s", note)
+	}
+	if l.notedZone || j.options.location != "" {
+		return
+	}
+	fromFile := func(name string) string { return cmp.Or(j.Env[name], l.env.Getenv(name)) }
+	if note := cmp.Or(zoneNote(fields, time.Local, l.env.Getenv), zoneNote(fields, time.Local, fromFile)); note != "" {
+		l.notedZone = true
+		l.Warnf(j.Line, "without CRON_TZ, every job %s", note)
+	}
+}
+
+// report logs the problems in the order of their lines. It returns an error unless all of them are warnings.
+func (l *cronLoader) report() (err error) {
+	slices.SortStableFunc(l.Problems, func(a, b crontab.Problem) int { return a.Line - b.Line })
+	for _, p := range l.Problems {
+		where := l.file
+		if p.Line > 0 {
+			where += fmt.Sprint(":", p.Line)
+		}
+		if p.Warning {
+			where += ": warning"
+		} else {
+			err = cmdutil.UsageErrorf("%s has errors", l.file)
+		}
+		l.env.Logf("%s: %s", where, p.Text)
+	}
+	return err
+}

@@ -1,0 +1,197 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/cmd/internal/runner"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// cronRestartDelay is the delay before restarting a job that needs an operator, for example to grant a permission.
+const cronRestartDelay = 30 * time.Second
+
+// A cronScheduler keeps one jobWorker running for each job of a crontab. Only the goroutine of run modifies it.
+type cronScheduler struct {
+	*runner.Runner
+	options cronOptions
+	outages outageLog
+
+	wanted    map[string]cronJob     // by name; nil during shutdown
+	workers   map[string]*cronWorker // by name, including those that are finishing their last run
+	exited    chan *cronWorker
+	stopCheck func() // stops warnAboutOtherFiles
+}
+
+// A cronWorker is a worker with the crontab line that it was started for.
+type cronWorker struct {
+	*jobWorker
+	line cronJob
+}
+
+func newCronScheduler(r *runner.Runner, o cronOptions) *cronScheduler {
+	return &cronScheduler{Runner: r, options: o, workers: map[string]*cronWorker{}, exited: make(chan *cronWorker), stopCheck: func() {}}
+}
+
+// run runs the jobs until a shutdown signal arrives, ctx is canceled or the output fails. It waits for all workers.
+func (s *cronScheduler) run(ctx context.Context, jobs []cronJob, reloads <-chan os.Signal) (err error) {
+	canceled := ctx.Done()
+	ctx = context.WithoutCancel(ctx)
+	s.apply(ctx, jobs)
+	for s.wanted != nil || len(s.workers) > 0 {
+		select {
+		case <-reloads:
+			s.reload(ctx)
+		case sig := <-s.Signals:
+			if sig != syscall.SIGHUP {
+				s.signal(sig)
+			}
+		case <-canceled:
+			canceled = nil
+			s.signal(syscall.SIGTERM)
+		case w := <-s.exited:
+			delete(s.workers, w.Name)
+			if w.result != nil && s.wanted != nil { // lockctl's output has failed, which affects every job
+				err = w.result
+				s.signal(syscall.SIGTERM)
+			}
+			if j, ok := s.wanted[w.Name]; ok {
+				s.start(ctx, j)
+			}
+		}
+	}
+	s.stopCheck()
+	return err
+}
+
+// signal passes a signal to every worker.
+func (s *cronScheduler) signal(sig os.Signal) {
+	if !runner.IsCommandSignal(sig) {
+		s.wanted = nil
+	}
+	for _, w := range s.workers {
+		w.handleSignal(sig)
+	}
+}
+
+func (s *cronScheduler) reload(ctx context.Context) {
+	if s.wanted == nil {
+		return
+	}
+	jobs, err := loadCrontab(s.Env, s.options)
+	if err != nil {
+		s.Env.Logf("%v; keeping the previous jobs", err)
+		s.Env.NotifyStatus("the last reload failed; running the previous jobs")
+		return
+	}
+	previous := s.wanted
+	s.apply(ctx, jobs)
+	s.warnAboutRenames(previous, jobs)
+	s.Env.Logf("reloaded %s (jobs: %d)", s.options.file, len(jobs))
+}
+
+// warnAboutRenames warns if a reload has replaced a job with another that has the same schedule or command.
+func (s *cronScheduler) warnAboutRenames(previous map[string]cronJob, jobs []cronJob) {
+	for _, j := range jobs {
+		if _, existed := previous[j.options.Name]; existed {
+			continue
+		}
+		for name, old := range previous {
+			if _, kept := s.wanted[name]; !kept && (old.Schedule == j.Schedule || old.Command == j.Command) {
+				s.Env.Logf("%s:%d: warning: job %q is new; if it replaces %q, both run until every host has reloaded, and a pause does not carry over",
+					s.options.file, j.Line, j.options.Name, name)
+				break
+			}
+		}
+	}
+}
+
+// apply replaces the set of jobs. A job keeps its lock or its place in the wait queue, unless its schedule or settings have
+// changed. It then finishes its run and rejoins the queue behind the hosts that have not reloaded yet, so that the fleet
+// switches to the new schedule only once.
+func (s *cronScheduler) apply(ctx context.Context, jobs []cronJob) {
+	s.stopCheck()
+	wanted := map[string]cronJob{}
+	for _, j := range jobs {
+		wanted[j.options.Name] = j
+		if s.workers[j.options.Name] == nil {
+			s.start(ctx, j)
+		}
+	}
+	for name, w := range s.workers {
+		if j, ok := wanted[name]; ok && j.schedule() == w.line.schedule() && slices.Equal(j.Settings, w.line.Settings) {
+			w.command.Store(s.command(j))
+		} else {
+			w.cancel()
+		}
+	}
+	s.wanted = wanted
+	s.stopCheck = cmdutil.Go(ctx, func(ctx context.Context) { s.warnAboutOtherFiles(ctx, wanted) })
+	s.Env.NotifyStatus(fmt.Sprintf("running %s (jobs: %d)", s.options.file, len(jobs)))
+}
+
+func (s *cronScheduler) command(j cronJob) *jobCommand {
+	r := s.WithProcess(j.process)
+	r.Name = j.options.Name
+	return &jobCommand{r, j.Input}
+}
+
+// start starts a worker, which is sent to s.exited after it has been stopped.
+func (s *cronScheduler) start(ctx context.Context, j cronJob) {
+	ctx, cancel := context.WithCancel(ctx)
+	j.options.job.Finish = math.MaxInt64 // cancel lets a run finish; only signals interrupt it
+	worker, err := newJobWorker(s.command(j), j.options, cancel)
+	if err != nil { // loadCrontab has validated the job, but a store may have stricter limits
+		cancel()
+		s.Env.Logf("%s:%d: %v", s.options.file, j.Line, err)
+		return
+	}
+	w := &cronWorker{worker, j}
+	w.outages = &s.outages
+	s.workers[w.Name] = w
+	go func() {
+		for ctx.Err() == nil {
+			if err := w.run(ctx); ctx.Err() == nil {
+				s.Env.Logf("job %q stopped, and restarts in %v: %v", w.Name, cronRestartDelay, err)
+				retry.Sleep(ctx, cronRestartDelay)
+			}
+		}
+		s.exited <- w
+	}()
+}
+
+const cronLabelPrefix = "crontab "
+
+// cronLabel returns the default of --label.
+func cronLabel(path string) string {
+	const maxPath = 120 // bytes
+	return cronLabelPrefix + strings.ToValidUTF8(path[max(0, len(path)-maxPath):], "")
+}
+
+// warnAboutOtherFiles warns if a crontab with another path has one of the jobs. Names omit the directory, which may differ
+// between hosts or releases, so unrelated files with the same name can collide.
+func (s *cronScheduler) warnAboutOtherFiles(ctx context.Context, jobs map[string]cronJob) {
+	objects, err := s.Conn.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindJob}, Prefix: s.options.prefix})
+	if err != nil {
+		return // the workers report problems with the backend
+	}
+	for _, o := range objects {
+		for _, e := range o.Entries {
+			path, isCron := strings.CutPrefix(e.Owner.Label, cronLabelPrefix)
+			if j, ok := jobs[o.Name]; ok && isCron && e.Owner.Label != cronLabel(s.options.path) {
+				s.Env.Logf("%s:%d: warning: job %q is shared with %s on %s, so only one of them runs it; if the files are unrelated, use --prefix",
+					s.options.file, j.Line, o.Name, path, cmp.Or(e.Owner.Host, "another host"))
+				return
+			}
+		}
+	}
+}
