@@ -27,7 +27,7 @@ func TestUnknownCommandSuggestions(t *testing.T) {
 		"delete x":                   `"lockctl rm NAME"`,
 		"remove x":                   `"lockctl rm NAME"`,
 		"leader x":                   `"lockctl elect NAME --observe"`,
-		"cron":                       `"lockctl job NAME --cron`,
+		"schedule":                   `"lockctl job NAME --cron`,
 		"audit":                      `"lockctl history --audit"`,
 		"logs":                       `"lockctl history"`,
 		"serve":                      `"lockctl console"`,

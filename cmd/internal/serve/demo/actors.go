@@ -14,7 +14,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-
 // A lockWorker cycles through a list of locks.
 type lockWorker struct {
 	owner recipes.Owner
