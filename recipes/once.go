@@ -19,7 +19,7 @@ const maxOnceResult = 64 << 10
 var ErrKeyReused = errors.New("the key was already used for a different request")
 
 // A Once deduplicates operations by idempotency key. The first caller with a key runs the operation and records its
-// result. For OnceOptions.Retention, other callers with the same key receive that result without running the
+// result. Until the retention expires, other callers with the same key receive that result without running the
 // operation. A Once is safe for concurrent use.
 //
 // # Guarantees
@@ -41,7 +41,7 @@ var ErrKeyReused = errors.New("the key was already used for a different request"
 // # Costs
 //
 // A recorded key costs one read. A new key costs three reads and three commits, regardless of the number of keys.
-// Clients that record results also delete the expired ones in the background. If no such client is running, expired
+// Clients that record results by age also delete the expired ones in the background. If no such client is running, expired
 // results are ignored, but take up space until one starts or until [Client.Remove].
 type Once[T any] struct {
 	ledger *onceLedger

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
-	"github.com/lockctl/lockctl/recipes/internal/hexrange"
 	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
@@ -25,8 +24,11 @@ type agePolicy struct {
 	ledger   *onceLedger // see once_migrate.go
 	records  onceRecords
 	sweeper  *onceSweeper
-	limit    sizeLimit
 	warnings throttle.Cooldown
+
+	limit    sizeLimit // also serializes the use of the next two fields
+	counting *recordCount
+	imported bool // importOnce has succeeded
 
 	mu       sync.Mutex
 	unsaved  map[string]*unsavedRecord // by key
@@ -37,6 +39,20 @@ type agePolicy struct {
 type unsavedRecord struct {
 	onceRecord
 	done chan struct{} // closed when the client stops writing it
+}
+
+// await reports whether the write has ended by the time that ctx is done.
+func (u *unsavedRecord) await(ctx context.Context) bool {
+	select {
+	case <-u.done:
+	case <-ctx.Done():
+	}
+	select {
+	case <-u.done:
+		return true
+	default:
+		return false
+	}
 }
 
 func newAgePolicy(l *onceLedger, records onceRecords) *agePolicy {
@@ -66,8 +82,8 @@ func (p *agePolicy) admit(ctx context.Context, call *onceCall) (*onceRecord, err
 	switch r, err := p.records.lookup(ctx, call); {
 	case err != nil:
 		return nil, err
-	case counted != nil && call.vacant.Version != 0 && !p.superseded(call.vacant, counted.Value): // the record has the fingerprint
-		return &call.vacant.Value, nil
+	case counted != nil && call.vacant.Version != 0 && !p.superseded(call.vacant, onceResult{Value: counted.Value}):
+		return &call.vacant.Value, nil // it has the fingerprint
 	case r != nil || counted != nil:
 		return cmp.Or(r, counted), nil
 	case unsaved != nil: // its writer has lost the lock
@@ -79,43 +95,6 @@ func (p *agePolicy) admit(ctx context.Context, call *onceCall) (*onceRecord, err
 		err = withPrefix(fmt.Sprintf("once %q", p.ledger.name), mapError(err))
 	}
 	return nil, err
-}
-
-// reserve returns ErrFull if there is no room for the caller's record.
-func (p *agePolicy) reserve(ctx context.Context, call *onceCall) error {
-	if err := p.sweeper.announce(ctx); err != nil {
-		return err
-	}
-	defer p.sweeper.start()
-	if call.vacant.Version != 0 {
-		return nil
-	}
-	n, ok, err := p.limit.reserve(ctx, p.ledger.maxKeys, p.count)
-	if err != nil || ok {
-		return err
-	}
-	return fmt.Errorf("%w: it has %s, and the limit is %d; retry when older results have expired, or raise OnceOptions.MaxKeys",
-		ErrFull, pluralize(n, "result"), p.ledger.maxKeys)
-}
-
-// count returns the number of records, or an upper bound if that is well below the limit.
-func (p *agePolicy) count(ctx context.Context) (int, error) {
-	count, limit := p.records.counter(ctx), p.ledger.maxKeys
-	nearlyFull := limit - limit/10
-	if n, err := hexrange.UpperBound(limit, count); err != nil || n < nearlyFull {
-		return n, err
-	}
-	n, err := count("", limit)
-	if err == nil && n >= limit && p.sweeper.forced.Allow(time.Second) {
-		if _, err = p.sweeper.step(ctx, true); err == nil {
-			n, err = count("", limit)
-		}
-	}
-	if err == nil && n >= nearlyFull && p.warnings.Allow(onceWarningInterval) {
-		p.ledger.client.Warn(ctx, fmt.Errorf("once %q has %s, and refuses new keys at %d; raise OnceOptions.MaxKeys or lower Retention",
-			p.ledger.name, pluralize(n, "result"), limit))
-	}
-	return n, err
 }
 
 // record continues in the background after an error, and keeps the key's lock until then. Giving up would let the next
@@ -185,9 +164,7 @@ func (p *agePolicy) close(ctx context.Context) error {
 	p.mu.Unlock()
 	lost, example := 0, ""
 	for key, u := range unsaved {
-		select {
-		case <-u.done:
-		case <-ctx.Done():
+		if !u.await(ctx) {
 			lost, example = lost+1, key
 		}
 	}

@@ -345,3 +345,41 @@ func TestOnceOptionsAreChecked(t *testing.T) {
 	_, err := recipes.NewOnce[int](c, strings.Repeat("n", 480), &recipes.OnceOptions{Retention: time.Hour})
 	require.ErrorContains(t, err, "the maximum is 479")
 }
+
+func TestOnceImportsBeforeItsFirstOperation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := memory.NewServer()
+		old, u := newOnceUser(t, server, 1), newAgeUser(t, server, time.Hour, 0)
+		old.do("old", "first")
+		u.onWrite(func(old driver.Entry, _ []byte) error {
+			if old.Queue.Space == driver.SpaceRecord {
+				time.Sleep(time.Second)
+			}
+			return nil
+		})
+		for attempt, ran := 0, false; !ran; attempt++ { // the import outlasts each caller
+			require.Less(t, attempt, 20)
+			ctx, cancel := context.WithTimeout(t.Context(), aMoment)
+			_, _ = u.once.Do(ctx, "new", func(context.Context, *recipes.Hold) (string, error) {
+				ran = true
+				require.Equal(t, 1, stored(t, server, driver.SpaceRecord))
+				return "", nil
+			})
+			cancel()
+		}
+		old.do("evicts the others", "")
+		require.Equal(t, "first", u.do("old", "again"))
+	})
+}
+
+func TestOnceImportsARerunWithTheSameResult(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := memory.NewServer()
+		u := newAgeUser(t, server, time.Hour, 0)
+		u.do("key", "ok")
+		time.Sleep(65 * time.Minute)
+		newOnceUser(t, server, 0).do("key", "ok")
+		time.Sleep(55 * time.Minute)
+		require.Equal(t, "ok", u.do("key", "again"))
+	})
+}

@@ -3,7 +3,6 @@ package recipes
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"sync"
@@ -14,7 +13,8 @@ import (
 // versions know only the ledger, so while its results register exists:
 //
 //   - Lookups read the ledger too, and new results are also written to it.
-//   - Its results are imported as records, by each pass of the sweeper and before this client evicts them.
+//   - Its results are imported as records: before this client's first operation, before it evicts them, and by each pass
+//     of the sweeper.
 //   - The records of its keys are not deleted, because they would be imported again.
 //
 // The sweeper deletes the register once it has no unexpired imported result. Only retention by count recreates it.
@@ -61,6 +61,15 @@ func (p *agePolicy) replace(ctx context.Context, old *onceView, added, next once
 	return p.ledger.results.swap(ctx, old, next)
 }
 
+// importOnce imports the results that lookupLedger has read, unless it has done so before.
+func (p *agePolicy) importOnce(ctx context.Context) (err error) {
+	if !p.imported {
+		_, err = p.importResults(ctx, p.ledger.results.cached().Value, time.Time{})
+		p.imported = err == nil
+	}
+	return err
+}
+
 // importResults gives each result a record. It reports whether any of the records was imported and has not expired.
 func (p *agePolicy) importResults(ctx context.Context, results onceResults, storeNow time.Time) (recent bool, first error) {
 	const concurrency = 16
@@ -89,16 +98,17 @@ func (p *agePolicy) importResult(ctx context.Context, r onceResult, storeNow tim
 	if err != nil {
 		return false, err
 	}
-	if s.Version != 0 && !p.superseded(s, r.Value) {
+	if s.Version != 0 && !p.superseded(s, r) {
 		return s.Value.Imported && !p.records.expired(s, storeNow), nil
 	}
 	_, err = p.records.create(ctx, s, onceRecord{Key: r.Key, Value: r.Value, Imported: true})
 	return true, err
 }
 
-// superseded reports whether a value in the ledger is from a run after the record s had expired.
-func (p *agePolicy) superseded(s Snapshot[onceRecord], value json.RawMessage) bool {
-	return p.records.expired(s, time.Time{}) && !bytes.Equal(compactJSON(s.Value.Value), compactJSON(value))
+// superseded reports whether r is from a run after the record s had expired.
+func (p *agePolicy) superseded(s Snapshot[onceRecord], r onceResult) bool {
+	return p.records.expired(s, time.Time{}) &&
+		(r.At >= s.At.Add(s.Value.Retention).Unix() || !bytes.Equal(compactJSON(s.Value.Value), compactJSON(r.Value)))
 }
 
 // migrate imports the ledger's results, and deletes its register if no process seems to retain by count anymore.

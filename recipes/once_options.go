@@ -27,7 +27,7 @@ type OnceOptions struct {
 	// If Retention is 0, the deprecated Keep applies, which is not safe for idempotency keys.
 	Retention time.Duration
 	// MaxKeys is the number of results at which new keys are refused with [ErrFull]. The client warns at 90% of it.
-	// Expired results count until they are deleted, so allow for the keys of 1.25 times Retention. It requires Retention,
+	// Expired results count until they are deleted, so allow for 1.25 × key rate × Retention. It requires Retention,
 	// and defaults to 2,000,000 on SQL databases and Redis, and to 200,000 on other stores.
 	MaxKeys int
 
@@ -37,7 +37,7 @@ type OnceOptions struct {
 	// a key's lock for a second after Do has returned. If Do fails to record a result, the next caller may run the
 	// operation again.
 	//
-	// Deprecated: Set Retention instead. Recorded results carry over, also during a rolling update.
+	// Deprecated: Set Retention instead. Recorded results carry over.
 	Keep int
 }
 
