@@ -204,7 +204,7 @@ func TestWrongPasswordIsNotAnOutage(t *testing.T) {
 	url, restore := cutOff(t, "redis://app:s3cret@"+server.Addr())
 	opts, denials := allowUnavailable(t, "wrong password")
 	client := must(redis.Dial(ctx, url, &redis.Options{Lease: recipes.LeaseOptions{Client: *opts}}))
-	defer client.Close()
+	defer func() { assert.NoError(t, client.Close()) }()
 	mutex := must(client.Mutex("mutex", nil))
 
 	restore()

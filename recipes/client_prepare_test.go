@@ -86,7 +86,10 @@ func TestPrepareSuspendsWatches(t *testing.T) {
 			}))
 			time.AfterFunc(time.Minute, func() { client.Close() })
 			seen := map[recipes.ChangeKind]bool{}
-			for change := range client.Watch(t.Context(), recipes.Filter{}) {
+			for change, err := range client.Watch(t.Context(), recipes.Filter{}) {
+				if err != nil {
+					require.ErrorIs(t, err, recipes.ErrClosed)
+				}
 				seen[change.Kind] = true
 			}
 			require.True(t, seen[recipes.WatchLost])

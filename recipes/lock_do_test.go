@@ -24,7 +24,7 @@ func TestTryDo(t *testing.T) {
 				defer client.Close()
 				leases, err := memory.OpenLeases(&memory.LeaseServer{}, &memory.LeaseOptions{Link: link})
 				require.NoError(t, err)
-				defer leases.Close()
+				defer func() { require.NoError(t, leases.Close()) }()
 				mutex, _ := client.Mutex("a", nil)
 				rw, _ := client.RWMutex("b", nil)
 				semaphore, _ := client.Semaphore("c", 2, nil)
