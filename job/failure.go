@@ -15,32 +15,10 @@ var (
 	errExited   = errors.New("the run called runtime.Goexit")
 )
 
-// call calls the work function and waits for it. If the function panics or calls runtime.Goexit, call also returns the
-// stack trace. The function gets its own goroutine, because Goexit cannot be recovered.
-func (r *runner) call(ctx context.Context, run *Run) (stack string, outcome error) {
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		returned := false
-		defer func() {
-			if !returned {
-				stack, outcome = stackTrace(), panicError(recover())
-			}
-		}()
-		outcome = r.work(ctx, run)
-		returned = true
-	}()
-	<-done
-	return stack, outcome
-}
-
-// panicError returns the outcome of a work function that did not return, given the result of recover.
+// panicError returns the outcome of a work function that panicked with value.
 func panicError(value any) error {
-	switch value := value.(type) {
-	case nil:
-		return errExited
-	case error:
-		return fmt.Errorf("%w: %w", errPanicked, value)
+	if err, ok := value.(error); ok {
+		return fmt.Errorf("%w: %w", errPanicked, err)
 	}
 	return fmt.Errorf("%w: %v", errPanicked, value)
 }
@@ -48,7 +26,7 @@ func panicError(value any) error {
 // stackTrace returns the stack of a panic, innermost call first. A deferred function must call it directly. Unlike
 // debug.Stack, it omits the recovery's own frames and all arguments, so that more calls fit into an attempt's output.
 func stackTrace() string {
-	const recoveryFrames = 4 // runtime.Callers, stackTrace, the deferred function, and panic or Goexit
+	const recoveryFrames = 4 // runtime.Callers, stackTrace, the deferred function, and panic
 	callers := make([]uintptr, 100)
 	frames := runtime.CallersFrames(callers[:runtime.Callers(recoveryFrames, callers)])
 	var trace strings.Builder

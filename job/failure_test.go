@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log"
-	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -23,11 +22,6 @@ func panicAtDepth(depth int) error {
 	return panicAtDepth(depth - 1)
 }
 
-func exitGoroutine() error {
-	runtime.Goexit()
-	return nil
-}
-
 // TestFailuresAreRecordedAndLogged is not parallel, because it redirects the default logger.
 func TestFailuresAreRecordedAndLogged(t *testing.T) {
 	defer log.SetOutput(log.Writer())
@@ -41,7 +35,6 @@ func TestFailuresAreRecordedAndLogged(t *testing.T) {
 		"Error":    {fail, nil, `^(.*ERROR job run failed.*report.*no disk"\n){2}$`, `^$`},
 		"Notified": {fail, ignore, `^$`, `^$`},
 		"Panic":    {func() error { return panicAtDepth(200) }, ignore, `^(.*bad row.*panicAtDepth.*\n){2}$`, `^\S+panicAtDepth\n.*failure_test.go:\d+\n`},
-		"Goexit":   {exitGoroutine, nil, `^(.*Goexit.*exitGoroutine.*\n){2}$`, `^\S+exitGoroutine\n`},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var logged strings.Builder

@@ -234,32 +234,36 @@ func (h *holder) withdraw(cause error, before record) error {
 	return cause
 }
 
-// perform calls the work function for a claimed attempt and records the outcome.
-func (h *holder) perform(a Attempt) error {
+// perform calls the work function for a claimed attempt and records the outcome, even if the function panics.
+func (h *holder) perform(a Attempt) (err error) {
 	h.lastStart = h.clock.Now()
 	h.emit(Event{Kind: Started, Attempt: a})
-	var report atomic.Pointer[runReport]
-	stack, outcome := h.attempt(a, &report)
-	if r := report.Load(); r != nil {
-		a.ExitCode, a.Output = r.exitCode, r.output
-	}
-	if stack != "" {
-		a.Output = withStack(a.Output, stack)
-	}
-	return h.finish(a, outcome, stack)
-}
-
-// attempt is like call, but also applies the time limits and traces the run.
-func (h *holder) attempt(a Attempt, report *atomic.Pointer[runReport]) (stack string, outcome error) {
+	outcome, stack := errExited, ""
 	ctx, cancel := h.workContext()
-	defer cancel()
-	defer h.watchOverrun(a)()
+	stop := h.watchOverrun(a)
+	var report atomic.Pointer[runReport]
+	defer func() {
+		stop()
+		cancel()
+		if r := report.Load(); r != nil {
+			a.ExitCode, a.Output = r.exitCode, r.output
+		}
+		if stack != "" {
+			a.Output = withStack(a.Output, stack)
+		}
+		err = h.finish(a, outcome, stack)
+	}()
 	ctx, ended := h.traceTick(ctx, a)
-	run := &Run{Tick: a.Tick, Attempt: a.Attempt, Missed: a.Missed, Token: a.Token, Manual: a.Manual, hold: h.hold, report: report}
-	stack, outcome = h.call(ctx, run)
+	defer func() {
+		if p := recover(); p != nil {
+			outcome, stack = panicError(p), stackTrace()
+		}
+		ended(outcome)
+	}()
+	run := &Run{Tick: a.Tick, Attempt: a.Attempt, Missed: a.Missed, Token: a.Token, Manual: a.Manual, hold: h.hold, report: &report}
+	outcome = h.work(ctx, run)
 	outcome = outcomeWithCause(ctx, outcome)
-	ended(outcome)
-	return stack, outcome
+	return nil
 }
 
 // workContext returns the context for one run, which applies Options.Finish and Options.MaxRun.
@@ -322,6 +326,9 @@ func (h *holder) watchOverrun(a Attempt) (stop func()) {
 func (h *holder) finish(a Attempt, outcome error, stack string) error {
 	ended := a.Started.Add(h.clock.Monotonic() - h.plannedAt) // unaffected by wall-clock changes
 	next, event := h.plan.end(h.known.Value, a, outcome, ended)
+	if errors.Is(outcome, errExited) {
+		h.lastStart = time.Time{} // don't delay the goroutine's exit for MinHold
+	}
 	h.logFailure(h.runCtx, event, stack)
 	held := h.hold.Context().Err() == nil
 	err := h.write(next)

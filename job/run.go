@@ -54,12 +54,12 @@ func (r *Run) Owner() recipes.Owner { return r.hold.Owner() }
 // Name returns the name of the job.
 func (r *Run) Name() string { return r.hold.Name() }
 
-// Run waits for the job's lock and then calls work for each tick, sequentially, each time on a new goroutine. The
+// Run waits for the job's lock and then calls work for each tick, sequentially, on the calling goroutine. The
 // context passed to work is canceled when ctx is done or the lock is lost, and work should then return promptly.
 // On a loss, the context is canceled before another process can start a run.
 //
-// Run records the result of work (see [Delivery]) and continues with the next tick. If work panics or calls
-// runtime.Goexit, the run counts as failed, and the stack trace is logged and stored in Attempt.Output. If the lock is
+// Run records the result of work (see [Delivery]) and continues with the next tick. If work panics,
+// the run counts as failed, and the stack trace is logged and stored in Attempt.Output. If the lock is
 // lost or the backend is unreachable, Run rejoins the wait queue.
 //
 // To shut down gracefully, cancel ctx and wait for Run to return. No new run starts, and [Options.Finish]
