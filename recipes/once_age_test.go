@@ -20,6 +20,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
+
 func newAgeUser(t *testing.T, server *memory.Server, retention time.Duration, maxKeys int) *onceUser {
 	u := newOnceUser(t, server, 0)
 	var err error
@@ -32,7 +33,7 @@ func newAgeUser(t *testing.T, server *memory.Server, retention time.Duration, ma
 func stored(t *testing.T, server *memory.Server, space string) int {
 	store, err := memory.NewStore(server, nil)
 	require.NoError(t, err)
-	defer store.Close()
+	defer func() { require.NoError(t, store.Close()) }()
 	entries, err := store.List(t.Context(), driver.Scope{Space: space, Name: "pay", Prefix: true})
 	require.NoError(t, err)
 	return len(entries)

@@ -17,7 +17,6 @@ import (
 	"github.com/lockctl/lockctl/sqldb/mysql"
 )
 
-
 // largeServer is enough for the tests that have hundreds of clients at once, and for every test's tables.
 var largeServer = []string{"--max-connections=1500", "--innodb-buffer-pool-size=128M", "--innodb-file-per-table=OFF"}
 

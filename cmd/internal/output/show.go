@@ -19,7 +19,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-
 // ShowObjects writes objects in detail, as text or as JSON. The text names those of the freezes that cover an object.
 func ShowObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object, freezes []recipes.Freeze) error {
 	if env.JSON() {

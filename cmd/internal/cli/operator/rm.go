@@ -17,7 +17,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-
 // removeTimeout limits a removal. It is long because a queue can have many items.
 const removeTimeout = 10 * time.Minute
 
