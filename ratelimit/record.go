@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/lockctl/lockctl/internal/text/strictjson"
 )
 
 // A record is the stored state of one limiter or key. Older releases read and rewrite it too, and drop the fields
@@ -111,7 +113,10 @@ func (s *record) clone() *record {
 }
 
 // UnmarshalJSON rejects values that no limiter writes.
-func (s *record) UnmarshalJSON(data []byte) error {
+func (s *record) UnmarshalJSON(data []byte) error { return s.DecodeJSON(data) }
+
+// DecodeJSON implements strictjson.Decoder.
+func (s *record) DecodeJSON(data strictjson.Unchecked) error {
 	type plain record
 	if err := json.Unmarshal(data, (*plain)(s)); err != nil {
 		return err
@@ -149,6 +154,7 @@ func (s *record) bounds() []bound {
 	all := []bound{
 		{"t", s.T, 0, maxTime}, {"lag", s.Lag, unknown, maxTime}, {"part", s.Part, 0, int64(maxPer)}, {"level", s.Level, 0, maxCount},
 	}
+	all = slices.Grow(all, 2*len(s.Slots)+2*len(s.Log)+8*len(s.Procs))
 	for _, slot := range s.Slots {
 		all = append(all, bound{"slot", slot.At, 0, 2 * maxTime / s.slotLength()}, bound{"spent", slot.Spent, 0, maxCount})
 	}

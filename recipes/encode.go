@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/lockctl/lockctl/internal/text/strictjson"
 )
@@ -74,7 +75,7 @@ func appendRawField(object []byte, field string, value json.RawMessage) []byte {
 	if value == nil {
 		value = json.RawMessage("null")
 	}
-	return fmt.Appendf(bytes.TrimSuffix(object, []byte("}")), `,%q:%s}`, field, value)
+	return slices.Concat(bytes.TrimSuffix(object, []byte("}")), []byte(`,"`+field+`":`), value, []byte("}"))
 }
 
 // compactJSON prepares a stored value for display: it repairs what strict parsers would reject and removes

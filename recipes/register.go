@@ -54,26 +54,6 @@ type Versioned[T any] struct {
 	At time.Time
 }
 
-// envelope is the stored form of a register's value. ID is unique per write, so that a writer can recognize its own
-// write after a lost reply.
-type envelope struct {
-	ID    string          `json:"id"`
-	By    Owner           `json:"by"`
-	At    time.Time       `json:"at"`
-	Value json.RawMessage `json:"value,omitempty"` // see encode
-}
-
-// encode returns the stored form of e, preserving the exact bytes of its value.
-func (e envelope) encode() []byte {
-	value := e.Value
-	e.Value = nil
-	data, err := marshal(e)
-	if err != nil { // strings and a time always encode
-		panic(err)
-	}
-	return appendRawField(data, "value", value)
-}
-
 // NewRegister returns the register with the given name, without contacting the backend. Names follow the
 // rules of [Client.Mutex]. A register is unrelated to a lock of the same name. It returns [ErrInvalid] for an
 // invalid name.
@@ -243,13 +223,9 @@ func (r *Register[T]) latest(queue []Entry) (Versioned[T], error) {
 }
 
 func (r *Register[T]) decode(entry driver.Entry) (envelope, Versioned[T], error) {
-	var env envelope
 	value := Versioned[T]{Version: entry.Revision}
-	err := json.Unmarshal(entry.Value, &env)
-	if err == nil {
-		value.By, value.At = env.By, strictjson.RepairTime(env.At)
-		err = decodeValue(env.Value, &value.Value)
-	}
+	env, err := decodeEnvelope(entry.Value, &value.Value)
+	value.By, value.At = env.By, strictjson.RepairTime(env.At)
 	if err != nil {
 		return env, value, r.decodeError(err)
 	}
