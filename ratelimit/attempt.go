@@ -49,6 +49,9 @@ func (s *syncer) buildUpdate(next *record, resize bool) (update, []*call) {
 	case len(calls) > 0 && s.contended(next.Config):
 		expected *= contendedGrowth
 	}
+	if (len(calls) > 0 || queued > 0) && !s.oneShot && s.surging() {
+		expected = max(expected, next.surgeUsage(b.usage.unit.Load()))
+	}
 	lease := b.usage.leaseSize(next.Config, expected, s.leadTime(next.Config), s.contended(next.Config))
 
 	b.tokens.expire(moment)

@@ -16,7 +16,8 @@
 //
 // In [Leased] mode, the default, a process that uses a key heavily leases tokens in advance and spends them
 // from memory, with one atomic operation per request. Such a busy key costs about one commit (a write to the
-// backend) per process per [Config.Period], regardless of the rate.
+// backend) per process per [Config.Period], regardless of the rate. When a key with a large budget turns busy on
+// several processes at once, each of them leases tokens with its first commit.
 //
 // Requests for other keys, and all requests in [Exact] mode, go to the backend. Admitting a request costs one
 // commit, and rejecting one costs a read. While it is in use, a limiter also reads its configuration four times
@@ -50,7 +51,8 @@
 //
 // The lower bound requires that wall clocks are synchronized, that [Options.Strict] is off, and that the burst
 // is at least the rate times the latency of one decision. A process that crashes forfeits its leased tokens,
-// which are about as many as it spent in its last period.
+// which are about as many as it spent in its last period, or enough for about 40 requests if the key has just
+// turned busy.
 //
 // # Other guarantees
 //

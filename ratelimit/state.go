@@ -239,7 +239,7 @@ func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opt
 		return Decision{}, err
 	}
 	one := newCall(n)
-	b.calls = []*call{one}
+	b.calls, b.syncer.oneShot = []*call{one}, true
 	if err := b.syncer.run(ctx, takeTokens, 0); err != nil {
 		return Decision{}, err
 	}

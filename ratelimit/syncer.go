@@ -25,6 +25,8 @@ type syncer struct {
 	outstanding atomic.Bool   // the record may list this process
 	yield       bool          // the next write returns all tokens
 	blind       bool          // the known record is only assumed to be absent
+	lostRace    bool          // in the current round, another process wrote at the same time
+	oneShot     bool          // the limiter is discarded after one decision, so it could not use or return a lease
 	deleted     atomic.Uint64 // the last version that the cleaner deleted
 	roundStart  time.Time     // the start of the current round
 	roundTime   time.Duration // the average duration of a round
@@ -41,10 +43,11 @@ const (
 // run performs a task and returns when it is committed. timeout, unless it is 0, bounds the time without progress. A
 // conflict counts as progress: the store is reachable, and failing would refuse calls for which there are tokens.
 func (s *syncer) run(ctx context.Context, task task, timeout time.Duration) error {
-	s.roundStart, s.replica.conflict = time.Now(), nil
+	s.roundStart, s.replica.conflict, s.lostRace = time.Now(), nil, false
 	defer func() { s.outstanding.Store(s.listed() || s.inDoubt != nil) }()
 	backoff := retry.Backoff{Initial: minConflictBackoff, Max: maxConflictBackoff}
 	for conflicts := 0; ; conflicts++ {
+		began := time.Now()
 		err := s.try(ctx, task, timeout, conflicts > 0 || task == resizeLease)
 		switch {
 		case err == nil:
@@ -53,8 +56,13 @@ func (s *syncer) run(ctx context.Context, task task, timeout time.Duration) erro
 		case !isConflict(err) || ctx.Err() != nil || timeout > 0 && time.Since(s.roundStart) > contendedTimeouts*timeout:
 			return fmt.Errorf("limiter %q: %w", s.b.name, err)
 		}
-		// Retry at once if the conflict returned the current version, but only once, or other processes would starve.
-		if conflicts > 0 || s.replica.conflict == nil {
+		switch took := time.Since(began); {
+		case conflicts < surgeRetries && s.joinSurge(took):
+			s.replica.conflict = nil
+			_ = retry.Sleep(ctx, surgeDelay(took)) // the next attempt reports the context's error
+		case conflicts == 0 && s.replica.conflict != nil:
+		// Retry at once with the version that the conflict returned, but only once, or other processes would starve.
+		default:
 			s.replica.conflict = nil
 			backoff.Wait(ctx)
 		}
@@ -87,6 +95,7 @@ func (s *syncer) try(ctx context.Context, task task, timeout time.Duration, must
 			err = s.createBlind(ctx)
 		} else {
 			err = s.write(ctx, task, fresh)
+			s.lostRace = s.lostRace || fresh && isConflict(err)
 		}
 		switch {
 		case errors.Is(err, errStale):
