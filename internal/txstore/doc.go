@@ -23,6 +23,10 @@
 // therefore cost two requests. If a lease client or a guarded transaction is in the way, the entry stays pending, and
 // joins once it has reached the front.
 //
+// # Combined requests
+//
+// If a backend implements [Combiner], a busy client sends its concurrent operations in one request.
+//
 // # Notifications
 //
 // A backend may notify clients of changes, through a [Notifier]. Notifications are only hints. A client reads the backend

@@ -84,10 +84,7 @@ func (s *session) enter(ctx context.Context, request Enter) (position Position, 
 			request.ID, request.Sequence = s.newEntryID()
 			s.roster.set(request.Queue, request.ID, failovers, false)
 		}
-		err = s.store.send(ctx, func(ctx context.Context) (err error) {
-			position, err = s.store.ops.Enter(ctx, request)
-			return err
-		})
+		position, err = s.store.call(ctx, Call{Op: OpEnter, Enter: new(request)})
 		switch {
 		case err == nil:
 			position.Own.Value = request.Value

@@ -46,11 +46,8 @@ func (s *Store) Expires(space string) bool {
 func (s *Store) SwapExpiring(ctx context.Context, old driver.Entry, value []byte, ttl time.Duration) (driver.Entry, error) {
 	w := s.writeOf(old, value)
 	w.TTL = ttl
-	var row Row
-	err := s.send(ctx, func(ctx context.Context) (err error) {
-		row, err = s.ops.Swap(ctx, w)
-		return err
-	})
+	result, err := s.call(ctx, Call{Op: OpSwap, Write: &w})
+	row := result.Own
 	switch {
 	case errors.Is(err, driver.ErrConflict):
 		row.Queue = old.Queue
@@ -85,8 +82,9 @@ func (s *Store) DeleteBatch(ctx context.Context, old []driver.Entry) (deleted []
 // get returns a register's entry, which has only Queue set if the register is empty.
 func (s *Store) get(ctx context.Context, register driver.Queue) (driver.Entry, error) {
 	var row Row
-	err := s.resend(ctx, func(ctx context.Context) (err error) {
-		row, err = s.ops.Get(ctx, register)
+	err := s.repeat(ctx, func() error {
+		result, err := s.call(ctx, Call{Op: OpGet, Key: Key{Queue: register}})
+		row = result.Own
 		return err
 	})
 	row.Queue = register

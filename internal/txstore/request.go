@@ -75,9 +75,14 @@ func (s *Store) resend(ctx context.Context, request func(context.Context) error)
 }
 
 func (s *Store) resendWithin(ctx context.Context, timeout time.Duration, request func(context.Context) error) error {
+	return s.repeat(ctx, func() error { return s.sendWithin(ctx, timeout, request) })
+}
+
+// repeat implements the retries of resend.
+func (s *Store) repeat(ctx context.Context, attempt func() error) error {
 	start := time.Now()
 	for backoff := (retry.Backoff{}); ; {
-		err := s.sendWithin(ctx, timeout, request)
+		err := attempt()
 		if err == nil || isFinal(err) || time.Since(start) > s.timeout {
 			return err
 		}
@@ -100,7 +105,7 @@ func isPermanent(err error) bool {
 func isAnswer(err error) bool {
 	for _, answer := range []error{
 		driver.ErrSessionOver, driver.ErrGone, driver.ErrConflict, driver.ErrOccupied, driver.ErrTaken, ErrCursorExpired,
-		ErrDuplicate,
+		ErrDuplicate, ErrDeclined,
 	} {
 		if errors.Is(err, answer) {
 			return true

@@ -167,7 +167,7 @@ func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (d
 
 func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 	s.roster.leaving(own.ID)
-	err := s.store.send(ctx, func(ctx context.Context) error { return s.store.ops.Leave(ctx, s.id, keyOf(own)) })
+	_, err := s.store.call(ctx, Call{Op: OpLeave, Session: s.id, Key: keyOf(own)})
 	if err == nil || errors.Is(err, driver.ErrGone) {
 		s.roster.forget(own.ID)
 		s.members.forget(own.ID)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -58,6 +59,7 @@ type Store struct {
 	slots   chan struct{} // limits the requests other than renewals; nil if there is no limit
 
 	tasks    *tasks
+	calls    callQueue
 	hub      *hub
 	prober   *prober
 	throttle throttle
@@ -94,6 +96,8 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 		s.slots = make(chan struct{}, max(1, pooled.PoolSize()-1)) // one connection is reserved for renewals
 	}
 	s.hub = &hub{notifier: b.Notifier, tasks: s.tasks, topics: map[string]*topic{}}
+	s.calls.store = s
+	s.calls.combiner, _ = b.Ops.(Combiner)
 	s.prober = newProber(s)
 	client, err := recipes.NewBridgedClient(s, s.leaser(), &o)
 	if err != nil {
@@ -161,22 +165,29 @@ type tasks struct {
 	cancel context.CancelFunc
 	mu     sync.Mutex // orders start and stop
 	wg     sync.WaitGroup
+	pool   *lifetime.Pool // tracked by wg
 }
 
 func newTasks() *tasks {
 	t := &tasks{}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t.pool = lifetime.NewPool(&t.wg, t.ctx.Done())
 	return t
 }
 
 // start runs f in a goroutine that stop waits for. It returns false, without running f, after stop.
-func (t *tasks) start(f func()) bool {
+func (t *tasks) start(f func()) bool { return t.startWith(t.wg.Go, f) }
+
+// startPooled is like start, for short and frequent tasks.
+func (t *tasks) startPooled(f func()) bool { return t.startWith(t.pool.Go, f) }
+
+func (t *tasks) startWith(run func(func()), f func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.ctx.Err() != nil {
 		return false
 	}
-	t.wg.Go(f)
+	run(f)
 	return true
 }
 

@@ -29,6 +29,8 @@ func tests(d Database) (all []suite.Test) {
 		"RecordsAreNotListed":        testRecordsAreNotListed,
 		"UndoneWrites":               testUndoneWrites,
 		"RejectedWritesNameTheCause": testRejectedWritesNameTheCause,
+		"CombinedCalls":              testCombinedCalls,
+		"CombinedContention":         testCombinedContention,
 		"RepeatedRequests":           testRepeatedRequests,
 		"LeaseIsNeverShortened":      testLeaseIsNeverShortened,
 		"SessionIsNeverShortened":    testSessionIsNeverShortened,

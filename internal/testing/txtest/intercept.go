@@ -2,6 +2,7 @@ package txtest
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/txstore"
@@ -112,6 +113,18 @@ func (i intercepted) Probe(ctx context.Context, keys []txstore.Key) ([]txstore.S
 
 func (i intercepted) Changes(ctx context.Context, scope driver.Scope, cursor string) (txstore.Batch, error) {
 	return through(ctx, i.around, "Changes", false, func(ctx context.Context) (txstore.Batch, error) { return i.ops.Changes(ctx, scope, cursor) })
+}
+
+func (i intercepted) Combines(c txstore.Call) bool {
+	combiner, ok := i.ops.(txstore.Combiner)
+	return ok && combiner.Combines(c)
+}
+
+func (i intercepted) Combine(ctx context.Context, calls []txstore.Call) ([]txstore.Result, error) {
+	write := slices.ContainsFunc(calls, func(c txstore.Call) bool { return c.Op != txstore.OpGet })
+	return through(ctx, i.around, "Combine", write, func(ctx context.Context) ([]txstore.Result, error) {
+		return i.ops.(txstore.Combiner).Combine(ctx, calls)
+	})
 }
 
 func (i intercepted) Evicted(ctx context.Context) ([]txstore.Key, error) {

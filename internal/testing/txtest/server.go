@@ -107,7 +107,7 @@ func (s *Server) OpenWith(t testing.TB, o recipetest.Options, change func(*txsto
 	t.Helper()
 	namespace := s.namespace(t, o.Root)
 	backend := s.Backend(t, namespace, o.Link)
-	backend.Ops = Intercept(sessionRecorder{backend.Ops, s, namespace}, s.count)
+	backend.Ops = sessionRecorder{intercepted{backend.Ops, s.count}, s, namespace}
 	options := &recipes.LeaseOptions{TTL: o.TTL}
 	options.Client = recipes.ClientOptions{Owner: recipes.Owner{Label: o.Label}, Trace: o.Trace}
 	options.Client.ConnectTimeout, options.Client.CloseTimeout = 15*time.Second, time.Minute // tolerate a slow machine
@@ -119,7 +119,7 @@ func (s *Server) OpenWith(t testing.TB, o recipetest.Options, change func(*txsto
 
 // A sessionRecorder remembers the namespace of each session.
 type sessionRecorder struct {
-	txstore.Ops
+	intercepted
 	server    *Server
 	namespace string
 }
@@ -128,7 +128,7 @@ func (r sessionRecorder) OpenSession(ctx context.Context, session string, ttl ti
 	r.server.mu.Lock()
 	r.server.sessions[session] = r.namespace
 	r.server.mu.Unlock()
-	return r.Ops.OpenSession(ctx, session, ttl)
+	return r.intercepted.OpenSession(ctx, session, ttl)
 }
 
 func (s *Server) namespaceOf(session string) string {
