@@ -2,7 +2,6 @@ package redis
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -154,17 +153,20 @@ func (o *ops) Enter(ctx context.Context, request txstore.Enter) (txstore.Positio
 		}
 		o.node.scratch.Add(q.Name)
 	}
+	r, outcome := o.run(ctx, enterScript, o.keysFor(q), enterArgs(request)...)
+	position := r.entered(outcome)
+	return position, *r.err
+}
+
+func enterArgs(request txstore.Enter) []string {
 	args := []string{
-		request.Session, strconv.Itoa(request.Lane), decimal(request.Sequence), queueMember(q), request.ID, string(request.Value),
+		request.Session, strconv.Itoa(request.Lane), decimal(request.Sequence), queueMember(request.Queue), request.ID, string(request.Value),
 		flag(request.Quiet),
 	}
 	if claim := request.Claim; claim != nil {
 		args = appendValue(append(args, queueMember(claim.Register), decimal(claim.Old)), claim.Value)
 	}
-	r, outcome := o.run(ctx, enterScript, o.keysFor(q), args...)
-	position := r.position()
-	position.Last = outcome == "entered"
-	return position, *r.err
+	return args
 }
 
 func (o *ops) Join(ctx context.Context, session string, key txstore.Key) (txstore.Row, error) {
@@ -191,19 +193,18 @@ func (o *ops) Complete(ctx context.Context, key txstore.Key, register txstore.Wr
 
 func (o *ops) Swap(ctx context.Context, write txstore.Write) (txstore.Row, error) {
 	o.node.warnIfEvicting(ctx)
-	member, send := queueMember(write.Register), call[any]
+	send := call[any]
 	if write.TTL > 0 { // a rate limiter's round has its own goroutine, and its callers can stop waiting for it
 		send = callDirectly[any]
 	}
-	args := appendValue([]string{member, decimal(write.Old), flag(write.Quiet), milliseconds(write.TTL)}, write.Value)
-	result, err := send(ctx, o.node, o.request(swapScript, o.keys, args))
+	result, err := send(ctx, o.node, o.request(swapScript, o.keys, swapArgs(write)))
 	r, _ := newReply(result, err, o.keys)
-	if errors.Is(*r.err, driver.ErrConflict) {
-		row := r.row(member)
-		return row.Row, *r.err
-	}
-	row := txstore.Row{Version: uint64(r.number()), Created: time.UnixMicro(r.number()).UTC()}
+	row := r.swapped(write.Register)
 	return row, *r.err
+}
+
+func swapArgs(w txstore.Write) []string {
+	return appendValue([]string{queueMember(w.Register), decimal(w.Old), flag(w.Quiet), milliseconds(w.TTL)}, w.Value)
 }
 
 func (o *ops) Delete(ctx context.Context, writes []txstore.Write) ([]bool, error) {

@@ -24,6 +24,8 @@ var (
 	luaLease string
 	//go:embed lua/entries.lua
 	luaEntries string
+	//go:embed lua/combine.lua
+	luaCombine string
 )
 
 // luaConstants fills in the constants that the scripts share with Go.
@@ -46,7 +48,7 @@ func newRecipeScript(function string) recipeScript {
 
 // luaStatements returns the top-level statements of the Lua files, without comments. Each starts with an unindented "local".
 var luaStatements = sync.OnceValue(func() (statements []string) {
-	for line := range strings.Lines(luaConstants.Replace(luaBase + luaReads + luaLog + luaRegisters + luaLease + luaEntries)) {
+	for line := range strings.Lines(luaConstants.Replace(luaBase + luaReads + luaLog + luaRegisters + luaLease + luaEntries + luaCombine)) {
 		switch {
 		case strings.HasPrefix(line, "local "):
 			statements = append(statements, line)
@@ -100,4 +102,7 @@ var (
 	updateScript       = newRecipeScript("update")
 	leaveScript        = newRecipeScript("leave")
 	completeScript     = newRecipeScript("complete")
+
+	combineScript          = newRecipeScript("combine")
+	combineRegistersScript = newRecipeScript("combine_registers")
 )

@@ -1,9 +1,11 @@
 package redis
 
 import (
+	"errors"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A reply reads the elements of a recipe script's reply in order. After a failed request or a malformed element, it returns
@@ -57,4 +59,19 @@ func (r *reply) position() (p txstore.Position) {
 		p.Ahead = new(r.row(r.text()).Row)
 	}
 	return p
+}
+
+// entered reads the reply of the Lua function enter.
+func (r *reply) entered(outcome string) txstore.Position {
+	p := r.position()
+	p.Last = outcome == "entered"
+	return p
+}
+
+// swapped reads the reply of the Lua function swap.
+func (r *reply) swapped(register driver.Queue) txstore.Row {
+	if errors.Is(*r.err, driver.ErrConflict) {
+		return r.row(queueMember(register)).Row
+	}
+	return txstore.Row{Version: uint64(r.number()), Created: time.UnixMicro(r.number()).UTC()}
 }

@@ -3,8 +3,10 @@
 -- whose first element is its outcome: 'ok', 'entered' or the name of a failure.
 local call, try = redis.call, redis.pcall
 local find, format, match, sub = string.find, string.format, string.match, string.sub
+local tonumber, type, unpack = tonumber, type, unpack
 local KEYS = #KEYS % 3 == 0 and {unpack(KEYS, 1, #KEYS - 1)} or KEYS -- without the key that cluster.go appends
 local data, index, prefix = KEYS[1], KEYS[2], ARGV[1]
+local lock_key, note_key, counter_key = KEYS[3], KEYS[4], KEYS[5] -- if the operation is about one lock
 local base = sub(data, 1, -5)
 local expiring, sessions = base .. 'expiring', base .. 'sessions'
 local time = call('TIME')
@@ -17,7 +19,13 @@ local PAGE = 256
 -- RETENTION is how long changes are kept, in milliseconds.
 local RETENTION = 30000
 
-local function decimal(n) return format('%.0f', n) end
+-- decimal formats an integer. '%.0f' is slow for large numbers, and '%d' overflows on a 32-bit server.
+local function decimal(n)
+	if n < 1e8 then return format('%.0f', n) end
+	local low = math.fmod(n, 1e8)
+	return format('%d%08d', (n - low) / 1e8, low)
+end
+
 local function starts(text, start) return sub(text, 1, #start) == start end
 local function failed(reply, code) return type(reply) == 'table' and reply.err and find(reply.err, code, 1, true) end
 local function is_rate(member) return sub(member, 1, 5) == 'rate ' end
@@ -79,7 +87,7 @@ local function predecessor(member) return neighbor('ZREVRANGEBYLEX', '(' .. memb
 local function joint_id(holder) return type(holder) == 'string' and starts(holder, '{joint}') and holder or '' end
 
 -- lease_in_scope returns the joint lease of the lock that the request names, if any.
-local function lease_in_scope() return KEYS[3] and joint_id(try('GET', KEYS[3])) or '' end
+local function lease_in_scope() return lock_key and joint_id(try('GET', lock_key)) or '' end
 
 -- entry_row returns the row of the entry with the given member and ID, or nil.
 local function entry_row(member, id)

@@ -81,7 +81,7 @@ end
 local function remove(e, kind, quiet)
 	call('HDEL', data, e.member)
 	call('ZREM', index, e.member, reference(e.session, e.id) .. e.member)
-	log(e.member, kind, '0', encode(e, ''))
+	log(e.member, kind, '0', e.header)
 	if e.lease ~= '' then leave_lease(e) end
 	if not quiet then hint(e.member, '-' .. e.id) end
 end
@@ -127,7 +127,7 @@ local function enter(session, lane, sequence, queue, id, value, quiet, register,
 	end
 	local claimed = register and get_row(register)
 	if register and version_of(claimed) ~= version then return fail('conflict') end
-	local member = queue .. string.rep('0', 16 - #revision) .. revision
+	local member = queue .. sub('000000000000000', #revision) .. revision
 	local ahead, ahead_row = predecessor(member)
 	if register and ahead then
 		call('HSET', data, lane, sequence)
@@ -138,18 +138,19 @@ local function enter(session, lane, sequence, queue, id, value, quiet, register,
 		member = member, version = revision, created = clock, token = 0, session = session, id = id, lease = '',
 		updates = '0', tag = '', value = value,
 	}
-	if KEYS[3] then
+	if lock_key then
 		local last = last_token()
 		if not last then return fail('counter') end
-		e.tag = match(KEYS[4], '^{%d+}')
+		e.tag = match(note_key, '^{%d+}')
 		e.token = math.max(micros, last + 1, ahead and match(ahead_row, '^%d+ %d+ (%d+)') + TOKENS or 0)
 		if join_lease(e, last, horizon, not ahead) and ahead then ahead_row = call('HGET', data, ahead) end
 	end
 	local header = encode(e, '')
-	log(member, 'put', '0', header .. value)
+	local row = header .. value
+	log(member, 'put', '0', row)
 	call('ZADD', index, '0', member, '0', ref .. member)
 	if register then write(register, claimed, register_value, '1', '0') end
-	commit(member, header .. value, lane, sequence)
+	commit(member, row, lane, sequence)
 	if quiet ~= '1' then hint(member, '+') end
 	return {'entered', e.lease, member, header, ahead, ahead_row}
 end
@@ -185,15 +186,15 @@ local function update(session, member, id, sequence, value)
 	save(e)
 	commit()
 	if e.lease ~= '' and e.lease == lease_in_scope() and not predecessor(member) then
-		annotate(KEYS[4], e.lease, lease_expiry(e.lease) or now, 'value', value)
+		annotate(note_key, e.lease, lease_expiry(e.lease) or now, 'value', value)
 	end
 	hint(member, '~' .. id)
 	return {'ok', encode(e, '')}
 end
 
 local function leave(session, member, id)
-	local e = decode(member, entry_row(member, id))
-	if not e then return fail(is_alive(session) and 'gone' or 'over') end
+	local e = decode(member, call('HGET', data, member))
+	if not e or e.id ~= id then return fail(is_alive(session) and 'gone' or 'over') end
 	begin(match(member, '^%S*'))
 	remove(e, 'delete')
 	commit()

@@ -4,17 +4,20 @@
 
 local TOKENS = tonumber('{tokens}')
 
+-- decode parses an entry's row. The field header is the stored text before the value.
 local function decode(member, row)
 	if not row then return nil end
-	local version, created, token, session, id, lease, updates, tag, value = match(row, '^(%d+) (%d+) (%d+) (%S+) (%S+) (%S*) (%d+) (%S*) (.*)$')
+	local version, created, token, session, id, lease, updates, tag, rest = match(row, '^(%d+) (%d+) (%d+) (%S+) (%S+) (%S*) (%d+) (%S*) ()')
+	if not version then return {member = member} end
 	return {
 		member = member, version = version, created = created, token = tonumber(token), session = session, id = id, lease = lease,
-		updates = updates, tag = tag, value = value,
+		updates = updates, tag = tag, value = sub(row, rest), header = sub(row, 1, rest - 1),
 	}
 end
 
 local function encode(e, value)
-	return format('%s %s %.0f %s %s %s %s %s ', e.version, e.created, e.token, e.session, e.id, e.lease, e.updates, e.tag) .. value
+	return e.version .. ' ' .. e.created .. ' ' .. decimal(e.token) .. ' ' .. e.session .. ' ' .. e.id .. ' ' .. e.lease .. ' ' ..
+		e.updates .. ' ' .. e.tag .. ' ' .. value
 end
 
 -- save logs and stores a changed entry, and returns its row.
@@ -32,7 +35,7 @@ local function unescape(name) return (string.gsub(name, '%%(%x%x)', function(hex
 
 -- lease_keys returns the keys of an entry's lock and of its metadata.
 local function lease_keys(e)
-	if KEYS[3] then return KEYS[3], KEYS[4] end
+	if lock_key then return lock_key, note_key end
 	local key = prefix .. unescape(sub(e.member, 6, -18))
 	return key, e.tag .. 'lockctl:note:' .. key
 end
@@ -52,7 +55,7 @@ end
 -- last_token returns the fencing token counter, which counts as 0 if it is malformed. It returns nil if the counter is
 -- too large for the exact arithmetic of Lua numbers.
 local function last_token()
-	local text = try('GET', KEYS[5])
+	local text = try('GET', counter_key)
 	if type(text) ~= 'string' or #text > 19 or not find(text, '^[1-9]%d*$') then return 0 end
 	if #text == 19 and text > '9223372036854775806' then return 0 end
 	return tonumber(text) < 9e15 and tonumber(text) or nil
@@ -79,7 +82,7 @@ end
 
 -- join_lease makes e a member of the joint lease, unless any other key has the lock's name, and reports whether it did.
 local function join_lease(e, last, horizon, alone)
-	local key, note = KEYS[3], KEYS[4]
+	local key, note = lock_key, note_key
 	local id = try('GET', key)
 	local expires = joint_id(id) ~= '' and lease_expiry(id)
 	if id and not expires then return false end
@@ -96,7 +99,7 @@ local function join_lease(e, last, horizon, alone)
 		if horizon > expires then call('PEXPIREAT', key, expiry) else expiry = decimal(expires) end
 		if raises then annotate(note, id, expiry, 'token', token) else call('PEXPIREAT', note, expiry) end
 	end
-	if raises then call('SET', KEYS[5], token) end
+	if raises then call('SET', counter_key, token) end
 	if e.lease ~= '' and e.lease ~= id then call('ZREM', base .. e.lease, e.member) end
 	e.lease = id
 	return true
@@ -118,8 +121,8 @@ local function leave_lease(e)
 	call('ZREM', base .. e.lease, e.member)
 	local key, note = lease_keys(e)
 	if try('GET', key) ~= e.lease then return end
-	local queue, expires = queue_of(e.member), lease_expiry(e.lease)
-	local first = expires and successor(queue, queue)
+	local expires = lease_expiry(e.lease)
+	local first = expires and successor(queue_of(e.member), queue_of(e.member))
 	if not first then
 		call('DEL', key, note)
 		try('PUBLISH', '{releases}' .. key, '')

@@ -3,11 +3,17 @@
 -- At maxmemory, Redis rejects a script's first write if it may allocate memory, and allows every later one. Scripts that
 -- add data therefore start with such a write, and the others, including those of workers, start with replica_error.
 
-local revision -- of this script's writes, in decimal
+local revision -- of the current operation's writes, in decimal
+local combined -- the script has several operations, and calls store_heads after the last
 local heads, logged, new_spaces = {}, 0, ''
 
 -- begin takes a revision, and returns the given fields of the data hash.
 local function begin(space, ...)
+	if revision then -- of an earlier operation in this script
+		revision, logged = decimal(revision + 1), 0
+		if ... then return unpack(call('HMGET', data, ...)) end
+		return
+	end
 	local fields = call('HMGET', data, 'revision', 'log:' .. space, ...)
 	local last = tonumber(fields[1]) or 0
 	revision = sub(clock, 1, -2)
@@ -36,14 +42,23 @@ local function log(member, kind, replaces, row)
 	call('PEXPIRE', key, RETENTION + 1000)
 end
 
--- commit stores the revision and the heads of the logs, together with the given fields of the data hash.
-local function commit(...)
+-- store_heads stores the revision and the heads of the logs, together with the given fields of the data hash.
+local function store_heads(...)
 	local fields = {'revision', revision, ...}
 	for space, id in pairs(heads) do fields[#fields + 1], fields[#fields + 2] = 'log:' .. space, id end
 	if new_spaces ~= '' then
 		fields[#fields + 1], fields[#fields + 2] = 'spaces', (call('HGET', data, 'spaces') or '') .. new_spaces
 	end
 	call('HSET', data, unpack(fields))
+end
+
+-- commit ends an operation, and stores the given fields of the data hash.
+local function commit(...)
+	if not combined then
+		store_heads(...)
+	elseif ... then
+		call('HSET', data, ...)
+	end
 end
 
 -- hint announces a change, unless the user may not publish.

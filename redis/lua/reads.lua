@@ -7,7 +7,7 @@ local function locate(session, member, id)
 	if not is_alive(session) then return {'over'} end
 	local row = entry_row(member, id)
 	if not row then return {'gone'} end
-	return {'ok', KEYS[3] and server_id() or '', unpack(position(member, row), 2, 6)}
+	return {'ok', lock_key and server_id() or '', unpack(position(member, row), 2, 6)}
 end
 
 local function get(member) return {'ok', get_row(member) or ''} end
@@ -70,7 +70,7 @@ local function read(space, name, only_first, range, after)
 	end
 	local over, check = check_sessions()
 	local rows, left, bytes = {}, only_first == '1' and 2 or PAGE, 0
-	local reply = {'ok', over, lease_in_scope(), cursor .. ';' .. current_deadline(), rows, 0, '', KEYS[3] and server_id() or ''}
+	local reply = {'ok', over, lease_in_scope(), cursor .. ';' .. current_deadline(), rows, 0, '', lock_key and server_id() or ''}
 	for i = tonumber(range), #ranges do
 		local key, start = ranges[i][1], ranges[i][2]
 		local from = after == '' and '[' .. start or '(' .. after

@@ -2,10 +2,13 @@
 
 local function version_of(row) return row and match(row, '^%d+') or '0' end
 
--- timer_of returns the member of the expiring index that schedules the end of a register's row, or nil.
+-- timer returns the member of the expiring index that schedules the end of a register's version.
+local function timer(member, version, deadline) return '@' .. sub('00000000000000', #deadline) .. deadline .. ' ' .. version .. ' ' .. member end
+
+-- timer_of returns the timer of a register's row, or nil.
 local function timer_of(member, row)
 	local version, deadline = match(row or '', '^(%d+) %d+ ([1-9]%d*) ')
-	return version and '@' .. sub('00000000000000', #deadline) .. deadline .. ' ' .. version .. ' ' .. member
+	return version and timer(member, version, deadline)
 end
 
 -- store_rate replaces the row of a rate limiter, which has its own key so that it can expire.
@@ -25,7 +28,7 @@ local function store_rate(member, old, row, deadline)
 		call('ZADD', index, '0', member)
 	else
 		call('SET', base .. member, row, 'PXAT', deadline)
-		call('ZADD', expiring, '0', member, '0', timer_of(member, row))
+		call('ZADD', expiring, '0', member, '0', timer(member, revision, deadline))
 		if call('PTTL', expiring) < deadline - now + RETENTION then call('PEXPIREAT', expiring, deadline + RETENTION + 1000) end
 	end
 end
