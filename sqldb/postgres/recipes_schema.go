@@ -36,13 +36,16 @@ const (
 )
 
 var (
-	failMacro = lazyregexp.New(`\{fail ('\w+')\}`)
-	textMacro = lazyregexp.New(`\{text ([\w.]+)\}`)
+	failMacro   = lazyregexp.New(`\{fail ('\w+')\}`)
+	performCall = lazyregexp.New(`PERFORM ((?:\{fn\}|pg_)\w+\([^;]*\));`)
+	textMacro   = lazyregexp.New(`\{text ([\w.]+)\}`)
 )
 
 // template returns the schema, with the macros that have arguments replaced.
 func template() string {
 	text := failMacro().ReplaceAllString(routines.Template(schema), "tag := $1; RETURN NEXT; RETURN;")
+	// PERFORM starts the executor, which costs more than most of these calls. PL/pgSQL evaluates a condition directly.
+	text = performCall().ReplaceAllString(text, "IF $1 IS NULL THEN END IF;")
 	// Only these encodings reject some UTF-8 bytes, and an entry's value must never keep it from being removed.
 	return textMacro().ReplaceAllString(text, "CASE WHEN left({encoding}, 3) IN ('EUC', 'MUL') THEN encode($1, 'escape') ELSE convert_from($1, {encoding}) END")
 }

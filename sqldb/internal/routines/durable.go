@@ -39,7 +39,7 @@ func (d *doubt) observe(routine string, err error) {
 
 func changesEntries(routine string) bool {
 	switch routine {
-	case "enter", "join", "update", "leave", "complete", "swap", "delete":
+	case "enter", "join", "update", "leave", "complete", "swap", "delete", "combine":
 		return true
 	}
 	return false

@@ -68,7 +68,24 @@ var errorOfTag = map[string]error{
 type result []record
 
 // call calls a routine. If the first row reports a failure, it returns both the result and that error.
-func (o *Ops) call(ctx context.Context, routine string, args ...any) (r result, err error) {
+func (o *Ops) call(ctx context.Context, routine string, args ...any) (result, error) {
+	r, err := o.query(ctx, routine, args...)
+	if err != nil {
+		return nil, err
+	}
+	return r, r.failure()
+}
+
+// failure returns the error that the first row reports, if any.
+func (r result) failure() error {
+	if len(r) == 0 {
+		return nil
+	}
+	return errorOfTag[r[0].tag]
+}
+
+// query calls a routine, and returns its rows.
+func (o *Ops) query(ctx context.Context, routine string, args ...any) (r result, err error) {
 	sent := false
 	err = o.Store.Do(ctx, func(conn *sql.Conn) error {
 		sent = true
@@ -87,10 +104,7 @@ func (o *Ops) call(ctx context.Context, routine string, args ...any) (r result, 
 		}
 		return nil, err
 	}
-	if len(r) > 0 {
-		err = errorOfTag[r[0].tag]
-	}
-	return r, err
+	return r, nil
 }
 
 // columns lists the columns of a complete result set.

@@ -88,6 +88,17 @@ BEGIN
 	-- A guarded transaction holds a key share lock on the row, which blocks changes of the token.
 	SELECT * INTO l FROM {table} WHERE name = v_name FOR UPDATE SKIP LOCKED;
 	guarded := NOT FOUND;
+	IF guarded AND p_last IS NULL THEN -- probably a new name, whose row can be created as held
+		next_token := {clock};
+		lease_id := '{joint}' || e.id || '-' || e.revision;
+		INSERT INTO {table} (name, id, token, locked_by, locked_at, expires_at)
+		VALUES (v_name, lease_id, next_token + {tokens} - 1, {text e.value}, clock_timestamp(), p_expires) ON CONFLICT DO NOTHING;
+		IF FOUND THEN
+			e.token := next_token;
+			e.lease := lease_id;
+			RETURN;
+		END IF;
+	END IF;
 	IF guarded THEN -- or the row is missing, or briefly locked
 		LOOP
 			SELECT * INTO l FROM {table} WHERE name = v_name FOR NO KEY UPDATE;

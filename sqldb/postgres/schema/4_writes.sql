@@ -187,6 +187,37 @@ BEGIN
 	RETURN NEXT;
 END $$;
 
+-- Enters and leaves the queues of several locks in one transaction. It skips a call that would wait for a database lock, which
+-- could delay the other calls or cause a deadlock.
+CREATE OR REPLACE FUNCTION {fn}combine(p_calls text) {result} LANGUAGE plpgsql {settings} AS $$
+DECLARE
+	c record;
+BEGIN
+	{require_read_committed}
+	BEGIN
+		tag := 'called';
+		FOR c IN SELECT i, op, session, decode(name, 'hex') AS name, id, revision, lane, sequence, decode(value, 'base64') AS value, quiet
+			FROM json_to_recordset(p_calls::json) AS listed (i bigint, op text, session text, name text, id text, revision bigint,
+				lane bigint, sequence bigint, value text, quiet boolean)
+		LOOP
+			CONTINUE WHEN c.op = 'enter' AND NOT pg_try_advisory_xact_lock_shared(hashtextextended(c.session, 0));
+			CONTINUE WHEN NOT pg_try_advisory_xact_lock('{table}_entries'::regclass::oid::integer, {fn}stripe(c.name));
+			CONTINUE WHEN (SELECT NOT EXISTS (SELECT FROM {table} WHERE name = l.name FOR NO KEY UPDATE SKIP LOCKED)
+				FROM {table} l WHERE l.name = convert_from(c.name, {encoding}));
+			IF c.op = 'enter' THEN
+				RETURN QUERY SELECT * FROM {fn}enter(c.session, c.lane, c.sequence, 'lock', c.name, c.id, c.value, c.quiet, NULL, NULL, NULL);
+			ELSIF NOT {fn}remove('lock', c.name, c.revision, c.id, 'delete', false) THEN
+				CONTINUE; -- the function leave reports the reason
+			END IF;
+			n := c.i;
+			RETURN NEXT;
+		END LOOP;
+	EXCEPTION WHEN OTHERS THEN -- the client repeats each call alone, so that the error reaches only its own caller
+		tag := 'declined';
+		RETURN NEXT;
+	END;
+END $$;
+
 CREATE OR REPLACE FUNCTION {fn}complete(p_register_space text, p_space text, p_name bytea, p_revision bigint, p_id text,
 	p_old bigint, p_quiet boolean) {result} LANGUAGE plpgsql {settings} AS $$
 BEGIN
@@ -200,6 +231,13 @@ END $$;
 CREATE OR REPLACE FUNCTION {fn}swap(p_space text, p_name bytea, p_old bigint, p_value bytea, p_quiet boolean)
 {result} LANGUAGE plpgsql {settings} AS $$
 BEGIN
+	-- A write that has already lost must not queue for the lock, where it would delay the next winner.
+	IF NOT pg_try_advisory_xact_lock('{table}_entries'::regclass::oid::integer, {fn}stripe(p_name)) THEN
+		SELECT * INTO e FROM {table}_entries WHERE space = p_space AND name = p_name AND revision = 0 AND version <> p_old;
+		IF FOUND THEN
+			{fail 'conflict'}
+		END IF;
+	END IF;
 	PERFORM {fn}lock({fn}stripe(p_name));
 	tag := 'written';
 	e.version := {fn}revision();
