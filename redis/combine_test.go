@@ -20,7 +20,7 @@ func TestCombinedCallsFailSeparately(t *testing.T) {
 	createUser(t, server, "app", "+@all &* ~{* ~orders/*")
 	b, err := redis.Backend("redis://app:secret@" + server.Addr())
 	require.NoError(t, err)
-	defer b.Leaser.Close()
+	defer func() { require.NoError(t, b.Leaser.Close()) }()
 	require.NoError(t, b.Ops.OpenSession(ctx, "s", time.Minute))
 	combine := func(calls ...txstore.Call) ([]txstore.Result, error) {
 		return b.Ops.(txstore.Combiner).Combine(ctx, calls)

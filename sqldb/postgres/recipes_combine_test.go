@@ -20,7 +20,7 @@ func TestRecipesUnderLoad(t *testing.T) {
 	require.NoError(t, postgres.MigrateRecipes(ctx, db, nil))
 	b, err := postgres.Backend(url, "distributed_locks")
 	require.NoError(t, err)
-	defer b.Leaser.Close()
+	defer func() { require.NoError(t, b.Leaser.Close()) }()
 	require.NoError(t, b.Ops.OpenSession(ctx, "s", time.Minute))
 	combine := func(calls ...txstore.Call) ([]txstore.Result, error) {
 		return b.Ops.(txstore.Combiner).Combine(ctx, calls)
