@@ -73,6 +73,8 @@ type parser struct {
 	line       int
 	env        map[string]string
 	settings   []string // from the comments directly above the current line
+	disabled   int      // the last line that is a commented-out job with settings
+	unusedZone int      // the line of a CRON_TZ that no job has followed yet
 }
 
 // Parse parses a crontab. With userColumn, a user name precedes each command, as in /etc/cron.d.
@@ -95,6 +97,9 @@ func Parse(text string, userColumn bool) *File {
 			}
 		}
 	}
+	if p.unusedZone > 0 && len(p.Entries) > 0 {
+		p.Warnf(p.unusedZone, "CRON_TZ has no effect, because it applies only to the jobs below it")
+	}
 	p.assignNames()
 	p.convertSchedules()
 	return &p.File
@@ -114,9 +119,14 @@ func (p *parser) parseLine(line string) error {
 	settings, variable := p.settings, assignment().FindStringSubmatch(line)
 	p.settings = nil
 	if line != "" && line[0] != '#' && variable == nil {
+		if p.unusedZone = 0; p.disabled > 0 && p.disabled == p.line-1 {
+			p.Warnf(p.line, `the "# lockctl:" comment on line %d belongs to the commented-out job; move it down to apply it to this one`, p.line-2)
+		}
 		return p.parseEntry(line, settings)
 	}
-	if len(settings) > 0 && !disabledJob().MatchString(line) { // otherwise, deleting a line would rename the next job
+	if len(settings) > 0 && disabledJob().MatchString(line) {
+		p.disabled = p.line
+	} else if len(settings) > 0 { // otherwise, deleting a line would rename the next job
 		p.Errorf(p.line-1, `a "# lockctl:" comment must be directly above its job`)
 	}
 	if variable != nil {
@@ -141,6 +151,8 @@ func (p *parser) parseEntry(line string, settings []string) (err error) {
 	switch missing := e.Command == "" || strings.ContainsAny(e.Command[:1], "-#"); {
 	case p.userColumn && (missing || strings.ContainsAny(e.User, "/=")):
 		return errors.New("expected a user name and then a command after the schedule")
+	case missing && e.Schedule[0] != '@':
+		return fmt.Errorf("expected five time fields and then a command, but found only %+q", e.Schedule)
 	case missing:
 		return errors.New("expected a command after the schedule")
 	case e.Input != "" && cutShort(e.Command):

@@ -27,7 +27,7 @@ func TestEntries(t *testing.T) {
 		"-@DAILY -n a":                               "@daily|a|",
 		"@every 30s a":                               "@every 30s|a|",
 		`@daily date +\%F \; \\%x%%y\%`:              `@daily|date +%F \; \\|x` + "\n\ny%\n",
-		"# lockctl: name=x\n#@daily old\n@daily a":   "@daily|a|",
+		"# lockctl: name=x\n#@daily old\n\n@daily a": "@daily|a|",
 		"~/20 2~4 ~ * * a":                           "12-59/20 4 9 * *|a|", // must never change, or versions would disagree
 	} {
 		e := only(t, text)
@@ -75,6 +75,8 @@ var problems = map[string]string{
 	"# lockctl: name=\n@daily u a":    "2 false .*one name",
 
 	"# lockctl: name=x\n@daily u a\n#lockctl name=x\n@daily u b": "4 false .*line 2",
+	"# lockctl: name=x\n#@daily u a\n@daily u a":                 "3 true .*commented-out",
+	"@daily u a\nCRON_TZ=UTC":                                    "2 true CRON_TZ has no effect",
 }
 
 func TestProblems(t *testing.T) {

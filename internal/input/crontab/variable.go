@@ -37,6 +37,7 @@ func (p *parser) setVariable(name, value string) error {
 		if _, err := time.LoadLocation(value); err != nil || value == "Local" {
 			return fmt.Errorf("CRON_TZ must be a time zone such as Europe/Berlin, not %q", value)
 		}
+		p.unusedZone = p.line
 	case name == "MAILTO":
 		p.Warnf(p.line, `MAILTO is ignored: output goes to lockctl's own, and "lockctl problems" reports failed runs`)
 	case name == "RANDOM_DELAY" && value != "0":

@@ -53,6 +53,7 @@ type cronOptions struct {
 	userColumn bool
 	guessed    bool   // neither a flag nor the path determines userColumn
 	spoolUser  string // the user that the file belongs to, if it is in cron's spool directory
+	terminated bool   // the file ended with a newline when it was last loaded
 }
 
 // NewCronCommand returns "lockctl cron".
@@ -114,7 +115,7 @@ func runCron(ctx context.Context, env *cmdutil.Env, o cronOptions) (err error) {
 	reloads := make(chan os.Signal, 1)
 	signal.Notify(reloads, syscall.SIGHUP) // unlike the runner's handler, this one also works under nohup
 	defer signal.Stop(reloads)
-	jobs, err := loadCrontab(env, o)
+	jobs, err := loadCrontab(env, &o)
 	if err != nil {
 		return err
 	}
@@ -139,7 +140,7 @@ type cronJobJSON struct {
 
 // runCronCheck lists the jobs whose schedules are valid, even if the file has errors.
 func runCronCheck(env *cmdutil.Env, o cronOptions) error {
-	jobs, invalid := loadCrontab(env, o)
+	jobs, invalid := loadCrontab(env, &o)
 	table := termtext.Table{Header: []string{"LINE", "NAME", "NEXT RUN", "SCHEDULE", "USER", "COMMAND"}}
 	table.AlignRight = make([]bool, len(table.Header))
 	for _, j := range jobs {

@@ -48,17 +48,21 @@ type cronLoader struct {
 }
 
 // loadCrontab reads the file and logs its problems. The jobs that it returns along with an error must not be run.
-func loadCrontab(env *cmdutil.Env, o cronOptions) (jobs []cronJob, err error) {
+func loadCrontab(env *cmdutil.Env, o *cronOptions) (jobs []cronJob, err error) {
 	text, info, err := readCrontab(o.file)
 	if err != nil {
 		return nil, cmdutil.UsageErrorf("cannot read the crontab: %w", err)
 	}
-	l := &cronLoader{cronOptions: o, File: crontab.Parse(text, o.userColumn), env: env}
+	l := &cronLoader{cronOptions: *o, File: crontab.Parse(text, o.userColumn), env: env}
 	if l.offline, err = memory.Open(memory.NewServer(), nil); err != nil {
 		return nil, err
 	}
 	defer l.offline.Close()
 	l.checkFile(info)
+	terminated := strings.HasSuffix(text, "\n")
+	if o.terminated && !terminated { // a truncated command can do harm
+		l.Errorf(0, "the file no longer ends with a newline, so it may be truncated; if it is complete, add one")
+	}
 	for _, e := range l.Entries {
 		e.User = cmp.Or(e.User, o.spoolUser)
 		j := cronJob{Entry: e}
@@ -71,7 +75,10 @@ func loadCrontab(env *cmdutil.Env, o cronOptions) (jobs []cronJob, err error) {
 			l.Errorf(e.Line, "%v", err)
 		}
 	}
-	return jobs, l.report()
+	if err = l.report(); err == nil {
+		o.terminated = terminated
+	}
+	return jobs, err
 }
 
 func readCrontab(path string) (string, os.FileInfo, error) {

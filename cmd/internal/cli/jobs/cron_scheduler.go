@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"slices"
@@ -87,7 +88,7 @@ func (s *cronScheduler) reload(ctx context.Context) {
 	if s.wanted == nil {
 		return
 	}
-	jobs, err := loadCrontab(s.Env, s.options)
+	jobs, err := loadCrontab(s.Env, &s.options)
 	if err != nil {
 		s.Env.Logf("%v; keeping the previous jobs", err)
 		s.Env.NotifyStatus("the last reload failed; running the previous jobs")
@@ -96,6 +97,11 @@ func (s *cronScheduler) reload(ctx context.Context) {
 	previous := s.wanted
 	s.apply(ctx, jobs)
 	s.warnAboutRenames(previous, jobs)
+	for _, name := range slices.Sorted(maps.Keys(previous)) {
+		if _, kept := s.wanted[name]; !kept {
+			s.Env.Logf("job %q is no longer in the file", name)
+		}
+	}
 	s.Env.Logf("reloaded %s (jobs: %d)", s.options.file, len(jobs))
 }
 
@@ -177,8 +183,8 @@ func cronLabel(path string) string {
 	return cronLabelPrefix + strings.ToValidUTF8(path[max(0, len(path)-maxPath):], "")
 }
 
-// warnAboutOtherFiles warns if a crontab with another path has one of the jobs. Names omit the directory, which may differ
-// between hosts or releases, so unrelated files with the same name can collide.
+// warnAboutOtherFiles warns if a crontab with another path, or an unlabeled program, has one of the jobs. Names omit the
+// directory, which may differ between hosts or releases, so unrelated files with the same name can collide.
 func (s *cronScheduler) warnAboutOtherFiles(ctx context.Context, jobs map[string]cronJob) {
 	objects, err := s.Conn.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindJob}, Prefix: s.options.prefix})
 	if err != nil {
@@ -187,9 +193,9 @@ func (s *cronScheduler) warnAboutOtherFiles(ctx context.Context, jobs map[string
 	for _, o := range objects {
 		for _, e := range o.Entries {
 			path, isCron := strings.CutPrefix(e.Owner.Label, cronLabelPrefix)
-			if j, ok := jobs[o.Name]; ok && isCron && e.Owner.Label != cronLabel(s.options.path) {
-				s.Env.Logf("%s:%d: warning: job %q is shared with %s on %s, so only one of them runs it; if the files are unrelated, use --prefix",
-					s.options.file, j.Line, o.Name, path, cmp.Or(e.Owner.Host, "another host"))
+			if j, ok := jobs[o.Name]; ok && (isCron || path == "") && e.Owner.Label != cronLabel(s.options.path) {
+				s.Env.Logf("%s:%d: warning: job %q is shared with %s on %s, so only one of them runs it; if they are unrelated, use --prefix",
+					s.options.file, j.Line, o.Name, cmp.Or(path, e.Owner.Program), cmp.Or(e.Owner.Host, "another host"))
 				return
 			}
 		}
