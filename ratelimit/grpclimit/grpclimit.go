@@ -28,6 +28,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/ratelimit/internal/errlog"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -58,6 +59,7 @@ type Options struct {
 type Limit struct {
 	limiter *ratelimit.Limiter
 	opts    Options
+	errors  errlog.Log
 }
 
 // New returns a Limit with the given options. It returns recipes.ErrInvalid if limiter is nil.
@@ -134,6 +136,7 @@ func (l *Limit) admit(ctx context.Context, method string) (metadata.MD, error) {
 	case ctx.Err() != nil:
 		return nil, status.FromContextError(ctx.Err()).Err()
 	case err != nil:
+		l.errors.Report(ctx, err)
 		return nil, status.Error(codes.Unavailable, "the rate limit can't be checked")
 	case d.OK:
 		return nil, nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/ratelimit/internal/errlog"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -35,7 +36,7 @@ type Options struct {
 	// OnError is called when the limiter returns an error instead of a decision: the limiter is
 	// closed or has no configuration, the backend denies access, or the request's context is done.
 	// The request then receives status 503. An unreachable backend is not an error; see
-	// ratelimit.Options.OnUnavailable. Optional.
+	// ratelimit.Options.OnUnavailable. By default, one error per minute is logged with log/slog.
 	OnError func(*http.Request, error)
 	// Exempt reports whether a request, such as a health check, bypasses the limiter. An exempt
 	// request takes no token, receives no rate-limit headers, and is served even if the limiter is
@@ -80,6 +81,10 @@ func NewLimit(limiter *ratelimit.Limiter, opts *Options) (*Limit, error) {
 	if l.opts.Tokens == nil {
 		l.opts.Tokens = func(*http.Request) int64 { return 1 }
 	}
+	if l.opts.OnError == nil {
+		var log errlog.Log
+		l.opts.OnError = func(r *http.Request, err error) { log.Report(r.Context(), err) }
+	}
 	if l.opts.Refuse == nil {
 		l.opts.Refuse = Problem
 	}
@@ -112,9 +117,7 @@ func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
 	}
 	d, err := l.limiter.AllowN(r.Context(), l.opts.Key(r), n)
 	if err != nil {
-		if l.opts.OnError != nil {
-			l.opts.OnError(r, err)
-		}
+		l.opts.OnError(r, err)
 		// Respond even if the context is done: after a server-side deadline, the client is still waiting.
 		writeUnavailable(w)
 		return false
