@@ -65,6 +65,9 @@ func (p *agePolicy) peek(ctx context.Context, call *onceCall) (*onceRecord, erro
 	call.unlocked = p.ledger.results.cached()
 	s, err := p.records.read(ctx, call.key)
 	if err != nil || s.Version == 0 || p.records.expired(s, time.Time{}) {
+		if err == nil {
+			p.sweeper.start() // a store that is out of space refuses the lock until the sweep has made room
+		}
 		return nil, err
 	}
 	return &s.Value, nil

@@ -24,7 +24,6 @@ func (p *agePolicy) reserve(ctx context.Context, call *onceCall) error {
 	if err := p.sweeper.announce(ctx); err != nil {
 		return err
 	}
-	defer p.sweeper.start()
 	if call.vacant.Version != 0 {
 		return nil
 	}

@@ -26,8 +26,9 @@ const (
 type retentionState struct {
 	Retention time.Duration   `json:"retention_ns"`
 	MaxKeys   int             `json:"max_keys"`
-	Cursor    hexrange.Prefix `json:"cursor"` // where the next page starts
-	Due       time.Time       `json:"due"`    // when to sweep that page
+	Cursor    hexrange.Prefix `json:"cursor"`        // where the next page starts
+	Due       time.Time       `json:"due"`           // when to sweep that page
+	Full      time.Time       `json:"full,omitzero"` // when the limit was last reached
 }
 
 // A onceSweeper deletes expired records. All clients share one sweep, which visits the pages at an even pace. A client
@@ -150,7 +151,8 @@ func (s *onceSweeper) finish(caughtUp bool) bool {
 	return true
 }
 
-// step sweeps the next page if it is due or force is set, and returns the time until the following one is due.
+// step sweeps the next page if it is due or force is set because the Once is full. It returns the time until the
+// following page is due.
 func (s *onceSweeper) step(ctx context.Context, force bool) (wait time.Duration, err error) {
 	count := s.policy.records.counter(ctx)
 	stored, state, err := s.read(ctx)
@@ -169,6 +171,9 @@ func (s *onceSweeper) step(ctx context.Context, force bool) (wait time.Duration,
 	}
 	if state.Cursor = page.Next(); wait <= 0 {
 		state.Due = state.Due.Add(time.Duration(page.Share() * float64(s.period)))
+	}
+	if force {
+		state.Full = time.Now().UTC()
 	}
 	claim, err := stored.Swap(ctx, state)
 	switch {

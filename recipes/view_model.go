@@ -272,7 +272,7 @@ func (m *onceModel) put(e driver.Entry, part string) {
 		m.results.Put(e, readOnceState(e))
 	case driver.SpaceRetention:
 		m.retention.Put(e, readState(e, func(w Written, s retentionState) State {
-			return OnceState{Written: w, Retention: s.Retention, MaxKeys: s.MaxKeys}
+			return OnceState{Written: w, Retention: s.Retention, MaxKeys: s.MaxKeys, LastFull: strictjson.RepairTime(s.Full)}
 		}))
 	default:
 		entry := internEntry(e)
@@ -310,7 +310,7 @@ func (m *onceModel) state() State {
 		return m.results.Latest()
 	}
 	byAge, _ := m.retention.Latest().(OnceState)
-	if s.Retention, s.MaxKeys = byAge.Retention, byAge.MaxKeys; byAge.Version > s.Version {
+	if s.Retention, s.MaxKeys, s.LastFull = byAge.Retention, byAge.MaxKeys, byAge.LastFull; byAge.Version > s.Version {
 		s.Written = byAge.Written
 	}
 	return s

@@ -89,6 +89,8 @@ type OnceState struct {
 	// Retention and MaxKeys are the [OnceOptions] of a recent client. They are 0 if results are retained only by count.
 	Retention time.Duration
 	MaxKeys   int
+	// LastFull is when a new key last found the Once at its limit, by that client's clock, or zero.
+	LastFull time.Time
 }
 
 // QueueState is the stored state of a queue. Items are in the order in which they would be delivered if all
@@ -233,7 +235,10 @@ func (s DoubleBarrierState) summary(o Object, _ time.Time) string {
 	return fmt.Sprintf("round %d, %d of %d participants still working", s.Round, o.Holding, s.Count)
 }
 
-func (s OnceState) summary(o Object, _ time.Time) string {
+func (s OnceState) summary(o Object, now time.Time) string {
+	if now.Sub(s.LastFull) < time.Minute {
+		return fmt.Sprintf("%d running, reached its limit of %s", o.Holding, pluralize(s.MaxKeys, "result"))
+	}
 	if s.Retention > 0 {
 		return fmt.Sprintf("%d running, results kept for %s", o.Holding, strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(s.Retention.String()))
 	}

@@ -240,3 +240,32 @@ func TestRecipesWarnAboutEviction(t *testing.T) {
 		}
 	}
 }
+
+func TestOnceMakesRoomOnAFullServer(t *testing.T) {
+	t.Parallel()
+	ctx, addr := t.Context(), redisserver.Start(t).Addr()
+	admin := goredis.NewClient(&goredis.Options{Addr: addr})
+	defer func() { require.NoError(t, admin.Close()) }()
+	open := func() (*recipes.Client, *recipes.Once[string]) {
+		c := dialRecipes(t, "redis://"+addr, nil)
+		once, err := recipes.NewOnce[string](c, "pay", &recipes.OnceOptions{Retention: time.Second})
+		require.NoError(t, err)
+		return c, once
+	}
+	c, once := open()
+	_, err := once.Do(ctx, "first", func(ctx context.Context, _ *recipes.Hold) (string, error) {
+		return "", admin.ConfigSet(ctx, "maxmemory", "1").Err()
+	})
+	require.NoError(t, err, "an operation that has run must be recorded")
+	require.NoError(t, c.Close())
+
+	_, once = open()
+	_, err = once.Do(ctx, "second", nil)
+	require.ErrorIs(t, err, recipes.ErrUnavailable)
+	data := admin.Keys(ctx, "*#data").Val()[0]
+	eventually(t, "the record to be deleted", func() bool {
+		fields, err := admin.HKeys(ctx, data).Result()
+		require.NoError(t, err)
+		return !slices.ContainsFunc(fields, func(field string) bool { return strings.HasPrefix(field, "~record ") })
+	})
+}

@@ -29,7 +29,7 @@ import (
 //   - "limiter": Its stored state is internal, and may change. Use
 //     ["limit show"](docs/reference/json.md#rate-limit-commands) instead. Fields: "value".
 //   - "once": The holders are running an operation, with its key in "part". The waiters wait for a result. Fields:
-//     "retention_seconds", "max_keys", "keys".
+//     "retention_seconds", "max_keys", "last_full", "keys".
 type State struct {
 	// Version is the version of the stored state, which increases with each write. Groups, partitions and queues have no
 	// "version", "by" or "at". Among locks, only semaphores and jobs have them.
@@ -53,8 +53,9 @@ type State struct {
 
 	Paused *Pause `json:"paused,omitempty"` // the queue's pause, while it is paused
 
-	Retention float64 `json:"retention_seconds,omitempty"` // how long a Once keeps results; absent if it retains them by count
-	MaxKeys   int     `json:"max_keys,omitempty"`          // the number of results at which a Once refuses new keys
+	Retention float64   `json:"retention_seconds,omitempty"` // how long a Once keeps results; absent if it retains them by count
+	MaxKeys   int       `json:"max_keys,omitempty"`          // the number of results at which a Once refuses new keys
+	LastFull  time.Time `json:"last_full,omitzero"`          // when a new key last found a Once at that limit
 }
 
 // Pause is the pause of a queue.
@@ -111,7 +112,7 @@ func New(state recipes.State, now time.Time) State {
 	case recipes.DoubleBarrierState:
 		j.Count, j.Round = s.Count, &s.Round
 	case recipes.OnceState:
-		j.Keys, j.Retention, j.MaxKeys = s.Keys, s.Retention.Seconds(), s.MaxKeys
+		j.Keys, j.Retention, j.MaxKeys, j.LastFull = s.Keys, s.Retention.Seconds(), s.MaxKeys, s.LastFull
 	case recipes.QueueState:
 		j.Tally = s.Count(now)
 		for _, item := range s.Items {

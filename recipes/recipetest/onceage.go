@@ -49,7 +49,8 @@ func testOnceByAge(t *testing.T, env *testEnv) {
 
 	objects := listObjects(t, other, recipes.Filter{})
 	require.Len(t, objects, 1)
-	require.Equal(t, "0 running, results kept for 1h", objects[0].Summary(time.Now()))
+	require.Equal(t, "0 running, reached its limit of 521 results", objects[0].Summary(time.Now()))
+	require.Equal(t, "0 running, results kept for 1h", objects[0].Summary(time.Now().Add(time.Hour)))
 
 	require.NoError(t, c.Close())
 	require.NoError(t, other.Close())

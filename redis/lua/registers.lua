@@ -62,10 +62,11 @@ end
 local function swap(member, version, quiet, ttl, value)
 	local old = get_row(member)
 	-- At maxmemory, a worker can still record a failed attempt, which adds little to its item. An operator can still write
-	-- the freezes and the audit log, which are one register each. A Once can still record an operation that has run.
+	-- the freezes and the audit log, which are one register each. A Once can still record an operation that has run, and
+	-- delete its expired records.
 	local space = match(member, '^%S*')
 	local bounded = not value or space == 'freeze' or space == 'act' or space == '~record'
-		or old and space == 'item' and #value < #old + 16384
+		or space == 'once-retention' or old and space == 'item' and #value < #old + 16384
 	local refusal = bounded and replica_error()
 	if refusal then return refusal end
 	if version_of(old) ~= version then return fail('conflict', old or '') end

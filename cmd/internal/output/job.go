@@ -174,7 +174,7 @@ func writeRecentRuns(w io.Writer, runs []job.Attempt) error {
 	if err != nil || i < 0 {
 		return err
 	}
-	_, err = fmt.Fprintf(w, "\nstandard error of the run that started at %s:\n%s", Time(runs[i].Started), indentOutput(runs[i].Output))
+	_, err = fmt.Fprintf(w, "\noutput of the run that started at %s:\n%s", Time(runs[i].Started), indentOutput(runs[i].Output))
 	return err
 }
 
