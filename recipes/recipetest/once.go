@@ -16,7 +16,7 @@ import (
 
 func once(t testing.TB, c *recipes.Client, keep int) *recipes.Once[string] {
 	t.Helper()
-	o, err := recipes.NewOnce[string](c, "payments", &recipes.OnceOptions{Keep: keep})
+	o, err := recipes.NewOnce[string](c, "payments", &recipes.OnceOptions{Keep: keep}) //nolint:staticcheck // must keep working
 	require.NoError(t, err)
 	return o
 }
@@ -65,7 +65,7 @@ func testOnce(t *testing.T, env *testEnv) {
 	require.NoError(t, err)
 	_, err = numbers.Do(ctx, "a/b", nil)
 	require.ErrorIs(t, err, recipes.ErrConflict)
-	_, err = recipes.NewOnce[int](env.client(t, Options{}), "payments", &recipes.OnceOptions{Keep: -1})
+	_, err = recipes.NewOnce[int](env.client(t, Options{}), "payments", &recipes.OnceOptions{Keep: -1}) //nolint:staticcheck // must keep working
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 

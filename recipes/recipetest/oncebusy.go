@@ -76,7 +76,7 @@ func testCostOfOnce(t *testing.T, env *testEnv) {
 		}}
 		c := env.client(t, Options{TTL: costTTL, Trace: trace})
 		skipWithoutTrace(t, c)
-		o, err := recipes.NewOnce[string](c, fmt.Sprint("keep-", keep), &recipes.OnceOptions{Keep: keep})
+		o, err := recipes.NewOnce[string](c, fmt.Sprint("keep-", keep), &recipes.OnceOptions{Keep: keep}) //nolint:staticcheck // must keep working
 		require.NoError(t, err)
 		doKeys(t, o, 0, keep, 8, &runs)
 		eventually(t, "the locks to be released", func() bool {
