@@ -32,17 +32,18 @@ func measureOnce(ctx context.Context, env growthEnv) ([]report.Count, error) {
 		}
 		calls, errRanAgain := min(env.size, 1_000), errors.New("a recorded key ran again")
 		for _, c := range []struct {
-			name string
-			call func(ctx context.Context, worker, i int) error
+			name  string
+			calls int
+			call  func(ctx context.Context, worker, i int) error
 		}{
-			{"recorded key", func(ctx context.Context, _, i int) error { return do(ctx, 1+i*(env.size/calls), errRanAgain) }},
-			{"listing all objects", func(ctx context.Context, _, _ int) error {
+			{"recorded key", calls, func(ctx context.Context, _, i int) error { return do(ctx, 1+i*(env.size/calls), errRanAgain) }},
+			{"listing all objects", 20, func(ctx context.Context, _, _ int) error {
 				_, err := clients[0].Objects(ctx, recipes.Filter{})
 				return err
 			}},
-			{"new key", newKey},
+			{"new key", calls, newKey},
 		} {
-			each, err := env.measure(ctx, calls, func() error { return forEach(ctx, calls, 1, c.call) })
+			each, err := env.measure(ctx, c.calls, func() error { return forEach(ctx, c.calls, 1, c.call) })
 			if err != nil {
 				return err
 			}

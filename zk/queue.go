@@ -442,11 +442,19 @@ func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 	if err != nil {
 		return err
 	}
-	return s.remove(ctx, dir+"/"+own.ID)
+	node := dir + "/" + own.ID
+	if own.Queue.Space == driver.SpaceOnce { // each key has its own container, which is rarely used again
+		return s.removed(node, s.zk.multiAndRemoveDir(ctx, dir, []any{&gozk.DeleteRequest{Path: node, Version: anyVersion}}))
+	}
+	return s.remove(ctx, node)
 }
 
 func (s *session) remove(ctx context.Context, path string) error {
-	err := s.zk.delete(ctx, path)
+	return s.removed(path, s.zk.delete(ctx, path))
+}
+
+// removed handles the result of deleting an entry's node.
+func (s *session) removed(path string, err error) error {
 	gone := errors.Is(err, gozk.ErrNoNode)
 	if err == nil || gone {
 		s.zk.conn.budget.release(path)

@@ -1,8 +1,10 @@
 package zk
 
 import (
+	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
@@ -41,6 +43,15 @@ func TestRegisterContainers(t *testing.T) {
 		deleted := cost(t, func() { require.NoError(t, snap.Delete(testCtx(t))) })
 		require.Equal(t, []int{2, 0, 1, 0}, []int{created.Commits, created.Reads, deleted.Commits, deleted.Reads})
 		require.Empty(t, children(t, space))
+	})
+	t.Run("Once", func(t *testing.T) {
+		c := dial(t, "zk://"+h.links[0].Addr(), &Options{Root: "/keys", TTL: waitTimeout})
+		once, err := recipes.NewOnce[int](c, "pay", &recipes.OnceOptions{Retention: time.Hour})
+		require.NoError(t, err)
+		_, err = once.Do(testCtx(t), "key", func(context.Context, *recipes.Hold) (int, error) { return 1, nil })
+		require.NoError(t, err)
+		require.Empty(t, children(t, "/keys/once"), "listings would have to read the containers of past keys")
+		require.NoError(t, c.Close())
 	})
 	t.Run("Batch", func(t *testing.T) {
 		var refs []recipes.SnapshotRef
