@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
+
 // maxOnceResult is the maximum size of a result, in bytes of JSON.
 const maxOnceResult = 64 << 10
 
@@ -40,7 +41,8 @@ var ErrKeyReused = errors.New("the key was already used for a different request"
 //
 // # Costs
 //
-// A recorded key costs one read. A new key costs three reads and three commits, regardless of the number of keys.
+// A recorded key costs one read. A new key costs three reads and three commits, or about twice that on ZooKeeper,
+// regardless of the number of keys.
 // Clients that record results by age also delete the expired ones in the background. If no such client is running, expired
 // results are ignored, but take up space until one starts or until [Client.Remove].
 type Once[T any] struct {

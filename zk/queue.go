@@ -444,7 +444,8 @@ func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 	}
 	node := dir + "/" + own.ID
 	if own.Queue.Space == driver.SpaceOnce { // each key has its own container, which is rarely used again
-		return s.removed(node, s.zk.multiAndRemoveDir(ctx, dir, []any{&gozk.DeleteRequest{Path: node, Version: anyVersion}}))
+		err := s.zk.multiAndRemoveDir(ctx, dir, []any{&gozk.DeleteRequest{Path: node, Version: anyVersion}})
+		return s.removed(node, opError("delete", node, err))
 	}
 	return s.remove(ctx, node)
 }
