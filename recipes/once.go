@@ -11,7 +11,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-
 // maxOnceResult is the maximum size of a result, in bytes of JSON.
 const maxOnceResult = 64 << 10
 

@@ -23,7 +23,7 @@ func TestOldVersionFindsJournaledResults(t *testing.T) {
 			name, byAge := strings.CutSuffix(name, " by age")
 			ctx, url := t.Context(), stores()[name](t)(t)
 			c := dial(t, url)
-			once, err := recipes.NewOnce[string](c, "payments", &recipes.OnceOptions{Keep: 1000})
+			once, err := recipes.NewOnce[string](c, "payments", &recipes.OnceOptions{Keep: 1000}) //nolint:staticcheck // older versions have only Keep
 			require.NoError(t, err)
 			announced, err := recipes.NewRegister[int](c, "announced")
 			require.NoError(t, err)

@@ -12,7 +12,7 @@ import (
 // key of its own each time.
 func (b *backend) repeatKeys(stop context.Context) error {
 	ctx := context.WithoutCancel(stop)
-	once, err := recipes.NewOnce[string](b.client, "payments", &recipes.OnceOptions{Keep: 1000})
+	once, err := recipes.NewOnce[string](b.client, "payments", &recipes.OnceOptions{Keep: 1000}) //nolint:staticcheck // older versions have only Keep
 	if err != nil {
 		return err
 	}
