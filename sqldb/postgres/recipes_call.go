@@ -64,6 +64,9 @@ func (c *caller) statement(routine string, parameters int) string {
 	}
 	statement := `SELECT tag, (e).space, (e).name, (e).revision, (e).id, (e).version, (e).token, (e).session, (e).lease, (e).value,
 	(date_part('epoch', (e).created_at) * 1000000)::bigint, n, s FROM ` + c.table + functionPrefix + routine + "(" + strings.Join(placeholders, ", ") + ")"
+	if routine == "combine" { // the only function that does not declare its columns
+		statement += " AS (tag text, e " + c.table + "_entries, n bigint, s text)"
+	}
 	// A restore creates this index after it has loaded the rows. Until then, the tables can look empty. The check is not in
 	// the functions, because the dump may have older ones.
 	statement += " WHERE '" + c.table + "_by_session'::regclass IS NOT NULL"

@@ -189,13 +189,15 @@ END $$;
 
 -- Enters and leaves the queues of several locks in one transaction. It skips a call that would wait for a database lock, which
 -- could delay the other calls or cause a deadlock.
-CREATE OR REPLACE FUNCTION {fn}combine(p_calls text) {result} LANGUAGE plpgsql {settings} AS $$
+--
+-- Dumps of version 1 lack this function, so it must survive a restore that recreates the tables. Its signature therefore omits
+-- their row type, and its empty entries come from subqueries, which are replanned when a table changes.
+CREATE OR REPLACE FUNCTION {fn}combine(p_calls text) RETURNS SETOF record LANGUAGE plpgsql {settings} AS $$
 DECLARE
 	c record;
 BEGIN
 	{require_read_committed}
 	BEGIN
-		tag := 'called';
 		FOR c IN SELECT i, op, session, decode(name, 'hex') AS name, id, revision, lane, sequence, decode(value, 'base64') AS value, quiet
 			FROM json_to_recordset(p_calls::json) AS listed (i bigint, op text, session text, name text, id text, revision bigint,
 				lane bigint, sequence bigint, value text, quiet boolean)
@@ -209,12 +211,10 @@ BEGIN
 			ELSIF NOT {fn}remove('lock', c.name, c.revision, c.id, 'delete', false) THEN
 				CONTINUE; -- the function leave reports the reason
 			END IF;
-			n := c.i;
-			RETURN NEXT;
+			RETURN QUERY SELECT 'called', (SELECT r FROM {table}_entries r WHERE false), c.i, NULL;
 		END LOOP;
 	EXCEPTION WHEN OTHERS THEN -- the client repeats each call alone, so that the error reaches only its own caller
-		tag := 'declined';
-		RETURN NEXT;
+		RETURN QUERY SELECT 'declined', (SELECT r FROM {table}_entries r WHERE false), NULL::bigint, NULL;
 	END;
 END $$;
 
