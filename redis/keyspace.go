@@ -24,6 +24,7 @@ import (
 //	expiring     like index, for the rows that expire; it also orders them by deadline ("@DEADLINE VERSION MEMBER")
 //
 // A member identifies a row. It is "SPACE NAME " for a register, and is followed by a revision of 16 digits for an entry.
+// Session IDs are hexadecimal, so they cannot be confused with driver.SpaceRecord, which also starts with "~".
 // A row consists of these fields, separated by spaces:
 //
 //	register     version, creation time, deadline or 0, value

@@ -64,7 +64,7 @@ func (r *redisStore) leftovers(ctx context.Context, _ string) ([]string, error) 
 				end
 			end
 		end
-		local transient = {'^~', '^item ', ' %d+$'} -- sessions, items and entries
+		local transient = {'^~%x', '^item ', ' %d+$'} -- sessions, items and entries
 		add('row', redis.call('HKEYS', KEYS[1]), transient)
 		add('index member', redis.call('ZRANGE', KEYS[2], 0, -1), transient)
 		add('session', redis.call('ZRANGE', KEYS[3], 0, -1), {''})
