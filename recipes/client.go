@@ -258,7 +258,8 @@ func (c *Client) currentSession() *session {
 // Close returns an error if the backend does not confirm within CloseTimeout. Any remaining entries then
 // expire with the session's TTL. Subsequent calls return the same result.
 //
-// If a [Once] has results in its journal, Close first merges them, which can take another CloseTimeout.
+// If a [Once] has results that are not stored yet, or a sweep in progress, Close first waits for them,
+// which can take another CloseTimeout.
 func (c *Client) Close() error { return c.closer.do(c.close) }
 
 func (c *Client) close() error {

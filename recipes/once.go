@@ -25,7 +25,7 @@ var ErrKeyReused = errors.New("the key was already used for a different request"
 // # Guarantees
 //
 //   - While a key is retained, every caller with that key receives the same recorded result.
-//   - No result is evicted before its retention has passed. At OnceOptions.MaxKeys, new keys are refused instead.
+//   - No result is evicted to make room. At OnceOptions.MaxKeys, new keys are refused instead.
 //   - A failed operation is not recorded, so the next caller runs it again. To make an outcome such as a declined
 //     payment final, return it as a result instead of an error.
 //
@@ -34,6 +34,8 @@ var ErrKeyReused = errors.New("the key was already used for a different request"
 // An operation can run more than once if a caller crashes or loses its session after starting the operation and
 // before recording the result. Exactly-once effects require the cooperation of the resource that the operation
 // changes, so pass it the key or the hold's fencing token.
+//
+// On etcd, any difference between the clients' clocks shortens the retention.
 //
 // If the results are written to a database anyway, a unique constraint on the key is simpler and gives
 // stronger guarantees.
