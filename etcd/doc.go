@@ -15,6 +15,7 @@
 //
 // A queue is ordered by create revision, and its first entry holds the lock. Entry keys are never reused. Every
 // key except a register value is attached to a session's lease, so a dead client leaves nothing else behind.
+// One permanent lease per cluster, 006c6f636b63746c, measures the retention of a Once.
 //
 // # Guarantees
 //
@@ -88,5 +89,6 @@ package etcd
 //	  lag.go        detects a member whose watches would not report that
 //	store.go        operations that need no session, along with register.go, count.go, watch.go and follow.go
 //	  list.go       reads a scope in pages
+//	  stopwatch.go  measures elapsed time
 //	layout.go       key names
 //	errors.go       maps etcd's errors to those of package driver

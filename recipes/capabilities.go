@@ -12,12 +12,13 @@ import (
 // A storeDriver is a driver.Store with its capabilities.
 type storeDriver struct {
 	driver.Store
-	adaptive driver.AdaptiveStore
-	counter  driver.Counter
-	deleter  driver.BatchDeleter
-	detacher driver.Detacher
-	expirer  driver.Expirer
-	journal  driver.Journal
+	adaptive  driver.AdaptiveStore
+	counter   driver.Counter
+	deleter   driver.BatchDeleter
+	detacher  driver.Detacher
+	expirer   driver.Expirer
+	journal   driver.Journal
+	stopwatch driver.Stopwatch
 }
 
 func resolveStore(store driver.Store, t *Trace) *storeDriver {
@@ -28,6 +29,7 @@ func resolveStore(store driver.Store, t *Trace) *storeDriver {
 	d.detacher, _ = store.(driver.Detacher)
 	d.expirer, _ = store.(driver.Expirer)
 	d.journal, _ = store.(driver.Journal)
+	d.stopwatch, _ = store.(driver.Stopwatch)
 	if t.tracesRequests() {
 		d.trace(requestTracer{t.Requested, store.Engine()})
 	}

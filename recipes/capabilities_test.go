@@ -19,6 +19,7 @@ type (
 		driver.Store
 		driver.AdaptiveStore
 		driver.BatchDeleter
+		driver.Stopwatch
 		driver.Counter
 		driver.Detacher
 		driver.Expirer

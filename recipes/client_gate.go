@@ -87,6 +87,9 @@ func (c *Client) installGate(g *setupGate) {
 	if d.expirer != nil {
 		d.expirer = gatedExpirer{d.expirer, g}
 	}
+	if d.stopwatch != nil {
+		d.stopwatch = gatedStopwatch{d.stopwatch, g}
+	}
 	if c.journal != nil {
 		c.journal = gatedJournal{c.journal, g}
 	}
@@ -203,6 +206,18 @@ func (g gatedExpirer) SwapExpiring(ctx context.Context, old driver.Entry, value 
 		return driver.Entry{}, err
 	}
 	return g.Expirer.SwapExpiring(ctx, old, value, ttl)
+}
+
+type gatedStopwatch struct {
+	driver.Stopwatch
+	*setupGate
+}
+
+func (g gatedStopwatch) ReadStopwatch(ctx context.Context) (driver.Reading, error) {
+	if err := g.check(); err != nil {
+		return driver.Reading{}, err
+	}
+	return g.Stopwatch.ReadStopwatch(ctx)
 }
 
 type gatedJournal struct {

@@ -35,8 +35,6 @@ var ErrKeyReused = errors.New("the key was already used for a different request"
 // before recording the result. Exactly-once effects require the cooperation of the resource that the operation
 // changes, so pass it the key or the hold's fencing token.
 //
-// On etcd, any difference between the clients' clocks shortens the retention.
-//
 // If the results are written to a database anyway, a unique constraint on the key is simpler and gives
 // stronger guarantees.
 //

@@ -64,7 +64,7 @@ func newAgePolicy(l *onceLedger, records onceRecords) *agePolicy {
 func (p *agePolicy) peek(ctx context.Context, call *onceCall) (*onceRecord, error) {
 	call.unlocked = p.ledger.results.cached()
 	s, err := p.records.read(ctx, call.key)
-	if err != nil || s.Version == 0 || p.records.expired(s, time.Time{}) {
+	if err != nil || s.Version == 0 || p.records.expired(s, byClientClocks) {
 		if err == nil {
 			p.sweeper.start() // a store that is out of space refuses the lock until the sweep has made room
 		}
@@ -154,6 +154,7 @@ func (p *agePolicy) retrySave(ctx context.Context, call *onceCall, r onceRecord)
 
 // save stores r unless the key already has a result, and returns the key's record.
 func (p *agePolicy) save(ctx context.Context, call *onceCall, r onceRecord) (*onceRecord, error) {
+	p.sweeper.wrote.Store(true)
 	defer p.sweeper.start() // the operation may have outlasted the sweeper
 	if call.locked.Version != 0 {
 		return p.saveToBoth(ctx, call, r)

@@ -112,36 +112,6 @@ func TestOnceRefusesNewKeysUntilResultsExpire(t *testing.T) {
 	})
 }
 
-// A slowClock is a store whose clock has stopped, so that its clients' clocks run ahead.
-type slowClock struct {
-	driver.Store
-	now time.Time
-}
-
-func (s slowClock) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
-	entries, err := s.Store.List(ctx, scope)
-	for i := range entries {
-		entries[i].Created = s.now
-	}
-	return entries, err
-}
-
-func (s slowClock) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
-	e, err := s.Store.Swap(ctx, old, value)
-	e.Created = s.now
-	return e, err
-}
-
-func TestOnceExpiresByTheStoresClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		u := newAgeUser(t, memory.NewServer(), time.Hour, 0)
-		u.Store = slowClock{u.Store, time.Now()}
-		u.do("key", "first")
-		time.Sleep(3 * time.Hour)
-		require.Equal(t, "first", u.do("key", "again"))
-	})
-}
-
 func TestOnceFingerprints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, ctx := memory.NewServer(), t.Context()

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 	"sync"
-	"time"
 )
 
 // This file lets an agePolicy take over from retention by count, and run alongside processes that still use it. Older
@@ -52,10 +51,10 @@ func (p *agePolicy) saveToBoth(ctx context.Context, call *onceCall, r onceRecord
 
 func (p *agePolicy) replace(ctx context.Context, old *onceView, added, next onceResults) error {
 	if old.Version == 0 { // the migration has just ended
-		_, err := p.importResults(ctx, added, time.Time{})
+		_, err := p.importResults(ctx, added, byClientClocks)
 		return err
 	}
-	if _, err := p.importResults(ctx, old.evicted(added, next), time.Time{}); err != nil {
+	if _, err := p.importResults(ctx, old.evicted(added, next), byClientClocks); err != nil {
 		return err
 	}
 	return p.ledger.results.swap(ctx, old, next)
@@ -64,21 +63,21 @@ func (p *agePolicy) replace(ctx context.Context, old *onceView, added, next once
 // importOnce imports the results that lookupLedger has read, unless it has done so before.
 func (p *agePolicy) importOnce(ctx context.Context) (err error) {
 	if !p.imported {
-		_, err = p.importResults(ctx, p.ledger.results.cached().Value, time.Time{})
+		_, err = p.importResults(ctx, p.ledger.results.cached().Value, byClientClocks)
 		p.imported = err == nil
 	}
 	return err
 }
 
 // importResults gives each result a record. It reports whether any of the records was imported and has not expired.
-func (p *agePolicy) importResults(ctx context.Context, results onceResults, storeNow time.Time) (recent bool, first error) {
+func (p *agePolicy) importResults(ctx context.Context, results onceResults, age recordAge) (recent bool, first error) {
 	const concurrency = 16
 	var mu sync.Mutex
 	for batch := range slices.Chunk(results, concurrency) {
 		var wg sync.WaitGroup
 		for _, r := range batch {
 			wg.Go(func() {
-				imported, err := p.importResult(ctx, r, storeNow)
+				imported, err := p.importResult(ctx, r, age)
 				mu.Lock()
 				defer mu.Unlock()
 				if recent = recent || imported; first == nil && !errors.Is(err, ErrConflict) { // a malformed record affects only its key
@@ -93,13 +92,13 @@ func (p *agePolicy) importResults(ctx context.Context, results onceResults, stor
 	return recent, first
 }
 
-func (p *agePolicy) importResult(ctx context.Context, r onceResult, storeNow time.Time) (recent bool, err error) {
+func (p *agePolicy) importResult(ctx context.Context, r onceResult, age recordAge) (recent bool, err error) {
 	s, err := p.records.read(ctx, r.Key)
 	if err != nil {
 		return false, err
 	}
 	if s.Version != 0 && !p.superseded(s, r) {
-		return s.Value.Imported && !p.records.expired(s, storeNow), nil
+		return s.Value.Imported && !p.records.expired(s, age), nil
 	}
 	_, err = p.records.create(ctx, s, onceRecord{Key: r.Key, Value: r.Value, Imported: true})
 	return true, err
@@ -107,12 +106,12 @@ func (p *agePolicy) importResult(ctx context.Context, r onceResult, storeNow tim
 
 // superseded reports whether r is from a run after the record s had expired.
 func (p *agePolicy) superseded(s Snapshot[onceRecord], r onceResult) bool {
-	return p.records.expired(s, time.Time{}) &&
+	return p.records.expired(s, byClientClocks) &&
 		(r.At >= s.At.Add(s.Value.Retention).Unix() || !bytes.Equal(compactJSON(s.Value.Value), compactJSON(r.Value)))
 }
 
 // migrate imports the ledger's results, and deletes its register if no process seems to retain by count anymore.
-func (p *agePolicy) migrate(ctx context.Context, storeNow time.Time) error {
+func (p *agePolicy) migrate(ctx context.Context, age recordAge) error {
 	const attempts = 10 // each checks only the results that were added during the previous one
 	checked := &onceView{}
 	for range attempts {
@@ -121,7 +120,7 @@ func (p *agePolicy) migrate(ctx context.Context, storeNow time.Time) error {
 			return err
 		}
 		added := slices.DeleteFunc(slices.Clone(view.Value), func(r onceResult) bool { return checked.byKey[r.Key] != nil })
-		if recent, err := p.importResults(ctx, added, storeNow); recent || err != nil {
+		if recent, err := p.importResults(ctx, added, age); recent || err != nil {
 			return err
 		}
 		if err := view.Delete(ctx); !errors.Is(err, ErrConflict) {

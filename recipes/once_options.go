@@ -24,14 +24,15 @@ type OnceOptions struct {
 	// for which callers retry; 24 hours is common. A higher value also applies to existing results once all clients use
 	// it, and a lower value only to new ones.
 	//
-	// The store's clock measures it. etcd has no clock, so there the clients' clocks must agree.
+	// The store measures it, so a wrong clock on a client cannot shorten it. On etcd, a result can last a tenth and a few
+	// seconds longer, plus any idle period in which etcd restarts or elects a leader.
 	//
 	// If Retention is 0, the deprecated Keep applies, which is not safe for idempotency keys.
 	Retention time.Duration
 	// MaxKeys is the number of results at which new keys are refused with [ErrFull]. The client warns at 90% of it.
-	// Expired results count until they are deleted, so allow for 1.25 × key rate × Retention. It requires Retention,
-	// and defaults to 2,000,000 on SQL databases and Redis, and to 200,000 on other stores. Concurrent clients can each
-	// exceed it by about 64 keys or 1%, whichever is more.
+	// Expired results count until they are deleted, so allow for 1.25 × key rate × Retention, or 1.4 × on etcd. It requires
+	// Retention, and defaults to 2,000,000 on SQL databases and Redis, and to 200,000 on other stores. Concurrent clients can
+	// each exceed it by about 64 keys or 1%, whichever is more.
 	MaxKeys int
 
 	// Keep is the number of results to retain if Retention is 0. It defaults to 100, and can be at most 1000. The oldest

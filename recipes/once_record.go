@@ -59,6 +59,10 @@ func (rs onceRecords) register(key string) *Register[onceRecord] {
 	return &Register[onceRecord]{client: rs.client, name: rs.name + "/" + key, queue: driver.Queue{Space: driver.SpaceRecord, Name: name}}
 }
 
+func (rs onceRecords) state() *Register[retentionState] {
+	return &Register[retentionState]{client: rs.client, name: rs.name, queue: driver.Queue{Space: driver.SpaceRetention, Name: rs.name}}
+}
+
 // read returns the key's record, whose version is 0 if there is none.
 func (rs onceRecords) read(ctx context.Context, key string) (Snapshot[onceRecord], error) {
 	s, err := rs.register(key).Snapshot(ctx)
@@ -72,33 +76,23 @@ func malformedResult(name, key string) error {
 	return fmt.Errorf("once %q: %w: the result for key %q is malformed; remove the object to start over without any results", name, ErrConflict, key)
 }
 
-// expired reports whether a record's retention has passed. storeNow is the time by the store's clock, or zero to use
-// the clocks of the writer and of this process.
-func (rs onceRecords) expired(s Snapshot[onceRecord], storeNow time.Time) bool {
-	age := time.Since(s.At)
-	if !storeNow.IsZero() && !s.Stored.IsZero() {
-		age = storeNow.Sub(s.Stored)
-	}
-	return age > max(s.Value.Retention, rs.retention)
+// expired reports whether a record's retention has passed.
+func (rs onceRecords) expired(s Snapshot[onceRecord], age recordAge) bool {
+	return age(s) > max(s.Value.Retention, rs.retention)
 }
 
 // lookup returns the record of a caller that holds the key's lock. If there is none, or it has expired, lookup returns
-// nil and sets call.vacant.
+// nil and sets call.vacant. A record whose age cannot be measured is returned along with the error.
 func (rs onceRecords) lookup(ctx context.Context, call *onceCall) (*onceRecord, error) {
 	s, err := rs.read(ctx, call.key)
 	if call.vacant = s; err != nil || s.Version == 0 {
 		return nil, err
 	}
-	if !rs.expired(s, time.Time{}) {
+	if !rs.expired(s, byClientClocks) {
 		return &s.Value, nil
 	}
-	// A wrong local clock must not cut the retention short. The lock's newest entry shows the store's time.
-	callers, err := rs.client.list(ctx, call.hold.lock.scope())
-	if err != nil {
-		return nil, fmt.Errorf("once %q: read: %w", rs.name, err)
-	}
-	if len(callers) == 0 || !rs.expired(s, callers[len(callers)-1].Created) {
-		return &s.Value, nil
+	if age, err := rs.storeAge(ctx, call.hold); err != nil || !rs.expired(s, age) {
+		return &s.Value, err
 	}
 	return nil, nil //nolint:nilnil // a missing record is not an error
 }
@@ -144,7 +138,7 @@ func (rs onceRecords) deletePage(ctx context.Context, p hexrange.Prefix, match f
 	var matches []driver.Entry
 	for _, e := range entries {
 		r, written, _ := readStored[onceRecord](e) // a malformed record expires like any other
-		if match(Snapshot[onceRecord]{Versioned: Versioned[onceRecord]{Value: r, At: written.At}, Stored: e.Created}) {
+		if match(Snapshot[onceRecord]{Versioned: Versioned[onceRecord]{Value: r, Version: e.Version, At: written.At}, Stored: e.Created}) {
 			matches = append(matches, e)
 		}
 	}

@@ -71,12 +71,16 @@ func (r *onceRegistry) close(ctx context.Context) error {
 		l.mu.Unlock()
 		l.expedite() // all ledgers fold concurrently
 	}
-	var errs error
-	for _, l := range ledgers {
-		errs = oneline.Join(errs, l.policy.close(ctx))
-		if _, err := l.flush(ctx); err != nil {
-			errs = oneline.Join(errs, fmt.Errorf("once %q: recent results remain in the journal, which older versions do not read: %w", l.name, err))
-		}
+	errs := make([]error, len(ledgers))
+	var wg sync.WaitGroup
+	for i, l := range ledgers {
+		wg.Go(func() {
+			errs[i] = l.policy.close(ctx)
+			if _, err := l.flush(ctx); err != nil {
+				errs[i] = oneline.Join(errs[i], fmt.Errorf("once %q: recent results remain in the journal, which older versions do not read: %w", l.name, err))
+			}
+		})
 	}
-	return errs
+	wg.Wait()
+	return oneline.Join(errs...)
 }

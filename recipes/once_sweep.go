@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
-	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/internal/hexrange"
 	"github.com/lockctl/lockctl/recipes/internal/throttle"
+	"github.com/lockctl/lockctl/recipes/internal/timeline"
 )
 
 const (
@@ -20,6 +20,10 @@ const (
 	// announceInterval is how often a busy client checks that the Once is listed, which Client.Remove undoes.
 	announceInterval = 5 * time.Second
 	sweepStepTimeout = time.Minute
+	// timelineLag covers the time by which a timeline's whole seconds delay an expiry.
+	timelineLag = 5 * time.Second
+	// timelineFlushTimeout limits how long the last checkpoint delays Client.Close.
+	timelineFlushTimeout = 2 * time.Second
 )
 
 // A retentionState represents the records of a Once in listings, and stores the progress of the sweep.
@@ -29,6 +33,8 @@ type retentionState struct {
 	Cursor    hexrange.Prefix `json:"cursor"`        // where the next page starts
 	Due       time.Time       `json:"due"`           // when to sweep that page
 	Full      time.Time       `json:"full,omitzero"` // when the limit was last reached
+
+	Timeline timeline.Timeline `json:"timeline,omitzero"` // only on a store with a stopwatch
 }
 
 // A onceSweeper deletes expired records. All clients share one sweep, which visits the pages at an even pace. A client
@@ -41,6 +47,7 @@ type onceSweeper struct {
 	period    time.Duration // of one pass
 	announced atomic.Pointer[time.Time]
 	forced    throttle.Cooldown // limits the steps that are taken early because the Once is full
+	wrote     atomic.Bool       // this client has written a record
 	stopping  context.Context
 	cancel    context.CancelFunc
 
@@ -50,11 +57,7 @@ type onceSweeper struct {
 }
 
 func newOnceSweeper(p *agePolicy) *onceSweeper {
-	l := p.ledger
-	s := &onceSweeper{
-		policy: p, period: l.retention / sweepPasses,
-		state: &Register[retentionState]{client: l.client, name: l.name, queue: driver.Queue{Space: driver.SpaceRetention, Name: l.name}},
-	}
+	s := &onceSweeper{policy: p, period: p.ledger.retention / sweepPasses, state: p.records.state()}
 	s.stopping, s.cancel = context.WithCancel(context.Background()) // the client's context would keep s from being collected
 	return s
 }
@@ -73,6 +76,7 @@ func (s *onceSweeper) read(ctx context.Context) (Snapshot[retentionState], reten
 		state.Due = now.Add(-s.period)
 	}
 	state.Retention, state.MaxKeys = s.policy.ledger.retention, s.policy.ledger.maxKeys
+	state.Timeline = storedTimeline(stored)
 	return stored, state, err
 }
 
@@ -98,7 +102,7 @@ func (s *onceSweeper) announce(ctx context.Context) error {
 func (s *onceSweeper) start() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.until = time.Now().Add(s.policy.ledger.retention + 3*s.period)
+	s.until = time.Now().Add(s.policy.ledger.retention + 3*s.period + timelineLag)
 	if s.done == nil && s.stopping.Err() == nil && s.state.client.spawn(s.run) {
 		s.done = make(chan struct{})
 	}
@@ -110,11 +114,26 @@ func (s *onceSweeper) stop(ctx context.Context) {
 	s.cancel()
 	done := s.done
 	s.mu.Unlock()
-	if done != nil {
-		select {
-		case <-done:
-		case <-ctx.Done():
-		}
+	if done == nil {
+		return
+	}
+	select {
+	case <-done:
+		s.flushTimeline(ctx)
+	case <-ctx.Done():
+	}
+}
+
+// flushTimeline lets this client's last records age while no client is running.
+func (s *onceSweeper) flushTimeline(ctx context.Context) {
+	client := s.state.client
+	if client.store.stopwatch == nil || !s.wrote.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, timelineFlushTimeout)
+	defer cancel()
+	if _, err := s.policy.records.advanceTimeline(ctx, true); err != nil {
+		client.Warn(ctx, fmt.Errorf("%w; the newest results may be kept longer than their retention", err))
 	}
 }
 
@@ -152,8 +171,22 @@ func (s *onceSweeper) finish(caughtUp bool) bool {
 }
 
 // step sweeps the next page if it is due or force is set because the Once is full. It returns the time until the
-// following page is due.
-func (s *onceSweeper) step(ctx context.Context, force bool) (wait time.Duration, err error) {
+// following step is due.
+func (s *onceSweeper) step(ctx context.Context, force bool) (time.Duration, error) {
+	records := s.policy.records
+	if records.client.store.stopwatch == nil {
+		return s.claimPage(ctx, force, byStoreClock)
+	}
+	t, err := records.advanceTimeline(ctx, false)
+	if err != nil {
+		return 0, err
+	}
+	wait, err := s.claimPage(ctx, force, func(time.Time) recordAge { return byTimeline(t) })
+	return min(wait, checkpointInterval(records.retention)), err
+}
+
+// claimPage claims and sweeps a page for step. It calls ageAt with the store's timestamp of the claim.
+func (s *onceSweeper) claimPage(ctx context.Context, force bool, ageAt func(time.Time) recordAge) (wait time.Duration, err error) {
 	count := s.policy.records.counter(ctx)
 	stored, state, err := s.read(ctx)
 	if wait = time.Until(state.Due); err != nil || wait > 0 && !force {
@@ -180,18 +213,18 @@ func (s *onceSweeper) step(ctx context.Context, force bool) (wait time.Duration,
 	case errors.Is(err, ErrConflict) && !force: // another client has claimed the page
 		return time.Until(state.Due), nil
 	case errors.Is(err, ErrConflict) && ctx.Err() == nil:
-		return s.step(ctx, force)
+		return s.claimPage(ctx, force, ageAt)
 	case err == nil:
-		err = s.sweep(ctx, page, first, claim.Stored)
+		err = s.sweep(ctx, page, first, ageAt(claim.Stored))
 	}
 	return time.Until(state.Due), err
 }
 
 // sweep deletes the expired records of a page, which may be the first of a pass.
-func (s *onceSweeper) sweep(ctx context.Context, page hexrange.Prefix, first bool, storeNow time.Time) error {
+func (s *onceSweeper) sweep(ctx context.Context, page hexrange.Prefix, first bool, age recordAge) error {
 	p := s.policy
 	if first {
-		if err := p.migrate(ctx, storeNow); err != nil {
+		if err := p.migrate(ctx, age); err != nil {
 			return err
 		}
 	}
@@ -200,6 +233,6 @@ func (s *onceSweeper) sweep(ctx context.Context, page hexrange.Prefix, first boo
 		return err
 	}
 	return p.records.deletePage(ctx, page, func(r Snapshot[onceRecord]) bool {
-		return p.records.expired(r, storeNow) && ledger.byKey[r.Value.Key] == nil
+		return p.records.expired(r, age) && ledger.byKey[r.Value.Key] == nil
 	})
 }

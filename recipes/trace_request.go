@@ -23,6 +23,9 @@ func (d *storeDriver) trace(t requestTracer) {
 	if d.counter != nil {
 		d.counter = tracedCounter{d.counter, t}
 	}
+	if d.stopwatch != nil {
+		d.stopwatch = tracedStopwatch{d.stopwatch, t}
+	}
 	if d.deleter != nil {
 		d.deleter = tracedDeleter{d.deleter, t}
 	}
@@ -130,6 +133,16 @@ type tracedCounter struct {
 func (t tracedCounter) Count(ctx context.Context, scope driver.Scope, limit int) (_ int, err error) {
 	defer t.report(ctx, time.Now(), "list", displayName(driver.Queue{Name: scope.Name}), &err)
 	return t.Counter.Count(ctx, scope, limit)
+}
+
+type tracedStopwatch struct {
+	driver.Stopwatch
+	requestTracer
+}
+
+func (t tracedStopwatch) ReadStopwatch(ctx context.Context) (_ driver.Reading, err error) {
+	defer t.report(ctx, time.Now(), "list", "", &err)
+	return t.Stopwatch.ReadStopwatch(ctx)
 }
 
 type tracedDeleter struct {

@@ -113,8 +113,11 @@ func (e *etcdStore) leftovers(ctx context.Context, root string) ([]string, error
 	if err != nil {
 		return nil, err
 	}
+	const stopwatchLease = 0x6c6f636b63746c // permanent; see package etcd
 	for _, l := range leases.Leases {
-		left = append(left, fmt.Sprintf("lease %x", int64(l.ID)))
+		if l.ID != stopwatchLease {
+			left = append(left, fmt.Sprintf("lease %x", int64(l.ID)))
+		}
 	}
 	return left, nil
 }
