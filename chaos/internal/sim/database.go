@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/lockctl/lockctl/internal/testing/txmem"
 	"github.com/lockctl/lockctl/internal/testing/txtest"
@@ -13,10 +14,13 @@ import (
 )
 
 // A database is the backend that stands for the SQL databases and Redis.
-type database struct{ txstore.Backend }
+type database struct {
+	txstore.Backend
+	batches bool
+}
 
 func newDatabase(s Scenario) *database {
-	d := &database{txmem.New().Backend()}
+	d := &database{txmem.New().Backend(), s.batches}
 	if d.WatchInbox = s.watchInbox; !s.hints {
 		d.Notifier = nil
 	}
@@ -29,6 +33,9 @@ func newDatabase(s Scenario) *database {
 func (d *database) open(l *link, o recipes.LeaseOptions) (*recipes.Client, error) {
 	b := d.Backend
 	b.Ops, b.Leaser = txtest.Intercept(b.Ops, l.send), txtest.InterceptLeases(b.Leaser, l.send)
+	if d.batches {
+		b.Ops = linkedCombiner{b.Ops, d.Ops, l}
+	}
 	if b.Notifier != nil {
 		b.Notifier = linkedNotifier{b.Notifier, l}
 	}
@@ -58,6 +65,42 @@ func (d *database) leftovers(sessions bool) (left []string, err error) {
 		left = append(left, "a session")
 	}
 	return left, errors.Join(readErr, listErr)
+}
+
+// A linkedCombiner sends the calls that Redis combines in one request. Like PostgreSQL, it reorders them and declines some.
+type linkedCombiner struct {
+	txstore.Ops
+	server txstore.Ops
+	link   *link
+}
+
+func (linkedCombiner) Combines(c txstore.Call) bool {
+	switch c.Op {
+	case txstore.OpEnter:
+		return c.Enter.Queue.Space == driver.SpaceLock
+	case txstore.OpLeave:
+		return c.Key.Queue.Space == driver.SpaceLock
+	case txstore.OpSwap:
+		return c.Write.Register.Space == driver.SpaceRate
+	default:
+		return c.Key.Queue.Space == driver.SpaceRate
+	}
+}
+
+func (c linkedCombiner) Combine(ctx context.Context, calls []txstore.Call) ([]txstore.Result, error) {
+	op := "Combine"
+	if slices.ContainsFunc(calls, func(c txstore.Call) bool { return c.Op == txstore.OpSwap }) {
+		op = "Swap" // never resent
+	}
+	return write(ctx, c.link, op, func(ctx context.Context) ([]txstore.Result, error) {
+		results := make([]txstore.Result, len(calls))
+		for i, call := range slices.Backward(calls) {
+			if results[i].Err = txstore.ErrDeclined; !c.link.declines() {
+				results[i] = call.Run(ctx, c.server)
+			}
+		}
+		return results, nil
+	})
 }
 
 // A linkedNotifier delivers hints over a link.

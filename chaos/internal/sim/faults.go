@@ -28,7 +28,7 @@ var (
 
 // Faults returns the names of all faults.
 func Faults() []string {
-	return slices.Compact(slices.Concat(linkFaults, processFaults, []string{outage}))
+	return slices.Compact(slices.Concat(linkFaults, processFaults, []string{outage, decline}))
 }
 
 // triggers are the events at which a fault can begin. Each starts a protocol that lasts for only a few milliseconds, which a

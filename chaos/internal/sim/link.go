@@ -76,6 +76,19 @@ func (l *link) hits(fault string) bool {
 	return hit
 }
 
+// decline is a fault that is always active: the server skips a call of a combined request.
+const decline = "decline"
+
+func (l *link) declines() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	hit := l.rand.IntN(8) == 0
+	if hit {
+		l.run.log.fire(decline)
+	}
+	return hit
+}
+
 func (l *link) state() (conn context.Context, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

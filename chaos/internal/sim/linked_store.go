@@ -99,3 +99,13 @@ func (s linkedStore) Extend(ctx context.Context, e driver.Entry, value []byte, t
 func (s linkedStore) Remove(ctx context.Context, e driver.Entry) error {
 	return exec(ctx, s.link, "Remove", func(ctx context.Context) error { return s.memoryStore.Remove(ctx, e) })
 }
+
+// A linkedStopwatch is a linkedStore that measures time as etcd does.
+type linkedStopwatch struct {
+	linkedStore
+	stopwatch driver.Stopwatch
+}
+
+func (s linkedStopwatch) ReadStopwatch(ctx context.Context) (driver.Reading, error) {
+	return read(ctx, s.link, s.stopwatch.ReadStopwatch)
+}

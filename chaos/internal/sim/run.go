@@ -16,7 +16,6 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/worker"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
-	"github.com/lockctl/lockctl/recipes/memory"
 )
 
 // The schedule of a run, in simulated time.
@@ -79,7 +78,7 @@ type run struct {
 }
 
 func (r *run) execute() {
-	if r.log, r.backend = newRecorder(), (ensemble{memory.NewServer()}); r.database {
+	if r.log, r.backend = newRecorder(), newEnsemble(r.Scenario); r.database {
 		r.backend = newDatabase(r.Scenario)
 	}
 	random := rand.New(rand.NewPCG(r.seed, 1<<32))

@@ -29,6 +29,8 @@ type Scenario struct {
 	database   bool // package txstore instead of package memory
 	hints      bool // the database sends notifications
 	watchInbox bool // see txstore.Backend
+	batches    bool // the database is a txstore.Combiner
+	stopwatch  bool // the ensemble is a driver.Stopwatch
 	ttl        time.Duration
 	breakGrace time.Duration
 	latency    time.Duration // the longest one-way delay of a healthy link
@@ -59,6 +61,7 @@ func NewScenario(seed uint64) Scenario {
 	for _, name := range combinedNames[:len(combinedNames)-1] {
 		s.combined = append(s.combined, worker.Loop{Kind: history.Operator, Name: name, Redial: pick(r, true, true, true, false), Pause: pick(r, 5*time.Second, 15*time.Second)})
 	}
+	s.batches, s.stopwatch = pick(r, true, true, false), pick(r, true, false)
 	return s
 }
 
@@ -80,9 +83,9 @@ func workloadGroup(group int) (loops []worker.Loop) {
 func (s Scenario) maxTTL() time.Duration { return 2 * s.ttl }
 
 func (s Scenario) String() string {
-	store := "memory"
+	store := fmt.Sprintf("memory, stopwatch %t", s.stopwatch)
 	if s.database {
-		store = fmt.Sprintf("txstore, notifications %t, inbox watch %t", s.hints, s.watchInbox)
+		store = fmt.Sprintf("txstore, notifications %t, inbox watch %t, combined requests %t", s.hints, s.watchInbox, s.batches)
 	}
 	return fmt.Sprintf("seed %d (%s, TTL %v to %v, break grace %v, latency up to %v)", s.seed, store, s.ttl, s.maxTTL(), s.breakGrace, s.latency)
 }
