@@ -217,3 +217,11 @@ func TestWrongPasswordIsNotAnOutage(t *testing.T) {
 	testwait.Eventually(t, "the user is accepted", func() bool { return !errors.Is(client.Ping(ctx), recipes.ErrDenied) })
 	require.NoError(t, client.Ping(ctx))
 }
+
+func TestWrongDatabaseIsNotAnOutage(t *testing.T) {
+	t.Parallel()
+	_, err := lockctl.Dial(t.Context(), "redis://"+redisserver.Start(t).Addr()+"/9999", &recipes.ClientOptions{AllowUnavailable: true})
+	require.ErrorIs(t, err, recipes.ErrInvalid)
+	require.NotErrorIs(t, err, recipes.ErrUnavailable)
+	require.ErrorContains(t, err, "selects database 9999")
+}

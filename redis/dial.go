@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+
 const (
 	defaultConnectTimeout = 5 * time.Second
 	minReadTimeout        = defaultConnectTimeout
@@ -194,7 +195,7 @@ func (t *target) service() reach.Service {
 
 const passwordAsUserHint = `; if the text before "@" is the password, put a colon before it, as in redis://:PASSWORD@host`
 
-// explainConnectError adds advice to an authentication error, and marks other error replies as answers from the server.
+// explainConnectError adds advice to errors that the URL causes, and marks other error replies as answers from the server.
 func (t *target) explainConnectError(err error) error {
 	var reply redis.Error
 	if !errors.As(err, &reply) {
@@ -205,6 +206,8 @@ func (t *target) explainConnectError(err error) error {
 	switch {
 	case t.master != "" && errors.Is(err, redis.Nil):
 		return reach.StoreError(err, fmt.Sprintf(`no Sentinel monitors a master named %q: check master= in the URL against "SENTINEL MASTERS"`, t.master))
+	case strings.HasPrefix(text, "ERR DB index"), strings.HasPrefix(text, "ERR SELECT is not allowed"):
+		return invalidURL(fmt.Sprintf("selects database %d, which the server does not have: use a lower number, or remove it", t.db))
 	case t.master != "": // the error could concern the Sentinels' password
 	case missing && t.User == "":
 		return reach.Denied(err, "the server requires a password: add user=default (or another user) to the URL, and "+backendurl.PasswordHint)
