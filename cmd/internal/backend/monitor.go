@@ -22,12 +22,13 @@ const (
 
 // A monitor follows the failures that a client retries without returning them.
 type monitor struct {
-	mu       sync.Mutex
-	log      func(message string) // nil unless a caller is waiting
-	ops      []string             // the types of requests that the caller is waiting for
-	failures int                  // consecutive failed attempts
-	reported bool                 // a failure was logged, but no recovery yet
-	logged   map[string]time.Time // by cause, without digits such as port numbers
+	mu         sync.Mutex
+	log        func(message string) // nil unless a caller is waiting
+	ops        []string             // the types of requests that the caller is waiting for
+	failures   int                  // consecutive failed attempts
+	writesFail bool                 // the last write of a register failed
+	reported   bool                 // a failure was logged, but no recovery yet
+	logged     map[string]time.Time // by cause, without digits such as port numbers
 
 	ttl      time.Duration // of the last renewal; 0 before the first
 	renewErr error         // from the last failed renewal
@@ -56,7 +57,7 @@ func (m *monitor) requested(ctx context.Context, r recipes.RequestInfo) {
 	m.mu.Lock()
 	log, message := m.log, ""
 	if log != nil && slices.Contains(m.ops, r.Op) {
-		message = m.attempted(r.Err)
+		message = m.attempted(r.Op, r.Err)
 	}
 	m.mu.Unlock()
 	if message != "" {
@@ -66,7 +67,13 @@ func (m *monitor) requested(ctx context.Context, r recipes.RequestInfo) {
 
 // attempted records the result of an attempt, and returns the message to log, or "". The caller
 // must hold m.mu.
-func (m *monitor) attempted(err error) string {
+func (m *monitor) attempted(op string, err error) string {
+	if op == "swap" {
+		m.writesFail = errors.Is(err, recipes.ErrUnavailable)
+	}
+	if err == nil && op == "list" && m.writesFail { // a full or read-only store still serves reads
+		return ""
+	}
 	if err == nil {
 		recovered := m.reported
 		m.failures, m.reported = 0, false
