@@ -209,7 +209,10 @@ const etcdPage = "docs/reference/stores/etcd.md"
 // The spaces that a user needs in order to lock, and those that only some features need.
 var (
 	requiredSpaces = []string{driver.SpaceLock, "session", "tail"}
-	optionalSpaces = []string{driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceWait, driver.SpaceAct, driver.SpaceHoldTime, driver.SpaceJobControl, "pending"}
+	optionalSpaces = []string{
+		driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceWait, driver.SpaceAct, driver.SpaceHoldTime, driver.SpaceJobControl,
+		driver.SpaceOnce, driver.SpaceRetention, driver.SpaceRecord, "pending",
+	}
 )
 
 // checkPermissions checks the root, and if that is denied, each prefix.
