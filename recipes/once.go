@@ -42,7 +42,7 @@ var ErrKeyReused = errors.New("the key was already used for a different request"
 //
 // A recorded key costs one read. A new key costs three reads and three commits, or about twice that on ZooKeeper,
 // regardless of the number of keys.
-// Clients that record results by age also delete the expired ones in the background. If no such client is running, expired
+// Clients that retain by age also delete expired results in the background. If no such client is running, expired
 // results are ignored, but take up space until one starts or until [Client.Remove].
 type Once[T any] struct {
 	ledger *onceLedger

@@ -64,11 +64,14 @@ func newAgePolicy(l *onceLedger, records onceRecords) *agePolicy {
 func (p *agePolicy) peek(ctx context.Context, call *onceCall) (*onceRecord, error) {
 	call.unlocked = p.ledger.results.cached()
 	s, err := p.records.read(ctx, call.key)
-	if err != nil || s.Version == 0 || p.records.expired(s, byClientClocks) {
-		if err == nil {
-			p.sweeper.start() // a store that is out of space refuses the lock until the sweep has made room
-		}
+	if err != nil {
 		return nil, err
+	}
+	// Don't wait for a write: a store that is out of space refuses the lock until the sweep has made room, and a timeline must
+	// advance even if all calls are retries.
+	p.sweeper.start()
+	if s.Version == 0 || p.records.expired(s, byClientClocks) {
+		return nil, nil //nolint:nilnil // a missing record is not an error
 	}
 	return &s.Value, nil
 }

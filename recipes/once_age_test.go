@@ -20,6 +20,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
+
 func newAgeUser(t *testing.T, server *memory.Server, retention time.Duration, maxKeys int) *onceUser {
 	u := newOnceUser(t, server, 0)
 	var err error
@@ -66,7 +67,9 @@ func TestOnceKeepsResultsForTheirRetention(t *testing.T) {
 			require.Equal(t, "first", shorter.do(fmt.Sprint(i), "again"))
 		}
 		time.Sleep(time.Minute)
-		require.Equal(t, "first", newAgeUser(t, server, 2*time.Hour, 0).do("0", "again"), "a longer retention applies at once")
+		longer := newAgeUser(t, server, 2*time.Hour, 0)
+		require.Equal(t, "first", longer.do("0", "again"), "a longer retention applies at once")
+		require.NoError(t, longer.client.Close())
 		require.Equal(t, "again", u.do("0", "again"))
 		time.Sleep(16 * time.Minute)
 		require.LessOrEqual(t, stored(t, server, driver.SpaceRecord), 2, "only the two newest results may remain")
@@ -105,10 +108,31 @@ func TestOnceRefusesNewKeysUntilResultsExpire(t *testing.T) {
 		require.ErrorContains(t, err, `once "pay": size limit reached: it has 10 results, and the limit is 10`)
 		require.ErrorContains(t, warning, "refuses new keys at 10")
 		require.Equal(t, "first", u.do("0", "again"))
+		lastFull := func() time.Time {
+			objects, err := u.client.Objects(t.Context(), recipes.Filter{})
+			require.NoError(t, err)
+			return objects[0].State.(recipes.OnceState).LastFull
+		}
+		refused := lastFull()
+		require.NotZero(t, refused)
 		require.NoError(t, u.client.Close())
 
 		time.Sleep(61 * time.Minute)
-		require.Equal(t, "new", newAgeUser(t, server, time.Hour, 10).do("new", "new"))
+		u = newAgeUser(t, server, time.Hour, 10)
+		require.Equal(t, "new", u.do("new", "new"))
+		require.Equal(t, refused, lastFull(), "expired results don't make it full")
+	})
+}
+
+func TestOnceIsSweptByRetries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := memory.NewServer()
+		writer := newAgeUser(t, server, time.Hour, 0)
+		writer.do("key", "first")
+		require.NoError(t, writer.client.Close())
+		newAgeUser(t, server, time.Hour, 0).do("key", "again")
+		time.Sleep(76 * time.Minute)
+		require.Zero(t, stored(t, server, driver.SpaceRecord))
 	})
 }
 

@@ -86,6 +86,9 @@ func (p *agePolicy) count(ctx context.Context) (int, error) {
 				n, err = count("", limit)
 			}
 		}
+		if err == nil && n >= limit {
+			err = p.sweeper.announceFull(ctx)
+		}
 	}
 	if err == nil && n >= nearlyFull && p.warnings.Allow(onceWarningInterval) {
 		p.ledger.client.Warn(ctx, fmt.Errorf("once %q has %s, and refuses new keys at %d; raise OnceOptions.MaxKeys or lower Retention",

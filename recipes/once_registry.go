@@ -9,12 +9,15 @@ import (
 
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
 // A onceRegistry holds a client's ledgers, so that a program that calls NewOnce for each operation still shares a cache
 // and batches. The pointers are weak, because such a program may use any number of names. A ledger with pending
 // results stays reachable from its goroutines.
 type onceRegistry struct {
+	sweepWarnings throttle.Cooldown
+
 	mu      sync.Mutex
 	ledgers map[onceConfig]weak.Pointer[onceLedger]
 	closing bool

@@ -32,7 +32,7 @@ type retentionState struct {
 	MaxKeys   int             `json:"max_keys"`
 	Cursor    hexrange.Prefix `json:"cursor"`        // where the next page starts
 	Due       time.Time       `json:"due"`           // when to sweep that page
-	Full      time.Time       `json:"full,omitzero"` // when the limit was last reached
+	Full      time.Time       `json:"full,omitzero"` // when a new key was last refused
 
 	Timeline timeline.Timeline `json:"timeline,omitzero"` // only on a store with a stopwatch
 }
@@ -98,6 +98,19 @@ func (s *onceSweeper) announce(ctx context.Context) error {
 	return nil
 }
 
+// announceFull records that a new key is refused. After a conflict, a later refusal does so.
+func (s *onceSweeper) announceFull(ctx context.Context) error {
+	stored, state, err := s.read(ctx)
+	if err != nil {
+		return err
+	}
+	state.Full = time.Now().UTC()
+	if _, err = stored.Swap(ctx, state); !errors.Is(err, ErrConflict) {
+		return err
+	}
+	return nil
+}
+
 // start keeps the sweep running until a record that is written now has been deleted.
 func (s *onceSweeper) start() {
 	s.mu.Lock()
@@ -126,33 +139,41 @@ func (s *onceSweeper) stop(ctx context.Context) {
 
 // flushTimeline lets this client's last records age while no client is running.
 func (s *onceSweeper) flushTimeline(ctx context.Context) {
-	client := s.state.client
-	if client.store.stopwatch == nil || !s.wrote.Load() {
+	if s.state.client.store.stopwatch == nil || !s.wrote.Load() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, timelineFlushTimeout)
 	defer cancel()
 	if _, err := s.policy.records.advanceTimeline(ctx, true); err != nil {
-		client.Warn(ctx, fmt.Errorf("%w; the newest results may be kept longer than their retention", err))
+		s.warn(fmt.Errorf("%w; the newest results may be kept longer than their retention", err))
 	}
+}
+
+// warn reports err unless any of the client's sweepers has just reported one, because an outage affects them all.
+func (s *onceSweeper) warn(err error) (reported bool) {
+	client := s.state.client
+	if reported = client.onces.sweepWarnings.Allow(time.Minute); reported {
+		client.Warn(client.ctx, err)
+	}
+	return reported
 }
 
 func (s *onceSweeper) run() {
 	client := s.state.client
 	defer context.AfterFunc(client.ctx, s.cancel)()
-	for failing := false; ; {
+	for reported := false; ; {
 		start := time.Now()
 		ctx, cancel := context.WithTimeout(client.ctx, sweepStepTimeout)
 		wait, err := s.step(ctx, false)
 		cancel()
 		if err != nil {
-			if wait = min(s.period, time.Minute); !failing && client.ctx.Err() == nil {
-				client.Warn(client.ctx, fmt.Errorf("once %q: cannot delete expired results, retrying: %w", s.state.name, err))
+			if wait = min(s.period, time.Minute); !reported && client.ctx.Err() == nil {
+				reported = s.warn(fmt.Errorf("once %q: cannot delete expired results, retrying: %w", s.state.name, err))
 			}
 		}
-		failing = err != nil
+		reported = reported && err != nil
 		_ = retry.Sleep(s.stopping, max(wait, time.Since(start))) // catching up takes at most half of the time
-		if s.finish(!failing && wait > 0) {
+		if s.finish(err == nil && wait > 0) {
 			return
 		}
 	}
@@ -204,9 +225,6 @@ func (s *onceSweeper) claimPage(ctx context.Context, force bool, ageAt func(time
 	}
 	if state.Cursor = page.Next(); wait <= 0 {
 		state.Due = state.Due.Add(time.Duration(page.Share() * float64(s.period)))
-	}
-	if force {
-		state.Full = time.Now().UTC()
 	}
 	claim, err := stored.Swap(ctx, state)
 	switch {
