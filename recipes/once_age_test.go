@@ -20,7 +20,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-
 func newAgeUser(t *testing.T, server *memory.Server, retention time.Duration, maxKeys int) *onceUser {
 	u := newOnceUser(t, server, 0)
 	var err error

@@ -19,7 +19,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-
 const (
 	defaultConnectTimeout = 5 * time.Second
 	minReadTimeout        = defaultConnectTimeout
