@@ -14,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/worktree"
 )
 
+
 // layers lists the folders from top to bottom. A package belongs to the closest folder that contains it. It may import
 // from that folder and from lower rows, but not from the other folders in its row. Test files are exempt.
 var layers = []string{
@@ -53,7 +54,7 @@ var layers = []string{
 	"recipes/internal",
 	// Helpers.
 	"internal/yamlfile",
-	"internal/input internal/server",
+	"internal/dispatch internal/input internal/server",
 	"internal/concurrency internal/text recipes/driver",
 }
 

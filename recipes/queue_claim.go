@@ -86,7 +86,7 @@ func (q *Queue[T]) nextAttempt(id string, entry driver.Entry, rec itemRecord) *I
 	case rec.Attempts >= q.opts.MaxAttempts:
 		item.rec.Dead = fmt.Sprintf("the worker was lost on attempt %d", rec.Attempts)
 	default:
-		item.rec.Attempts++
+		item.rec.Attempts, item.rec.Returned = rec.Attempts+1, false
 	}
 	return item
 }

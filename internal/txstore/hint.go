@@ -18,6 +18,9 @@ const (
 	Removed Hint = "-" // an entry was removed, or a register was replaced or deleted
 )
 
+// Progress is the Hint for items that were claimed or acknowledged. Idle workers ignore it.
+const Progress Hint = "="
+
 // Topic returns the topic for the hints about a queue with the given name: the name of its object, in any space.
 func Topic(name string) string {
 	object, _, _ := strings.Cut(name, driver.PartSeparator)

@@ -21,3 +21,20 @@ type BatchDeleter interface {
 	// calls Swap for each of those registers.
 	DeleteBatch(ctx context.Context, old []Entry) (deleted []bool, err error)
 }
+
+// Limits of [BatchCreator.CreateBatch].
+const (
+	MaxCreated      = 500       // registers
+	MaxCreatedBytes = 512 << 10 // the total size of their names and values
+)
+
+// A BatchCreator is a [Store] that can add several items to a work queue in one request. For other stores, package recipes
+// calls Swap for each item.
+type BatchCreator interface {
+	// CreateBatch stores each entry's Value in its register if that is empty, and reports which registers it created. The
+	// registers are distinct items of one queue. Their revisions increase in the given order.
+	//
+	// It returns [errors.ErrUnsupported] if package recipes must call Swap instead. After that error, [ErrDenied] and
+	// [ErrRefused], nothing was written. After any other error, either the whole request takes effect or none of it.
+	CreateBatch(ctx context.Context, items []Entry) (created []bool, err error)
+}

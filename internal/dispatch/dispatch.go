@@ -1,0 +1,81 @@
+// Package dispatch is the contract between package recipes and the stores whose servers choose the items of a work queue.
+//
+// A server only orders items, skips those that are dead, delayed or claimed, and counts first attempts. All other rules are
+// in package recipes, which applies them to each item that it receives. The items and claims are the same registers and
+// entries that mirroring workers use, so both kinds of worker can share a queue.
+package dispatch
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// ErrUnsupported means that the backend cannot execute a request at present, and has changed nothing. The caller falls back
+// to the methods of package driver. The error that wraps it names the cause and the remedy.
+var ErrUnsupported = errors.New("the server cannot select queue items")
+
+// MaxTake is the largest number of items that one request claims or acknowledges.
+const MaxTake = 64
+
+// A Dispatcher is a [driver.Session] whose server chooses items. Due times are compared with the caller's clock.
+type Dispatcher interface {
+	// TakeItems claims up to limit available items in delivery order, with entries that have the value claim. It may
+	// return fewer than are available, and returns none while the queue has a pause. It resolves lost replies as Enter does.
+	TakeItems(ctx context.Context, queue string, limit int, claim []byte) ([]Taken, error)
+
+	// PeekItems describes a queue, after it has removed the claims of expired sessions.
+	PeekItems(ctx context.Context, queue string) (Outlook, error)
+
+	// WatchItems returns a function that blocks until the queue may have changed, or at most for timeout. It reports whether
+	// a notification ended the wait. The caller must call stop.
+	WatchItems(queue string) (wait func(ctx context.Context, timeout time.Duration) (notified bool), stop func())
+}
+
+// Taken is a claimed item.
+type Taken struct {
+	Claim, Item driver.Entry // Item has no ID if the item was removed before a lost reply was resolved
+}
+
+// Counted reports whether the server has counted the attempt. It does so for fresh items.
+func (t Taken) Counted() bool { return t.Item.Revision == t.Claim.Revision }
+
+// An Outlook describes what a worker can expect from a queue, at one instant.
+type Outlook struct {
+	Ready    bool          // an item is or may be available, apart from any pause
+	Claimed  bool          // a worker has a claim
+	Due      time.Time     // when the next delayed item is due; zero if there is none; unused if Ready is set
+	Pause    driver.Entry  // the queue's pause, which may have expired; it has no ID if there is none
+	PauseAge time.Duration // the time since Pause was written, by the server's clock
+	Expiry   time.Duration // the time until the next session expires, or 0
+}
+
+// An Inspector is a [driver.Store] whose server can count items.
+type Inspector interface {
+	// TallyItems counts the items of the queue with the given name or, with prefix, of each queue whose name starts with it.
+	// It omits empty queues.
+	TallyItems(ctx context.Context, name string, prefix bool) ([]Tally, error)
+}
+
+// A State is the state of an item. The first one that applies counts.
+type State string
+
+// The states of an item.
+const (
+	Dead    State = "dead"
+	Claimed State = "claimed"
+	Delayed State = "delayed"
+	Ready   State = "ready"
+)
+
+// A Tally has the number of a queue's items in each State, at one instant.
+type Tally struct {
+	Queue                         string
+	Dead, Claimed, Delayed, Ready int
+	Oldest                        string // the ID of a ready item that has waited longest, judging by its position; "" if there is none
+}
+
+// Pending returns the number of items that are not dead letters.
+func (t Tally) Pending() int { return t.Claimed + t.Delayed + t.Ready }
