@@ -3,6 +3,7 @@ package recipes
 import (
 	"time"
 
+	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -14,9 +15,11 @@ type storeDriver struct {
 	driver.Store
 	adaptive  driver.AdaptiveStore
 	counter   driver.Counter
+	creator   driver.BatchCreator
 	deleter   driver.BatchDeleter
 	detacher  driver.Detacher
 	expirer   driver.Expirer
+	inspector dispatch.Inspector
 	journal   driver.Journal
 	stopwatch driver.Stopwatch
 }
@@ -25,9 +28,11 @@ func resolveStore(store driver.Store, t *Trace) *storeDriver {
 	d := &storeDriver{Store: store}
 	d.adaptive, _ = store.(driver.AdaptiveStore)
 	d.counter, _ = store.(driver.Counter)
+	d.creator, _ = store.(driver.BatchCreator)
 	d.deleter, _ = store.(driver.BatchDeleter)
 	d.detacher, _ = store.(driver.Detacher)
 	d.expirer, _ = store.(driver.Expirer)
+	d.inspector, _ = store.(dispatch.Inspector)
 	d.journal, _ = store.(driver.Journal)
 	d.stopwatch, _ = store.(driver.Stopwatch)
 	if t.tracesRequests() {
@@ -42,21 +47,23 @@ func (d *storeDriver) expires(space string) bool { return d.expirer != nil && d.
 // A storeSession is a driver.Session with its capabilities. It outlives its holds, and keepalive closes it.
 type storeSession struct {
 	driver.Session
-	advancer driver.Advancer
-	claimer  driver.Claimer
-	failover driver.FailoverDetector
-	joiner   driver.LeaseJoiner
-	surveyor driver.Surveyor // an adapter if the driver has none
-	variable driver.VariableSession
-	verifier driver.Verifier // startStoreSession sets an adapter if the driver has none
-	prompt   bool
-	interval time.Duration // the longest time between renewals that the driver allows
+	advancer   driver.Advancer
+	claimer    driver.Claimer
+	dispatcher dispatch.Dispatcher
+	failover   driver.FailoverDetector
+	joiner     driver.LeaseJoiner
+	surveyor   driver.Surveyor // an adapter if the driver has none
+	variable   driver.VariableSession
+	verifier   driver.Verifier // startStoreSession sets an adapter if the driver has none
+	prompt     bool
+	interval   time.Duration // the longest time between renewals that the driver allows
 }
 
 func (c *Client) resolveSession(session driver.Session) *storeSession {
 	d := &storeSession{Session: session, prompt: callOptional(session, driver.Prompt.Prompt), interval: session.TTL() / renewDivisor}
 	d.advancer, _ = session.(driver.Advancer)
 	d.claimer, _ = session.(driver.Claimer)
+	d.dispatcher, _ = session.(dispatch.Dispatcher)
 	d.failover, _ = session.(driver.FailoverDetector)
 	d.joiner, _ = session.(driver.LeaseJoiner)
 	d.surveyor, _ = session.(driver.Surveyor)

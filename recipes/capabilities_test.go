@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -18,6 +19,8 @@ type (
 	fullStore struct {
 		driver.Store
 		driver.AdaptiveStore
+		driver.BatchCreator
+		dispatch.Inspector
 		driver.BatchDeleter
 		driver.Stopwatch
 		driver.Counter
@@ -28,6 +31,7 @@ type (
 	fullSession struct {
 		driver.Session
 		driver.Advancer
+		dispatch.Dispatcher
 		driver.Claimer
 		driver.FailoverDetector
 		driver.LeaseJoiner

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -77,6 +78,12 @@ func (c *Client) installGate(g *setupGate) {
 	}
 	if d.counter != nil {
 		d.counter = gatedCounter{d.counter, g}
+	}
+	if d.creator != nil {
+		d.creator = gatedCreator{d.creator, g}
+	}
+	if d.inspector != nil {
+		d.inspector = gatedInspector{d.inspector, g}
 	}
 	if d.deleter != nil {
 		d.deleter = gatedDeleter{d.deleter, g}
@@ -163,6 +170,30 @@ func (g gatedCounter) Count(ctx context.Context, scope driver.Scope, limit int) 
 		return 0, err
 	}
 	return g.Counter.Count(ctx, scope, limit)
+}
+
+type gatedCreator struct {
+	driver.BatchCreator
+	*setupGate
+}
+
+func (g gatedCreator) CreateBatch(ctx context.Context, items []driver.Entry) ([]bool, error) {
+	if err := g.check(); err != nil {
+		return nil, err
+	}
+	return g.BatchCreator.CreateBatch(ctx, items)
+}
+
+type gatedInspector struct {
+	dispatch.Inspector
+	*setupGate
+}
+
+func (g gatedInspector) TallyItems(ctx context.Context, name string, prefix bool) ([]dispatch.Tally, error) {
+	if err := g.check(); err != nil {
+		return nil, err
+	}
+	return g.Inspector.TallyItems(ctx, name, prefix)
 }
 
 type gatedDeleter struct {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -26,6 +27,12 @@ func (d *storeDriver) trace(t requestTracer) {
 	if d.stopwatch != nil {
 		d.stopwatch = tracedStopwatch{d.stopwatch, t}
 	}
+	if d.creator != nil {
+		d.creator = tracedCreator{d.creator, t}
+	}
+	if d.inspector != nil {
+		d.inspector = tracedInspector{d.inspector, t}
+	}
 	if d.deleter != nil {
 		d.deleter = tracedDeleter{d.deleter, t}
 	}
@@ -41,6 +48,9 @@ func (d *storeSession) trace(t requestTracer) {
 	d.Session = tracedSession{d.Session, t}
 	if d.claimer != nil {
 		d.claimer = tracedClaimer{d.claimer, t}
+	}
+	if d.dispatcher != nil {
+		d.dispatcher = tracedDispatcher{d.dispatcher, t}
 	}
 	if d.joiner != nil {
 		d.joiner = tracedJoiner{d.joiner, t}
@@ -72,7 +82,7 @@ type requestTracer struct {
 func (t requestTracer) report(ctx context.Context, start time.Time, op, name string, result *error) {
 	info, err := RequestInfo{Engine: t.engine, Op: op, Name: name, Took: time.Since(start)}, *result
 	if !errors.Is(err, driver.ErrGone) && !errors.Is(err, driver.ErrConflict) && !errors.Is(err, driver.ErrTaken) &&
-		!errors.Is(err, driver.ErrOccupied) {
+		!errors.Is(err, driver.ErrOccupied) && !errors.Is(err, dispatch.ErrUnsupported) {
 		info.Err = mapError(err)
 	}
 	t.requested(ctx, info)
@@ -143,6 +153,30 @@ type tracedStopwatch struct {
 func (t tracedStopwatch) ReadStopwatch(ctx context.Context) (_ driver.Reading, err error) {
 	defer t.report(ctx, time.Now(), "list", "", &err)
 	return t.Stopwatch.ReadStopwatch(ctx)
+}
+
+type tracedCreator struct {
+	driver.BatchCreator
+	requestTracer
+}
+
+func (t tracedCreator) CreateBatch(ctx context.Context, items []driver.Entry) (_ []bool, err error) {
+	name := ""
+	if len(items) > 0 {
+		name = displayName(items[0].Queue)
+	}
+	defer t.report(ctx, time.Now(), "swap", name, &err)
+	return t.BatchCreator.CreateBatch(ctx, items)
+}
+
+type tracedInspector struct {
+	dispatch.Inspector
+	requestTracer
+}
+
+func (t tracedInspector) TallyItems(ctx context.Context, name string, prefix bool) (_ []dispatch.Tally, err error) {
+	defer t.report(ctx, time.Now(), "list", scopeName(driver.Scope{Name: name, Prefix: prefix}), &err)
+	return t.Inspector.TallyItems(ctx, name, prefix)
 }
 
 type tracedDeleter struct {
@@ -233,6 +267,21 @@ func (t tracedClaimer) Claim(ctx context.Context, q driver.Queue, claim []byte, 
 func (t tracedClaimer) Complete(ctx context.Context, own, old driver.Entry) (err error) {
 	defer t.report(ctx, time.Now(), "leave", displayName(own.Queue), &err)
 	return t.Claimer.Complete(ctx, own, old)
+}
+
+type tracedDispatcher struct {
+	dispatch.Dispatcher
+	requestTracer
+}
+
+func (t tracedDispatcher) TakeItems(ctx context.Context, queue string, limit int, claim []byte) (_ []dispatch.Taken, err error) {
+	defer t.report(ctx, time.Now(), "enter", queue, &err)
+	return t.Dispatcher.TakeItems(ctx, queue, limit, claim)
+}
+
+func (t tracedDispatcher) PeekItems(ctx context.Context, queue string) (_ dispatch.Outlook, err error) {
+	defer t.report(ctx, time.Now(), "list", queue, &err)
+	return t.Dispatcher.PeekItems(ctx, queue)
 }
 
 type tracedJoiner struct {

@@ -30,8 +30,8 @@ type Dispatcher interface {
 	PeekItems(ctx context.Context, queue string) (Outlook, error)
 
 	// WatchItems returns a function that blocks until the queue may have changed, or at most for timeout. It reports whether
-	// a notification ended the wait. The caller must call stop.
-	WatchItems(queue string) (wait func(ctx context.Context, timeout time.Duration) (notified bool), stop func())
+	// a notification suggests that an item was added. The caller must call stop.
+	WatchItems(queue string) (wait func(ctx context.Context, timeout time.Duration) (added bool), stop func())
 }
 
 // Taken is a claimed item.

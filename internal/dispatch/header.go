@@ -27,8 +27,8 @@ const valueField = `,"value":`
 // ReadHeader returns the header of a stored item.
 func ReadHeader(item []byte, version uint64) Header {
 	h := Header{Position: version}
-	text, _, found := bytes.Cut(item, []byte(valueField))
-	if !found || !bytes.HasPrefix(text, []byte(`{"write":"`)) {
+	text, ok := headerText(item)
+	if !ok {
 		return h
 	}
 	field := func(start string) string {
@@ -61,4 +61,18 @@ func (h Header) Compare(other Header) int {
 func FirstAttempt(item []byte, version uint64) []byte {
 	i := bytes.Index(item, []byte(valueField))
 	return slices.Concat(item[:i], []byte(`,"first":`+strconv.FormatUint(version, 10)+`,"attempts":1`), item[i:])
+}
+
+// WithoutValue returns an item with null as its value. An item that lacks the usual layout is returned unchanged.
+func WithoutValue(item []byte) []byte {
+	if text, ok := headerText(item); ok {
+		return slices.Concat(text, []byte(valueField+"null}"))
+	}
+	return item
+}
+
+// headerText returns the text before an item's value, and reports whether the item has the usual layout.
+func headerText(item []byte) ([]byte, bool) {
+	text, _, found := bytes.Cut(item, []byte(valueField))
+	return text, found && bytes.HasPrefix(text, []byte(`{"write":"`))
 }

@@ -121,14 +121,3 @@ func (s *session) Claim(ctx context.Context, q driver.Queue, claim []byte, old d
 	}
 	return position.own(), write.written(position.Own.Revision, position.Own.Created), nil
 }
-
-func (s *session) Complete(ctx context.Context, own, old driver.Entry) error {
-	write := s.store.writeOf(old, nil)
-	s.roster.leaving(own.ID) // after an error, package recipes calls Leave
-	err := s.store.send(ctx, func(ctx context.Context) error { return s.store.ops.Complete(ctx, keyOf(own), write) })
-	if err == nil {
-		s.roster.forget(own.ID)
-		s.store.wrote(old.Queue, write.hint(), write.Quiet)
-	}
-	return err
-}

@@ -36,9 +36,10 @@ type topic struct {
 // A subscriber receives a topic's hints. Its functions are called with hub.mu held, and must not block.
 type subscriber struct {
 	topic   string
-	id      string // only hints about this ID are delivered; "" selects all hints
-	changed func() // a hint has arrived
-	missed  func() // hints may have been missed
+	id      string     // only hints about this ID are delivered; "" selects all hints
+	changed func()     // a hint has arrived
+	hinted  func(Hint) // replaces changed if it is set; id must be ""
+	missed  func()     // hints may have been missed
 }
 
 // subscribe adds s, which the caller must unsubscribe. It reports whether the topic is live.
@@ -137,7 +138,11 @@ func (h *hub) deliver(name string, hint Hint) {
 		return
 	}
 	for s := range t.subscribers[""] {
-		s.changed()
+		if s.hinted != nil {
+			s.hinted(hint)
+		} else {
+			s.changed()
+		}
 	}
 	id := string(hint[1:])
 	if id == "" {

@@ -104,10 +104,10 @@ func (s *Store) reapAsync(expired []string) {
 	}
 }
 
-// pruneOccasionally is called after each write.
-func (s *Store) pruneOccasionally() {
+// pruneOccasionally is called after each request that made n changes.
+func (s *Store) pruneOccasionally(n int) {
 	j := &s.janitor
-	if rand.N(pruneOdds) != 0 {
+	if rand.N(pruneOdds) >= n {
 		return
 	}
 	select {

@@ -41,11 +41,21 @@ func (s *Store) read(ctx context.Context, scope driver.Scope) (snapshot Snapshot
 		snapshot, err = s.ops.Read(ctx, scope)
 		return err
 	}
-	err = s.resend(ctx, request)
-	if scope.Prefix && errors.Is(err, errNoReply) && s.responds(ctx) {
-		err = s.resendWithin(ctx, maxReadTimeout, request)
+	if scope.Prefix {
+		err = s.resendLarge(ctx, request)
+	} else {
+		err = s.resend(ctx, request)
 	}
 	return snapshot, err
+}
+
+// resendLarge is like resend, for a read that may take long.
+func (s *Store) resendLarge(ctx context.Context, request func(context.Context) error) error {
+	err := s.resend(ctx, request)
+	if errors.Is(err, errNoReply) && s.responds(ctx) {
+		err = s.resendWithin(ctx, maxReadTimeout, request)
+	}
+	return err
 }
 
 // responds reports whether the backend answers a small read, which distinguishes a slow request from an outage.

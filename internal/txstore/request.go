@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -105,7 +106,7 @@ func isPermanent(err error) bool {
 func isAnswer(err error) bool {
 	for _, answer := range []error{
 		driver.ErrSessionOver, driver.ErrGone, driver.ErrConflict, driver.ErrOccupied, driver.ErrTaken, ErrCursorExpired,
-		ErrDuplicate, ErrDeclined,
+		ErrDuplicate, ErrDeclined, dispatch.ErrUnsupported,
 	} {
 		if errors.Is(err, answer) {
 			return true
@@ -124,7 +125,10 @@ func (s *Store) quiet(q driver.Queue, adding bool) bool {
 
 // wrote is called after each confirmed write. It passes the hint to this process's subscribers, who would otherwise have
 // to poll or wait for the Notifier.
-func (s *Store) wrote(q driver.Queue, hint Hint, quiet bool) {
+func (s *Store) wrote(q driver.Queue, hint Hint, quiet bool) { s.wroteMany(q, 1, hint, quiet) }
+
+// wroteMany is like wrote, for a request that made n changes on the topic of q.
+func (s *Store) wroteMany(q driver.Queue, n int, hint Hint, quiet bool) {
 	if hinted(q.Space) {
 		topic := Topic(q.Name)
 		if !quiet {
@@ -132,7 +136,7 @@ func (s *Store) wrote(q driver.Queue, hint Hint, quiet bool) {
 		}
 		s.hub.deliver(topic, hint)
 	}
-	s.pruneOccasionally()
+	s.pruneOccasionally(n)
 }
 
 // leaser returns the backend's Leaser, with its requests subject to the same limit as the Store's.

@@ -2,6 +2,7 @@ package txstore
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -70,7 +71,8 @@ func (r *roster) compare(number uint64, renewal Renewal) (missing, deferred []dr
 	listed, suspects := make(map[string]bool, len(renewal.Entries)), map[string]bool{}
 	for _, key := range renewal.Entries {
 		listed[key.ID] = true
-		if r.entries[key.ID] == nil && key.Queue.Space != driver.SpaceInbox { // see removeDelivered
+		request, _, _ := strings.Cut(key.ID, ".")                                                          // an unanswered Take stands for all of its claims
+		if r.entries[key.ID] == nil && r.entries[request] == nil && key.Queue.Space != driver.SpaceInbox { // see removeDelivered
 			// An entry that was removed during the request is listed once.
 			if suspects[key.ID] = true; r.strays[key.ID] {
 				strays = append(strays, key)

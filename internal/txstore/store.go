@@ -52,6 +52,7 @@ type Backend struct {
 type Store struct {
 	backend Backend
 	ops     Ops
+	items   ItemOps
 	ttl     time.Duration
 	maxTTL  time.Duration // 0 if the TTL is fixed
 	poll    time.Duration // the longest polling interval without hints
@@ -65,6 +66,7 @@ type Store struct {
 	throttle throttle
 	janitor  janitor
 
+	completions completions
 	interrupted interruptedFollows
 
 	restore     restoreTracker
@@ -89,7 +91,7 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 		o = *opts
 	}
 	s := &Store{
-		backend: b, ops: b.Ops, ttl: cmp.Or(o.TTL, defaultTTL), maxTTL: o.MaxTTL, poll: cmp.Or(o.Poll, b.Poll),
+		backend: b, ops: b.Ops, items: ItemsOf(b.Ops), ttl: cmp.Or(o.TTL, defaultTTL), maxTTL: o.MaxTTL, poll: cmp.Or(o.Poll, b.Poll),
 		timeout: cmp.Or(o.Client.ConnectTimeout, defaultTimeout), tasks: newTasks(), janitor: janitor{pruning: make(chan struct{}, 1)},
 	}
 	if pooled, ok := b.Leaser.(driver.Pooled); ok && pooled.PoolSize() > 0 {

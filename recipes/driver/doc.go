@@ -54,7 +54,7 @@
 //   - [Surveyor] keeps semaphores and shared locks cheap with hundreds of holders.
 //   - [Verifier] lets a session support thousands of long holds.
 //   - [Claimer] takes or acknowledges a work item in one transaction.
-//   - [Counter] and [BatchDeleter] count and delete registers in bulk.
+//   - [Counter], [BatchCreator] and [BatchDeleter] count, create and delete registers in bulk.
 //
 // Others add a feature. For example, a [Detacher] supports detached holds, an [AdaptiveStore] supports adaptive
 // TTLs, and a [RenewalPacer] requests more frequent renewals. A store that is also a lease store implements

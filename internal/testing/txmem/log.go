@@ -20,10 +20,13 @@ type loggedChange struct {
 // record logs a change, and announces it unless the request is quiet.
 func (db *DB) record(change txstore.Change, hint txstore.Hint, quiet bool) {
 	db.log = append(db.log, loggedChange{change, time.Now()})
-	if quiet {
-		return
+	if !quiet {
+		db.announce(change.Queue.Name, hint)
 	}
-	changed := txstore.Topic(change.Queue.Name)
+}
+
+func (db *DB) announce(name string, hint txstore.Hint) {
+	changed := txstore.Topic(name)
 	for deliver, topic := range db.listeners {
 		if topic == changed {
 			(*deliver)(hint)

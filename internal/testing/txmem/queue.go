@@ -120,7 +120,7 @@ func (db *DB) Update(ctx context.Context, session string, key txstore.Key, seque
 func (db *DB) Leave(ctx context.Context, session string, key txstore.Key) error {
 	return db.exec(ctx, func() error {
 		if e, _ := db.find(key); e != nil {
-			db.remove(e, txstore.Delete)
+			db.remove(e, txstore.Delete, false)
 			return nil
 		}
 		_, err := db.liveSession(session)
@@ -128,13 +128,13 @@ func (db *DB) Leave(ctx context.Context, session string, key txstore.Key) error 
 	})
 }
 
-func (db *DB) remove(e *entry, kind txstore.ChangeKind) {
+func (db *DB) remove(e *entry, kind txstore.ChangeKind, quiet bool) {
 	s, isRemoved := db.sessions[e.Session], func(other *entry) bool { return other == e }
 	s.entries = slices.DeleteFunc(s.entries, isRemoved)
 	if db.queues[e.Queue] = slices.DeleteFunc(db.queues[e.Queue], isRemoved); len(db.queues[e.Queue]) == 0 {
 		delete(db.queues, e.Queue)
 	}
-	db.record(txstore.Change{Kind: kind, Row: txstore.Row{Key: e.Key}}, txstore.Removed+txstore.Hint(e.ID), false)
+	db.record(txstore.Change{Kind: kind, Row: txstore.Row{Key: e.Key}}, txstore.Removed+txstore.Hint(e.ID), quiet)
 	if db.isMember(e) {
 		db.leaveLease(e)
 	}

@@ -49,6 +49,7 @@ func (db *DB) Swap(ctx context.Context, w txstore.Write) (txstore.Row, error) {
 		if !db.matches(w) {
 			return db.registers[w.Register], driver.ErrConflict
 		}
+		w.Quiet = w.Quiet && !db.isAwaited(w)
 		return db.store(w, db.nextRevision()), nil
 	})
 }
@@ -70,7 +71,7 @@ func (db *DB) Complete(ctx context.Context, key txstore.Key, register txstore.Wr
 			return driver.ErrConflict
 		}
 		if e, _ := db.find(key); e != nil {
-			db.remove(e, txstore.Delete)
+			db.remove(e, txstore.Delete, false)
 		}
 		return nil
 	})

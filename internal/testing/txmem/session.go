@@ -76,7 +76,7 @@ func (db *DB) EndSession(ctx context.Context, id string, ifExpired bool) (remove
 		removed = len(s.entries)
 		// Waiters leave first, so that none of them appears to hold the lock in between.
 		for _, e := range slices.Backward(slices.Clone(s.entries)) {
-			db.remove(e, txstore.Expire)
+			db.remove(e, txstore.Expire, false)
 		}
 		delete(db.sessions, id)
 		return nil

@@ -97,7 +97,7 @@ func (l *OpsLink) intercept(ctx context.Context, op string, _ bool, send func(co
 	var lose bool
 	l.set(func() {
 		cut = l.cut
-		if op != "ReadInbox" && op != "Probe" && op != "Changes" && op != "Prune" { // a poll would use up the fault
+		if op != "ReadInbox" && op != "Probe" && op != "Changes" && op != "PeekItems" && op != "Prune" { // a poll would use up the fault
 			lose, l.loseReply = l.loseReply, false
 		}
 	})

@@ -147,7 +147,7 @@ func (s *Server) count(ctx context.Context, op string, write bool, send func(con
 	case op == "ReadInbox": // after a notice, or all the time on a store that declares that
 	case op == "Renew":
 		s.cost.Renewals++
-	case op == "Probe", op == "Changes":
+	case op == "Probe", op == "Changes", op == "PeekItems":
 		s.cost.Polls++
 	case write && err == nil:
 		s.cost.Commits++

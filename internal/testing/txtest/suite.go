@@ -77,7 +77,7 @@ func (s gatedServer) OpenGated(t testing.TB, o delivery.Options) *recipes.Client
 		if o.Gate != nil {
 			b.Ops = Intercept(b.Ops, func(ctx context.Context, op string, write bool, send func(context.Context) (any, error)) (any, error) {
 				switch op {
-				case "Probe", "Changes", "ReadInbox", "Prune": // they are sent at arbitrary times, and grant nothing
+				case "Probe", "Changes", "PeekItems", "ReadInbox", "Prune": // they are sent at arbitrary times, and grant nothing
 					return send(ctx)
 				}
 				return delivery.PassCall(ctx, o.Gate, delivery.Request{Name: op, Write: write}, send)

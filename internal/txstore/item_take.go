@@ -1,0 +1,117 @@
+package txstore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/dispatch"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+var _ dispatch.Dispatcher = (*session)(nil)
+
+// TakeItems repeats a request until its outcome is known.
+func (s *session) TakeItems(ctx context.Context, queue string, limit int, claim []byte) ([]dispatch.Taken, error) {
+	lane, err := s.lanes.acquire(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer s.lanes.release(lane)
+	items, failovers := ItemRegister(queue, ""), s.store.backend.Failovers.current()
+	request := Take{Session: s.id, Lane: lane, Queue: queue, Limit: limit, Now: time.Now(), Value: claim, Quiet: s.store.quiet(items, true)}
+	request.ID, request.Sequence = s.newEntryID()
+	s.roster.set(items, request.ID, failovers, false)
+	defer s.roster.forget(request.ID) // renewals then remove any claim that was not confirmed
+
+	var rows []TakenRows
+	for backoff := (retry.Backoff{}); ; {
+		err := s.store.send(ctx, func(ctx context.Context) (err error) {
+			rows, err = s.store.items.TakeItems(ctx, request)
+			return err
+		})
+		if err == nil {
+			break
+		}
+		if isFinal(err) {
+			return nil, s.check(err)
+		}
+		if retry.Sleep(ctx, backoff.Next()) != nil {
+			return nil, fmt.Errorf("%w: %w", err, ctx.Err())
+		}
+	}
+	taken := make([]dispatch.Taken, len(rows))
+	for i, r := range rows {
+		r.Claim.Version, r.Claim.Session, r.Claim.Value = r.Claim.Revision, s.id, claim
+		r.Item.Queue = driver.Queue{Space: driver.SpaceItem, Name: r.Claim.Queue.Name}
+		s.roster.set(r.Claim.Queue, r.Claim.ID, failovers, true)
+		taken[i] = dispatch.Taken{Claim: r.Claim.entry(), Item: r.Item.entry()}
+	}
+	if len(rows) > 0 {
+		s.store.wroteMany(items, len(rows), Progress, request.Quiet)
+	}
+	return taken, nil
+}
+
+func (s *session) PeekItems(ctx context.Context, queue string) (dispatch.Outlook, error) {
+	for reaped := []string(nil); ; {
+		var p Peeked
+		if err := s.store.resend(ctx, func(ctx context.Context) (err error) {
+			p, err = s.store.items.PeekItems(ctx, queue, time.Now())
+			return err
+		}); err != nil {
+			return dispatch.Outlook{}, err
+		}
+		expired := slices.DeleteFunc(p.Expired, func(id string) bool { return slices.Contains(reaped, id) })
+		if len(expired) == 0 || !p.Claimed {
+			p.Pause.Queue = PauseRegister(queue)
+			o := dispatch.Outlook{Ready: p.Ready, Claimed: p.Claimed, Due: p.Due, Pause: p.Pause.entry(), PauseAge: p.PauseAge}
+			if p.Next > 0 {
+				o.Expiry = p.Next + expirySlack
+			}
+			return o, nil
+		}
+		if err := s.store.reap(ctx, expired); err != nil {
+			return dispatch.Outlook{}, err
+		}
+		reaped = append(reaped, expired...) // their remaining entries are guarded
+	}
+}
+
+// WatchItems polls as a tail does, which finds the changes whose hints were throttled.
+func (s *session) WatchItems(queue string) (wait func(context.Context, time.Duration) bool, stop func()) {
+	hub := s.store.hub
+	added, onAdded := signal()
+	changed, onChanged := signal()
+	sub := &subscriber{topic: queue, missed: onChanged, hinted: func(hint Hint) {
+		switch hint {
+		case Progress:
+		case Added:
+			onAdded()
+		default:
+			onChanged()
+		}
+	}}
+	hub.subscribe(sub)
+	interval := busyPoll
+	return func(ctx context.Context, timeout time.Duration) (wasAdded bool) {
+		if !hub.isLive(queue) {
+			timeout = min(timeout, s.store.poll)
+		}
+		timer := time.NewTimer(min(timeout, interval))
+		defer timer.Stop()
+		select {
+		case <-timer.C:
+			interval = min(pollGrowth*interval, keepalive)
+			return false
+		case <-added:
+			wasAdded = true
+		case <-changed:
+		case <-ctx.Done():
+		}
+		interval = busyPoll
+		return wasAdded
+	}, func() { hub.unsubscribe(sub) }
+}
