@@ -21,12 +21,8 @@ const maxSessionEntries = 200_000
 func (s *session) track(qe *queueEntry) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lost != nil {
-		return qe.lock.annotate(s.lossErrorLocked(qe.lock.name))
-	}
-	if s.entryCount >= maxSessionEntries {
-		return fmt.Errorf("%s: %w: it has %d holds and waits; release locks, or spread them over more clients",
-			qe.lock.describe(), ErrSessionFull, s.entryCount)
+	if err := s.checkRoomLocked(qe.lock); err != nil {
+		return err
 	}
 	if qe.lock.queue.Space == driver.SpaceLock {
 		if b := s.client.bridge; b != nil && s.lockCount >= b.maxEntries {
@@ -34,6 +30,36 @@ func (s *session) track(qe *queueEntry) error {
 				qe.lock.describe(), ErrSessionFull, s.lockCount)
 		}
 		s.lockCount++
+	}
+	s.entries[qe.lock.queue] = append(s.entries[qe.lock.queue], qe)
+	s.entryCount++
+	return nil
+}
+
+// checkRoom returns the error of track for an entry of l, if the session has ended or is full.
+func (s *session) checkRoom(l *lockable) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.checkRoomLocked(l)
+}
+
+func (s *session) checkRoomLocked(l *lockable) error {
+	if s.lost != nil {
+		return l.annotate(s.lossErrorLocked(l.name))
+	}
+	if s.entryCount >= maxSessionEntries {
+		return fmt.Errorf("%s: %w: it has %d holds and waits; release locks, or spread them over more clients",
+			l.describe(), ErrSessionFull, s.entryCount)
+	}
+	return nil
+}
+
+// adopt is like track, for a claim that the store has already created. It fails only if the session has ended.
+func (s *session) adopt(qe *queueEntry) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := qe.lossErrorLocked(); err != nil {
+		return err
 	}
 	s.entries[qe.lock.queue] = append(s.entries[qe.lock.queue], qe)
 	s.entryCount++

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -113,6 +114,7 @@ type Queue[T any] struct {
 	opts     QueueOptions
 	template metaTemplate
 	dispatch lockable // the lock that idle workers wait on; only its holder waits for items
+	fetcher  *itemFetcher
 	limit    sizeLimit
 
 	mu           sync.Mutex
@@ -149,14 +151,16 @@ func NewQueue[T any](c *Client, name string, opts *QueueOptions) (*Queue[T], err
 	if err != nil {
 		return nil, err
 	}
-	return &Queue[T]{
+	q := &Queue[T]{
 		client: c, name: name, opts: o, limit: newSizeLimit(),
 		template: newTemplate(KindQueue, modePausable, c.opts.Owner),
 		dispatch: lockable{
 			client: c, name: name, lockConfig: &c.defaultConfig,
 			queue: driver.Queue{Space: driver.SpaceTurn, Name: name},
 		},
-	}, nil
+	}
+	q.fetcher = &itemFetcher{client: c, name: name, template: q.template, dispatch: &q.dispatch, wake: make(chan struct{}, 1)}
+	return q, nil
 }
 
 func (o *QueueOptions) withDefaults() (opts QueueOptions, err error) {
@@ -195,17 +199,17 @@ func (q *Queue[T]) scope(space string) driver.Scope {
 // Take returns the context's error if ctx is done first, and [ErrUnavailable] if no session can be opened or
 // the item's state cannot be read. Other errors are [ErrDenied], [ErrSessionFull] and [ErrClosed].
 func (q *Queue[T]) Take(ctx context.Context) (*Item[T], error) {
-	return q.traceTake(ctx, func(ctx context.Context) (*Item[T], error) { return q.take(ctx, ctx) })
+	return q.traceTake(ctx, false)
 }
 
 // traceTake calls take, and reports the wait and its outcome to the client's Trace.
-func (q *Queue[T]) traceTake(ctx context.Context, take func(context.Context) (*Item[T], error)) (*Item[T], error) {
+func (q *Queue[T]) traceTake(ctx context.Context, draining bool) (*Item[T], error) {
 	t := q.client.opts.Trace
 	if t == nil {
-		return take(ctx)
+		return q.take(ctx, draining)
 	}
 	w := t.wait(ctx, HoldInfo{Engine: q.client.Engine(), Kind: KindQueue, Name: q.name, Owner: q.client.opts.Owner})
-	item, err := take(ctx)
+	item, err := q.take(ctx, draining)
 	if err != nil {
 		w.gaveUp(err)
 		return nil, err
@@ -215,13 +219,16 @@ func (q *Queue[T]) traceTake(ctx context.Context, take func(context.Context) (*I
 	return item, nil
 }
 
-// take waits for an item and claims it. idle is ctx or a child of it. Canceling idle ends the wait with its cause, but
-// does not interrupt a claim, which could count an attempt without delivering the item.
-func (q *Queue[T]) take(ctx, idle context.Context) (*Item[T], error) {
-	for backoff := (retry.Backoff{}); ; backoff.Wait(idle) {
-		item, err := q.tryClaim(ctx)
-		if item == nil && err == nil {
-			item, err = q.waitAndClaim(ctx, idle)
+// take implements Take and, if draining is set, TakeRemaining. It starts again after a lost session.
+func (q *Queue[T]) take(ctx context.Context, draining bool) (*Item[T], error) {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
+		item, err := q.fetch(ctx, draining)
+		switch {
+		case !errors.Is(err, dispatch.ErrUnsupported):
+		case draining:
+			item, err = q.drainMirror(ctx)
+		default:
+			item, err = q.takeFromMirror(ctx, ctx)
 		}
 		var lost *LostError
 		switch {
@@ -230,88 +237,8 @@ func (q *Queue[T]) take(ctx, idle context.Context) (*Item[T], error) {
 		case err == nil:
 		case ctx.Err() != nil:
 			return nil, fmt.Errorf("take from queue %q: %w", q.name, ctx.Err())
-		case idle.Err() != nil:
-			return nil, fmt.Errorf("take from queue %q: %w", q.name, context.Cause(idle))
 		case !errors.As(err, &lost) || lost.Reason == LostClosed:
 			return nil, fmt.Errorf("take from queue %q: %w", q.name, err)
-		}
-	}
-}
-
-// claimAttempts is the number of items that tryClaim tries before the worker waits for the dispatch lock.
-const claimAttempts = 8
-
-// tryClaim is the fast path of Take. If the cache from an earlier Take shows several available items, it claims one
-// without the dispatch lock. It returns nil if there are too few items or other workers won every race.
-func (q *Queue[T]) tryClaim(ctx context.Context) (*Item[T], error) {
-	cache := q.acquireCache(false)
-	if cache == nil {
-		return nil, nil
-	}
-	defer q.releaseCache(cache)
-	for range claimAttempts {
-		id := cache.pick(time.Now(), q.client.SessionID())
-		if id == "" {
-			break
-		}
-		if item, err := q.claimFrom(ctx, cache, id); item != nil || err != nil {
-			return item, err
-		}
-	}
-	return nil, nil
-}
-
-// waitAndClaim acquires the dispatch lock and then waits for an item. The lock only keeps workers from racing for
-// the same item; claims are exclusive without it. It returns nil, nil if the caller should start again.
-func (q *Queue[T]) waitAndClaim(ctx, idle context.Context) (*Item[T], error) {
-	dispatch, err := q.dispatch.lock(idle, &lockMode{meta: q.template})
-	if err != nil {
-		return nil, err
-	}
-	defer dispatch.unlockAsync()
-	cache := q.acquireCache(true)
-	defer q.releaseCache(cache)
-
-	waitCtx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(dispatch.ctx, cancel)()
-	for {
-		q.maintainPause(waitCtx, cache, dispatch)
-		id, wait, changed, err := cache.next(time.Now(), q.client.SessionID())
-		if err != nil {
-			return nil, err
-		}
-		if id != "" {
-			item, err := q.claimFrom(waitCtx, cache, id)
-			switch {
-			case item != nil:
-				return item, nil
-			case dispatch.ctx.Err() != nil:
-				return nil, context.Cause(dispatch.ctx)
-			case err != nil:
-				return nil, err
-			}
-			continue
-		}
-		if cache.loadingBacklog() { // other new workers need not wait their turn to read it
-			dispatch.unlockAsync()
-			return nil, cache.awaitLoaded(idle)
-		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-changed:
-		case <-timer.C:
-		case <-waitCtx.Done():
-		case <-idle.Done():
-		}
-		timer.Stop()
-		switch {
-		case dispatch.ctx.Err() != nil:
-			return nil, context.Cause(dispatch.ctx)
-		case ctx.Err() != nil:
-			return nil, ctx.Err()
-		case idle.Err() != nil:
-			return nil, idle.Err()
 		}
 	}
 }

@@ -3,14 +3,14 @@ package recipes
 import (
 	"context"
 	"errors"
-	"fmt"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// To take an item, a worker adds a claim to an empty queue that is named like the item, and rewrites the item with
+// To take an item, a mirroring worker adds a claim to an empty queue that is named like the item, and rewrites it with
 // compare-and-swap to count the attempt. The claim excludes other workers, and the rewrite invalidates the version that
 // any earlier worker has. Both steps are checked by the store, so the reads before them may be stale.
 
@@ -32,32 +32,39 @@ func (q *Queue[T]) claim(ctx context.Context, cache *itemCache, id string) (*Ite
 	if rec.Dead != "" || rec.Due.After(time.Now()) || cache.paused() {
 		return nil, nil
 	}
-	item := q.nextAttempt(id, entry, rec)
-	lock := &lockable{
-		client: q.client, name: q.name + "/" + id, lockConfig: &q.client.defaultConfig,
-		queue: driver.Queue{Space: driver.SpaceClaim, Name: seen.Queue.Name},
-	}
-	// An item with attempts may have a claim that the cache does not show yet, and a read is the cheapest way to tell.
-	err = driver.ErrOccupied
-	if claimer := s.queues.claimer; claimer != nil && rec.Attempts == 0 && item.rec.Dead == "" {
-		err = item.claimAtomically(ctx, claimer, &queueEntry{lock: lock, session: s})
-	}
-	if errors.Is(err, driver.ErrOccupied) {
-		err = item.claimInSteps(ctx, lock)
-	}
-	switch {
-	case errors.Is(err, errItemChanged):
-		return nil, nil
-	case err != nil:
-		return nil, err
-	case item.rec.Dead != "":
-		item.hold.unlockAsync()
-		return nil, nil
-	case cache.paused(): // paused during the claim
+	item, err := (&Item[T]{queue: q, id: id, entry: entry, rec: rec}).claim(ctx, s)
+	if item != nil && cache.paused() { // paused during the claim
 		item.abandon()
 		return nil, nil
 	}
-	return item, nil
+	return item, err
+}
+
+// claimLock returns the lock that represents the claims on the item whose register has the given name.
+func (c *Client) claimLock(name string) *lockable {
+	return &lockable{
+		client: c, name: strings.Replace(name, driver.PartSeparator, "/", 1), lockConfig: &c.defaultConfig,
+		queue: driver.Queue{Space: driver.SpaceClaim, Name: name},
+	}
+}
+
+// claim adds a claim and starts an attempt. It returns nil if the item has changed, has another claim or must not be
+// delivered.
+func (i *Item[T]) claim(ctx context.Context, s *session) (*Item[T], error) {
+	lock, stored := s.client.claimLock(i.entry.Queue.Name), i.rec
+	// An item with attempts may have a claim that the cache does not show yet, and a read is the cheapest way to tell.
+	if claimer := s.queues.claimer; claimer != nil && stored.Attempts == 0 && i.startAttempt() {
+		switch err := i.claimAtomically(ctx, claimer, &queueEntry{lock: lock, session: s}); {
+		case err == nil:
+			return i, nil
+		case errors.Is(err, errItemChanged):
+			return nil, nil
+		case !errors.Is(err, driver.ErrOccupied):
+			return nil, err
+		}
+	}
+	i.rec, i.Value = stored, *new(T)
+	return i.claimInSteps(ctx, lock)
 }
 
 // peekItem reads the item that a watch reported as seen. The returned entry has no ID if the item is gone, and may
@@ -75,20 +82,6 @@ func (s *session) peekItem(ctx context.Context, seen driver.Entry) (driver.Entry
 		}
 	}
 	return s.client.readValue(ctx, seen.Queue) // retries, and reports the cause of a lasting failure
-}
-
-// nextAttempt returns the item with the record that its claim must write: the next attempt, or a dead letter.
-func (q *Queue[T]) nextAttempt(id string, entry driver.Entry, rec itemRecord) *Item[T] {
-	item := &Item[T]{queue: q, id: id, entry: entry, rec: rec}
-	switch err := decodeValue(rec.Value, &item.Value); {
-	case err != nil:
-		item.rec.Dead = sanitize(fmt.Sprintf("the value cannot be decoded as %T: %v", item.Value, err))
-	case rec.Attempts >= q.opts.MaxAttempts:
-		item.rec.Dead = fmt.Sprintf("the worker was lost on attempt %d", rec.Attempts)
-	default:
-		item.rec.Attempts, item.rec.Returned = rec.Attempts+1, false
-	}
-	return item
 }
 
 // claimAtomically adds the claim qe and writes the item's record in one transaction. It returns errItemChanged if the
@@ -144,33 +137,26 @@ func (i *Item[T]) sendClaim(ctx context.Context, claimer driver.Claimer, qe *que
 	return err
 }
 
-// claimInSteps adds a claim and then writes the item's record. It returns errItemChanged if the item has changed or
-// has another claim.
-func (i *Item[T]) claimInSteps(ctx context.Context, lock *lockable) error {
+// claimInSteps is like claim, with separate requests for the claim and the record.
+func (i *Item[T]) claimInSteps(ctx context.Context, lock *lockable) (*Item[T], error) {
 	scope := lock.scope()
 	scope.IDsOnly = true
 	taken, err := lock.client.list(ctx, scope) // saves two commits if another worker has the item
-	if err != nil {
-		return err
-	}
-	if len(taken) > 0 {
-		return errItemChanged
+	if err != nil || len(taken) > 0 {
+		return nil, err
 	}
 	qe, err := lock.enter(ctx, i.queue.template.encode(time.Now()))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if qe.predecessor != nil {
 		qe.leave()
-		return errItemChanged
+		return nil, nil
 	}
 	if i.hold, err = qe.grant(ctx); err != nil {
-		return err
+		return nil, err
 	}
-	if i.entry, err = lock.client.swapItem(ctx, i.entry, &i.rec); err != nil {
-		i.hold.unlockAsync()
-	}
-	return err
+	return i.storeAttempt(ctx, i.startAttempt())
 }
 
 // abandon releases, in the background, an item that was claimed but will not be delivered.

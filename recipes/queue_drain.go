@@ -29,21 +29,22 @@ var (
 // count as pending, so acknowledge or return each item before waiting for the next. An item that is put
 // concurrently with the last call may be left in the queue.
 //
-// Unlike with Take, every idle worker watches the queue. Before it stops, it rereads the remaining items.
+// Unlike with Take, every idle worker watches the queue. Before it stops, it recounts the remaining items.
 func (q *Queue[T]) TakeRemaining(ctx context.Context) (*Item[T], error) {
-	return q.traceTake(ctx, q.takeRemaining)
+	return q.traceTake(ctx, true)
 }
 
-func (q *Queue[T]) takeRemaining(ctx context.Context) (*Item[T], error) {
+// drainMirror is like takeFromMirror, for TakeRemaining.
+func (q *Queue[T]) drainMirror(ctx context.Context) (*Item[T], error) {
 	// The worker needs its own view of the queue, because a worker that calls Take can hold the dispatch lock forever.
 	cache := q.acquireCache(true)
 	idle, stop := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { stop(q.awaitEnd(idle, cache)) })
-	item, err := q.take(ctx, idle)
+	item, err := q.takeFromMirror(ctx, idle)
 	stop(nil)
 	watcher.Wait()
-	if err != nil {
+	if item == nil {
 		q.releaseCache(cache)
 		return nil, err
 	}
@@ -110,12 +111,17 @@ func (q *Queue[T]) checkEnd(ctx context.Context) error {
 			pending++
 		}
 	}
+	return drainEnd(pending, len(items)-pending, pause != nil && pause.Until.IsZero())
+}
+
+// drainEnd returns the reason to stop draining a queue that has no claims, or nil if there is something to wait for.
+func drainEnd(pending, dead int, pausedForGood bool) error {
 	switch {
-	case len(items) == 0:
+	case pending+dead == 0:
 		return ErrDrained
 	case pending == 0:
-		return fmt.Errorf("%w (%d)", ErrDeadLetters, len(items))
-	case pause != nil && pause.Until.IsZero():
+		return fmt.Errorf("%w (%d)", ErrDeadLetters, dead)
+	case pausedForGood:
 		return fmt.Errorf("%w, with %s pending", ErrPaused, pluralize(pending, "item"))
 	}
 	return nil

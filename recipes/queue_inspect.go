@@ -121,7 +121,7 @@ func (q *Queue[T]) Revive(ctx context.Context, id string) error {
 		switch {
 		case rec.Dead == "":
 			return nil, errdetail.Errorf(ErrConflict, "no such dead letter")
-		case rec.Write == "": // the stored item is malformed
+		case rec.Write == "" || rec.Malformed != nil:
 			return nil, errdetail.Errorf(ErrConflict, "%s", deadReason(rec.Dead))
 		}
 		rec.Dead, rec.Attempts, rec.Due = "", 0, time.Time{}

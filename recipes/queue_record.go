@@ -15,20 +15,22 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// itemRecord is the stored form of an item.
+// itemRecord is the stored form of an item. Servers read some of its fields; see dispatch.Header.
 type itemRecord struct {
-	Write    string          `json:"write"` // unique per write, so that a writer can recognize its own; see putID
-	By       Owner           `json:"by"`    // the producer
-	At       time.Time       `json:"at"`    // the time of the Put, by the producer's clock
-	Priority int             `json:"priority,omitempty"`
-	First    uint64          `json:"first,omitempty"` // the revision of the Put; 0 until the item is rewritten
-	Due      time.Time       `json:"due,omitzero"`
-	Attempts int             `json:"attempts,omitempty"`
-	Dead     string          `json:"dead,omitempty"` // why the item is a dead letter, or ""
-	Failures []Failure       `json:"failures,omitempty"`
-	After    string          `json:"after,omitempty"`    // the ID of the claim on the item that this one replaced
-	Returned bool            `json:"returned,omitempty"` // the worker gave the item back, so its last attempt was not lost
-	Value    json.RawMessage `json:"value,omitempty"`    // see encode
+	Write     string          `json:"write"` // unique per write, so that a writer can recognize its own; see putID
+	By        Owner           `json:"by"`    // the producer
+	At        time.Time       `json:"at"`    // the time of the Put, by the producer's clock
+	Priority  int             `json:"priority,omitempty"`
+	First     uint64          `json:"first,omitempty"` // the revision of the Put; 0 until the item is rewritten
+	Due       time.Time       `json:"due,omitzero"`
+	Attempts  int             `json:"attempts,omitempty"`
+	Dead      string          `json:"dead,omitempty"` // why the item is a dead letter, or ""
+	Failures  []Failure       `json:"failures,omitempty"`
+	After     string          `json:"after,omitempty"`     // the ID of the claim on the item that this one replaced
+	Returned  bool            `json:"returned,omitempty"`  // the worker gave the item back, so its last attempt was not lost
+	Lost      int             `json:"lost,omitempty"`      // the number of consecutive lost attempts before the last one
+	Malformed []byte          `json:"malformed,omitempty"` // the stored data, if it was not a valid item
+	Value     json.RawMessage `json:"value,omitempty"`     // see encode
 }
 
 // encode assigns a new Write ID and returns the stored form of r, or nil if r is nil. It does not check the size:
@@ -77,7 +79,7 @@ func readRecord(entry driver.Entry) itemRecord {
 		problem = "the ID is missing"
 	}
 	if problem != "" {
-		rec = itemRecord{Dead: sanitize("not a valid queue item: " + problem), Value: rec.Value}
+		rec = itemRecord{Dead: sanitize("not a valid queue item: " + problem), Malformed: entry.Value, Value: rec.Value}
 	}
 	rec.Failures = slices.DeleteFunc(rec.Failures, func(f Failure) bool { return strictjson.TimeProblem(f.At) != "" })
 	rec.keepOrder(entry)

@@ -37,6 +37,8 @@ type session struct {
 	gates    *permitGates
 	entering throttle.EnterSlots
 
+	quarantine quarantine
+
 	verification chan struct{} // closed when the latest verification has ended; used only by the renewal in flight
 	verifyDenied atomic.Bool   // it has warned about missing permissions
 

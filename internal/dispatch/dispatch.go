@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
+
 // ErrUnsupported means that the backend cannot execute a request at present, and has changed nothing. The caller falls back
 // to the methods of package driver. The error that wraps it names the cause and the remedy.
 var ErrUnsupported = errors.New("the server cannot select queue items")
@@ -29,9 +30,9 @@ type Dispatcher interface {
 	// PeekItems describes a queue, after it has removed the claims of expired sessions.
 	PeekItems(ctx context.Context, queue string) (Outlook, error)
 
-	// WatchItems returns a function that blocks until the queue may have changed, or at most for timeout. It reports whether
-	// a notification suggests that an item was added. The caller must call stop.
-	WatchItems(queue string) (wait func(ctx context.Context, timeout time.Duration) (added bool), stop func())
+	// WatchItems returns a function that blocks until the queue may have changed, interrupt is ready or timeout has passed.
+	// It reports whether a notification suggests that an item was added. The caller must call stop.
+	WatchItems(queue string, interrupt <-chan struct{}) (wait func(ctx context.Context, timeout time.Duration) (added bool), stop func())
 }
 
 // Taken is a claimed item.

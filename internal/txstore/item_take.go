@@ -81,7 +81,7 @@ func (s *session) PeekItems(ctx context.Context, queue string) (dispatch.Outlook
 }
 
 // WatchItems polls as a tail does, which finds the changes whose hints were throttled.
-func (s *session) WatchItems(queue string) (wait func(context.Context, time.Duration) bool, stop func()) {
+func (s *session) WatchItems(queue string, interrupt <-chan struct{}) (wait func(context.Context, time.Duration) bool, stop func()) {
 	hub := s.store.hub
 	added, onAdded := signal()
 	changed, onChanged := signal()
@@ -109,6 +109,7 @@ func (s *session) WatchItems(queue string) (wait func(context.Context, time.Dura
 		case <-added:
 			wasAdded = true
 		case <-changed:
+		case <-interrupt:
 		case <-ctx.Done():
 		}
 		interval = busyPoll
