@@ -17,6 +17,7 @@ import (
 //	data         a hash: the rows, the sessions ("~ID") and their lanes ("~ID LANE"), "revision", "spaces", and the head
 //	             of each log ("log:SPACE"); its existence marks the prefix as one that uses recipes
 //	index        a sorted set in lexical order: the members, and each session's entries ("~SESSION ID MEMBER")
+//	items        a sorted set: the items of work queues by state and delivery order; see lua/item_index.lua
 //	sessions     a sorted set: the sessions by expiry
 //	log:SPACE    a stream: the recent changes in a space, so that a watch does not read those of other recipes
 //	queue-…      a sorted set: the members of the joint lease with that ID

@@ -27,6 +27,7 @@ var _ txstore.Ops = (*ops)(nil)
 var failures = map[string]error{
 	"over": driver.ErrSessionOver, "gone": driver.ErrGone, "taken": driver.ErrTaken, "conflict": driver.ErrConflict,
 	"occupied": driver.ErrOccupied, "duplicate": txstore.ErrDuplicate, "outdated": txstore.ErrCursorExpired,
+	"behind": errIndexBehind, "stale": errIndexStale,
 }
 
 // keysFor returns the keys for a request about a queue.
@@ -153,7 +154,7 @@ func (o *ops) Enter(ctx context.Context, request txstore.Enter) (txstore.Positio
 		}
 		o.node.scratch.Add(q.Name)
 	}
-	r, outcome := o.run(ctx, enterScript, o.keysFor(q), enterArgs(request)...)
+	r, outcome := o.run(ctx, enterScript.on(q), o.keysFor(q), enterArgs(request)...)
 	position := r.entered(outcome)
 	return position, *r.err
 }
@@ -178,17 +179,17 @@ func (o *ops) Join(ctx context.Context, session string, key txstore.Key) (txstor
 
 func (o *ops) Update(ctx context.Context, session string, key txstore.Key, sequence uint64, value []byte) (txstore.Row, error) {
 	member := memberOf(key)
-	r := o.write(ctx, updateScript, o.keysFor(key.Queue), session, member, key.ID, decimal(sequence), string(value))
+	r := o.write(ctx, updateScript.on(key.Queue), o.keysFor(key.Queue), session, member, key.ID, decimal(sequence), string(value))
 	row := r.row(member)
 	return row.Row, *r.err
 }
 
 func (o *ops) Leave(ctx context.Context, session string, key txstore.Key) error {
-	return *o.write(ctx, leaveScript, o.keysFor(key.Queue), session, memberOf(key), key.ID).err
+	return *o.write(ctx, leaveScript.on(key.Queue), o.keysFor(key.Queue), session, memberOf(key), key.ID).err
 }
 
 func (o *ops) Complete(ctx context.Context, key txstore.Key, register txstore.Write) error {
-	return *o.write(ctx, completeScript, o.keys, memberOf(key), key.ID, queueMember(register.Register), decimal(register.Old), flag(register.Quiet)).err
+	return *o.write(ctx, completeScript.on(register.Register), o.keys, memberOf(key), key.ID, queueMember(register.Register), decimal(register.Old), flag(register.Quiet)).err
 }
 
 func (o *ops) Swap(ctx context.Context, write txstore.Write) (txstore.Row, error) {
@@ -197,7 +198,11 @@ func (o *ops) Swap(ctx context.Context, write txstore.Write) (txstore.Row, error
 	if write.TTL > 0 { // a rate limiter's round has its own goroutine, and its callers can stop waiting for it
 		send = callDirectly[any]
 	}
-	result, err := send(ctx, o.node, o.request(swapScript, o.keys, swapArgs(write)))
+	script := swapScript.on(write.Register)
+	if createsItem(write) {
+		script = createItemScript
+	}
+	result, err := send(ctx, o.node, o.request(script, o.keys, swapArgs(write)))
 	r, _ := newReply(result, err, o.keys)
 	row := r.swapped(write.Register)
 	return row, *r.err
@@ -212,11 +217,7 @@ func (o *ops) Delete(ctx context.Context, writes []txstore.Write) ([]bool, error
 	for _, w := range writes {
 		args = append(args, queueMember(w.Register), decimal(w.Old), flag(w.Quiet))
 	}
-	results, deleted := o.write(ctx, deleteScript, o.keys, args...).list(), make([]bool, len(writes))
-	for i := range deleted {
-		deleted[i] = results.flag()
-	}
-	return deleted, *results.err
+	return o.write(ctx, deleteScript, o.keys, args...).flags(len(writes))
 }
 
 // Prune removes expired registers from their index. The logs need no pruning, because writes trim them and idle ones expire.

@@ -81,12 +81,26 @@ func (o *ops) keysInScope(scope driver.Scope) []string {
 // errOvertaken is the error of a Read that could not be made consistent. It is safe to retry.
 var errOvertaken = errors.New("the data changed faster than it could be listed")
 
-// Read reads one page per request, so that it never blocks the server for long. If there are several pages, it then
+func (o *ops) Read(ctx context.Context, scope driver.Scope) (txstore.Snapshot, error) {
+	return o.ReadExcept(ctx, scope, nil)
+}
+
+// queueList returns the argument of the Lua function skipped_queue.
+func queueList(queues []string) string {
+	var list strings.Builder
+	for _, queue := range queues {
+		list.WriteString(" " + escape(queue+driver.PartSeparator))
+	}
+	return list.String()
+}
+
+// ReadExcept reads one page per request, so that it never blocks the server for long. If there are several pages, it then
 // rereads the rows that have changed since the first.
-func (o *ops) Read(ctx context.Context, scope driver.Scope) (snapshot txstore.Snapshot, err error) {
-	rows, pages := map[string]storedRow{}, 0
+func (o *ops) ReadExcept(ctx context.Context, scope driver.Scope, queues []string) (snapshot txstore.Snapshot, err error) {
+	rows, pages, skipped := map[string]storedRow{}, 0, queueList(queues)
 	for part, after := int64(1), ""; part != 0; pages++ {
-		r := o.read(ctx, pageScript, o.keysInScope(scope), scope.Space, namePrefix(scope), flag(scope.First && !scope.Prefix), strconv.FormatInt(part, 10), after)
+		r := o.read(ctx, pageScript, o.keysInScope(scope), scope.Space, namePrefix(scope), flag(scope.First && !scope.Prefix),
+			strconv.FormatInt(part, 10), after, skipped)
 		expiries, lease, cursor := r.expiries(), r.text(), r.text()
 		for page := r.list(); page.more(); {
 			member := page.text()
@@ -100,7 +114,7 @@ func (o *ops) Read(ctx context.Context, scope driver.Scope) (snapshot txstore.Sn
 		snapshot.Lease, snapshot.Cursor = lease, cmp.Or(snapshot.Cursor, cursor)
 	}
 	if pages > 1 {
-		if err := o.refresh(ctx, scope, &snapshot, rows); err != nil {
+		if err := o.refresh(ctx, scope, skipped, &snapshot, rows); err != nil {
 			return snapshot, err
 		}
 	}
@@ -117,9 +131,9 @@ func (o *ops) Read(ctx context.Context, scope driver.Scope) (snapshot txstore.Sn
 }
 
 // refresh replays the log from the snapshot's cursor to its end, and replaces each changed row with the current one.
-func (o *ops) refresh(ctx context.Context, scope driver.Scope, snapshot *txstore.Snapshot, rows map[string]storedRow) error {
+func (o *ops) refresh(ctx context.Context, scope driver.Scope, skipped string, snapshot *txstore.Snapshot, rows map[string]storedRow) error {
 	for more := true; more; {
-		r := o.read(ctx, changesScript, o.keysInScope(scope), scope.Space, namePrefix(scope), snapshot.Cursor, flag(true))
+		r := o.read(ctx, changesScript, o.keysInScope(scope), scope.Space, namePrefix(scope), snapshot.Cursor, flag(true), skipped)
 		expiries := r.expiries()
 		snapshot.Next, snapshot.Expired = expiries.Next, append(snapshot.Expired, expiries.Expired...)
 		snapshot.Lease, snapshot.Cursor = r.text(), r.text()
@@ -152,7 +166,7 @@ func (o *ops) Changes(ctx context.Context, scope driver.Scope, cursor string) (t
 	var all []loggedChange
 	var now int64
 	for more := true; more; {
-		r := o.read(ctx, changesScript, o.keys, scope.Space, namePrefix(scope), batch.Cursor, flag(false))
+		r := o.read(ctx, changesScript, o.keys, scope.Space, namePrefix(scope), batch.Cursor, flag(false), "")
 		batch.Expiries = r.expiries()
 		r.text() // the lease
 		batch.Cursor = r.text()

@@ -26,11 +26,19 @@ var (
 	luaEntries string
 	//go:embed lua/combine.lua
 	luaCombine string
+	//go:embed lua/item_header.lua
+	luaItemHeader string
+	//go:embed lua/item_index.lua
+	luaItemIndex string
+	//go:embed lua/item_writes.lua
+	luaItemWrites string
+	//go:embed lua/item_reads.lua
+	luaItemReads string
 )
 
 // luaConstants fills in the constants that the scripts share with Go.
 var luaConstants = strings.NewReplacer(
-	"{joint}", driver.JointLeasePrefix, "{releases}", channelPrefix, "{hints}", hintPrefix,
+	"{joint}", driver.JointLeasePrefix, "{releases}", channelPrefix, "{hints}", hintPrefix, "{progress}", string(txstore.Progress),
 	"{tokens}", strconv.Itoa(driver.JointTokens), "{max_lanes}", strconv.Itoa(txstore.MaxLanes),
 	"{max_changes}", strconv.Itoa(txstore.MaxChanges), "{max_logged_value}", strconv.Itoa(txstore.MaxLoggedValue),
 )
@@ -43,12 +51,33 @@ var luaConstants = strings.NewReplacer(
 type recipeScript func() script
 
 func newRecipeScript(function string) recipeScript {
-	return sync.OnceValue(func() script { return newScript(link("return " + function + "(unpack(ARGV, 2))")) })
+	return newLinkedScript("return " + function + "(unpack(ARGV, 2))")
 }
 
-// luaStatements returns the top-level statements of the Lua files, without comments. Each starts with an unindented "local".
-var luaStatements = sync.OnceValue(func() (statements []string) {
-	for line := range strings.Lines(luaConstants.Replace(luaBase + luaReads + luaLog + luaRegisters + luaLease + luaEntries + luaCombine)) {
+// newIndexedScript is like newRecipeScript, but the script then updates the item index.
+func newIndexedScript(function string) recipeScript {
+	return newLinkedScript("return indexed(" + function + "(unpack(ARGV, 2)))")
+}
+
+func newLinkedScript(main string) recipeScript {
+	return sync.OnceValue(func() script {
+		if withItems := link(itemStatements(), main); strings.Contains(withItems, "local function ") {
+			main = withItems // other scripts don't pay for the variables of the item index
+		}
+		return newScript(link(coreStatements(), main))
+	})
+}
+
+var (
+	coreStatements = sync.OnceValue(func() []string {
+		return luaStatements(luaBase + luaReads + luaLog + luaRegisters + luaLease + luaEntries + luaCombine)
+	})
+	itemStatements = sync.OnceValue(func() []string { return luaStatements(luaItemHeader + luaItemIndex + luaItemWrites + luaItemReads) })
+)
+
+// luaStatements returns the top-level statements of Lua source, without comments. Each starts with an unindented "local".
+func luaStatements(source string) (statements []string) {
+	for line := range strings.Lines(luaConstants.Replace(source)) {
 		switch {
 		case strings.HasPrefix(line, "local "):
 			statements = append(statements, line)
@@ -57,12 +86,12 @@ var luaStatements = sync.OnceValue(func() (statements []string) {
 		}
 	}
 	return statements
-})
+}
 
-// link returns the Lua files followed by main, without the functions that main does not need. Redis would otherwise create
+// link returns the statements followed by main, without the functions that main does not need. Redis would otherwise create
 // all of them on every run.
-func link(main string) string {
-	for _, statement := range slices.Backward(luaStatements()) {
+func link(statements []string, main string) string {
+	for _, statement := range slices.Backward(statements) {
 		declaration, isFunction := strings.CutPrefix(statement, "local function ")
 		if name, _, _ := strings.Cut(declaration, "("); !isFunction || strings.Contains(main, name+"(") {
 			main = statement + main
@@ -78,6 +107,21 @@ func newReadScript(function string) readScript {
 	return readScript{newRecipeScript("replica_error() or " + function), newRecipeScript(function)}
 }
 
+// A writeScript has a variant for the spaces of work queues, which updates the item index, and one for all other spaces.
+type writeScript struct{ indexed, plain recipeScript }
+
+func newWriteScript(function string) writeScript {
+	return writeScript{newIndexedScript(function), newRecipeScript(function)}
+}
+
+// on returns the variant that writes to q.
+func (s writeScript) on(q driver.Queue) recipeScript {
+	if q.Space == driver.SpaceItem || q.Space == driver.SpaceClaim {
+		return s.indexed
+	}
+	return s.plain
+}
+
 var (
 	existsScript  = newReadScript("exists")
 	locateScript  = newReadScript("locate")
@@ -89,19 +133,27 @@ var (
 	evictedScript = newReadScript("evicted")
 	undoneScript  = newReadScript("undone")
 
-	swapScript   = newRecipeScript("swap")
-	deleteScript = newRecipeScript("delete")
+	swapScript   = newWriteScript("swap")
+	deleteScript = newIndexedScript("delete")
 	pruneScript  = newRecipeScript("prune")
 
 	createScript       = newRecipeScript("create")
 	openSessionScript  = newRecipeScript("open")
 	renewSessionScript = newRecipeScript("renew")
-	endSessionScript   = newRecipeScript("end_session")
-	enterScript        = newRecipeScript("enter")
+	endSessionScript   = newIndexedScript("end_session")
+	enterScript        = newWriteScript("enter")
 	joinScript         = newRecipeScript("join")
-	updateScript       = newRecipeScript("update")
-	leaveScript        = newRecipeScript("leave")
-	completeScript     = newRecipeScript("complete")
+	updateScript       = newWriteScript("update")
+	leaveScript        = newWriteScript("leave")
+	completeScript     = newWriteScript("complete")
+
+	createItemScript    = newRecipeScript("create_item")
+	createItemsScript   = newRecipeScript("create_items")
+	takeItemsScript     = newRecipeScript("take_items")
+	completeItemsScript = newRecipeScript("complete_items")
+	peekItemsScript     = newReadScript("peek_items")
+	tallyItemsScript    = newReadScript("tally_items")
+	pageItemsScript     = newReadScript("page_items")
 
 	combineScript          = newRecipeScript("combine")
 	combineRegistersScript = newRecipeScript("combine_registers")

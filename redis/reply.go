@@ -34,6 +34,15 @@ func (r *reply) number() int64 { return nextElement[int64](r) }
 func (r *reply) flag() bool    { return r.number() != 0 }
 func (r *reply) list() *reply  { return &reply{nextElement[[]any](r), r.err} }
 
+// flags reads a list of n flags that ends the reply.
+func (r *reply) flags(n int) ([]bool, error) {
+	list, flags := r.list(), make([]bool, n)
+	for i := range flags {
+		flags[i] = list.flag()
+	}
+	return flags, *r.err
+}
+
 // row reads the row of a member. It returns the zero row if there is none.
 func (r *reply) row(member string) storedRow {
 	text := r.text()

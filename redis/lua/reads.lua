@@ -59,9 +59,15 @@ local function head_of(space) return call('HGET', data, 'log:' .. space) or '0-0
 -- deadlines of expiring registers.
 local function current_deadline() return format('@%015.0f', now) end
 
+-- skipped_queue returns a bound after all items of a work queue, if member is one of them and the list has " QUEUE%00".
+local function skipped_queue(member, list)
+	local queue = list ~= '' and match(member, '^item( %S-%%00)')
+	return queue and find(list, queue, 1, true) and 'item' .. queue .. '\255'
+end
+
 -- read returns a page of the rows whose names start with name, beginning after a member in one of the scope's ranges. It
 -- also returns the range of the page's last row, or 0 if no rows follow.
-local function read(space, name, only_first, range, after)
+local function read(space, name, only_first, range, after, skipped)
 	local cursor, ranges = '', {}
 	if space == '' or space == 'rate' then ranges[1] = {expiring, 'rate ' .. name} end
 	for _, s in ipairs(spaces_of(space)) do
@@ -75,17 +81,25 @@ local function read(space, name, only_first, range, after)
 		local key, start = ranges[i][1], ranges[i][2]
 		local from = after == '' and '[' .. start or '(' .. after
 		after = ''
-		for _, member in ipairs(call('ZRANGEBYLEX', key, from, '(' .. start .. '\255', 'LIMIT', 0, left)) do
-			local row = get_row(member)
-			if row then
-				check(member, row)
-				rows[#rows + 1], rows[#rows + 2], bytes = member, row, bytes + #row
-				if only_first == '1' and sub(member, -1) ~= ' ' then return reply end
-			end
-			left = left - 1
-			if left == 0 or bytes > MAX_BYTES then
-				reply[6], reply[7] = i, member
-				return reply
+		while from do
+			local members = call('ZRANGEBYLEX', key, from, '(' .. start .. '\255', 'LIMIT', 0, left)
+			from = nil
+			for _, member in ipairs(members) do
+				local queue_end = skipped_queue(member, skipped)
+				local row = not queue_end and get_row(member)
+				if row then
+					check(member, row)
+					rows[#rows + 1], rows[#rows + 2], bytes = member, row, bytes + #row
+					if only_first == '1' and sub(member, -1) ~= ' ' then return reply end
+				end
+				left = left - (queue_end and 4 or 1)
+				if left <= 0 or bytes > MAX_BYTES then
+					reply[6], reply[7] = i, queue_end or member
+					return reply
+				elseif queue_end then
+					from = '(' .. queue_end
+					break
+				end
 			end
 		end
 	end
@@ -97,7 +111,7 @@ end
 --
 -- Each change names its predecessor, whose ID comes from the clock. If the log was trimmed, or the server has lost writes
 -- that the cursor includes, the chain no longer leads from the cursor to the head of the log.
-local function changes(space, name, cursor, refresh)
+local function changes(space, name, cursor, refresh, skipped)
 	local positions, deadline = match(cursor, '^([^;]*);(@%d+.*)$')
 	if not positions then return {'outdated'} end
 	local seen = {}
@@ -113,7 +127,7 @@ local function changes(space, name, cursor, refresh)
 			local previous, member, record = change[2][2], change[2][4], change[2][6]
 			if previous ~= last then return {'outdated'} end
 			last, left = change[1], left - 1
-			if starts(member, start) then
+			if starts(member, start) and not skipped_queue(member, skipped) then
 				if refresh == '1' then record = get_row(member) or '' end
 				found[#found + 1], bytes = {last, member, record}, bytes + #record
 			end
