@@ -89,6 +89,18 @@ func (s server) checkRecipes(ctx context.Context) {
 	}
 	found, unread := readInstallation(ctx, s.db, s.table)
 	routines.ReportSchema(s.Scope, cmp.Or(err, unread), found.version < routines.Version)
+	if err == nil && found.version >= routines.Version {
+		s.checkItemIndex(ctx)
+	}
+}
+
+func (s server) checkItemIndex(ctx context.Context) {
+	var usable bool
+	if err := s.db.QueryRowContext(ctx, "SELECT "+hasItemIndex(s.table)).Scan(&usable); err != nil {
+		s.Unknown(checkup.LockTable, Fault(err), "")
+	} else if !usable {
+		s.Add(checkup.LockTable, checkup.Warning, itemIndexRemedy(s.table), "the index of work items is missing or invalid, so every worker reads its whole queue")
+	}
 }
 
 // checkLogged adds a finding only if a table is exempt from the durability that checkSettings has reported.

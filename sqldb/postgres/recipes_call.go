@@ -62,9 +62,13 @@ func (c *caller) statement(routine string, parameters int) string {
 	for i := range placeholders {
 		placeholders[i] = "$" + strconv.Itoa(i+1)
 	}
+	call := c.table + functionPrefix + routine + "(" + strings.Join(placeholders, ", ") + ")"
 	statement := `SELECT tag, (e).space, (e).name, (e).revision, (e).id, (e).version, (e).token, (e).session, (e).lease, (e).value,
-	(date_part('epoch', (e).created_at) * 1000000)::bigint, n, s FROM ` + c.table + functionPrefix + routine + "(" + strings.Join(placeholders, ", ") + ")"
-	if routine == "combine" { // the only function that does not declare its columns
+	(date_part('epoch', (e).created_at) * 1000000)::bigint, n, s FROM ` + call
+	switch routine {
+	case "take", "peek", "ack", "put", "tally", "page", "read_except", "repair":
+		statement = "SELECT * FROM " + call
+	case "combine": // the only function that does not declare its columns
 		statement += " AS (tag text, e " + c.table + "_entries, n bigint, s text)"
 	}
 	// A restore creates this index after it has loaded the rows. Until then, the tables can look empty. The check is not in

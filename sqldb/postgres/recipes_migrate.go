@@ -24,6 +24,9 @@ import (
 // It is safe to call concurrently, and while clients of any version are running. An upgrade requires ownership, and fails
 // after a few attempts if a long transaction, such as a dump, has read the tables. MigrateRecipes returns
 // [recipes.ErrInvalid] if an unrelated table has one of the names.
+//
+// Unlike [DialRecipes], it also adds the index of work items to a table of more than 32 MB. That blocks no client, but waits
+// for the database's open transactions.
 func MigrateRecipes(ctx context.Context, db *sql.DB, opts *Options) error {
 	const lockNotAvailable, attempts = "55P03", 5
 	table, err := opts.common().TableName()
@@ -35,10 +38,17 @@ func MigrateRecipes(ctx context.Context, db *sql.DB, opts *Options) error {
 	}
 	for attempt := 1; ; attempt++ {
 		err := createRecipes(ctx, db, table, migratePolicy(opts))
+		if err == nil {
+			break
+		}
 		if sqlState(err) != lockNotAvailable || attempt == attempts || retry.Sleep(ctx, time.Second) != nil {
 			return err
 		}
 	}
+	if err := buildItemIndex(ctx, db, table); err != nil {
+		return err
+	}
+	return sortOldItems(ctx, db, table)
 }
 
 // An installation describes the objects for recipes next to a lock table.
@@ -139,6 +149,8 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 		routines.WarnOutdated(o, nil)
 	} else if err := createRecipes(ctx, db, table, dialPolicy(o)); err != nil {
 		routines.WarnOutdated(o, errors.New(serverMessage(err)))
+	} else if err := sortOldItems(ctx, db, table); err != nil && o.Warn != nil {
+		o.Warn("the next worker will index the existing work items, because the upgrade could not: " + serverMessage(err))
 	}
 	return nil
 }

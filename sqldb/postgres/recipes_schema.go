@@ -38,12 +38,16 @@ const (
 var (
 	failMacro   = lazyregexp.New(`\{fail ('\w+')\}`)
 	performCall = lazyregexp.New(`PERFORM ((?:\{fn\}|pg_)\w+\([^;]*\));`)
+	fieldMacro  = lazyregexp.New(`\{field (\w+)\}`)
+	microsMacro = lazyregexp.New(`\{micros ([^}]+)\}`)
 	textMacro   = lazyregexp.New(`\{text ([\w.]+)\}`)
 )
 
 // template returns the schema, with the macros that have arguments replaced.
 func template() string {
 	text := failMacro().ReplaceAllString(routines.Template(schema), "tag := $1; RETURN NEXT; RETURN;")
+	text = fieldMacro().ReplaceAllString(text, `split_part(split_part(header, ',"$1":', 2), ',', 1)`)
+	text = microsMacro().ReplaceAllString(text, "(date_part('epoch', $1) * 1000000)::bigint")
 	// PERFORM starts the executor, which costs more than most of these calls. PL/pgSQL evaluates a condition directly.
 	text = performCall().ReplaceAllString(text, "IF $1 IS NULL THEN END IF;")
 	// Only these encodings reject some UTF-8 bytes, and an entry's value must never keep it from being removed.
@@ -52,7 +56,8 @@ func template() string {
 
 // RecipesDDL returns the SQL script that [MigrateRecipes] executes for the given table name, which must be valid as
 // Options.Table. It creates the lock table, five more tables, a sequence and functions, all named after the lock table.
-// It upgrades those of an earlier version, and is safe to run again while clients are running.
+// It upgrades those of an earlier version, and is safe to run again while clients are running. If the table of entries
+// exceeds 32 MB and lacks the index of work items, the script raises a warning with the statements that build it concurrently.
 func RecipesDDL(table string) string {
 	return "BEGIN ISOLATION LEVEL READ COMMITTED;\n" + doBlock("PERFORM pg_advisory_xact_lock("+creationLock+");") + ";\n\n" +
 		selectExisting(table) + DDL(table) + ";\n" +
@@ -92,7 +97,7 @@ func recipesScript(given string) string {
 	for _, t := range routines.Tables(routines.Template(schema)) {
 		columns = append(columns, fmt.Sprintf("('%s', '%s')", table+t.Suffix, t.Columns))
 	}
-	return strings.NewReplacer(
+	return strings.NewReplacer(append(itemMacros(table),
 		"{given}", given,
 		"{table}", table,
 		"{indexed}", "EXISTS ("+indexed(table)+")",
@@ -118,11 +123,12 @@ func recipesScript(given string) string {
 		"{key_parameters}", "p_session text, p_space text, p_name bytea, p_revision bigint, p_id text",
 		"{key}", "space = p_space AND name = p_name AND revision = p_revision AND id = p_id",
 		"{listed_keys}", "json_to_recordset(p_keys::json) AS listed (i bigint, space text, name text, revision bigint, id text, quiet boolean)",
+		"{lock_class}", "'"+table+"_entries'::regclass::oid::integer",
 		"{session_lock}", "hashtextextended(p_session, 0)",
 		"{alive}", "EXISTS (SELECT FROM "+table+"_sessions WHERE id = p_session AND expires_at > clock_timestamp())",
 		"{missing_session}", `CASE WHEN r.session IS NULL OR (SELECT true FROM `+table+`_sessions WHERE id = r.session) THEN NULL ELSE r.session COLLATE "default" END`,
 		"{require_read_committed}", "IF current_setting('transaction_isolation') <> 'read committed' THEN RAISE SQLSTATE '"+wrongIsolation+"'; END IF;",
-	).Replace(template())
+	)...).Replace(template())
 }
 
 // hintChannel returns the NOTIFY channel for a table's hints. A payload is a hint, a space, and the topic in hexadecimal.

@@ -39,7 +39,7 @@ func (d *doubt) observe(routine string, err error) {
 
 func changesEntries(routine string) bool {
 	switch routine {
-	case "enter", "join", "update", "leave", "complete", "swap", "delete", "combine":
+	case "enter", "join", "update", "leave", "complete", "swap", "delete", "combine", "take", "ack", "put":
 		return true
 	}
 	return false
@@ -52,6 +52,10 @@ func (d *doubt) needsCommit(routine string, args []any, r result) bool {
 		// A caller that creates a value with an ID takes a conflict for success, also after the attempt of another process.
 		creates := args[2] == int64(0) && args[0] == driver.SpaceItem
 		return r.find("written").tag == "" && (creates || d.since.Load() != nil)
+	case "put":
+		return r.find("written").tag == ""
+	case "take":
+		return r.find("claim").tag != "" && d.since.Load() != nil
 	case "get", "read", "locate":
 		return d.since.Load() != nil
 	}

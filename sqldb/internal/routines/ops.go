@@ -3,8 +3,6 @@ package routines
 import (
 	"context"
 	"database/sql"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -141,13 +139,9 @@ func (o *Ops) callWithList(ctx context.Context, routine string, n int, key func(
 	list := make([]listedKey, n)
 	for i := range list {
 		k, quiet := key(i)
-		list[i] = listedKey{i, k.Queue.Space, hex.EncodeToString([]byte(k.Queue.Name)), k.Revision, k.ID, quiet}
+		list[i] = listedKey{i, k.Queue.Space, hexName(k.Queue.Name), k.Revision, k.ID, quiet}
 	}
-	text, err := json.Marshal(list)
-	if err != nil {
-		return nil, err
-	}
-	return o.call(ctx, routine, string(text))
+	return o.call(ctx, routine, jsonList(list))
 }
 
 // Delete implements txstore.Ops. The result has a row "deleted" for each match, whose number is its index.
@@ -184,11 +178,15 @@ func (o *Ops) Get(ctx context.Context, register driver.Queue) (txstore.Row, erro
 // scopeArgs returns the arguments that select a scope, followed by more. They are the space, which is empty for all spaces,
 // and the half-open range of the names. No name contains the byte 0xff, because names are UTF-8.
 func scopeArgs(scope driver.Scope, more ...any) []any {
-	end := "\x00"
+	from, to := scopeRange(scope)
+	return append([]any{scope.Space, nonNull([]byte(from)), []byte(to)}, more...)
+}
+
+func scopeRange(scope driver.Scope) (from, to string) {
 	if scope.Prefix {
-		end = "\xff"
+		return scope.Name, scope.Name + "\xff"
 	}
-	return append([]any{scope.Space, nonNull([]byte(scope.Name)), []byte(scope.Name + end)}, more...)
+	return scope.Name, scope.Name + "\x00"
 }
 
 // Read implements txstore.Ops. The further arguments are the maximum number of entries, and whether the scope is one lock.
@@ -201,9 +199,14 @@ func (o *Ops) Read(ctx context.Context, scope driver.Scope) (txstore.Snapshot, e
 		limit = 1
 	}
 	args := scopeArgs(scope, limit, scope.Space == driver.SpaceLock && !scope.Prefix)
-	r, err := o.call(ctx, "read", args...)
+	return o.snapshot(func() (result, error) { return o.call(ctx, "read", args...) })
+}
+
+// snapshot calls read until its result is consistent.
+func (o *Ops) snapshot(read func() (result, error)) (txstore.Snapshot, error) {
+	r, err := read()
 	for r.find("torn").tag != "" {
-		r, err = o.call(ctx, "read", args...)
+		r, err = read()
 	}
 	o.Failovers.ObserveRead(r.find("server").text)
 	cursor, err := r.require("cursor", err)
@@ -274,8 +277,14 @@ func (o *Ops) LacksTable(suffixes ...string) func(context.Context) bool {
 	}
 }
 
-// Prune implements txstore.Ops. The result is empty.
+// pruneBudget is how long Prune keeps starting batches. One batch per call would not keep up with a busy work queue.
+const pruneBudget = 500 * time.Millisecond
+
+// Prune implements txstore.Ops. The result is empty, or "more" if another call would delete more.
 func (o *Ops) Prune(ctx context.Context) error {
-	_, err := o.call(ctx, "prune")
-	return err
+	for start := time.Now(); ; {
+		if r, err := o.call(ctx, "prune"); r.find("more").tag == "" || time.Since(start) > pruneBudget {
+			return err
+		}
+	}
 }

@@ -1,5 +1,5 @@
 // Package routines implements [txstore.Ops] for databases in which each operation is one call of a stored routine. The
-// routines have the same names, parameters and results in every such database; ops.go lists them.
+// routines have the same names, parameters and results in every such database; ops.go and items.go list them.
 package routines
 
 import (
@@ -155,6 +155,9 @@ func appendResultSet(r result, rows *sql.Rows) (_ result, err error) {
 		row := txstore.Row{
 			Key:     txstore.Key{Queue: driver.Queue{Space: space.String, Name: string(name)}, Revision: uint64(revision.Int64), ID: id.String},
 			Version: uint64(version.Int64), Token: uint64(token.Int64), Session: session.String, Lease: lease.String, Value: value,
+		}
+		if row.Queue.Space == driver.SpaceItem { // these columns may hold its key in the index of items
+			row.Token, row.Lease = 0, ""
 		}
 		if created.Valid {
 			row.Created = time.UnixMicro(created.Int64).UTC()

@@ -20,6 +20,8 @@ import (
 // earlier and later versions, so a change can add rows to a result, but cannot alter parameters or columns.
 const Version = 2
 
+const upgradeRemedy = `as its owner, run the SQL that "lockctl schema" prints, or call MigrateRecipes`
+
 // WarnOutdated reports that a client continues with an older schema. cause is why it was not upgraded, or nil.
 func WarnOutdated(o *sqldb.Options, cause error) {
 	if o.Warn == nil {
@@ -29,7 +31,7 @@ func WarnOutdated(o *sqldb.Options, cause error) {
 	if cause != nil {
 		problem += fmt.Sprintf(" (%v)", oneline.Error(cause))
 	}
-	o.Warn(problem + `: as its owner, run the SQL that "lockctl schema" prints, or call MigrateRecipes`)
+	o.Warn(problem + ": " + upgradeRemedy)
 }
 
 // Incomplete returns the error for a schema that has data but cannot be used. recipes.ErrNoStore would suggest that there

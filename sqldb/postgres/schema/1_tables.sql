@@ -7,6 +7,11 @@ END $$;
 DO $$ BEGIN
 	EXECUTE format('SET LOCAL lockctl.new_objects = %L', ARRAY(
 		SELECT '{table}' || suffix FROM unnest({suffixes}) suffix WHERE to_regclass('{table}' || suffix) IS NULL));
+	EXECUTE format('SET LOCAL lockctl.old_functions = %L', ARRAY(SELECT oid FROM pg_proc WHERE starts_with(proname::text, lower('{fn}'))));
+	SET LOCAL lockctl.downgraded = false;
+	IF to_regproc('{fn}stripe') IS NOT NULL AND to_regproc('{fn}sort_key') IS NOT NULL THEN
+		EXECUTE format('SET LOCAL lockctl.downgraded = %L', ({fn}stripe(NULL) IS NULL)::text);
+	END IF;
 END $$;
 
 -- Stop if something else has the name of one of the following tables, or of the sequence.

@@ -1,13 +1,15 @@
--- Writes to a name are serialized by one of 128 advisory locks. The order of locks is: a session, names, leases.
+-- Writes to a name are serialized by one of 128 advisory locks. The order of locks is: a session, names, a lane, leases.
+--
+-- Version 1 returns NULL for NULL. That shows at no cost that its script has replaced the functions that index work items.
 CREATE OR REPLACE FUNCTION {fn}stripe(p_name bytea) RETURNS integer LANGUAGE sql IMMUTABLE AS $$
-	SELECT hashtext(encode(p_name, 'hex')) & 127
+	SELECT COALESCE(hashtext(encode(p_name, 'hex')) & 127, 0)
 $$;
 
 -- Locks a stripe. Later statements must see the previous holder's writes, which requires READ COMMITTED.
 CREATE OR REPLACE FUNCTION {fn}lock(p_stripe integer) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
 	{require_read_committed}
-	PERFORM pg_advisory_xact_lock('{table}_entries'::regclass::oid::integer, p_stripe);
+	PERFORM pg_advisory_xact_lock({lock_class}, p_stripe);
 END $$;
 
 -- Returns a new revision. Revisions stay within a second of the clock, in units of 10 microseconds, so that they keep
@@ -21,7 +23,7 @@ BEGIN
 		RETURN revision;
 	END IF;
 	BEGIN
-		PERFORM pg_advisory_xact_lock('{table}_entries'::regclass::oid::integer, -2);
+		PERFORM pg_advisory_xact_lock({lock_class}, -2);
 		IF nextval('{table}_revision') < clock - 100000 THEN
 			PERFORM setval('{table}_revision', clock);
 		END IF;
@@ -46,7 +48,14 @@ CREATE OR REPLACE FUNCTION {fn}write(p_space text, p_name bytea, p_old bigint, p
 	p_quiet boolean) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
 	e {table}_entries := ROW(p_space, p_name, 0, '', p_version, 0, NULL, '', 0, p_value, p_at);
+	k record;
 BEGIN
+	IF p_space = 'item' AND p_value IS NOT NULL THEN
+		k := {fn}sort_key(p_name, p_version, p_value, NULL);
+		e.lease := k.lease;
+		e.updates := k.updates;
+		e.token := k.token;
+	END IF;
 	IF p_old = 0 AND p_value IS NULL THEN
 		RETURN NOT EXISTS (SELECT FROM {table}_entries WHERE space = p_space AND name = p_name AND revision = 0);
 	ELSIF p_old = 0 THEN
@@ -54,11 +63,14 @@ BEGIN
 	ELSIF p_value IS NULL THEN
 		DELETE FROM {table}_entries WHERE space = p_space AND name = p_name AND revision = 0 AND version = p_old;
 	ELSE
-		UPDATE {table}_entries SET version = p_version, value = p_value, created_at = p_at
+		UPDATE {table}_entries SET version = p_version, value = p_value, created_at = p_at, lease = e.lease, updates = e.updates, token = e.token
 		WHERE space = p_space AND name = p_name AND revision = 0 AND version = p_old;
 	END IF;
 	IF NOT FOUND THEN
 		RETURN false;
+	END IF;
+	IF p_space = 'item' AND p_old = 0 AND p_quiet THEN
+		p_quiet := NOT {fn}awaited(p_name);
 	END IF;
 	e.revision := p_old;
 	IF length(p_value) > {max_logged_value} THEN
@@ -177,6 +189,9 @@ BEGIN
 	END IF;
 	e.value := NULL;
 	PERFORM {fn}log(p_kind, e, CASE WHEN NOT p_quiet THEN '-' || p_id END);
+	IF p_space = 'claim' THEN
+		UPDATE {table}_entries SET lease = 'r' || substr(lease, 2) WHERE space = 'item' AND name = p_name AND revision = 0 AND starts_with(lease, 'c');
+	END IF;
 	IF e.lease = '' THEN
 		RETURN true;
 	END IF;

@@ -30,6 +30,18 @@ BEGIN
 	RETURN QUERY SELECT 'entry', r, NULL::bigint, NULL FROM {table}_entries r WHERE space = p_space AND name = p_name AND revision = 0;
 END $$;
 
+-- Returns the spaces that a listing covers. Reading them one by one avoids a scan of every work item's index entry.
+CREATE OR REPLACE FUNCTION {fn}spaces() RETURNS SETOF text LANGUAGE plpgsql STABLE AS $$
+DECLARE
+	previous text := '';
+BEGIN
+	LOOP
+		SELECT space INTO previous FROM {table}_entries WHERE space > previous AND space < '~record' ORDER BY space LIMIT 1;
+		EXIT WHEN NOT FOUND;
+		RETURN NEXT previous;
+	END LOOP;
+END $$;
+
 CREATE OR REPLACE FUNCTION {fn}read(p_space text, p_from bytea, p_to bytea, p_limit bigint, p_one_lock boolean)
 {result} LANGUAGE plpgsql STABLE {settings} AS $$
 BEGIN
@@ -47,7 +59,7 @@ BEGIN
 	RETURN QUERY SELECT * FROM {fn}expiries();
 	IF p_space = '' THEN
 		RETURN QUERY SELECT 'entry', r, NULL::bigint, {missing_session} FROM {table}_entries r
-		WHERE space < '~record' AND name >= p_from AND name < p_to ORDER BY space, name, revision;
+		WHERE space = ANY (ARRAY(SELECT {fn}spaces())) AND name >= p_from AND name < p_to ORDER BY space, name, revision;
 	ELSE
 		RETURN QUERY SELECT 'entry', r, NULL::bigint, {missing_session} FROM {table}_entries r
 		WHERE space = p_space AND name >= p_from AND name < p_to ORDER BY name, revision LIMIT p_limit;

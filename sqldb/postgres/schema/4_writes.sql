@@ -203,7 +203,7 @@ BEGIN
 				lane bigint, sequence bigint, value text, quiet boolean)
 		LOOP
 			CONTINUE WHEN c.op = 'enter' AND NOT pg_try_advisory_xact_lock_shared(hashtextextended(c.session, 0));
-			CONTINUE WHEN NOT pg_try_advisory_xact_lock('{table}_entries'::regclass::oid::integer, {fn}stripe(c.name));
+			CONTINUE WHEN NOT pg_try_advisory_xact_lock({lock_class}, {fn}stripe(c.name));
 			CONTINUE WHEN (SELECT NOT EXISTS (SELECT FROM {table} WHERE name = l.name FOR NO KEY UPDATE SKIP LOCKED)
 				FROM {table} l WHERE l.name = convert_from(c.name, {encoding}));
 			IF c.op = 'enter' THEN
@@ -232,7 +232,7 @@ CREATE OR REPLACE FUNCTION {fn}swap(p_space text, p_name bytea, p_old bigint, p_
 {result} LANGUAGE plpgsql {settings} AS $$
 BEGIN
 	-- A write that has already lost must not queue for the lock, where it would delay the next winner.
-	IF NOT pg_try_advisory_xact_lock('{table}_entries'::regclass::oid::integer, {fn}stripe(p_name)) THEN
+	IF NOT pg_try_advisory_xact_lock({lock_class}, {fn}stripe(p_name)) THEN
 		SELECT * INTO e FROM {table}_entries WHERE space = p_space AND name = p_name AND revision = 0 AND version <> p_old;
 		IF FOUND THEN
 			{fail 'conflict'}
@@ -271,7 +271,7 @@ DECLARE
 	old txid_snapshot;
 	newest bigint;
 BEGIN
-	IF NOT pg_try_advisory_xact_lock('{table}_entries'::regclass::oid::integer, -1)
+	IF NOT pg_try_advisory_xact_lock({lock_class}, -1)
 		OR EXISTS (SELECT FROM {table}_pruning WHERE clock_timestamp() - taken_at BETWEEN '0' AND '30 seconds') THEN
 		RETURN;
 	END IF;
@@ -282,11 +282,12 @@ BEGIN
 		SELECT xid INTO newest FROM {table}_changes WHERE xid < txid_snapshot_xmax(old) ORDER BY xid OFFSET 100000 LIMIT 1;
 		DELETE FROM {table}_changes WHERE xid <= COALESCE(newest, txid_snapshot_xmax(old)) AND txid_visible_in_snapshot(xid, old);
 		IF newest IS NOT NULL THEN -- the next call continues
-			RETURN;
+			{fail 'more'}
 		END IF;
 	END IF;
 	INSERT INTO {table}_pruning VALUES (true, txid_current_snapshot()::text, clock_timestamp())
 	ON CONFLICT (single) DO UPDATE SET snapshot = excluded.snapshot, taken_at = excluded.taken_at;
+	PERFORM {fn}repair();
 END $$;
 
 CREATE OR REPLACE FUNCTION {fn}open(p_session text, p_ttl bigint) {result} LANGUAGE plpgsql {settings} AS $$

@@ -1,0 +1,195 @@
+package routines
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/dispatch"
+	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// Items implements txstore.ItemOps for a database that has the routines for work items. Embed it next to the Ops.
+//
+// Times are in Unix microseconds. A routine that cannot rely on the index of items changes nothing, and returns "unindexed",
+// or "unsorted" if the index only lacks items that were written before an upgrade.
+type Items struct {
+	Base *Ops
+	// Missing reports whether an error means that the called routine does not exist.
+	Missing func(error) bool
+	// IndexRemedy explains how to create the index of items.
+	IndexRemedy string
+}
+
+var _ txstore.ItemOps = Items{}
+
+func (o Items) call(ctx context.Context, routine string, args ...any) (result, error) {
+	r, err := o.Base.call(ctx, routine, args...)
+	switch {
+	case err != nil && o.Missing(err):
+		return nil, fmt.Errorf("%w: the schema lacks the routines of version %d: %s", dispatch.ErrUnsupported, Version, upgradeRemedy)
+	case err != nil:
+		return nil, err
+	case r.find("unindexed").tag != "":
+		return nil, fmt.Errorf("%w: the index of work items is missing or outdated: %s", dispatch.ErrUnsupported, o.IndexRemedy)
+	case r.find("unsorted").tag != "":
+		return nil, fmt.Errorf("%w: items from before the schema upgrade are not indexed yet: start a worker, or call MigrateRecipes", dispatch.ErrUnsupported)
+	}
+	return r, nil
+}
+
+// jsonList encodes structs of strings and integers.
+func jsonList[T any](list []T) string {
+	text, _ := json.Marshal(list) // those always encode
+	return string(text)
+}
+
+func hexName(name string) string { return hex.EncodeToString([]byte(name)) }
+
+// TakeItems implements txstore.ItemOps. The result has a row "claim" for each item, with the claim's name, revision, ID and
+// time, and the item's version and value.
+func (o Items) TakeItems(ctx context.Context, t txstore.Take) (taken []txstore.TakenRows, err error) {
+	r, err := o.call(ctx, "take", t.Session, int64(t.Lane), int64(t.Sequence), []byte(t.Queue), int64(t.Limit), t.Now.UnixMicro(),
+		t.ID, nonNull(t.Value), t.Quiet)
+	for _, row := range r.rows("claim") {
+		row.Queue.Space = driver.SpaceClaim
+		taken = append(taken, txstore.TakenRows{
+			Claim: txstore.Row{Key: row.Key, Created: row.Created}, Item: txstore.Row{Version: row.Version, Value: row.Value},
+		})
+	}
+	return taken, err
+}
+
+// PeekItems implements txstore.ItemOps. The result has the expiries, and those of these rows that apply: "ready"; "due", whose
+// number is the time; "pause", whose number is its age; and an "entry" for each session that has claims.
+func (o Items) PeekItems(ctx context.Context, queue string, now time.Time) (txstore.Peeked, error) {
+	r, err := o.call(ctx, "peek", []byte(queue), now.UnixMicro())
+	pause := r.find("pause")
+	peeked := txstore.Peeked{
+		Expiries: r.expiries(), Ready: r.find("ready").tag != "", Claimed: r.find("entry").tag != "",
+		Pause: pause.Row, PauseAge: time.Duration(pause.number) * time.Microsecond,
+	}
+	if due := r.find("due"); due.tag != "" {
+		peeked.Due = time.UnixMicro(due.number).UTC()
+	}
+	return peeked, err
+}
+
+// A listedClaim is an element of the JSON array that is the first argument of CompleteItems.
+type listedClaim struct {
+	Index    int    `json:"i"`
+	Name     string `json:"name"` // in hexadecimal
+	Revision uint64 `json:"revision"`
+	ID       string `json:"id"`
+	Version  uint64 `json:"version"` // of the item
+}
+
+// CompleteItems implements txstore.ItemOps. The result has a row "applied" for each match, whose number is its index.
+func (o Items) CompleteItems(ctx context.Context, items []txstore.Completion, quiet bool) ([]bool, error) {
+	list := make([]listedClaim, len(items))
+	for i, c := range items {
+		list[i] = listedClaim{i, hexName(c.Claim.Queue.Name), c.Claim.Revision, c.Claim.ID, c.Version}
+	}
+	r, err := o.call(ctx, "ack", jsonList(list), quiet)
+	completed := make([]bool, len(items))
+	for _, rec := range r {
+		completed[rec.number] = true
+	}
+	return completed, err
+}
+
+// A listedItem is an element of the JSON array that is the first argument of CreateItems. The second argument is the
+// concatenation of the values, which the server therefore need not decode.
+type listedItem struct {
+	Name  string `json:"name"`  // in hexadecimal
+	Start int    `json:"start"` // of the value, counting from 1
+	Size  int    `json:"size"`
+}
+
+// CreateItems implements txstore.ItemOps. The result has "written" if any item was created, and a row "exists" with the name of
+// each other item.
+func (o Items) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, error) {
+	list, values, size := make([]listedItem, len(items)), make([][]byte, len(items)), 0
+	for i, w := range items {
+		list[i], values[i] = listedItem{hexName(w.Register.Name), size + 1, len(w.Value)}, w.Value
+		size += len(w.Value)
+	}
+	r, err := o.call(ctx, "put", jsonList(list), nonNull(slices.Concat(values...)))
+	exists := map[string]bool{}
+	for _, row := range r.rows("exists") {
+		exists[row.Queue.Name] = true
+	}
+	created := make([]bool, len(items))
+	for i, w := range items {
+		created[i] = err == nil && !exists[w.Register.Name]
+	}
+	return created, err
+}
+
+// itemRange returns the half-open range of the names of a queue's items.
+func itemRange(queue string) (low, high string) { return queue + driver.PartSeparator, queue + "\x01" }
+
+// TallyItems implements txstore.ItemOps. The first arguments are the half-open range of the items' names. For each queue, the
+// result has a row "queue" with its name, whose value is the name of the oldest item. A row with a number follows for each
+// dispatch.State.
+func (o Items) TallyItems(ctx context.Context, name string, prefix bool, now time.Time) (tallies []dispatch.Tally, err error) {
+	low, high := itemRange(name)
+	if prefix {
+		low, high = name, name+"\xff"
+	}
+	r, err := o.call(ctx, "tally", nonNull([]byte(low)), []byte(high), now.UnixMicro())
+	for i, rec := range r {
+		if rec.tag != "queue" {
+			continue
+		}
+		count := func(state dispatch.State) int { return int(r[i:].find(string(state)).number) }
+		_, oldest, _ := strings.Cut(string(rec.Value), driver.PartSeparator)
+		tallies = append(tallies, dispatch.Tally{
+			Queue: rec.Queue.Name, Oldest: oldest,
+			Dead: count(dispatch.Dead), Claimed: count(dispatch.Claimed), Delayed: count(dispatch.Delayed), Ready: count(dispatch.Ready),
+		})
+	}
+	return tallies, err
+}
+
+// PageItems implements txstore.ItemOps. The result has rows "item", whose text is the cursor after that item. It has fewer than
+// the requested number only at the end.
+func (o Items) PageItems(ctx context.Context, p txstore.Page) (rows []txstore.Row, cursor string, err error) {
+	r, err := o.call(ctx, "page", []byte(p.Queue), string(p.State), p.Now.UnixMicro(), p.Cursor, int64(p.Limit+1), p.Headers)
+	if len(r) > p.Limit {
+		r, cursor = r[:p.Limit], r[p.Limit-1].text
+	}
+	rows = r.rows("item")
+	for i := range rows {
+		rows[i].Queue.Space = driver.SpaceItem
+	}
+	return rows, cursor, err
+}
+
+// A listedRange is a half-open range of names, in hexadecimal. It is empty unless Low is less than High.
+type listedRange struct {
+	Low  string `json:"low"`
+	High string `json:"high"`
+}
+
+// ReadExcept implements txstore.ItemOps. The argument after the scope is a JSON array of the ranges to read in
+// driver.SpaceItem. The result is that of Read.
+func (o Items) ReadExcept(ctx context.Context, scope driver.Scope, queues []string) (txstore.Snapshot, error) {
+	if len(queues) == 0 || scope.Space != "" && scope.Space != driver.SpaceItem {
+		return o.Base.Read(ctx, scope)
+	}
+	var ranges []listedRange
+	from, to := scopeRange(scope)
+	for _, queue := range slices.Sorted(slices.Values(queues)) {
+		low, high := itemRange(queue)
+		ranges = append(ranges, listedRange{hexName(from), hexName(min(low, to))})
+		from = max(from, high)
+	}
+	args := scopeArgs(scope, jsonList(append(ranges, listedRange{hexName(from), hexName(to)})))
+	return o.Base.snapshot(func() (result, error) { return o.call(ctx, "read_except", args...) })
+}
