@@ -17,7 +17,7 @@ func (o *ops) Enter(ctx context.Context, request txstore.Enter) (txstore.Positio
 		}
 		// A register never gets an old version back, so a late copy of a claim that conflicts needs no lane.
 		conflict := request.Claim != nil && (request.Claim.Old == 0 || op.version(request.Claim.Register) != request.Claim.Old)
-		if conflict || !op.advanceLane(request) {
+		if conflict || !op.advanceLane(request.Session, request.Lane, request.Sequence) {
 			own, found := op.row(selectRows+"WHERE session = ? AND id = ?", request.Session, request.ID)
 			switch {
 			case found:
@@ -31,11 +31,11 @@ func (o *ops) Enter(ctx context.Context, request txstore.Enter) (txstore.Positio
 	})
 }
 
-// advanceLane stores the request's sequence number, and reports whether it is the highest of its lane.
-func (op *operation) advanceLane(request txstore.Enter) bool {
+// advanceLane stores a request's sequence number, and reports whether it is the highest of its lane.
+func (op *operation) advanceLane(session string, lane int, sequence uint64) bool {
 	return op.exec(`INSERT INTO {table}_lanes (session, lane, sequence) VALUES (?, ?, ?)
 ON CONFLICT (session, lane) DO UPDATE SET sequence = excluded.sequence WHERE sequence < excluded.sequence`,
-		request.Session, request.Lane, int64(request.Sequence))
+		session, lane, int64(sequence))
 }
 
 // enter creates the entry of a new request. expires is the expiry of its session.

@@ -1,6 +1,7 @@
 package sqlite
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -31,15 +32,11 @@ func (o *ops) Get(ctx context.Context, register driver.Queue) (txstore.Row, erro
 
 // Read implements txstore.Ops.
 func (o *ops) Read(ctx context.Context, scope driver.Scope) (txstore.Snapshot, error) {
-	const (
-		selectAll = "SELECT " + rowColumns + ", " + missingSession + " FROM {table}_entries e WHERE " + inRange
-		allSpaces = selectAll + " AND space < '" + driver.SpaceRecord + "' ORDER BY space, name, revision"
-		oneSpace  = selectAll + " AND space = ? ORDER BY name, revision"
-	)
-	query, args := allSpaces, rangeArgs(scope)
-	if scope.Space != "" {
-		query, args = oneSpace, append(args, scope.Space)
-	}
+	return o.ReadExcept(ctx, scope, nil)
+}
+
+// ReadExcept implements txstore.ItemOps.
+func (o *ops) ReadExcept(ctx context.Context, scope driver.Scope, queues []string) (txstore.Snapshot, error) {
 	snapshot, err := transact(ctx, o, access{}, func(op *operation) (txstore.Snapshot, error) {
 		snapshot := txstore.Snapshot{Expiries: op.expiries(), Cursor: strconv.FormatInt(op.lastPosition(), 10)}
 		if scope.Space == driver.SpaceLock && !scope.Prefix {
@@ -47,11 +44,27 @@ func (o *ops) Read(ctx context.Context, scope driver.Scope) (txstore.Snapshot, e
 		}
 		var s rowScanner
 		var missing string
-		op.each(query, args, s.dest(&missing), func() bool {
-			snapshot.Rows = append(snapshot.Rows, s.row())
-			addMissing(&snapshot.Expiries, missing)
-			return !scope.First || scope.Prefix
-		})
+		read := func(spaces string, args ...any) {
+			op.each("SELECT "+rowColumns+", "+missingSession+" FROM {table}_entries e WHERE "+inRange+" AND "+spaces+" ORDER BY space, name, revision",
+				args, s.dest(&missing), func() bool {
+					snapshot.Rows = append(snapshot.Rows, s.row())
+					addMissing(&snapshot.Expiries, missing)
+					return !scope.First || scope.Prefix
+				})
+		}
+		if scope.Space == "" {
+			read("space < ?", rangeArgs(scope, driver.SpaceItem)...)
+			read("space > ? AND space < ?", rangeArgs(scope, driver.SpaceItem, driver.SpaceRecord)...)
+		}
+		space := cmp.Or(scope.Space, driver.SpaceItem)
+		args := rangeArgs(scope, space)
+		for _, queue := range slices.Sorted(slices.Values(queues)) {
+			if space == driver.SpaceItem && scope.Has(txstore.ItemRegister(queue, "")) {
+				read("space = ?", args[0], prefixOf(queue), space)
+				args[0] = endOf(queue)
+			}
+		}
+		read("space = ?", args...)
 		return snapshot, nil
 	})
 	return snapshot, o.ignoreEmpty(err)

@@ -24,10 +24,10 @@ func RecipesDDL(table string) string {
 	return "BEGIN IMMEDIATE;\n\n" + DDL(table) + ";\n" + heldIndex(table)[0] + ";\n\n" + expand(schema, table) + "\nCOMMIT;\n"
 }
 
-// expand replaces {table} with the lock table's name, and {name} with that name without its schema.
+// expand replaces {table} with the lock table's name, {name} with that name without its schema, and the itemTerms.
 func expand(statement, table string) string {
 	_, name := splitTable(table)
-	return strings.NewReplacer("{table}", table, "{name}", name).Replace(statement)
+	return strings.NewReplacer(append(itemTerms(table, name), "{table}", table, "{name}", name)...).Replace(statement)
 }
 
 // checkTables fails if a table is missing, or if an unrelated table has its name.
@@ -51,13 +51,19 @@ func findTables(ctx context.Context, store *sqldb.Store) error {
 	})
 }
 
-// ensureTables adds the recipes' tables to the lock table, unless they exist or o.Existing is set.
+// ensureTables adds the recipes' tables and indexes to the lock table, unless they exist or o.Existing is set.
 func ensureTables(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	store, err := sqldb.NewStore(db, recipesDialect(), o, false)
 	if err != nil {
 		return err
 	}
-	if err := findTables(ctx, store); !errors.Is(err, recipes.ErrNoStore) && !errors.Is(err, txstore.ErrIncomplete) || o.Existing {
+	if err = findTables(ctx, store); err == nil && !o.Existing {
+		err = store.Do(ctx, func(conn *sql.Conn) error {
+			_, err := conn.ExecContext(ctx, expand(checkItemIndex, store.Table()))
+			return err
+		})
+	}
+	if !lacksIndex(err) && !errors.Is(err, recipes.ErrNoStore) && !errors.Is(err, txstore.ErrIncomplete) || o.Existing {
 		return err
 	}
 	return store.Do(ctx, func(conn *sql.Conn) error {

@@ -31,6 +31,15 @@ CREATE TABLE IF NOT EXISTS {table}_entries (
 );
 CREATE UNIQUE INDEX IF NOT EXISTS {table}_by_session ON {name}_entries (session, id) WHERE session IS NOT NULL;
 
+-- The items of work queues, by queue, due time, priority and arrival.
+CREATE INDEX IF NOT EXISTS {table}_by_item ON {name}_entries (
+	{queue},
+	{wait},
+	{rank},
+	{position},
+	name
+) WHERE space = 'item' AND revision = 0;
+
 -- Recent changes, which watches read. The last row is never deleted, because it has the latest revision.
 CREATE TABLE IF NOT EXISTS {table}_changes (
 	position   INTEGER PRIMARY KEY, -- the revision of the change
