@@ -82,48 +82,62 @@ func (q *Queue[T]) put(ctx context.Context, value T, opts *PutOptions, describe 
 	if opts == nil {
 		opts = &PutOptions{}
 	}
-	id, err := opts.id()
+	data, err := PutItem[T]{value, *opts}.encode()
 	if err != nil {
 		return result, err
 	}
-	data, err := encodeValue("value", value, maxValue)
-	if err != nil {
-		return result, err
-	}
-	now := time.Now().UTC()
-	rec := itemRecord{Write: newPutID(), By: q.client.opts.Owner, At: now, Priority: opts.Priority, Value: data}
-	if opts.Delay > 0 {
-		rec.Due = now.Add(opts.Delay)
+	id := opts.ID
+	if id == "" {
+		id = rand.Text()
 	}
 	if q.client.ctx.Err() != nil {
 		return PutResult{ID: id}, ErrClosed
 	}
-	if opts.Replace {
-		result, err = q.replace(ctx, id, rec)
-	} else {
-		result, err = q.insert(ctx, id, rec, describe)
-	}
+	result, err = q.store(ctx, id, q.newRecord(newPutID(), time.Now(), data, opts), opts.Replace, describe)
 	if err != nil {
 		return result, fmt.Errorf("put %s into queue %q: %w", id, q.name, q.client.mapError(err))
 	}
 	return result, nil
 }
 
-func (o *PutOptions) id() (string, error) {
+func (o *PutOptions) validate() error {
 	if o.Delay < 0 {
-		return "", &InvalidError{Field: "PutOptions.Delay", Problem: "must not be negative"}
+		return &InvalidError{Field: "PutOptions.Delay", Problem: "must not be negative"}
 	}
 	if problem := textProblem(o.ID, maxItemID); problem != "" {
-		return "", &InvalidError{Field: "PutOptions.ID", Problem: problem}
+		return &InvalidError{Field: "PutOptions.ID", Problem: problem}
 	}
 	if o.Replace && o.ID == "" {
-		return "", &InvalidError{Field: "PutOptions.Replace", Problem: "requires an ID"}
+		return &InvalidError{Field: "PutOptions.Replace", Problem: "requires an ID"}
 	}
-	if o.ID != "" {
-		return o.ID, nil
-	}
-	return rand.Text(), nil
+	return nil
 }
+
+// newRecord returns the record of an item that is put at the time now.
+func (q *Queue[T]) newRecord(putID string, now time.Time, value json.RawMessage, opts *PutOptions) itemRecord {
+	rec := itemRecord{Write: putID, By: q.client.opts.Owner, At: now.UTC(), Priority: opts.Priority, Value: value}
+	if opts.Delay > 0 {
+		rec.Due = rec.At.Add(opts.Delay)
+	}
+	return rec
+}
+
+// store writes one item. The error matches errOutcomeUnknown if the item may have been written.
+func (q *Queue[T]) store(ctx context.Context, id string, rec itemRecord, replace, describe bool) (PutResult, error) {
+	if replace {
+		return q.replace(ctx, id, rec)
+	}
+	return q.insert(ctx, id, rec, describe)
+}
+
+// notApplied reports whether a write that failed with err was certainly not applied. Closing the client can interrupt a
+// request that was already sent.
+func notApplied(err error) bool { return isPermanent(err) && !errors.Is(err, driver.ErrClosed) }
+
+// An unconfirmedError adds errOutcomeUnknown to an error without changing its message.
+type unconfirmedError struct{ error }
+
+func (e unconfirmedError) Unwrap() []error { return []error{e.error, errOutcomeUnknown} }
 
 // insert adds an item unless one with the same ID exists.
 func (q *Queue[T]) insert(ctx context.Context, id string, rec itemRecord, describe bool) (PutResult, error) {
@@ -139,12 +153,12 @@ func (q *Queue[T]) insert(ctx context.Context, id string, rec itemRecord, descri
 		result.Added = true
 		return result, nil
 	case errors.Is(err, driver.ErrConflict):
-	case isPermanent(err):
+	case notApplied(err):
 		return result, err
 	default:
 		var readErr error
 		if present, readErr = q.client.readValue(ctx, key); readErr != nil || present.ID == "" {
-			return result, err
+			return result, unconfirmedError{err}
 		}
 	}
 	if describe && present.Queue == (driver.Queue{}) { // the driver did not return the conflicting entry
@@ -206,6 +220,9 @@ func (q *Queue[T]) replace(ctx context.Context, id string, rec itemRecord) (PutR
 			}
 		}
 		if !errors.Is(err, driver.ErrConflict) {
+			if err != nil && !notApplied(err) {
+				err = unconfirmedError{err}
+			}
 			result.Added = err == nil
 			return result, err
 		}

@@ -32,35 +32,49 @@ func newSizeLimit() sizeLimit { return sizeLimit{sem: make(chan struct{}, 1)} }
 
 // reserve reports whether there is room for another item, and returns the result of the last call of count.
 func (l *sizeLimit) reserve(ctx context.Context, limit int, count func(context.Context) (int, error)) (counted int, ok bool, err error) {
+	counted, room, err := l.reserveUpTo(ctx, 1, limit, count)
+	return counted, room > 0, err
+}
+
+// reserveUpTo is like reserve, but returns how many of want items there is room for.
+func (l *sizeLimit) reserveUpTo(ctx context.Context, want, limit int, count func(context.Context) (int, error)) (counted, room int, err error) {
 	calledAt := time.Now()
 	select {
 	case l.sem <- struct{}{}:
 		defer func() { <-l.sem }()
 	case <-ctx.Done():
-		return 0, false, ctx.Err()
+		return 0, 0, ctx.Err()
 	}
-	if l.allowance == 0 && !calledAt.Before(l.fullUntil) {
+	if l.allowance < want && !calledAt.Before(l.fullUntil) {
 		start := time.Now()
 		n, err := count(ctx)
 		if err != nil {
-			return 0, false, err
+			return 0, 0, err
 		}
 		if l.count = n; n < limit {
-			l.step = max(firstAllowance, min(2*l.step, limit/100))
+			l.step = max(firstAllowance, want, min(2*l.step, limit/100))
 			// The lower bound keeps a large object that stays almost full from being counted for each item.
 			l.allowance = min(max(limit-n, limit/1000), l.step)
 		} else {
-			l.fullUntil = time.Now() // the callers that are waiting share the result
+			l.allowance, l.fullUntil = 0, time.Now() // the callers that are waiting share the result
 			if took := time.Since(start); took > slowCount {
 				l.fullUntil = l.fullUntil.Add(min(fullFactor*took, maxFullDuration))
 			}
 		}
 	}
-	if l.allowance == 0 {
-		return l.count, false, nil
+	room = min(want, l.allowance)
+	l.allowance -= room
+	return l.count, room, nil
+}
+
+// refund returns room that was reserved but not used, which postpones the next count.
+func (l *sizeLimit) refund(n int) {
+	select {
+	case l.sem <- struct{}{}:
+		l.allowance = min(l.allowance+n, l.step)
+		<-l.sem
+	default: // not worth waiting for a count
 	}
-	l.allowance--
-	return l.count, true, nil
 }
 
 // count returns the number of registers in scope, as described for driver.Counter.
