@@ -135,6 +135,8 @@ type Client struct {
 	closed     bool
 	current    *session
 	connecting *connectCall
+	settling   int           // the running goroutines of spawnSettlement
+	settled    chan struct{} // nil unless Close has had to wait for them; closed when none is left
 
 	closer closer
 }
@@ -258,17 +260,18 @@ func (c *Client) currentSession() *session {
 // Close returns an error if the backend does not confirm within CloseTimeout. Any remaining entries then
 // expire with the session's TTL. Subsequent calls return the same result.
 //
-// If a [Once] has results that are not stored yet, or a sweep in progress, Close first waits for them,
-// which can take another CloseTimeout.
+// Close first waits for each [Item.Ack], Return, Fail or Release that is in progress, even if its caller has stopped
+// waiting, and for a [Once] that is storing results or sweeping. That can take another CloseTimeout. If an item's
+// outcome is still unconfirmed then, Close returns [ErrUnavailable].
 func (c *Client) Close() error { return c.closer.do(c.close) }
 
 func (c *Client) close() error {
 	flushCtx, cancel := context.WithTimeout(context.Background(), c.opts.CloseTimeout)
 	defer cancel()
 	err := c.onces.close(flushCtx)
+	err = oneline.Join(err, c.closeWhenSettled(flushCtx))
 
 	c.mu.Lock()
-	c.closed = true
 	current := c.current
 	c.mu.Unlock()
 
@@ -316,7 +319,7 @@ func (c *Client) runInline(f func()) bool {
 // session is not rotated until the caller has called its done method.
 func (c *Client) session(ctx context.Context) (*session, error) {
 	c.mu.Lock()
-	if c.closed {
+	if c.closed || c.settled != nil {
 		c.mu.Unlock()
 		return nil, ErrClosed
 	}

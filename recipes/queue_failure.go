@@ -35,7 +35,7 @@ type Failure struct {
 //
 //	return item.Fail(ctx, time.Minute, recipes.Failure{Error: err.Error()})
 func (i *Item[T]) Fail(ctx context.Context, delay time.Duration, why Failure) error {
-	return i.requeue(ctx, delay, &why)
+	return i.requeue(ctx, delay, &why, false)
 }
 
 // failedPrefix starts the stored reason of an item that died of a reported failure. The attempt number, ": " and the

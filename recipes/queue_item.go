@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
@@ -32,8 +33,9 @@ type Item[T any] struct {
 // A settlement is an in-progress Ack, Return or Release. It continues if its caller stops waiting, because a leftover
 // claim would block the item for every worker. err is set before done is closed.
 type settlement struct {
-	done chan struct{}
-	err  error
+	done       chan struct{}
+	err        error
+	unattended atomic.Bool // the last caller has stopped waiting, and expects the settlement to continue
 }
 
 // ID returns the item's ID, as returned by Put.
@@ -66,8 +68,10 @@ func (i *Item[T]) Token() uint64 { return i.hold.Token() }
 // Ack cannot detect this if another program deleted the claim from the store and the request also got no reply.
 //
 // If ctx is done before the outcome is known, the error matches both [ErrUnavailable] and the context's
-// error. The acknowledgement then continues in the background until the backend replies or the client is
-// closed. ctx may be the item's own context. Other errors are [ErrDenied], after which Ack can be retried, and [ErrClosed].
+// error. The acknowledgement then continues in the background until the backend replies. [Client.Close] waits
+// for it, and a failure is reported as described for [Trace].Warned.
+//
+// ctx may be the item's own context. Other errors are [ErrDenied], after which Ack can be retried, and [ErrClosed].
 func (i *Item[T]) Ack(ctx context.Context) error {
 	return i.settle(ctx, "acknowledge", func() *itemRecord { return nil })
 }
@@ -77,17 +81,17 @@ func (i *Item[T]) Ack(ctx context.Context) error {
 //
 // Return returns [ErrInvalid] if delay is negative. Other errors are those of [Item.Ack].
 func (i *Item[T]) Return(ctx context.Context, delay time.Duration) error {
-	return i.requeue(ctx, delay, nil)
+	return i.requeue(ctx, delay, nil, false)
 }
 
-// requeue implements Return and Fail. failure is nil for Return.
-func (i *Item[T]) requeue(ctx context.Context, delay time.Duration, failure *Failure) error {
+// requeue implements Return and Fail. failure is nil for Return. final forfeits the remaining attempts.
+func (i *Item[T]) requeue(ctx context.Context, delay time.Duration, failure *Failure, final bool) error {
 	if delay < 0 {
 		return &InvalidError{Field: "delay", Problem: "must not be negative"}
 	}
 	return i.settle(ctx, "return", func() *itemRecord {
 		rec := i.rec
-		last := rec.Attempts >= i.queue.opts.MaxAttempts
+		last := final || i.lastAttempt()
 		switch {
 		case failure != nil:
 			f := failure.stored(rec.Attempts, i.queue.client.opts.Owner)
@@ -98,23 +102,41 @@ func (i *Item[T]) requeue(ctx context.Context, delay time.Duration, failure *Fai
 		case last:
 			rec.Dead = fmt.Sprintf("returned by the worker on attempt %d", rec.Attempts)
 		}
-		rec.Due = time.Time{} // without a delay, delivery must not depend on any clock
-		if delay > 0 {
-			rec.Due = time.Now().UTC().Add(delay)
-		}
+		rec.Due = dueAfter(delay)
 		return &rec
 	})
 }
 
+// lastAttempt reports whether a failure makes the item a dead letter.
+func (i *Item[T]) lastAttempt() bool { return i.rec.Attempts >= i.queue.opts.MaxAttempts }
+
+// dueAfter returns the due time of an item that is given back.
+func dueAfter(delay time.Duration) time.Time {
+	if delay == 0 { // delivery must not depend on any clock
+		return time.Time{}
+	}
+	return time.Now().UTC().Add(delay)
+}
+
 // Release gives the item back to the queue without counting the attempt. Use it when the worker has to stop,
 // not when the item failed. In other respects it behaves like [Item.Return] with no delay.
-func (i *Item[T]) Release(ctx context.Context) error {
+func (i *Item[T]) Release(ctx context.Context) error { return i.postpone(ctx, 0) }
+
+// postpone is like Release, with a delay.
+func (i *Item[T]) postpone(ctx context.Context, delay time.Duration) error {
 	return i.settle(ctx, "release", func() *itemRecord {
 		rec := i.rec
 		rec.Attempts--
-		rec.Due = time.Time{}
+		rec.Due = dueAfter(delay)
 		return &rec
 	})
+}
+
+// settling reports whether a settlement has succeeded or is in progress.
+func (i *Item[T]) settling() bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return i.settled || i.pending != nil
 }
 
 // settle replaces the item with the record that next returns, or deletes it if that is nil, and waits for the
@@ -132,7 +154,7 @@ func (i *Item[T]) awaitSettlement(ctx context.Context, next func() *itemRecord) 
 	if s == nil {
 		return err
 	}
-	if s.await(ctx) {
+	if s.unattended.Store(false); s.await(ctx) {
 		return s.err
 	}
 	switch cause := context.Cause(i.hold.ctx); {
@@ -144,6 +166,9 @@ func (i *Item[T]) awaitSettlement(ctx context.Context, next func() *itemRecord) 
 		if s.await(bounded) {
 			return s.err
 		}
+	}
+	if s.unattended.Store(true); s.await(ctx) { // s may have finished without seeing the flag
+		return s.err
 	}
 	return errdetail.Errorf(ErrUnavailable, "not confirmed yet, continuing in the background: %w", ctx.Err())
 }
@@ -177,17 +202,22 @@ func (i *Item[T]) startSettlement(next func() *itemRecord) (*settlement, error) 
 	if rec != nil {
 		rec.Returned = true
 	}
-	if !i.queue.client.spawn(func() {
-		defer close(s.done)
-		s.err = i.write(rec)
-		i.mu.Lock()
-		defer i.mu.Unlock()
-		i.settled, i.pending = s.err == nil, nil
-	}) {
+	if !i.queue.client.spawnSettlement(func() { i.runSettlement(s, rec) }) {
 		return nil, ErrClosed
 	}
 	i.pending = s
 	return s, nil
+}
+
+func (i *Item[T]) runSettlement(s *settlement, rec *itemRecord) {
+	s.err = i.write(rec)
+	i.mu.Lock()
+	i.settled, i.pending = s.err == nil, nil
+	i.mu.Unlock()
+	close(s.done)
+	if s.err != nil && s.unattended.Load() && !errors.Is(s.err, ErrClosed) { // Close reports what it interrupts
+		i.queue.client.Warn(i.hold.ctx, fmt.Errorf("cannot store the outcome of item %s of queue %q, so the work may be repeated: %w", i.id, i.queue.name, s.err))
+	}
 }
 
 // write stores the item's outcome and releases the claim. The write succeeds even after the session has ended, as
