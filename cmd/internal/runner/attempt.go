@@ -30,6 +30,7 @@ type Result struct {
 	Err       error     // nil if the command succeeded
 	Shutdown  os.Signal // the first signal that asked lockctl to shut down, or nil
 	Forwarded os.Signal // the last shutdown signal that the command received, or nil
+	TimedOut  bool      // the command exceeded --max-run
 }
 
 // Attempt is like Run, but also applies --finish and --max-run, which decide when the command receives signals. If
@@ -136,13 +137,13 @@ func IsCommandSignal(sig os.Signal) bool { return slices.Contains(CommandSignals
 func (a *attempt) result(forwarded os.Signal, err error) Result {
 	switch {
 	case a.timedOut && !IsLost(err):
-		return Result{Err: fmt.Errorf("%w: the command exceeded --max-run %v", maxRunExit(err), a.MaxRun), Shutdown: a.shutdown}
+		return Result{Err: fmt.Errorf("%w: the command exceeded --max-run %v", maxRunExit(err), a.MaxRun), Shutdown: a.shutdown, TimedOut: true}
 	case a.shutdown == nil:
 		forwarded = nil
 	case forwarded != nil && err == nil && a.Finish > 0:
 		err = &interrupt.Error{Signal: forwarded}
 	}
-	return Result{err, a.shutdown, forwarded}
+	return Result{Err: err, Shutdown: a.shutdown, Forwarded: forwarded}
 }
 
 // maxRunExit returns the exit code for a command that exceeded --max-run. It is never 0, which would count as success.

@@ -43,7 +43,7 @@ func (Unlimited) Deadline() time.Time { return time.Now().AddDate(100, 0, 0) }
 // to the command, if any, and an error that carries lockctl's exit code unless the command succeeded.
 func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 	c := supervise.Command{
-		Path: r.path, Args: r.Command, Env: r.commandEnv(l), Dir: r.process.Dir, User: r.process.User, Isolated: r.Scheduler,
+		Path: r.path, Args: r.Command, Env: r.commandEnv(l), Dir: r.process.Dir, User: r.process.User, Isolated: r.Concurrent,
 		Stdin: cmp.Or(l.Stdin, r.Env.Stdin), Stdout: cmp.Or(l.Stdout, r.Env.Stdout), Stderr: cmp.Or(l.Stderr, r.Env.Stderr),
 		Signals: r.Signals, AllProcesses: r.AllProcesses, Suspender: r.suspender,
 		Log:          func(message string) { r.Env.Logf("%s", r.explainLeaseLoss(l.explain(message))) },
@@ -52,7 +52,7 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 	if r.Conn != nil {
 		c.TTL = r.Conn.TTL
 	}
-	if r.Scheduler {
+	if r.Concurrent {
 		c.Log = func(message string) { r.Env.Logf("%s: %s", l.What, message) }
 	} else {
 		r.Env.NotifyReady("holding " + cmp.Or(l.What, "nothing"))

@@ -54,9 +54,9 @@ type Options struct {
 	Within       []string // the sessions of other holds that cannot end before this one; see WithEnclosing
 	AllProcesses bool     // see supervise.Command
 	HoldsNothing bool     // the child runs without a lease that could be lost
+	Concurrent   bool     // several children can run at a time; see supervise.Command.Isolated
 
-	// Scheduler is for a command that runs many children concurrently and reloads on SIGHUP. Start then waits for an
-	// unreachable backend.
+	// Scheduler is for a command that reloads on SIGHUP. Start then waits for an unreachable backend.
 	Scheduler bool
 }
 

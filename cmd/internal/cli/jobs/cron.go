@@ -93,7 +93,7 @@ func (o *cronOptions) parse(file string, isSet func(flag string) bool) (err erro
 	if o.path, err = filepath.Abs(file); err != nil {
 		return err
 	}
-	o.file, o.defaults.Subcommand, o.defaults.Scheduler = file, "cron", true
+	o.file, o.defaults.Subcommand, o.defaults.Scheduler, o.defaults.Concurrent = file, "cron", true, true
 	o.defaults.Label = cmp.Or(o.defaults.Label, cronLabel(o.path))
 	dir, name := filepath.Split(o.path)
 	if !isSet("prefix") {

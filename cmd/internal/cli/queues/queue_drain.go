@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/explain"
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
 	"github.com/lockctl/lockctl/cmd/internal/runner"
-	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -22,9 +20,9 @@ func (w *queueWorker) drain(ctx context.Context) error {
 	if pause := w.readPause(ctx); pause != nil && !pause.Until.IsZero() && !w.Quiet {
 		w.Env.Logf("queue %q is %s; any pending items wait until then", w.Name, pause)
 	}
-	err := w.processAll(ctx)
+	err := w.run(ctx)
 	switch {
-	case errors.Is(err, recipes.ErrDrained):
+	case err == nil:
 		w.Verbosef("queue %q is drained", w.Name)
 		return nil
 	case errors.Is(err, recipes.ErrDeadLetters):
@@ -42,22 +40,20 @@ func (w *queueWorker) drain(ctx context.Context) error {
 	return err
 }
 
-// takeRemaining takes the next item, and reports a wait for delayed items, which would otherwise look like a hang.
-func (w *queueWorker) takeRemaining(ctx context.Context) (*item, error) {
-	waiting, cancel := context.WithCancel(ctx)
-	var reporter sync.WaitGroup
-	defer reporter.Wait()
+// readPause returns the queue's pause for use in a message. It returns nil if there is none or the read fails.
+func (w *queueWorker) readPause(ctx context.Context) *recipes.QueuePause {
+	ctx, cancel := context.WithTimeout(ctx, runner.ReleaseTimeout)
 	defer cancel()
-	reporter.Go(func() {
-		if !w.Quiet && retry.Sleep(waiting, time.Second) == nil {
-			w.reportDelay(waiting)
-		}
-	})
-	return w.queue.TakeRemaining(ctx)
+	pause, _ := w.queue.Paused(ctx)
+	return pause
 }
 
-// reportDelayPerItem spaces out the calls of reportDelay in a large queue, because each reads all items.
-const reportDelayPerItem = 10 * time.Millisecond
+const (
+	// reportDelayPerItem spaces out the calls of reportDelay in a large queue, because each counts all items.
+	reportDelayPerItem = 10 * time.Millisecond
+	// maxListed is the size of the largest queue whose items reportDelay reads, which includes their values.
+	maxListed = 200
+)
 
 // reportDelay logs when the next delayed item is due, once per due time. It ignores errors, which the wait reports.
 func (w *queueWorker) reportDelay(ctx context.Context) {
@@ -65,8 +61,15 @@ func (w *queueWorker) reportDelay(ctx context.Context) {
 	if start.Before(w.nextReport) {
 		return
 	}
+	pending, err := w.queue.Len(ctx)
+	w.nextReport = start.Add(time.Duration(pending) * reportDelayPerItem)
+	if pending > maxListed && w.ReportsWaits() {
+		w.Env.Logf("waiting for one of the %d pending items in queue %q to become available", pending, w.Name)
+	}
+	if pending > maxListed || err != nil {
+		return
+	}
 	items, _ := w.queue.List(ctx)
-	w.nextReport = start.Add(time.Duration(len(items)) * reportDelayPerItem)
 	var due time.Time
 	delayed, now := 0, time.Now()
 	for _, i := range items {

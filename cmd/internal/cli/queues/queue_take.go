@@ -1,9 +1,9 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -25,7 +25,10 @@ after --retry-after, or becomes a dead letter after --max-attempts attempts. The
 standard error is saved with a failed item; see "lockctl queue show". If the worker dies, the item is
 redelivered.
 
-Termination signals are forwarded to the running command. If the command then exits with code 0, the
+With --concurrency, several commands run at a time. They share standard output and error, and have no
+controlling terminal.
+
+Termination signals are forwarded to each running command. If the command then exits with code 0, the
 item counts as complete. With --finish, lockctl first gives the command time to complete.
 If the command is still running when that time is up, lockctl
 forwards the signal, and the item is redelivered regardless of the exit code.
@@ -66,6 +69,7 @@ func newQueueTakeCommand(env *cmdutil.Env) *cobra.Command {
 		Long:        queueTakeHelp,
 		Example: `  lockctl queue take emails -- ./send.sh
   lockctl queue take emails --follow --finish 1m --retry-after 5m -- ./send.sh
+  lockctl queue take emails --follow --concurrency 8 --max-retry-after 1h --no-retry-on 65 -- ./send.sh
   lockctl queue take emails --drain -- ./send.sh && ./report.sh
   lockctl queue take emails --ack`,
 		Args: cmdline.NameArgs(1, 1<<10),
@@ -80,12 +84,12 @@ func newQueueTakeCommand(env *cmdutil.Env) *cobra.Command {
 	flags.BoolVarP(&o.follow, "follow", "f", false, "keep processing items until interrupted")
 	flags.BoolVar(&o.drain, "drain", false, "keep processing items until none is pending, including retries and items that other workers hold")
 	flags.BoolVar(&o.ack, "ack", false, "print the item and remove it, instead of running a command")
-	flags.DurationVar(&o.retryAfter, "retry-after", 30*time.Second, "`DURATION`: delay before a failed item is retried")
-	flags.IntVar(&o.maxAttempts, "max-attempts", 10, "`NUMBER` of attempts before an item becomes a dead letter; use the same value for all workers")
+	flags.IntVar(&o.concurrency, "concurrency", 1, "maximum `NUMBER` of items to process at a time, with --follow or --drain")
+	o.retry.addFlags(flags)
 	cmdline.AddWaitFlags(flags, &o.Timeout)
 	cmdline.AddAttemptFlags(flags, &o.AttemptOptions, "attempt")
 	cmdline.AddRunFlags(flags, &o.Options, "`DURATION` after which the item of a crashed worker is redelivered")
-	help.MarkAdvanced(flags, "max-attempts", "retry-after")
+	help.MarkAdvanced(flags, "max-attempts", "retry-after", "max-retry-after", "no-retry-on", "retry-later-on")
 	return cmd
 }
 
@@ -96,9 +100,15 @@ type takeOptions struct {
 	follow      bool
 	drain       bool
 	ack         bool
-	retryAfter  time.Duration
-	maxAttempts int
+	concurrency int
+	retry       retryOptions
 }
+
+// maxConcurrency limits --concurrency, because each command needs three processes.
+const maxConcurrency = 1000
+
+// single reports whether the worker exits after one item.
+func (o *takeOptions) single() bool { return !o.follow && !o.drain }
 
 func (o *takeOptions) parse(args []string, dash int, isSet func(flag string) bool) error {
 	if err := cmdline.ParseRunArgs(&o.Options, "queue take NAME", "queue", args, dash, isSet); err != nil {
@@ -113,12 +123,15 @@ func (o *takeOptions) parse(args []string, dash int, isSet func(flag string) boo
 		return cmdutil.UsageErrorf("--ack cannot be combined with a command; the item is acknowledged when the command exits with code 0")
 	case o.follow && o.drain:
 		return cmdutil.UsageErrorf("--follow and --drain are mutually exclusive")
-	case o.retryAfter < 0:
-		return cmdutil.UsageErrorf("--retry-after must not be negative")
-	case o.maxAttempts < 1:
-		return cmdutil.UsageErrorf("--max-attempts must be at least 1, not %d", o.maxAttempts)
+	case o.ack && len(o.retry.never)+len(o.retry.later) > 0:
+		return cmdutil.UsageErrorf("--no-retry-on and --retry-later-on require a command and cannot be combined with --ack")
+	case o.concurrency < 1 || o.concurrency > maxConcurrency:
+		return cmdutil.UsageErrorf("--concurrency must be from 1 to %d, not %d", maxConcurrency, o.concurrency)
+	case o.concurrency > 1 && o.single():
+		return cmdutil.UsageErrorf("--concurrency requires --follow or --drain")
 	}
-	return cmdline.CheckAttemptFlags(o.AttemptOptions, isSet)
+	o.Concurrent = o.concurrency > 1
+	return cmp.Or(o.retry.check(isSet), cmdline.CheckAttemptFlags(o.AttemptOptions, isSet))
 }
 
 // runQueueTake processes one item or, with --follow or --drain, keeps processing items.
@@ -128,7 +141,7 @@ func runQueueTake(ctx context.Context, env *cmdutil.Env, o takeOptions) (err err
 		return err
 	}
 	defer r.Close(&err)
-	q, err := recipes.NewQueue[json.RawMessage](r.Conn.Recipes, o.Name, &recipes.QueueOptions{MaxAttempts: o.maxAttempts})
+	q, err := recipes.NewQueue[json.RawMessage](r.Conn.Recipes, o.Name, &recipes.QueueOptions{MaxAttempts: o.retry.maxAttempts})
 	if err != nil {
 		return err
 	}
@@ -142,6 +155,5 @@ func runQueueTake(ctx context.Context, env *cmdutil.Env, o takeOptions) (err err
 		r.Env.NotifyReady("")
 		return w.drain(ctx)
 	}
-	_, err = w.processNext(ctx)
-	return err
+	return w.run(ctx)
 }

@@ -2,32 +2,38 @@ package queues
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
+	"math"
 	"os"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/cmd/internal/cmdrun"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
-	"github.com/lockctl/lockctl/cmd/internal/output"
 	"github.com/lockctl/lockctl/cmd/internal/runner"
-	"github.com/lockctl/lockctl/internal/concurrency/retry"
-	"github.com/lockctl/lockctl/internal/statejson"
-	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A queueWorker claims and processes items.
+// A queueWorker runs recipes.Queue.Work, and adds signals, messages and exit codes.
 type queueWorker struct {
 	*runner.Runner
 	queue *queue
 	o     takeOptions
-	tails runner.Tails
+
+	ctx  context.Context // canceled with the reason to take no more items
+	stop context.CancelCauseFunc
+
+	mu       sync.Mutex
+	commands map[*item]chan os.Signal // the signals for each running command
+	busy     int                      // the number of items that are being processed or settled
+	endIdle  func()                   // stops whileIdle
+	session  string                   // the first session, without --follow and --drain
+	outage   error                    // nil unless the backend is unavailable
+	finished bool                     // the only item has been processed, without --follow and --drain
+	result   error                    // that item's outcome
+
+	outputMu sync.Mutex // guards tails and the printing of items
+	tails    runner.Tails
 
 	reportedDue time.Time // the due time that reportDelay last logged
 	nextReport  time.Time // the earliest time at which reportDelay reads the queue again
@@ -35,244 +41,145 @@ type queueWorker struct {
 
 // follow processes items until it is interrupted, which is not an error.
 func (w *queueWorker) follow(ctx context.Context) error {
-	if err := w.processAll(ctx); ctx.Err() == nil {
+	if err := w.run(ctx); ctx.Err() == nil {
 		return interrupt.Ignore(err)
 	}
 	return nil
 }
 
-// processAll processes items until it is interrupted or cannot take another, and returns the reason. It continues after
-// a failed command or a backend outage.
-func (w *queueWorker) processAll(ctx context.Context) error {
-	for wasUnavailable := false; ctx.Err() == nil; {
-		shutdown, err := w.processNext(ctx)
-		unavailable := isUnavailable(err)
-		switch {
-		case shutdown != nil:
-			return &interrupt.Error{Signal: shutdown}
-		case interrupt.Is(err):
-			return err
-		case err == nil, cmdutil.IsSilent(err): // a failed command has already been logged
-		case unavailable && wasUnavailable: // log each outage only once
-		case unavailable, runner.IsLost(err):
-			w.Env.Logf("%v; continuing", err)
-		default:
-			return err
-		}
-		if wasUnavailable = unavailable; wasUnavailable {
-			retry.Sleep(ctx, time.Second)
-		}
-	}
-	return ctx.Err()
-}
-
-// processNext waits for an item and processes it. It returns the shutdown signal that arrived during processing, if
-// any.
-func (w *queueWorker) processNext(ctx context.Context) (shutdown os.Signal, err error) {
-	w.Verbosef("waiting for an item from queue %q", w.Name)
-	var ignored []os.Signal
-	if w.o.follow || w.o.drain { // the sender cannot know whether a command is running
-		ignored = runner.CommandSignals
-	}
-	take := w.queue.Take
-	if w.o.drain {
-		take = w.takeRemaining
-	}
-	endWait := func() {}
-	if !w.o.follow && !w.o.drain && !w.Verbose { // an idle worker is not stuck
-		endWait = w.ReportLongWait(fmt.Sprintf("an item from queue %q", w.Name))
-	}
-	waiting, stop := interrupt.OnSignal(ctx, w.Signals, ignored...)
-	i, err := runner.Acquire(waiting, w.Runner, fmt.Sprintf("claim an item from queue %q", w.Name), take)
-	endWait()
-	stop()
-	if err != nil {
-		return nil, interrupt.Cause(waiting, w.explainPause(ctx, err))
-	}
-	if signaled := interrupt.Err(waiting); signaled != nil { // a signal can arrive together with the item
-		return nil, w.release(i, signaled)
-	}
-	return w.process(i)
-}
-
-// explainPause adds a description of the pause to a timeout error if the queue is paused.
-func (w *queueWorker) explainPause(ctx context.Context, err error) error {
-	if e := (*cmdutil.ExitError)(nil); !errors.As(err, &e) || e.Code != cmdutil.ExitNotAcquired {
-		return err
-	}
-	pause := w.readPause(ctx)
-	if pause == nil {
-		return err
-	}
-	return cmdutil.Errorf(cmdutil.ExitNotAcquired, "%w; the queue is %s", err, termtext.Escape(pause.String()))
-}
-
-// readPause returns the queue's pause for use in a message. It returns nil if there is none or the read fails.
-func (w *queueWorker) readPause(ctx context.Context) *recipes.QueuePause {
-	ctx, cancel := context.WithTimeout(ctx, runner.ReleaseTimeout)
-	defer cancel()
-	pause, _ := w.queue.Paused(ctx)
-	return pause
-}
-
-// process runs the command or prints the item, and then acknowledges or returns the item.
-func (w *queueWorker) process(i *item) (shutdown os.Signal, err error) {
-	if len(w.Command) == 0 {
-		if err := w.print(i); err != nil {
-			return nil, w.release(i, err)
-		}
-		return nil, w.ack(i)
-	}
-	if err := runner.CheckOutput(w.Env.Stdout); err != nil { // SIGPIPE could kill the command partway through its work
-		return nil, w.release(i, err)
-	}
-	text := output.PlainValue(i.Value)
-	input, stop, err := pipeFrom(text)
-	if err != nil {
-		return nil, w.fail(i, err, "")
-	}
-	defer stop()
-	w.Verbosef("processing item %s, attempt %d", i.ID(), i.Attempt())
-	l := runner.Lease{Lease: i, What: w.what(i), Env: w.itemEnv(i, text), Stdin: input}
-	tail := runner.NewStderrTail(w.Env.Stdout, w.Env.Stderr)
-	l.Stdout, l.Stderr = tail.Files()
-	r := w.Attempt(l, w.o.AttemptOptions)
-	stderr := w.tails.Finish(tail)
+// run processes items, and returns the reason why it stopped, or the outcome of the only item.
+func (w *queueWorker) run(ctx context.Context) error {
+	w.ctx, w.stop = context.WithCancelCause(w.WithEnclosing(ctx))
+	w.commands = map[*item]chan os.Signal{}
+	w.startIdle()
+	done := make(chan error, 1)
+	go func() { done <- w.work() }() // if await abandons it, closing the client ends it
+	err := w.await(done)
+	w.stop(err)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.endIdle()
 	switch {
-	case r.Err == nil:
-		err = w.ack(i)
-		if err == nil {
-			w.WarnIfInterrupted(w.what(i), r)
-		}
-		return r.Shutdown, err
-	case r.Forwarded != nil, runner.FailedToStart(r.Err), cmdutil.IsBrokenPipe(r.Err): // the item did not cause the failure
-		return r.Shutdown, w.release(i, r.Err)
-	}
-	return r.Shutdown, w.fail(i, r.Err, stderr)
-}
-
-func (w *queueWorker) what(i *item) string { return fmt.Sprintf("item %s of queue %q", i.ID(), w.Name) }
-
-// maxItemEnvSize limits the size of LOCKCTL_ITEM. Linux allows 128 KiB per variable.
-const maxItemEnvSize = 64 << 10
-
-func (w *queueWorker) itemEnv(i *item, text string) []string {
-	env := []string{
-		"LOCKCTL_NAME=" + w.Name, "LOCKCTL_ID=" + i.ID(), "LOCKCTL_ATTEMPT=" + strconv.Itoa(i.Attempt()),
-		"LOCKCTL_TOKEN=" + statejson.Token(i.Token()),
-	}
-	if len(text) <= maxItemEnvSize && !strings.Contains(text, "\x00") {
-		env = append(env, "LOCKCTL_ITEM="+text)
-	}
-	return env
-}
-
-// pipeFrom returns the read end of a pipe that yields text. The caller must call stop to close the pipe.
-func pipeFrom(text string) (input *os.File, stop func(), err error) {
-	r, pipe, err := os.Pipe()
-	if err != nil {
-		return nil, nil, fmt.Errorf("create a pipe for the item: %w", err)
-	}
-	var writing sync.WaitGroup
-	writing.Go(func() {
-		_, _ = pipe.WriteString(text) // the command need not read it
-		_ = pipe.Close()
-	})
-	return r, func() {
-		_ = r.Close()
-		_ = pipe.Close() // unblocks the writer
-		writing.Wait()
-	}, nil
-}
-
-func (w *queueWorker) print(i *item) error {
-	return cmdrun.WriteResult(w.Env, output.CompactValue(i.Value), takeJSON{
-		Header: output.NewHeader(w.Conn, w.Name),
-		ID:     i.ID(), Attempt: i.Attempt(), Token: statejson.Token(i.Token()), Value: i.Value,
-	})
-}
-
-// takeJSON is the JSON output of "lockctl queue take --ack".
-type takeJSON struct {
-	output.Header
-	ID      string          `json:"id"`      // the item's ID
-	Attempt int             `json:"attempt"` // the attempt number, starting at 1
-	Token   string          `json:"token"`   // the claim's fencing token
-	Value   json.RawMessage `json:"value"`   // the item's value
-}
-
-// ack acknowledges an item, which removes it from the queue.
-func (w *queueWorker) ack(i *item) error {
-	err := w.settle(i, i.Ack)
-	switch {
-	case errors.Is(err, recipes.ErrLost):
-		return cmdutil.WithCode(cmdutil.ExitLost, err)
-	case err == nil:
-		w.Verbosef("%s is done", w.what(i))
+	case w.finished:
+		return w.result
+	case errors.Is(err, errIdle):
+		return w.timeoutError(ctx)
 	}
 	return err
 }
 
-// fail returns an item to the queue, and records the attempt's error and the end of its standard error.
-func (w *queueWorker) fail(i *item, result error, stderr string) error {
-	failure := recipes.Failure{Error: result.Error(), Output: stderr}
-	outcome := fmt.Sprintf("will be retried in %v", w.o.retryAfter)
-	if i.Attempt() >= w.o.maxAttempts {
-		outcome = "is now a dead letter"
-	}
-	return w.returnItem(i, func(ctx context.Context) error { return i.Fail(ctx, w.o.retryAfter, failure) }, outcome, result)
-}
-
-// release returns an item to the queue without counting the attempt.
-func (w *queueWorker) release(i *item, result error) error {
-	return w.returnItem(i, i.Release, "was returned to the queue", result)
-}
-
-// returnItem returns an item to the queue by calling settle, and logs the outcome. result is the reason, and takes
-// precedence over any error from settle except a newly detected loss: an item that cannot be returned is redelivered as
-// if its worker had crashed.
-func (w *queueWorker) returnItem(i *item, settle func(context.Context) error, outcome string, result error) error {
-	err := w.settle(i, settle)
-	why := fmt.Sprintf("attempt %d", i.Attempt())
-	switch {
-	case cmdutil.IsSilent(result): // Main does not log this error
-		why += fmt.Sprintf(" ended with %v", result)
-	case cmdutil.IsBrokenPipe(result):
-		why += " does not count, because the worker's output is closed"
-	case interrupt.Is(result):
-		why += fmt.Sprintf(" was %v", result)
-	}
-	switch {
-	case errors.Is(err, recipes.ErrLost):
-		if !runner.IsLost(result) {
-			return cmdutil.WithCode(cmdutil.ExitLost, err)
+func (w *queueWorker) work() error {
+	if w.o.single() {
+		if err := w.Conn.OpenSession(w.ctx); err != nil {
+			return interrupt.Cause(w.ctx, err)
 		}
-	case err != nil:
-		w.Env.Logf("%v", err)
-	default:
-		w.Env.Logf("%s %s: %s", w.what(i), outcome, why)
+		w.session = w.Conn.SessionID()
 	}
-	return result
+	return w.queue.Work(w.ctx, w.handle, &recipes.WorkOptions{
+		Concurrency: w.o.concurrency, Drain: w.o.drain, Backoff: w.o.retry.backoff(), Notify: w.report,
+		ShutdownTimeout: math.MaxInt64, // Runner.Attempt applies --finish and --max-run, by sending signals
+	})
 }
 
-// settle calls do to acknowledge or return an item. It retries until the backend responds, a signal arrives, or the
-// claim is lost, because no other worker can claim an unsettled item while this process is alive.
-func (w *queueWorker) settle(i *item, do func(context.Context) error) error {
-	for logged := false; ; logged = true {
-		ctx, cancel := context.WithTimeout(i.Context(), runner.ReleaseTimeout)
-		err := do(ctx)
-		cancel()
-		if !isUnavailable(err) || len(w.Signals) > 0 {
+// await handles signals until the work is done. A signal also ends the wait for a backend that does not confirm an outcome.
+func (w *queueWorker) await(done <-chan error) error {
+	var giveUp <-chan time.Time
+	for {
+		select {
+		case err := <-done:
 			return err
+		case sig := <-w.Signals:
+			if w.signal(sig) && giveUp == nil {
+				giveUp = time.After(runner.ReleaseTimeout)
+			}
+		case <-giveUp:
+			if w.o.single() {
+				return cmdutil.Errorf(cmdutil.ExitUnavailable, "%w before the backend confirmed the item's outcome", context.Cause(w.ctx))
+			}
+			return context.Cause(w.ctx)
 		}
-		if !logged && i.Context().Err() == nil {
-			w.Env.Logf("%v; retrying", err)
-		}
-		retry.Sleep(i.Context(), 100*time.Millisecond)
 	}
 }
 
-// isUnavailable reports whether err is a backend outage that has not caused a loss.
-func isUnavailable(err error) bool {
-	return errors.Is(err, recipes.ErrUnavailable) && !errors.Is(err, recipes.ErrLost)
+// signal passes sig to the running commands. It reports whether the worker is shutting down and no command is left.
+func (w *queueWorker) signal(sig os.Signal) (noneLeft bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	// With --follow and --drain, the sender of a command's signal cannot know whether a command is running.
+	if !runner.IsCommandSignal(sig) || w.o.single() && w.busy == 0 {
+		w.stop(&interrupt.Error{Signal: sig})
+	}
+	for _, signals := range w.commands {
+		select {
+		case signals <- sig:
+		default: // the command already has plenty of signals pending
+		}
+	}
+	return w.ctx.Err() != nil && len(w.commands) == 0
+}
+
+// handle is the handler of recipes.Queue.Work.
+func (w *queueWorker) handle(_ context.Context, i *item) error {
+	signals := make(chan os.Signal, 16)
+	w.mu.Lock()
+	w.endIdle()
+	if w.busy++; w.busy == 1 && w.Concurrent {
+		w.Env.NotifyStatus("processing items")
+	}
+	w.commands[i] = signals
+	stopped := context.Cause(w.ctx)
+	w.mu.Unlock()
+	defer func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		delete(w.commands, i)
+	}()
+	if stopped != nil { // a signal can arrive together with the item
+		return uncounted{stopped, 0}
+	}
+	return w.process(i, signals)
+}
+
+// report logs an event, and decides whether the worker continues.
+func (w *queueWorker) report(e recipes.WorkEvent) {
+	if e.Kind == recipes.WorkUnavailable || e.Kind == recipes.WorkRecovered {
+		w.reportOutage(e)
+		return
+	}
+	err := w.logOutcome(e)
+	switch {
+	case w.o.single():
+		w.stop(nil)
+	case err == nil, cmdutil.IsSilent(err), interrupt.Is(err), errors.Is(err, errIdle): // already logged
+	case w.ctx.Err() != nil:
+		if e.Kind == recipes.WorkUnsettled && !errors.Is(err, recipes.ErrClosed) {
+			w.Env.Logf("%v", err)
+		}
+	case runner.IsLost(err):
+		w.Env.Logf("%v; continuing", err)
+	default:
+		w.stop(err)
+	}
+	w.mu.Lock()
+	w.finished, w.result = w.o.single() && !errors.Is(err, errIdle), err
+	if w.busy--; w.busy == 0 && w.ctx.Err() == nil {
+		w.startIdle()
+	}
+	w.mu.Unlock()
+}
+
+func (w *queueWorker) reportOutage(e recipes.WorkEvent) {
+	w.mu.Lock()
+	w.outage = e.Err
+	w.mu.Unlock()
+	switch {
+	case e.Kind == recipes.WorkRecovered:
+		w.Env.Logf("the backend is available again")
+	case e.ID != "" || !w.o.single() && w.Conn.SessionID() != "":
+		w.Env.Logf("%v; retrying", e.Err)
+	case w.o.single() && w.Conn.SessionID() == w.session: // only a worker that has lost its session waits for the backend
+		w.stop(e.Err)
+	default:
+		w.Env.Logf("%v; rejoining the wait queue", e.Err)
+	}
 }
