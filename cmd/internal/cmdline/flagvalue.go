@@ -76,7 +76,7 @@ func (v ttlValue) String() string {
 func (ttlValue) Type() string { return ttlType }
 
 // notRepeatable lists the flags that look as if they could be repeated to add a value, although the last one wins.
-var notRepeatable = []string{"cron", "prefix", "by", "rate"}
+var notRepeatable = []string{"cron", "prefix", "by", "rate", "lines", "id-field"}
 
 // A singleValue remembers the distinct values that a flag in notRepeatable was given.
 type singleValue struct {

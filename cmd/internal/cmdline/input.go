@@ -31,7 +31,7 @@ func ReadValue(env *cmdutil.Env, arg string, text bool) (json.RawMessage, error)
 	if arg == "-" && !text {
 		data = trimSingleLine(data)
 	}
-	return parseValue(data, text)
+	return ParseValue(data, text)
 }
 
 // ReadItem is like ReadValue, but keeps the line ending, because a worker may read its item line by line.
@@ -40,7 +40,7 @@ func ReadItem(env *cmdutil.Env, arg string, text bool) (json.RawMessage, error) 
 	if err != nil {
 		return nil, err
 	}
-	return parseValue(data, text)
+	return ParseValue(data, text)
 }
 
 func readInput(env *cmdutil.Env, arg string) ([]byte, error) {
@@ -70,8 +70,8 @@ func trimSingleLine(data []byte) []byte {
 	return bytes.TrimPrefix(line, []byte(operate.ByteOrderMark))
 }
 
-// parseValue is [operate.ParseValue] with a more helpful error for invalid UTF-8.
-func parseValue(data []byte, text bool) (json.RawMessage, error) {
+// ParseValue is [operate.ParseValue] with a more helpful error for invalid UTF-8.
+func ParseValue(data []byte, text bool) (json.RawMessage, error) {
 	if !utf8.Valid(data) {
 		return nil, encodingError(data)
 	}

@@ -72,7 +72,7 @@ func FuzzReadValue(f *testing.F) {
 		f.Add([]byte(seed), true)
 	}
 	f.Fuzz(func(t *testing.T, data []byte, text bool) {
-		value, err := parseValue(data, text)
+		value, err := ParseValue(data, text)
 		if err != nil {
 			require.False(t, utf8.Valid(data))
 			require.NotContains(t, err.Error(), "\n")

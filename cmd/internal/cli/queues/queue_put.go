@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/lockctl/lockctl/cmd/internal/backend"
 	"github.com/lockctl/lockctl/cmd/internal/cmdline"
@@ -20,14 +21,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func newQueuePutCommand(env *cmdutil.Env) *cobra.Command {
-	var o recipes.PutOptions
-	var text bool
-	var queueOpts recipes.QueueOptions
-	cmd := &cobra.Command{
-		Use:   "put NAME VALUE|-",
-		Short: "Add an item to a queue",
-		Long: `Add an item to a queue and print its ID. As with "lockctl set", VALUE is stored as JSON if it is valid
+const queuePutHelp = `Add an item to a queue and print its ID. As with "lockctl set", VALUE is stored as JSON if it is valid
 JSON, and as a string otherwise. Use "-" to read the value from standard input. With --text, the worker
 receives the exact bytes, including any whitespace around JSON.
 
@@ -39,39 +33,105 @@ worker has claimed the existing item, the new item is delivered after that attem
 is not retried.
 
 If the queue already has --max-items items, including dead letters, no new item is added and lockctl
-exits with code 75.`,
+exits with code 75.
+
+With --lines, add one item per line of a JSON Lines file, or of a text file with --text. Blank lines are
+ignored. The whole input is validated first, so an invalid line adds nothing. If lockctl stops partway,
+it prints the flags with which to continue. With -o json, it prints the outcome of each line.`
+
+func newQueuePutCommand(env *cmdutil.Env) *cobra.Command {
+	var o putOptions
+	cmd := &cobra.Command{
+		Use:         "put NAME VALUE|-",
+		Annotations: map[string]string{help.AltUsage: "NAME --lines FILE|- [flags]"},
+		Short:       "Add items to a queue",
+		Long:        queuePutHelp,
 		Example: `  lockctl queue put emails '{"to": "ann@example.org"}'
   lockctl queue put reports --id 2026-03 --delay 1h --priority 5 - <request.txt
   lockctl queue put webhooks --text - <signed-body.json
-  lockctl queue put sync --id user-5 --replace '{"plan": "gold"}'`,
-		Args: cmdline.UsageArgs("queue put NAME VALUE|-", 2, 2),
-		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			switch {
-			case o.Delay < 0:
-				return cmdutil.UsageErrorf("--delay must not be negative")
-			case queueOpts.MaxItems < 1:
-				return cmdutil.UsageErrorf("--max-items must be at least 1, not %d", queueOpts.MaxItems)
-			case cmd.Flags().Changed("id") && o.ID == "":
-				return cmdutil.UsageErrorf("--id is empty")
-			case o.Replace && o.ID == "":
-				return cmdutil.UsageErrorf("--replace requires --id")
+  lockctl queue put sync --id user-5 --replace '{"plan": "gold"}'
+  lockctl queue put invoices --lines invoices.jsonl --id-field number`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("lines") {
+				return cmdline.UsageArgs("queue put NAME --lines FILE|-", 1, 1)(cmd, args)
 			}
-			value, err := cmdline.ReadItem(env, args[1], text)
+			return cmdline.UsageArgs("queue put NAME VALUE|-", 2, 2)(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.check(cmd.Flags()); err != nil {
+				return err
+			}
+			if o.lines != "" {
+				return putLines(cmd.Context(), env, args[0], o)
+			}
+			value, err := cmdline.ReadItem(env, args[1], o.text)
 			if err != nil {
 				return err
 			}
-			return putItem(cmd.Context(), env, args[0], &queueOpts, value, &o)
+			return putItem(cmd.Context(), env, args[0], &o.queue, value, &o.item)
 		},
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&o.Priority, "priority", 0, "priority of the item; a higher `NUMBER` is delivered first")
-	flags.DurationVar(&o.Delay, "delay", 0, "delay delivery by this `DURATION`")
-	flags.StringVar(&o.ID, "id", "", "`ID` of the item (default: generated)")
-	flags.BoolVar(&o.Replace, "replace", false, "replace an existing item that has the same --id")
-	flags.IntVar(&queueOpts.MaxItems, "max-items", recipes.DefaultMaxItems, "maximum `NUMBER` of items in the queue, including dead letters")
-	cmdline.AddTextFlag(flags, &text, "VALUE")
-	help.MarkAdvanced(flags, "max-items")
+	flags.IntVar(&o.item.Priority, "priority", 0, "priority of the item; a higher `NUMBER` is delivered first")
+	flags.DurationVar(&o.item.Delay, "delay", 0, "delay delivery by this `DURATION`")
+	flags.StringVar(&o.item.ID, "id", "", "`ID` of the item (default: generated)")
+	flags.BoolVar(&o.item.Replace, "replace", false, "replace an existing item that has the same ID")
+	flags.StringVar(&o.lines, "lines", "", "add one item per line of this `FILE`, or of standard input for \"-\"")
+	flags.StringVar(&o.idField, "id-field", "", "with --lines, the top-level JSON `FIELD` that contains each item's ID")
+	flags.StringVar(&o.idPrefix, "id-prefix", "", "with --lines, start each ID with this `TEXT`, followed by --id-field or the line number (default: random without --id-field)")
+	flags.IntVar(&o.fromLine, "from-line", 1, "with --lines, the `NUMBER` of the first line to add")
+	flags.IntVar(&o.queue.MaxItems, "max-items", 0, fmt.Sprintf("maximum `NUMBER` of items in the queue, including dead letters (default: %d, or %d on a SQL database or Redis)",
+		recipes.DefaultMaxItems, recipes.DefaultMaxDatabaseItems))
+	cmdline.AddTextFlag(flags, &o.text, "VALUE or each line")
+	help.MarkAdvanced(flags, "max-items", "id-prefix", "from-line")
 	return cmd
+}
+
+// putOptions are the flags of queue put.
+type putOptions struct {
+	item  recipes.PutOptions
+	queue recipes.QueueOptions
+	text  bool
+
+	lines, idField, idPrefix string
+	fromLine                 int
+}
+
+func (o *putOptions) check(flags *pflag.FlagSet) error {
+	for _, name := range []string{"id", "lines", "id-field", "id-prefix", "from-line"} {
+		switch flag := flags.Lookup(name); {
+		case !flag.Changed:
+		case flag.Value.String() == "":
+			return cmdutil.UsageErrorf("--%s is empty", name)
+		case name != "id" && o.lines == "":
+			return cmdutil.UsageErrorf("--%s requires --lines", name)
+		}
+	}
+	switch {
+	case o.item.Delay < 0:
+		return cmdutil.UsageErrorf("--delay must not be negative")
+	case flags.Changed("max-items") && o.queue.MaxItems < 1:
+		return cmdutil.UsageErrorf("--max-items must be at least 1, not %d", o.queue.MaxItems)
+	case o.fromLine < 1:
+		return cmdutil.UsageErrorf("--from-line must be at least 1, not %d", o.fromLine)
+	case o.lines != "" && o.item.ID != "":
+		return cmdutil.UsageErrorf("--id cannot be combined with --lines; use --id-field or --id-prefix")
+	case o.text && o.idField != "":
+		return cmdutil.UsageErrorf("--id-field requires JSON and cannot be combined with --text")
+	case o.item.Replace && o.lines == "" && o.item.ID == "":
+		return cmdutil.UsageErrorf("--replace requires --id")
+	case o.item.Replace && o.lines != "" && o.idField+o.idPrefix == "":
+		return cmdutil.UsageErrorf("--replace requires --id-field or --id-prefix")
+	}
+	return nil
+}
+
+// explainFull names the flag that raises the limit of a full queue. It returns other errors unchanged.
+func explainFull(err error) error {
+	if errors.Is(err, recipes.ErrFull) {
+		return fmt.Errorf("%w with --max-items", err)
+	}
+	return err
 }
 
 // putItem connects to the backend, adds an item and reports the result.
@@ -86,11 +146,8 @@ func putItem(ctx context.Context, env *cmdutil.Env, name string, queueOpts *reci
 		return err
 	}
 	result, err := q.Add(ctx, value, opts)
-	if errors.Is(err, recipes.ErrFull) {
-		return fmt.Errorf("%w with --max-items", err)
-	}
 	if err != nil {
-		return err
+		return explainFull(err)
 	}
 	return writePut(env, output.NewHeader(c, name), result, time.Now())
 }
