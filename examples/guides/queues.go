@@ -2,7 +2,7 @@ package guides
 
 import (
 	"context"
-	"log"
+	"errors"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -24,29 +24,11 @@ func enqueueWelcome(ctx context.Context, client *recipes.Client) error {
 	return err
 }
 
-// runWorker processes items one at a time, until ctx is canceled.
 func runWorker(ctx context.Context, emails *recipes.Queue[Email], send func(context.Context, Email) error) error {
-	for {
-		item, err := emails.Take(ctx)
-		if err != nil {
-			if ctx.Err() != nil || !recipes.Retryable(err) {
-				return err
-			}
-			log.Printf("taking an email: %v", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(time.Second):
-			}
-			continue
+	return emails.Work(ctx, func(ctx context.Context, item *recipes.Item[Email]) error {
+		if item.Value.To == "" {
+			return recipes.NoRetry(errors.New("the email has no recipient"))
 		}
-		// The item's context is canceled before another worker can receive the item.
-		if err = send(item.Context(), item.Value); err == nil {
-			err = item.Ack(item.Context())
-		} else {
-			err = item.Fail(item.Context(), time.Minute, recipes.Failure{Error: err.Error()})
-		}
-		if err != nil {
-			log.Printf("email %s may be delivered again: %v", item.ID(), err)
-		}
-	}
+		return send(ctx, item.Value)
+	}, &recipes.WorkOptions{Concurrency: 10, Timeout: time.Minute})
 }

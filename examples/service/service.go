@@ -85,7 +85,9 @@ func New(client *recipes.Client, work Work) (*Service, error) {
 // has finished.
 func (s *Service) Run(ctx context.Context) error {
 	group, groupCtx := errgroup.WithContext(ctx)
-	group.Go(func() error { return s.sendMails(groupCtx) })
+	group.Go(func() error {
+		return s.emails.Work(groupCtx, s.send, &recipes.WorkOptions{Concurrency: 4, Timeout: sendTimeout})
+	})
 	group.Go(func() error {
 		// An error or a panic is logged and recorded as a failed run.
 		return s.report.Run(groupCtx, func(ctx context.Context, run *job.Run) error {
@@ -106,43 +108,12 @@ func (s *Service) Run(ctx context.Context) error {
 	return nil
 }
 
-// sendMails sends emails one at a time until ctx is canceled.
-func (s *Service) sendMails(ctx context.Context) error {
-	for {
-		item, err := s.emails.Take(ctx)
-		switch {
-		case err == nil:
-			s.send(item)
-		case ctx.Err() != nil || !recipes.Retryable(err):
-			return err
-		default:
-			slog.Warn("cannot claim an email; retrying", "error", err)
-			select {
-			case <-ctx.Done():
-			case <-time.After(time.Second):
-			}
-		}
+// send sends one email. After an error or a panic, the queue logs the failure and retries with backoff.
+func (s *Service) send(ctx context.Context, item *recipes.Item[Mail]) error {
+	if _, err := s.provider.Wait(ctx, ""); err != nil {
+		return err
 	}
-}
-
-// send sends one email. It uses the item's context, which is canceled before another replica can claim the
-// item. It ignores the service's context, so that a shutdown does not interrupt an email in progress.
-func (s *Service) send(item *recipes.Item[Mail]) {
-	ctx, cancel := context.WithTimeout(item.Context(), sendTimeout)
-	defer cancel()
-	_, err := s.provider.Wait(ctx, "")
-	if err == nil {
-		err = s.work.Send(ctx, item.ID(), item.Value)
-	}
-	settle := item.Ack
-	if err != nil {
-		slog.Warn("failed to send an email", "id", item.ID(), "attempt", item.Attempt(), "error", err)
-		failure := recipes.Failure{Error: err.Error()}
-		settle = func(ctx context.Context) error { return item.Fail(ctx, time.Minute, failure) }
-	}
-	if err := settle(item.Context()); err != nil {
-		slog.Warn("failed to record the result; the email may be sent again", "id", item.ID(), "error", err)
-	}
+	return s.work.Send(ctx, item.ID(), item.Value)
 }
 
 // ServeHTTP serves the endpoints in api.go.
