@@ -33,8 +33,11 @@ func newDatabase(s Scenario) *database {
 func (d *database) open(l *link, o recipes.LeaseOptions) (*recipes.Client, error) {
 	b := d.Backend
 	b.Ops, b.Leaser = txtest.Intercept(b.Ops, l.send), txtest.InterceptLeases(b.Leaser, l.send)
+	if l.oldSchema {
+		b.Ops = txtest.Intercept(b.Ops, txtest.OldSchema)
+	}
 	if d.batches {
-		b.Ops = linkedCombiner{b.Ops, d.Ops, l}
+		b.Ops = linkedCombiner{b.Ops, txstore.ItemsOf(b.Ops), d.Ops, l}
 	}
 	if b.Notifier != nil {
 		b.Notifier = linkedNotifier{b.Notifier, l}
@@ -70,6 +73,7 @@ func (d *database) leftovers(sessions bool) (left []string, err error) {
 // A linkedCombiner sends the calls that Redis combines in one request. Like PostgreSQL, it reorders them and declines some.
 type linkedCombiner struct {
 	txstore.Ops
+	txstore.ItemOps
 	server txstore.Ops
 	link   *link
 }

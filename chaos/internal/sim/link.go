@@ -28,7 +28,8 @@ var errReset = errors.New("connection reset")
 
 // A link is the network between one process and the store. It is safe for concurrent use.
 type link struct {
-	run *run
+	run       *run
+	oldSchema bool // the process mirrors work queues on a database too
 
 	mu      sync.Mutex
 	rand    *rand.Rand
@@ -168,7 +169,7 @@ func (l *link) roundTrip(op string, write bool, request func(context.Context) (a
 	}
 	reply, err := request(context.Background())
 	// Drivers never resend a Swap that may have been applied, because a copy could recreate a register that was deleted.
-	if write && op != "Swap" && l.hits(duplicates) {
+	if write && op != "Swap" && op != "CreateItems" && l.hits(duplicates) {
 		deliverLate()
 	}
 	if !l.travel(conn, stallReplies) || l.hits(loseReplies) {

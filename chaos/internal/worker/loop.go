@@ -53,7 +53,7 @@ func DefaultLoops() []Loop {
 		{Kind: history.Writer, Name: "rw", Times: 2},
 		{Kind: history.Semaphore, Name: "sem"},
 		{Kind: history.Election, Name: "lead"},
-		{Kind: history.Queue, Name: "work"},
+		{Kind: history.Queue, Name: "work", Times: 3},
 		{Kind: history.Limiter, Name: "leased"},
 		{Kind: history.Limiter, Name: ExactLimiter},
 		{Kind: history.Counter, Name: "visits"},
@@ -79,15 +79,15 @@ func DefaultLoops() []Loop {
 // A loop is one goroutine of a worker.
 type loop struct {
 	*Process
-	name     string
-	rand     *rand.Rand
-	maxPause time.Duration // see Loop.Pause
-	steady   bool          // see Loop.Steady
-	yield    bool          // see Loop.Yield
-	lease    bool          // the loop's kind is history.Lease
-	giveUpAt time.Time     // when the current operation's context expires
-	via      string        // the Via of the current operation
-	skipPut  bool          // the loop's previous item is still in the queue
+	name       string
+	rand       *rand.Rand
+	maxPause   time.Duration // see Loop.Pause
+	steady     bool          // see Loop.Steady
+	yield      bool          // see Loop.Yield
+	lease      bool          // the loop's kind is history.Lease
+	giveUpAt   time.Time     // when the current operation's context expires
+	via        string        // the Via of the current operation
+	itemsAhead int           // the number of items to acknowledge before the next put
 }
 
 func newLoop(p *Process, l Loop, i int) *loop {

@@ -14,16 +14,23 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// TestWorkersRaceForItems runs workers that claim items in one transaction beside workers that need several steps.
+// TestWorkersRaceForItems runs current workers beside those of the last release that claimed items differently.
 // With a backlog, they bypass the dispatch lock and race. Each worker replaces item n with n+1, and exits if n was
 // delivered before.
 func TestWorkersRaceForItems(t *testing.T) {
 	soak.Only(t)
 	const chains, length, spacing = 8, 30, 1_000_000
-	old, current := buildPeer(t, secondRelease), buildPeer(t, workingTree)
-	for _, name := range []string{"etcd", "ZooKeeper"} {
+	current := buildPeer(t, workingTree)
+	for name, release := range map[string]string{
+		"etcd": secondRelease, "ZooKeeper": secondRelease,
+		"PostgreSQL": thirdRelease, "MariaDB": thirdRelease, "SQLite": thirdRelease, "Redis": thirdRelease,
+	} {
 		t.Run(name, func(t *testing.T) {
-			url, dir := stores()[name](t)(t), t.TempDir()
+			old, backend := buildPeer(t, release), stores()[name](t)
+			if release == thirdRelease {
+				backend = withRecipes(backend)
+			}
+			url, dir := backend(t), t.TempDir()
 			var workers []*process
 			for _, program := range []string{old, current, old, current} {
 				w := run(t, program, "work", url, dir)

@@ -60,6 +60,7 @@ var verbs = map[string]func(a *actor, arg string){
 	"return":     func(a *actor, _ string) { a.returnItem() },
 	"release":    func(a *actor, _ string) { a.releaseItem() },
 	"put":        (*actor).put,
+	"putmany":    func(a *actor, _ string) { a.putMany() },
 	"set":        func(a *actor, _ string) { a.set() },
 	"delete":     func(a *actor, _ string) { a.deleteBatch() },
 	"upgrade":    func(a *actor, _ string) { a.upgrade() },
@@ -180,6 +181,17 @@ func (a *actor) put(id string) {
 	a.report("put", err)
 	if err == nil && result.Added {
 		a.run.recordItem(result.ID)
+	}
+}
+
+// putMany adds two items.
+func (a *actor) putMany() {
+	outcomes, err := a.recipes().queue.PutMany(a.run.ctx, make([]recipes.PutItem[string], 2))
+	a.report("putmany", err)
+	for _, outcome := range outcomes {
+		if outcome.Status == recipes.PutAdded {
+			a.run.recordItem(outcome.ID)
+		}
 	}
 }
 

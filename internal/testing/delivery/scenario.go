@@ -132,6 +132,11 @@ var scenarios = []scenario{
 		grants: "A",
 	},
 	{
+		name:   "put many",
+		script: "S putmany; A take; B take; A ack; B ack",
+		grants: "A B",
+	},
+	{
 		name:   "delete a register",
 		script: "A set; S delete",
 	},
