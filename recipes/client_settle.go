@@ -9,22 +9,31 @@ import (
 // spawnSettlement is like spawn, for a goroutine that stores the outcome of a queue item. Close lets it finish before
 // ending the session, because the item would otherwise be processed again or lose an attempt.
 func (c *Client) spawnSettlement(f func()) bool {
+	return c.beginSettlement(true) && c.spawn(func() {
+		defer c.endSettlement()
+		f()
+	})
+}
+
+// beginSettlement makes Close wait for a call of endSettlement. It returns false if the client is closed or, unless
+// whileClosing is set, if Close is already waiting.
+func (c *Client) beginSettlement(whileClosing bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed {
+	if c.closed || c.settled != nil && !whileClosing {
 		return false
 	}
 	c.settling++
-	c.pool.Go(func() {
-		f()
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if c.settling--; c.settling == 0 && c.settled != nil {
-			c.closed = true
-			close(c.settled)
-		}
-	})
 	return true
+}
+
+func (c *Client) endSettlement() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.settling--; c.settling == 0 && c.settled != nil {
+		c.closed = true
+		close(c.settled)
+	}
 }
 
 // closeWhenSettled marks the client as closed as soon as no settlement is in progress, or when ctx is done. No item can

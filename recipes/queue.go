@@ -14,13 +14,15 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
+
 // Each item is a register, and a claim is a session entry in a queue with the item's name. Idle workers wait on a
 // dispatch lock, which preserves order and prevents a thundering herd:
 //
 //	Put:     create the item with compare-and-swap (queue_put.go)
-//	Take:    acquire the dispatch lock, unless several items are available
-//	         watch the items and claims, and pick an item that is due and unclaimed (queue_cache.go)
-//	         add the claim and count the attempt (queue_claim.go); release the dispatch lock
+//	Take:    acquire the dispatch lock, unless items are available
+//	         let the server choose and claim items (queue_fetch.go), or else
+//	           mirror the queue, and pick and claim an item (queue_mirror.go, queue_cache.go, queue_claim.go)
+//	         count the attempt (queue_attempt.go); release the dispatch lock
 //	Ack:     delete the item with compare-and-swap, and remove the claim (queue_item.go)
 //	Return:  reschedule or dead-letter the item with compare-and-swap, and then remove the claim
 
@@ -33,15 +35,12 @@ const (
 
 // A Queue is a distributed work queue that delivers each item to one worker at a time.
 //
-//	item, err := queue.Take(ctx)
-//	…
-//	if err := work(item.Context(), item.Value); err != nil {
-//		return item.Return(ctx, time.Minute)
-//	}
-//	return item.Ack(ctx)
+//	err := queue.Work(ctx, func(ctx context.Context, item *recipes.Item[Email]) error {
+//		return send(ctx, item.Value)
+//	}, &recipes.WorkOptions{Concurrency: 8})
 //
-// To shut down gracefully, cancel the context passed to Take, finish the current item or give it back with
-// [Item.Release], and then close the client. To stop when the work is done, use [Queue.TakeRemaining].
+// [Queue.Work] handles retries, outages and shutdown. To write your own loop, call [Queue.Take] or
+// [Queue.TakeRemaining], and settle each [Item].
 //
 // Create a Queue with [NewQueue]. It does not contact the backend until it is used, does not need to be
 // closed, and is safe for concurrent use.
@@ -57,10 +56,14 @@ const (
 //   - An item is acknowledged only once. After a claim is lost, Ack and Return fail with [ErrLost] and do not
 //     affect the next worker.
 //   - An attempt is counted before the item is delivered, so crashes count as attempts.
+//   - An item that crashes its workers does not turn the items beside it into dead letters. An item is a suspect after
+//     two lost attempts in a row, or after one if only one attempt remains. A client works on one suspect at a time, and
+//     delays the others by up to a minute at a time, without counting an attempt.
 //   - Items are delivered highest priority first, and in FIFO order within a priority. An item that is
 //     returned, or whose worker crashes, keeps its original position.
 //   - Idle workers form a wait queue, and only the first of them watches for items. A new item therefore
-//     wakes one worker, however many there are.
+//     wakes one worker, however many there are. On SQL databases and Redis, the goroutines that share a Queue
+//     wait as one worker.
 //   - Workers wait while the queue is paused; see [Queue.Pause].
 //   - If several values are put under one ID with PutOptions.Replace, the latest value is processed last.
 //
@@ -68,39 +71,35 @@ const (
 //
 //   - A worker whose process is paused can keep processing an item after the item was redelivered. The resource
 //     that it writes to should check [Item.Token].
-//   - Ordering is approximate. Workers see the queue through a watch, so an item that was just put may be
-//     overtaken by one that is already visible. To reduce contention, an item may also be overtaken by others
-//     of the same priority: by up to twice the number of items that other processes are working on or have
-//     finished in the last half second, and by at most 63.
-//   - While 64 or more items are available, an item that was returned or whose worker crashed may be passed
-//     over for half a second.
-//   - An item may still be delivered just after Pause, because the watch lags.
+//   - Ordering is approximate, because concurrent workers skip the items that they would contend for. A mirroring worker
+//     (see below) looks at most 63 items ahead within a priority, and may not see the latest items yet. While 64 or more
+//     are available, it may also pass over a returned item for half a second.
+//   - An item may still be delivered just after Pause.
 //   - A delay is stored as a wall-clock time from the clock of the process that set it, and is compared with
 //     the worker's clock. Clock skew lengthens or shortens the delay accordingly.
 //   - If the first idle worker crashes, no worker watches for items until its session expires. The other idle
 //     workers can be blocked for up to the TTL, even if the crashed worker had no item.
-//   - An attempt can be counted without being delivered, if the worker crashes or its Take is canceled at
-//     that moment.
+//   - An attempt can be counted without being delivered, if the worker crashes or loses its connection at that moment.
 //
 // # Costs
 //
 //   - Put costs one commit, plus up to two reads with PutOptions.Replace. The first Put of each Queue
 //     value also counts the items, as do a few later ones, so reuse the Queue.
-//   - Take costs one read and one commit, which claims the item and counts the attempt. A later attempt costs
-//     two reads and two commits, as does every attempt with a driver that lacks [driver.Claimer].
-//   - Joining the wait queue costs two more commits. This happens on a process's first Take, and whenever at
-//     most one item is available.
-//   - Ack costs one commit, or two without [driver.Claimer]. Return, Fail and Release cost two.
+//   - Take and Ack cost one commit each. A later attempt costs two, as do Return, Fail and Release, and every
+//     step with a driver that lacks [driver.Claimer].
+//   - Joining the wait queue costs two more commits.
 //   - On ZooKeeper, Put and a later attempt may cost additional commits, which create parent nodes.
 //
-// The first idle worker reads the whole queue, including dead letters, and then watches it. The watch stays
-// open for at least two seconds after the process's last Take. In a queue of 64 or more items, it also stays
-// open while the process works on an item, unless rereading the queue is cheaper. A watching worker needs about
-// 500 bytes per item, and the cost of Take does not depend on the number of items.
+// On SQL databases and Redis, the server chooses the items, so a worker's time and memory don't depend on the backlog.
+// Up to 64 concurrent calls of Take on one Queue share a commit, and so do those of Ack. Nothing is prefetched.
+//
+// On other stores, and with an outdated SQL schema, each active worker mirrors the queue: it reads all items, and then
+// watches them until shortly after its last Take. That needs about 500 bytes per item, and one or two reads per Take.
 //
 // # Limits
 //
-// By default, a queue holds up to 100,000 items; see QueueOptions.MaxItems.
+// By default, a queue holds up to 2 million items on SQL databases and Redis, and 100,000 on other stores; see
+// QueueOptions.MaxItems.
 //
 // An item's value must encode to at most 256 KiB of UTF-8 JSON, nested at most 200 levels deep. Put rejects
 // other values with [ErrInvalid]. An item that is already in the queue is delivered even if it exceeds these
@@ -128,7 +127,8 @@ type QueueOptions struct {
 	// applies its own setting, so configure all workers alike. Defaults to 10.
 	MaxAttempts int
 	// MaxItems is the number of items, including dead letters, at which Put returns [ErrFull] instead of adding
-	// another. Each producer applies its own setting. Defaults to [DefaultMaxItems].
+	// another. Each producer applies its own setting. Defaults to [DefaultMaxDatabaseItems] on SQL databases and Redis,
+	// and otherwise to [DefaultMaxItems].
 	//
 	// The limit is approximate. A Queue counts the items at its first Put and then only occasionally, so each
 	// producer can exceed the limit by 64 items or 1%, whichever is more. After a large queue has shrunk, Put
@@ -173,7 +173,7 @@ func (o *QueueOptions) withDefaults() (opts QueueOptions, err error) {
 	case opts.MaxItems < 0:
 		return opts, &InvalidError{Field: "QueueOptions.MaxItems", Problem: "must not be negative"}
 	}
-	opts.MaxAttempts, opts.MaxItems = cmp.Or(opts.MaxAttempts, defaultMaxAttempts), cmp.Or(opts.MaxItems, DefaultMaxItems)
+	opts.MaxAttempts = cmp.Or(opts.MaxAttempts, defaultMaxAttempts)
 	return opts, nil
 }
 

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 )
 
 // This file decides what happens to an item that a worker has claimed, whether the worker or the server chose it.
@@ -49,15 +51,55 @@ func (i *Item[T]) startAttempt() bool {
 
 // storeAttempt writes the record of a claimed item. It returns the item if deliver is set and no other client has changed
 // it, and otherwise releases the claim.
-func (i *Item[T]) storeAttempt(ctx context.Context, deliver bool) (_ *Item[T], err error) {
+func (i *Item[T]) storeAttempt(ctx context.Context, deliver bool) (*Item[T], error) {
 	i.rec.Due = i.rec.Due.UTC() // servers read no other zone
-	if i.entry, err = i.queue.client.swapItem(ctx, i.entry, &i.rec); err == nil && deliver {
+	err := i.countAttempt(ctx, func() (err error) {
+		if i.entry, err = i.queue.client.swapItem(i.hold.ctx, i.entry, &i.rec); err == nil && deliver {
+			return nil
+		}
+		defer i.hold.unlockAsync()
+		return cmp.Or(i.lost(), err, errItemChanged)
+	})
+	switch {
+	case err == nil:
 		return i, nil
-	}
-	if i.hold.unlockAsync(); errors.Is(err, errItemChanged) {
+	case errors.Is(err, errItemChanged):
 		return nil, nil
 	}
 	return nil, err
+}
+
+// countAttempt calls write, which returns nil if the item is claimed and ready for delivery. ctx limits only the wait for
+// it. If ctx is done first, write continues, and the item is then released, so that a shutdown uses no attempt.
+func (i *Item[T]) countAttempt(ctx context.Context, write func() error) error {
+	replied := make(chan error)
+	if !i.queue.client.spawnSettlement(func() {
+		err := write()
+		select {
+		case replied <- err:
+		case <-ctx.Done():
+			if err == nil {
+				i.abandon()
+			}
+		}
+	}) {
+		return ErrClosed
+	}
+	select {
+	case err := <-replied:
+		return err
+	case <-ctx.Done():
+		return errdetail.Errorf(ErrUnavailable, "no reply to the request to claim item %s: %w", i.id, ctx.Err())
+	}
+}
+
+// abandon releases, in the background, an item that was claimed but will not be delivered.
+func (i *Item[T]) abandon() {
+	i.queue.client.spawnSettlement(func() { // if the client is closed, the claim ends with the session
+		if i.Release(i.queue.client.ctx) != nil {
+			i.hold.unlockAsync() // the attempt stays counted, but the claim must not block the item
+		}
+	})
 }
 
 // A quarantine limits a client to one suspect item at a time, across all queues. The items that died with a crashing item

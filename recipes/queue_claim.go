@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -86,9 +85,6 @@ func (s *session) peekItem(ctx context.Context, seen driver.Entry) (driver.Entry
 
 // claimAtomically adds the claim qe and writes the item's record in one transaction. It returns errItemChanged if the
 // item has changed, and driver.ErrOccupied if the caller must use claimInSteps instead.
-//
-// ctx limits only the wait for the reply. If ctx is done first, the request continues, and the item is released once
-// the claim is confirmed.
 func (i *Item[T]) claimAtomically(ctx context.Context, claimer driver.Claimer, qe *queueEntry) error {
 	s := qe.session
 	if err := ctx.Err(); err != nil {
@@ -97,26 +93,7 @@ func (i *Item[T]) claimAtomically(ctx context.Context, claimer driver.Claimer, q
 	if err := s.track(qe); err != nil {
 		return err
 	}
-	replied := make(chan error)
-	if !s.client.spawn(func() {
-		err := i.sendClaim(ctx, claimer, qe)
-		select {
-		case replied <- err:
-		case <-ctx.Done():
-			if err == nil {
-				i.abandon()
-			}
-		}
-	}) {
-		s.untrack(qe)
-		return ErrClosed
-	}
-	select {
-	case err := <-replied:
-		return err
-	case <-ctx.Done():
-		return errdetail.Errorf(ErrUnavailable, "no reply to the request to claim item %s: %w", i.id, ctx.Err())
-	}
+	return i.countAttempt(ctx, func() error { return i.sendClaim(ctx, claimer, qe) })
 }
 
 // sendClaim sends the transaction of claimAtomically and grants the hold, which inherits the values of ctx.
@@ -157,13 +134,4 @@ func (i *Item[T]) claimInSteps(ctx context.Context, lock *lockable) (*Item[T], e
 		return nil, err
 	}
 	return i.storeAttempt(ctx, i.startAttempt())
-}
-
-// abandon releases, in the background, an item that was claimed but will not be delivered.
-func (i *Item[T]) abandon() {
-	i.queue.client.spawn(func() { // if the client is closed, the claim ends with the session
-		if i.Release(i.queue.client.ctx) != nil {
-			i.hold.unlockAsync() // the attempt stays counted, but the claim must not block the item
-		}
-	})
 }

@@ -202,6 +202,10 @@ func (f *itemFetcher) take(s *session) (n int, full bool, err error) {
 	if err := s.checkRoom(f.dispatch); err != nil {
 		return 0, false, err
 	}
+	if !f.client.beginSettlement(false) { // an unwanted item must be given back before the session ends
+		return 0, false, ErrClosed
+	}
+	defer f.client.endSettlement()
 	taken, err := s.queues.dispatcher.TakeItems(s.ctx, f.name, limit, f.template.encode(time.Now()))
 	if err != nil {
 		return 0, false, f.mapError(s, err)
@@ -214,7 +218,7 @@ func (f *itemFetcher) take(s *session) (n int, full bool, err error) {
 		}
 	}
 	for _, unwanted := range f.deliver(items) {
-		f.client.spawn(unwanted.giveBack)
+		f.client.spawnSettlement(unwanted.giveBack)
 	}
 	return len(taken), len(taken) == limit, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+
 const (
 	// longTTL is for tests in which no session should expire.
 	longTTL = 20 * time.Second
@@ -239,6 +240,7 @@ var sharedTests = []testCase{
 	{"QueuePause", testQueuePause},
 	{"QueuePauseEnds", testQueuePauseEnds},
 	{"QueueInvalid", testQueueInvalid},
+	{"QueueCrashingItem", testQueueCrashingItem},
 	{"QueueLimit", testQueueLimit},
 	{"PartitionMoves", testPartitionMoves},
 	{"PartitionChurn", testPartitionChurn},
