@@ -60,23 +60,12 @@ func newIndexedScript(function string) recipeScript {
 }
 
 func newLinkedScript(main string) recipeScript {
-	return sync.OnceValue(func() script {
-		if withItems := link(itemStatements(), main); strings.Contains(withItems, "local function ") {
-			main = withItems // other scripts don't pay for the variables of the item index
-		}
-		return newScript(link(coreStatements(), main))
-	})
+	return sync.OnceValue(func() script { return newScript(link(luaStatements(), main, false)) })
 }
 
-var (
-	coreStatements = sync.OnceValue(func() []string {
-		return luaStatements(luaBase + luaReads + luaLog + luaRegisters + luaLease + luaEntries + luaCombine)
-	})
-	itemStatements = sync.OnceValue(func() []string { return luaStatements(luaItemHeader + luaItemIndex + luaItemWrites + luaItemReads) })
-)
-
-// luaStatements returns the top-level statements of Lua source, without comments. Each starts with an unindented "local".
-func luaStatements(source string) (statements []string) {
+// luaStatements returns the top-level statements of the Lua files, without comments. Each starts with an unindented "local".
+var luaStatements = sync.OnceValue(func() (statements []string) {
+	source := luaBase + luaReads + luaLog + luaRegisters + luaLease + luaEntries + luaCombine + luaItemHeader + luaItemIndex + luaItemWrites + luaItemReads
 	for line := range strings.Lines(luaConstants.Replace(source)) {
 		switch {
 		case strings.HasPrefix(line, "local "):
@@ -86,18 +75,42 @@ func luaStatements(source string) (statements []string) {
 		}
 	}
 	return statements
-}
+})
 
-// link returns the statements followed by main, without the functions that main does not need. Redis would otherwise create
-// all of them on every run.
-func link(statements []string, main string) string {
-	for _, statement := range slices.Backward(statements) {
+// coldFunctions are rarely called, and need many other functions, which link therefore nests inside them.
+var coldFunctions = []string{"catch_up", "reindex", "taken_before"}
+
+// link returns the statements followed by main, without those that main does not need. Redis would otherwise execute all
+// of them on every run. Nested code gets only functions, and shares the variables of its script.
+func link(statements []string, main string, nested bool) string {
+	callers := main // the code that uses this level's functions
+	for i, statement := range slices.Backward(statements) {
 		declaration, isFunction := strings.CutPrefix(statement, "local function ")
-		if name, _, _ := strings.Cut(declaration, "("); !isFunction || strings.Contains(main, name+"(") {
-			main = statement + main
+		name, _, _ := strings.Cut(declaration, "(")
+		switch {
+		case !isFunction:
+			if !nested && usesVariable(main, statement) {
+				main = statement + main
+			}
+		case !usesName(callers, name+"("):
+		case !nested && slices.Contains(coldFunctions, name):
+			main = "local function " + name + "(...)\n" + link(statements[:i+1], "return "+name+"(...)", true) + "\nend\n" + main
+		default:
+			main, callers = statement+main, statement+callers
 		}
 	}
 	return main
+}
+
+// usesVariable reports whether code may use one of the variables that a statement declares.
+func usesVariable(code, statement string) bool {
+	names := statement[len("local "):strings.IndexAny(statement, "=-\n")]
+	return slices.ContainsFunc(strings.Split(names, ","), func(name string) bool { return usesName(code, strings.TrimSpace(name)) })
+}
+
+// usesName reports whether code contains name, other than after an underscore.
+func usesName(code, name string) bool {
+	return strings.Count(code, name) > strings.Count(code, "_"+name)
 }
 
 // A readScript has a variant that a replica refuses, and one that runs anywhere.

@@ -1,6 +1,6 @@
 -- Every recipe script starts with this file. keyspace.go describes the keys and the formats. A script has only the
--- functions that it calls, which the function link finds by their names followed by a parenthesis. It returns a list
--- whose first element is its outcome: 'ok', 'entered' or the name of a failure.
+-- functions that it calls, which the function link finds by their names followed by a parenthesis, and the variables that
+-- it names. It returns a list whose first element is its outcome: 'ok', 'entered' or the name of a failure.
 local call, try = redis.call, redis.pcall
 local find, format, match, sub = string.find, string.format, string.match, string.sub
 local tonumber, type, unpack = tonumber, type, unpack

@@ -2,10 +2,11 @@
 
 local function padded(digits, width) return sub('0000000000000000000', 1, width > #digits and width - #digits or 0) .. digits end
 
--- header_text returns the part of an item's row before the field "value", or nil if the item has an unusual layout.
-local function header_text(row)
-	local split = find(row, '^%d+ %d+ %d+ {"write":"') and find(row, ',"value":', 1, true)
-	return split and sub(row, 1, split - 1)
+-- header_text returns the text before the field "value" of the item that starts at an offset in its row, or nil if the item
+-- has an unusual layout.
+local function header_text(row, at)
+	local split = find(row, '^{"write":"', at) and find(row, ',"value":', at, true)
+	return split and sub(row, at, split - 1)
 end
 
 local function header_field(text, start)
@@ -34,17 +35,15 @@ local function due_key(field)
 end
 
 -- default_rank returns the rank of an item that has neither a priority nor the field "first".
-local function default_rank(version) return 'b' .. padded(version, 16) end
+local function default_rank(version) return 'b' .. sub('000000000000000', #version) .. version end
 
--- read_header returns an item's rank, which sorts in delivery order, its due time or nil, and whether it is dead. For a fresh
--- item, it also returns the header's text.
-local function read_header(row, version)
-	local text = header_text(row)
+-- read_header returns an item's rank, which sorts in delivery order, its due time or nil, and whether it is dead.
+local function read_header(text, version)
 	if not text then return default_rank(version) end
 	local priority, first, due = header_field(text, ',"priority":'), header_field(text, ',"first":'), header_field(text, ',"due":')
 	local position = first and match(first, '^0*([1-9]%d*)$')
 	if not position or tonumber(position) >= 2 ^ 51 then position = version end
 	local _, dead = find(text, ',"dead":"', 1, true)
 	return (priority and priority_key(priority) or 'b') .. padded(position, 16), due and due_key(due),
-		dead and find(text, '^[^"]', dead + 1), not first and not header_field(text, ',"attempts":') and text
+		dead and find(text, '^[^"]', dead + 1)
 end

@@ -34,14 +34,14 @@ local function pointer_for(queue, id, version, rank, due)
 	return (due or rank ~= default_rank(version)) and '>' .. queue .. ' ' .. id .. (due or '') .. rank or nil
 end
 
--- add_slot appends an item's slot and pointer to the arguments of a ZADD.
-local function add_slot(added, queue, id, row)
-	local version, state, pointer = row and sub(id, -1) == ' ' and match(row, '^(%d+) %d+ %d+ '), 'x', nil
-	if version then
-		local rank, due, dead = read_header(row, version)
+-- add_slot appends an item's slot and pointer to the arguments of a ZADD. unclaimed saves the search for a claim.
+local function add_slot(added, queue, id, row, unclaimed)
+	local state, pointer, version, value_at = 'x', nil, match(row or '', '^(%d+) %d+ %d+ ()')
+	if version and sub(id, -1) == ' ' then
+		local rank, due, dead = read_header(header_text(row, value_at), version)
 		if dead or id == ' ' then
 			state = 'd'
-		elseif has_claim(queue, id) then
+		elseif not unclaimed and has_claim(queue, id) then
 			state = 'c'
 		else
 			state, pointer = due and 'w' .. due .. rank or 'r' .. rank, pointer_for(queue, id, version, rank, due)
@@ -98,7 +98,7 @@ local function save_index(removed, added, reached)
 	local latest = latest_checkpoint()
 	removed[#removed + 1], checkpoint = checkpoint, reached or latest
 	if removed[1] then call('ZREM', item_index, unpack(removed)) end
-	if added[1] or checkpoint ~= latest or first_with_prefix(index, 'item ') or call('ZRANGE', item_index, '0', '0')[1] then
+	if added[1] or checkpoint ~= latest or call('ZRANGE', item_index, '0', '0')[1] or first_with_prefix(index, 'item ') then
 		call('ZADD', item_index, '0', checkpoint, unpack(added))
 	else
 		checkpoint = nil

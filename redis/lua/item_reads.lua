@@ -105,8 +105,9 @@ local function page_items(queue, after, before, limit, headers)
 		local member = 'item ' .. queue .. '%00' .. match(slot, '^%S+ %S+ (.*)$')
 		local row = get_row(member)
 		if row then
-			local text = headers == '1' and header_text(row)
-			push_pair(rows, member, text and text .. ',"value":null}' or row)
+			local start_of_row = headers == '1' and match(row, '^%d+ %d+ %d+ ')
+			local text = start_of_row and header_text(row, #start_of_row + 1)
+			push_pair(rows, member, text and start_of_row .. text .. ',"value":null}' or row)
 			bytes = bytes + #row
 		end
 	end

@@ -1,10 +1,10 @@
 -- Operations that add, claim and acknowledge work queue items. They log the same changes as swap, enter and complete, but
 -- send one command per key for a whole batch.
 
--- begin_items is like begin, but first returns whether the item index is current, and then the fields as a list.
+-- begin_items is like begin, but returns whether the item index is current, and a list with the fields from index 2.
 local function begin_items(...)
 	local fields = {begin('item', 'log:claim', ...)}
-	return open_index(heads.item, table.remove(fields, 1)), fields
+	return open_index(heads.item, fields[1]), fields
 end
 
 local function push_pair(list, first, second)
@@ -12,35 +12,46 @@ local function push_pair(list, first, second)
 	list[n + 1], list[n + 2] = first, second
 end
 
--- log_item logs a new value of an item, and returns its row.
-local function log_item(member, replaces, value)
-	local header = revision .. ' ' .. clock .. ' 0 '
-	local row = header .. value
-	if #value > tonumber('{max_logged_value}') then log(member, 'large', replaces, header) else log(member, 'put', replaces, row) end
-	return row
+local function hint_queue(queue, text) try('PUBLISH', '{hints}' .. prefix .. queue, text) end
+
+-- log_batch is like log, but takes the change's ID, and leaves the upkeep of the log to the first change of a batch.
+local function log_batch(first, space, id, member, kind, replaces, row)
+	if first then return log(member, kind, replaces, row) end
+	call('XADD', base .. 'log:' .. space, id, 'previous', heads[space], 'member', member, 'change', kind .. ' ' .. clock .. ' ' .. replaces .. ' ' .. row)
+	heads[space] = id
+end
+
+-- log_item logs the new row of an item.
+local function log_item(first, id, member, replaces, row)
+	local header_size = #revision + #clock + 4
+	local large = #row - header_size > {max_logged_value}
+	log_batch(first, 'item', id, member, large and 'large' or 'put', replaces, large and sub(row, 1, header_size) or row)
 end
 
 -- create_items takes a member and a value for each item.
 local function create_items(queue, quiet, ...)
-	local items, current = {...}, begin_items()
+	local items = {...}
+	local current, fields = begin_items(items[1])
+	local unclaimed = items[3] and not first_with_prefix(index, 'claim ' .. queue .. '%00')
 	local created, rows, members, added = {}, {}, {}, {}
 	for i = 1, #items, 2 do
-		local member = items[i]
-		local exists = call('HGET', data, member)
+		local member, exists = items[i], fields[2]
+		if i > 1 then exists = call('HGET', data, member) end
 		created[#created + 1] = exists and 0 or 1
 		if not exists then
 			if rows[1] then begin() end
-			local row = log_item(member, '0', items[i + 1])
+			local row = revision .. ' ' .. clock .. ' 0 ' .. items[i + 1]
+			log_item(not rows[1], revision .. '-0', member, '0', row)
 			push_pair(rows, member, row)
 			push_pair(members, '0', member)
-			if current then add_slot(added, queue, sub(member, #queue + 9), row) end
+			if current then add_slot(added, queue, sub(member, #queue + 9), row, unclaimed) end
 		end
 	end
 	if not rows[1] then return fail('ok', created) end
 	call('ZADD', index, unpack(members))
-	commit(unpack(rows))
+	store_heads(unpack(rows))
 	if quiet ~= '1' or first_with_prefix(index, 'turn ' .. queue .. ' ') and not (current and first_with_prefix(item_index, '+' .. queue .. ' r')) then
-		hint(rows[1], '+')
+		hint_queue(queue, '+')
 	end
 	if current then save_index({}, added) else catch_up() end
 	return {'ok', created}
@@ -48,8 +59,8 @@ end
 
 -- create_item is swap for an item that must not exist.
 local function create_item(member, _, quiet, _, value)
-	local reply = create_items((split_member(member)), quiet, member, value)
-	if reply.err or reply[2][1] == 0 then return fail('conflict', get_row(member) or '') end
+	local reply = create_items(sub(member, 6, find(member, '%00', 1, true) - 1), quiet, member, value)
+	if reply.err or reply[2][1] == 0 then return fail('conflict', call('HGET', data, member) or '') end
 	return {'ok', tonumber(revision), micros}
 end
 
@@ -84,39 +95,45 @@ local function take_items(session, lane, sequence, queue, limit, due_by, request
 	if refusal then return refusal end
 	lane = '~' .. session .. ' ' .. lane
 	local current, fields = begin_items('~' .. session, lane, 'claim ' .. queue .. '%00 ')
-	if not live_session(fields[1]) then return {'over'} end
-	if fields[2] and tonumber(fields[2]) >= tonumber(sequence) then return taken_before(session, request, limit) end
+	if not live_session(fields[2]) then return {'over'} end
+	if fields[3] and tonumber(fields[3]) >= tonumber(sequence) then return taken_before(session, request, limit) end
 	local start = '+' .. queue .. ' '
-	local slots = (current or catch_up()) and not fields[3] and promote_due(start, due_by)
+	local slots = (current or catch_up()) and not fields[4] and promote_due(start, due_by)
 		and call('ZRANGEBYLEX', item_index, '[' .. start .. 'r', '(' .. start .. 's', 'LIMIT', '0', limit) or {}
 
-	local reply, rows, members, removed, added, n, bytes = {'ok'}, {lane, sequence}, {}, {}, {}, 0, 0
-	for _, slot in ipairs(slots) do
-		local id = sub(slot, find(slot, ' ', #start + 1, true) + 1)
+	-- The lists start with room for one item, because growing a table is slow.
+	local reply, rows, members = {'ok', nil, nil, nil, nil}, {lane, sequence, nil, nil, nil, nil}, {nil, nil, nil, nil}
+	local removed, added, n, bytes, item_head = {nil, nil}, {nil, nil}, 0, 0, heads.item
+	for i = 1, #slots do
+		local slot = slots[i]
+		local rank_end = find(slot, ' ', #start + 1, true)
+		local id = sub(slot, rank_end + 1)
 		local register = 'item ' .. queue .. '%00' .. id
 		local row = call('HGET', data, register) or ''
 		local version, value_at = match(row, '^(%d+) %d+ %d+ ()')
-		local rank, due, dead, fresh = read_header(row, version or '0')
-		if not version or dead or has_claim(queue, id) then -- the data was edited without a log record
-			call('ZREM', item_index, slot)
-			reindex(queue, id, '0')
-		else
+		if version then
 			if n > 0 then begin() end
 			n = n + 1
-			local claim, member = format('%s.%d', request, n), 'claim ' .. queue .. '%00' .. id .. padded(revision, 16)
+			local claim, member = format('%s.%d', request, n), 'claim ' .. queue .. '%00' .. id .. sub('000000000000000', #revision) .. revision
 			local entry = revision .. ' ' .. clock .. ' 0 ' .. session .. ' ' .. claim .. '  0  ' .. value
-			log(member, 'put', '0', entry)
+			log_batch(n == 1, 'claim', revision .. '-0', member, 'put', '0', entry)
+			logged = 1
 			push_pair(rows, member, entry)
-			if fresh then
-				row = log_item(register, version, sub(fresh, value_at) .. ',"first":' .. version .. ',"attempts":1' .. sub(row, #fresh + 1))
+			local text = header_text(row, value_at)
+			if text and not header_field(text, ',"first":') and not header_field(text, ',"attempts":') then
+				row = revision .. ' ' .. clock .. ' 0 ' .. text .. ',"first":' .. version .. ',"attempts":1' .. sub(row, value_at + #text)
+				log_item(heads.item == item_head, revision .. '-1', register, version, row)
 				push_pair(rows, register, row)
 			end
-			push_pair(members, '0', member)
-			push_pair(members, '0', reference(session, claim) .. member)
-			push_pair(removed, slot, pointer_for(queue, id, version, rank, due))
-			push_pair(added, '0', start .. 'c ' .. id)
-			push_pair(reply, n, member)
-			push_pair(reply, clock, row)
+			local due = text and header_field(text, ',"due":')
+			push_pair(removed, slot, pointer_for(queue, id, version, sub(slot, #start + 2, rank_end - 1), due and due_key(due)))
+			local k = 4 * n
+			members[k - 3], members[k - 2], members[k - 1], members[k] = '0', member, '0', reference(session, claim) .. member
+			reply[k - 2], reply[k - 1], reply[k], reply[k + 1] = n, member, clock, row
+			added[2 * n - 1], added[2 * n] = '0', start .. 'c ' .. id
+		else -- the row was edited without a log record
+			call('ZREM', item_index, slot)
+			reindex(queue, id, '0')
 		end
 		bytes = bytes + #row
 		if bytes > 4 * MAX_BYTES then break end
@@ -126,9 +143,9 @@ local function take_items(session, lane, sequence, queue, limit, due_by, request
 		return reply
 	end
 	call('ZADD', index, unpack(members))
-	commit(unpack(rows))
+	store_heads(unpack(rows))
 	save_index(removed, added)
-	if quiet ~= '1' then hint(' ' .. queue, '{progress}') end
+	if quiet ~= '1' then hint_queue(queue, '{progress}') end
 	return reply
 end
 
@@ -136,23 +153,25 @@ end
 local function complete_items(queue, quiet, ...)
 	local refusal = replica_error()
 	if refusal then return refusal end
-	local claims, members = {...}, {}
+	local claims, members = {...}, {nil, nil}
 	for i = 1, #claims, 3 do push_pair(members, 'item' .. sub(claims[i], 6, -17), claims[i]) end
 	local current, rows = begin_items(unpack(members))
-	local completed, seen, deleted, refs, removed = {}, {}, {}, {}, {}
+	local completed, seen, deleted, refs, removed = {}, {}, {nil, nil, nil}, {}, {nil, nil, nil}
+	local tombstone = revision .. ' ' .. clock .. ' 0 '
 	for i = 1, #claims / 3 do
-		local register, member, row, version = members[2 * i - 1], members[2 * i], rows[2 * i - 1], claims[3 * i]
-		completed[i] = row and not seen[register] and version_of(row) == version and 1 or 0
+		local register, member, row, entry, version = members[2 * i - 1], members[2 * i], rows[2 * i], rows[2 * i + 1], claims[3 * i]
+		completed[i] = row and not seen[register] and match(row, '^%d+') == version and 1 or 0
 		if completed[i] == 1 then
-			if deleted[1] then begin() end
-			log(register, 'delete', version, revision .. ' ' .. clock .. ' 0 ')
+			log_batch(not deleted[1], 'item', deleted[1] and format('%s-%d', revision, #deleted), register, 'delete', version, tombstone)
 			seen[register], deleted[#deleted + 1] = true, register
-			local header, session, claim = match(rows[2 * i] or '', '^(%d+ %d+ %d+ (%S+) (%S+) %S* %d+ %S* )')
+			local header, session, claim = match(entry or '', '^(%d+ %d+ %d+ (%S+) (%S+) %S* %d+ %S* )')
 			if claim == claims[3 * i - 1] then
-				log(member, 'delete', '0', header)
+				logged = #deleted
+				log_batch(not refs[1], 'claim', refs[1] and format('%s-%d', revision, logged), member, 'delete', '0', header)
 				deleted[#deleted + 1], refs[#refs + 1] = member, reference(session, claim) .. member
 				local id = sub(register, #queue + 9)
-				push_pair(removed, '+' .. queue .. ' c ' .. id, '+' .. queue .. ' d ' .. id)
+				push_pair(removed, '+' .. queue .. ' c ' .. id, find(row, ',"dead":"', 1, true) and '+' .. queue .. ' d ' .. id)
+				current = current and id ~= ' '
 			else
 				current = false -- the item may have any slot
 			end
@@ -162,8 +181,8 @@ local function complete_items(queue, quiet, ...)
 	call('HDEL', data, unpack(deleted))
 	for _, ref in ipairs(refs) do deleted[#deleted + 1] = ref end
 	call('ZREM', index, unpack(deleted))
-	commit()
+	store_heads()
 	if current then save_index(removed, {}) else catch_up() end
-	if quiet ~= '1' then hint(' ' .. queue, '{progress}') end
+	if quiet ~= '1' then hint_queue(queue, '{progress}') end
 	return {'ok', completed}
 end

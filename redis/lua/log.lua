@@ -29,7 +29,7 @@ local function log(member, kind, replaces, row)
 	-- A scope without a space covers those in the list of spaces, which therefore omits the records of a Once.
 	if not previous and space ~= '~record' then new_spaces = new_spaces .. ' ' .. space end
 	previous = previous or '0-0'
-	local id, record = revision .. (logged == 0 and '-0' or '-' .. logged), kind .. ' ' .. clock .. ' ' .. replaces .. ' ' .. row
+	local id, record = revision .. (logged == 0 and '-0' or logged == 1 and '-1' or '-' .. logged), kind .. ' ' .. clock .. ' ' .. replaces .. ' ' .. row
 	heads[space], logged = id, logged + 1
 	local added = try('XADD', key, 'NOMKSTREAM', 'MAXLEN', '~', '{max_changes}', id, 'previous', previous, 'member', member, 'change', record)
 	if type(added) ~= 'string' then
