@@ -18,6 +18,9 @@ func KeepsParameter(name string) bool {
 // PgxSupports exports pgxSupports.
 var PgxSupports = pgxSupports
 
+// ItemIndex exports itemIndex.
+var ItemIndex = itemIndex
+
 // Dialect exports dialect.
 var Dialect = dialect
 

@@ -49,7 +49,7 @@ func itemMacros(table string) []string {
 		"{item_index}", itemIndex(table),
 		"{has_item_index}", hasItemIndex(table),
 		"{ordered}", "(" + table + functionPrefix + "stripe(NULL) IS NOT NULL AND " + hasItemIndex(table) + ")",
-		"{sort_batch}", "500", // locks every name for about 10 ms
+		"{sort_batch}", "500", // a full batch locks every name, so it must be brief
 		"{list}", entries + " r WHERE " + isItem + ` AND lease COLLATE "C"`,
 		// The planner cannot turn these two lookups into joins that scan a whole space.
 		"{item_of_k}", "LATERAL (SELECT ctid, name, version, lease, updates, value, created_at FROM " + entries +

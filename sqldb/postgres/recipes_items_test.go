@@ -3,6 +3,7 @@ package postgres_test
 import (
 	"database/sql"
 	"fmt"
+	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -195,6 +196,10 @@ func testLargeItemTable(t *testing.T, q *itemQueue) {
 	require.NoError(t, tx.Commit())
 	wg.Wait()
 	require.Equal(t, "a", q.take(t, 1))
+
+	page, err := os.ReadFile("../../docs/reference/stores/postgresql.md")
+	require.NoError(t, err)
+	require.Contains(t, strings.ReplaceAll(string(page), "\n", " "), "CREATE INDEX CONCURRENTLY "+postgres.ItemIndex("distributed_locks"))
 }
 
 // testItemGrants upgrades a database in which new functions are not public.
