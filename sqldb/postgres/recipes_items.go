@@ -95,7 +95,7 @@ func sortOldItems(ctx context.Context, db *sql.DB, table string) error {
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }() // fails if the connection is broken
 	c := &caller{table: table}
 	for more := true; more; {
 		err := c.call(ctx, conn, "repair", nil, func(rows *sql.Rows) error {
