@@ -16,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
+
 // maxReplay is the maximum number of past revisions that Follow replays. While a watch catches up, etcd rescans the
 // whole backlog for every 1,000 revisions, and blocks writes during each scan. A scan takes up to a third of a second
 // at this size, and grows linearly.
@@ -102,7 +103,7 @@ func precedes(earlier, now driver.Position) bool {
 func (s *store) oldestRevision(ctx context.Context) (uint64, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := s.openWatch(ctx, s.root+"/", clientv3.GetPrefixRangeEnd(s.root+"/"), 1)
+	stream, err := s.openWatch(ctx, s.root+"/", clientv3.GetPrefixRangeEnd(s.root+"/"), 1, false)
 	for err == nil {
 		var resp *pb.WatchResponse
 		if resp, err = stream.Recv(); err == nil && resp.CompactRevision != 0 {

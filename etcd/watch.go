@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
+
 const (
 	progressInterval = 2 * time.Second // between a watch's progress requests
 	watchTimeout     = 5 * time.Second // how long a watch waits for any response
@@ -97,7 +98,7 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 		resetWatchdog = func() {}
 	}
 	resetWatchdog()
-	stream, err := s.openWatch(ctx, s.scopePrefix(scope), s.scopeEnd(scope), from)
+	stream, err := s.openWatch(ctx, s.scopePrefix(scope), s.scopeEnd(scope), from, scope.Space == driver.SpaceItem)
 	if err != nil {
 		return s.mapError(err)
 	}
@@ -162,7 +163,9 @@ func reportSnapshot(ctx context.Context, pages *pager, at driver.Position, timeo
 // openWatch watches a range of keys on a dedicated stream. The client library's watches are unsuitable: they
 // reconnect silently, leak a stream if they are canceled during creation, and cannot request progress while
 // disconnected.
-func (s *store) openWatch(ctx context.Context, from, to string, revision int64) (pb.Watch_WatchClient, error) {
+//
+// fragment limits the size of a response. A watch that has fallen behind otherwise receives up to 1,000 values at once.
+func (s *store) openWatch(ctx context.Context, from, to string, revision int64, fragment bool) (pb.Watch_WatchClient, error) {
 	stream, err := pb.NewWatchClient(s.router).Watch(ctx,
 		grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
@@ -170,7 +173,7 @@ func (s *store) openWatch(ctx context.Context, from, to string, revision int64) 
 	}
 	return stream, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
 		CreateRequest: &pb.WatchCreateRequest{
-			Key: []byte(from), RangeEnd: []byte(to), StartRevision: revision,
+			Key: []byte(from), RangeEnd: []byte(to), StartRevision: revision, Fragment: fragment,
 		},
 	}})
 }

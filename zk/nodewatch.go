@@ -59,10 +59,10 @@ type spaceState struct {
 
 // A queueState is the state of a watched queue, as last sent to the sink.
 type queueState struct {
-	entries    map[string]driver.Entry
-	reported   bool // the worker has reported
-	stopped    bool // the worker has exited
-	generation int  // the last generation of its space that listed the queue
+	entries    map[string]uint64 // versions, by ID
+	reported   bool              // the worker has reported
+	stopped    bool              // the worker has exited
+	generation int               // the last generation of its space that listed the queue
 }
 
 // A queueUpdate is a worker's snapshot of one queue.
@@ -203,16 +203,16 @@ func (w *nodeWatcher) applyUpdate(u queueUpdate) {
 		state.reported = true
 		w.pending--
 	}
-	current := make(map[string]driver.Entry, len(u.entries))
+	current := make(map[string]uint64, len(u.entries))
 	for _, e := range u.entries {
-		current[e.ID] = e
-		if old, ok := state.entries[e.ID]; !ok || old.Version != e.Version {
+		current[e.ID] = e.Version
+		if old, ok := state.entries[e.ID]; !ok || old != e.Version {
 			w.sink(driver.Event{Type: driver.Put, Entry: e})
 		}
 	}
-	for id, e := range state.entries {
+	for id := range state.entries {
 		if _, ok := current[id]; !ok {
-			w.sink(driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: e.Queue, ID: id}})
+			w.sink(driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: u.queue, ID: id}})
 		}
 	}
 	state.entries = current
@@ -310,7 +310,8 @@ func (w *nodeWatcher) watchQueue(ctx context.Context, r *queueReader) {
 		if gone {
 			return
 		}
-		if denied {
+		if r.forgetValues(); denied {
+			r.close() // the sink has dropped the entries, and will need their values again
 			retry.Sleep(ctx, retry.Jitter(deniedRetryInterval))
 			continue
 		}

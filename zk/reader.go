@@ -222,7 +222,7 @@ func (r *queueReader) readEntry(ctx context.Context, name string) (s cachedEntry
 	if r.fired == nil {
 		n, err = r.zk.get(ctx, path)
 	} else {
-		n, s.watch, err = r.zk.watches.entry(ctx, path)
+		n, s.watch, err = r.zk.watches.entry(ctx, path, r.queue.IsRegister())
 	}
 	if errors.Is(err, driver.ErrDenied) && !r.queue.IsRegister() {
 		s.denied = true
@@ -240,6 +240,14 @@ func (r *queueReader) readEntry(ctx context.Context, name string) (s cachedEntry
 		s.stop = context.AfterFunc(s.watch.ctx, func() { notify(r.fired) })
 	}
 	return s, nil
+}
+
+// forgetValues frees the cached values. Later reads return an entry without its value, unless it has changed.
+func (r *queueReader) forgetValues() {
+	for name, s := range r.cache {
+		s.entry.Value = nil
+		r.cache[name] = s
+	}
 }
 
 func (r *queueReader) evict(name string) {

@@ -192,13 +192,19 @@ func (ws *watchSet) children(ctx context.Context, path string) ([]string, <-chan
 }
 
 // entry reads a node, and returns a watch that fires when the node is written or deleted.
-func (ws *watchSet) entry(ctx context.Context, path string) (wire.Node, *watch, error) {
+//
+// The watch of a register does not keep the value, which can be large and which no waiter reads.
+func (ws *watchSet) entry(ctx context.Context, path string, register bool) (wire.Node, *watch, error) {
 	w, fresh, err := ws.set(ctx, watchData, path)
 	if err != nil {
 		return wire.Node{}, nil, err
 	}
 	if fresh {
-		return wire.Node{Data: w.data, Stat: w.stat}, w, nil
+		n := wire.Node{Data: w.data, Stat: w.stat}
+		if register {
+			w.data = nil
+		}
+		return n, w, nil
 	}
 	n, err := ws.zk.get(ctx, path) // the watch is already set, so no change is missed
 	return n, w, err
