@@ -14,7 +14,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-
 // Each item is a register, and a claim is a session entry in a queue with the item's name. Idle workers wait on a
 // dispatch lock, which preserves order and prevents a thundering herd:
 //

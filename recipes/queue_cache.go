@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/internal/itemindex"
 	"github.com/lockctl/lockctl/recipes/internal/mirror"
@@ -186,7 +187,7 @@ func (c *itemCache) fail(err error) {
 func (c *itemCache) applyItem(ev driver.Event) {
 	var version itemindex.Version
 	if ev.Type == driver.Put {
-		version = readItemVersion(ev.Entry) // decoding a large value must not block the workers
+		version = itemVersion(ev.Entry, skimRecord(ev.Entry)) // decoding must not block the workers
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,8 +202,27 @@ func (c *itemCache) applyItem(ev driver.Event) {
 	c.finishEvent(driver.SpaceItem, ev.Type)
 }
 
-func readItemVersion(e driver.Entry) itemindex.Version {
-	rec := readRecord(e)
+// skimRecord is like readRecord, but usually skips the value. It therefore misses a malformed one; see itemCache.correct.
+func skimRecord(e driver.Entry) itemRecord {
+	header := e
+	header.Value = dispatch.WithoutValue(e.Value)
+	if rec := readRecord(header); rec.Malformed == nil {
+		return rec
+	}
+	return readRecord(e)
+}
+
+// correct replaces the result of skimRecord with that of readRecord, unless the item has changed since.
+func (c *itemCache) correct(e driver.Entry, rec itemRecord) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if id := itemID(e.Queue.Name); c.index.Version(id).Revision == e.Revision {
+		c.index.PutItem(id, itemVersion(e, rec), false, time.Now())
+		c.notify()
+	}
+}
+
+func itemVersion(e driver.Entry, rec itemRecord) itemindex.Version {
 	return itemindex.Version{
 		EntryID: e.ID, Revision: e.Revision,
 		Priority: rec.Priority, First: rec.First, Due: rec.Due, Attempts: rec.Attempts, Dead: rec.Dead != "",

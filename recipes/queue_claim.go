@@ -29,6 +29,7 @@ func (q *Queue[T]) claim(ctx context.Context, cache *itemCache, id string) (*Ite
 	}
 	rec := readRecord(entry)
 	if rec.Dead != "" || rec.Due.After(time.Now()) || cache.paused() {
+		cache.correct(entry, rec)
 		return nil, nil
 	}
 	item, err := (&Item[T]{queue: q, id: id, entry: entry, rec: rec}).claim(ctx, s)
