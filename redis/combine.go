@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 
@@ -13,7 +14,7 @@ import (
 
 var _ txstore.Combiner = (*ops)(nil)
 
-// Combines accepts the calls of locks and rate limiters, which are small and frequent.
+// Combines accepts the calls of locks and rate limiters and new queue items, which are small and frequent.
 func (o *ops) Combines(c txstore.Call) bool {
 	switch c.Op {
 	case txstore.OpEnter:
@@ -21,14 +22,67 @@ func (o *ops) Combines(c txstore.Call) bool {
 	case txstore.OpLeave:
 		return c.Key.Queue.Space == driver.SpaceLock
 	case txstore.OpSwap:
-		return c.Write.Register.Space == driver.SpaceRate
+		return c.Write.Register.Space == driver.SpaceRate || isPut(c) && len(c.Write.Value) <= txstore.MaxLoggedValue
 	default:
 		return c.Key.Queue.Space == driver.SpaceRate
 	}
 }
 
-// Combine runs the calls in one script; lua/combine.lua describes its arguments.
+func isPut(c txstore.Call) bool { return c.Op == txstore.OpSwap && createsItem(*c.Write) }
+
+// Combine runs the calls that can share a script with the first, and declines the others.
 func (o *ops) Combine(ctx context.Context, calls []txstore.Call) ([]txstore.Result, error) {
+	if !slices.ContainsFunc(calls, isPut) {
+		return o.combineCalls(ctx, calls)
+	}
+	var chosen []txstore.Call
+	var positions []int
+	results := make([]txstore.Result, len(calls))
+	for i, c := range calls {
+		if results[i].Err = txstore.ErrDeclined; !slices.ContainsFunc(chosen, func(other txstore.Call) bool { return !shareScript(c, other) }) {
+			chosen, positions = append(chosen, c), append(positions, i)
+		}
+	}
+	run := o.combineCalls
+	if isPut(calls[0]) {
+		run = o.combinePuts
+	}
+	executed, err := run(ctx, chosen)
+	for i, result := range executed {
+		results[positions[i]] = result
+	}
+	return results, err
+}
+
+// shareScript reports whether one script can execute both calls. New items must be distinct, and belong to one queue.
+func shareScript(a, b txstore.Call) bool {
+	if !isPut(a) || !isPut(b) {
+		return isPut(a) == isPut(b)
+	}
+	return a.Write.Register != b.Write.Register && txstore.Topic(a.Write.Register.Name) == txstore.Topic(b.Write.Register.Name)
+}
+
+// combinePuts creates items. It declines those that exist, because a conflict must return the stored row.
+func (o *ops) combinePuts(ctx context.Context, calls []txstore.Call) ([]txstore.Result, error) {
+	items, quiet := make([]txstore.Write, len(calls)), true
+	for i, c := range calls {
+		items[i], quiet = *c.Write, quiet && c.Write.Quiet
+	}
+	rows, err := o.createItems(ctx, items, quiet)
+	results := make([]txstore.Result, len(calls))
+	for i, row := range rows {
+		if results[i].Own, results[i].Err = row, err; err == nil && row.Version == 0 {
+			results[i].Err = txstore.ErrDeclined
+		}
+	}
+	if errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrDenied) { // the declined calls may still succeed
+		err = nil
+	}
+	return results, err
+}
+
+// combineCalls runs the calls of locks and rate limiters; lua/combine.lua describes the script's arguments.
+func (o *ops) combineCalls(ctx context.Context, calls []txstore.Call) ([]txstore.Result, error) {
 	keys, args := slices.Clone(o.keys), make([]string, 0, 10*len(calls))
 	script, keysOfCall := combineRegistersScript, make([][]string, len(calls))
 	for i, c := range calls {

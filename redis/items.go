@@ -41,12 +41,27 @@ func (o *ops) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, e
 	if len(items) == 0 {
 		return nil, nil
 	}
+	rows, err := o.createItems(ctx, items, false)
+	created := make([]bool, len(rows))
+	for i, row := range rows {
+		created[i] = row.Version != 0
+	}
+	return created, err
+}
+
+// createItems returns the Version and Created of each new item. The Version of an existing item is 0.
+func (o *ops) createItems(ctx context.Context, items []txstore.Write, quiet bool) ([]txstore.Row, error) {
 	o.node.warnIfEvicting(ctx)
-	args := append(make([]string, 0, 2+2*len(items)), workQueue(items[0].Register), flag(false))
+	args := append(make([]string, 0, 2+2*len(items)), workQueue(items[0].Register), flag(quiet))
 	for _, item := range items {
 		args = append(args, queueMember(item.Register), string(item.Value))
 	}
-	return o.write(ctx, createItemsScript, o.keys, args...).flags(len(items))
+	r, rows := o.write(ctx, createItemsScript, o.keys, args...), make([]txstore.Row, len(items))
+	versions, now := r.list(), time.UnixMicro(r.number()).UTC()
+	for i := range rows {
+		rows[i].Version, rows[i].Created = uint64(versions.number()), now
+	}
+	return rows, *r.err
 }
 
 func (o *ops) TakeItems(ctx context.Context, t txstore.Take) ([]txstore.TakenRows, error) {

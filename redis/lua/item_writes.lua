@@ -28,7 +28,7 @@ local function log_item(first, id, member, replaces, row)
 	log_batch(first, 'item', id, member, large and 'large' or 'put', replaces, large and sub(row, 1, header_size) or row)
 end
 
--- create_items takes a member and a value for each item.
+-- create_items takes a member and a value for each item. It returns their versions, which are 0 for existing items, and the time.
 local function create_items(queue, quiet, ...)
 	local items = {...}
 	local current, fields = begin_items(items[1])
@@ -37,9 +37,10 @@ local function create_items(queue, quiet, ...)
 	for i = 1, #items, 2 do
 		local member, exists = items[i], fields[2]
 		if i > 1 then exists = call('HGET', data, member) end
-		created[#created + 1] = exists and 0 or 1
+		created[#created + 1] = 0
 		if not exists then
 			if rows[1] then begin() end
+			created[#created] = tonumber(revision)
 			local row = revision .. ' ' .. clock .. ' 0 ' .. items[i + 1]
 			log_item(not rows[1], revision .. '-0', member, '0', row)
 			push_pair(rows, member, row)
@@ -47,14 +48,14 @@ local function create_items(queue, quiet, ...)
 			if current then add_slot(added, queue, sub(member, #queue + 9), row, unclaimed) end
 		end
 	end
-	if not rows[1] then return fail('ok', created) end
+	if not rows[1] then return fail('ok', created, micros) end
 	call('ZADD', index, unpack(members))
 	store_heads(unpack(rows))
 	if quiet ~= '1' or first_with_prefix(index, 'turn ' .. queue .. ' ') and not (current and first_with_prefix(item_index, '+' .. queue .. ' r')) then
 		hint_queue(queue, '+')
 	end
 	if current then save_index({}, added) else catch_up() end
-	return {'ok', created}
+	return {'ok', created, micros}
 end
 
 -- create_item is swap for an item that must not exist.

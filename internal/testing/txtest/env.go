@@ -32,6 +32,8 @@ func tests(d Database) (all []suite.Test) {
 		"WorkersOfBothKinds":         testWorkersOfBothKinds,
 		"WorkerSkipsForeignItems":    testWorkerSkipsForeignItems,
 		"CanceledTakeUsesNoAttempt":  testCanceledTakeUsesNoAttempt,
+		"ItemPutsCombined":           testItemPutsCombined,
+		"WorkerSkipsTruncatedItem":   testWorkerSkipsTruncatedItem,
 		"ItemOrder":                  testItemOrder,
 		"ItemStates":                 testItemStates,
 		"ItemRequestsRepeated":       testItemRequestsRepeated,

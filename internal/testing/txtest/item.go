@@ -283,3 +283,25 @@ func testItemHeaders(t *testing.T, e env) {
 		require.False(t, x.peek().Ready)
 	})
 }
+
+// testItemPutsCombined checks that concurrent puts behave like separate ones, beside duplicates and other calls.
+func testItemPutsCombined(t *testing.T, e env) {
+	e.withItems(t, func(x *itemTest) {
+		put := func(queue, id string) txstore.Call {
+			return txstore.Call{Op: txstore.OpSwap, Write: &txstore.Write{Register: txstore.ItemRegister(queue, id), Value: []byte(storedItem(""))}}
+		}
+		x.put("old", "")
+		calls := []txstore.Call{
+			put(itemQueue, "z"), put(itemQueue, "old"), put(itemQueue, "z"), put("other", "z"), put(itemQueue, "a"), EnterCall(itemSession, 9, lockName),
+		}
+		results := runCombined(x.ctx, t, x.ops, calls...)
+		for i, want := range []error{nil, driver.ErrConflict, driver.ErrConflict, nil, nil} {
+			require.ErrorIs(t, results[i].Err, want, i)
+			stored, err := x.ops.Get(x.ctx, calls[i].Write.Register)
+			require.NoError(t, err)
+			require.Equal(t, stored.Version, results[i].Own.Version, i)
+		}
+		require.NoError(t, results[5].Err)
+		x.take(9, "old", "z", "a")
+	})
+}

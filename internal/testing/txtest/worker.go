@@ -105,6 +105,18 @@ func testWorkerSkipsForeignItems(t *testing.T, e env) {
 	})
 }
 
+// testWorkerSkipsTruncatedItem checks an item whose header is valid, with both kinds of worker.
+func testWorkerSkipsTruncatedItem(t *testing.T, e env) {
+	e.withItems(t, func(x *itemTest) {
+		x.swap(txstore.ItemRegister(itemQueue, "truncated"), 0, []byte(`{"write":"W","value":[1,`))
+		for _, kind := range []Interceptor{OldSchema, nil} {
+			_, q := e.worker(t, kind, nil)
+			_, err := q.TakeRemaining(x.ctx)
+			require.ErrorIs(t, err, recipes.ErrDeadLetters)
+		}
+	})
+}
+
 // testCanceledTakeUsesNoAttempt closes a worker while the reply to its claim is in flight.
 func testCanceledTakeUsesNoAttempt(t *testing.T, e env) {
 	ctx := testwait.Context(t)
