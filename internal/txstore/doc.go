@@ -27,6 +27,10 @@
 //
 // If a backend implements [Combiner], a busy client sends its concurrent operations in one request.
 //
+// # Work queues
+//
+// With [ItemOps], the server chooses the items for a worker, and a client claims, acknowledges and adds them in batches.
+//
 // # Notifications
 //
 // A backend may notify clients of changes, through a [Notifier]. Notifications are only hints. A client reads the backend

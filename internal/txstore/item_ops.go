@@ -9,6 +9,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
+
 // ItemOps are the operations of a backend whose server chooses the items of work queues; see package dispatch. The rules
 // of [Ops] apply. They see the writes of every client version, and log each change as the equivalent methods of Ops do. Each
 // may return dispatch.ErrUnsupported, for example if the schema is outdated.
@@ -22,10 +23,11 @@ import (
 type ItemOps interface {
 	// TakeItems adds a claim to each of the first available items, and returns them in delivery order. It replaces a fresh
 	// item with [dispatch.FirstAttempt], as Enter does with Enter.Claim, and leaves other items unchanged. It takes nothing
-	// while the pause register has a value. It may skip items that concurrent requests have locked, and may stop early
-	// after a bounded amount of index maintenance. Its cost must not depend on the number of ready, delayed or dead items.
+	// while the pause register has a value. It may skip items that concurrent requests have locked. Its index maintenance
+	// is bounded, so it may also stop early or overlook items if very many have just become due.
 	//
-	// It always stores the Sequence, as Enter does. If that is not higher, it changes nothing, and returns those of the
+	// Its cost must not depend on the number of ready, delayed or dead items. It always stores the Sequence, as Enter does.
+	// If that is not higher, it changes nothing, and returns those of the
 	// request's claims that still exist, with the current rows of their items.
 	TakeItems(ctx context.Context, request Take) ([]TakenRows, error)
 
