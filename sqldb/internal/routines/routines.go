@@ -93,14 +93,14 @@ func (o *Ops) query(ctx context.Context, routine string, args ...any) (r result,
 			r, err = readResult(rows)
 			return err
 		})
-		if err == nil && o.doubt.needsCommit(routine, args, r) {
-			err = o.confirm(ctx, conn)
+		if err != nil {
+			return err
 		}
-		return err
+		return o.doubt.resolve(routine, args, r, func() error { return o.confirm(ctx, conn) })
 	})
 	if err != nil {
 		if sent {
-			o.doubt.observe(routine, err)
+			o.doubt.observe(routine, args, err)
 		}
 		return nil, err
 	}
@@ -157,7 +157,7 @@ func appendResultSet(r result, rows *sql.Rows) (_ result, err error) {
 			Version: uint64(version.Int64), Token: uint64(token.Int64), Session: session.String, Lease: lease.String, Value: value,
 		}
 		if row.Queue.Space == driver.SpaceItem { // these columns may hold its key in the index of items
-			row.Token, row.Lease = 0, ""
+			row.ID, row.Token, row.Lease = "", 0, ""
 		}
 		if created.Valid {
 			row.Created = time.UnixMicro(created.Int64).UTC()
