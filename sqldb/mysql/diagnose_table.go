@@ -44,6 +44,8 @@ func (s *server) checkTable(ctx context.Context, o *sqldb.Options) {
 		err := prepareRecipes(ctx, s.db, &sqldb.Options{Table: s.table, Existing: true, Warn: func(string) { outdated = true }})
 		if routines.ReportSchema(s.Scope, err, outdated); checkup.IsDenied(err) {
 			optional = append(optional, "EXECUTE")
+		} else if err == nil && !outdated {
+			s.checkItemIndex(ctx)
 		}
 		s.checkEngine(ctx)
 		s.checkChangeLog(ctx)
@@ -65,6 +67,15 @@ func (s *server) readTable(ctx context.Context, o *sqldb.Options) error {
 		OR EXISTS (SELECT 1 FROM information_schema.statistics WHERE %[1]s AND non_unique = 0
 			GROUP BY index_name HAVING COUNT(*) = 1 AND MIN(column_name) = 'name')`, isTable(s.table))).Scan(&keyed)
 	return checkup.CheckKey(keyed, fault(err))
+}
+
+func (s *server) checkItemIndex(ctx context.Context) {
+	switch err := s.db.QueryRowContext(ctx, hasKey(itemIndex)(s.table+"_entries")).Scan(new(int)); {
+	case errors.Is(err, sql.ErrNoRows):
+		s.Add(checkup.LockTable, checkup.Warning, itemIndexRemedy, "the index of work items is missing, so every worker reads its whole queue")
+	case err != nil:
+		s.Unknown(checkup.LockTable, fault(err), "")
+	}
 }
 
 // checkEngine adds a finding only if a table is exempt from the durability that checkSettings has reported.

@@ -20,12 +20,24 @@ import (
 // MigrateRecipes calls [Migrate], and then creates or upgrades the tables and stored procedures that [OpenRecipes] needs, in the
 // lock table's database. New tables inherit the lock table's grants, if the user has GRANT OPTION. [RecipesDDL] returns the
 // statements. It is safe to call concurrently, and while clients of any version are running. It completes the work of a call
-// that was interrupted.
+// that was interrupted, and indexes the work items that earlier versions wrote.
 func MigrateRecipes(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
 	table, err := opts.TableName()
 	if err != nil {
 		return err
 	}
+	if err := migrateSchema(ctx, db, opts, table); err != nil {
+		return err
+	}
+	err = withConn(ctx, db, func(conn *sql.Conn) error { return sortOldItems(ctx, conn, table) })
+	if errorNumber(err) == deniedProcedure || errorNumber(err) == deniedCommand {
+		return nil // a user who may only create the schema leaves the items to the workers
+	}
+	return err
+}
+
+// migrateSchema is the part of MigrateRecipes that clients cannot work without.
+func migrateSchema(ctx context.Context, db *sql.DB, opts *sqldb.Options, table string) error {
 	if err := withConn(ctx, db, func(conn *sql.Conn) error { return checkServer(ctx, conn) }); err != nil {
 		return err
 	}
@@ -94,7 +106,7 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	case o.Existing:
 		return explainUnusable(ctx, db, c.table, sqldb.Fault(err))
 	}
-	failure := MigrateRecipes(ctx, db, o)
+	failure := migrateSchema(ctx, db, o, c.table)
 	if err = check(); err == nil || failure == nil { // another client may have succeeded
 		return sqldb.Fault(err)
 	}
@@ -131,7 +143,7 @@ func checkSchema(ctx context.Context, db *sql.DB, ops txstore.Ops, table string)
 func upgrade(ctx context.Context, db *sql.DB, o *sqldb.Options, table string) error {
 	var cause error
 	if !o.Existing {
-		if cause = MigrateRecipes(ctx, db, o); cause == nil {
+		if cause = migrateSchema(ctx, db, o, table); cause == nil {
 			return nil
 		}
 		cause = errors.New(serverMessage(cause))

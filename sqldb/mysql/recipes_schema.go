@@ -45,6 +45,7 @@ var macros = []string{
 	"{space}", "VARBINARY(32)",
 	"{name}", "VARBINARY(" + strconv.Itoa(driver.MaxName+64) + ")", // also fits the end of a range
 	"{id}", "VARBINARY(64)",
+	"{hex_name}", "VARCHAR(1200) CHARACTER SET ascii",
 	"{joint}", driver.JointLeasePrefix,
 	"{tokens}", strconv.Itoa(driver.JointTokens),
 	"{max_ahead}", strconv.Itoa(txstore.MaxAhead),
@@ -83,10 +84,16 @@ var macros = []string{
 	"{scope_parameters}", "p_space {space}, p_from {name}, p_to {name}",
 	"{key}", "space = p_space AND name = p_name AND revision = p_revision AND id = p_id",
 	"{register}", "space = p_space AND name = p_name AND revision = 0",
+	"{loaded}", "space = 'loaded' AND name = x'ffff' AND revision = 0",
 	"{names}", "name >= p_from AND name < p_to",
 	"{columns}", "space, name, revision, id, version, token, session, lease, value, created",
 	"{last_entry}", "{table}_entries FORCE INDEX (PRIMARY) WHERE space = p_space AND name = p_name ORDER BY revision DESC LIMIT 1",
 	"{missing_session}", "IF(e.session = '' OR EXISTS (SELECT 1 FROM {table}_sessions s WHERE s.id = e.session), NULL, e.session)",
+	"{select_entries}", "SELECT 'entry' AS tag, {columns}, {missing_session} AS text FROM {table}_entries e FORCE INDEX (PRIMARY)",
+	// Afterward, ROW_COUNT() is 0 for a late or duplicated request.
+	"{advance_lane}", `INSERT INTO {table}_lanes VALUES (p_session, p_lane, 0) ON DUPLICATE KEY UPDATE lane = lane;
+	IF ROW_COUNT() > 0 THEN {require_lanes}; END IF;
+	UPDATE {table}_lanes SET latest = p_sequence WHERE session = p_session AND lane = p_lane AND latest < p_sequence`,
 	"{lock_session}", "SELECT expires INTO v_expires FROM {table}_sessions WHERE id = p_session FOR UPDATE",
 	"{share_session}", "SELECT expires INTO v_expires FROM {table}_sessions WHERE id = p_session LOCK IN SHARE MODE",
 	"{check_unguarded}", "SELECT TRUE INTO v_unguarded FROM {table} FORCE INDEX (holder) WHERE name = p_name LIMIT 1 FOR UPDATE SKIP LOCKED",
@@ -98,11 +105,11 @@ var macros = []string{
 	"{missing}", "SIGNAL SQLSTATE '42S02' SET MYSQL_ERRNO = " + strconv.Itoa(noSuchTable) + ", MESSAGE_TEXT =",
 	"{no_counter}", "{missing} 'the revision table is empty'",
 	"{require_leases}", requireLoaded("{table}", "{is_lock_table}", "name = {marker}"),
-	"{require_entries}", requireLoaded("{table}_entries", "{is_entries_table}", "space = 'loaded' AND name = x'ffff' AND revision = 0"),
+	"{require_entries}", requireLoaded("{table}_entries", "{is_entries_table}", "{loaded}"),
 	"{require_lanes}", requireLoaded("{table}_lanes", "{is_lanes_table}", "session = '' AND lane = 0"),
 	"{declare_listed}", "DECLARE k_index, k_revision BIGINT; DECLARE k_space {space}; DECLARE k_name {name}; DECLARE k_id {id}",
 	"{listed_cursor}", `DECLARE listed CURSOR FOR SELECT i, space, UNHEX(name), revision, id FROM JSON_TABLE(CONVERT(p_keys USING utf8mb4), '$[*]' COLUMNS (
-		i INT PATH '$.i', space VARCHAR(32) PATH '$.space', name VARCHAR(1200) CHARACTER SET ascii PATH '$.name',
+		i INT PATH '$.i', space VARCHAR(32) PATH '$.space', name {hex_name} PATH '$.name',
 		revision BIGINT PATH '$.revision', id VARCHAR(64) PATH '$.id')) AS listed_keys`,
 }
 
@@ -138,12 +145,12 @@ func expandAs(text, table, spelled string) string {
 	text = failMacro().ReplaceAllString(text, "{rollback}; {restore}; SELECT $1 AS tag; LEAVE body")
 	text = fetchMacro().ReplaceAllString(text, "BEGIN DECLARE v_done BOOLEAN; DECLARE CONTINUE HANDLER FOR NOT FOUND SET v_done = TRUE; "+
 		"FETCH $1; IF v_done THEN LEAVE $2; END IF; END")
-	replacer := strings.NewReplacer(slices.Concat(macros, []string{
+	replacer := strings.NewReplacer(slices.Concat(macros, itemMacros, []string{
 		"{table}_", table + "_", "{table}", spelled, "{is_lock_table}", isTable(table), "{is_entries_table}", isTable(table + "_entries"),
 		"{is_lanes_table}", isTable(table + "_lanes"),
 	})...)
 	for before := ""; text != before; {
-		before, text = text, replacer.Replace(text)
+		before, text = text, replacer.Replace(expandItemFunctions(text))
 	}
 	return text
 }
@@ -176,7 +183,7 @@ func stopIfTaken(table string) string {
 		"PREPARE lockctl_ddl FROM @lockctl_ddl;\nEXECUTE lockctl_ddl;\n\n"
 }
 
-// ensureKey returns the statements that add an index to an older lock table. MySQL has no ADD KEY IF NOT EXISTS.
+// ensureKey returns the statements that add an index to an older table. MySQL has no ADD KEY IF NOT EXISTS.
 func ensureKey(table, key, definition string) []string {
 	return []string{
 		briefLockWait,
@@ -205,7 +212,8 @@ func recipesScript(table string) string {
 				previousPrefix, name, parameters, strings.Join(parameterName().FindAllString(parameters, -1), ", "), delimiter))
 		}
 	}
-	template = strings.NewReplacer("{grants}", strings.Join(grants, "\n\t\t"), "{forwarders}", strings.Join(forwarders, "\n")).Replace(template)
+	template = strings.NewReplacer("{grants}", strings.Join(grants, "\n\t\t"), "{forwarders}", strings.Join(forwarders, "\n"),
+		"{ensure_item_index}", strings.Join(ensureKey(table+"_entries", itemIndex, itemIndexKey+", LOCK = NONE"), delimiter+"\n")).Replace(template)
 	// A procedure runs in its own database. If its body named that database, a restored copy would use the original's tables.
 	if _, name, qualified := strings.Cut(table, "."); qualified {
 		template = procedureBody().ReplaceAllStringFunc(template, func(body string) string { return expandAs(body, name, "`"+name+"`") })

@@ -33,8 +33,12 @@ CREATE TABLE IF NOT EXISTS {table}_entries (
 	created  BIGINT NOT NULL,
 	updates  BIGINT NOT NULL, -- rejects delayed updates
 	PRIMARY KEY (space, name, revision),
-	KEY by_session (session, id)
+	KEY by_session (session, id),
+	KEY {item_index}
 ) ENGINE=InnoDB//
+
+-- The table of version 1 lacks the last index.
+{ensure_item_index}//
 
 -- The entries that have joined a lease. Guard locks these rows, so that it never blocks a write to the entries.
 CREATE TABLE IF NOT EXISTS {table}_members (

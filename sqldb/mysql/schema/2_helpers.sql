@@ -58,22 +58,27 @@ END//
 {procedure}write(INOUT io_revision BIGINT, p_space {space}, p_name {name}, p_old BIGINT, p_version BIGINT, p_at BIGINT,
 	p_value MEDIUMBLOB, OUT o_matched BOOLEAN) {invoker}
 body: BEGIN
-	DECLARE v_current BIGINT DEFAULT 0;
+	DECLARE v_current, v_sorted BIGINT DEFAULT 0;
+	DECLARE v_key {id} DEFAULT '';
 	SELECT version INTO v_current FROM {table}_entries WHERE {register};
 	SET o_matched = v_current = p_old;
 	IF NOT o_matched THEN
 		LEAVE body;
 	END IF;
 	SET io_revision = io_revision + 1;
+	IF p_space = 'item' AND p_value IS NOT NULL THEN
+		CALL {fn}sort_key(p_name, p_version, p_value, 0, v_key);
+		SET v_sorted = p_version;
+	END IF;
 	IF p_old = 0 AND p_value IS NULL THEN
 		LEAVE body;
 	ELSEIF p_old = 0 THEN
 		{require_entries};
-		INSERT INTO {table}_entries VALUES (p_space, p_name, 0, '', p_version, 0, '', '', p_value, p_at, 0);
+		INSERT INTO {table}_entries VALUES (p_space, p_name, 0, v_key, p_version, 0, '', '', p_value, p_at, v_sorted);
 	ELSEIF p_value IS NULL THEN
 		DELETE FROM {table}_entries WHERE {register};
 	ELSE
-		UPDATE {table}_entries SET version = p_version, value = p_value, created = p_at WHERE {register};
+		UPDATE {table}_entries SET id = v_key, version = p_version, value = p_value, created = p_at, updates = v_sorted WHERE {register};
 	END IF;
 	INSERT INTO {table}_changes VALUES (io_revision, IF(p_value IS NULL, 'delete', 'put'), p_at, p_space, p_name, p_old, '', p_version,
 		0, '', '', IF(LENGTH(p_value) > {max_logged_value}, NULL, p_value), p_at);

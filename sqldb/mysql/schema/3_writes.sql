@@ -137,11 +137,7 @@ body: BEGIN
 	IF (v_expires > {clock}) IS NOT TRUE THEN
 		{fail 'over'};
 	END IF;
-	INSERT INTO {table}_lanes VALUES (p_session, p_lane, 0) ON DUPLICATE KEY UPDATE lane = lane;
-	IF ROW_COUNT() > 0 THEN
-		{require_lanes};
-	END IF;
-	UPDATE {table}_lanes SET latest = p_sequence WHERE session = p_session AND lane = p_lane AND latest < p_sequence;
+	{advance_lane};
 	IF ROW_COUNT() = 0 THEN
 		SELECT revision INTO v_position FROM {table}_entries FORCE INDEX (by_session) WHERE session = p_session AND id = p_id;
 		IF v_position IS NULL THEN
@@ -284,7 +280,7 @@ BEGIN
 	{writer};
 	DECLARE v_version, v_created BIGINT;
 	DECLARE v_value MEDIUMBLOB;
-	DECLARE v_matched BOOLEAN;
+	DECLARE v_matched, v_more BOOLEAN;
 	{begin_write};
 	CALL {fn}lock_counter(v_revision);
 	SET v_version = v_revision + 1, v_created = {clock};
@@ -292,6 +288,8 @@ BEGIN
 	IF NOT v_matched THEN
 		SET v_revision = NULL, v_version = NULL, v_created = NULL; -- a lost race should not write
 		SELECT version, value, created INTO v_version, v_value, v_created FROM {table}_entries WHERE {register};
+	ELSEIF p_space = 'item' AND v_version MOD 61 = 0 THEN -- keeps the watermark recent while no worker runs
+		CALL {fn}catch_up(v_revision, v_more);
 	END IF;
 	{end_write};
 	SELECT IF(v_matched, 'written', 'conflict') AS tag, v_version AS version, v_value AS value, v_created AS created;

@@ -100,3 +100,28 @@ BEGIN
 	END IF;
 	{commit};
 END//
+
+-- Replaces the caller's snapshot with one that has every change up to o_settled, and o_visible more. It returns the cursor.
+{procedure}snapshot(OUT o_settled BIGINT, OUT o_last BIGINT, OUT o_visible BIGINT) {invoker}
+BEGIN
+	DECLARE v_counter BOOLEAN DEFAULT FALSE;
+	SELECT COALESCE(MAX(serial_no), 0) INTO o_settled FROM {table}_changes;
+	{next_snapshot};
+	{require_entries};
+	SELECT TRUE INTO v_counter FROM {table}_revision WHERE id = 1;
+	IF NOT v_counter THEN
+		{no_counter};
+	END IF;
+	SELECT COALESCE(MAX(serial_no), o_settled), COUNT(*) INTO o_last, o_visible FROM {table}_changes WHERE serial_no > o_settled;
+	SELECT 'cursor' AS tag, o_last AS text;
+END//
+
+-- Ends the transaction, and returns 'torn' if its snapshot lacked a change before the cursor.
+{procedure}end_snapshot(p_settled BIGINT, p_last BIGINT, p_visible BIGINT) {invoker}
+BEGIN
+	IF p_visible > 0 THEN
+		{next_snapshot};
+		SELECT IF(COUNT(*) > p_visible, 'torn', 'whole') AS tag FROM {table}_changes WHERE serial_no > p_settled AND serial_no <= p_last;
+	END IF;
+	{commit};
+END//

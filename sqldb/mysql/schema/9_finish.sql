@@ -34,35 +34,20 @@ END//
 {procedure}read({scope_parameters}, p_limit BIGINT, p_one_lock BOOLEAN) {invoker}
 BEGIN
 	{reader};
-	DECLARE v_counter BOOLEAN DEFAULT FALSE;
 	DECLARE v_settled, v_last, v_visible BIGINT;
 	{begin_read};
-	SELECT COALESCE(MAX(serial_no), 0) INTO v_settled FROM {table}_changes;
-	{next_snapshot};
-	{require_entries};
-	SELECT TRUE INTO v_counter FROM {table}_revision WHERE id = 1;
-	IF NOT v_counter THEN
-		{no_counter};
-	END IF;
-	SELECT COALESCE(MAX(serial_no), v_settled), COUNT(*) INTO v_last, v_visible FROM {table}_changes WHERE serial_no > v_settled;
-	SELECT 'cursor' AS tag, v_last AS text;
+	CALL {fn}snapshot(v_settled, v_last, v_visible);
 	IF p_one_lock THEN
 		SELECT 'server' AS tag, {server} AS text;
 		SELECT 'lease' AS tag, id AS text FROM {table} FORCE INDEX (holder) WHERE name = p_from;
 	END IF;
 	CALL {fn}expiries(v_now);
 	IF p_space = '' THEN
-		SELECT 'entry' AS tag, {columns}, {missing_session} AS text FROM {table}_entries e FORCE INDEX (PRIMARY)
-		WHERE space < '~record' AND {names} ORDER BY space, name, revision;
+		{select_entries} WHERE space < '~record' AND {names} ORDER BY space, name, revision;
 	ELSE
-		SELECT 'entry' AS tag, {columns}, {missing_session} AS text FROM {table}_entries e FORCE INDEX (PRIMARY)
-		WHERE space = p_space AND {names} ORDER BY name, revision LIMIT p_limit;
+		{select_entries} WHERE space = p_space AND {names} ORDER BY name, revision LIMIT p_limit;
 	END IF;
-	IF v_visible > 0 THEN
-		{next_snapshot};
-		SELECT IF(COUNT(*) > v_visible, 'torn', 'whole') AS tag FROM {table}_changes WHERE serial_no > v_settled AND serial_no <= v_last;
-	END IF;
-	{commit};
+	CALL {fn}end_snapshot(v_settled, v_last, v_visible);
 END//
 
 CALL {fn}inherit(@lockctl_new)//
