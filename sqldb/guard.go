@@ -15,6 +15,19 @@ type Tx interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
+// checkTx returns recipes.ErrInvalid if tx cannot be a transaction.
+func checkTx(tx Tx) error {
+	switch tx.(type) {
+	case *sql.Conn, interface {
+		Commit() error
+		Rollback() error
+	}:
+	default:
+		return &recipes.InvalidError{Field: "tx", Problem: fmt.Sprintf("has type %T, which is not a transaction", tx)}
+	}
+	return nil
+}
+
 // Guard verifies within tx that hold still holds its lock, and prevents other clients from acquiring the lock until
 // tx ends. If the lock was released or has another holder, Guard returns a [*recipes.LostError], which matches
 // [recipes.ErrLost]. It is intended for the subpackages.
@@ -26,13 +39,8 @@ func Guard(ctx context.Context, tx *sql.Tx, d Dialect, o *Options, hold *recipes
 // was started with BEGIN. It returns [recipes.ErrInvalid] if tx cannot be a transaction, such as an *sql.DB. It is
 // intended for the subpackages.
 func GuardTx(ctx context.Context, tx Tx, d Dialect, o *Options, hold *recipes.Hold) error {
-	switch tx.(type) {
-	case *sql.Conn, interface {
-		Commit() error
-		Rollback() error
-	}:
-	default:
-		return &recipes.InvalidError{Field: "tx", Problem: fmt.Sprintf("has type %T, which is not a transaction", tx)}
+	if err := checkTx(tx); err != nil {
+		return err
 	}
 	return GuardBy(func(statement string, args ...any) (bool, error) {
 		rows, err := tx.QueryContext(ctx, statement, args...)

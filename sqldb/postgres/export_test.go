@@ -41,3 +41,6 @@ type bareClient struct{ io.Closer }
 func (bareClient) Prepare(ctx context.Context, setup func(context.Context) error) error {
 	return setup(ctx)
 }
+
+// HintChannel returns the channel of the notifications for a table.
+var HintChannel = hintChannel

@@ -16,11 +16,16 @@ import (
 type recipeOps struct {
 	routines.CombiningOps
 	routines.Items
+	enqueueOps
 }
 
-func newRecipeOps(ops *routines.Ops, table string) recipeOps {
+func newRecipeOps(ops *routines.Ops, db *sql.DB, owned bool, table string) recipeOps {
 	missing := func(err error) bool { return sqlState(err) == "42883" }
-	return recipeOps{routines.CombiningOps{Ops: ops}, routines.Items{Base: ops, Missing: missing, IndexRemedy: itemIndexRemedy(table)}}
+	return recipeOps{
+		routines.CombiningOps{Ops: ops},
+		routines.Items{Base: ops, Missing: missing, IndexRemedy: itemIndexRemedy(table)},
+		enqueueOps{ops, db, owned, table},
+	}
 }
 
 // isItem is the index's predicate. Unlike "=", this operator cannot use the primary key, so each query has only one

@@ -73,6 +73,7 @@ func TestItemIndex(t *testing.T) {
 		"large table":   testLargeItemTable,
 		"grants":        testItemGrants,
 		"housekeeping":  testItemHousekeeping,
+		"many due":      testManyDueItems,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -236,4 +237,16 @@ func testItemHousekeeping(t *testing.T, q *itemQueue) {
 		PERFORM distributed_locks_v1_swap('rate', 'r', (e).version, '2', true) FROM distributed_locks_v1_swap('rate', 'r', 0, '1', true);
 		ASSERT pg_stat_get_xact_tuples_hot_updated('distributed_locks_entries'::regclass) = 1, 'the index prevents HOT updates';
 	END $$`)
+}
+
+// testManyDueItems checks that delivery starts before all due items are in the ready list.
+func testManyDueItems(t *testing.T, q *itemQueue) {
+	items := make([]txstore.Write, 1100)
+	for i := range items {
+		items[i] = txstore.Write{Register: txstore.ItemRegister("q", fmt.Sprint(i)), Value: storedItem(`,"due":"2020-01-01T00:00:00Z"`)}
+	}
+	_, err := q.CreateItems(t.Context(), items)
+	require.NoError(t, err)
+	require.Equal(t, "012", q.take(t, 3))
+	require.Equal(t, "345", q.take(t, 3))
 }

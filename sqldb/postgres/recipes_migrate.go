@@ -58,9 +58,11 @@ type installation struct {
 }
 
 // installationQuery reads the catalogs, because calling a missing function would put an error into the server's log. The
-// functions are created together.
+// functions are created together. A schema that only lacks the means to stage items counts as version 1.
 const installationQuery = `SELECT COALESCE((
-	SELECT max(COALESCE(substring(p.prosrc FROM '` + versionMarker + `([0-9]+)')::integer, 1)) FROM pg_proc p
+	SELECT max(CASE WHEN EXISTS (SELECT FROM pg_class s JOIN pg_trigger ON tgrelid = s.oid AND tginitdeferred AND tgenabled <> 'D'
+		WHERE s.relnamespace = c.relnamespace AND s.relname = (c.relname || '_staged')::name)
+		THEN COALESCE(substring(p.prosrc FROM '` + versionMarker + `([0-9]+)')::integer, 1) ELSE 1 END) FROM pg_proc p
 	WHERE p.pronamespace = c.relnamespace AND p.proname = (c.relname || '` + functionPrefix + `open')::name
 	AND 2 <= (SELECT count(*) FROM pg_class e JOIN pg_index ON indrelid = e.oid AND indisunique
 		WHERE e.relnamespace = c.relnamespace AND e.relname = (c.relname || '_entries')::name)

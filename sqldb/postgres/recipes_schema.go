@@ -26,7 +26,7 @@ const functionPrefix = "_v1_"
 // after a partial restore, and after the script of an older version has run.
 const versionMarker = "lockctl schema version "
 
-// suffixes lists the tables and the sequence.
+// suffixes lists the tables and the sequence that every version has.
 const suffixes = "'{_sessions,_lanes,_entries,_changes,_pruning,_revision}'::text[]"
 
 // The schema's own SQLSTATE codes.
@@ -55,7 +55,7 @@ func template() string {
 }
 
 // RecipesDDL returns the SQL script that [MigrateRecipes] executes for the given table name, which must be valid as
-// Options.Table. It creates the lock table, five more tables, a sequence and functions, all named after the lock table.
+// Options.Table. It creates the lock table, six more tables, a sequence and functions, all named after the lock table.
 // It upgrades those of an earlier version, and is safe to run again while clients are running. If the table of entries
 // exceeds 32 MB and lacks the index of work items, the script raises a warning with the statements that build it concurrently.
 func RecipesDDL(table string) string {
@@ -94,7 +94,7 @@ func doBlock(statements string) string {
 func recipesScript(given string) string {
 	table := unqualified(given)
 	var columns []string
-	for _, t := range routines.Tables(routines.Template(schema)) {
+	for _, t := range routines.Tables(strings.ReplaceAll(routines.Template(schema), "UNLOGGED ", "")) {
 		columns = append(columns, fmt.Sprintf("('%s', '%s')", table+t.Suffix, t.Columns))
 	}
 	return strings.NewReplacer(append(itemMacros(table),

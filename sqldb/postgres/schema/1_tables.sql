@@ -6,7 +6,7 @@ END $$;
 -- Remember which objects are new, so that only those inherit the lock table's grants.
 DO $$ BEGIN
 	EXECUTE format('SET LOCAL lockctl.new_objects = %L', ARRAY(
-		SELECT '{table}' || suffix FROM unnest({suffixes}) suffix WHERE to_regclass('{table}' || suffix) IS NULL));
+		SELECT '{table}' || suffix FROM unnest({suffixes} || '{_staged}') suffix WHERE to_regclass('{table}' || suffix) IS NULL));
 	EXECUTE format('SET LOCAL lockctl.old_functions = %L', ARRAY(SELECT oid FROM pg_proc WHERE starts_with(proname::text, lower('{fn}'))));
 	SET LOCAL lockctl.downgraded = false;
 	IF to_regproc('{fn}stripe') IS NOT NULL AND to_regproc('{fn}sort_key') IS NOT NULL THEN

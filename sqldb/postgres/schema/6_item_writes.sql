@@ -89,8 +89,8 @@ BEGIN
 
 	IF unsorted <> '{}' THEN
 		PERFORM {fn}sort(unsorted, p_now);
-		-- After a full batch, the first item may be among the rest.
-		names := CASE WHEN paused OR cardinality(unsorted) = {sort_batch} THEN '{}' ELSE {fn}reserve('r' || topic, p_limit) END;
+		-- After a full batch, an item of higher priority may be among the rest. Waiting for it would stall the queue.
+		names := CASE WHEN paused THEN '{}' ELSE {fn}reserve('r' || topic, p_limit) END;
 	END IF;
 	FOR round IN 1..16 LOOP
 		FOR i IN 1..cardinality(names) LOOP -- waiting for further names could deadlock
@@ -144,22 +144,15 @@ BEGIN
 	END IF;
 END $$;
 
-CREATE OR REPLACE FUNCTION {fn}put(p_items text, p_values bytea) RETURNS TABLE (tag text, name bytea) LANGUAGE plpgsql {settings} AS $$
-#variable_conflict use_column
+-- Adds items, and raises unique_violation if one exists. Unlike a SELECT or ON CONFLICT, that does not depend on the
+-- transaction's snapshot, and causes no serialization failure.
+CREATE OR REPLACE FUNCTION {fn}insert(p_names bytea[], p_items bytea[]) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-	names bytea[];
-	items bytea[];
-	existing bytea[];
-	v_now timestamptz;
+	v_now timestamptz := clock_timestamp();
 BEGIN
-	SELECT array_agg(decode(name, 'hex')), array_agg(substring(p_values FROM start FOR size)) INTO names, items
-	FROM json_to_recordset(p_items::json) AS (name text, start integer, size integer);
-	PERFORM {fn}lock_all(names);
 	PERFORM {fn}revision();
-	v_now := clock_timestamp();
-	existing := ARRAY(SELECT k.name FROM unnest(names) k (name), {item_of_k} r); -- cheaper than ON CONFLICT
 	WITH numbered AS (
-		SELECT name, value, nextval('{table}_revision') AS version FROM unnest(names, items) k (name, value) WHERE name <> ALL (existing)
+		SELECT name, value, nextval('{table}_revision') AS version FROM unnest(p_names, p_items) k (name, value)
 	), added AS (
 		INSERT INTO {table}_entries SELECT 'item', name, 0, '', version, (k).token, NULL, (k).lease, (k).updates, value, v_now
 		FROM (SELECT *, {fn}sort_key(name, version, value, NULL) AS k FROM numbered OFFSET 0) keyed
@@ -167,8 +160,25 @@ BEGIN
 	INSERT INTO {table}_changes SELECT txid_current(), version, 'put', v_now,
 		ROW('item', name, 0, '', version, 0, NULL, '', 0, CASE WHEN length(value) <= {max_logged_value} THEN value END, v_now)::{table}_entries
 	FROM numbered;
-	IF FOUND THEN
-		PERFORM pg_notify('{hints}', '+ ' || encode({fn}queue(names[1]), 'hex'));
+	PERFORM pg_notify('{hints}', '+ ' || encode({fn}queue(p_names[1]), 'hex'));
+END $$;
+
+CREATE OR REPLACE FUNCTION {fn}put(p_items text, p_values bytea) RETURNS TABLE (tag text, name bytea) LANGUAGE plpgsql {settings} AS $$
+#variable_conflict use_column
+DECLARE
+	names bytea[];
+	items bytea[];
+	existing bytea[];
+BEGIN
+	SELECT array_agg(decode(name, 'hex')), array_agg(substring(p_values FROM start FOR size)) INTO names, items
+	FROM json_to_recordset(p_items::json) AS (name text, start integer, size integer);
+	PERFORM {fn}lock_all(names);
+	existing := ARRAY(SELECT k.name FROM unnest(names) k (name), {item_of_k} r); -- cheaper than ON CONFLICT
+	IF existing <> '{}' THEN
+		SELECT array_agg(name), array_agg(value) INTO names, items FROM unnest(names, items) k (name, value) WHERE name <> ALL (existing);
+	END IF;
+	IF names IS NOT NULL THEN
+		PERFORM {fn}insert(names, items);
 		tag := 'written';
 		RETURN NEXT;
 	END IF;

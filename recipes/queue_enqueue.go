@@ -1,0 +1,71 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/lockctl/lockctl/internal/dispatch"
+)
+
+// Stage implements sqldb.Enqueue and postgres.EnqueuePgx, which add items in the application's transaction. It is intended
+// only for those packages, which define the type of tx.
+func (q *Queue[T]) Stage(ctx context.Context, tx any, items []PutItem[T]) (ids []string, err error) {
+	p := &bulkPut[T]{queue: q, items: items}
+	if err := p.stage(ctx, tx); err != nil {
+		return nil, fmt.Errorf("enqueue into queue %q: %w", q.name, q.client.mapError(err))
+	}
+	for _, outcome := range p.outcomes {
+		ids = append(ids, outcome.ID)
+	}
+	return ids, nil
+}
+
+func (p *bulkPut[T]) stage(ctx context.Context, tx any) error {
+	for i, item := range p.items {
+		if item.Options.Replace {
+			return &PutItemError{i, &InvalidError{Field: "PutOptions.Replace", Problem: "is not supported in a transaction"}}
+		}
+	}
+	if err := p.prepare(); err != nil {
+		return err
+	}
+	client := p.queue.client
+	if client.ctx.Err() != nil {
+		return ErrClosed
+	}
+	if enqueuer := client.store.enqueuer(); enqueuer != nil {
+		request := dispatch.Enqueue{Queue: p.queue.name, MaxItems: p.queue.maxItems(), Batches: p.allBatches()}
+		if err := enqueuer.Enqueue(ctx, tx, request); !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
+	}
+	return &InvalidError{Field: "queue", Problem: "is on " + client.Engine() + ", but must be in the transaction's SQL database"}
+}
+
+func (p *bulkPut[T]) allBatches() (batches [][]dispatch.NewItem) {
+	for {
+		indexes, entries := p.nextBatch()
+		if len(entries) == 0 {
+			return batches
+		}
+		batch := make([]dispatch.NewItem, len(entries))
+		for k, e := range entries {
+			batch[k] = dispatch.NewItem{Register: e.Queue, Value: e.Value, Generated: p.generated(indexes[k])}
+		}
+		batches, p.next = append(batches, batch), indexes[len(indexes)-1]+1
+	}
+}
+
+// enqueuer returns nil if the driver lacks the capability. It needs no gate, because each call checks the schema.
+func (d *storeDriver) enqueuer() dispatch.Enqueuer {
+	store := d.Store
+	if gated, ok := store.(gatedStore); ok {
+		store = gated.Store
+	}
+	if traced, ok := store.(tracedStore); ok {
+		store = traced.Store
+	}
+	enqueuer, _ := store.(dispatch.Enqueuer)
+	return enqueuer
+}

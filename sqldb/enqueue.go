@@ -1,0 +1,31 @@
+package sqldb
+
+import (
+	"context"
+
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// Enqueue adds items to a work queue if tx commits, and returns their IDs. Rolling back tx, or a savepoint before the call,
+// leaves nothing. tx is an *sql.Tx, or any transaction that [GuardTx] accepts, at any isolation level. It must be on the database
+// of the queue's client, and needs the same privileges. For pgx, use postgres.EnqueuePgx.
+//
+// While tx is open, it blocks no producer or worker, except on SQLite, which has one writer at a time. An item is skipped, without
+// an error, if the queue has its ID when it arrives. PutOptions.Delay counts from the call. PutOptions.Replace is not supported.
+//
+// On MySQL, items arrive shortly after the commit, when the queue's client or a worker polls. Workers of v0.0.3 and earlier do not
+// poll for them. On PostgreSQL, items arrive during the commit, which delays other clients' writes if many items specify an ID.
+//
+// The client uses its own connections to verify the database, and to count the committed items for QueueOptions.MaxItems. If it
+// has none free, or gets no reply within a second, Enqueue continues, and that check applies to later calls.
+//
+// Enqueue returns [recipes.ErrFull] unless all items fit, and a [*recipes.PutItemError] for an invalid item. Both leave tx
+// unchanged. Roll back after any other error: [recipes.ErrInvalid] for a wrong database or an outdated schema,
+// [recipes.ErrDenied], [recipes.ErrClosed], or [recipes.ErrUnavailable], which wraps the error of the database driver.
+// Different transactions can use one queue concurrently.
+func Enqueue[T any](ctx context.Context, tx Tx, queue *recipes.Queue[T], items ...recipes.PutItem[T]) (ids []string, err error) {
+	if err := checkTx(tx); err != nil {
+		return nil, err
+	}
+	return queue.Stage(ctx, tx, items)
+}
