@@ -16,6 +16,9 @@ import (
 // On MySQL, items arrive shortly after the commit, when the queue's client or a worker polls. Workers of v0.0.3 and earlier do not
 // poll for them. On PostgreSQL, items arrive during the commit, which delays other clients' writes if many items specify an ID.
 //
+// On MySQL above READ COMMITTED, but not on MariaDB, undoing a call with ROLLBACK TO SAVEPOINT leaves a gap lock. Until tx ends,
+// that lock blocks Enqueue in other transactions, but neither Put nor workers.
+//
 // The client uses its own connections to verify the database, and to count the committed items for QueueOptions.MaxItems. If it
 // has none free, or gets no reply within a second, Enqueue continues, and that check applies to later calls.
 //

@@ -12,14 +12,15 @@ import (
 
 // schema/5_item_order.sql describes how work items are indexed.
 
-// recipeOps adds txstore.ItemOps to the required operations.
+// recipeOps adds the operations for work items to the required ones.
 type recipeOps struct {
 	*routines.Ops
 	routines.Items
+	enqueueOps
 }
 
-func newRecipeOps(ops *routines.Ops) recipeOps {
-	return recipeOps{ops, routines.Items{Base: ops, Missing: neverStarted, IndexRemedy: itemIndexRemedy}}
+func newRecipeOps(ops *routines.Ops, db *sql.DB, owned bool, table string) recipeOps {
+	return recipeOps{ops, routines.Items{Base: ops, Missing: neverStarted, IndexRemedy: itemIndexRemedy}, enqueueOps{ops, db, owned, table}}
 }
 
 const (
@@ -30,6 +31,8 @@ const (
 
 // itemMacros is like macros, for work items.
 var itemMacros = []string{
+	"{staged}", "{table}_staged FORCE INDEX (by_queue) WHERE queue = p_queue",
+	"{inaccessible}", fmt.Sprintf("%d, %d", noSuchTable, deniedCommand),
 	"{item_index}", itemIndexKey,
 	"{no_index}", strconv.Itoa(noSuchIndex),
 	"{sort_batch}", "250", // other writes wait for a batch

@@ -156,7 +156,7 @@ func expandAs(text, table, spelled string) string {
 }
 
 // RecipesDDL returns a script for the mysql or mariadb shell that creates what [MigrateRecipes] creates for the given
-// table name, which must be valid as Options.Table: the lock table, six more tables and stored procedures, all named after
+// table name, which must be valid as Options.Table: the lock table, seven more tables and stored procedures, all named after
 // the lock table. The script upgrades an earlier version, and is safe to run again. MySQL before 8.0.29 then needs the
 // shell's --force option, because it reports each procedure that exists.
 func RecipesDDL(table string) string {
@@ -199,7 +199,11 @@ func recipesScript(table string) string {
 	template := routines.Template(schema)
 	var grants, forwarders []string
 	for _, t := range routines.Tables(template) {
-		grants = append(grants, "IF p_new THEN CALL {fn}try_grant(CONCAT('GRANT ', v_rights, ' ON {table}"+t.Suffix+" TO ', v_grantee)); END IF;")
+		grant := "CALL {fn}try_grant(CONCAT('GRANT ', v_rights, ' ON {table}" + t.Suffix + " TO ', v_grantee));"
+		if t.Suffix != "_staged" { // an upgrade adds that table, and the users of the entries need it
+			grant = "IF p_new THEN " + grant + " END IF;"
+		}
+		grants = append(grants, grant)
 	}
 	grant := func(procedure string) {
 		grants = append(grants, "CALL {fn}try_grant(CONCAT('GRANT EXECUTE ON PROCEDURE "+procedure+" TO ', v_grantee));")

@@ -186,7 +186,7 @@ func testRestoreWithoutRoutines(t *testing.T, d testDB) {
 // testDroppedTables leaves only the procedures, and checks that fencing tokens keep increasing.
 func testDroppedTables(t *testing.T, d testDB) {
 	first := locktest.Lock(t, queuedMutex(t, dialRecipes(t, d.url("root", "ttl=1h"), nil), "job").Lock)
-	for _, suffix := range []string{"", "_sessions", "_lanes", "_entries", "_members", "_changes", "_revision"} {
+	for _, suffix := range []string{"", "_sessions", "_lanes", "_entries", "_members", "_changes", "_revision", "_staged"} {
 		exec(t, d.admin, "DROP TABLE distributed_locks"+suffix)
 	}
 	require.Zero(t, d.count(t, "information_schema.tables WHERE table_schema = DATABASE()"))

@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/memory"
 	"github.com/lockctl/lockctl/sqldb"
 )
 
@@ -294,6 +295,10 @@ func testRejected(e *Env) {
 		require.ErrorAs(e, err, &invalid)
 		require.Equal(e, 1, invalid.Index)
 	}
+	otherStore, err := memory.Open(memory.NewServer(), nil)
+	require.NoError(e, err)
+	_, err = sqldb.Enqueue(e.ctx, tx, NewEnv(e.T, nil, otherStore).Queue, Items("x")...)
+	require.ErrorIs(e, err, recipes.ErrInvalid)
 	require.NoError(e, tx.Commit())
 	_, err = sqldb.Enqueue(e.ctx, tx, e.Queue, Items("x")...)
 	require.ErrorIs(e, err, sql.ErrTxDone)
@@ -318,6 +323,11 @@ func testStaysOpen(e *Env, level sql.IsolationLevel) {
 	e.Put("a")
 	tx, other := e.Begin(level), e.Begin(level)
 	e.Enqueue(tx, "a'", "b'", "c'", "d'")
+	if level == sql.LevelReadCommitted { // at the other levels, MySQL locks the gap that the rollback leaves
+		e.Exec(tx, "SAVEPOINT s")
+		e.Enqueue(tx, "x")
+		e.Exec(tx, "ROLLBACK TO SAVEPOINT s")
+	}
 	e.Put("b")
 	e.Enqueue(other, "c")
 	require.NoError(e, other.Commit())

@@ -50,7 +50,7 @@ END//
 body: BEGIN
 	{writer};
 	DECLARE v_expires BIGINT;
-	DECLARE v_more, v_paused BOOLEAN DEFAULT FALSE;
+	DECLARE v_more, v_paused, v_staged BOOLEAN DEFAULT FALSE;
 	{begin_write};
 	{share_session};
 	IF (v_expires > {clock}) IS NOT TRUE THEN
@@ -59,6 +59,10 @@ body: BEGIN
 	{advance_lane};
 	IF ROW_COUNT() > 0 THEN
 		CALL {fn}lock_counter(v_revision);
+		CALL {fn}has_staged(p_queue, v_staged);
+		IF v_staged THEN
+			CALL {fn}unstage(v_revision, p_queue);
+		END IF;
 		CALL {fn}catch_up(v_revision, v_more);
 		SELECT TRUE INTO v_paused FROM {pause};
 		IF v_more IS NULL THEN

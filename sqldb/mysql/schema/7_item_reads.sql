@@ -3,14 +3,15 @@ BEGIN
 	{reader};
 	{declare_lists};
 	DECLARE v_watermark BIGINT DEFAULT 0;
-	DECLARE v_stale BOOLEAN;
+	DECLARE v_stale, v_staged BOOLEAN;
 	DECLARE v_key {id};
 	{begin_item_read};
 	{read_watermark};
 	-- The stale items of other queues count only once they make this query slow. The worker's next request sorts them.
 	SELECT COUNT(*) = {sort_batch} OR SUM({in_queue}) INTO v_stale FROM (SELECT name FROM {stale_items} LIMIT {sort_batch}) AS stale;
 	SELECT id INTO v_key FROM {keys v_ready v_end} AND {unclaimed} ORDER BY id LIMIT 1;
-	IF v_stale OR v_key < v_delayed THEN
+	CALL {fn}has_staged(p_queue, v_staged);
+	IF v_stale OR v_staged OR v_key < v_delayed THEN
 		SELECT 'ready' AS tag;
 	ELSEIF v_key IS NOT NULL THEN
 		SELECT 'due' AS tag, CONV(SUBSTRING(v_key, -32, 16), 16, 10) AS number;

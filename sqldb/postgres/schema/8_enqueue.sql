@@ -37,6 +37,9 @@ BEGIN
 		PERFORM {fn}insert(names, items);
 	EXCEPTION WHEN unique_violation THEN
 		FOR i IN 1..cardinality(names) LOOP
+			IF current_setting('transaction_isolation') = 'read committed' THEN -- much cheaper than an exception
+				CONTINUE WHEN EXISTS (SELECT FROM {table}_entries WHERE space = 'item' AND name = names[i] AND revision = 0);
+			END IF;
 			BEGIN
 				PERFORM {fn}insert(names[i:i], items[i:i]);
 			EXCEPTION WHEN unique_violation THEN -- the queue has this ID
