@@ -196,6 +196,27 @@ func (g gatedInspector) TallyItems(ctx context.Context, name string, prefix bool
 	return g.Inspector.TallyItems(ctx, name, prefix)
 }
 
+func (g gatedInspector) PageItems(ctx context.Context, request dispatch.Page) ([]driver.Entry, string, error) {
+	if err := g.check(); err != nil {
+		return nil, "", err
+	}
+	return g.Inspector.PageItems(ctx, request)
+}
+
+func (g gatedInspector) ListSummarized(ctx context.Context, scope driver.Scope, limit int) ([]driver.Entry, error) {
+	if err := g.check(); err != nil {
+		return nil, err
+	}
+	return g.Inspector.ListSummarized(ctx, scope, limit)
+}
+
+func (g gatedInspector) WatchSummarized(ctx context.Context, scope driver.Scope, limit int, sink func(driver.Event)) error {
+	if err := g.await(ctx, sink); err != nil {
+		return err
+	}
+	return g.Inspector.WatchSummarized(ctx, scope, limit, sink)
+}
+
 type gatedDeleter struct {
 	driver.BatchDeleter
 	*setupGate

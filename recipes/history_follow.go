@@ -38,7 +38,7 @@ const (
 //
 // The sequence ends without an error when ctx is done or the consumer stops iterating. It ends with an error
 // if retrying cannot help: [ErrDenied] or [ErrClosed]. Follow does not need a session, and costs as much as
-// an unfiltered [Client.Watch].
+// an unfiltered [Client.Watch] that summarizes large queues.
 func (c *Client) Follow(ctx context.Context, from Position) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)

@@ -24,8 +24,8 @@ type QueuedItem[T any] struct {
 }
 
 // List returns the waiting and claimed items, in the order in which they would be delivered if all were due.
-// It fetches the whole queue, with all values. It returns [ErrUnavailable], [ErrDenied], [ErrClosed] or
-// the context's error.
+// It fetches the whole queue, with all values; use [Queue.Scan] for a large queue. It returns [ErrUnavailable],
+// [ErrDenied], [ErrClosed] or the context's error.
 func (q *Queue[T]) List(ctx context.Context) ([]QueuedItem[T], error) { return q.list(ctx, false) }
 
 // DeadLetters returns the items that are no longer delivered. They stay in the queue until [Queue.Revive] or
@@ -42,21 +42,6 @@ func (q *Queue[T]) Items(ctx context.Context) ([]QueuedItem[T], error) {
 		return nil, fmt.Errorf("list queue %q: %w", q.name, err)
 	}
 	return items, nil
-}
-
-// Len returns the number of items that [Queue.List] would return. It has the same costs and errors.
-func (q *Queue[T]) Len(ctx context.Context) (int, error) {
-	entries, err := q.client.list(ctx, q.scope(driver.SpaceItem))
-	if err != nil {
-		return 0, fmt.Errorf("list queue %q: %w", q.name, err)
-	}
-	pending := map[string]bool{}
-	for _, e := range entries { // a write can briefly show two entries; the later one is current
-		if pending[e.Queue.Name] = true; readRecord(e).Dead != "" {
-			delete(pending, e.Queue.Name)
-		}
-	}
-	return len(pending), nil
 }
 
 func (q *Queue[T]) list(ctx context.Context, dead bool) ([]QueuedItem[T], error) {
@@ -104,14 +89,17 @@ func (q *Queue[T]) read(ctx context.Context, items, claimed driver.Scope) ([]Que
 	ordered := m.inOrder()
 	found := make([]QueuedItem[T], 0, len(ordered))
 	for _, info := range ordered {
-		rec := records[info.ID]
-		item := QueuedItem[T]{ItemInfo: *info, Raw: strictjson.Repair(rec.Value), Failures: rec.Failures}
-		if decodeValue(rec.Value, &item.Value) != nil {
-			item.Value = *new(T)
-		}
-		found = append(found, item)
+		found = append(found, newQueuedItem[T](info, records[info.ID]))
 	}
 	return found, nil
+}
+
+func newQueuedItem[T any](info *ItemInfo, rec itemRecord) QueuedItem[T] {
+	item := QueuedItem[T]{ItemInfo: *info, Raw: strictjson.Repair(rec.Value), Failures: rec.Failures}
+	if decodeValue(rec.Value, &item.Value) != nil {
+		item.Value = *new(T)
+	}
+	return item
 }
 
 // Revive requeues a dead letter at its original position and resets its attempt count. It returns

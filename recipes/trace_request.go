@@ -179,6 +179,16 @@ func (t tracedInspector) TallyItems(ctx context.Context, name string, prefix boo
 	return t.Inspector.TallyItems(ctx, name, prefix)
 }
 
+func (t tracedInspector) PageItems(ctx context.Context, request dispatch.Page) (_ []driver.Entry, _ string, err error) {
+	defer t.report(ctx, time.Now(), "list", request.Queue, &err)
+	return t.Inspector.PageItems(ctx, request)
+}
+
+func (t tracedInspector) ListSummarized(ctx context.Context, scope driver.Scope, limit int) (_ []driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "list", scopeName(scope), &err)
+	return t.Inspector.ListSummarized(ctx, scope, limit)
+}
+
 type tracedDeleter struct {
 	driver.BatchDeleter
 	requestTracer

@@ -17,11 +17,24 @@ type Filter struct {
 	Name string
 	// Prefix selects the objects whose names start with it. It cannot be combined with Name.
 	Prefix string
+	// SummarizeAbove limits the cost of large work queues on SQL databases and Redis. If a queue has more items than this,
+	// its [QueueState] lists the first few and counts the others. The default, 0, lists all items, as other stores and
+	// outdated schemas always do.
+	//
+	// [Client.Watch] lets a growing queue reach twice this size first, and reports all objects and [WatchSynced] again when
+	// it switches. It spends at most a tenth of its time on summaries, so they can lag by seconds.
+	SummarizeAbove int
 }
+
+// LargeQueue is the number of items above which [Queue.Scan] reads pages. It is also a good Filter.SummarizeAbove.
+const LargeQueue = 1000
 
 func (f Filter) validate() error {
 	if problem := textProblem(f.Prefix, driver.MaxName); problem != "" {
 		return &InvalidError{Field: "Filter.Prefix", Problem: problem}
+	}
+	if f.SummarizeAbove < 0 {
+		return &InvalidError{Field: "Filter.SummarizeAbove", Problem: "is negative"}
 	}
 	if f.Name == "" {
 		return nil
@@ -50,6 +63,8 @@ func (f Filter) scope(s space) driver.Scope {
 	switch {
 	case f.Name == "":
 		return driver.Scope{Space: s.name, Name: f.Prefix, Prefix: true}
+	case s.name == driver.SpaceItem: // another queue with this prefix may be large
+		return driver.Scope{Space: s.name, Name: f.Name + driver.PartSeparator, Prefix: true}
 	case s.name == "" || s.parts:
 		return driver.Scope{Space: s.name, Name: f.Name, Prefix: true}
 	}
@@ -153,7 +168,10 @@ func (c *Client) Lock(ctx context.Context, name string) (Object, error) { return
 
 // listSpace returns the entries in s that may belong to the selected objects.
 func (c *Client) listSpace(ctx context.Context, filter Filter, s space) ([]driver.Entry, error) {
-	entries, err := c.list(ctx, filter.scope(s))
+	scope := filter.scope(s)
+	entries, err := readUntilClosed(ctx, c, func(ctx context.Context) ([]driver.Entry, error) {
+		return c.readerFor(filter, scope).List(ctx, scope)
+	})
 	if s.optional && errors.Is(err, ErrDenied) {
 		return nil, nil
 	}
@@ -161,15 +179,20 @@ func (c *Client) listSpace(ctx context.Context, filter Filter, s space) ([]drive
 }
 
 func (c *Client) list(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	return readUntilClosed(ctx, c, func(ctx context.Context) ([]driver.Entry, error) { return c.reader.List(ctx, scope) })
+}
+
+// readUntilClosed calls read with a context that closing the client cancels, and maps its error.
+func readUntilClosed[T any](ctx context.Context, c *Client, read func(context.Context) (T, error)) (none T, _ error) {
 	if c.ctx.Err() != nil {
-		return nil, ErrClosed
+		return none, ErrClosed
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
-	entries, err := c.reader.List(ctx, scope)
+	result, err := read(ctx)
 	if err != nil && c.ctx.Err() != nil {
-		return nil, ErrClosed
+		return none, ErrClosed
 	}
-	return entries, mapError(err)
+	return result, mapError(err)
 }

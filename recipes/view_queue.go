@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/internal/mirror"
 )
@@ -14,6 +15,7 @@ type queueModel struct {
 	claims      map[string]*entryList                  // by item ID
 	idleWorkers entryList
 	pause       mirror.Register[*QueuePause]
+	summary     *queueSummary // nil if stored has all items
 
 	// The items combined with their workers, by ID and in delivery order, as of the last call of inOrder. Snapshots
 	// share ordered, so it is never modified.
@@ -30,7 +32,10 @@ func newQueueModel() *queueModel {
 }
 
 func (m *queueModel) put(e driver.Entry, id string) {
-	switch {
+	switch summary, _ := e.Handle.(*dispatch.Summary); {
+	case summary != nil:
+		m.putSummary(summary)
+		return
 	case e.Queue.Space == driver.SpaceTurn:
 		m.idleWorkers.Put(internEntry(e))
 		return
@@ -137,6 +142,9 @@ const (
 
 // reportDelay returns the minimum time between two reports of the queue.
 func (m *queueModel) reportDelay() time.Duration {
+	if m.summary != nil {
+		return summaryReportDelay
+	}
 	if len(m.stored) < minDelayedItems {
 		return 0
 	}
@@ -144,6 +152,9 @@ func (m *queueModel) reportDelay() time.Duration {
 }
 
 func (m *queueModel) snapshot(name string) Object {
+	if m.summary != nil {
+		return m.summarySnapshot(name)
+	}
 	o := Object{Kind: KindQueue, Name: name}
 	ordered := m.inOrder()
 	var claimed []*ItemInfo
@@ -181,5 +192,5 @@ func (m *queueModel) paused(workers []Entry) *QueuePause {
 }
 
 func (m *queueModel) empty() bool {
-	return len(m.stored) == 0 && len(m.claims) == 0 && m.idleWorkers.Len() == 0 && m.pause.Empty()
+	return m.summary == nil && len(m.stored) == 0 && len(m.claims) == 0 && m.idleWorkers.Len() == 0 && m.pause.Empty()
 }

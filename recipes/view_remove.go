@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -26,15 +27,20 @@ import (
 // prevent a process from starting to use the object during the call. Other errors are [ErrInvalid],
 // [ErrUnavailable], [ErrDenied] and [ErrClosed]. The removal may then be incomplete, so call Remove again.
 //
-// Remove costs up to five listings, and one per page of the results of a Once, plus the commits of
-// [Client.DeleteSnapshots].
+// Remove costs up to five listings, and one per page of the results of a Once or of the items of a large queue,
+// plus the commits of [Client.DeleteSnapshots].
 func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 	if err := validateName(name); err != nil {
 		return err
 	}
+	if kind == KindQueue {
+		if err := c.removeItemPages(ctx, name); err != nil && !errors.Is(err, errNotPaged) {
+			return fmt.Errorf("remove %s %q: %w", kind, name, err)
+		}
+	}
 	var failingSince time.Time                              // of the first in a series of failures other than conflicts
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) { // after a failed delete, list the values again
-		values, err := c.storedValues(ctx, kind, name)
+		values, err := c.storedValues(ctx, kind, name, kind.spaces())
 		if err == nil && kind == KindOnce { // first, so that an interrupted removal leaves the object visible
 			err = c.removeRecords(ctx, name, values)
 		}
@@ -52,6 +58,23 @@ func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 			failingSince = time.Now()
 		}
 	}
+}
+
+// removeItemPages deletes the items of a large queue without holding them all in memory. It skips items that change meanwhile.
+func (c *Client) removeItemPages(ctx context.Context, name string) error {
+	workers := slices.DeleteFunc(slices.Clone(KindQueue.spaces()), func(s space) bool { return s.values })
+	for page, err := range c.itemPages(ctx, dispatch.Page{Queue: name, Now: time.Now(), Headers: true}, pagedStates) {
+		if err == nil {
+			_, err = c.storedValues(ctx, KindQueue, name, workers)
+		}
+		if err != nil {
+			return err
+		}
+		if err := c.deleteValues(ctx, page.items); err != nil && !errors.Is(err, driver.ErrConflict) {
+			return mapError(err)
+		}
+	}
+	return nil
 }
 
 // removeRecords deletes the records of a Once that has the given stored values.
@@ -80,10 +103,10 @@ func (c *Client) deleteValues(ctx context.Context, values []driver.Entry) (confl
 	return conflict
 }
 
-// storedValues returns the register entries of an object. It fails if the object has participants.
-func (c *Client) storedValues(ctx context.Context, kind Kind, name string) ([]driver.Entry, error) {
+// storedValues returns the register entries of an object in the given spaces. It fails if the object has participants.
+func (c *Client) storedValues(ctx context.Context, kind Kind, name string, spaces []space) ([]driver.Entry, error) {
 	var values []driver.Entry
-	for _, space := range kind.spaces() {
+	for _, space := range spaces {
 		entries, err := c.listSpace(ctx, Filter{Name: name}, space)
 		if err != nil {
 			return nil, err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -98,6 +99,18 @@ type OnceState struct {
 type QueueState struct {
 	Items []*ItemInfo
 	Pause *QueuePause // nil if the queue is not paused; see Paused
+	// Omitted counts the items in each state that Items lacks because of Filter.SummarizeAbove. It is nil if Items is complete.
+	// Otherwise, Items has the oldest ready item, and up to 200 ready, 200 delayed, 1,000 taken and 1,000 dead items.
+	Omitted map[ItemState]int
+}
+
+// Total returns the number of items, including dead letters and omitted items.
+func (s QueueState) Total() int {
+	n := len(s.Items)
+	for _, omitted := range s.Omitted {
+		n += omitted
+	}
+	return n
 }
 
 // Paused reports whether the queue is paused at time now, taking the expiry of a timed pause into account.
@@ -166,9 +179,10 @@ func (i *ItemInfo) compare(o *ItemInfo) int {
 	return cmp.Or(cmp.Compare(o.Priority, i.Priority), cmp.Compare(i.first, o.first), strings.Compare(i.ID, o.ID))
 }
 
-// Count returns the number of items in each state at time now.
+// Count returns the number of items in each state at time now. Omitted items count in the state that was last read.
 func (s QueueState) Count(now time.Time) map[ItemState]int {
 	counts := map[ItemState]int{}
+	maps.Copy(counts, s.Omitted)
 	for _, item := range s.Items {
 		counts[item.State(now)]++
 	}

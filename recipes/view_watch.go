@@ -80,7 +80,7 @@ func (c *Client) watchInto(ctx context.Context, scope driver.Scope, cache *objec
 		defer context.AfterFunc(c.ctx, cancel)()
 
 		ended := make(chan error, 1)
-		if !c.spawn(func() { ended <- c.reader.Watch(ctx, scope, cache.apply) }) {
+		if !c.spawn(func() { ended <- c.readerFor(cache.filter, scope).Watch(ctx, scope, cache.apply) }) {
 			yield(Change{}, ErrClosed)
 			return
 		}

@@ -13,7 +13,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-
 // ErrUnsupported means that the backend cannot execute a request at present, and has changed nothing. The caller falls back
 // to the methods of package driver. The error that wraps it names the cause and the remedy.
 var ErrUnsupported = errors.New("the server cannot select queue items")
@@ -53,11 +52,42 @@ type Outlook struct {
 	Expiry   time.Duration // the time until the next session expires, or 0
 }
 
-// An Inspector is a [driver.Store] whose server can count items.
+// An Inspector is a [driver.Store] whose server can count items and read them in pages.
 type Inspector interface {
 	// TallyItems counts the items of the queue with the given name or, with prefix, of each queue whose name starts with it.
 	// It omits empty queues.
 	TallyItems(ctx context.Context, name string, prefix bool) ([]Tally, error)
+
+	// PageItems returns the next items in one state, and a cursor that is empty after the last page. A page may be short.
+	PageItems(ctx context.Context, request Page) (items []driver.Entry, cursor string, err error)
+
+	// ListSummarized is like List for a scope with Prefix. If a queue has more than limit items, it replaces them with one
+	// entry in driver.SpaceItem whose Handle is a *Summary. Instead of ErrUnsupported, it returns all items.
+	ListSummarized(ctx context.Context, scope driver.Scope, limit int) ([]driver.Entry, error)
+
+	// WatchSummarized is the equivalent for Watch. Each summary replaces the previous one. The watch starts again with Reset
+	// when a queue shrinks to the limit, or grows to twice the limit.
+	WatchSummarized(ctx context.Context, scope driver.Scope, limit int, sink func(driver.Event)) error
+}
+
+// MaxPage is the largest number of items in a page.
+const MaxPage = 1000
+
+// Page is the request of Inspector.PageItems.
+type Page struct {
+	Queue   string
+	State   State
+	Now     time.Time
+	Cursor  string // empty for the first page
+	Limit   int    // from 1 to MaxPage
+	Headers bool   // see WithoutValue
+}
+
+// A Summary stands for the items of a large queue. It is the result of several reads, so an item can be in several states.
+type Summary struct {
+	Tally
+	At    time.Time                // the time that separates ready items from delayed ones
+	Items map[State][]driver.Entry // the first items in each state and Tally.Oldest, without their values
 }
 
 // A State is the state of an item. The first one that applies counts.
@@ -80,3 +110,6 @@ type Tally struct {
 
 // Pending returns the number of items that are not dead letters.
 func (t Tally) Pending() int { return t.Claimed + t.Delayed + t.Ready }
+
+// Total returns the number of items, including dead letters.
+func (t Tally) Total() int { return t.Pending() + t.Dead }

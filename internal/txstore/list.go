@@ -25,20 +25,28 @@ func (s *Store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, e
 	if err != nil {
 		return nil, err
 	}
-	entries := make([]driver.Entry, len(snapshot.Rows))
-	for i, row := range snapshot.Rows {
-		entries[i] = row.entry()
-	}
-	return entries, nil
+	return entriesOf(snapshot.Rows), nil
 }
 
-// read returns the rows in scope, including those of expired sessions.
-func (s *Store) read(ctx context.Context, scope driver.Scope) (snapshot Snapshot, err error) {
+func entriesOf(rows []Row) []driver.Entry {
+	entries := make([]driver.Entry, len(rows))
+	for i, row := range rows {
+		entries[i] = row.entry()
+	}
+	return entries
+}
+
+// read returns the rows in scope, including those of expired sessions. It skips the items of the work queues in except.
+func (s *Store) read(ctx context.Context, scope driver.Scope, except ...string) (snapshot Snapshot, err error) {
 	if scope.Raw != "" {
 		return snapshot, errRawPath
 	}
 	request := func(ctx context.Context) (err error) {
-		snapshot, err = s.ops.Read(ctx, scope)
+		if len(except) > 0 {
+			snapshot, err = s.items.ReadExcept(ctx, scope, except)
+		} else {
+			snapshot, err = s.ops.Read(ctx, scope)
+		}
 		return err
 	}
 	if scope.Prefix {
@@ -68,9 +76,9 @@ func (s *Store) responds(ctx context.Context) bool {
 
 // readLive is like read, but first removes the expired sessions that have entries in scope. A client that may not write
 // omits their entries instead, and returns them as dead. Other clients must not, because a renewal may be about to commit.
-func (s *Store) readLive(ctx context.Context, scope driver.Scope) (_ Snapshot, dead []Row, _ error) {
+func (s *Store) readLive(ctx context.Context, scope driver.Scope, except ...string) (_ Snapshot, dead []Row, _ error) {
 	for previous := []string(nil); ; {
-		snapshot, err := s.read(ctx, scope)
+		snapshot, err := s.read(ctx, scope, except...)
 		if err != nil || !snapshot.hasExpiredRows(previous) {
 			return snapshot, nil, err
 		}

@@ -5,8 +5,6 @@ import (
 	"hash/maphash"
 	"math/rand/v2"
 	"time"
-
-	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // The log can lack changes, for example after rows were restored from a dump. A watch therefore remembers the versions
@@ -30,7 +28,7 @@ type rowHash uint64
 // A reconciler checks the changes of one watch.
 type reconciler struct {
 	store    *Store
-	scope    driver.Scope
+	view     view
 	seed     maphash.Seed
 	versions map[rowHash]uint64
 	suspects map[rowHash]bool // the rows that differed in the last read, which the next batch must account for
@@ -38,8 +36,8 @@ type reconciler struct {
 }
 
 // newReconciler starts with the rows of a read that began at the given time.
-func (s *Store) newReconciler(scope driver.Scope, rows []Row, began time.Time) *reconciler {
-	r := &reconciler{store: s, scope: scope, seed: maphash.MakeSeed(), due: nextReconcile(began)}
+func (s *Store) newReconciler(v view, rows []Row, began time.Time) *reconciler {
+	r := &reconciler{store: s, view: v, seed: maphash.MakeSeed(), due: nextReconcile(began)}
 	r.versions = r.versionsOf(rows)
 	return r
 }
@@ -52,7 +50,9 @@ func (r *reconciler) hash(key Key) rowHash {
 func (r *reconciler) versionsOf(rows []Row) map[rowHash]uint64 {
 	versions := make(map[rowHash]uint64, len(rows))
 	for _, row := range rows {
-		versions[r.hash(row.Key)] = row.Version
+		if r.view.mirrors(row.Queue) {
+			versions[r.hash(row.Key)] = row.Version
+		}
 	}
 	return versions
 }
@@ -60,6 +60,9 @@ func (r *reconciler) versionsOf(rows []Row) map[rowHash]uint64 {
 // apply records a batch, and reports whether it is consistent with everything before it.
 func (r *reconciler) apply(changes []Change) bool {
 	for _, c := range changes {
+		if !r.view.mirrors(c.Queue) {
+			continue
+		}
 		row := r.hash(c.Key)
 		// The order of an expiry and a write in the same millisecond is uncertain.
 		if c.Queue.IsRegister() && c.Replaces != r.versions[row] && !r.store.Expires(c.Queue.Space) {
@@ -80,7 +83,7 @@ func (r *reconciler) compareIfDue(ctx context.Context) error {
 	if began.Before(r.due) {
 		return nil
 	}
-	snapshot, err := r.store.read(ctx, r.scope)
+	snapshot, err := r.view.reread(ctx)
 	if err != nil {
 		return err
 	}

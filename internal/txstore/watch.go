@@ -17,10 +17,16 @@ func (s *Store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.
 	if sess := s.inboxOwner(scope); sess != nil {
 		return sess.watchInbox(ctx, scope, sink)
 	}
-	return s.watch(ctx, scope, sink, nil)
+	return s.watch(ctx, scope, sink, nil, func(all fullView) view { return all })
+}
+
+// WatchSummarized implements dispatch.Inspector.
+func (s *Store) WatchSummarized(ctx context.Context, scope driver.Scope, limit int, sink func(driver.Event)) error {
+	return s.watch(ctx, scope, sink, nil, func(all fullView) view { return newSummaryView(all, limit) })
 }
 
 // Follow implements driver.Journal. The log is too short for positions, so it always starts at the current state.
+// That state omits the items of large work queues; see historyView.
 func (s *Store) Follow(ctx context.Context, scope driver.Scope, _ driver.Position, sink func(driver.Event)) error {
 	var reachedAt time.Time
 	return s.watch(ctx, scope, func(ev driver.Event) {
@@ -33,12 +39,12 @@ func (s *Store) Follow(ctx context.Context, scope driver.Scope, _ driver.Positio
 			reachedAt = time.Now()
 			sink(driver.Event{Type: driver.Reached})
 		}
-	})
+	}, func(all fullView) view { return historyView{all} })
 }
 
 // watch implements Watch if polled is nil. Otherwise it implements Follow, and calls polled whenever sink is up to date.
 // After any error it starts again with a snapshot, because a failover may have undone changes.
-func (s *Store) watch(ctx context.Context, scope driver.Scope, sink func(driver.Event), polled func()) error {
+func (s *Store) watch(ctx context.Context, scope driver.Scope, sink func(driver.Event), polled func(), newView func(fullView) view) error {
 	scope.First = false
 	var known knownEntries
 	if polled != nil {
@@ -48,7 +54,7 @@ func (s *Store) watch(ctx context.Context, scope driver.Scope, sink func(driver.
 	}
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		start := time.Now()
-		w := &watch{store: s, sink: sink, known: known, detours: map[driver.Queue]detour{}}
+		w := &watch{store: s, view: newView(fullView{s, scope}), sink: sink, known: known, detours: map[driver.Queue]detour{}}
 		err := ignoreCursorExpired(w.run(ctx, scope, polled))
 		switch {
 		case ctx.Err() != nil:
@@ -66,6 +72,7 @@ func (s *Store) watch(ctx context.Context, scope driver.Scope, sink func(driver.
 // A watch reports one snapshot and the changes after it.
 type watch struct {
 	store   *Store
+	view    view
 	sink    func(driver.Event)
 	known   knownEntries // only for Follow
 	detours map[driver.Queue]detour
@@ -80,12 +87,13 @@ type detour struct {
 
 // run reports a snapshot and then its changes. It returns nil or ErrCursorExpired if it needs a new snapshot.
 func (w *watch) run(ctx context.Context, scope driver.Scope, polled func()) error {
+	defer w.view.close()
 	began := time.Now()
-	snapshot, dead, err := w.store.readLive(ctx, scope)
+	snapshot, dead, err := w.view.snapshot(ctx)
 	if err != nil {
 		return err
 	}
-	r := w.store.newReconciler(scope, append(snapshot.Rows, dead...), began)
+	r := w.store.newReconciler(w.view, append(snapshot.Rows, dead...), began)
 	t := w.store.newTail(scope, snapshot.Cursor)
 	defer t.close()
 	omitted := snapshot.Expired // their entries were removed or omitted, unless they are guarded
@@ -108,13 +116,18 @@ func (w *watch) run(ctx context.Context, scope driver.Scope, polled func()) erro
 			return err
 		}
 		now := time.Now()
-		for _, change := range batch.Changes {
+		changes, err := w.view.update(ctx, batch.Changes)
+		if err != nil {
+			return err
+		}
+		for _, change := range changes {
 			if err := w.apply(ctx, change, now.Add(-max(0, change.Age))); err != nil {
 				return err
 			}
 		}
+		w.view.report(w.sink)
 		if slices.ContainsFunc(t.unreaped, func(id string) bool { return !slices.Contains(omitted, id) }) {
-			if omitted = t.unreaped; w.omit(ctx, scope, omitted) != nil {
+			if omitted = t.unreaped; w.omit(ctx, omitted) != nil {
 				return nil // a new snapshot omits them too
 			}
 		}
@@ -126,6 +139,7 @@ func (w *watch) reportSnapshot(scope driver.Scope, rows []Row, evicted []Key) {
 	for _, row := range rows {
 		w.sink(driver.Event{Type: driver.Put, Entry: row.entry()})
 	}
+	w.view.report(w.sink)
 	for _, key := range evicted {
 		if scope.Has(key.Queue) {
 			w.sink(driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: key.Queue, ID: key.ID}, SessionOver: true})
@@ -135,8 +149,8 @@ func (w *watch) reportSnapshot(scope driver.Scope, rows []Row, evicted []Key) {
 }
 
 // omit reports the entries of expired sessions as removed, for a client that may not remove them.
-func (w *watch) omit(ctx context.Context, scope driver.Scope, expired []string) error {
-	snapshot, err := w.store.read(ctx, scope)
+func (w *watch) omit(ctx context.Context, expired []string) error {
+	snapshot, err := w.view.reread(ctx)
 	for _, row := range slices.Backward(snapshot.Rows) { // waiters first, so that none of them seems to be granted
 		if slices.Contains(expired, row.Session) {
 			w.sink(driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: row.Queue, ID: row.ID}, SessionOver: true})

@@ -34,6 +34,8 @@ func tests(d Database) (all []suite.Test) {
 		"CanceledTakeUsesNoAttempt":  testCanceledTakeUsesNoAttempt,
 		"ItemPutsCombined":           testItemPutsCombined,
 		"WorkerSkipsTruncatedItem":   testWorkerSkipsTruncatedItem,
+		"LargeQueueIsPaged":          testLargeQueueIsPaged,
+		"WatchSummarizes":            testWatchSummarizes,
 		"ItemOrder":                  testItemOrder,
 		"ItemStates":                 testItemStates,
 		"ItemRequestsRepeated":       testItemRequestsRepeated,
