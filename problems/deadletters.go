@@ -14,12 +14,16 @@ func (r Rule) findDeadLetters(s recipes.QueueState) (finding, bool) {
 		first--
 	}
 	dead := s.Items[first:]
-	return finding{text: func() string { return describeDeadLetters(dead) }}, len(dead) > 0 && len(dead) >= r.AtLeast
+	total := len(dead) + s.Omitted[recipes.ItemDead]
+	return finding{text: func() string { return describeDeadLetters(dead, total) }}, len(dead) > 0 && total >= r.AtLeast
 }
 
-// describeDeadLetters counts dead letters and gives their most common reason.
-func describeDeadLetters(dead []*recipes.ItemInfo) string {
+// describeDeadLetters counts dead letters and gives their most common reason. dead may be a sample of the total.
+func describeDeadLetters(dead []*recipes.ItemInfo, total int) string {
 	reason, n := commonReason(dead)
+	if total > len(dead) {
+		return fmt.Sprintf("%s; most common reason (%d of the first %d): %s", pluralize(total, "dead letter"), n, len(dead), clip(reason))
+	}
 	if n == len(dead) {
 		return fmt.Sprintf("%s; reason: %s", pluralize(n, "dead letter"), clip(reason))
 	}

@@ -21,7 +21,7 @@ import (
 //   - "partition": The holders are the members, followed by the holder of each shard, with the shard number in
 //     "part". The waiters are members that wait for a shard.
 //   - "queue": The holders are workers that have claimed an item, with the item's ID in "part". The waiters are
-//     workers that wait for an item. Fields: "tally", "items", "paused".
+//     workers that wait for an item. Fields: "tally", "items", "omitted", "paused".
 //   - "register", "counter": A stored value. Fields: "value".
 //   - "latch": Its "state" is "open" or "closed". Fields: "count", "left".
 //   - "barrier": Its "state" is "set".
@@ -50,6 +50,9 @@ type State struct {
 	// Tally is the number of a queue's items in each state: "ready", "delayed", "taken" and "dead". States without items
 	// are omitted.
 	Tally map[recipes.ItemState]int `json:"tally,omitempty"`
+	// Omitted is the number of items that "items" lacks. SQL databases and Redis list only the first items of a queue that
+	// has more than 100,000, or 1,000 in the console's API. "queue ls" lists them all.
+	Omitted int `json:"omitted,omitempty"`
 
 	Paused *Pause `json:"paused,omitempty"` // the queue's pause, while it is paused
 
@@ -114,7 +117,7 @@ func New(state recipes.State, now time.Time) State {
 	case recipes.OnceState:
 		j.Keys, j.Retention, j.MaxKeys, j.LastFull = s.Keys, s.Retention.Seconds(), s.MaxKeys, s.LastFull
 	case recipes.QueueState:
-		j.Tally = s.Count(now)
+		j.Tally, j.Omitted = s.Count(now), s.Total()-len(s.Items)
 		for _, item := range s.Items {
 			j.Items = append(j.Items, NewItem(item, now))
 		}

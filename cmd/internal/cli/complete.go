@@ -94,7 +94,7 @@ func listNames(ctx context.Context, env *cmdutil.Env, kinds []recipes.Kind, pref
 		return nil // completion cannot display errors
 	}
 	defer c.Close(&err)
-	objects, _ := c.Client.Objects(ctx, recipes.Filter{Kinds: kinds, Prefix: prefix})
+	objects, _ := c.Client.Objects(ctx, recipes.Filter{Kinds: kinds, Prefix: prefix, SummarizeAbove: recipes.LargeQueue})
 	for _, o := range objects {
 		if termtext.IsShellSafe(o.Name) { // shells insert the common prefix of several names unquoted
 			names = append(names, o.Name)

@@ -60,6 +60,11 @@ func newObjectJSON(c *backend.Conn, o recipes.Object) objectJSON {
 // ListObjects writes objects as a table with one row each, or as JSON.
 func ListObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) error {
 	if env.JSON() {
+		for _, o := range objects {
+			if note := omittedNote(o); note != "" {
+				env.Logf("%s", note)
+			}
+		}
 		return WriteEachJSON(env, objects, func(o recipes.Object) any { return newObjectJSON(c, o) })
 	}
 	return objectsTable(c.Backend, objects, time.Now()).Write(env.Stdout)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"iter"
 	"strconv"
 	"strings"
 	"time"
@@ -17,29 +18,84 @@ import (
 // A QueuedItem is a queue item with a JSON value.
 type QueuedItem = recipes.QueuedItem[json.RawMessage]
 
-// WriteItems lists the items of a queue in the selected format.
-func WriteItems(env *cmdutil.Env, header Header, items []QueuedItem, now time.Time) error {
+// MaxListedItems returns the Filter.SummarizeAbove for a command that prints objects. Scripts rely on "items" in JSON, so
+// that list is complete for any queue within the default limit of earlier releases.
+func MaxListedItems(env *cmdutil.Env) int {
 	if env.JSON() {
-		return WriteEachJSON(env, items, func(item QueuedItem) any {
-			return itemJSON{header, statejson.NewItem(&item.ItemInfo, now), item.Failures, item.Raw}
-		})
+		return recipes.DefaultMaxItems
 	}
-	if len(items) == 0 {
-		if cmdutil.IsTerminal(env.Stdout) {
-			env.Logf("queue %q is empty", header.Name)
+	return recipes.LargeQueue
+}
+
+// omittedNote explains that an object lacks some of a queue's items. It returns "" if the object is complete.
+func omittedNote(o recipes.Object) string {
+	s, _ := o.State.(recipes.QueueState)
+	if s.Omitted == nil {
+		return ""
+	}
+	return fmt.Sprintf(`showing %d of the %d items in queue %q; use "lockctl queue ls" to list them all`, len(s.Items), s.Total(), o.Name)
+}
+
+// WriteItems streams the items of a queue in the selected format. state is the state that selected them, if any.
+func WriteItems(env *cmdutil.Env, header Header, items iter.Seq2[QueuedItem, error], state string) error {
+	now, table := time.Now(), itemWriter{w: env.Stdout}
+	for item, err := range items {
+		switch {
+		case err != nil:
+		case env.JSON():
+			err = WriteItemJSON(env, header, item, now)
+		default:
+			err = table.add(item, now)
 		}
+		if err != nil {
+			return err
+		}
+	}
+	switch {
+	case len(table.rows) > 0:
+		return table.flush()
+	case table.started || env.JSON() || !cmdutil.IsTerminal(env.Stdout):
+	case state == "":
+		env.Logf("queue %q is empty", header.Name)
+	default:
+		env.Logf("queue %q has no %s items", header.Name, state)
+	}
+	return nil
+}
+
+// maxAlignedRows is the number of rows that an itemWriter buffers to align their columns.
+const maxAlignedRows = 10_000
+
+// An itemWriter writes a table of any length.
+type itemWriter struct {
+	w       io.Writer
+	rows    [][]string
+	started bool // the header was written
+}
+
+func (t *itemWriter) add(item QueuedItem, now time.Time) error {
+	value := strings.Clone(clipCell(CompactValue(item.Raw))) // a substring would retain the whole value
+	if t.rows = append(t.rows, append(itemCells(&item.ItemInfo, now), value)); len(t.rows) < maxAlignedRows {
 		return nil
 	}
-	var state recipes.QueueState
-	for i := range items {
-		state.Items = append(state.Items, &items[i].ItemInfo)
+	return t.flush()
+}
+
+func (t *itemWriter) flush() error {
+	table := itemsTable(recipes.QueueState{}, time.Time{})
+	table.Header, table.AlignRight, table.Rows = append(table.Header, "VALUE"), append(table.AlignRight, false), t.rows
+	lines := table.Lines()
+	if t.started {
+		lines = lines[1:]
 	}
-	table := itemsTable(state, now)
-	table.Header, table.AlignRight = append(table.Header, "VALUE"), append(table.AlignRight, false)
-	for i, item := range items {
-		table.Rows[i] = append(table.Rows[i], clipCell(CompactValue(item.Raw)))
-	}
-	return table.Write(env.Stdout)
+	t.rows, t.started = nil, true
+	_, err := io.WriteString(t.w, strings.Join(lines, "\n")+"\n")
+	return err
+}
+
+// WriteItemJSON writes an item as one line of JSON.
+func WriteItemJSON(env *cmdutil.Env, header Header, item QueuedItem, now time.Time) error {
+	return WriteJSON(env, itemJSON{header, statejson.NewItem(&item.ItemInfo, now), item.Failures, item.Raw})
 }
 
 // itemJSON is a line of "lockctl queue ls -o json".
@@ -56,29 +112,33 @@ func itemsTable(s recipes.QueueState, now time.Time) termtext.Table {
 		AlignRight: []bool{false, false, true, true, false, false, false},
 	}
 	for _, item := range s.Items {
-		state, details := item.State(now), ""
-		switch state {
-		case recipes.ItemTaken:
-			details = "claimed by " + termtext.Escape(item.Worker.String())
-			if item.Follows {
-				details = "previous version " + details
-			}
-		case recipes.ItemDelayed:
-			details = "due " + Time(item.Due)
-			if why := lastFailure(item); why != "" {
-				details += ", " + why
-			}
-		case recipes.ItemReady:
-			details = lastFailure(item)
-		case recipes.ItemDead:
-			details = clipCell(item.Dead)
-		}
-		table.Rows = append(table.Rows, []string{
-			termtext.Escape(item.ID), string(state), strconv.Itoa(item.Priority), strconv.Itoa(item.Attempts),
-			Time(item.At), termtext.Escape(item.By.String()), details,
-		})
+		table.Rows = append(table.Rows, itemCells(item, now))
 	}
 	return table
+}
+
+func itemCells(item *recipes.ItemInfo, now time.Time) []string {
+	state, details := item.State(now), ""
+	switch state {
+	case recipes.ItemTaken:
+		details = "claimed by " + termtext.Escape(item.Worker.String())
+		if item.Follows {
+			details = "previous version " + details
+		}
+	case recipes.ItemDelayed:
+		details = "due " + Time(item.Due)
+		if why := lastFailure(item); why != "" {
+			details += ", " + why
+		}
+	case recipes.ItemReady:
+		details = lastFailure(item)
+	case recipes.ItemDead:
+		details = clipCell(item.Dead)
+	}
+	return []string{
+		termtext.Escape(item.ID), string(state), strconv.Itoa(item.Priority), strconv.Itoa(item.Attempts),
+		Time(item.At), termtext.Escape(item.By.String()), details,
+	}
 }
 
 // lastFailure describes the error of an item's last attempt. It returns "" if the worker reported none.

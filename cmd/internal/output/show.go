@@ -32,6 +32,9 @@ func ShowObjects(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object, fr
 		if err := writeObject(env.Stdout, c.Backend, o, now); err != nil {
 			return err
 		}
+		if note := omittedNote(o); note != "" {
+			fmt.Fprintf(env.Stdout, "\n%s\n", note)
+		}
 		for _, f := range freezes {
 			inTitle := len(o.Entries) > 0 && o.Entries[0].Frozen() != nil && o.Entries[0].Frozen().Equal(f)
 			if f.CoversObject(o) && !inTitle {

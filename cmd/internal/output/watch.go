@@ -51,14 +51,19 @@ type watchEventJSON struct {
 
 // jsonViewer writes each change as a JSON object.
 type jsonViewer struct {
-	env  *cmdutil.Env
-	conn func() *backend.Conn
+	env    *cmdutil.Env
+	conn   func() *backend.Conn
+	warned bool // about omitted items
 }
 
 func (v *jsonViewer) Change(c recipes.Change) error {
 	event := watchEventJSON{Time: time.Now().UTC(), Backend: v.conn().Backend.Address(), Engine: v.conn().Client.Engine()}
 	switch c.Kind {
 	case recipes.ObjectChanged:
+		if note := omittedNote(c.Object); note != "" && !v.warned {
+			v.warned = true
+			v.env.Logf("%s", note)
+		}
 		object := newObjectJSON(v.conn(), c.Object)
 		if isLock(c.Object) {
 			event.Event, event.Lock = "lock", &object

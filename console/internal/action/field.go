@@ -38,8 +38,9 @@ type DeadLetters struct{ Groups []DeadLetterGroup }
 
 // A DeadLetterGroup is the dead letters that have the same [ErrorClass].
 type DeadLetterGroup struct {
-	Error string // "" for all dead letters
-	Count int
+	Error   string // "" for all dead letters
+	Count   int
+	Partial bool // Count covers only the first dead letters of a large queue
 }
 
 // A Hidden passes on a parameter of the link that opened the form.

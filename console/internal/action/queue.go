@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -31,11 +30,11 @@ var queueActions = []*Action{
 		Describe: fixed[*Request]("The dead letters are returned to the queue, and their attempt counts are reset."),
 		Fields:   itemFields,
 		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
-			ids, err := selectedItems(ctx, c, r)
+			s, err := selectedItems(ctx, c, r)
 			if err != nil {
 				return Outcome{}, err
 			}
-			return sweep(ctx, c, r, recipes.ActRequeue, ids)
+			return sweep(ctx, c, r, recipes.ActRequeue, s)
 		},
 		Command: func(r *Request) string { return itemsCommand(r, "queue requeue") },
 		Done:    func(o Outcome) string { return sweepMessage("Requeued", o) },
@@ -46,19 +45,19 @@ var queueActions = []*Action{
 		Params:       []string{"error"},
 		SelectsItems: true, Destructive: true,
 		Unavailable: func(o recipes.Object, _ time.Time) string {
-			return unless(len(queueState(o).Items) > 0, "This queue has no items.")
+			return unless(queueState(o).Total() > 0, "This queue has no items.")
 		},
 		Describe: fixed[*Request]("The items are deleted permanently. Items that a worker has claimed are not deleted."),
 		Fields:   itemFields,
 		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
-			ids, err := selectedItems(ctx, c, r)
+			s, err := selectedItems(ctx, c, r)
 			if err != nil {
 				return Outcome{}, err
 			}
-			if len(r.Form["item"]) == 0 && len(ids) > seenLetters(r) {
-				return Outcome{}, errorf(Conflict, "The number of matching dead letters has grown to %d since the page was loaded. Nothing was deleted.", len(ids))
+			if err := s.checkSeen(r); err != nil {
+				return Outcome{}, err
 			}
-			return sweep(ctx, c, r, recipes.ActRemove, ids)
+			return sweep(ctx, c, r, recipes.ActRemove, s)
 		},
 		Command: func(r *Request) string { return itemsCommand(r, "queue rm") },
 		Done:    func(o Outcome) string { return sweepMessage("Deleted", o) },
@@ -117,7 +116,8 @@ func itemFields(r *Request) []Field {
 	if ids := r.Form["item"]; len(ids) > 0 {
 		return []Field{SelectedItems{ids}}
 	}
-	groups, counts := []DeadLetterGroup{{}}, map[string]int{}
+	omitted := queueState(r.Object).Omitted[recipes.ItemDead]
+	groups, counts := []DeadLetterGroup{{Count: omitted}}, map[string]int{}
 	for _, item := range queueState(r.Object).Items {
 		if item.Dead != "" {
 			groups[0].Count++
@@ -130,67 +130,25 @@ func itemFields(r *Request) []Field {
 	delete(counts, "")
 	wanted := r.Form.Get("error")
 	if wanted != "" && counts[wanted] == 0 {
-		counts[wanted] = len(matchingLetters(r))
+		counts[wanted] = len(matchingLetters(r, r.Object))
 	}
 	largest := slices.SortedFunc(maps.Keys(counts), func(a, b string) int {
 		return cmp.Or(cmp.Compare(counts[b], counts[a]), strings.Compare(a, b))
 	})
 	for i, class := range largest {
 		if i < maxGroups || class == wanted { // without its option, the form would submit "all dead letters"
-			groups = append(groups, DeadLetterGroup{class, counts[class]})
+			groups = append(groups, DeadLetterGroup{class, counts[class], omitted > 0})
 		}
 	}
 	return []Field{DeadLetters{groups}}
 }
 
-// selectedItems returns the IDs of the checked items, or else those of the dead letters that match the form now.
-func selectedItems(ctx context.Context, c *operate.Client, r *Request) ([]string, error) {
-	ids := r.Form["item"]
-	if len(ids) > 0 {
-		return ids, nil
-	}
-	queues, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindQueue}, Name: r.Object.Name})
-	if err != nil {
-		return nil, err
-	}
-	for _, o := range queues {
-		r.update(o) // redacts the errors, so that a user who may not see them can't probe for them
-		ids = matchingLetters(r)
-	}
-	if len(ids) == 0 {
-		return nil, errorf(Gone, "No matching dead letters remain.")
-	}
-	return ids, nil
-}
-
-// matchingLetters returns the IDs of the dead letters that match the field "error".
-func matchingLetters(r *Request) (ids []string) {
-	for _, item := range queueState(r.Object).Items {
-		if item.Dead != "" && ErrorMatches(item.LastError, r.Form.Get("error")) {
-			ids = append(ids, item.ID)
-		}
-	}
-	return ids
-}
-
-// seenLetters returns how many dead letters the form showed for the chosen error.
-func seenLetters(r *Request) int {
-	wanted := r.Form.Get("error")
-	for _, field := range r.Form["seen"] {
-		count, class, _ := strings.Cut(field, " ")
-		if n, err := strconv.Atoi(count); err == nil && (class == wanted || class == ErrorClass(wanted)) {
-			return n
-		}
-	}
-	return 0
-}
-
 // sweep requeues or removes as many of the items as it can before ctx expires.
-func sweep(ctx context.Context, c *operate.Client, r *Request, do recipes.Action, ids []string) (Outcome, error) {
-	done, skipped, err := c.Sweep(ctx, r.Object.Name, do, ids, r.reason())
+func sweep(ctx context.Context, c *operate.Client, r *Request, do recipes.Action, s selection) (Outcome, error) {
+	done, skipped, err := c.Sweep(ctx, r.Object.Name, do, s.ids, r.reason())
 	switch {
 	case done > 0: // the user can repeat the action for the rest
-		return Outcome{Count: done, Skipped: skipped, Remaining: len(ids) - done - skipped}, nil
+		return Outcome{Count: done, Skipped: skipped, Remaining: s.unread + len(s.ids) - done - skipped}, nil
 	case err == nil:
 		return Outcome{}, errorf(Conflict, "Nothing was changed, because the items have been modified or are claimed by workers.")
 	}

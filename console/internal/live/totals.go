@@ -34,7 +34,7 @@ func (c *Counts) add(o recipes.Object, sign int) {
 	if s, ok := o.State.(recipes.QueueState); ok {
 		dead := s.Count(time.Time{})[recipes.ItemDead]
 		c.Dead += sign * dead
-		c.Items += sign * (len(s.Items) - dead)
+		c.Items += sign * (s.Total() - dead)
 	}
 }
 

@@ -109,11 +109,12 @@ func (w *Watcher) record(c Change, a Activity) Activity {
 func (r *trendRecorder) recordQueue(c Change) *Trend {
 	s, _ := c.After.State.(recipes.QueueState)
 	pending := sort.Search(len(s.Items), func(i int) bool { return s.Items[i].Dead != "" }) // dead letters sort last
+	dead := len(s.Items) - pending + s.Omitted[recipes.ItemDead]
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	t := r.trend(c.Key, c.At)
 	t.gone = c.After.Gone()
-	t.setDepth(c.At, Depth{int32(pending), int32(len(s.Items) - pending)})
+	t.setDepth(c.At, Depth{int32(s.Total() - dead), int32(dead)})
 	if r.live && !r.reported {
 		t.count(c.At, Outcomes{Succeeded: inferCompleted(c)})
 	}
@@ -187,6 +188,9 @@ func (r *trendRecorder) recordEvent(backend string, e recipes.Event, now time.Ti
 func inferCompleted(c Change) int64 {
 	before, _ := c.Before.State.(recipes.QueueState)
 	after, _ := c.After.State.(recipes.QueueState)
+	if after.Omitted != nil { // a missing item may still exist
+		return 0
+	}
 	sameClaims := slices.EqualFunc(c.Before.Holders(), c.After.Holders(), func(a, b recipes.Entry) bool { return a.ID == b.ID })
 	workerFree := (len(c.Before.Waiters()) > 0 || !sameClaims) && !before.Paused(c.At)
 	missing := map[string]bool{}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"reflect"
 	"slices"
 	"sync"
@@ -114,7 +115,7 @@ func (w *Watcher) watchObjects(ctx context.Context) (err error) {
 		}
 	}()
 	w.beginListing()
-	for change, err := range w.backend.Client.Watch(ctx, recipes.Filter{}) {
+	for change, err := range w.backend.Client.Watch(ctx, recipes.Filter{SummarizeAbove: recipes.LargeQueue}) {
 		if err != nil {
 			return err
 		}
@@ -358,7 +359,7 @@ func sameState(a, b recipes.State) bool {
 	before, aIsQueue := a.(recipes.QueueState)
 	after, bIsQueue := b.(recipes.QueueState)
 	if aIsQueue && bIsQueue {
-		return slices.Equal(before.Items, after.Items) && reflect.DeepEqual(before.Pause, after.Pause)
+		return slices.Equal(before.Items, after.Items) && maps.Equal(before.Omitted, after.Omitted) && reflect.DeepEqual(before.Pause, after.Pause)
 	}
 	return reflect.DeepEqual(a, b)
 }

@@ -125,6 +125,9 @@ func (g *groupState) addJob(o recipes.Object, now time.Time) {
 
 func (g *groupState) addItems(state recipes.State, now time.Time) {
 	s, _ := state.(recipes.QueueState)
+	for state, n := range s.Omitted {
+		g.states[string(state)] += n
+	}
 	for _, item := range s.Items {
 		state := item.State(now)
 		g.states[string(state)]++

@@ -86,7 +86,7 @@ func redactState(o recipes.Object) recipes.State {
 				items[i] = new(redactItem(*item))
 			}
 		}
-		return recipes.QueueState{Items: items, Pause: s.Pause}
+		return recipes.QueueState{Items: items, Pause: s.Pause, Omitted: s.Omitted}
 	}
 	written, _ := recipes.WrittenOf(o.State)
 	return recipes.RegisterState{Written: written, Hidden: true}

@@ -95,5 +95,8 @@ func (m actionModel) participants() (all []participant) {
 }
 
 func letterGroupLabel(g action.DeadLetterGroup) string {
+	if g.Partial {
+		return fmt.Sprintf("%s (at least %d)", newText(g.Error).Shown, g.Count)
+	}
 	return fmt.Sprintf("%s (%d)", cmp.Or(newText(g.Error).Shown, "All dead letters"), g.Count)
 }

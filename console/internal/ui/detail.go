@@ -36,8 +36,9 @@ type detailModel struct {
 
 // itemsView is a table of work queue items.
 type itemsView struct {
-	Items []itemView
-	More  int // items beyond the limit
+	Items   []itemView
+	More    int // items beyond the limit
+	Omitted int // further items that the console has not read, because the queue is large
 }
 
 func (v *itemsView) add(item *recipes.ItemInfo, now time.Time, limit int) {
@@ -124,6 +125,8 @@ func newDetailModel(site Site, s *live.Snapshot, now time.Time, limit int, error
 	for _, item := range m.groupDeadLetters(dead, errorClass) {
 		m.Dead.add(item, now, limit)
 	}
+	m.Dead.Omitted = m.backlog().Omitted[recipes.ItemDead]
+	m.Items.Omitted = m.backlog().Total() - len(m.items()) - m.Dead.Omitted
 	for _, v := range []itemsView{m.Items, m.Dead} {
 		for i := range v.Items {
 			if id := v.Items[i].RawID; id != "" {

@@ -8,6 +8,7 @@ import (
 	"github.com/a-h/templ"
 
 	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -56,7 +57,7 @@ func (v itemsView) selectAllLabel() string {
 	if v.dead() {
 		rows = human.Plural(v.selectable(), "dead letter", "dead letters")
 	}
-	if v.More > 0 {
+	if v.hidden() > 0 {
 		rows += " shown"
 	}
 	return "Select all (" + rows + ")"
@@ -64,9 +65,23 @@ func (v itemsView) selectAllLabel() string {
 
 // notSelectedNote explains what happens to the rows beyond the limit.
 func (v itemsView) notSelectedNote() string {
-	note := human.Plural(v.More, "more is", "more are") + " not shown and will not be selected."
+	note := human.Plural(v.hidden(), "more is", "more are") + " not shown and will not be selected."
 	if v.dead() {
 		note += " To act on all dead letters, select none."
 	}
 	return note
+}
+
+// hidden returns the number of items that the table does not show.
+func (v itemsView) hidden() int { return v.More + v.Omitted }
+
+// listCommand returns the command that lists all items of the queue.
+func (m detailModel) listCommand() string {
+	return "lockctl queue ls " + termtext.ShellQuote(m.Object.Name)
+}
+
+// sampleNote explains which dead letters the error groups and the filter cover, if the queue has omitted ones.
+func (m detailModel) sampleNote() string {
+	total := m.backlog().Count(m.now)[recipes.ItemDead]
+	return "Grouping and filtering by error cover the first " + human.Plural(total-m.Dead.Omitted, "dead letter.", "dead letters.")
 }

@@ -1166,7 +1166,7 @@ func queueDetail(m detailModel) templ.Component {
 			if templ_7745c5c3_Err != nil {
 				return templ_7745c5c3_Err
 			}
-			if len(m.Items.Items) > 0 {
+			if len(m.Items.Items) > 0 || m.Items.Omitted > 0 {
 				templ_7745c5c3_Err = itemTable(m, m.Items, "Items, in delivery order").Render(ctx, templ_7745c5c3_Buffer)
 				if templ_7745c5c3_Err != nil {
 					return templ_7745c5c3_Err

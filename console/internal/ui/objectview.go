@@ -50,7 +50,7 @@ func newObjectView(o recipes.Object, now time.Time) objectView {
 	case recipes.KindElection:
 		v.leader, v.hasLeader = election.LeaderOf(v.Object)
 	case recipes.KindQueue:
-		counts := recipes.QueueState{Items: v.items()}.Count(now)
+		counts := v.backlog().Count(now)
 		for _, state := range itemStates() {
 			v.itemCounts = append(v.itemCounts, counts[state])
 		}
@@ -135,8 +135,14 @@ func (v objectView) hosts() []safeText {
 }
 
 func (v objectView) items() []*recipes.ItemInfo {
+	return v.backlog().Items
+}
+
+// backlog returns a queue's listed and omitted items, without its pause.
+func (v objectView) backlog() recipes.QueueState {
 	s, _ := v.State.(recipes.QueueState)
-	return s.Items
+	s.Pause = nil
+	return s
 }
 
 // pause returns a queue's pause, or nil if the queue is not paused.
@@ -149,7 +155,7 @@ func (v objectView) pause() *recipes.QueuePause {
 
 // itemSummary summarizes a queue's items, without mentioning a pause.
 func (v objectView) itemSummary() safeText {
-	return newText(human.Summary(recipes.Object{Kind: v.Kind, State: recipes.QueueState{Items: v.items()}}, v.now))
+	return newText(human.Summary(recipes.Object{Kind: v.Kind, State: v.backlog()}, v.now))
 }
 
 // itemStates returns the states of a queue's items in display order.

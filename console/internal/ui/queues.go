@@ -94,7 +94,7 @@ func selectRows[R interface{ flow() flowRow }](rows []R) (shown []R, more int) {
 		slices.SortFunc(rows, func(x, y R) int {
 			a, b := x.flow(), y.flow()
 			return cmp.Or(cmp.Compare(max(b.urgency, urgencyFlagged), max(a.urgency, urgencyFlagged)),
-				cmp.Compare(b.succeeded+b.failed, a.succeeded+a.failed), len(b.view.items())-len(a.view.items()), a.compare(b))
+				cmp.Compare(b.succeeded+b.failed, a.succeeded+a.failed), b.view.backlog().Total()-a.view.backlog().Total(), a.compare(b))
 		})
 	}
 	shown = rows[:len(rows)-more]

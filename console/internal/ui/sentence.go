@@ -214,10 +214,12 @@ func (m detailModel) describeQueue() (s sentence) {
 			oldest = item.At
 		}
 	}
-	switch ready {
-	case 0:
+	switch ready += m.backlog().Omitted[recipes.ItemReady]; {
+	case ready == 0:
 		s = s.text("No items are ready.")
-	case 1:
+	case oldest.IsZero(): // workers have claimed all listed items
+		s = s.text("Ready items: %d.", ready)
+	case ready == 1:
 		s = s.text("1 item is ready and has waited ").since(oldest).text(".")
 	default:
 		s = s.text("%d items are ready, and the oldest has waited ", ready).since(oldest).text(".")

@@ -30,7 +30,7 @@ registers, sorted by name. With PREFIX, list only the objects whose names start 
   lockctl ls --kind lock,queue`,
 		Args: cmdline.NameArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return runLs(cmd.Context(), env, recipes.Filter{Kinds: kinds, Prefix: cmdline.OptionalArg(args)})
+			return runLs(cmd.Context(), env, recipes.Filter{Kinds: kinds, Prefix: cmdline.OptionalArg(args), SummarizeAbove: output.MaxListedItems(env)})
 		},
 	}
 	kinds.AddTo(cmd)
@@ -92,7 +92,7 @@ func runShow(ctx context.Context, env *cmdutil.Env, name string, kinds []recipes
 		return err
 	}
 	defer c.Close(&err)
-	objects, err := c.Client.Objects(ctx, recipes.Filter{Kinds: kinds, Name: name})
+	objects, err := c.Client.Objects(ctx, recipes.Filter{Kinds: kinds, Name: name, SummarizeAbove: output.MaxListedItems(env)})
 	if err != nil {
 		return err
 	}

@@ -183,7 +183,7 @@ func checkBackend(ctx context.Context, b backend.Backend, rules []problems.Rule,
 
 // listWithCycles lists the objects under a prefix, and the other locks of any deadlock that may involve them.
 func listWithCycles(ctx context.Context, c *backend.Conn, prefix string) ([]recipes.Object, error) {
-	objects, err := c.Client.Objects(ctx, recipes.Filter{Prefix: prefix})
+	objects, err := c.Client.Objects(ctx, recipes.Filter{Prefix: prefix, SummarizeAbove: recipes.LargeQueue})
 	if err != nil || prefix == "" || !slices.ContainsFunc(objects, func(o recipes.Object) bool { return len(o.NestedWaits()) > 0 }) {
 		return objects, err
 	}

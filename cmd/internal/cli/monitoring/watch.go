@@ -40,7 +40,7 @@ has caught up.`,
 			if exact && args[0] == "" { // an empty name would match every object
 				return &recipes.InvalidError{Field: "name", Problem: "is empty"}
 			}
-			filter := recipes.Filter{Kinds: kinds, Prefix: cmdline.OptionalArg(args)}
+			filter := recipes.Filter{Kinds: kinds, Prefix: cmdline.OptionalArg(args), SummarizeAbove: output.MaxListedItems(env)}
 			if exact {
 				filter.Name, filter.Prefix = filter.Prefix, ""
 			}

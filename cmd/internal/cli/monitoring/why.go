@@ -51,7 +51,10 @@ func investigate(ctx context.Context, c *backend.Conn, name string) (why output.
 		return why, err
 	}
 	why.Queued = true
-	others := recipes.Filter{Name: name, Kinds: []recipes.Kind{recipes.KindQueue, recipes.KindBarrier, recipes.KindLatch, recipes.KindLimiter}}
+	others := recipes.Filter{
+		Name: name, SummarizeAbove: recipes.LargeQueue,
+		Kinds: []recipes.Kind{recipes.KindQueue, recipes.KindBarrier, recipes.KindLatch, recipes.KindLimiter},
+	}
 	if why.Others, err = c.Recipes.Objects(ctx, others); err != nil {
 		return why, err
 	}

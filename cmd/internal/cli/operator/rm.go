@@ -46,7 +46,7 @@ Exits with code 75, without deleting the object, if the object is in use.`,
 }
 
 func runRm(ctx context.Context, env *cmdutil.Env, c *backend.Conn, name string, kinds []recipes.Kind, reason string) error {
-	objects, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: kinds, Name: name})
+	objects, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: kinds, Name: name, SummarizeAbove: recipes.LargeQueue})
 	if err != nil {
 		return err
 	}

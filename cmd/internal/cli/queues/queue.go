@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -60,7 +61,8 @@ func withQueue(
 }
 
 func newQueueLsCommand(env *cmdutil.Env) *cobra.Command {
-	return &cobra.Command{
+	var state string
+	cmd := &cobra.Command{
 		Use:   "ls NAME",
 		Short: "List the items in a queue",
 		Long: `List the items in a queue in delivery order, followed by the dead letters. Each item is in one of
@@ -69,16 +71,18 @@ these states:
   ready    waiting for a worker
   delayed  not deliverable until the time shown
   taken    claimed by the worker shown
-  dead     a dead letter, for the reason shown`,
+  dead     a dead letter, for the reason shown
+
+On SQL databases and Redis, a queue with more than 1,000 items is read in pages and listed by state. Items that
+change during the listing may be missed or repeated.`,
 		Example: `  lockctl queue ls emails
-  lockctl queue ls emails -o json | jq -r 'select(.state == "dead").id'`,
+  lockctl queue ls emails --state dead -o json | jq -r .id`,
 		Args: cmdline.NameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if cmd.Flags().Changed("state") && !slices.Contains([]string{"ready", "delayed", "taken", "dead"}, state) {
+				return cmdutil.UsageErrorf("--state must be ready, delayed, taken or dead, not %q", state)
+			}
 			return withQueue(cmd.Context(), env, args[0], backend.ConnectReader, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, q *queue) error {
-				items, err := q.Items(ctx)
-				if err != nil {
-					return err
-				}
 				pause, err := q.Paused(ctx)
 				if err != nil {
 					return err
@@ -86,10 +90,12 @@ these states:
 				if pause != nil && !env.JSON() {
 					env.Logf("queue %q is %s", args[0], termtext.Escape(pause.String()))
 				}
-				return output.WriteItems(env, output.NewHeader(c, args[0]), items, time.Now())
+				return output.WriteItems(env, output.NewHeader(c, args[0]), q.Scan(ctx, recipes.ItemState(state)), state)
 			})
 		},
 	}
+	cmd.Flags().StringVar(&state, "state", "", "list only the items in this `STATE`: ready, delayed, taken or dead")
+	return cmd
 }
 
 // newItemsCommand returns a command that applies action to unclaimed items. refusal describes the items that it
@@ -103,7 +109,7 @@ func newItemsCommand(env *cmdutil.Env, use, short, refusal string, action recipe
 
 The IDs are processed in order. At the first item that ` + refusal + `, the command stops and exits with
 code 75. Earlier changes are not undone.`,
-		Example: `  lockctl queue ls emails -o json | jq -r 'select(.state == "dead").id' | xargs -r lockctl queue ` + use + ` emails`,
+		Example: `  lockctl queue ls emails --state dead -o json | jq -r .id | xargs -r lockctl queue ` + use + ` emails`,
 		Args:    cmdline.UsageArgs("queue "+use+" NAME ID...", 2, 1<<20),
 		RunE: cmdrun.WithConn(env, backend.NoTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			name, ids := args[0], args[1:]
@@ -137,7 +143,7 @@ Exits with code 75 if the item does not exist.`,
 				case err != nil:
 					return err
 				case env.JSON():
-					return output.WriteItems(env, output.NewHeader(c, args[0]), []output.QueuedItem{item}, time.Now())
+					return output.WriteItemJSON(env, output.NewHeader(c, args[0]), item, time.Now())
 				}
 				return output.WriteItem(env.Stdout, item, time.Now())
 			})

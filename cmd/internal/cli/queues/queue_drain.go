@@ -69,12 +69,11 @@ func (w *queueWorker) reportDelay(ctx context.Context) {
 	if pending > maxListed || err != nil {
 		return
 	}
-	items, _ := w.queue.List(ctx)
 	var due time.Time
-	delayed, now := 0, time.Now()
-	for _, i := range items {
-		if i.State(now) != recipes.ItemDelayed {
-			continue
+	delayed := 0
+	for i, err := range w.queue.Scan(ctx, recipes.ItemDelayed) {
+		if err != nil {
+			return
 		}
 		if delayed++; due.IsZero() || i.Due.Before(due) {
 			due = i.Due

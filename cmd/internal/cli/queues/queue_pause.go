@@ -46,7 +46,7 @@ workers that it detects.`,
 				if err := cmdrun.NewOperator(env, c).Pause(pauseCtx, args[0], o); err != nil {
 					return err
 				}
-				objects, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindQueue}, Name: args[0]})
+				objects, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindQueue}, Name: args[0], SummarizeAbove: recipes.LargeQueue})
 				if err != nil {
 					return err
 				}
