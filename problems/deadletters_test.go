@@ -22,6 +22,6 @@ func TestDeadLettersGiveTheMostCommonReason(t *testing.T) {
 		"2 dead letters; reason: attempt 2 failed":                   {redacted("first"), redacted("second")},
 		"1 dead letter; reason: returned by the worker on attempt 3": {{Dead: "returned by the worker on attempt 3", LastError: "an earlier failure"}},
 	} {
-		require.Equal(t, want, describeDeadLetters(dead))
+		require.Equal(t, want, describeDeadLetters(dead, len(dead)))
 	}
 }

@@ -52,7 +52,7 @@ func (fullSession) TTL() time.Duration { return time.Minute }
 
 // TestEveryRequestIsTraced finds the capabilities by reflection, so it also fails for one that is added later.
 func TestEveryRequestIsTraced(t *testing.T) {
-	blocking, reports := []string{"Advance", "Await", "Follow", "Releases", "Watch"}, 0
+	blocking, reports := []string{"Advance", "Await", "Follow", "Releases", "Watch", "WatchSummarized"}, 0
 	trace := &Trace{Requested: func(context.Context, RequestInfo) { reports++ }}
 	c := &Client{reader: fullStore{}, opts: ClientOptions{Trace: trace}}
 	for _, resolved := range []any{resolveStore(fullStore{}, trace), c.resolveSession(fullSession{}), resolveLeaser(fullLeaser{}, trace)} {
