@@ -61,6 +61,10 @@ var itemMacros = []string{
 		FROM JSON_TABLE({array v_stale}, '$[*]' COLUMNS (name {hex_name} PATH '$[0]', old_id VARCHAR(64) CHARACTER SET ascii PATH '$[1]',
 			id VARCHAR(64) CHARACTER SET ascii PATH '$[2]')) AS stale LIMIT {max_stale}) AS e`,
 
+	"{listed_items}", `(SELECT i, UNHEX(name) AS name, size, SUBSTRING(p_values, start, size) AS value
+		FROM JSON_TABLE(CONVERT(p_items USING utf8mb4), '$[*]' COLUMNS (i FOR ORDINALITY, name {hex_name} PATH '$.name',
+			start INT PATH '$.start', size INT PATH '$.size')) AS listed) AS k`,
+
 	"{on_page}", "NOT (id = v_key AND STRCMP(name, v_name) <= 0) AND (p_state = 'dead' OR {unclaimed})",
 	"{page_columns}", `'item' AS tag, k.name, e.version, e.created, CONCAT(k.id, ' ', HEX(k.name)) AS text,
 			IF(p_headers AND {header e.value} <> '', CONCAT({header e.value}, ',"value":null}'), e.value) AS value`,

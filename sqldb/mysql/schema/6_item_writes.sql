@@ -107,28 +107,41 @@ BEGIN
 	SELECT 'applied' AS tag, i AS number FROM JSON_TABLE(v_applied, '$[*]' COLUMNS (i INT PATH '$')) AS applied;
 END//
 
+-- Inserts all items at once, because other writes wait meanwhile. Only those that may lack the default key are sorted one by one.
 {procedure}put(p_items MEDIUMBLOB, p_values MEDIUMBLOB) {invoker}
 BEGIN
 	{writer};
 	DECLARE v_name {name};
-	DECLARE v_start, v_size INT;
-	DECLARE v_matched, v_written, v_more BOOLEAN DEFAULT FALSE;
+	DECLARE v_now BIGINT;
+	DECLARE v_old, v_written, v_more BOOLEAN;
 	DECLARE v_existing {json_elements} DEFAULT '';
-	DECLARE listed CURSOR FOR SELECT UNHEX(name), start, size FROM JSON_TABLE(CONVERT(p_items USING utf8mb4), '$[*]' COLUMNS (
-		name {hex_name} PATH '$.name', start INT PATH '$.start', size INT PATH '$.size')) AS listed_items;
+	DECLARE unusual CURSOR FOR SELECT k.name, c.serial_no IS NULL
+		FROM {listed_items} LEFT JOIN {table}_changes c ON c.serial_no = v_revision + i
+		WHERE c.serial_no IS NULL OR RIGHT(k.name, 1) = x'00' OR INSTR(k.value, ',"priority":') OR INSTR(k.value, ',"due":')
+			OR INSTR(k.value, ',"first":') OR INSTR(k.value, ',"dead":');
 	{begin_write};
-	OPEN listed;
 	CALL {fn}lock_counter(v_revision);
+	{require_entries};
+	SET v_now = {clock};
+	INSERT INTO {table}_changes
+	SELECT v_revision + i, 'put', v_now, 'item', k.name, 0, '', v_revision + i, 0, '', '', IF(size > {max_logged_value}, NULL, k.value), v_now
+	FROM {listed_items} LEFT JOIN {item_of_k} WHERE e.name IS NULL;
+	SET v_written = ROW_COUNT() > 0;
+	INSERT INTO {table}_entries
+	SELECT 'item', k.name, 0, CONCAT({hash SUBSTRING_INDEX(k.name, x'00', 1)}, 'r7FFFFFFFFFFFFFFF', {hex c.version}), c.version,
+		0, '', '', k.value, v_now, c.version
+	FROM {listed_items} STRAIGHT_JOIN {table}_changes c FORCE INDEX (PRIMARY) ON c.serial_no = v_revision + i;
+	OPEN unusual;
 	items: LOOP
-		{fetch listed INTO v_name, v_start, v_size OR LEAVE items};
-		CALL {fn}write(v_revision, 'item', v_name, 0, v_revision + 1, {clock}, SUBSTRING(p_values, v_start, v_size), v_matched);
-		IF v_matched THEN
-			SET v_written = TRUE;
-		ELSE
+		{fetch unusual INTO v_name, v_old OR LEAVE items};
+		IF v_old THEN
 			SET v_existing = CONCAT(v_existing, ',"', HEX(v_name), '"');
+		ELSE
+			CALL {fn}sort(v_name, 0);
 		END IF;
 	END LOOP;
-	CLOSE listed;
+	CLOSE unusual;
+	SET v_revision = v_revision + JSON_LENGTH(CONVERT(p_items USING utf8mb4));
 	CALL {fn}catch_up(v_revision, v_more);
 	{end_write};
 	IF v_written THEN
