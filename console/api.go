@@ -188,7 +188,7 @@ func writeObjects(ec echo.Context, query ui.ListQuery, field string) error {
 	pretty := wantsPretty(ec)
 	separator := ""
 	for _, row := range rows {
-		data := encodeObject(row, now)
+		data := encodeObject(principalOf(ec).withAllItems(ec.Request().Context(), row), now)
 		if pretty {
 			data = indentJSON(data)
 		}

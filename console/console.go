@@ -215,6 +215,8 @@ type Console struct {
 	actions  *action.Runner
 	trends   trendCache
 
+	queueReads chan struct{} // full while the API reads a whole queue, which takes much memory
+
 	refusals   *refusalLog
 	handshakes refusedHandshakes
 
@@ -246,6 +248,7 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 	c := &Console{
 		opts: o, guard: guard, assets: assets, backends: map[string]Backend{}, writers: map[string]*history.Writer{},
 		refusals: newRefusalLog(o.Warn, o.Now), catchUpTimeout: catchUpTimeout, bodyTimeout: bodyTimeout, stallTimeout: stallTimeout,
+		queueReads: make(chan struct{}, 1),
 	}
 	c.policy.Store(o.Access)
 	c.build(backends)

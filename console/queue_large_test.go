@@ -52,12 +52,22 @@ func TestLargeQueue(t *testing.T) {
 		require.Contains(t, page, want)
 	}
 	_, page = get(t, s.url+"/api/objects")
-	require.Contains(t, page, `"tally":{"dead":1005,"ready":300},"omitted":105`)
+	require.Contains(t, page, `"tally":{"dead":1005,"ready":300}`)
+	require.Contains(t, page, "bounced")
+	require.NotContains(t, page, `"omitted"`)
+	require.Contains(t, page, `"id":"1305"`)
 	require.EqualValues(t, 1005, scrapeMetrics(t, s.url)[`queue_items{backend="mem",group="/",kind="queue",state="dead"}`])
 	eventually(t, "the problem should count all dead letters", func() bool {
 		open := getJSON[Problems](t, s.url+"/api/problems", nil).Problems
 		return strings.Contains(fmt.Sprintf("%#v", open), "1005 dead letters")
 	})
+
+	anonymous := must(New([]Backend{{Name: "mem", Client: s.client}}, nil))
+	url := serve(t, anonymous)
+	awaitLive(t, anonymous)
+	_, page = get(t, url+"/api/objects")
+	require.Contains(t, page, `"id":"1305"`)
+	require.NotContains(t, page, "bounced", "a worker's error is private")
 
 	form := s.loadForm("delete", recipes.KindQueue, "mails", "error", "refused")
 	_, page = s.postForm("/act?preview=1", form)

@@ -14,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+
 // State is an object's stored state, for embedding. The fields that are set depend on the object's kind.
 //
 // Values of "kind":
@@ -51,7 +52,7 @@ type State struct {
 	// are omitted.
 	Tally map[recipes.ItemState]int `json:"tally,omitempty"`
 	// Omitted is the number of items that "items" lacks. SQL databases and Redis list only the first items of a queue that
-	// has more than 100,000, or 1,000 in the console's API. "queue ls" lists them all.
+	// has more than 100,000. "queue ls" lists them all.
 	Omitted int `json:"omitted,omitempty"`
 
 	Paused *Pause `json:"paused,omitempty"` // the queue's pause, while it is paused
