@@ -18,6 +18,7 @@ type storeDriver struct {
 	creator   driver.BatchCreator
 	deleter   driver.BatchDeleter
 	detacher  driver.Detacher
+	enqueuer  dispatch.Enqueuer // needs no gate, because each call checks the schema
 	expirer   driver.Expirer
 	inspector dispatch.Inspector
 	journal   driver.Journal
@@ -31,6 +32,7 @@ func resolveStore(store driver.Store, t *Trace) *storeDriver {
 	d.creator, _ = store.(driver.BatchCreator)
 	d.deleter, _ = store.(driver.BatchDeleter)
 	d.detacher, _ = store.(driver.Detacher)
+	d.enqueuer, _ = store.(dispatch.Enqueuer)
 	d.expirer, _ = store.(driver.Expirer)
 	d.inspector, _ = store.(dispatch.Inspector)
 	d.journal, _ = store.(driver.Journal)

@@ -25,6 +25,7 @@ type (
 		driver.Stopwatch
 		driver.Counter
 		driver.Detacher
+		dispatch.Enqueuer
 		driver.Expirer
 		driver.Journal
 	}

@@ -14,13 +14,13 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
+
 // Each item is a register, and a claim is a session entry in a queue with the item's name. Idle workers wait on a
 // dispatch lock, which preserves order and prevents a thundering herd:
 //
 //	Put:     create the item with compare-and-swap (queue_put.go)
 //	Take:    acquire the dispatch lock, unless items are available
-//	         let the server choose and claim items (queue_fetch.go), or else
-//	           mirror the queue, and pick and claim an item (queue_mirror.go, queue_cache.go, queue_claim.go)
+//	         let the server choose and claim items (queue_fetch.go), or pick one from a mirror (queue_mirror.go)
 //	         count the attempt (queue_attempt.go); release the dispatch lock
 //	Ack:     delete the item with compare-and-swap, and remove the claim (queue_item.go)
 //	Return:  reschedule or dead-letter the item with compare-and-swap, and then remove the claim

@@ -88,7 +88,7 @@ func (c *itemCache) appearsEnded() (ended bool, changed <-chan struct{}, err err
 
 // checkEnd reads the queue. It returns nil if there is something to wait for, and otherwise the reason to stop.
 func (q *Queue[T]) checkEnd(ctx context.Context) error {
-	items, err := q.client.list(ctx, q.scope(driver.SpaceItem))
+	items, err := readUntilClosed(ctx, q.client, q.countItems)
 	if err != nil {
 		return err
 	}
@@ -105,13 +105,7 @@ func (q *Queue[T]) checkEnd(ctx context.Context) error {
 			return nil
 		}
 	}
-	pending := 0
-	for _, e := range items {
-		if readRecord(e).Dead == "" {
-			pending++
-		}
-	}
-	return drainEnd(pending, len(items)-pending, pause != nil && pause.Until.IsZero())
+	return drainEnd(items.pending, items.dead, pause != nil && pause.Until.IsZero())
 }
 
 // drainEnd returns the reason to stop draining a queue that has no claims, or nil if there is something to wait for.

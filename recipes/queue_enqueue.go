@@ -34,7 +34,7 @@ func (p *bulkPut[T]) stage(ctx context.Context, tx any) error {
 	if client.ctx.Err() != nil {
 		return ErrClosed
 	}
-	if enqueuer := client.store.enqueuer(); enqueuer != nil {
+	if enqueuer := client.store.enqueuer; enqueuer != nil {
 		request := dispatch.Enqueue{Queue: p.queue.name, MaxItems: p.queue.maxItems(), Batches: p.allBatches()}
 		if err := enqueuer.Enqueue(ctx, tx, request); !errors.Is(err, errors.ErrUnsupported) {
 			return err
@@ -55,17 +55,4 @@ func (p *bulkPut[T]) allBatches() (batches [][]dispatch.NewItem) {
 		}
 		batches, p.next = append(batches, batch), indexes[len(indexes)-1]+1
 	}
-}
-
-// enqueuer returns nil if the driver lacks the capability. It needs no gate, because each call checks the schema.
-func (d *storeDriver) enqueuer() dispatch.Enqueuer {
-	store := d.Store
-	if gated, ok := store.(gatedStore); ok {
-		store = gated.Store
-	}
-	if traced, ok := store.(tracedStore); ok {
-		store = traced.Store
-	}
-	enqueuer, _ := store.(dispatch.Enqueuer)
-	return enqueuer
 }

@@ -166,7 +166,7 @@ func (f *itemFetcher) fallBack(cause error) {
 	first := f.mirrorUntil.IsZero()
 	f.mirrorUntil = time.Now().Add(mirrorPeriod)
 	f.mu.Unlock()
-	if first && cause != dispatch.ErrUnsupported { // TEMP
+	if first {
 		f.client.Warn(f.client.ctx, fmt.Errorf("each worker reads all of queue %q: %w", f.name, cause))
 	}
 	f.fail(cause, f.waiting()...)

@@ -39,6 +39,9 @@ func (d *storeDriver) trace(t requestTracer) {
 	if d.detacher != nil {
 		d.detacher = tracedDetacher{d.detacher, t}
 	}
+	if d.enqueuer != nil {
+		d.enqueuer = tracedEnqueuer{d.enqueuer, t}
+	}
 	if d.expirer != nil {
 		d.expirer = tracedExpirer{d.expirer, t}
 	}
@@ -212,6 +215,16 @@ func (t tracedDetacher) Extend(ctx context.Context, e driver.Entry, value []byte
 func (t tracedDetacher) Remove(ctx context.Context, e driver.Entry) (err error) {
 	defer t.report(ctx, time.Now(), "leave", displayName(e.Queue), &err)
 	return t.Detacher.Remove(ctx, e)
+}
+
+type tracedEnqueuer struct {
+	dispatch.Enqueuer
+	requestTracer
+}
+
+func (t tracedEnqueuer) Enqueue(ctx context.Context, tx any, request dispatch.Enqueue) (err error) {
+	defer t.report(ctx, time.Now(), "swap", request.Queue, &err)
+	return t.Enqueuer.Enqueue(ctx, tx, request)
 }
 
 type tracedExpirer struct {

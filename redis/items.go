@@ -16,8 +16,6 @@ import (
 
 // This file has the operations on work queues. lua/item_index.lua describes the index that they use.
 
-var _ txstore.ItemOps = (*ops)(nil)
-
 var (
 	errIndexBehind = errors.New("the index of queue items is being updated")
 	errIndexStale  = fmt.Errorf("%w: the index is out of date, and this client cannot write to it; "+

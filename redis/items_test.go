@@ -31,7 +31,6 @@ var itemNow = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 // An itemEnv uses one work queue with the documented ACL rules.
 type itemEnv struct {
 	txstore.Ops
-	txstore.ItemOps
 	t        *testing.T
 	admin    *goredis.Client
 	reader   txstore.ItemOps // may not write
@@ -50,7 +49,7 @@ func newItemEnv(t *testing.T) *itemEnv {
 	}
 	ops := open("writer")
 	require.NoError(t, ops.OpenSession(t.Context(), itemSession, time.Hour))
-	return &itemEnv{Ops: ops, ItemOps: ops.(txstore.ItemOps), t: t, admin: server.Client(t), reader: open("reader", "-@write").(txstore.ItemOps)}
+	return &itemEnv{Ops: ops, t: t, admin: server.Client(t), reader: open("reader", "-@write")}
 }
 
 func itemWrite(id int, header string) txstore.Write {

@@ -71,22 +71,14 @@ type itemCount struct {
 	added atomic.Int64 // by this client since the count, including items that were rolled back
 }
 
-// enqueuers has the *enqueuer of each open *Store that has used one.
-var enqueuers sync.Map
-
 var _ dispatch.Enqueuer = (*Store)(nil)
 
 // Enqueue implements dispatch.Enqueuer.
 func (s *Store) Enqueue(ctx context.Context, tx any, request dispatch.Enqueue) error {
-	ops, ok := s.ops.(EnqueueOps)
-	if !ok {
+	e, n := s.enqueuer, 0
+	if e == nil {
 		return errors.ErrUnsupported
 	}
-	state, loaded := enqueuers.LoadOrStore(s, &enqueuer{store: s, ops: ops})
-	if !loaded {
-		context.AfterFunc(s.tasks.ctx, func() { enqueuers.Delete(s) })
-	}
-	e, n := state.(*enqueuer), 0
 	for _, batch := range request.Batches {
 		n += len(batch)
 	}

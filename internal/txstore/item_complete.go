@@ -102,7 +102,7 @@ func (s *Store) sendCompletions(queue string, batch []*queuedCompletion) {
 	defer context.AfterFunc(batch[len(batch)-1].ctx, cancel)() // all callers wait equally long, so the last one gives up last
 	var completed []bool
 	err := s.send(ctx, func(ctx context.Context) (err error) {
-		completed, err = s.items.CompleteItems(ctx, request, quiet)
+		completed, err = s.ops.CompleteItems(ctx, request, quiet)
 		return err
 	})
 	switch {

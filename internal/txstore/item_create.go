@@ -18,7 +18,7 @@ func (s *Store) CreateBatch(ctx context.Context, items []driver.Entry) (created 
 		writes[i] = Write{Register: e.Queue, Value: e.Value}
 	}
 	err = s.send(ctx, func(ctx context.Context) (err error) {
-		created, err = s.items.CreateItems(ctx, writes)
+		created, err = s.ops.CreateItems(ctx, writes)
 		return err
 	})
 	switch {

@@ -20,7 +20,7 @@ var _ dispatch.Inspector = (*Store)(nil)
 // TallyItems implements dispatch.Inspector.
 func (s *Store) TallyItems(ctx context.Context, name string, prefix bool) (tallies []dispatch.Tally, err error) {
 	err = s.resendLarge(ctx, func(ctx context.Context) (err error) {
-		tallies, err = s.items.TallyItems(ctx, name, prefix, time.Now())
+		tallies, err = s.ops.TallyItems(ctx, name, prefix, time.Now())
 		return err
 	})
 	return tallies, err
@@ -30,7 +30,7 @@ func (s *Store) TallyItems(ctx context.Context, name string, prefix bool) (talli
 func (s *Store) PageItems(ctx context.Context, request dispatch.Page) (_ []driver.Entry, cursor string, err error) {
 	var rows []Row
 	err = s.resendLarge(ctx, func(ctx context.Context) (err error) {
-		rows, cursor, err = s.items.PageItems(ctx, Page(request))
+		rows, cursor, err = s.ops.PageItems(ctx, Page(request))
 		return err
 	})
 	return entriesOf(rows), cursor, err

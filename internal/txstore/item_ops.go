@@ -9,16 +9,15 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-
-// ItemOps are the operations of a backend whose server chooses the items of work queues; see package dispatch. The rules
-// of [Ops] apply. They see the writes of every client version, and log each change as the equivalent methods of Ops do. Each
+// ItemOps are the part of [Ops] with which a server chooses the items of work queues; see package dispatch.
+// They see the writes of every client version, and log each change as the equivalent methods of Ops do. Each
 // may return dispatch.ErrUnsupported, for example if the schema is outdated.
 //
 // An item is available if its ID is not empty, its claim queue has no entry, and its [dispatch.Header] is neither dead nor
 // due after the caller's time. Due times may be rounded up to a millisecond. Once an item was due for one caller, it may
 // count as due for all.
 //
-// With these operations, a backend that has a Notifier ignores Write.Quiet for a new item if a worker is likely to be waiting
+// A backend that has a Notifier ignores Write.Quiet for a new item if a worker is likely to be waiting
 // for it: the queue has an entry in driver.SpaceTurn, and no other available item.
 type ItemOps interface {
 	// TakeItems adds a claim to each of the first available items, and returns them in delivery order. It replaces a fresh

@@ -29,7 +29,7 @@ func (s *session) TakeItems(ctx context.Context, queue string, limit int, claim 
 	var rows []TakenRows
 	for backoff := (retry.Backoff{}); ; {
 		err := s.store.send(ctx, func(ctx context.Context) (err error) {
-			rows, err = s.store.items.TakeItems(ctx, request)
+			rows, err = s.store.ops.TakeItems(ctx, request)
 			return err
 		})
 		if err == nil {
@@ -59,7 +59,7 @@ func (s *session) PeekItems(ctx context.Context, queue string) (dispatch.Outlook
 	for reaped := []string(nil); ; {
 		var p Peeked
 		if err := s.store.resend(ctx, func(ctx context.Context) (err error) {
-			p, err = s.store.items.PeekItems(ctx, queue, time.Now())
+			p, err = s.store.ops.PeekItems(ctx, queue, time.Now())
 			return err
 		}); err != nil {
 			return dispatch.Outlook{}, err

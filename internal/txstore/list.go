@@ -43,7 +43,7 @@ func (s *Store) read(ctx context.Context, scope driver.Scope, except ...string) 
 	}
 	request := func(ctx context.Context) (err error) {
 		if len(except) > 0 {
-			snapshot, err = s.items.ReadExcept(ctx, scope, except)
+			snapshot, err = s.ops.ReadExcept(ctx, scope, except)
 		} else {
 			snapshot, err = s.ops.Read(ctx, scope)
 		}

@@ -53,6 +53,8 @@ const (
 // Operations that take a session return [driver.ErrSessionOver], and change nothing, if it is expired or missing. Other
 // errors are those of package driver: an error that it does not define means that the outcome is unknown.
 type Ops interface {
+	ItemOps
+
 	// OpenSession creates a session that expires after ttl.
 	OpenSession(ctx context.Context, session string, ttl time.Duration) error
 

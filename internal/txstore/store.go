@@ -52,7 +52,6 @@ type Backend struct {
 type Store struct {
 	backend Backend
 	ops     Ops
-	items   ItemOps
 	ttl     time.Duration
 	maxTTL  time.Duration // 0 if the TTL is fixed
 	poll    time.Duration // the longest polling interval without hints
@@ -67,6 +66,7 @@ type Store struct {
 	janitor  janitor
 
 	completions completions
+	enqueuer    *enqueuer // nil if the backend has no EnqueueOps
 	interrupted interruptedFollows
 
 	restore     restoreTracker
@@ -91,7 +91,7 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 		o = *opts
 	}
 	s := &Store{
-		backend: b, ops: b.Ops, items: ItemsOf(b.Ops), ttl: cmp.Or(o.TTL, defaultTTL), maxTTL: o.MaxTTL, poll: cmp.Or(o.Poll, b.Poll),
+		backend: b, ops: b.Ops, ttl: cmp.Or(o.TTL, defaultTTL), maxTTL: o.MaxTTL, poll: cmp.Or(o.Poll, b.Poll),
 		timeout: cmp.Or(o.Client.ConnectTimeout, defaultTimeout), tasks: newTasks(), janitor: janitor{pruning: make(chan struct{}, 1)},
 	}
 	if pooled, ok := b.Leaser.(driver.Pooled); ok && pooled.PoolSize() > 0 {
@@ -100,6 +100,9 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 	s.hub = &hub{notifier: b.Notifier, tasks: s.tasks, topics: map[string]*topic{}}
 	s.calls.store = s
 	s.calls.combiner, _ = b.Ops.(Combiner)
+	if ops, ok := b.Ops.(EnqueueOps); ok {
+		s.enqueuer = &enqueuer{store: s, ops: ops}
+	}
 	s.prober = newProber(s)
 	client, err := recipes.NewBridgedClient(s, s.leaser(), &o)
 	if err != nil {

@@ -37,7 +37,7 @@ func newTestQueue(t *testing.T, d testDB) *testQueue {
 	require.NoError(t, mysql.MigrateRecipes(t.Context(), d.admin, nil))
 	ops := d.ops(t, "root")
 	require.NoError(t, ops.OpenSession(t.Context(), "worker", time.Hour))
-	return &testQueue{testDB: d, t: t, items: txstore.ItemsOf(ops)}
+	return &testQueue{testDB: d, t: t, items: ops}
 }
 
 func storedItem(fields string) []byte { return []byte(`{"write":"W"` + fields + `,"value":1}`) }
@@ -122,7 +122,7 @@ func testStaleItems(t *testing.T, d testDB) {
 	q.writeOld(`,"first":4,"priority":-1`, "oldest")
 
 	d.createUser(t, "viewer")
-	viewer := &testQueue{t: t, items: txstore.ItemsOf(d.ops(t, "viewer"))}
+	viewer := &testQueue{t: t, items: d.ops(t, "viewer")}
 	ready := []string{"urgent", "tie1", "tie2", "revived", "kept", "oldest"}
 	check := func() {
 		tallies, err := viewer.items.TallyItems(t.Context(), "q", false, time.Now())

@@ -23,7 +23,6 @@ import (
 // An itemQueue calls the operations for the work queue "q".
 type itemQueue struct {
 	txstore.Ops
-	txstore.ItemOps
 	url      string
 	db       *sql.DB
 	sequence uint64
@@ -34,7 +33,7 @@ func openItemQueue(t *testing.T, url string) *itemQueue {
 	b, err := postgres.Backend(url, "")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, b.Leaser.Close()) })
-	return &itemQueue{Ops: b.Ops, ItemOps: b.Ops.(txstore.ItemOps), url: url, db: openDB(t, url)}
+	return &itemQueue{Ops: b.Ops, url: url, db: openDB(t, url)}
 }
 
 func storedItem(fields string) []byte { return []byte(`{"write":"w"` + fields + `,"value":1}`) }

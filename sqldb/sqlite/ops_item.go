@@ -9,8 +9,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-var _ txstore.ItemOps = (*ops)(nil)
-
 // ofClaims selects the claims of the queue whose prefix is ?1, given the end of its range as ?2.
 const ofClaims = "space = 'claim' AND name > ?1 AND name < ?2"
 

@@ -37,7 +37,7 @@ func (d *database) open(l *link, o recipes.LeaseOptions) (*recipes.Client, error
 		b.Ops = txtest.Intercept(b.Ops, txtest.OldSchema)
 	}
 	if d.batches {
-		b.Ops = linkedCombiner{b.Ops, txstore.ItemsOf(b.Ops), d.Ops, l}
+		b.Ops = linkedCombiner{b.Ops, d.Ops, l}
 	}
 	if b.Notifier != nil {
 		b.Notifier = linkedNotifier{b.Notifier, l}
@@ -73,7 +73,6 @@ func (d *database) leftovers(sessions bool) (left []string, err error) {
 // A linkedCombiner sends the calls that Redis combines in one request. Like PostgreSQL, it reorders them and declines some.
 type linkedCombiner struct {
 	txstore.Ops
-	txstore.ItemOps
 	server txstore.Ops
 	link   *link
 }

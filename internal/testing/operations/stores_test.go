@@ -87,7 +87,7 @@ func postgreSQL(t *testing.T, server *pgserver.Server) database {
 	}
 	d.dumpTables = func() string {
 		target := postgreSQL(t, server)
-		target.shell(command(t, "", tool("pg_dump"), "-t", "distributed_locks*", d.url))
+		target.shell(command(t, "", tool("pg_dump"), "-t", "distributed_locks*", "-T", "*_staged", d.url))
 		return target.url
 	}
 	d.replica = func() (string, func()) {

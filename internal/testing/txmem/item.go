@@ -13,8 +13,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-var _ txstore.ItemOps = (*DB)(nil)
-
 type item struct {
 	txstore.Row
 	dispatch.Header

@@ -138,42 +138,42 @@ func (i intercepted) Prune(ctx context.Context) error {
 
 func (i intercepted) TakeItems(ctx context.Context, request txstore.Take) ([]txstore.TakenRows, error) {
 	return through(ctx, i.around, "TakeItems", true, func(ctx context.Context) ([]txstore.TakenRows, error) {
-		return txstore.ItemsOf(i.ops).TakeItems(ctx, request)
+		return i.ops.TakeItems(ctx, request)
 	})
 }
 
 func (i intercepted) PeekItems(ctx context.Context, queue string, now time.Time) (txstore.Peeked, error) {
 	return through(ctx, i.around, "PeekItems", false, func(ctx context.Context) (txstore.Peeked, error) {
-		return txstore.ItemsOf(i.ops).PeekItems(ctx, queue, now)
+		return i.ops.PeekItems(ctx, queue, now)
 	})
 }
 
 func (i intercepted) CompleteItems(ctx context.Context, items []txstore.Completion, quiet bool) ([]bool, error) {
 	return through(ctx, i.around, "CompleteItems", true, func(ctx context.Context) ([]bool, error) {
-		return txstore.ItemsOf(i.ops).CompleteItems(ctx, items, quiet)
+		return i.ops.CompleteItems(ctx, items, quiet)
 	})
 }
 
 func (i intercepted) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, error) {
-	return through(ctx, i.around, "CreateItems", true, func(ctx context.Context) ([]bool, error) { return txstore.ItemsOf(i.ops).CreateItems(ctx, items) })
+	return through(ctx, i.around, "CreateItems", true, func(ctx context.Context) ([]bool, error) { return i.ops.CreateItems(ctx, items) })
 }
 
 func (i intercepted) TallyItems(ctx context.Context, name string, prefix bool, now time.Time) ([]dispatch.Tally, error) {
 	return through(ctx, i.around, "TallyItems", false, func(ctx context.Context) ([]dispatch.Tally, error) {
-		return txstore.ItemsOf(i.ops).TallyItems(ctx, name, prefix, now)
+		return i.ops.TallyItems(ctx, name, prefix, now)
 	})
 }
 
 func (i intercepted) PageItems(ctx context.Context, request txstore.Page) ([]txstore.Row, string, error) {
 	p, err := through(ctx, i.around, "PageItems", false, func(ctx context.Context) (pair[[]txstore.Row, string], error) {
-		return pairOf(txstore.ItemsOf(i.ops).PageItems(ctx, request))
+		return pairOf(i.ops.PageItems(ctx, request))
 	})
 	return p.a, p.b, err
 }
 
 func (i intercepted) ReadExcept(ctx context.Context, scope driver.Scope, queues []string) (txstore.Snapshot, error) {
 	return through(ctx, i.around, "Read", false, func(ctx context.Context) (txstore.Snapshot, error) {
-		return txstore.ItemsOf(i.ops).ReadExcept(ctx, scope, queues)
+		return i.ops.ReadExcept(ctx, scope, queues)
 	})
 }
 

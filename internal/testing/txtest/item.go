@@ -53,8 +53,8 @@ func (x *itemTest) swap(register driver.Queue, old uint64, value []byte) uint64 
 	return row.Version
 }
 
-func (x *itemTest) put(id, fields string) uint64 {
-	return x.swap(txstore.ItemRegister(itemQueue, id), 0, []byte(storedItem(fields)))
+func (x *itemTest) put(id, fields string) {
+	x.swap(txstore.ItemRegister(itemQueue, id), 0, []byte(storedItem(fields)))
 }
 
 func (x *itemTest) request(limit int) txstore.Take {
@@ -68,7 +68,7 @@ func (x *itemTest) request(limit int) txstore.Take {
 // send checks that a request returns the items with the given IDs, in that order.
 func (x *itemTest) send(request txstore.Take, want ...string) []txstore.TakenRows {
 	x.t.Helper()
-	taken, err := txstore.ItemsOf(x.ops).TakeItems(x.ctx, request)
+	taken, err := x.ops.TakeItems(x.ctx, request)
 	require.NoError(x.t, err)
 	var got []string
 	for _, rows := range taken {
@@ -88,13 +88,13 @@ func (x *itemTest) complete(taken ...txstore.TakenRows) []bool {
 	for _, rows := range taken {
 		items = append(items, txstore.Completion{Claim: rows.Claim.Key, Version: rows.Item.Version})
 	}
-	completed, err := txstore.ItemsOf(x.ops).CompleteItems(x.ctx, items, false)
+	completed, err := x.ops.CompleteItems(x.ctx, items, false)
 	require.NoError(x.t, err)
 	return completed
 }
 
 func (x *itemTest) peek() txstore.Peeked {
-	p, err := txstore.ItemsOf(x.ops).PeekItems(x.ctx, itemQueue, x.now)
+	p, err := x.ops.PeekItems(x.ctx, itemQueue, x.now)
 	require.NoError(x.t, err)
 	return p
 }
@@ -102,7 +102,7 @@ func (x *itemTest) peek() txstore.Peeked {
 // list returns the IDs of the items in a state, which it reads in small pages.
 func (x *itemTest) list(state dispatch.State) (ids []string) {
 	for page := (txstore.Page{Queue: itemQueue, State: state, Now: x.now, Limit: 2, Headers: true}); ; {
-		rows, cursor, err := txstore.ItemsOf(x.ops).PageItems(x.ctx, page)
+		rows, cursor, err := x.ops.PageItems(x.ctx, page)
 		require.NoError(x.t, err)
 		require.LessOrEqual(x.t, len(rows), page.Limit)
 		for _, row := range rows {
@@ -171,7 +171,7 @@ func testItemStates(t *testing.T, e env) {
 			{Queue: itemQueue, Dead: 3, Claimed: 1, Delayed: 3, Ready: 3, Oldest: "ready0"}, {Queue: itemQueue + "2", Ready: 1, Oldest: "other"},
 		}
 		for prefix, want := range map[bool][]dispatch.Tally{false: want[:1], true: want} {
-			tallies, err := txstore.ItemsOf(x.ops).TallyItems(x.ctx, itemQueue, prefix, x.now)
+			tallies, err := x.ops.TallyItems(x.ctx, itemQueue, prefix, x.now)
 			require.NoError(t, err)
 			require.ElementsMatch(t, want, tallies)
 		}
@@ -183,7 +183,7 @@ func testItemStates(t *testing.T, e env) {
 		require.Equal(t, []string{"ready2", "ready1", "ready0", "delayed2"}, x.list(dispatch.Ready))
 		require.Equal(t, []string{"delayed1", "delayed0"}, x.list(dispatch.Delayed))
 
-		snapshot, err := txstore.ItemsOf(x.ops).ReadExcept(x.ctx, driver.Scope{Prefix: true}, []string{itemQueue})
+		snapshot, err := x.ops.ReadExcept(x.ctx, driver.Scope{Prefix: true}, []string{itemQueue})
 		require.NoError(t, err)
 		require.Len(t, snapshot.Rows, 2, "the claim, and the other queue's item")
 	})
@@ -216,7 +216,7 @@ func testItemRequestsRepeated(t *testing.T, e env) {
 
 		_, _, err := x.ops.EndSession(x.ctx, itemSession, false)
 		require.NoError(t, err)
-		_, err = txstore.ItemsOf(x.ops).TakeItems(x.ctx, x.request(1))
+		_, err = x.ops.TakeItems(x.ctx, x.request(1))
 		require.ErrorIs(t, err, driver.ErrSessionOver)
 		require.True(t, x.peek().Ready && !x.peek().Claimed)
 		require.Equal(t, []string{"c", "b", "a"}, x.list(dispatch.Ready))
@@ -234,7 +234,7 @@ func testItemChangesAreLogged(t *testing.T, e env) {
 		for _, id := range []string{"z", "old", "a"} {
 			writes = append(writes, txstore.Write{Register: txstore.ItemRegister(itemQueue, id), Value: []byte(storedItem(""))})
 		}
-		created, err := txstore.ItemsOf(x.ops).CreateItems(x.ctx, writes)
+		created, err := x.ops.CreateItems(x.ctx, writes)
 		require.NoError(t, err)
 		require.Equal(t, []bool{true, false, true}, created)
 		x.complete(x.take(3, "z", "a")...)

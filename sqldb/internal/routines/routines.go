@@ -25,7 +25,7 @@ import (
 // A result set may omit columns if the others have these names.
 type Caller func(ctx context.Context, conn *sql.Conn, routine string, args []any, read func(*sql.Rows) error) error
 
-// Ops implements txstore.Ops.
+// Ops implements txstore.Ops, together with Items.
 type Ops struct {
 	// Store provides the connections, and maps errors.
 	Store *sqldb.Store
@@ -41,8 +41,6 @@ type Ops struct {
 
 	doubt doubt
 }
-
-var _ txstore.Ops = (*Ops)(nil)
 
 // A record is one row of a result set.
 type record struct {
