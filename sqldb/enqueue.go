@@ -13,8 +13,9 @@ import (
 // While tx is open, it blocks no producer or worker, except on SQLite, which has one writer at a time. An item is skipped, without
 // an error, if the queue has its ID when it arrives. PutOptions.Delay counts from the call. PutOptions.Replace is not supported.
 //
-// On MySQL, items arrive shortly after the commit, when the queue's client or a worker polls. Workers of v0.0.3 and earlier do not
-// poll for them. On PostgreSQL, items arrive during the commit, which delays other clients' writes if many items specify an ID.
+// On MySQL, items arrive shortly after the commit, when the queue's client or a worker polls, or when a client that may write
+// lists or counts them. Clients of v0.0.3 and earlier do none of that. On PostgreSQL, items arrive during the commit, which
+// delays other clients' writes if many items specify an ID.
 //
 // On MySQL above READ COMMITTED, but not on MariaDB, undoing a call with ROLLBACK TO SAVEPOINT leaves a gap lock. Until tx ends,
 // that lock blocks Enqueue in other transactions, but neither Put nor workers.
@@ -23,7 +24,7 @@ import (
 // has none free, or gets no reply within a second, Enqueue continues, and that check applies to later calls.
 //
 // Enqueue returns [recipes.ErrFull] unless all items fit, and a [*recipes.PutItemError] for an invalid item. Both leave tx
-// unchanged. Roll back after any other error: [recipes.ErrInvalid] for a wrong database or an outdated schema,
+// unchanged. Roll back after any other error: [recipes.ErrInvalid] for a finished transaction, a wrong database or an outdated schema,
 // [recipes.ErrDenied], [recipes.ErrClosed], or [recipes.ErrUnavailable], which wraps the error of the database driver.
 // Different transactions can use one queue concurrently.
 func Enqueue[T any](ctx context.Context, tx Tx, queue *recipes.Queue[T], items ...recipes.PutItem[T]) (ids []string, err error) {

@@ -2,6 +2,7 @@ package mysql_test
 
 import (
 	"database/sql"
+	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -24,6 +25,37 @@ func TestEnqueue(t *testing.T) {
 		Migrate: func(db *sql.DB) error { return mysql.MigrateRecipes(t.Context(), db, nil) },
 		Backend: func() (txstore.Backend, error) { return mysql.Backend(url("root"), "") },
 		Other:   openAsRoot(t, other, other.Database(t)),
+	})
+	t.Run("ProducerExited", func(t *testing.T) {
+		ctx, db := t.Context(), openAsRoot(t, server, database)
+		exec(t, db, "CREATE USER viewer", "GRANT SELECT, EXECUTE ON "+database+".* TO viewer")
+		open := func(user, name string) (*recipes.Client, *recipes.Queue[int]) {
+			c, err := mysql.DialRecipes(ctx, url(user), nil)
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, c.Close()) })
+			q, err := recipes.NewQueue[int](c, name, nil)
+			require.NoError(t, err)
+			exec(t, db, fmt.Sprintf(`INSERT INTO distributed_locks_staged (queue, name, value) VALUES ('%[1]s', '%[1]s\0a', '{"write":"W","value":1}')`, name))
+			return c, q
+		}
+		_, q := open("viewer", "viewed")
+		_, err := q.Len(ctx)
+		require.NoError(t, err)
+
+		_, q = open("root", "paused")
+		require.NoError(t, q.Pause(ctx, nil))
+		_, err = q.TakeRemaining(ctx)
+		require.ErrorIs(t, err, recipes.ErrPaused)
+
+		_, q = open("root", "listed")
+		items, err := q.List(ctx)
+		require.NoError(t, err)
+		require.Len(t, items, 1)
+
+		c, q := open("root", "removed")
+		require.NoError(t, c.Remove(ctx, recipes.KindQueue, q.Name()))
+		_, err = q.TakeRemaining(ctx)
+		require.ErrorIs(t, err, recipes.ErrDrained)
 	})
 	// A user with grants on the tables of version 1 keeps working, and an upgrade grants the new table.
 	t.Run("Grants", func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 // schema/5_item_order.sql describes how work items are indexed.
 
-// recipeOps adds the operations for work items to the required ones.
+// recipeOps implements txstore.Ops and txstore.Publisher.
 type recipeOps struct {
 	*routines.Ops
 	routines.Items

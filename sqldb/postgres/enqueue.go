@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5"
@@ -56,7 +57,9 @@ func (o enqueueOps) Stage(ctx context.Context, tx any, to txstore.Destination, r
 	var database string
 	var current bool
 	table := cmp.Or(to.Table, o.table)
-	if err := queryInTx(ctx, tx, check, []any{table + "_staged"}, &database, &current); err != nil {
+	if err := queryInTx(ctx, tx, check, []any{table + "_staged"}, &database, &current); errors.Is(err, pgx.ErrTxClosed) {
+		return enqueue.Finished(err)
+	} else if err != nil {
 		return cmp.Or(classifyRecipes(err), enqueue.Unusable("PostgreSQL", err))
 	}
 	if err := to.Check(database); err != nil {

@@ -302,6 +302,7 @@ func testRejected(e *Env) {
 	require.NoError(e, tx.Commit())
 	_, err = sqldb.Enqueue(e.ctx, tx, e.Queue, Items("x")...)
 	require.ErrorIs(e, err, sql.ErrTxDone)
+	require.ErrorIs(e, err, recipes.ErrInvalid)
 	e.db = e.d.Other
 	e.awaitError(recipes.ErrInvalid)
 	require.ErrorContains(e, e.Commit("x"), "same database")

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -40,8 +41,14 @@ func QueryRow(ctx context.Context, tx sqldb.Tx, query string, args []any, dest .
 
 // Unusable explains the failure of the first statement, which is how a transaction of another store fails.
 func Unusable(engine string, err error) error {
+	if errors.Is(err, sql.ErrTxDone) {
+		return Finished(err)
+	}
 	return fmt.Errorf("tx must be an open transaction on the queue's %s database: %w", engine, err)
 }
+
+// Finished wraps the error of a transaction that was already committed or rolled back.
+func Finished(err error) error { return fmt.Errorf("%w: tx must be open: %w", recipes.ErrInvalid, err) }
 
 // Outdated returns the error for a schema that cannot stage items.
 func Outdated(table string) error {

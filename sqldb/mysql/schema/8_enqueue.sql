@@ -56,3 +56,12 @@ BEGIN
 	{commit};
 	SELECT v_found, v_pending;
 END//
+
+-- Returns the queues in a half-open range of names that have committed items.
+{procedure}unpublished(p_from {name}, p_to {name}) {invoker}
+BEGIN
+	DECLARE EXIT HANDLER FOR {inaccessible} BEGIN {rollback}; END;
+	{begin_read};
+	SELECT DISTINCT queue FROM {table}_staged FORCE INDEX (by_queue) WHERE queue >= p_from AND queue < p_to;
+	{commit};
+END//
