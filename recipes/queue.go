@@ -14,7 +14,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-
 // Each item is a register, and a claim is a session entry in a queue with the item's name. Idle workers wait on a
 // dispatch lock, which preserves order and prevents a thundering herd:
 //
@@ -73,6 +72,7 @@ const (
 //   - Ordering is approximate, because concurrent workers skip the items that they would contend for. A mirroring worker
 //     (see below) looks at most 63 items ahead within a priority, and may not see the latest items yet. While 64 or more
 //     are available, it may also pass over a returned item for half a second.
+//   - On SQL databases, ordering is also approximate just after hundreds of delayed items have become due together.
 //   - An item may still be delivered just after Pause.
 //   - A delay is stored as a wall-clock time from the clock of the process that set it, and is compared with
 //     the worker's clock. Clock skew lengthens or shortens the delay accordingly.

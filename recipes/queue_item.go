@@ -25,6 +25,8 @@ type Item[T any] struct {
 	entry driver.Entry // the item's register, after the attempt was counted
 	rec   itemRecord
 
+	replaced atomic.Bool // the settlement found that a Put had replaced the item
+
 	mu      sync.Mutex
 	settled bool        // Ack, Return or Release has succeeded
 	pending *settlement // nil unless one of them is in progress
@@ -252,6 +254,7 @@ func (i *Item[T]) write(rec *itemRecord) error {
 			i.hold.unlockAsync()
 			return i.hold.lock.lostError(LostUnknown, errItemChanged)
 		}
+		i.replaced.Store(true)
 		_ = i.hold.Unlock(c.ctx) // see the default case
 	case err != nil:
 		return err

@@ -29,6 +29,7 @@ func (w *workPool[T]) process(item *Item[T]) {
 		w.finish(item, w.decide(item, result, cause))
 	}()
 	result = w.handler(ctx, item)
+	_ = errors.Is(result, errHandlerExited) // unwrapping a typed nil pointer panics, which must happen here and not in decide
 }
 
 // handlerContext returns the context for an item's handler. Call release when the handler has returned.
@@ -123,6 +124,9 @@ func (w *workPool[T]) finish(item *Item[T], e WorkEvent) {
 		e.Kind, e.Delay = WorkUnsettled, 0
 		w.notify(e)
 	case !byHandler:
+		if e.Kind != WorkDone && item.replaced.Load() {
+			e.Kind, e.Delay = WorkReplaced, 0
+		}
 		w.notify(e)
 	case e.Result != nil:
 		w.queue.client.Warn(w.taking, fmt.Errorf("the handler failed after it had settled item %s of queue %q: %w", item.id, w.queue.name, e.Result))

@@ -51,6 +51,7 @@ const (
 	WorkFailed    WorkEventKind = "failed"    // the item will be retried after Delay
 	WorkDead      WorkEventKind = "dead"      // the item became a dead letter
 	WorkPostponed WorkEventKind = "postponed" // the item will be redelivered after Delay, and the attempt does not count
+	WorkReplaced  WorkEventKind = "replaced"  // the attempt did not succeed, and a newer value is delivered instead; see PutOptions.Replace
 	WorkUnsettled WorkEventKind = "unsettled" // the claim was lost or the outcome is unconfirmed, so the item may be redelivered
 )
 
@@ -82,6 +83,8 @@ func (e WorkEvent) warning(queue string) error {
 		return fmt.Errorf("item %s of queue %q will be retried in %v: attempt %d failed: %w", e.ID, queue, e.Delay.Round(time.Millisecond), e.Attempt, result)
 	case WorkDead:
 		return fmt.Errorf("item %s of queue %q is now a dead letter: attempt %d failed: %w", e.ID, queue, e.Attempt, result)
+	case WorkReplaced:
+		return fmt.Errorf("item %s of queue %q was replaced by a newer value: attempt %d failed: %w", e.ID, queue, e.Attempt, result)
 	case WorkUnsettled:
 		if result != nil {
 			return fmt.Errorf("%w; attempt %d failed: %w", e.Err, e.Attempt, result)

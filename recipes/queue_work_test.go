@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"os"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -50,14 +51,29 @@ func TestWorkSurvivesBadHandlers(t *testing.T) {
 				runtime.Goexit()
 			case 3:
 				return item.Return(ctx, 0)
+			case 4:
+				return (*os.PathError)(nil)
 			}
 			time.Sleep(time.Minute)
 			return nil
 		}, &recipes.WorkOptions{Timeout: time.Second, Drain: true}))
-		require.Len(t, f.warnings, 3)
-		for _, want := range []string{"attempt 1 failed: timed out after 1s", "Goexit", "still being processed"} {
+		require.Len(t, f.warnings, 4)
+		for _, want := range []string{"attempt 1 failed: timed out after 1s", "Goexit", "nil pointer", "still being processed"} {
 			require.ErrorContains(t, <-f.warnings, want)
 		}
+	})
+}
+
+func TestWorkReportsReplacedItem(t *testing.T) {
+	withWorkFixture(t, func(t *testing.T, f *workFixture) {
+		require.NoError(t, f.Work(t.Context(), func(ctx context.Context, item *recipes.Item[int]) error {
+			if item.Value == 2 {
+				return nil
+			}
+			_, err := f.Put(ctx, 2, &recipes.PutOptions{ID: "a", Replace: true})
+			return recipes.NoRetry(errors.Join(err, errors.New("outdated")))
+		}, &recipes.WorkOptions{Drain: true}))
+		require.ErrorContains(t, <-f.warnings, "was replaced by a newer value: attempt 1 failed: outdated")
 	})
 }
 

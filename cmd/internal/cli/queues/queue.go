@@ -21,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+
 type (
 	queue = recipes.Queue[json.RawMessage]
 	item  = recipes.Item[json.RawMessage]
@@ -73,7 +74,8 @@ these states:
   taken    claimed by the worker shown
   dead     a dead letter, for the reason shown
 
-On SQL databases and Redis, a queue with more than 1,000 items is read in pages and listed by state. Items that
+On SQL databases and Redis, a queue with more than 1,000 items is read in pages and listed by state.
+Items whose delay has ended since the last delivery then follow the other ready items. Items that
 change during the listing may be missed or repeated.`,
 		Example: `  lockctl queue ls emails
   lockctl queue ls emails --state dead -o json | jq -r .id`,
@@ -109,8 +111,9 @@ func newItemsCommand(env *cmdutil.Env, use, short, refusal string, action recipe
 
 The IDs are processed in order. At the first item that ` + refusal + `, the command stops and exits with
 code 75. Earlier changes are not undone.`,
-		Example: `  lockctl queue ls emails --state dead -o json | jq -r .id | xargs -r lockctl queue ` + use + ` emails`,
-		Args:    cmdline.UsageArgs("queue "+use+" NAME ID...", 2, 1<<20),
+		Example: `  lockctl queue ls emails --state dead -o json | jq -r .id |
+    tr '\n' '\0' | xargs -0r lockctl queue ` + use + ` emails --`,
+		Args: cmdline.UsageArgs("queue "+use+" NAME ID...", 2, 1<<20),
 		RunE: cmdrun.WithConn(env, backend.NoTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			name, ids := args[0], args[1:]
 			done, err := cmdrun.NewOperator(env, c).Items(ctx, name, action, ids, reason)

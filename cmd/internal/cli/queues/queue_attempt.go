@@ -106,6 +106,8 @@ func (w *queueWorker) logOutcome(e recipes.WorkEvent) error {
 	case e.Kind == recipes.WorkDone:
 		w.Verbosef("%s is done", w.what(e.ID))
 		return nil
+	case e.Kind == recipes.WorkReplaced:
+		outcome = "was replaced by a newer value"
 	case e.Kind == recipes.WorkDead:
 		outcome = "is now a dead letter"
 	case e.Kind == recipes.WorkPostponed && e.Delay == 0:
