@@ -18,7 +18,7 @@ type storeDriver struct {
 	creator   driver.BatchCreator
 	deleter   driver.BatchDeleter
 	detacher  driver.Detacher
-	enqueuer  dispatch.Enqueuer // needs no gate, because each call checks the schema
+	enqueuer  dispatch.Enqueuer
 	expirer   driver.Expirer
 	inspector dispatch.Inspector
 	journal   driver.Journal

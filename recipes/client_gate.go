@@ -91,6 +91,9 @@ func (c *Client) installGate(g *setupGate) {
 	if d.detacher != nil {
 		d.detacher = gatedDetacher{d.detacher, g}
 	}
+	if d.enqueuer != nil {
+		d.enqueuer = gatedEnqueuer{d.enqueuer, g}
+	}
 	if d.expirer != nil {
 		d.expirer = gatedExpirer{d.expirer, g}
 	}
@@ -246,6 +249,18 @@ func (g gatedDetacher) Remove(ctx context.Context, e driver.Entry) error {
 		return err
 	}
 	return g.Detacher.Remove(ctx, e)
+}
+
+type gatedEnqueuer struct {
+	dispatch.Enqueuer
+	*setupGate
+}
+
+func (g gatedEnqueuer) Enqueue(ctx context.Context, tx any, request dispatch.Enqueue) error {
+	if err := g.check(); err != nil {
+		return err
+	}
+	return g.Enqueuer.Enqueue(ctx, tx, request)
 }
 
 type gatedExpirer struct {

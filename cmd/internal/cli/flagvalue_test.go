@@ -17,6 +17,7 @@ func TestEveryFlagUsesTheSharedParsers(t *testing.T) {
 		"ttl":      {"5 sec .. 60s", "5s..1m"},
 		"int":      {"010", "10"},
 		"int64":    {" 010", "10"},
+		"intSlice": {"065, 75", "65 75"},
 		"bool":     {"yes", "true"},
 	}
 	checked := 0
