@@ -14,7 +14,6 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/worktree"
 )
 
-
 // layers lists the folders from top to bottom. A package belongs to the closest folder that contains it. It may import
 // from that folder and from lower rows, but not from the other folders in its row. Test files are exempt.
 var layers = []string{

@@ -16,7 +16,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-
 // maxReplay is the maximum number of past revisions that Follow replays. While a watch catches up, etcd rescans the
 // whole backlog for every 1,000 revisions, and blocks writes during each scan. A scan takes up to a third of a second
 // at this size, and grows linearly.

@@ -19,7 +19,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-
 const (
 	progressInterval = 2 * time.Second // between a watch's progress requests
 	watchTimeout     = 5 * time.Second // how long a watch waits for any response

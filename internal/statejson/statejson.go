@@ -14,7 +14,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-
 // State is an object's stored state, for embedding. The fields that are set depend on the object's kind.
 //
 // Values of "kind":

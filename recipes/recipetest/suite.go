@@ -16,7 +16,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-
 const (
 	// longTTL is for tests in which no session should expire.
 	longTTL = 20 * time.Second

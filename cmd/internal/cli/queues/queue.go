@@ -21,7 +21,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-
 type (
 	queue = recipes.Queue[json.RawMessage]
 	item  = recipes.Item[json.RawMessage]
