@@ -3,6 +3,7 @@ package operator
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/cmdline"
 	"github.com/lockctl/lockctl/cmd/internal/cmdrun"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/cmd/internal/explain"
 	"github.com/lockctl/lockctl/cmd/internal/help"
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
 	"github.com/lockctl/lockctl/cmd/internal/output"
@@ -130,6 +132,9 @@ func runFreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target st
 	if !isPrefix && !strings.Contains(target, "/") {
 		env.Logf("this does not cover names such as %q; for those, freeze %q", target+"/x", target+"/")
 	}
+	if !isPrefix {
+		reportQueue(ctx, env, c, result.Target)
+	}
 	out := freezeResultJSON{output.NewFreezeJSON(c, result.Freeze), []string{}, append([]recipes.Owner{}, result.IgnoredBy...)}
 	for i, lock := range result.Held {
 		if out.Held = append(out.Held, lock.Name); i < maxListedHolders {
@@ -164,6 +169,16 @@ func reportOtherFreezes(ctx context.Context, env *cmdutil.Env, c *backend.Conn, 
 		if f.Target == result.Target && f.Reason != result.Reason {
 			env.Logf("%q is also %s", f.Target, output.FreezeText(f, f.Target, time.Now()))
 		}
+	}
+}
+
+// reportQueue warns if the frozen name is that of a work queue, which the operator probably meant to stop.
+func reportQueue(ctx context.Context, env *cmdutil.Env, c *backend.Conn, name string) {
+	switch queues, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindQueue}, Name: name, SummarizeAbove: 1}); {
+	case len(queues) > 0:
+		env.Logf("warning: a freeze does not stop the work queue %q; use: lockctl queue pause %s", name, explain.NameArgument(name))
+	case err != nil && !errors.Is(err, recipes.ErrDenied): // a role may be limited to locks
+		env.Logf("warning: cannot check for a work queue of that name: %v", err)
 	}
 }
 
