@@ -86,8 +86,7 @@ func withBacklog(backlog, limit int, open queueOpener) openFunc {
 	}
 }
 
-// warmUp has every worker process an item, for which lockctl reads the backlog. The second pass finds the workers that
-// stopped watching while the others were still reading.
+// warmUp has every worker process two items, which opens its connections and makes the server plan its statements.
 func (w *workerSet) warmUp(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
