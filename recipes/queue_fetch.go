@@ -28,6 +28,7 @@ type itemFetcher struct {
 	wake        chan struct{} // makes an idle fetcher check the queue
 	dispatching atomic.Bool   // the fetcher holds the dispatch lock
 	busy        *session      // the session whose last request found a backlog, or nil; used only by run
+	warning     string        // the last Outlook.Warning; used only by run
 
 	mu          sync.Mutex
 	takers      []*taker           // in order of arrival

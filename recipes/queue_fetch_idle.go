@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -158,6 +159,7 @@ func (w *idleWait) checkOnce(ctx context.Context) (delay time.Duration, err erro
 	if err != nil {
 		return 0, err
 	}
+	w.reportWarning(ctx, o.Warning)
 	delay = maxIdleWait
 	pausedForGood := false
 	switch {
@@ -184,6 +186,14 @@ func (w *idleWait) checkOnce(ctx context.Context) (delay time.Duration, err erro
 		err = w.finishDraining(ctx, drainers, pausedForGood)
 	}
 	return min(delay, drainPoll), err
+}
+
+// reportWarning reports a warning of the server, unless the previous check had it too.
+func (w *idleWait) reportWarning(ctx context.Context, warning string) {
+	if warning != "" && warning != w.warning {
+		w.client.Warn(ctx, fmt.Errorf("queue %q: %s", w.name, warning))
+	}
+	w.warning = warning
 }
 
 func (w *idleWait) removePause(ctx context.Context, pause driver.Entry) error {

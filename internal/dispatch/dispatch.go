@@ -50,6 +50,7 @@ type Outlook struct {
 	Pause    driver.Entry  // the queue's pause, which may have expired; it has no ID if there is none
 	PauseAge time.Duration // the time since Pause was written, by the server's clock
 	Expiry   time.Duration // the time until the next session expires, or 0
+	Warning  string        // why the worker may not see every item, and the remedy; usually empty
 }
 
 // An Inspector is a [driver.Store] whose server can count items and read them in pages.

@@ -84,6 +84,7 @@ type Peeked struct {
 	Due      time.Time
 	Pause    Row // only Version and Value are needed
 	PauseAge time.Duration
+	Warning  string
 }
 
 // A Completion acknowledges an item.

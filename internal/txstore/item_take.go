@@ -67,7 +67,7 @@ func (s *session) PeekItems(ctx context.Context, queue string) (dispatch.Outlook
 		expired := slices.DeleteFunc(p.Expired, func(id string) bool { return slices.Contains(reaped, id) })
 		if len(expired) == 0 || !p.Claimed {
 			p.Pause.Queue = PauseRegister(queue)
-			o := dispatch.Outlook{Ready: p.Ready, Claimed: p.Claimed, Due: p.Due, Pause: p.Pause.entry(), PauseAge: p.PauseAge}
+			o := dispatch.Outlook{Ready: p.Ready, Claimed: p.Claimed, Due: p.Due, Pause: p.Pause.entry(), PauseAge: p.PauseAge, Warning: p.Warning}
 			if p.Next > 0 {
 				o.Expiry = p.Next + expirySlack
 			}

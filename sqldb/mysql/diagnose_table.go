@@ -46,6 +46,9 @@ func (s *server) checkTable(ctx context.Context, o *sqldb.Options) {
 			optional = append(optional, "EXECUTE")
 		} else if err == nil && !outdated {
 			s.checkItemIndex(ctx)
+			if len(required)+len(optional) == 0 { // other users cannot run workers
+				s.checkStaged(ctx)
+			}
 		}
 		s.checkEngine(ctx)
 		s.checkChangeLog(ctx)
@@ -74,6 +77,19 @@ func (s *server) checkItemIndex(ctx context.Context) {
 	case errors.Is(err, sql.ErrNoRows):
 		s.Add(checkup.LockTable, checkup.Warning, itemIndexRemedy, "the index of work items is missing, so every worker reads its whole queue")
 	case err != nil:
+		s.Unknown(checkup.LockTable, fault(err), "")
+	}
+}
+
+// checkStaged checks the table that an upgrade adds, which earlier grants may not cover.
+func (s *server) checkStaged(ctx context.Context) {
+	table := s.table + "_staged"
+	switch prepared, err := s.db.PrepareContext(ctx, "DELETE FROM "+table+" WHERE serial_no = 0"); {
+	case err == nil:
+		_ = prepared.Close() // the connection is closed soon in any case
+	case checkup.IsDenied(fault(err)), errorNumber(err) == noSuchTable:
+		s.Add(checkup.LockTable, checkup.Warning, routines.StagedRemedy, "%s", routines.StagedWarning(table))
+	case !readOnly(err):
 		s.Unknown(checkup.LockTable, fault(err), "")
 	}
 }

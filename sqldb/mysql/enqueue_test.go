@@ -1,16 +1,19 @@
 package mysql_test
 
 import (
+	"context"
 	"database/sql"
 	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/testing/enqueuetest"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/mysql"
 )
 
@@ -57,20 +60,35 @@ func TestEnqueue(t *testing.T) {
 		_, err = q.TakeRemaining(ctx)
 		require.ErrorIs(t, err, recipes.ErrDrained)
 	})
-	// A user with grants on the tables of version 1 keeps working, and an upgrade grants the new table.
+	// A user with grants on the tables of version 1 keeps working with a warning, and an upgrade grants the new table.
 	t.Run("Grants", func(t *testing.T) {
 		db := openAsRoot(t, server, database)
 		exec(t, db, "CREATE USER app", "GRANT EXECUTE ON "+database+".* TO app")
 		for _, suffix := range []string{"", "_sessions", "_lanes", "_entries", "_members", "_changes", "_revision"} {
 			exec(t, db, "GRANT SELECT, INSERT, UPDATE, DELETE ON distributed_locks"+suffix+" TO app")
 		}
-		client, err := mysql.DialRecipes(t.Context(), url("app"), nil)
+		const warning = "can miss items"
+		diagnosis := func() string {
+			var report checkup.Report
+			require.NoError(t, mysql.Diagnose(t.Context(), url("app"), &report))
+			return fmt.Sprint(&report)
+		}
+		var opts sqldb.Options
+		warnings := make(chan error, 100)
+		opts.Lease.Client.Trace = &recipes.Trace{Warned: func(_ context.Context, err error) { warnings <- err }}
+		client, err := mysql.DialRecipes(t.Context(), url("app"), &opts)
 		require.NoError(t, err)
 		e := enqueuetest.NewEnv(t, openAsRoot(t, server, server.Database(t)), client) // with another default database
 		e.Put("a")
 		require.Equal(t, []string{"a"}, e.Drain())
+		require.Len(t, warnings, 1)
+		require.ErrorContains(t, <-warnings, warning)
+		require.Contains(t, diagnosis(), warning)
+
 		require.NoError(t, mysql.MigrateRecipes(t.Context(), db, nil))
 		require.NoError(t, e.Commit("b"))
 		require.Equal(t, []string{"b"}, e.Drain())
+		require.Empty(t, warnings)
+		require.NotContains(t, diagnosis(), warning)
 	})
 }

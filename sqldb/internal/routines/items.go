@@ -66,7 +66,8 @@ func (o Items) TakeItems(ctx context.Context, t txstore.Take) (taken []txstore.T
 }
 
 // PeekItems implements txstore.ItemOps. The result has the expiries, and those of these rows that apply: "ready"; "due", whose
-// number is the time; "pause", whose number is its age; and an "entry" for each session that has claims.
+// number is the time; "pause", whose number is its age; an "entry" for each session that has claims; and "inaccessible",
+// whose text names a table of staged items that the user cannot read.
 func (o Items) PeekItems(ctx context.Context, queue string, now time.Time) (txstore.Peeked, error) {
 	r, err := o.call(ctx, "peek", []byte(queue), now.UnixMicro())
 	pause := r.find("pause")
@@ -77,8 +78,19 @@ func (o Items) PeekItems(ctx context.Context, queue string, now time.Time) (txst
 	if due := r.find("due"); due.tag != "" {
 		peeked.Due = time.UnixMicro(due.number).UTC()
 	}
+	if table := r.find("inaccessible").text; table != "" {
+		peeked.Warning = StagedWarning(table) + ": " + StagedRemedy
+	}
 	return peeked, err
 }
+
+// StagedWarning describes the effect on a worker that cannot use the given table of staged items.
+func StagedWarning(table string) string {
+	return "this user cannot use the table " + table + ", so its workers can miss items that were enqueued in a transaction"
+}
+
+// StagedRemedy is the remedy for a StagedWarning.
+const StagedRemedy = "grant SELECT, INSERT and DELETE on the table, or call MigrateRecipes if it is missing"
 
 // A listedClaim is an element of the JSON array that is the first argument of CompleteItems.
 type listedClaim struct {

@@ -11,6 +11,9 @@ BEGIN
 	SELECT COUNT(*) = {sort_batch} OR SUM({in_queue}) INTO v_stale FROM (SELECT name FROM {stale_items} LIMIT {sort_batch}) AS stale;
 	SELECT id INTO v_key FROM {keys v_ready v_end} AND {unclaimed} ORDER BY id LIMIT 1;
 	CALL {fn}has_staged(p_queue, v_staged);
+	IF v_staged IS NULL THEN
+		SELECT 'inaccessible' AS tag, '{table}_staged' AS text;
+	END IF;
 	IF v_stale OR v_staged OR v_key < v_delayed THEN
 		SELECT 'ready' AS tag;
 	ELSEIF v_key IS NOT NULL THEN

@@ -8,10 +8,10 @@ CREATE TABLE IF NOT EXISTS {table}_staged (
 	KEY by_queue (queue, serial_no)
 ) ENGINE=InnoDB//
 
--- Reports whether a queue has staged items. Workers keep running without access to the table, which version 1 did not need.
+-- Reports whether a queue has staged items. o_found is NULL without access to the table, which version 1 did not need.
 {procedure}has_staged(p_queue {name}, OUT o_found BOOLEAN) {invoker}
 BEGIN
-	DECLARE EXIT HANDLER FOR {inaccessible} BEGIN END;
+	DECLARE EXIT HANDLER FOR {inaccessible} SET o_found = NULL;
 	SET o_found = FALSE;
 	SELECT TRUE INTO o_found FROM {staged} LIMIT 1;
 END//
