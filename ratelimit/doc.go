@@ -71,6 +71,8 @@
 //     unspent tokens. After tokens run short, a busy process rejects requests locally for up to a period, and
 //     its waiters receive tokens in batches.
 //   - Requests are not ordered across processes.
+//   - In Exact mode, processes race to write. One that writes continuously leaves gaps for the others, which can delay a
+//     request by about the duration of a write.
 //   - With [FailOpen] or [Decay], requests that are admitted while the backend is unreachable are in addition
 //     to the limit.
 //   - If a [Reservation] is ready but Wait is not called, its tokens expire after about a second. A later call

@@ -19,6 +19,7 @@ type syncer struct {
 	b       *bucket
 	id      string // identifies this process in the record; changes if the key is evicted
 	replica replica
+	pacer   pacer
 
 	seq         uint64        // the sequence number of the last update
 	inDoubt     *attempt      // a write whose outcome is unknown
@@ -43,6 +44,9 @@ const (
 // run performs a task and returns when it is committed. timeout, unless it is 0, bounds the time without progress. A
 // conflict counts as progress: the store is reachable, and failing would refuse calls for which there are tokens.
 func (s *syncer) run(ctx context.Context, task task, timeout time.Duration) error {
+	if task == takeTokens {
+		_ = retry.Sleep(ctx, s.pacer.pause(time.Now())) // the attempt reports the context's error
+	}
 	s.roundStart, s.replica.conflict, s.lostRace = time.Now(), nil, false
 	defer func() { s.outstanding.Store(s.listed() || s.inDoubt != nil) }()
 	backoff := retry.Backoff{Initial: minConflictBackoff, Max: maxConflictBackoff}
@@ -215,13 +219,19 @@ func (s *syncer) listed() bool { return s.replica.known.Value.Procs[s.id].Seq !=
 // commit writes an attempt and applies its result.
 func (s *syncer) commit(ctx context.Context, a *attempt) error {
 	a.blind = s.blind
+	began := time.Now()
 	err := s.replica.replace(ctx, a.record, a.moment)
 	switch {
 	case err == nil && s.overdue(a):
 		return s.retract(ctx)
 	case err == nil:
+		if a.record.Mode == Exact {
+			s.pacer.wrote(began, time.Now())
+		}
 		s.applyWritten(a)
-	case !isConflict(err):
+	case isConflict(err):
+		s.pacer.conflictAt = time.Now()
+	default:
 		s.inDoubt = a // it may have been applied
 	}
 	return err
