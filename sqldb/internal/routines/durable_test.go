@@ -32,6 +32,14 @@ func swap(name string, old int64, r result) exchange {
 	return exchange{"swap", []any{driver.SpaceRegister, []byte(name), old}, r}
 }
 
+func onEntry(routine, space, name string) exchange {
+	return exchange{routine, keyArgs("session", txstore.Key{Queue: driver.Queue{Space: space, Name: name}}), nil}
+}
+
+func enter(space, name string, claimed any) exchange {
+	return exchange{"enter", []any{3: space, 4: []byte(name), 8: claimed}, nil}
+}
+
 func (e exchange) interrupt(d *doubt) { d.observe(e.routine, e.args, io.EOF) }
 
 func (e exchange) commits(t *testing.T, d *doubt) (committed bool) {
@@ -45,7 +53,12 @@ func TestOnlyResultsThatCouldShowAWriteAreConfirmed(t *testing.T) {
 		remove  = exchange{"delete", []any{jsonList([]listedKey{{Space: driver.SpaceRegister, Name: hexName("a"), Revision: 5}})}, nil}
 		readAll = exchange{"read", scopeArgs(driver.Scope{Prefix: true}), nil}
 		getItem = exchange{"get", []any{driver.SpaceItem, []byte("q\x00a")}, nil}
-		leave   = exchange{routine: "leave"}
+		leave   = onEntry("leave", driver.SpaceLock, "a")
+		locate  = onEntry("locate", driver.SpaceLock, "a")
+		other   = onEntry("leave", driver.SpaceLock, "ab")
+		unclaim = onEntry("leave", driver.SpaceClaim, "q\x00a")
+		lock    = enter(driver.SpaceLock, "a", nil)
+		claim   = enter(driver.SpaceClaim, "q\x00a", driver.SpaceItem)
 		ack     = exchange{routine: "ack"}
 	)
 	for name, c := range map[string]struct {
@@ -62,7 +75,11 @@ func TestOnlyResultsThatCouldShowAWriteAreConfirmed(t *testing.T) {
 		"creation":        {swap("a", 0, nil), []exchange{get("a", 6), get("a", 7), get("b", 7)}, []bool{true, true, false}},
 		"deletion":        {remove, []exchange{get("b", 0), get("a", 0), get("a", 0)}, []bool{false, true, false}},
 		"entry":           {leave, []exchange{get("a", 6), leave, readAll}, []bool{false, true, true}},
-		"item":            {ack, []exchange{get("a", 6), getItem, ack, leave}, []bool{false, true, true, true}},
+		"item":            {ack, []exchange{get("a", 6), getItem, ack, unclaim, leave}, []bool{false, true, true, true, false}},
+		"lock":            {lock, []exchange{lock, locate, leave, other, ack}, []bool{true, true, true, false, false}},
+		"combined locks":  {exchange{routine: "combine"}, []exchange{lock, other, ack}, []bool{true, true, false}},
+		"claim":           {claim, []exchange{claim, getItem, unclaim, lock}, []bool{true, true, true, false}},
+		"completion":      {exchange{"complete", []any{driver.SpaceItem, driver.SpaceClaim, []byte("q\x00a")}, nil}, []exchange{getItem, unclaim}, []bool{true, true}},
 		"read":            {readAll, []exchange{readAll, {routine: "put"}}, []bool{false, true}},
 	} {
 		var d doubt

@@ -7,21 +7,18 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A target is data that a call reads or may change: the registers in a half-open range of names, or the entries of sessions.
+// A target is data that a call reads or may change: the registers and entries in a half-open range of names.
 type target struct {
-	space    string // empty for all spaces, and for the entries too
+	space    string // empty for all spaces
 	from, to string
 	expected uint64 // if not 0, the call changes one register, and only if that has this version
 }
 
-var (
-	everything = wholeSpace("")
-	allEntries = wholeSpace("entries of sessions") // no space has that name
-)
+var everything = wholeSpace("")
 
 func wholeSpace(space string) target { return target{space: space, to: "\xff"} }
 
-func oneRegister(space string, name []byte, expected uint64) target {
+func oneName(space string, name []byte, expected uint64) target {
 	return target{space, string(name), string(name) + "\x00", expected}
 }
 
@@ -32,28 +29,31 @@ func (t target) overlaps(other target) bool {
 // footprint returns the targets of a call, and whether it may change them. It returns none for the routines that neither
 // leave an outcome to resolve nor resolve one.
 func footprint(routine string, args []any) (targets []target, writes bool) {
+	named := func(space, name int) target { return oneName(args[space].(string), args[name].([]byte), 0) }
 	switch routine {
 	case "get":
-		return []target{oneRegister(args[0].(string), args[1].([]byte), 0)}, false
+		return []target{named(0, 1)}, false
 	case "read":
-		return []target{allEntries, {space: args[0].(string), from: string(args[1].([]byte)), to: string(args[2].([]byte))}}, false
+		return []target{{space: args[0].(string), from: string(args[1].([]byte)), to: string(args[2].([]byte))}}, false
 	case "locate":
-		return []target{allEntries}, false
+		return []target{named(1, 2)}, false
 	case "swap":
-		return []target{oneRegister(args[0].(string), args[1].([]byte), uint64(args[2].(int64)))}, true
+		return []target{oneName(args[0].(string), args[1].([]byte), uint64(args[2].(int64)))}, true
 	case "delete":
 		return listedRegisters(args[0].(string)), true
 	case "enter":
-		if space, claims := args[8].(string); claims {
-			return []target{allEntries, wholeSpace(space)}, true
+		if args[8] != nil { // a claim also writes its item
+			return []target{named(3, 4), named(8, 4)}, true
 		}
-		return []target{allEntries}, true
+		return []target{named(3, 4)}, true
+	case "join", "update", "leave":
+		return []target{named(1, 2)}, true
 	case "complete":
-		return []target{allEntries, wholeSpace(args[0].(string))}, true
+		return []target{named(1, 2), named(0, 2)}, true
 	case "take", "ack", "put":
-		return []target{allEntries, wholeSpace(driver.SpaceItem)}, true
-	case "join", "update", "leave", "combine":
-		return []target{allEntries}, true
+		return []target{wholeSpace(driver.SpaceClaim), wholeSpace(driver.SpaceItem)}, true
+	case "combine":
+		return []target{wholeSpace(driver.SpaceLock)}, true
 	}
 	return nil, false
 }
@@ -64,7 +64,7 @@ func listedRegisters(list string) (targets []target) {
 	_ = json.Unmarshal([]byte(list), &keys) // callWithList encoded the list and the names
 	for _, k := range keys {
 		name, _ := hex.DecodeString(k.Name)
-		targets = append(targets, oneRegister(k.Space, name, k.Revision))
+		targets = append(targets, oneName(k.Space, name, k.Revision))
 	}
 	return targets
 }
