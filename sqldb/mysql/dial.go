@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	driversql "github.com/go-sql-driver/mysql"
@@ -67,7 +68,7 @@ func (t *target) explainError(ctx context.Context, err error) error {
 		return err
 	case errors.Is(err, driversql.ErrNoTLS):
 		return reach.StoreError(err, "the server does not support TLS, but the URL requires it")
-	case t.config.TLS != nil && (errors.Is(err, driversql.ErrInvalidConn) || errors.Is(err, driver.ErrBadConn)):
+	case t.config.TLS != nil && connectionClosed(err):
 		// The MySQL driver discards the server's TLS alert.
 		return fmt.Errorf("%w: the server may have refused the client; %s", err, t.tls.ClientCertAdvice())
 	case number == insecureTransport:
@@ -80,6 +81,13 @@ func (t *target) explainError(ctx context.Context, err error) error {
 		return reach.StoreError(err, err.Error())
 	}
 	return err
+}
+
+// connectionClosed reports whether the MySQL driver found a connection closed. If a write of the handshake notices that first,
+// the driver returns an error that it does not export.
+func connectionClosed(err error) bool {
+	return errors.Is(err, driversql.ErrInvalidConn) || errors.Is(err, driver.ErrBadConn) ||
+		err != nil && strings.HasSuffix(err.Error(), "bad connection")
 }
 
 // tlsAdvice returns the end of the message for a denied login. The server reports an account's unmet TLS requirements
