@@ -46,12 +46,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 		SilenceErrors: true,
 		Args:          cmdline.NoArgs,
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
-			warnAboutNames(env, cmd, lockNames(cmd, args))
-			cmdline.WarnAboutOverriddenFlags(env, cmd.Flags())
-			cmdline.WarnAboutSplitValues(env, cmd.Flags())
-			env.Destructive = isDestructive(cmd, args)
-			env.Idempotent = env.Destructive || cmdline.CommandName(cmd) == "latch down"
-			return cmdline.CheckOutput(env, cmd)
+			return preRun(env, cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if showVersion {
@@ -88,6 +83,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	customizeBuiltins(root)
 	addCompletions(env, root, completionKinds())
 	cmdline.WrapFlagValues(root)
+	cmdline.ExplainSplitValues(env, root)
 	help.DescribeFlags(root)
 	return root
 }

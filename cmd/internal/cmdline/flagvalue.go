@@ -116,43 +116,6 @@ func WarnAboutOverriddenFlags(env *cmdutil.Env, flags *pflag.FlagSet) {
 	})
 }
 
-// WarnAboutSplitValues reports each flag value that seems to continue in the next argument because it lacks quotes, as
-// in --timeout 1h 30m. The second word would otherwise become a name without notice.
-func WarnAboutSplitValues(env *cmdutil.Env, flags *pflag.FlagSet) {
-	for i, arg := range env.Args {
-		if arg == "--" {
-			return
-		}
-		name, isFlag := strings.CutPrefix(arg, "--")
-		name, value, inline := strings.Cut(name, "=")
-		words := env.Args[i+1:]
-		if inline {
-			words = append([]string{value}, words...)
-		}
-		if flag := flags.Lookup(name); isFlag && flag != nil && len(words) > 1 && continues(flag, words[0], words[1]) {
-			env.Logf("warning: %q is not part of --%s; if it should be, write --%[2]s %q", words[1], name, words[0]+" "+words[1])
-		}
-	}
-}
-
-// continues reports whether a flag's value would still be valid with the next argument appended.
-func continues(flag *pflag.Flag, value, next string) bool {
-	var err error
-	switch joined := value + " " + next; {
-	case next == "" || next[0] == '-':
-		return false
-	case flag.Value.Type() == "duration":
-		_, err = parse.Duration(joined)
-	case flag.Value.Type() == ttlType:
-		_, err = parse.TTLRange(joined)
-	case flag.Name == "since", flag.Name == "until":
-		_, err = parse.Time(joined, time.Now())
-	default:
-		return flag.Name == "kind" && strings.HasSuffix(value, ",")
-	}
-	return err == nil
-}
-
 // A TimeParser is one of the functions for times in package parse.
 type TimeParser func(text string, now time.Time) (time.Time, error)
 
