@@ -210,7 +210,7 @@ const etcdPage = "docs/reference/stores/etcd.md"
 var (
 	requiredSpaces = []string{driver.SpaceLock, "session", "tail"}
 	optionalSpaces = []string{
-		driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceWait, driver.SpaceAct, driver.SpaceHoldTime, driver.SpaceJobControl,
+		driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceWait, driver.SpaceAct, driver.SpaceHoldTime, driver.SpaceJobControl, driver.SpaceBuild,
 		driver.SpaceOnce, driver.SpaceRetention, driver.SpaceRecord, "pending",
 	}
 )

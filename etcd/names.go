@@ -32,7 +32,10 @@ type presentEntries struct {
 }
 
 // next returns a new entry ID, and the lowest sequence number that the session may still have in the queue.
-func (n *entryNames) next(prefix string) (id string, first uint64) {
+func (n *entryNames) next(prefix string) (id string, first uint64) { return n.nextMarked(prefix, "") }
+
+// nextMarked is like next, but appends mark to the ID.
+func (n *entryNames) nextMarked(prefix, mark string) (id string, first uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.last++
@@ -42,7 +45,7 @@ func (n *entryNames) next(prefix string) (id string, first uint64) {
 	}
 	p.count++
 	n.present[prefix] = p
-	id = n.id(n.last)
+	id = n.id(n.last) + mark
 	n.ids[id] = struct{}{}
 	return id, p.first
 }

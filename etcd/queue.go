@@ -26,11 +26,16 @@ const readLimit = 17
 // Enter creates the entry and reads the queue in one transaction. The read precedes the put, so it returns only the
 // entries ahead. For a crowded queue, Enter reads only the tail key (see tail.go).
 func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {
+	return s.EnterDetachable(ctx, q, value, "")
+}
+
+// EnterDetachable implements driver.DetachableEnterer. Only the entry's ID differs.
+func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []byte, mark string) (driver.Entry, *driver.Entry, error) {
 	if err := s.store.checkOpen(); err != nil {
 		return driver.Entry{}, nil, err
 	}
 	prefix := s.store.prefix(q)
-	id, first := s.names.next(prefix)
+	id, first := s.names.nextMarked(prefix, mark)
 	h := &handle{key: prefix + id, enteredAt: time.Now()}
 	own := driver.Entry{Queue: q, ID: id, Session: s.ID(), Value: value, Handle: h}
 	put := clientv3.OpPut(h.key, string(value), clientv3.WithLease(s.lease))

@@ -41,7 +41,7 @@ const (
 	ActPause   Action = "pause"   // a queue or job was paused
 	ActResume  Action = "resume"  // a queue or job was resumed
 	ActRun     Action = "run"     // a manual run of a job was requested
-	ActReset   Action = "reset"   // a job's stored state was cleared
+	ActReset   Action = "reset"   // a job's stored state, or a lock's build number, was cleared
 	ActSet     Action = "set"     // a barrier or a register's value was set
 	ActLift    Action = "lift"    // a barrier was lifted
 	// For ActFreeze and ActUnfreeze, Act.Name is the freeze's target. ActOverride records that a lock was granted,
@@ -49,6 +49,8 @@ const (
 	ActFreeze   Action = "freeze"
 	ActUnfreeze Action = "unfreeze"
 	ActOverride Action = "override"
+	// ActRollback records that the build in Act.After acquired a lock in spite of the newer one in Act.Before.
+	ActRollback Action = "rollback"
 	// ActAcknowledge silences a problem until the time in Act.After (RFC 3339), and ActUnacknowledge reverses
 	// that. For both, Act.Part is the rule that detected the problem.
 	ActAcknowledge   Action = "acknowledge"

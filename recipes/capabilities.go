@@ -23,6 +23,9 @@ type storeDriver struct {
 	inspector dispatch.Inspector
 	journal   driver.Journal
 	stopwatch driver.Stopwatch
+
+	reaping         *reapingStore
+	detachesEntries bool
 }
 
 func resolveStore(store driver.Store, t *Trace) *storeDriver {
@@ -37,6 +40,11 @@ func resolveStore(store driver.Store, t *Trace) *storeDriver {
 	d.inspector, _ = store.(dispatch.Inspector)
 	d.journal, _ = store.(driver.Journal)
 	d.stopwatch, _ = store.(driver.Stopwatch)
+	d.detachesEntries = callOptional(store, driver.EntryDetacher.DetachesEntries)
+	if reaper, ok := store.(driver.Reaper); ok {
+		d.reaping = &reapingStore{store, reaper}
+		d.Store = d.reaping
+	}
 	if t.tracesRequests() {
 		d.trace(requestTracer{t.Requested, store.Engine()})
 	}
@@ -51,6 +59,7 @@ type storeSession struct {
 	driver.Session
 	advancer   driver.Advancer
 	claimer    driver.Claimer
+	detachable driver.DetachableEnterer
 	dispatcher dispatch.Dispatcher
 	failover   driver.FailoverDetector
 	joiner     driver.LeaseJoiner
@@ -65,6 +74,7 @@ func (c *Client) resolveSession(session driver.Session) *storeSession {
 	d := &storeSession{Session: session, prompt: callOptional(session, driver.Prompt.Prompt), interval: session.TTL() / renewDivisor}
 	d.advancer, _ = session.(driver.Advancer)
 	d.claimer, _ = session.(driver.Claimer)
+	d.detachable, _ = session.(driver.DetachableEnterer)
 	d.dispatcher, _ = session.(dispatch.Dispatcher)
 	d.failover, _ = session.(driver.FailoverDetector)
 	d.joiner, _ = session.(driver.LeaseJoiner)
@@ -73,6 +83,9 @@ func (c *Client) resolveSession(session driver.Session) *storeSession {
 	d.verifier, _ = session.(driver.Verifier)
 	if interval := callOptional(session, driver.RenewalPacer.RenewalInterval); interval > 0 {
 		d.interval = min(d.interval, interval)
+	}
+	if c.store.reaping != nil {
+		d.reapWhileWaiting(c)
 	}
 	if t := c.opts.Trace; t.tracesRequests() {
 		d.trace(requestTracer{t.Requested, c.Engine()})

@@ -34,6 +34,7 @@ type (
 		driver.Advancer
 		dispatch.Dispatcher
 		driver.Claimer
+		driver.DetachableEnterer
 		driver.FailoverDetector
 		driver.LeaseJoiner
 		driver.Surveyor
@@ -55,7 +56,7 @@ func (fullSession) TTL() time.Duration { return time.Minute }
 func TestEveryRequestIsTraced(t *testing.T) {
 	blocking, reports := []string{"Advance", "Await", "Follow", "Releases", "Watch", "WatchSummarized"}, 0
 	trace := &Trace{Requested: func(context.Context, RequestInfo) { reports++ }}
-	c := &Client{reader: fullStore{}, opts: ClientOptions{Trace: trace}}
+	c := &Client{reader: fullStore{}, store: &storeDriver{}, opts: ClientOptions{Trace: trace}}
 	for _, resolved := range []any{resolveStore(fullStore{}, trace), c.resolveSession(fullSession{}), resolveLeaser(fullLeaser{}, trace)} {
 		for field, value := range reflect.ValueOf(resolved).Elem().Fields() {
 			if field.Type.Kind() != reflect.Interface {

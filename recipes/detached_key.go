@@ -3,9 +3,12 @@ package recipes
 import (
 	"encoding/base64"
 	"encoding/binary"
+	"fmt"
 	"hash/crc32"
 	"strconv"
 	"strings"
+
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A HoldKey identifies exactly one detached hold; see [Client.AcquireDetached]. Pass its text form between
@@ -27,6 +30,18 @@ func (k HoldKey) Token() uint64 { return k.token }
 // IsLease reports whether a [LeaseClient] or an [UnfencedClient] acquired the hold. Otherwise, only a [Client]
 // accepts the key.
 func (k HoldKey) IsLease() bool { return !k.queued }
+
+// MatchesBackend reports whether the hold was acquired with the given DetachedOptions.Backend, or without any. A
+// hold on another backend looks like one that has ended, so check this before you accept that result.
+func (k HoldKey) MatchesBackend(backend string) bool {
+	return !strings.Contains(k.id, driver.DetachableMark) || strings.Contains(k.id, backendMark("")) || strings.Contains(k.id, backendMark(backend))
+}
+
+// backendMark returns the mark for the IDs of a backend's detachable entries. The key has no part of its own for the
+// backend, because older versions would reject it.
+func backendMark(backend string) string {
+	return fmt.Sprintf("%s%08x", driver.DetachableMark, crc32.ChecksumIEEE([]byte(backend)))
+}
 
 // The parts of a key's text form.
 const (

@@ -59,22 +59,21 @@ func (s detachedHolds) renew(ctx context.Context, key HoldKey, d time.Duration) 
 	if err := checkDetachedDuration(d); err != nil {
 		return DetachedHold{}, err
 	}
-	return s.extend(ctx, key, d, time.Time{})
+	return s.extend(ctx, key, d, func(*entryMeta) {})
 }
 
 // clockDriftDivisor determines how much longer the store keeps a detached hold, in case its clock runs faster.
 const clockDriftDivisor = 1000
 
-// extend makes the hold last for at least d. It also records acquired as the time of acquisition, unless that is zero.
-func (s detachedHolds) extend(ctx context.Context, key HoldKey, d time.Duration, acquired time.Time) (DetachedHold, error) {
+// extend makes the hold last for at least d. Before each attempt, it lets edit change the metadata.
+func (s detachedHolds) extend(ctx context.Context, key HoldKey, d time.Duration, edit func(*entryMeta)) (DetachedHold, error) {
 	var expires time.Time
 	found, err := s.change(ctx, key, func(ctx context.Context, e driver.Entry) error {
 		meta, _ := decodeMeta(e.Value) // the key proves that this package wrote it
 		expires = laterOf(meta.Expires, time.Now().Add(d).UTC().Round(0))
 		meta.TTL = "" // the client's adaptive TTL no longer applies
-		if meta.Expires = expires; !acquired.IsZero() {
-			meta.Acquired = acquired
-		}
+		meta.Expires = expires
+		edit(&meta)
 		left := d
 		if key.queued && s.leases != nil { // after a shorter renewal by an older version, the session's TTL understates its expiry
 			left = min(max(d, time.Until(expires)), MaxDetachedDuration)
@@ -122,21 +121,28 @@ func (s detachedHolds) release(ctx context.Context, key HoldKey) (released bool,
 
 // change reads the hold's entry and passes it to write, until both succeed. It returns false if the hold has ended.
 func (s detachedHolds) change(ctx context.Context, key HoldKey, write func(context.Context, driver.Entry) error) (found bool, err error) {
+	err = s.retry(ctx, func(ctx context.Context) error {
+		e, err := s.find(ctx, key)
+		if e != nil {
+			err = write(ctx, *e)
+		}
+		if found = e != nil && err == nil; errors.Is(err, driver.ErrGone) {
+			return nil
+		}
+		return err
+	})
+	return found, err
+}
+
+// retry calls request until it succeeds, retrying cannot help, or ctx is done.
+func (s detachedHolds) retry(ctx context.Context, request func(context.Context) error) error {
 	var cause retryCause
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		attempt, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
-		e, err := s.find(attempt, key)
-		if e != nil {
-			err = write(attempt, *e)
-		}
+		err := request(attempt)
 		cancel()
-		switch err = cause.explain(ctx, err); {
-		case err == nil:
-			return e != nil, nil
-		case errors.Is(err, driver.ErrGone):
-			return false, nil
-		case isPermanent(err), errors.Is(err, ErrDenied), errors.Is(err, ErrClosed), ctx.Err() != nil:
-			return false, s.client.mapError(withContextError(ctx, err))
+		if err = cause.explain(ctx, err); err == nil || isPermanent(err) || errors.Is(err, ErrDenied) || errors.Is(err, ErrClosed) || ctx.Err() != nil {
+			return s.client.mapError(withContextError(ctx, err))
 		}
 	}
 }

@@ -21,6 +21,10 @@ var (
 	// matches ErrHeld.
 	ErrFrozen = errors.New("frozen")
 
+	// ErrSuperseded means that a newer build is waiting for the lock or has acquired it; see MutexOptions.Build. The
+	// error is a [*SupersededError]. It does not match ErrHeld, because the caller should not retry.
+	ErrSuperseded = errors.New("superseded by a newer build")
+
 	// ErrLost means that a hold or a queue entry ended without being released. The error is a *LostError.
 	ErrLost = errors.New("lost")
 
@@ -284,7 +288,7 @@ func mapError(err error) error {
 
 // withContextError adds the context's error to a transient error that is not retried because ctx is done.
 func withContextError(ctx context.Context, err error) error {
-	if ctx.Err() == nil || errors.Is(err, ctx.Err()) || isPermanent(err) {
+	if err == nil || ctx.Err() == nil || errors.Is(err, ctx.Err()) || isPermanent(err) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", err, ctx.Err())

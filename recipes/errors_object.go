@@ -70,6 +70,8 @@ func (r *Register[T]) describe() string {
 		return "the list of freezes"
 	case driver.SpaceCounter:
 		kind = "counter"
+	case driver.SpaceBuild:
+		kind = "the build number of lock"
 	case driver.SpaceLatch:
 		kind = "latch"
 	case driver.SpaceBarrier:

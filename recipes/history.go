@@ -83,6 +83,12 @@ const (
 // It never got the lock, although the record can have a time in Granted.
 const ReasonFrozen = "gave way to a freeze"
 
+// Like [ReasonFrozen], these are the reasons of a waiter that never got the lock. See MutexOptions.Build and [Pool].
+const (
+	ReasonSuperseded  = "superseded by a newer build"
+	ReasonOtherMember = "acquired another member of its pool"
+)
+
 // ReasonDetached starts the HoldRecord.Reason of a detached hold that was released or has expired. Its last expiry
 // follows, in RFC 3339 format.
 const ReasonDetached = "detached until "

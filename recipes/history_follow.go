@@ -357,7 +357,7 @@ func (h *historyBuilder) remove(ev driver.Event) {
 	}
 	// A history database keeps a hold's first reason, so it is set only once the expiry is final and a break is ruled out.
 	if expires := hold.attrs.Value().expires; expires != 0 && (record.End == EndReleased || record.End == EndSession) {
-		record.Reason = ReasonDetached + Entry{expires: expires}.Expires().Format(time.RFC3339)
+		record.Reason = ReasonDetached + time.Unix(expires, 0).UTC().Format(time.RFC3339)
 	}
 	h.emit(Event{Type: EventHold, Hold: record})
 	switch {

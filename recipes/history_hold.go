@@ -44,8 +44,8 @@ type holdAttrs struct {
 	permits int
 	shared  bool
 
-	plain, pending bool  // see driver.Entry
-	withdrawn      bool  // see entryMeta
+	plain, pending bool // see driver.Entry
+	withdrawn      withdrawal
 	expires        int64 // see Entry
 }
 
@@ -64,7 +64,7 @@ func newTrackedHold(e driver.Entry) trackedHold {
 		id: strings.Clone(e.ID), token: entry.Token, since: entry.Since,
 		attrs: unique.Make(holdAttrs{
 			identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared, e.Plain, e.Pending, entry.withdrawn,
-			entry.expires,
+			entry.deployment().expires,
 		}),
 	}
 }
@@ -97,9 +97,7 @@ func (p *trackedHold) record(key driver.Queue) HoldRecord {
 	if r.Kind == KindLock && c.Kind.valid() && c.Kind.Family() == KindLock {
 		r.Kind = c.Kind
 	}
-	if c.withdrawn {
-		r.Reason = ReasonFrozen
-	}
+	r.Reason = c.withdrawn.reason()
 	if p.outcome != nil {
 		r.End, r.By, r.Reason = p.outcome.end, p.outcome.by, p.outcome.reason
 	}

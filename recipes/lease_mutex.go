@@ -183,7 +183,7 @@ func (m *LeaseMutex) Do(ctx context.Context, f func(ctx context.Context, hold *H
 
 // newLease returns a lease request with a unique ID.
 func (m *LeaseMutex) newLease() driver.Lease {
-	return driver.Lease{Name: m.name, ID: rand.Text(), Value: m.template.encode(time.Now())}
+	return driver.Lease{Name: m.name, ID: rand.Text() + m.mark, Value: m.template.encode(time.Now())}
 }
 
 // heldError returns the error for a caller that is blocked by holder, which is nil if unknown. cause is the

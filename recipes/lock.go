@@ -18,7 +18,7 @@ import (
 //
 //	Lock:    Enter the queue, which returns the new entry and its predecessor
 //	         while there is a predecessor, Await it, and then read the next one with Ahead
-//	         grant the hold, unless a freeze applies or the session's deadline has passed
+//	         grant the hold, unless a freeze applies, the build is superseded, or the session's deadline has passed
 //	Unlock:  cancel the hold's context, and then retry Leave until the store confirms
 
 // A contender supplies the steps in which the kinds of locks differ: see lockMode and permitRequest.
@@ -58,6 +58,14 @@ func (l *lockable) tryLock(ctx context.Context, c contender) (*Hold, error) {
 
 // run is the only path to a hold of a lock.
 func (a *acquisition) run(ctx context.Context) (*Hold, error) {
+	if a.lock.build != 0 && a.lock.rollback == "" {
+		return a.runUnlessSuperseded(ctx)
+	}
+	return a.queueUp(ctx)
+}
+
+// queueUp takes the caller through the queue, repeatedly if necessary.
+func (a *acquisition) queueUp(ctx context.Context) (*Hold, error) {
 	qe, err := a.takeTurn(ctx)
 	if err != nil {
 		return nil, err
@@ -71,12 +79,14 @@ func (a *acquisition) run(ctx context.Context) (*Hold, error) {
 		if err := a.reachFront(ctx, qe); err != nil {
 			return nil, err
 		}
-		freeze, err := qe.checkFreeze(ctx)
+		freeze, err := qe.admit(ctx)
 		switch {
 		case err != nil:
 		case freeze != nil:
+			poolCallOf(ctx).yield()
 			qe, err = nil, a.giveWay(ctx, qe, freeze)
 		case a.waits && !qe.wasGranted() && qe.session.predatesFailover(qe.snapshot()):
+			poolCallOf(ctx).yield()
 			qe, err = a.rejoin(ctx, qe)
 		default:
 			hold, err := qe.grant(ctx)
@@ -89,6 +99,21 @@ func (a *acquisition) run(ctx context.Context) (*Hold, error) {
 			return nil, err
 		}
 	}
+}
+
+// admit applies the rules other than mutual exclusion to an entry at the front of the queue. It returns the freeze that
+// blocks the entry, or nil. On error, it leaves the queue.
+func (qe *queueEntry) admit(ctx context.Context) (*Freeze, error) {
+	if err := poolCallOf(ctx).awaitTurn(ctx, qe); err != nil {
+		return nil, err
+	}
+	if f, err := qe.checkFreeze(ctx); f != nil || err != nil || qe.lock.build == 0 {
+		return f, err
+	}
+	if err := qe.admitBuild(ctx); err != nil || qe.lock.override != "" {
+		return nil, err
+	}
+	return qe.checkFreeze(ctx) // the requests may have outlasted the validity of the first check
 }
 
 // takeTurn lets the caller take its turn among the goroutines that share the lock; see lock_local.go. It returns an
@@ -217,6 +242,9 @@ type enterFunc func(qe *queueEntry, value []byte) (own driver.Entry, ahead *driv
 
 // sendEnter is the default enterFunc.
 func (qe *queueEntry) sendEnter(value []byte) (driver.Entry, *driver.Entry, error) {
+	if enterer := qe.session.queues.detachable; qe.lock.mark != "" && qe.lock.queue.Space == driver.SpaceLock && enterer != nil {
+		return enterer.EnterDetachable(qe.session.ctx, qe.lock.queue, value, qe.lock.mark)
+	}
 	return qe.session.queues.Enter(qe.session.ctx, qe.lock.queue, value)
 }
 

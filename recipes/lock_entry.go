@@ -91,6 +91,16 @@ func (s *session) pendingRemovals(q driver.Queue) (removals []chan struct{}) {
 	return removals
 }
 
+// awaitRemovals waits for the result of pendingRemovals, or until ctx is done.
+func awaitRemovals(ctx context.Context, removals []chan struct{}) {
+	for _, gone := range removals {
+		select {
+		case <-gone:
+		case <-ctx.Done():
+		}
+	}
+}
+
 // untrack unregisters qe once its entry is gone, and ends its turn in the local queue.
 func (s *session) untrack(qe *queueEntry) {
 	s.mu.Lock()

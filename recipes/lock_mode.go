@@ -30,12 +30,10 @@ func (m *lockMode) checkFree(ctx context.Context, l *lockable) error {
 	blocker, err := l.findBlocker(ctx, m.shared)
 	// The blocker may be left over from a wait that this client abandoned. If so, recheck after its removal.
 	if blocker != nil && len(removals) > 0 && blocker.Session == s.drv.ID() {
-		for _, gone := range removals {
-			select {
-			case <-gone:
-			case <-ctx.Done():
-			}
-		}
+		awaitRemovals(ctx, removals)
+		blocker, err = l.findBlocker(ctx, m.shared)
+	}
+	for l.client.store.reaping.reap(ctx, blocker) {
 		blocker, err = l.findBlocker(ctx, m.shared)
 	}
 	switch {

@@ -63,7 +63,7 @@ func NewMulti(locks map[string]Locker[*Hold]) (*Multi, error) {
 }
 
 // isNil reports whether lock is nil or contains a nil pointer.
-func isNil(lock Locker[*Hold]) bool {
+func isNil[H Held](lock Locker[H]) bool {
 	if lock == nil {
 		return true
 	}
@@ -108,6 +108,7 @@ func (m *Multi) attempt(ctx context.Context, lock lockMethod) (*MultiHold, error
 	call := &multiCall{outer: enclosingHold(ctx), multi: multi}
 	defer call.ended.Store(true)
 	values := context.WithValue(ctx, multiCallKey{}, call)
+	values = context.WithValue(values, poolCallKey{}, nil) // the first lock must not keep a pool's turn while the next one waits
 	for _, name := range m.names {
 		hold, err := lock(m.locks[name], valuesContext{waitCtx, values})
 		if err == nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -32,7 +33,7 @@ type MutexOptions struct {
 	//
 	// A retained lock is released as soon as another owner joins the wait queue, requests its release or
 	// breaks it. It is also released if the watch on the wait queue fails, and after 4095 reacquisitions.
-	// Retain has no effect together with MinHold, Kind or Publish. Defaults to 0, which disables retention.
+	// Retain has no effect together with MinHold, Kind, Build or Publish. Defaults to 0, which disables retention.
 	Retain time.Duration
 	// Kind overrides the kind that the lock's entries report. It is intended for recipes that are built on a
 	// lock, and does not affect locking. Defaults to the lock's own kind, such as "mutex".
@@ -50,7 +51,33 @@ type MutexOptions struct {
 	// ExactFreezeOnly exempts the lock from freezes of a prefix, as an election is. Set it for a lock that live
 	// traffic depends on. A freeze of its exact name still applies. Defaults to false.
 	ExactFreezeOnly bool
+	// Build makes the newest build win, so that an old deployment never overwrites a newer one. Lock and TryLock
+	// fail with a [*SupersededError] if a higher number has acquired the lock before, or as soon as one waits for
+	// it. An equal number is admitted, and a holder is never interrupted. Callers without a number are unaffected.
+	//
+	// The backend keeps the highest number until [Client.ResetBuild]. Each acquisition costs six more reads and a
+	// commit. Only a [Mutex] without Path supports Build. It is from 1 to [MaxBuild], and defaults to 0, for none.
+	Build uint64
+	// Rollback, if not empty, is the reason to acquire the lock even if Build is superseded. The acquisition then
+	// writes an audit entry, and fails if it cannot. The highest number remains, so other old builds still fail.
+	Rollback string
 }
+
+func (o *MutexOptions) validateBuild() error {
+	switch {
+	case o.Build > MaxBuild:
+		return &InvalidError{Field: "MutexOptions.Build", Problem: fmt.Sprintf("must be at most %d", uint64(MaxBuild))}
+	case o.Build != 0 && o.Path != "":
+		return errBuildNeedsMutex
+	case o.Rollback != "" && o.Build == 0:
+		return &InvalidError{Field: "MutexOptions.Rollback", Problem: "requires a build number"}
+	case o.Rollback != "" && strings.TrimSpace(o.Rollback) == "":
+		return &InvalidError{Field: "MutexOptions.Rollback", Problem: "must state a reason"}
+	}
+	return nil
+}
+
+var errBuildNeedsMutex = &InvalidError{Field: "MutexOptions.Build", Problem: "requires a Mutex without Path"}
 
 func (o *MutexOptions) validate() error {
 	if problem := textProblem(o.Path, 4*driver.MaxName); problem != "" {
@@ -74,7 +101,7 @@ func (o *MutexOptions) validate() error {
 	if o.MaxHold > 0 && o.MinHold > o.MaxHold {
 		return &InvalidError{Field: "MutexOptions.MinHold", Problem: "must not exceed MaxHold"}
 	}
-	return nil
+	return o.validateBuild()
 }
 
 // A lockable identifies a wait queue and implements the operations that all kinds of locks share.
@@ -98,6 +125,10 @@ type lockConfig struct {
 	override        string // the reason to ignore freezes, or ""
 	exactFreezeOnly bool
 	failOnDeadlock  bool
+	build           uint64
+	rollback        string
+
+	mark, holdID string // for a hold that will be detached; see makeDetachable
 }
 
 // newTemplate returns the metadata template for the lock's entries.
@@ -105,6 +136,13 @@ func (l *lockable) newTemplate(kind Kind, mode string, permits permitInfo) metaT
 	t := newPermitTemplate(cmp.Or(l.kind, kind), mode, permits, l.owner)
 	if l.exactFreezeOnly {
 		t = t.withField("exact_freeze", json.RawMessage("true"))
+	}
+	if l.build != 0 {
+		t = t.withField("build", strconv.AppendUint(nil, l.build, 10))
+	}
+	if l.holdID != "" {
+		id, _ := json.Marshal(l.holdID) // a string always encodes
+		t = t.withField("hold_id", id)
 	}
 	return t.withPublished(l.published)
 }
@@ -124,13 +162,14 @@ func (c *Client) newLockable(name string, opts *MutexOptions) (lockable, error) 
 		l.queue = driver.Queue{Raw: opts.Path}
 	}
 	if opts.Label == "" && opts.MinHold == 0 && opts.MaxHold == 0 && opts.Kind == "" && opts.Publish == nil &&
-		opts.OverrideFreeze == "" && !opts.ExactFreezeOnly && !opts.FailOnDeadlock {
+		opts.OverrideFreeze == "" && !opts.ExactFreezeOnly && !opts.FailOnDeadlock && opts.Build == 0 {
 		return l, nil
 	}
 	published, err := encodePublished("MutexOptions.Publish", opts.Publish)
 	config := lockConfig{
 		owner: c.opts.Owner, minHold: opts.MinHold, maxHold: opts.MaxHold, kind: opts.Kind, published: published,
 		override: opts.OverrideFreeze, exactFreezeOnly: opts.ExactFreezeOnly, failOnDeadlock: opts.FailOnDeadlock,
+		build: opts.Build, rollback: opts.Rollback,
 	}
 	if opts.Label != "" {
 		config.owner.Label = sanitize(opts.Label)
@@ -173,7 +212,7 @@ func (l *lockable) checkReentry(ctx context.Context) error {
 // Goroutines that share a Mutex wait in a local FIFO queue and share one entry in the backend. They hand the
 // lock to each other without contacting the backend, and each hold still gets a larger fencing token than the
 // last. Handoffs stop after 20 ms or 4095 handoffs, so other processes wait only until the hold in progress
-// at that point has ended. Goroutines that use separate Mutex values, or a Mutex with MinHold, Kind or
+// at that point has ended. Goroutines that use separate Mutex values, or a Mutex with MinHold, Kind, Build or
 // Publish, each have their own entry.
 type Mutex struct {
 	lockable
@@ -189,7 +228,7 @@ func (c *Client) Mutex(name string, opts *MutexOptions) (*Mutex, error) {
 		return nil, err
 	}
 	m := &Mutex{l}
-	if l.kind == "" && l.published == nil && l.minHold == 0 {
+	if l.kind == "" && l.published == nil && l.minHold == 0 && l.build == 0 {
 		m.local = &localQueue{lock: &m.lockable}
 		if opts != nil {
 			m.local.retain = opts.Retain
@@ -214,6 +253,7 @@ func (m *Mutex) Name() string { return m.name }
 //   - [ErrUnavailable] if no session can be opened
 //   - [ErrDenied] if the backend rejects the credentials
 //   - [ErrDeadlock] if ctx is derived from a hold of the same mutex, or with MutexOptions.FailOnDeadlock
+//   - [ErrSuperseded] with MutexOptions.Build
 //   - [ErrClosed] if the client is closed
 func (m *Mutex) Lock(ctx context.Context) (*Hold, error) {
 	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.lock(ctx, &m.mutexMode) })

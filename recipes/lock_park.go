@@ -60,11 +60,11 @@ func (a *acquisition) giveWay(ctx context.Context, qe *queueEntry, f *Freeze) er
 		err = a.park(ctx, f) // first, so that the waiter behind cannot overtake
 	}
 	if err == nil && a.turn.detach(qe) {
-		qe.withdraw()
+		qe.withdraw(withdrawnForFreeze)
 		return nil
 	}
 	a.unpark()
-	qe.withdraw()
+	qe.withdraw(withdrawnForFreeze)
 	a.turn.vacate(qe)
 	return cmp.Or(err, qe.lossError())
 }
@@ -95,26 +95,6 @@ func (a *acquisition) unpark() {
 		a.parked.leave()
 		a.parked = nil
 	}
-}
-
-// withdraw removes an entry that has reached the front of a frozen lock's queue, in the background. It first marks the
-// entry, so that the history can distinguish it from a hold.
-func (qe *queueEntry) withdraw() {
-	s := qe.session
-	if !qe.markRemoving() {
-		return
-	}
-	s.client.spawn(func() {
-		own := qe.snapshot()
-		meta, _ := decodeMeta(own.Value)
-		meta.Withdrawn = true
-		if value, err := meta.encode(); err == nil && !qe.wasGranted() {
-			ctx, cancel := context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
-			_, _ = s.drv.Update(ctx, own, value) // locking does not depend on it
-			cancel()
-		}
-		_ = qe.remove(false) // no caller waits for the result
-	})
 }
 
 // maxFreezeSleep limits how long a parked waiter trusts a timer, which ignores suspension and changes of the wall clock.

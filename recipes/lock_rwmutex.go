@@ -34,6 +34,9 @@ func (c *Client) RWMutex(name string, opts *MutexOptions) (*RWMutex, error) {
 	if err != nil {
 		return nil, err
 	}
+	if l.build != 0 {
+		return nil, errBuildNeedsMutex
+	}
 	return &RWMutex{
 		lockable:  l,
 		exclusive: lockMode{meta: l.newTemplate(KindRWMutex, "", permitInfo{})},

@@ -75,6 +75,9 @@ func (c *Client) Semaphore(name string, limit int, opts *MutexOptions) (*Semapho
 	if err != nil {
 		return nil, err
 	}
+	if l.build != 0 {
+		return nil, errBuildNeedsMutex
+	}
 	if limit < 0 || limit > math.MaxInt32 {
 		return nil, &InvalidError{Field: "limit", Problem: fmt.Sprintf("must be between 0 and %d, not %d", math.MaxInt32, limit)}
 	}

@@ -20,7 +20,7 @@ type permitRequest struct {
 	decision // the gate's latest
 }
 
-func (r *permitRequest) checkFree(ctx context.Context, _ *lockable) error {
+func (r *permitRequest) checkFree(ctx context.Context, l *lockable) error {
 	name := r.sem.name
 	s, err := r.sem.client.session(ctx)
 	defer s.done()
@@ -36,6 +36,9 @@ func (r *permitRequest) checkFree(ctx context.Context, _ *lockable) error {
 		return fmt.Errorf("lock %q: %w", name, mapError(err))
 	}
 	if !r.fits {
+		if l.client.store.reaping.reap(ctx, r.blocker) {
+			return r.checkFree(ctx, l)
+		}
 		return newHeldError(name, r.blocker, nil)
 	}
 	r.permitInfo.Limit = r.limit

@@ -52,6 +52,9 @@ func (d *storeSession) trace(t requestTracer) {
 	if d.claimer != nil {
 		d.claimer = tracedClaimer{d.claimer, t}
 	}
+	if d.detachable != nil {
+		d.detachable = tracedDetachable{d.detachable, t}
+	}
 	if d.dispatcher != nil {
 		d.dispatcher = tracedDispatcher{d.dispatcher, t}
 	}
@@ -215,6 +218,16 @@ func (t tracedDetacher) Extend(ctx context.Context, e driver.Entry, value []byte
 func (t tracedDetacher) Remove(ctx context.Context, e driver.Entry) (err error) {
 	defer t.report(ctx, time.Now(), "leave", displayName(e.Queue), &err)
 	return t.Detacher.Remove(ctx, e)
+}
+
+type tracedDetachable struct {
+	driver.DetachableEnterer
+	requestTracer
+}
+
+func (t tracedDetachable) EnterDetachable(ctx context.Context, q driver.Queue, value []byte, mark string) (_ driver.Entry, _ *driver.Entry, err error) {
+	defer t.report(ctx, time.Now(), "enter", displayName(q), &err)
+	return t.DetachableEnterer.EnterDetachable(ctx, q, value, mark)
 }
 
 type tracedEnqueuer struct {

@@ -95,17 +95,17 @@ type Entry struct {
 	Shared bool
 
 	// The flags are adjacent to Shared, which keeps an Entry in a smaller size class.
-	current     bool      // the entry has entryVersion or later
-	withdrawn   bool      // see entryMeta.Withdrawn
-	exactFreeze bool      // see MutexOptions.ExactFreezeOnly
-	pausable    bool      // the entry belongs to a worker that honors pauses
-	plain       bool      // see driver.Entry.Plain
-	pending     bool      // see driver.Entry.Pending
-	acquired    time.Time // see acquiredTime
-	expires     int64     // of a detached hold, in Unix seconds; otherwise 0
-	frozen      *Freeze   // set for a parked waiter; see lock_park.go
-	admission   admission // set only for semaphores
-	*source               // set only if a recipe needs it, to save memory
+	current     bool        // the entry has entryVersion or later
+	withdrawn   withdrawal  // see lock_withdraw.go
+	exactFreeze bool        // see MutexOptions.ExactFreezeOnly
+	pausable    bool        // the entry belongs to a worker that honors pauses
+	plain       bool        // see driver.Entry.Plain
+	pending     bool        // see driver.Entry.Pending
+	acquired    time.Time   // see acquiredTime
+	deploy      *deployment // nil for most entries
+	frozen      *Freeze     // set for a parked waiter; see lock_park.go
+	admission   admission   // set only for semaphores
+	*source                 // set only if a recipe needs it, to save memory
 }
 
 // admission holds the fields of permitInfo that Entry does not export.
@@ -130,10 +130,8 @@ func readEntry(e driver.Entry) Entry {
 		entry.Shared, entry.Published = meta.Mode == modeShared || meta.Upgrading, compactJSON(meta.Published)
 		entry.exactFreeze = meta.ExactFreeze
 		entry.Permits, entry.admission = meta.Permits, admission{meta.Limit, meta.Granted}
-		entry.pausable, entry.current, entry.withdrawn = meta.Mode == modePausable, meta.Version >= entryVersion, meta.Withdrawn
-		if expires := strictjson.RepairTime(meta.Expires); !expires.IsZero() {
-			entry.expires = expires.Unix()
-		}
+		entry.pausable, entry.current, entry.withdrawn = meta.Mode == modePausable, meta.Version >= entryVersion, meta.withdrawal()
+		entry.deploy = newDeployment(meta)
 		if meta.TTL != "" {
 			ttl, _ := time.ParseDuration(meta.TTL) // 0 if another program has damaged it
 			entry.TTL = max(ttl, 0)
@@ -172,24 +170,11 @@ func (e Entry) IsLegacy() bool { return !e.current || e.plain }
 // returns nil for any other entry.
 func (e Entry) Frozen() *Freeze { return e.frozen }
 
-// Expires returns when a detached hold expires, by the clock of the process that last extended it, rounded down to
-// a second. It returns the zero time for any other entry. See [Client.AcquireDetached].
-func (e Entry) Expires() time.Time {
-	if e.expires == 0 {
-		return time.Time{}
-	}
-	return time.Unix(e.expires, 0).UTC()
-}
-
-// IsDetached reports whether the entry is a detached hold. No process is behind it, so it receives neither release
-// requests nor probes.
-func (e Entry) IsDetached() bool { return e.expires != 0 }
-
-// Equal reports whether the two entries have the same exported fields and expiry.
+// Equal reports whether the two entries have the same exported fields, expiry, hold ID and build number.
 func (e Entry) Equal(other Entry) bool {
 	return e.ID == other.ID && e.Session == other.Session && e.Kind == other.Kind && e.Part == other.Part && e.Owner == other.Owner &&
 		e.Shared == other.Shared && e.Permits == other.Permits && e.Since.Equal(other.Since) && e.Token == other.Token && e.TTL == other.TTL &&
-		bytes.Equal(e.Published, other.Published) && bytes.Equal(e.Value, other.Value) && e.expires == other.expires
+		bytes.Equal(e.Published, other.Published) && bytes.Equal(e.Value, other.Value) && e.deployment() == other.deployment()
 }
 
 // who returns a description of the entry's owner.

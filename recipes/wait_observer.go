@@ -64,7 +64,7 @@ func (l *lockable) observed(ctx context.Context, kind Kind, acquire func(context
 	}
 	var holds *Hold
 	var sessions []string
-	if l.client.store != nil {
+	if l.client.store != nil && poolCallOf(ctx) == nil { // a cycle through one member of a pool is not a deadlock
 		holds, _ = ctx.Value(holdKey{}).(*Hold)
 		sessions = enclosingSessions(ctx)
 	}

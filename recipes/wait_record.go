@@ -88,7 +88,7 @@ func (o *Object) addWaits(records []waitRecord) {
 		}
 		parked = append(parked, Entry{
 			ID: w.id, Session: w.session, Kind: w.Kind, Owner: w.Owner, Since: w.Since, Shared: w.Mode == modeShared, Permits: w.Permits,
-			Published: compactJSON(w.Published), current: true, exactFreeze: w.ExactFreeze, frozen: w.Frozen,
+			Published: compactJSON(w.Published), current: true, exactFreeze: w.ExactFreeze, frozen: w.Frozen, deploy: newDeployment(w.entryMeta),
 		})
 	}
 	if len(parked) == 0 {

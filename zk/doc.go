@@ -6,6 +6,7 @@
 //
 //	<root>/lock/<escaped name>                         a queue: a container node
 //	<root>/lock/<escaped name>/_c_<uuid>-lock-<number> a queue entry: JSON, ephemeral, sequential
+//	<root>/lock/<escaped name>/_c_<uuid>--de…-lock-…   the entry of a detached hold: persistent; see detach.go
 //	<root>/inbox/<session>/…                           notices to a session, in the same format
 //	<root>/register/<escaped name>/_c_<uuid>-value-…   a register value: JSON, persistent; has a sibling "present"
 //
@@ -119,6 +120,7 @@ package zk
 //	  budget.go           limits the total size of a session's ephemeral paths
 //	store.go              driver.Store: opens ZooKeeper sessions, and closes the unclaimed ones
 //	  list.go, register.go  List and Swap; reader.go reads queues for them and for Watch
+//	  detach.go           detached holds and their expiry
 //	  bulk.go             List for many queues; window.go limits the reads on the session's connection
 //	  watch.go            Watch: tree.go and treecache.go use a recursive watch, and nodewatch.go one watch per node
 //	  sideconn.go         the connection that recursive watches and bulk reads share

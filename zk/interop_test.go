@@ -84,9 +84,13 @@ func testExcludesKazoo(t *testing.T, s *zkserver.Server) {
 }
 
 func testExcludesCurator(t *testing.T, s *zkserver.Server) {
+	checkExclusion(t, s, curatorPeer(t, s))
+}
+
+func curatorPeer(t *testing.T, s *zkserver.Server) func(path, file string) error {
 	testserver.Find(t, "javac")
 	path := zkserver.ClassPath(t, "curator-client", "curator-framework", "curator-recipes", "guava", "jackson-core", "jackson-databind", "jackson-annotations")
-	checkExclusion(t, s, externalPeer(t, "java", "-cp", path, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "testdata/CuratorLock.java", s.Addrs()[0]))
+	return externalPeer(t, "java", "-cp", path, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "testdata/CuratorLock.java", s.Addrs()[0])
 }
 
 // externalPeer returns a peer that runs a program, appending the path, the file and cycles to its arguments.

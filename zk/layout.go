@@ -127,6 +127,26 @@ func newTaggedPrefix(tag uint32) string {
 	return fmt.Sprintf("_c_%08x%s8%s", tag, prefix[tagEnd:uuidVersionIndex], prefix[uuidVersionIndex+1:])
 }
 
+// A nodeForm specifies the name and the type of an entry's node.
+type nodeForm struct {
+	tag  uint32 // see newTaggedPrefix
+	mark string // follows the UUID of a detachable entry; see detach.go
+}
+
+func (f nodeForm) newPrefix() string {
+	if f.mark != "" {
+		return newName(f.mark + lockMarker)
+	}
+	return newTaggedPrefix(f.tag)
+}
+
+func (f nodeForm) flags() int32 {
+	if f.mark != "" {
+		return gozk.FlagSequence
+	}
+	return gozk.FlagEphemeralSequential
+}
+
 // parseTag returns the tag in an entry's name, or 0 if there is none.
 func parseTag(name string) uint32 {
 	if len(name) < prefixLen || !strings.HasPrefix(name, "_c_") || !strings.HasSuffix(name[:prefixLen], lockMarker) ||
@@ -228,6 +248,8 @@ func entryOf(q driver.Queue, name string, n wire.Node) driver.Entry {
 	}
 	if n.Stat.EphemeralOwner != 0 {
 		entry.Session = formatSessionID(n.Stat.EphemeralOwner)
+	} else {
+		entry.Session = detachableSession(name)
 	}
 	return entry
 }

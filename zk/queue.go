@@ -22,14 +22,14 @@ import (
 
 // Enter implements driver.Session. It creates a node and finds its predecessor.
 func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {
-	return s.enter(ctx, q, value, 0, s.locate)
+	return s.enter(ctx, q, value, nodeForm{}, s.locate)
 }
 
 // A locateFunc sets the revision of a new entry, and returns its predecessor. See session.locate.
 type locateFunc func(ctx context.Context, dir string, own *driver.Entry, created createResult) (*driver.Entry, error)
 
-// enter creates a node, with tag in its name unless tag is 0, and passes the node to locate.
-func (s *session) enter(ctx context.Context, q driver.Queue, value []byte, tag uint32, locate locateFunc) (driver.Entry, *driver.Entry, error) {
+// enter creates a node and passes it to locate.
+func (s *session) enter(ctx context.Context, q driver.Queue, value []byte, form nodeForm, locate locateFunc) (driver.Entry, *driver.Entry, error) {
 	var zero driver.Entry
 	dir, err := s.store.dir(q)
 	if err != nil {
@@ -41,7 +41,7 @@ func (s *session) enter(ctx context.Context, q driver.Queue, value []byte, tag u
 	defer s.entering.End()
 	backoff := retry.Backoff{Max: maxBackoff}
 	for {
-		created, err := s.create(ctx, dir, value, tag)
+		created, err := s.create(ctx, dir, value, form)
 		if errors.Is(err, driver.ErrSessionFull) {
 			return zero, nil, err
 		}
@@ -73,8 +73,8 @@ const maxDirMissing = 3
 
 // create appends exactly one node to a queue, however many replies are lost. On error, either no node exists or ever
 // will, or the attempt is recorded as unresolved.
-func (s *session) create(ctx context.Context, dir string, value []byte, tag uint32) (createResult, error) {
-	a, budget := &attempt{dir: dir, tag: tag}, s.zk.conn.budget
+func (s *session) create(ctx context.Context, dir string, value []byte, form nodeForm) (createResult, error) {
+	a, budget := &attempt{dir: dir, nodeForm: form}, s.zk.conn.budget
 	if err := budget.reserve(a, s.store.opts.MaxSessionBytes); err != nil {
 		return createResult{}, err
 	}
@@ -140,7 +140,7 @@ func (s *session) sendCreate(ctx context.Context, a *attempt, value []byte) (cre
 	path := a.dir + "/" + a.nextPrefix()
 	// ZooKeeper processes a connection's requests in order, so a pipelined listing includes the new node.
 	if p := s.zk.conn.pipeline(); p != nil { // create and list in one round trip
-		create, list := wire.Create(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL), wire.Children(a.dir)
+		create, list := wire.Create(path, value, a.flags(), s.store.opts.ACL), wire.Children(a.dir)
 		if err := s.zk.await(ctx, p.Send(&s.zk.conn.calls, create, list)); err != nil {
 			return createResult{}, err
 		}
@@ -150,7 +150,7 @@ func (s *session) sendCreate(ctx context.Context, a *attempt, value []byte) (cre
 		return c, nil
 	}
 	return s.awaitCreate(ctx, a, func() createResult {
-		path, err := s.zk.conn.lib.Create(path, value, gozk.FlagEphemeralSequential, s.store.opts.ACL)
+		path, err := s.zk.conn.lib.Create(path, value, a.flags(), s.store.opts.ACL)
 		return createResult{path: path, err: wire.ParseCode(err)}
 	})
 }

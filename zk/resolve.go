@@ -18,15 +18,15 @@ import (
 // is lost. Each request has its own prefix: sequence numbers restart with a queue's container, so a retry
 // could otherwise get the name of a node that was removed, and a late delete could hit the new node.
 type attempt struct {
+	nodeForm
 	dir      string
-	tag      uint32 // see newTaggedPrefix
 	prefixes []string
 	pending  chan createResult // result of the last request, if its caller stopped waiting
 }
 
 // nextPrefix returns the prefix for the attempt's next request.
 func (a *attempt) nextPrefix() string {
-	prefix := newTaggedPrefix(a.tag)
+	prefix := a.newPrefix()
 	a.prefixes = append(a.prefixes, prefix)
 	return prefix
 }
@@ -51,7 +51,7 @@ func (s *session) resolve(ctx context.Context, a *attempt) (path string, err err
 		switch {
 		case err != nil:
 			return ignoreNoNode(err)
-		case stat.EphemeralOwner != s.zk.id: // this session is expiring, or was replaced
+		case stat.EphemeralOwner != s.zk.id && a.mark == "": // this session is expiring, or was replaced
 			return fmt.Errorf("%w: the node belongs to session %s", driver.ErrSessionOver, formatSessionID(stat.EphemeralOwner))
 		}
 		for _, duplicate := range created[1:] {

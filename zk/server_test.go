@@ -84,6 +84,9 @@ func TestServer(t *testing.T) {
 		"ExcludesGoZooKeeperLock":         testExcludesGoZooKeeperLock,
 		"ExcludesKazoo":                   testExcludesKazoo,
 		"ExcludesCurator":                 testExcludesCurator,
+		"DetachedHoldExcludesCurator":     testDetachedHoldExcludesCurator,
+		"EveryCallerReaps":                testEveryCallerReaps,
+		"CloseRemovesOnlyWaitingEntries":  testCloseRemovesOnlyWaitingEntries,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

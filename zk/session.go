@@ -19,8 +19,9 @@ type session struct {
 	store *store
 	zk    *zkSession
 
-	entering  lifetime.Group // calls to Enter and Claim, which Close waits for
-	lastClaim atomic.Uint64  // the zxid of a recent Claim; the session's reads reflect all writes up to it
+	entering   lifetime.Group // calls to Enter and Claim, which Close waits for
+	persistent sync.Map       // has a *string with the queue's path for each call of EnterDetachable that has not succeeded
+	lastClaim  atomic.Uint64  // the zxid of a recent Claim; the session's reads reflect all writes up to it
 
 	// On a user's connection, Close removes the nodes in the budget and any that these attempts created. With Dial,
 	// ending the ZooKeeper session removes all of them.
@@ -55,6 +56,9 @@ func (s *session) addUnresolved(a *attempt) {
 // the set of nodes to remove known. Each call returns when its own context is canceled.
 func (s *session) Close(ctx context.Context) error {
 	if s.store.userConn == nil {
+		removing, cancel := context.WithTimeout(ctx, s.store.opts.Client.CloseTimeout/2)
+		defer cancel()
+		_ = s.removeWaiting(removing) // once the session has ended, any client reaps them
 		return s.zk.close(ctx)
 	}
 	select {

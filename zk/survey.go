@@ -18,7 +18,7 @@ var _ driver.Surveyor = (*session)(nil)
 // predecessor, because a survey's caller chooses what to wait for.
 func (s *session) EnterTagged(ctx context.Context, q driver.Queue, value []byte, tag uint32) (driver.Entry, []driver.Surveyed, error) {
 	var entries []driver.Surveyed
-	own, _, err := s.enter(ctx, q, value, tag, func(ctx context.Context, dir string, own *driver.Entry, created createResult) (*driver.Entry, error) {
+	own, _, err := s.enter(ctx, q, value, nodeForm{tag: tag}, func(ctx context.Context, dir string, own *driver.Entry, created createResult) (*driver.Entry, error) {
 		queue := parseContenders(created.list.Names, false)
 		if created.czxid != 0 && indexOf(queue, own.ID) >= 0 && !ambiguous(queue) {
 			own.Revision, own.Version, entries = created.czxid, created.czxid, surveyOf(queue)

@@ -13,7 +13,12 @@ import (
 )
 
 func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {
-	position, err := s.enter(ctx, Enter{Queue: q, Value: value})
+	return s.EnterDetachable(ctx, q, value, "")
+}
+
+// EnterDetachable implements driver.DetachableEnterer. Only the entry's ID differs.
+func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []byte, mark string) (driver.Entry, *driver.Entry, error) {
+	position, err := s.enter(ctx, Enter{Queue: q, Value: value}, mark)
 	if err != nil {
 		return driver.Entry{}, nil, err
 	}
@@ -62,8 +67,8 @@ func (s *session) newEntryID() (string, uint64) {
 	return s.id + "-" + strconv.FormatUint(n, 16), n
 }
 
-// enter repeats a request until its outcome is known.
-func (s *session) enter(ctx context.Context, request Enter) (position Position, err error) {
+// enter repeats a request until its outcome is known. It appends mark to the entry's ID.
+func (s *session) enter(ctx context.Context, request Enter, mark string) (position Position, err error) {
 	if request.Queue.Raw != "" {
 		return position, errRawPath
 	}
@@ -82,6 +87,7 @@ func (s *session) enter(ctx context.Context, request Enter) (position Position, 
 		if !unknown {
 			s.roster.forget(request.ID)
 			request.ID, request.Sequence = s.newEntryID()
+			request.ID += mark
 			s.roster.set(request.Queue, request.ID, failovers, false)
 		}
 		position, err = s.store.call(ctx, Call{Op: OpEnter, Enter: new(request)})
@@ -115,7 +121,7 @@ func (s *session) Peek(ctx context.Context, seen driver.Entry) (driver.Entry, er
 
 func (s *session) Claim(ctx context.Context, q driver.Queue, claim []byte, old driver.Entry, value []byte) (own, written driver.Entry, err error) {
 	write := s.store.writeOf(old, value)
-	position, err := s.enter(ctx, Enter{Queue: q, Value: claim, Claim: &write})
+	position, err := s.enter(ctx, Enter{Queue: q, Value: claim, Claim: &write}, "")
 	if err != nil {
 		return own, written, err
 	}

@@ -207,6 +207,7 @@ const (
 	SpaceWait       = "wait"        // waits during a freeze, and waits of callers that hold other locks, named like the lock
 	SpaceFreeze     = "freeze"      // a register that stores all freezes
 	SpaceHoldTime   = "hold-time"   // registers that store recent hold times
+	SpaceBuild      = "build"       // registers that store the highest build number that each lock has admitted
 	SpaceJobControl = "job-control" // registers that store a job's pause and its request for a manual run
 
 	SpaceInbox = "inbox" // requests to a session, named by the session's ID

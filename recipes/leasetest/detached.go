@@ -27,3 +27,7 @@ func testDetachedLostReplies(t *testing.T, env *testEnv) {
 	link := env.link(t)
 	detachtest.LostReplies(t, env.prefix+"deploy", env.detachingClient(t, link), link.LoseReply)
 }
+
+func testDetachedIDs(t *testing.T, env *testEnv) {
+	detachtest.IDs(t, env.prefix, func() detachtest.Client { return env.detachingClient(t, nil) })
+}

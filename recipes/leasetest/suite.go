@@ -49,6 +49,7 @@ var sharedTests = []testCase{
 	{"HoldTimes", testHoldTimes},
 	{"Publish", testPublish},
 	{"Detached", testDetached},
+	{"DetachedIDs", testDetachedIDs},
 	{"DetachedExpiry", testDetachedExpiry},
 	{"DetachedLostReplies", testDetachedLostReplies},
 	{"RenewalKeeps", testRenewalKeeps},

@@ -9,6 +9,11 @@ import (
 
 var _ driver.Detacher = (*store)(nil)
 
+// EnterDetachable implements driver.DetachableEnterer.
+func (s *session) EnterDetachable(ctx context.Context, queue driver.Queue, value []byte, mark string) (driver.Entry, *driver.Entry, error) {
+	return s.enter(ctx, queue, value, 0, mark)
+}
+
 // Detach implements driver.Detacher.
 func (s *store) Detach(id string) {
 	s.server.mu.Lock()

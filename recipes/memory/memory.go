@@ -195,7 +195,7 @@ func (s *session) Renew(ctx context.Context) error {
 }
 
 func (s *session) Enter(ctx context.Context, queue driver.Queue, value []byte) (own driver.Entry, ahead *driver.Entry, err error) {
-	return s.enter(ctx, queue, value, 0)
+	return s.enter(ctx, queue, value, 0, "")
 }
 
 func (s *session) key(queue driver.Queue) queueKey {
@@ -205,8 +205,8 @@ func (s *session) key(queue driver.Queue) queueKey {
 	return queueKey{s.store.root, queue}
 }
 
-func (s *session) enter(ctx context.Context, queue driver.Queue, value []byte, tag uint32) (own driver.Entry, ahead *driver.Entry, err error) {
-	key, id := s.key(queue), rand.Text()
+func (s *session) enter(ctx context.Context, queue driver.Queue, value []byte, tag uint32, mark string) (own driver.Entry, ahead *driver.Entry, err error) {
+	key, id := s.key(queue), rand.Text()+mark
 	for { // the entry's ID makes retries idempotent
 		var result error
 		err = s.store.link.call(ctx, func() {

@@ -12,7 +12,7 @@ var _ driver.Surveyor = (*session)(nil)
 
 // EnterTagged implements driver.Surveyor. Like ZooKeeper, the server reports tags but no values.
 func (s *session) EnterTagged(ctx context.Context, queue driver.Queue, value []byte, tag uint32) (driver.Entry, []driver.Surveyed, error) {
-	own, _, err := s.enter(ctx, queue, value, tag)
+	own, _, err := s.enter(ctx, queue, value, tag, "")
 	if err != nil || !own.Alone {
 		return own, nil, err
 	}

@@ -71,3 +71,60 @@ func testDetachedAmongOthers(t *testing.T, env *testEnv) {
 		require.Equal(t, []any{recipes.EndSession, recipes.ReasonDetached + expiring.Expires.Format(time.RFC3339)}, []any{holds[3].End, holds[3].Reason})
 	}
 }
+
+func testDetachedIDs(t *testing.T, env *testEnv) {
+	detachtest.IDs(t, "", func() detachtest.Client { return env.client(t, Options{}) })
+}
+
+// testDetachedCancel checks that a cleanup step evicts its run's waiter from a wait queue and from among the parked waiters.
+func testDetachedCancel(t *testing.T, env *testEnv) {
+	a, b := env.client(t, Options{}), env.client(t, Options{})
+	blocker := detachtest.First(t, a, "held")
+	freeze(t, a, "frozen", nil)
+	canceled := detachtest.AcquireAs(t, b, "run-1", "frozen", "held")
+	env.waitForEntries(t, a, "held", 2)
+	waitForParked(t, a, "frozen", 1)
+	next := detachtest.AcquireAs(t, b, "run-2", "held")
+	env.waitForEntries(t, a, "held", 3)
+
+	released, evicted, err := a.CancelDetached(testContext(t), "run-1", "frozen", "held")
+	require.NoError(t, err)
+	require.Empty(t, released)
+	require.Equal(t, 1, evicted)
+	locktest.RequireLost(t, canceled.Wait(t).Err, recipes.LostBroken)
+	require.True(t, next.Waiting())
+	_, err = a.ReleaseDetached(testContext(t), blocker.Key)
+	require.NoError(t, err)
+	_, err = a.ReleaseDetached(testContext(t), next.Granted(t).Key)
+	require.NoError(t, err)
+	unfreeze(t, a, "frozen")
+}
+
+func testDetachedAttach(t *testing.T, env *testEnv) {
+	a, step := env.client(t, Options{Label: "a"}), env.client(t, Options{})
+	attach := func(hold recipes.DetachedHold) *recipes.Hold {
+		h, err := step.AttachDetached(testContext(t), hold.Key, 0)
+		require.NoError(t, err)
+		require.Equal(t, hold.Key.Token(), h.Token())
+		return h
+	}
+	first := detachtest.First(t, a, "deploy")
+	waiter := lockAsync(t.Context(), mutex(t, a, "deploy"))
+	env.waitForEntries(t, a, "deploy", 2)
+	unlock(t, attach(first))
+
+	h := attach(first)
+	require.True(t, waiter.Waiting())
+	require.NoError(t, a.Break(testContext(t), "deploy", env.entry(t, a, "deploy", 0), "stuck"))
+	require.Equal(t, "stuck", locktest.RequireLost(t, context.Cause(h.Context()), recipes.LostBroken).Why)
+	unlock(t, waiter.Granted(t))
+	_, err := step.AttachDetached(testContext(t), first.Key, 0)
+	require.ErrorIs(t, err, recipes.ErrLost)
+
+	second := detachtest.First(t, a, "deploy")
+	h = attach(second)
+	_, err = a.ReleaseDetached(testContext(t), second.Key)
+	require.NoError(t, err)
+	eventually(t, "the loss", func() bool { return h.Context().Err() != nil })
+	require.ErrorIs(t, h.Unlock(testContext(t)), recipes.ErrLost)
+}

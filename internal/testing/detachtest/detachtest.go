@@ -21,6 +21,9 @@ type Client interface {
 	Engine() string
 	Inspect(ctx context.Context, name string) (recipes.Object, error)
 	AcquireDetached(ctx context.Context, name string, d time.Duration, opts *recipes.DetachedOptions) (recipes.DetachedHold, error)
+	AcquireAnyDetached(ctx context.Context, names []string, d time.Duration, opts *recipes.DetachedOptions) (recipes.DetachedHold, error)
+	FindDetached(ctx context.Context, id string, names ...string) (recipes.DetachedHold, error)
+	CancelDetached(ctx context.Context, id string, names ...string) ([]string, int, error)
 	RenewDetached(ctx context.Context, key recipes.HoldKey, d time.Duration) (recipes.DetachedHold, error)
 	ReleaseDetached(ctx context.Context, key recipes.HoldKey) (bool, error)
 	Close() error
@@ -34,7 +37,7 @@ func First(t *testing.T, c Client, name string) recipes.DetachedHold {
 	t.Helper()
 	hold, err := c.AcquireDetached(testwait.Context(t), name, time.Hour, &recipes.DetachedOptions{Label: "first"})
 	if errors.Is(err, errors.ErrUnsupported) {
-		require.NotRegexp(t, "etcd|sql|postgres|maria|red|memory", c.Engine())
+		require.NotRegexp(t, "etcd|zookeeper|sql|postgres|maria|red|memory", c.Engine())
 		require.Empty(t, inspect(t, c, name).Entries)
 		t.Skip(err)
 	}

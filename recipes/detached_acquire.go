@@ -1,0 +1,186 @@
+package recipes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
+)
+
+// A detached hold starts as an ordinary one, so a waiter that dies blocks the queue only for a TTL. Once the lock is
+// granted, the store extends the entry, and the client forgets it. detached_store.go has the steps that need only the key.
+
+// A detachedRequest holds the validated arguments of AcquireAnyDetached.
+type detachedRequest struct {
+	DetachedOptions
+	names    []string
+	duration time.Duration
+}
+
+func (s detachedHolds) newRequest(names []string, d time.Duration, opts *DetachedOptions) (detachedRequest, error) {
+	r := detachedRequest{*cmp.Or(opts, &DetachedOptions{}), names, d}
+	err := cmp.Or(s.checkNames(names), checkDetachedDuration(d))
+	if err == nil && r.ID != "" {
+		err = checkHoldID(r.ID)
+	}
+	return r, err
+}
+
+func (s detachedHolds) checkNames(names []string) error {
+	if s.queues == nil && s.leases == nil {
+		return fmt.Errorf("%w: %s cannot expire a lock without a connected client, so it has no detached holds", errors.ErrUnsupported, s.client.Engine())
+	}
+	if len(names) == 0 || len(names) > maxPoolMembers {
+		return &InvalidError{Field: "names", Problem: fmt.Sprintf("must have 1 to %d elements, not %d", maxPoolMembers, len(names))}
+	}
+	for i, name := range names {
+		if err := validateName(name); err != nil {
+			return err
+		}
+		if slices.Contains(names[:i], name) {
+			return &InvalidError{Field: "names", Problem: fmt.Sprintf("contains %q twice", name)}
+		}
+	}
+	return nil
+}
+
+// makeDetachable prepares a new mutex for the request.
+func (l *lockable) makeDetachable(r detachedRequest) {
+	l.lockConfig = new(*l.lockConfig)
+	l.mark, l.holdID = backendMark(r.Backend), r.ID
+	l.mutexMode.meta = l.newTemplate(KindMutex, "", permitInfo{})
+}
+
+func (r detachedRequest) lock(ctx context.Context, lock Locker[*Hold]) (*Hold, error) {
+	if r.Try {
+		return lock.TryLock(ctx)
+	}
+	return lock.Lock(ctx)
+}
+
+// withOwnSession calls f with a client that shares c's connection, but not its session, unless the driver allows that.
+func (c *Client) withOwnSession(f func(*Client) error) error {
+	if c.store.detachesEntries {
+		return f(c)
+	}
+	own, err := newClient(c.reader, &c.opts)
+	if err != nil {
+		return err
+	}
+	own.store, own.bridge, own.borrowed = c.store, c.bridge, true
+	closeOwn := func() { _ = own.Close() } // an unconfirmed close only leaves the session to expire
+	defer closeOwn()
+	defer context.AfterFunc(c.ctx, closeOwn)()
+	return f(own)
+}
+
+// acquire acquires one of the request's locks, which newMutex creates, and detaches the hold.
+func (s detachedHolds) acquire(ctx context.Context, r detachedRequest, newMutex func(name string) (Locker[*Hold], error)) (_ DetachedHold, err error) {
+	members := make([]Locker[*Hold], len(r.names))
+	for i, name := range r.names {
+		if members[i], err = newMutex(name); err != nil {
+			return DetachedHold{}, err
+		}
+	}
+	lock := members[0]
+	if len(members) > 1 {
+		lock = &Pool[*Hold]{members}
+	}
+	if r.ID != "" {
+		return s.acquireOnce(ctx, r, lock)
+	}
+	h, err := r.lock(ctx, lock)
+	if err != nil {
+		return DetachedHold{}, err
+	}
+	return s.detachOrRelease(ctx, h, r.duration)
+}
+
+// detachOrRelease turns h into a detached hold. If that fails, it releases the lock.
+func (s detachedHolds) detachOrRelease(ctx context.Context, h *Hold, d time.Duration) (DetachedHold, error) {
+	defer h.endRemoved() // the entry is now detached, removed, or left to expire
+	key := HoldKey{engine: s.client.Engine(), name: h.Name(), id: h.entry.snapshot().ID, token: h.Token(), queued: s.queues != nil}
+	if s.leases != nil { // the store has granted a TTL, and never shortens it
+		d = max(d, h.entry.session.ttl())
+	}
+	hold, err := s.detach(ctx, h, key, d)
+	if err == nil {
+		return hold, nil
+	}
+	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.client.opts.CloseTimeout)
+	defer cancel()
+	if _, releaseErr := s.release(cleanup, key); releaseErr != nil {
+		if s.sharesSession() { // the entry would last as long as the client
+			h.unlockAsync()
+		}
+		return DetachedHold{Key: key}, err
+	}
+	return DetachedHold{}, err
+}
+
+// sharesSession reports whether detachable entries belong to the client's usual session.
+func (s detachedHolds) sharesSession() bool { return s.queues != nil && s.client.store.detachesEntries }
+
+// detach extends the entry of h for the first time.
+func (s detachedHolds) detach(ctx context.Context, h *Hold, key HoldKey, d time.Duration) (DetachedHold, error) {
+	if !s.sharesSession() {
+		if err := h.awaitAlone(ctx); err != nil {
+			return DetachedHold{}, err
+		}
+	}
+	// This update never ends, which stops recordAcquired and recordTTL. Their writes could attach the entry to the session
+	// again, and the extension includes the time of acquisition.
+	if _, err := h.beginUpdate(ctx, "detach lock"); err != nil {
+		return DetachedHold{}, err
+	}
+	if lease, ok := h.entry.session.drv.(*leaseSession); ok {
+		lease.detach()
+	} else {
+		s.queues.Detach(h.SessionID())
+	}
+	if err := h.entry.lossError(); err != nil { // the session may have been closed before it was detached
+		return DetachedHold{}, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(h.ctx, cancel)()
+	hold, err := s.extend(ctx, key, d, func(meta *entryMeta) {
+		meta.Duration, meta.Acquired = d.Milliseconds(), laterOf(meta.Acquired, h.entry.acquiredAfterWait())
+	})
+	if h.ctx.Err() != nil { // after a break, the client removes the entry
+		return DetachedHold{}, h.endedError()
+	}
+	return hold, err
+}
+
+// awaitAlone blocks until the records of the wait and the entries for a pool's other members are gone from the hold's
+// session. They would last as long as the detached session does.
+func (h *Hold) awaitAlone(ctx context.Context) error {
+	s := h.entry.session
+	for backoff := (retry.Backoff{Initial: time.Millisecond}); ; backoff.Wait(ctx) {
+		s.mu.Lock()
+		alone := s.entryCount <= 1
+		s.mu.Unlock()
+		switch {
+		case alone:
+			return nil
+		case h.ctx.Err() != nil:
+			return h.endedError()
+		case ctx.Err() != nil:
+			return fmt.Errorf("%s: %w", h.lock.describe(),
+				errdetail.Errorf(ErrUnavailable, "no reply to the request to end the wait: %w", ctx.Err()))
+		}
+	}
+}
+
+// detach keeps the end of the session from releasing the lease.
+func (s *leaseSession) detach() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.released = true
+}

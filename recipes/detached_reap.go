@@ -1,0 +1,150 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// ZooKeeper never expires a detached hold, and etcd restarts its expiry after a leader election. Each client that comes
+// across such an entry therefore enforces the expiry. The wrappers in this file do that, so the recipes see a store that
+// expires entries itself.
+
+// The limits of the interval between two checks of an entry. Timers ignore suspension and changes of the wall clock.
+const (
+	minReapInterval = 100 * time.Millisecond
+	maxReapInterval = time.Minute
+)
+
+func isDetachable(e driver.Entry) bool { return strings.Contains(e.ID, driver.DetachableMark) }
+
+// A reapingStore is a driver.Store that removes overdue entries.
+type reapingStore struct {
+	driver.Store
+	reaper driver.Reaper
+}
+
+// reap removes e if it is overdue, and reports whether it is gone. After an error, the entry still blocks its lock, and
+// the caller treats it that way. s and e may be nil.
+func (s *reapingStore) reap(ctx context.Context, e *driver.Entry) bool {
+	if s == nil || e == nil || !isDetachable(*e) {
+		return false
+	}
+	_, err := s.reaper.Reap(ctx, *e)
+	return errors.Is(err, driver.ErrGone)
+}
+
+// monitor removes e when it becomes overdue, in a goroutine that stop ends. It calls denied, if that is not nil, when the
+// client lacks the permission.
+func (s *reapingStore) monitor(ctx context.Context, e driver.Entry, denied func(error)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for backoff := (retry.Backoff{}); ctx.Err() == nil; {
+			switch next, err := s.reaper.Reap(ctx, e); {
+			case err == nil:
+				retry.Sleep(ctx, min(max(next, minReapInterval), maxReapInterval))
+			case errors.Is(err, driver.ErrGone), errors.Is(err, driver.ErrClosed):
+				return
+			case errors.Is(err, driver.ErrDenied):
+				if denied != nil {
+					denied(err)
+				}
+				retry.Sleep(ctx, maxReapInterval)
+			default:
+				backoff.Wait(ctx)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// List lists again after a removal, because omitting the entry would not give the guarantees of driver.Store.List.
+func (s *reapingStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	entries, err := s.Store.List(ctx, scope)
+	if err != nil || !includesLocks(scope) || scope.Behind != "" || scope.IDsOnly {
+		return entries, err
+	}
+	reaped := false
+	for i := range entries {
+		reaped = s.reap(ctx, &entries[i]) || reaped
+	}
+	if reaped {
+		return s.Store.List(ctx, scope)
+	}
+	return entries, nil
+}
+
+func (s *reapingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
+	if !includesLocks(scope) {
+		return s.Store.Watch(ctx, scope, sink)
+	}
+	monitors := map[string]func(){} // by entry ID
+	stopAll := func() {
+		for _, stop := range monitors {
+			stop()
+		}
+		clear(monitors)
+	}
+	defer stopAll()
+	return s.Store.Watch(ctx, scope, func(ev driver.Event) {
+		if stop := monitors[ev.Entry.ID]; stop != nil {
+			stop()
+			delete(monitors, ev.Entry.ID)
+		}
+		switch {
+		case ev.Type == driver.Reset:
+			stopAll()
+		case ev.Type == driver.Put && isDetachable(ev.Entry):
+			monitors[ev.Entry.ID] = s.monitor(ctx, ev.Entry, nil) // an observer often has only read access
+		}
+		sink(ev)
+	})
+}
+
+// A reapingSession is a driver.Session that removes the entry that it waits for when that becomes overdue.
+type reapingSession struct {
+	driver.Session
+	advancer driver.Advancer
+	client   *Client
+	warned   sync.Once
+}
+
+func (d *storeSession) reapWhileWaiting(c *Client) {
+	s := &reapingSession{Session: d.Session, advancer: d.advancer, client: c}
+	if d.Session = s; d.advancer != nil {
+		d.advancer = s
+	}
+}
+
+func (s *reapingSession) monitor(ctx context.Context, e driver.Entry) (stop func()) {
+	if !isDetachable(e) {
+		return func() {}
+	}
+	name := displayName(e.Queue)
+	return s.client.store.reaping.monitor(ctx, e, func(err error) {
+		s.warned.Do(func() {
+			s.client.Warn(ctx, fmt.Errorf("lock %q: this client cannot expire the detached hold that it waits for; "+
+				"if the wait continues, list the lock as a user with write access: %w", name, mapError(err)))
+		})
+	})
+}
+
+func (s *reapingSession) Await(ctx context.Context, other driver.Entry) error {
+	defer s.monitor(ctx, other)()
+	return s.Session.Await(ctx, other)
+}
+
+func (s *reapingSession) Advance(ctx context.Context, own, ahead driver.Entry) (*driver.Entry, error) {
+	defer s.monitor(ctx, ahead)()
+	return s.advancer.Advance(ctx, own, ahead)
+}

@@ -1,0 +1,260 @@
+package zk
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"strings"
+	"sync"
+	"time"
+
+	gozk "github.com/go-zookeeper/zk"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/wire"
+)
+
+// A detached hold is a persistent node, whose expiry other clients enforce by the server's clock. A TTL node would not do,
+// because its TTL cannot change.
+//
+// The node is persistent from the moment that it joins the queue. Replacing an ephemeral node after the grant would be unsafe:
+// the next waiter would take the deletion for a release. Until the node is extended, it is valid for as long as its
+// session's ephemeral presence node exists.
+
+var (
+	_ driver.Detacher          = (*store)(nil)
+	_ driver.EntryDetacher     = (*store)(nil)
+	_ driver.Reaper            = (*store)(nil)
+	_ driver.DetachableEnterer = (*session)(nil)
+)
+
+// presenceInterval is how often a client checks that the owner of a waiting entry is still alive.
+const presenceInterval = 2 * time.Second
+
+// presencePath returns the path of a session's presence node. Readers of the inbox ignore it.
+func (s *store) presencePath(session string) string {
+	return s.spacePath(driver.SpaceInbox) + "/" + session + "/" + presentNode
+}
+
+// detachableSession returns the session that created a detachable entry, or "" for the name of any other node.
+func detachableSession(name string) string {
+	_, rest, _ := strings.Cut(name, driver.DetachableMark)
+	_, rest, _ = strings.Cut(rest, "-")
+	session, _, _ := strings.Cut(rest, "-")
+	return session
+}
+
+// An expiry is the part of a detached entry's value that this driver adds. Its times are in milliseconds.
+type expiry struct {
+	TTL   int64 `json:"zk_ttl"`   // counts from the node's modification time; 0 until the entry is extended
+	Until int64 `json:"zk_until"` // the previous expiry by the server's clock, in case that is later
+}
+
+// expiryOf returns when a node expires by the server's clock, in Unix milliseconds, or 0 if it was never extended.
+func expiryOf(n wire.Node) int64 {
+	var x expiry
+	if json.Unmarshal(n.Data, &x) != nil || x.TTL <= 0 {
+		return 0
+	}
+	return max(n.Stat.Mtime+x.TTL, x.Until)
+}
+
+// EnterDetachable implements driver.DetachableEnterer.
+func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []byte, mark string) (driver.Entry, *driver.Entry, error) {
+	dir, err := s.store.dir(q)
+	if err != nil {
+		return driver.Entry{}, nil, err
+	}
+	if err := retryUntilReply(ctx, func() error { return s.createPresence(ctx) }); err != nil {
+		return driver.Entry{}, nil, fmt.Errorf("enter queue: %w", err)
+	}
+	s.persistent.Store(&dir, nil)
+	own, ahead, err := s.enter(ctx, q, value, nodeForm{mark: mark + "-" + s.ID()},
+		func(ctx context.Context, dir string, own *driver.Entry, created createResult) (*driver.Entry, error) {
+			created.resolved = true // the hold's key must have the revision that other clients read
+			return s.locate(ctx, dir, own, created)
+		})
+	if err == nil { // the budget has the node now
+		s.persistent.Delete(&dir)
+	}
+	return own, ahead, err
+}
+
+func (s *session) createPresence(ctx context.Context) error {
+	node := s.store.presencePath(s.ID())
+	for {
+		err := s.zk.create(ctx, node, gozk.FlagEphemeral, s.store.opts.ACL)
+		if !errors.Is(err, gozk.ErrNoNode) {
+			return err
+		}
+		if err := s.store.makeDir(ctx, s.zk, path.Dir(node)); err != nil {
+			return err
+		}
+	}
+}
+
+// removeWaiting removes the session's detachable entries that were never extended, before Close ends the session. Reap would
+// remove them too, but Curator and older versions would wait for them until then.
+func (s *session) removeWaiting(ctx context.Context) error {
+	dirs := map[string]bool{}
+	for dir := range s.persistent.Range {
+		dirs[*dir.(*string)] = true
+	}
+	for _, node := range s.zk.conn.budget.nodesOf(s) {
+		if detachableSession(path.Base(node)) != "" {
+			dirs[path.Dir(node)] = true
+		}
+	}
+	if len(dirs) == 0 {
+		return nil
+	}
+	if err := s.zk.await(ctx, s.entering.Close()); err != nil {
+		return err
+	}
+	return retryUntilReply(ctx, func() error {
+		err := s.zk.sync(ctx)
+		for dir := range dirs {
+			if err == nil {
+				err = s.removeWaitingIn(ctx, dir)
+			}
+		}
+		return err
+	})
+}
+
+func (s *session) removeWaitingIn(ctx context.Context, dir string) error {
+	list, err := s.zk.children(ctx, dir)
+	for _, name := range list.Names {
+		if detachableSession(name) != s.ID() {
+			continue
+		}
+		n, err := s.zk.get(ctx, dir+"/"+name)
+		if err == nil && expiryOf(n) == 0 {
+			err = s.zk.deleteUnchanged(ctx, dir+"/"+name, n)
+		}
+		if err != nil && !isConflict(err) {
+			return err
+		}
+	}
+	return ignoreNoNode(err)
+}
+
+// deleteUnchanged deletes a node unless it was written since it was read as n.
+func (z *zkSession) deleteUnchanged(ctx context.Context, node string, n wire.Node) error {
+	_, err := call(ctx, z, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(node, n.Stat.Version) })
+	return opError("delete", node, err)
+}
+
+// DetachesEntries implements driver.EntryDetacher.
+func (s *store) DetachesEntries() bool { return true }
+
+// Detach implements driver.Detacher. It has nothing to do, because the node is persistent.
+func (s *store) Detach(string) {}
+
+// withNode calls f with the path of an entry's node, and maps its error.
+func (s *store) withNode(ctx context.Context, e driver.Entry, f func(ctx context.Context, z *zkSession, node string) error) error {
+	dir, err := s.dir(e.Queue)
+	if err != nil {
+		return err
+	}
+	return s.withConnectTimeout(ctx, func(ctx context.Context) error {
+		z, err := s.awaitSession(ctx, false)
+		if err == nil {
+			err = f(ctx, z, dir+"/"+e.ID)
+		}
+		if errors.Is(err, gozk.ErrNoNode) { // the entry may come from a connection whose server is further ahead
+			if err = z.sync(ctx); err == nil {
+				err = f(ctx, z, dir+"/"+e.ID)
+			}
+		}
+		switch {
+		case errors.Is(err, gozk.ErrNoNode):
+			return driver.ErrGone
+		case errors.Is(err, gozk.ErrBadVersion):
+			return driver.ErrConflict
+		}
+		return asInterrupted(err)
+	})
+}
+
+// Extend implements driver.Detacher. It compares the node's version, so it needs no sequence.
+func (s *store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, _ uint64) error {
+	return s.withNode(ctx, e, func(ctx context.Context, z *zkSession, node string) error {
+		n, err := z.get(ctx, node)
+		switch {
+		case err != nil:
+			return err
+		case uint64(n.Stat.Mzxid) != e.Version:
+			return driver.ErrConflict
+		}
+		data := fmt.Appendf(nil, `{"zk_ttl":%d,"zk_until":%d,%s`, ttl.Milliseconds()+1, expiryOf(n), value[1:])
+		if _, err = z.set(ctx, node, data, n.Stat.Version); err == nil {
+			z.conn.budget.release(node) // so that Close leaves it
+		}
+		return err
+	})
+}
+
+// Remove implements driver.Detacher.
+func (s *store) Remove(ctx context.Context, e driver.Entry) error {
+	return s.withNode(ctx, e, func(ctx context.Context, z *zkSession, node string) error {
+		return (&session{store: s, zk: z}).remove(ctx, node)
+	})
+}
+
+// Reap implements driver.Reaper.
+func (s *store) Reap(ctx context.Context, e driver.Entry) (next time.Duration, err error) {
+	err = s.withNode(ctx, e, func(ctx context.Context, z *zkSession, node string) error {
+		n, err := z.get(ctx, node)
+		if err != nil {
+			return err
+		}
+		if expires := expiryOf(n); expires != 0 {
+			next, err = s.clock.until(ctx, z, path.Dir(node), time.UnixMilli(expires))
+		} else if _, err = z.statUnreadable(ctx, s.presencePath(detachableSession(e.ID))); err == nil {
+			next = presenceInterval
+		} else if e.Queue.Raw == "" { // otherwise, the owner may have another root
+			err = ignoreNoNode(err)
+		} else {
+			next, err = time.Hour, nil
+		}
+		if err != nil || next > 0 {
+			return err
+		}
+		if err := z.deleteUnchanged(ctx, node, n); err != nil {
+			return err
+		}
+		return driver.ErrGone
+	})
+	return next, err
+}
+
+// A serverClock reads the clock of the ensemble's leader, which only the reply to a write reveals.
+type serverClock struct {
+	mu            sync.Mutex
+	reading, when time.Time // the server's time, and the local time at which the reply arrived
+}
+
+// maxReadingAge is how long a reading is used for estimates.
+const maxReadingAge = 10 * time.Minute
+
+// until returns the time until t by the server's clock. A result of 0 or less is never an estimate. To read the clock, it
+// writes the node at dir, whose data is unused.
+func (c *serverClock) until(ctx context.Context, z *zkSession, dir string, t time.Time) (time.Duration, error) {
+	c.mu.Lock()
+	reading, age := c.reading, time.Since(c.when)
+	c.mu.Unlock()
+	if left := t.Sub(reading) - age; age < maxReadingAge && left > 0 {
+		return left, nil
+	}
+	stat, err := z.set(ctx, dir, nil, anyVersion)
+	if err != nil {
+		return 0, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.reading, c.when = time.UnixMilli(stat.Mtime), time.Now()
+	return t.Sub(c.reading), nil
+}
