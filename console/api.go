@@ -96,6 +96,8 @@ type Place struct {
 	Permits   int             `json:"permits,omitempty"` // the number of semaphore permits
 	Frozen    bool            `json:"frozen,omitempty"`  // the owner waits for a freeze to end
 	Expires   time.Time       `json:"expires,omitzero"`  // of a detached hold
+	HoldID    string          `json:"hold_id,omitempty"` // see recipes.DetachedOptions
+	Build     uint64          `json:"build,omitempty"`   // see recipes.MutexOptions
 	// TTL is the owner's current TTL in seconds, if it is adaptive.
 	TTL float64 `json:"ttl_seconds,omitempty"`
 }
@@ -244,7 +246,7 @@ func objectStatus(row *live.Snapshot, now time.Time) ObjectStatus {
 		p := Place{
 			State: "waiting", ID: e.ID, Session: e.Session, Kind: e.Kind, Owner: e.Owner, Since: e.Since,
 			Token: e.Token, Value: e.Value, Part: e.Part, Published: e.Published, Mode: e.Mode, Permits: e.Permits, Frozen: e.Frozen,
-			Expires: e.Expires, TTL: e.TTL,
+			Expires: e.Expires, HoldID: e.HoldID, Build: e.Build, TTL: e.TTL,
 		}
 		if i < o.Holding {
 			p.State = "holder"

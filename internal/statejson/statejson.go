@@ -167,6 +167,10 @@ type Entry struct {
 	Frozen bool `json:"frozen,omitempty"`
 	// Expires is when a [detached hold](docs/reference/cli/locks.md#acquire-renew-and-release) expires.
 	Expires time.Time `json:"expires,omitzero"`
+	// HoldID is the --id of "lockctl acquire".
+	HoldID string `json:"hold_id,omitempty"`
+	// Build is the owner's [build number](docs/reference/cli/locks.md#build-numbers).
+	Build uint64 `json:"build,omitempty"`
 
 	// TTL is the current TTL of an owner with an [adaptive TTL](docs/reference/stores.md#adaptive-ttl). It is omitted if
 	// the TTL is fixed.
@@ -178,7 +182,7 @@ func NewEntry(e recipes.Entry) Entry {
 	out := Entry{
 		ID: e.ID, Session: e.Session, Kind: string(e.Kind), Owner: e.Owner, Since: Time(e.Since), Token: Token(e.Token),
 		Value: e.Value, Published: e.Published, Part: e.Part, Permits: e.Permits, Frozen: e.Frozen() != nil, Expires: e.Expires(),
-		TTL: e.TTL.Seconds(),
+		TTL: e.TTL.Seconds(), HoldID: e.HoldID(), Build: e.Build(),
 	}
 	if e.Shared {
 		out.Mode = modeShared

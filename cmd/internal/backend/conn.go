@@ -29,7 +29,9 @@ type Client interface {
 	Objects(ctx context.Context, filter recipes.Filter) ([]recipes.Object, error)
 	Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error]
 	Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error]
-	AcquireDetached(ctx context.Context, name string, d time.Duration, opts *recipes.DetachedOptions) (recipes.DetachedHold, error)
+	FindDetached(ctx context.Context, id string, names ...string) (recipes.DetachedHold, error)
+	CancelDetached(ctx context.Context, id string, names ...string) (released []string, evicted int, err error)
+	AcquireAnyDetached(ctx context.Context, names []string, d time.Duration, opts *recipes.DetachedOptions) (recipes.DetachedHold, error)
 	RenewDetached(ctx context.Context, key recipes.HoldKey, d time.Duration) (recipes.DetachedHold, error)
 	ReleaseDetached(ctx context.Context, key recipes.HoldKey) (released bool, err error)
 	io.Closer
@@ -49,6 +51,8 @@ type Options struct {
 	Writes bool
 	// LeasesOnly selects the lease client of a database.
 	LeasesOnly bool
+	// PreferQueue creates the tables for the full client of a database, if the user may.
+	PreferQueue bool
 	// MaxConns limits the pool of a SQL database; see sqldb.Options.
 	MaxConns int
 	// RetryFor is how long ConnectWith and OpenRetrying keep trying to reach the backend. By default, they try once.

@@ -20,6 +20,7 @@ const (
 	Priorities              // election candidates with priorities
 	ReleaseRequests         // "lockctl ask"
 	Deadlocks               // deadlock detection
+	Builds                  // build numbers
 	MultiLocks              // several locks that are acquired together
 	Elections
 	WaitQueue // waiters are stored, in order, and can be listed
@@ -44,6 +45,7 @@ var unsupportedFormats = map[Feature]string{
 	Priorities:      "%s has no wait queue: --priority requires %s",
 	ReleaseRequests: "%s does not support release requests: --release-when-asked requires %s",
 	Deadlocks:       "%s does not detect deadlocks: --fail-on-deadlock requires %s",
+	Builds:          "%s does not store build numbers: --build requires %s",
 	MultiLocks:      "%[1]s does not support holding several locks at once because it has no fencing tokens",
 	Elections:       "%[1]s does not support elections because it has no fencing tokens to use as terms",
 }

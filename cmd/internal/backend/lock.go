@@ -10,7 +10,8 @@ import (
 
 // LockOptions describe the locks to acquire.
 type LockOptions struct {
-	Names     []string // sorted
+	Names     []string // sorted, unless Any is set
+	Any       bool     // acquire one of the locks instead of all
 	Try       bool     // fail instead of waiting
 	Shared    bool
 	Semaphore bool
@@ -24,12 +25,14 @@ type LockOptions struct {
 
 	OverrideFreeze string // the reason to ignore a freeze, or ""
 	FailOnDeadlock bool
+	Build          int    // 0 for none
+	Rollback       string // the reason to ignore newer builds, or ""
 }
 
 // Features returns the features that the options need.
 func (o LockOptions) Features() Feature {
 	return Semaphores.If(o.Semaphore) | SharedLocks.If(o.Shared) | CustomPaths.If(o.Path != "") |
-		ReleaseRequests.If(o.ReleaseWhenAsked) | MultiLocks.If(len(o.Names) > 1) | Deadlocks.If(o.FailOnDeadlock)
+		ReleaseRequests.If(o.ReleaseWhenAsked) | MultiLocks.If(len(o.Names) > 1 && !o.Any) | Builds.If(o.Build != 0) | Deadlocks.If(o.FailOnDeadlock)
 }
 
 // Locks are one or more locks that are held together.
@@ -45,18 +48,18 @@ type Hold interface {
 	SessionID() string
 }
 
-// Lock acquires all of the named locks, or none.
+// Lock acquires all of the named locks or none, or one of them with o.Any.
 func (c *Conn) Lock(ctx context.Context, o LockOptions) (Locks, error) {
 	if err := c.Backend.Require(o.Features()); err != nil {
 		return Locks{}, err
 	}
 	if client, ok := c.Client.(*recipes.UnfencedClient); ok {
-		m, err := client.Mutex(o.Names[0], &recipes.LeaseMutexOptions{MinHold: o.MinHold, MaxHold: o.MaxHold})
-		if err != nil {
-			return Locks{}, err
-		}
-		hold, err := lock(ctx, m, o.Try)
-		return Locks{hold, []Hold{hold}}, err
+		return lockOne(ctx, o, func(name string) (recipes.Locker[*recipes.UnfencedHold], error) {
+			return client.Mutex(name, &recipes.LeaseMutexOptions{MinHold: o.MinHold, MaxHold: o.MaxHold})
+		})
+	}
+	if o.Any || len(o.Names) == 1 {
+		return lockOne(ctx, o, func(name string) (recipes.Locker[*recipes.Hold], error) { return c.locker(name, o) })
 	}
 	lockers := map[string]recipes.Locker[*recipes.Hold]{}
 	for _, name := range o.Names {
@@ -65,10 +68,6 @@ func (c *Conn) Lock(ctx context.Context, o LockOptions) (Locks, error) {
 			return Locks{}, err
 		}
 		lockers[name] = locker
-	}
-	if len(lockers) == 1 {
-		hold, err := lock(ctx, lockers[o.Names[0]], o.Try)
-		return Locks{hold, []Hold{hold}}, err
 	}
 	multi, err := recipes.NewMulti(lockers)
 	if err != nil {
@@ -85,6 +84,36 @@ func (c *Conn) Lock(ctx context.Context, o LockOptions) (Locks, error) {
 	return all, nil
 }
 
+// lockOne acquires the only lock, or a member of the pool.
+func lockOne[H Hold](ctx context.Context, o LockOptions, newLocker func(name string) (recipes.Locker[H], error)) (_ Locks, err error) {
+	members := make([]recipes.Locker[H], len(o.Names))
+	for i, name := range o.Names {
+		if members[i], err = newLocker(name); err != nil {
+			return Locks{}, err
+		}
+	}
+	locker := members[0]
+	if len(members) > 1 {
+		if locker, err = recipes.NewPool(members...); err != nil {
+			return Locks{}, err
+		}
+	}
+	return single(lock(ctx, locker, o.Try))
+}
+
+func single[H Hold](hold H, err error) (Locks, error) { return Locks{hold, []Hold{hold}}, err }
+
+// Attach attaches to a detached hold; see [recipes.Client.AttachDetached].
+func (c *Conn) Attach(ctx context.Context, key recipes.HoldKey, d time.Duration) (Locks, error) {
+	switch client := c.Client.(type) {
+	case *recipes.UnfencedClient:
+		return single(client.AttachDetached(ctx, key, d))
+	case *recipes.LeaseClient:
+		return single(client.AttachDetached(ctx, key, d))
+	}
+	return single(c.Recipes.AttachDetached(ctx, key, d))
+}
+
 func lock[H recipes.Held](ctx context.Context, l recipes.Locker[H], try bool) (H, error) {
 	if try {
 		return l.TryLock(ctx)
@@ -99,6 +128,7 @@ func (c *Conn) locker(name string, o LockOptions) (recipes.Locker[*recipes.Hold]
 	}
 	options := &recipes.MutexOptions{
 		Path: o.Path, MinHold: o.MinHold, MaxHold: o.MaxHold, OverrideFreeze: o.OverrideFreeze, FailOnDeadlock: o.FailOnDeadlock,
+		Build: uint64(o.Build), Rollback: o.Rollback,
 	}
 	switch {
 	case o.Semaphore:

@@ -34,6 +34,8 @@ func (b Backend) Open(ctx context.Context, o Options) (c *Conn, err error) {
 		c, err = b.openBasic(ctx, o)
 	case (o.Require|o.Flags)&^fencedFeatures != 0:
 		c, err = b.openRecipes(ctx, o)
+	case o.PreferQueue:
+		c, err = b.openPreferringQueue(ctx, o)
 	default:
 		c, err = b.openEither(ctx, o)
 	}
@@ -161,6 +163,24 @@ func (b Backend) openEither(ctx context.Context, o Options) (*Conn, error) {
 	}
 	b.warnOfFallback(err, o.Writes)
 	return basic, nil
+}
+
+// openPreferringQueue is like openEither, but tries to create the tables before it settles for the lease client.
+func (b Backend) openPreferringQueue(ctx context.Context, o Options) (*Conn, error) {
+	c, err := b.openEither(ctx, o)
+	if err != nil || c.Recipes != nil {
+		return c, err
+	}
+	full, err := b.openRecipes(ctx, o)
+	if err == nil {
+		if err = full.Recipes.Connect(ctx); err == nil {
+			_ = c.Client.Close() // it holds nothing
+			return full, nil
+		}
+		_ = full.Client.Close() // it has no session
+	}
+	b.note("warning: without the wait queue, no other command can evict this waiter: " + err.Error())
+	return c, nil
 }
 
 // rulesOutRecipes reports whether an error of openExisting is a reason to use the lease client.

@@ -25,7 +25,7 @@ func completionKinds() map[string][]recipes.Kind {
 		"job": {recipes.KindJob}, "semaphore": {recipes.KindSemaphore}, "limit": {recipes.KindLimiter}, "queue": {recipes.KindQueue},
 		"get": {recipes.KindRegister}, "set": {recipes.KindRegister}, "cas": {recipes.KindRegister},
 		"group": {recipes.KindGroup}, "latch": {recipes.KindLatch}, "barrier": {recipes.KindBarrier}, "enter": {recipes.KindDoubleBarrier},
-		"acquire": {recipes.KindLock}, "why": {recipes.KindLock}, "freeze": {recipes.KindLock}, "unfreeze": {recipes.KindLock},
+		"build": {recipes.KindLock}, "acquire": {recipes.KindLock}, "why": {recipes.KindLock}, "freeze": {recipes.KindLock}, "unfreeze": {recipes.KindLock},
 		"ls": {}, "show": {}, "watch": {}, "rm": {}, "history": {}, "stats": {}, "problems": {},
 	}
 }

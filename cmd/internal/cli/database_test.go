@@ -53,7 +53,7 @@ func recipeScripts() (scripts []string) {
 		"job killed kinds latch limit names pause processes queue queue_limit register rm semaphore several shared view watch")) {
 		scripts = append(scripts, "core/"+name)
 	}
-	return append(scripts, "detached/pipelines")
+	return append(scripts, "detached/pipelines", "detached/ids")
 }
 
 func TestRecipesOnDatabases(t *testing.T) {

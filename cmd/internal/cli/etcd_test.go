@@ -60,7 +60,7 @@ func etcdBackend(t *testing.T) scriptBackend {
 // TestEtcd runs the scripts that every coordination store must pass.
 func TestEtcd(t *testing.T) {
 	t.Parallel()
-	runScripts(t, etcdBackend(t), "core/*", "detached/pipelines", "detached/operators")
+	runScripts(t, etcdBackend(t), "core/*", "detached/*")
 }
 
 // TestScripts runs the scripts that do not depend on the store.

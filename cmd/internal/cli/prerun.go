@@ -30,7 +30,7 @@ func isDestructive(cmd *cobra.Command, args []string) bool {
 		return len(args) > 0
 	case "semaphore":
 		return len(args) > 1
-	case "job":
+	case "job", "build":
 		return cmd.Flags().Changed("reset")
 	}
 	return false

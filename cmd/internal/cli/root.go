@@ -71,7 +71,7 @@ Documentation: https://github.com/lockctl/lockctl/blob/main/docs/README.md`,
 	help.AddGroup(root, "Monitoring commands", monitoring.NewLsCommand(env), monitoring.NewShowCommand(env), monitoring.NewWhyCommand(env), monitoring.NewWatchCommand(env),
 		monitoring.NewHistoryCommand(env), monitoring.NewStatsCommand(env), monitoring.NewProblemsCommand(env), monitoring.NewConsoleCommand(env))
 	help.AddGroup(root, "Operator commands", operator.NewAskCommand(env), operator.NewBreakCommand(env), operator.NewFreezeCommand(env), operator.NewUnfreezeCommand(env),
-		operator.NewRmCommand(env), operator.NewPruneCommand(env))
+		locks.NewBuildCommand(env), operator.NewRmCommand(env), operator.NewPruneCommand(env))
 	help.AddGroup(root, "Queue and limit commands", queues.NewQueueCommand(env), limits.NewLimitCommand(env), locks.NewSemaphoreCommand(env))
 	help.AddGroup(root, "Synchronization and shared value commands", groups.NewBarrierCommand(env), groups.NewLatchCommand(env),
 		groups.NewGroupCommand(env), values.NewGetCommand(env), values.NewSetCommand(env), values.NewCasCommand(env))

@@ -36,8 +36,13 @@ func objectNames(cmd *cobra.Command, args []string) []string {
 	switch {
 	case len(args) == 0, strings.HasPrefix(CommandName(cmd), "context "):
 		return nil
+	case cmd.Flags().Changed("key") && takesSeveralNames(cmd), strings.HasPrefix(synopsis, "{KEY") && !cmd.Flags().Changed("id"):
+		return nil
 	case takesSeveralNames(cmd):
 		names, dash := NormalizeDash(args, cmd.ArgsLenAtDash())
+		if dash < 0 && CommandName(cmd) != "hold" { // no command follows
+			return names
+		}
 		return names[:max(dash, 1)]
 	case CommandName(cmd) == "job" && cmd.ArgsLenAtDash() < 0 && slices.Contains([]string{"pause", "resume", "run"}, args[0]):
 		return args[len(args)-1:]

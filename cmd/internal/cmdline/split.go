@@ -116,7 +116,7 @@ func isOneValue(cmd *cobra.Command, flag *pflag.Flag, words []string) bool {
 		_, err := parse.Time(joined, time.Now())
 		_, futureErr := parse.Deadline(joined, time.Now())
 		return err == nil || futureErr == nil
-	case flag.Name == "label", flag.Name == "override-freeze": // any text is valid, but names rarely surround a flag
+	case flag.Name == "label", flag.Name == "override-freeze", flag.Name == "rollback": // any text is valid, but names rarely surround a flag
 		return takesSeveralNames(cmd) && words[1] != cmd.Flags().Arg(0)
 	}
 	return flag.Name == "kind" && len(words) == 2 && strings.HasSuffix(words[0], ",")

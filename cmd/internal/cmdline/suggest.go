@@ -160,7 +160,7 @@ func flagAdvice(cmd *cobra.Command, err error) string {
 	switch name := unknown.GetSpecifiedName(); {
 	case (name == "force" || name == "f" || name == "y") && cmd.Flags().Lookup("yes") != nil:
 		return "; use --yes to skip the confirmation prompt"
-	case (name == "ttl" || name == "duration" || name == "expires") && cmd.Flags().Lookup("for") != nil:
+	case (name == "ttl" || name == "duration" || name == "expires") && cmd.Flags().Lookup("for") != nil && cmd.Flags().Lookup("ttl") == nil:
 		return "; use --for DURATION"
 	case name == "wait" && cmd.Flags().Lookup("timeout") != nil:
 		return "; use --timeout DURATION to limit the wait"

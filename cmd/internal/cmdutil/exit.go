@@ -11,7 +11,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// The exit codes. Codes 1 to 3 follow Nagios plugins, 64 to 78 follow sysexits.h where it fits, and 126 and above
+// The exit codes. Codes 1 to 3 follow Nagios plugins, 64 to 79 follow sysexits.h where it fits, and 126 and above
 // follow shells.
 const (
 	ExitOK          = 0
@@ -26,6 +26,7 @@ const (
 	ExitLost        = 76  // the lock was lost while it was held
 	ExitDenied      = 77  // the backend rejected the credentials
 	ExitPaused      = 78  // "queue take --drain" found the queue paused until further notice
+	ExitSuperseded  = 79  // a higher --build is waiting for the lock or has acquired it
 	ExitCannotRun   = 126 // the command was found but cannot be run
 	ExitNotFound    = 127 // the command was not found
 	ExitSignal      = 128 // plus the signal number
@@ -49,6 +50,8 @@ func ExitCode(err error) int {
 	case errors.Is(err, recipes.ErrInvalid), errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrDeadlock),
 		errors.Is(err, recipes.ErrSessionFull):
 		return ExitUsage
+	case errors.Is(err, recipes.ErrSuperseded):
+		return ExitSuperseded
 	case errors.Is(err, recipes.ErrDenied):
 		return ExitDenied
 	case errors.Is(err, recipes.ErrHeld), errors.Is(err, recipes.ErrLost): // a lost wait; a lost hold has ExitLost attached

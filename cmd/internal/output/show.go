@@ -209,6 +209,17 @@ func entryColumns(o recipes.Object) (columns []column[entryRow]) {
 			return parse.FormatDuration(e.TTL)
 		})
 	}
+	if slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Build() != 0 }) {
+		add("BUILD", right, func(e entryRow) string {
+			if e.Build() == 0 {
+				return ""
+			}
+			return strconv.FormatUint(e.Build(), 10)
+		})
+	}
+	if slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.HoldID() != "" }) {
+		add("ID", left, func(e entryRow) string { return clipCell(e.HoldID()) })
+	}
 	add("SESSION", left, func(e entryRow) string { return termtext.Escape(e.Session) })
 	if slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Owner.Link != "" }) {
 		add("LINK", left, func(e entryRow) string { return termtext.Escape(e.Owner.Link) })

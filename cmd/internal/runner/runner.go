@@ -58,6 +58,8 @@ type Options struct {
 
 	// Scheduler is for a command that reloads on SIGHUP. Start then waits for an unreachable backend.
 	Scheduler bool
+	// Configure, if not nil, adjusts the options of the connection.
+	Configure func(*backend.Options)
 }
 
 // A Runner holds the connection and the signal handlers of a command that runs a child process.
@@ -109,6 +111,9 @@ func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Fea
 		options.RetryFor, ignored = backend.Forever, append([]os.Signal{syscall.SIGHUP}, CommandSignals...)
 	} else if r.ReportsWaits() {
 		options.Trace = (&waitReporter{log: env.Logf}).trace()
+	}
+	if o.Configure != nil {
+		o.Configure(&options)
 	}
 	connecting, stop := interrupt.OnSignal(ctx, r.Signals, ignored...)
 	r.Conn, err = b.OpenRetrying(connecting, env, options)

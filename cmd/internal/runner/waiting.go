@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 
 // reportInterval is the shortest time between two reports of one wait.
 const reportInterval = time.Minute
+
+// maxReportedMembers is how many locks of one wait are reported without that delay.
+const maxReportedMembers = 5
 
 // ReportsWaits reports whether to log what lockctl is waiting for. On a terminal or in a CI log, silence would look like
 // a hang. Under cron, any output would be mailed.
@@ -24,14 +28,16 @@ func (r *Runner) ReportLongWait(what string) (stop func()) {
 	return r.Env.ReportLongWait(what)
 }
 
-// A waitReporter logs what blocks a command, and again when that changes. A command waits for one lock at a time.
+// A waitReporter logs what blocks a command, and again when that changes. A command waits for one lock at a time,
+// or for the members of a pool, of which it reports the first few.
 type waitReporter struct {
 	log func(format string, args ...any)
 
-	mu      sync.Mutex
-	quiet   *time.Timer       // runs for reportInterval after a report; otherwise nil
-	pending *recipes.WaitInfo // the latest change during that time
-	readAt  time.Time         // of pending
+	mu       sync.Mutex
+	quiet    *time.Timer       // runs for reportInterval after a report; otherwise nil
+	pending  *recipes.WaitInfo // the latest change during that time
+	readAt   time.Time         // of pending
+	reported []string          // the names of the locks that were reported during this wait
 }
 
 func (w *waitReporter) trace() *recipes.Trace {
@@ -48,8 +54,20 @@ func (w *waitReporter) trace() *recipes.Trace {
 func (w *waitReporter) blocked(_ context.Context, info recipes.WaitInfo) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if !slices.Contains(w.reported, info.Name) && len(w.reported) < maxReportedMembers {
+		w.reported = append(w.reported, info.Name)
+		w.stopLocked()
+		defer w.warnIfOwnRun(info)
+	}
 	if w.pending, w.readAt = &info, time.Now(); w.quiet == nil {
 		w.flushLocked()
+	}
+}
+
+// warnIfOwnRun points out a wait for a detached hold that links to the same CI run.
+func (w *waitReporter) warnIfOwnRun(info recipes.WaitInfo) {
+	if holders := info.Lock.Holders(); len(holders) > 0 && holders[0].IsDetached() && info.Owner.Link != "" && holders[0].Owner.Link == info.Owner.Link {
+		w.log("warning: this CI run already holds lock %q; to use that hold, pass the same --id to acquire and hold", info.Name)
 	}
 }
 
@@ -69,6 +87,11 @@ func (w *waitReporter) flushLocked() {
 func (w *waitReporter) reset() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.reported = nil
+	w.stopLocked()
+}
+
+func (w *waitReporter) stopLocked() {
 	if w.quiet != nil {
 		w.quiet.Stop()
 	}

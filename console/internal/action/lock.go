@@ -174,7 +174,8 @@ func describeBreak(r *Request) string {
 	const unchanged = " If the selected process has released the lock or left the wait queue by the time you confirm, the action is canceled."
 	const waiter = "A selected waiter is removed from the wait queue, or loses the lock if it has acquired it by then."
 	if r.Object.Holding > 0 && r.Object.Entries[0].IsDetached() {
-		return "The hold is detached, so breaking it does not stop the work that it protects. That work finds out only when it next renews the hold. " +
+		return "The hold is detached, so breaking it does not stop the work that it protects, unless that runs under lockctl hold. " +
+			"Other work finds out only when it next renews the hold. " +
 			waiter + unchanged
 	}
 	if r.Backend.Leases || r.HolderMissesNotices() {

@@ -204,7 +204,7 @@ func usedAsLimiter(stored json.RawMessage) bool {
 // Hold removes why work failed. The reason for a break is an operator's message to other users, and stays.
 func Hold(h recipes.HoldRecord) recipes.HoldRecord {
 	public := publicHold.of(h)
-	if h.End == recipes.EndBroken || h.Reason == recipes.ReasonFrozen {
+	if h.End == recipes.EndBroken || h.Withdrew() {
 		public.Reason = h.Reason
 	}
 	return public
@@ -215,7 +215,7 @@ func Hold(h recipes.HoldRecord) recipes.HoldRecord {
 func Act(a recipes.Act) recipes.Act {
 	public := publicAct.of(a)
 	switch a.Do {
-	case recipes.ActLimit, recipes.ActPause, recipes.ActResume, recipes.ActAcknowledge, recipes.ActFreeze, recipes.ActUnfreeze, recipes.ActOverride,
+	case recipes.ActLimit, recipes.ActPause, recipes.ActResume, recipes.ActAcknowledge, recipes.ActFreeze, recipes.ActUnfreeze, recipes.ActOverride, recipes.ActRollback,
 		recipes.ActBreak, recipes.ActAsk:
 		public.Before, public.After = a.Before, a.After
 	default:

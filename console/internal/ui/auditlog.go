@@ -115,7 +115,7 @@ func (m auditModel) periods() []auditPeriod {
 // AuditActions lists the actions that lockctl writes to the audit log.
 var AuditActions = []recipes.Action{
 	recipes.ActAcknowledge, recipes.ActAsk, recipes.ActBreak, recipes.ActFreeze, recipes.ActLift, recipes.ActLimit, recipes.ActOverride,
-	recipes.ActPause, recipes.ActRemove, recipes.ActRequeue, recipes.ActReset, recipes.ActResume, recipes.ActRun, recipes.ActSet,
+	recipes.ActPause, recipes.ActRemove, recipes.ActRequeue, recipes.ActReset, recipes.ActResume, recipes.ActRollback, recipes.ActRun, recipes.ActSet,
 	recipes.ActUnacknowledge, recipes.ActUnfreeze,
 }
 

@@ -61,7 +61,7 @@ func HoldOutcome(h recipes.HoldRecord) string {
 			text += ": " + h.Reason
 		}
 		return text
-	case h.Reason == recipes.ReasonFrozen:
+	case h.Withdrew():
 		return h.Reason
 	case waiting && (h.End == recipes.EndReleased || h.End == recipes.EndSession): // a process that stops waiting may also close its session
 		return "wait abandoned"

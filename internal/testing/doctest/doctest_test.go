@@ -47,6 +47,12 @@ func TestDocs(t *testing.T) {
 	t.Run("README.md", func(t *testing.T) {
 		testReadme(t, user.forPage(t, server, ""), readme, lines, server)
 	})
+	for name, p := range readPipelines(t) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			testPipeline(t, user.forPage(t, server, name), p)
+		})
+	}
 	for _, file := range docPages(t) {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()

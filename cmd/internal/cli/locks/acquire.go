@@ -3,8 +3,6 @@ package locks
 import (
 	"cmp"
 	"context"
-	"errors"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,53 +18,59 @@ import (
 // NewAcquireCommand returns "lockctl acquire".
 func NewAcquireCommand(env *cmdutil.Env) *cobra.Command {
 	var o holdOptions
-	var duration time.Duration
 	cmd := &cobra.Command{
-		Use:   "acquire NAME --for DURATION [flags]",
+		Use:   "acquire NAME... --for DURATION [flags]",
 		Short: "Acquire a lock that outlives the command, for CI steps",
 		Long: `Wait for a lock as "lockctl hold" does, print a key for this hold, and exit. The lock stays held
-until "lockctl release KEY", or until it expires. "lockctl renew KEY" extends it. Both work from any
-machine. The key starts with the fencing token, followed by a dot.
+until "lockctl release", or until it expires. The key starts with the fencing token, followed by a
+dot. Several names require --any, which acquires one of them.
 
-Nothing stops your work when the lock expires or is broken. If the work fits in one command, prefer
-"lockctl hold". ZooKeeper, DynamoDB and Kubernetes cannot expire a lock without a client, so they
-do not support acquire.
+Pass the ID of the CI run as --id. A retry then gets the same hold, and later steps need no key. On
+any machine, "lockctl hold" with --id or --key runs a command under the hold, renews it, and stops
+the command if it is lost. Nothing stops other work.
 
-Exits with code 75 if the lock was not acquired (--try, --timeout).`,
-		Example: `  KEY=$(lockctl acquire deploy/prod --for 1h --timeout 20m)   # in the first step
-  lockctl renew "$KEY" --for 30m || exit                      # at the start of each later step
-  lockctl release "$KEY"                                      # in a step that always runs`,
-		Args: acquireArgs,
+DynamoDB and Kubernetes cannot expire a lock without a client, so they do not support acquire.
+
+Exits with code 75 if the lock was not acquired (--try, --timeout), and with code 79 if --build is
+superseded.`,
+		Example: `  lockctl acquire deploy/prod --id "$RUN" --for 15m --timeout 30m   # in the first step
+  lockctl hold deploy/prod --id "$RUN" -- ./deploy.sh               # in each later step
+  lockctl release deploy/prod --id "$RUN"                           # in a step that always runs`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			return cmp.Or(o.checkValues(cmd.Flags().Changed), acquireArgs(cmd, args, o.Any))
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			isSet := cmd.Flags().Changed
-			if err := cmp.Or(cmdline.CheckOverride(o.OverrideFreeze, isSet), o.parse(args, -1, isSet), checkHoldDuration(duration, isSet)); err != nil {
+			if err := cmp.Or(o.parse(args, nil, -1, isSet), checkHoldDuration(o.duration, isSet)); err != nil {
 				return err
 			}
+			o.ref.warnAboutID(env)
 			o.Subcommand = "acquire"
-			return runAcquire(cmd.Context(), env, o, duration)
+			return runAcquire(cmd.Context(), env, o)
 		},
 	}
 	flags := cmd.Flags()
-	addHoldDurationFlag(flags, &duration)
-	flags.BoolVar(&o.Try, "try", false, "fail immediately if the lock is not available")
-	cmdline.AddWaitFlags(flags, &o.Timeout)
+	addHoldDurationFlag(flags, &o.duration)
+	flags.StringVar(&o.ref.id, "id", "", "idempotency `ID` that is unique to this run, such as the CI pipeline's")
+	o.addAdmissionFlags(flags)
 	cmdline.AddOwnerFlags(flags, &o.Options)
 	cmdrun.AddWithinFlag(flags, &o.Options)
-	flags.StringVar(&o.OverrideFreeze, "override-freeze", "", "acquire the lock even if it is frozen, and record this `REASON` in the audit log")
 	flags.BoolVarP(&o.Verbose, "verbose", "v", false, "log progress to standard error")
 	return cmd
 }
 
-func acquireArgs(cmd *cobra.Command, args []string) error {
-	if len(args) > 1 {
-		return cmp.Or(misplacedDuration(cmd, args),
-			cmdutil.UsageErrorf(`acquire takes one lock name and no command; to run a command under locks, use "lockctl hold NAME... -- CMD"`))
+func acquireArgs(cmd *cobra.Command, args []string, pool bool) error {
+	if len(args) > 1 && (!pool || cmd.ArgsLenAtDash() > 0) {
+		return cmp.Or(misplacedDuration(cmd, args), cmdutil.UsageErrorf(
+			`acquire takes one lock name, or several with --any, and no command; to run a command under locks, use "lockctl hold NAME... -- CMD"`))
 	}
-	return cmdline.NameArgs(1, 1)(cmd, args)
+	return cmdline.NameArgs(1, maxNames)(cmd, args)
 }
 
 // runAcquire acquires a detached hold and prints its key.
-func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions, duration time.Duration) (err error) {
+func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error) {
+	o.Options.Features = o.LockOptions.Features()
+	o.Configure = func(b *backend.Options) { b.PreferQueue = o.ref.id != "" } // "release" can evict only a stored waiter
 	r, err := runner.Start(ctx, env, o.Options, backend.NoFeatures)
 	if err != nil {
 		return err
@@ -75,18 +79,15 @@ func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions, duration t
 
 	waiting, stop := interrupt.OnSignal(ctx, r.Signals)
 	var hold recipes.DetachedHold
-	err = awaitLocks(waiting, r, o, func(ctx context.Context) (err error) {
-		options := &recipes.DetachedOptions{Try: o.Try, OverrideFreeze: o.OverrideFreeze}
-		hold, err = r.Conn.Client.AcquireDetached(ctx, o.Name, duration, options)
-		return err
+	err = awaitLocks(waiting, r, o, func(ctx context.Context) (_ string, err error) {
+		hold, err = r.Conn.Client.AcquireAnyDetached(ctx, o.Names, o.duration, &recipes.DetachedOptions{
+			Try: o.Try, OverrideFreeze: o.OverrideFreeze, Build: uint64(o.Build), Rollback: o.Rollback, ID: o.ref.id, Backend: r.Conn.Backend.ID(),
+		})
+		return hold.Key.Name(), explainDetached(r.Conn, err)
 	}, func(ctx context.Context) { discardHold(ctx, r, &hold) })
 	stop()
-	if errors.Is(err, errors.ErrUnsupported) {
-		return cmdutil.UsageErrorf(`%s cannot expire a lock without a connected client, so it does not support acquire; `+
-			`run the steps under one "lockctl hold", or use etcd, Redis or a SQL database`, r.Conn.Backend.Store.Name)
-	}
 	if err = interrupt.Cause(waiting, cmp.Or(err, interrupt.Err(waiting))); err == nil {
-		reportDetached(env, hold, r.ReportsWaits())
+		reportDetached(env, hold, r.ReportsWaits() || (o.Any || hold.Reused) && !o.Quiet && !env.JSON())
 		err = cmdrun.WriteResult(env, hold.Key.String(), newDetachedJSON(r.Conn, hold))
 	}
 	if err != nil {
@@ -95,10 +96,10 @@ func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions, duration t
 	return err
 }
 
-// discardHold releases a hold whose key the user will not get, if there is one.
+// discardHold releases a hold whose key the user will not get, if there is one. Other steps may depend on a reused hold.
 func discardHold(ctx context.Context, r *runner.Runner, hold *recipes.DetachedHold) {
-	key := hold.Key
-	if *hold = (recipes.DetachedHold{}); key == (recipes.HoldKey{}) {
+	key, reused := hold.Key, hold.Reused
+	if *hold = (recipes.DetachedHold{}); key == (recipes.HoldKey{}) || reused {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), runner.ReleaseTimeout)

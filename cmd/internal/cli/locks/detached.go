@@ -2,8 +2,6 @@ package locks
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,100 +10,122 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/backend"
 	"github.com/lockctl/lockctl/cmd/internal/cmdline"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
-	"github.com/lockctl/lockctl/cmd/internal/explain"
 	"github.com/lockctl/lockctl/cmd/internal/output"
+	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// This file has "renew" and "release", which act on the key that "acquire" prints.
-
-// keyTimeout is how long "renew" and "release" try to connect, and then to make their change. It outlasts a failover,
-// because a failure would leave the lock held or lose it.
-const keyTimeout = 30 * time.Second
-
 // NewRenewCommand returns "lockctl renew".
 func NewRenewCommand(env *cmdutil.Env) *cobra.Command {
+	var ref holdRef
 	var duration time.Duration
 	cmd := &cobra.Command{
-		Use:   "renew KEY --for DURATION",
+		Use:   "renew {KEY | NAME... --id ID} --for DURATION",
 		Short: "Extend a lock that was taken with acquire",
 		Long: `Make the hold that "lockctl acquire" returned last for at least the given time from now. Renewing
-never shortens a hold. Success proves that the lock has been held without interruption, so call
-renew at the start of each step that depends on the lock.
+never shortens a hold. Success proves that the lock has been held without interruption. To keep
+renewing while a command runs, use "lockctl hold" with --key or --id instead.
 
 Exits with code 76 if the hold has expired, or was released or broken.`,
-		Example: `  lockctl renew "$KEY" --for 30m || exit`,
-		Args:    keyArgs,
-		RunE: func(cmd *cobra.Command, args []string) error {
+		Example: `  lockctl renew "$KEY" --for 30m || exit
+  lockctl renew deploy/prod --id "$RUN" --for 30m || exit`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := checkHoldDuration(duration, cmd.Flags().Changed); err != nil {
 				return err
 			}
-			return withKey(cmd.Context(), env, args[0], func(ctx context.Context, c *backend.Conn, key recipes.HoldKey) error {
-				hold, err := c.Client.RenewDetached(ctx, key, duration)
-				if errors.Is(err, recipes.ErrLost) {
-					return cmdutil.Errorf(cmdutil.ExitLost, "lock %q lost: %s", key.Name(), endedText(ctx, c, key))
-				}
-				if err != nil {
-					return err
-				}
-				reportDetached(env, hold, env.Attended())
-				return output.WriteIfJSON(env, newDetachedJSON(c, hold))
+			return ref.connect(cmd.Context(), env, func(ctx context.Context, c *backend.Conn) error {
+				return ref.use(ctx, c, func(key recipes.HoldKey) error {
+					hold, err := c.Client.RenewDetached(ctx, key, duration)
+					if err != nil {
+						return err
+					}
+					reportDetached(env, hold, env.Attended())
+					return output.WriteIfJSON(env, newDetachedJSON(c, hold))
+				})
 			})
 		},
 	}
 	addHoldDurationFlag(cmd.Flags(), &duration)
+	ref.addTo(cmd)
 	return cmd
 }
 
 // NewReleaseCommand returns "lockctl release".
 func NewReleaseCommand(env *cmdutil.Env) *cobra.Command {
-	return &cobra.Command{
-		Use:   "release KEY",
+	var ref holdRef
+	cmd := &cobra.Command{
+		Use:   "release {KEY | NAME... --id ID}",
 		Short: "Release a lock that was taken with acquire",
 		Long: `Release the hold that "lockctl acquire" returned. If that hold has already ended, change nothing,
-print a notice and exit with code 0. A later holder of the same lock is never affected.`,
-		Example: `  lockctl release "$KEY"`,
-		Args:    keyArgs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return withKey(cmd.Context(), env, args[0], func(ctx context.Context, c *backend.Conn, key recipes.HoldKey) error {
-				released, err := c.Client.ReleaseDetached(ctx, key)
-				switch {
-				case err != nil:
-					return err
-				case !released:
-					env.Logf("lock %q: nothing to release: %s", key.Name(), endedText(ctx, c, key))
-				case env.Attended():
-					env.Logf("released lock %q", key.Name())
-				}
-				return output.WriteIfJSON(env, releasedJSON{output.NewHeader(c, key.Name()), released})
-			})
+print a notice and exit with code 0. Another holder of the same lock is never affected.
+
+With --id, no key is needed, and an acquire with that ID that is still waiting is evicted too.
+
+Exits with code 64 if the key was acquired with another backend URL, and its hold is not found.`,
+		Example: `  lockctl release "$KEY"
+  lockctl release deploy/prod --id "$RUN"`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return ref.connect(cmd.Context(), env, func(ctx context.Context, c *backend.Conn) error { return runRelease(ctx, env, c, ref) })
 		},
 	}
+	ref.addTo(cmd)
+	return cmd
+}
+
+func runRelease(ctx context.Context, env *cmdutil.Env, c *backend.Conn, ref holdRef) (err error) {
+	result := releasedJSON{Header: output.NewHeader(c, ref.names[0])}
+	released := ref.names
+	if ref.id == "" {
+		result.Released, err = c.Client.ReleaseDetached(ctx, ref.key)
+	} else if released, result.Evicted, err = c.Client.CancelDetached(ctx, ref.id, ref.names...); len(released) > 0 {
+		result.Header, result.Released = output.NewHeader(c, released[0]), true
+	}
+	if err != nil {
+		return err
+	}
+	if result.Evicted > 0 {
+		env.Logf("%s: evicted %s with the ID %q", locksText(ref.names), human.Count(result.Evicted, "waiter"), ref.id)
+	}
+	switch {
+	case result.Released && env.Attended():
+		env.Logf("released %s", locksText(released))
+	case result.Released, result.Evicted > 0:
+	case !ref.key.MatchesBackend(c.Backend.ID()):
+		return cmdutil.UsageErrorf("%s was not released: %s", locksText(ref.names), ref.endedText(ctx, c))
+	default:
+		env.Logf("%s: nothing to release: %s", locksText(ref.names), ref.endedText(ctx, c))
+	}
+	return output.WriteIfJSON(env, result)
 }
 
 // detachedJSON is the JSON output of "acquire" and "renew".
 type detachedJSON struct {
 	output.Header
-	Key     recipes.HoldKey `json:"key"`             // the key that "renew" and "release" require
-	Token   string          `json:"token,omitempty"` // the fencing token
-	Expires time.Time       `json:"expires"`         // when the hold expires unless it is renewed
+	Key     recipes.HoldKey `json:"key"`              // the key that "renew" and "release" require
+	Token   string          `json:"token,omitempty"`  // the fencing token
+	Expires time.Time       `json:"expires"`          // when the hold expires unless it is renewed
+	Reused  bool            `json:"reused,omitempty"` // an earlier "acquire" with the same ID had taken the hold
 }
 
 func newDetachedJSON(c *backend.Conn, hold recipes.DetachedHold) detachedJSON {
-	return detachedJSON{output.NewHeader(c, hold.Key.Name()), hold.Key, statejson.Token(hold.Key.Token()), hold.Expires}
+	return detachedJSON{output.NewHeader(c, hold.Key.Name()), hold.Key, statejson.Token(hold.Key.Token()), hold.Expires, hold.Reused}
 }
 
 // releasedJSON is the JSON output of "release".
 type releasedJSON struct {
 	output.Header
-	Released bool `json:"released"` // false if the hold had already ended
+	Released bool `json:"released"`          // false if the hold had already ended
+	Evicted  int  `json:"evicted,omitempty"` // the number of waiters with the same ID that were evicted
 }
 
 func reportDetached(env *cmdutil.Env, hold recipes.DetachedHold, wanted bool) {
-	if wanted {
-		env.Logf("holding lock %q %s", hold.Key.Name(), output.UntilText(hold.Expires, time.Now(), ""))
+	switch until := output.UntilText(hold.Expires, time.Now(), ""); {
+	case wanted && hold.Reused:
+		env.Logf("lock %q is already held with this ID; holding it %s", hold.Key.Name(), until)
+	case wanted:
+		env.Logf("holding lock %q %s", hold.Key.Name(), until)
 	}
 }
 
@@ -125,59 +145,11 @@ func checkHoldDuration(d time.Duration, isSet func(flag string) bool) error {
 
 // misplacedDuration returns an error if the second of two arguments looks like the value for --for.
 func misplacedDuration(cmd *cobra.Command, args []string) error {
-	if len(args) != 2 || cmd.Flags().Lookup("for") == nil {
+	if len(args) != 2 || cmd.Flags().Lookup("for") == nil || cmd.Flags().Changed("for") {
 		return nil
 	}
 	if _, err := parse.Duration(args[1]); err == nil {
 		return cmdutil.UsageErrorf("%s: unexpected argument %q; put --for before the duration", cmdline.CommandName(cmd), args[1])
 	}
 	return nil
-}
-
-// keyArgs accepts the key of a detached hold.
-func keyArgs(cmd *cobra.Command, args []string) error {
-	const hint = `pass the output of "lockctl acquire"`
-	if len(args) > 1 {
-		if err := misplacedDuration(cmd, args); err != nil {
-			return err
-		}
-		return cmdutil.UsageErrorf("%s: unexpected argument %q; give one key", cmdline.CommandName(cmd), args[1])
-	}
-	if len(args) == 0 || args[0] == "" {
-		return cmdutil.UsageErrorf("%s: the key is missing or empty; %s, and check that it succeeded", cmdline.CommandName(cmd), hint)
-	}
-	if _, err := recipes.ParseHoldKey(args[0]); err != nil {
-		return cmdutil.UsageErrorf(`%s: the argument is not a complete key; %s, or for another process's lock, use "lockctl ask NAME" or "lockctl break NAME"`,
-			cmdline.CommandName(cmd), hint)
-	}
-	return nil
-}
-
-// withKey connects with the kind of client that acquired a key, and calls run.
-func withKey(ctx context.Context, env *cmdutil.Env, text string, run func(context.Context, *backend.Conn, recipes.HoldKey) error) (err error) {
-	key, err := recipes.ParseHoldKey(text)
-	if err != nil {
-		return err
-	}
-	policy := func(ctx context.Context, _ *backend.Conn) (context.Context, func()) {
-		return context.WithTimeout(ctx, keyTimeout)
-	}
-	options := backend.Options{Require: backend.WaitQueue.If(!key.IsLease()), LeasesOnly: key.IsLease(), NoCreate: true, RetryFor: keyTimeout}
-	ctx, c, err := backend.ConnectWith(ctx, env, policy, options)
-	if err != nil {
-		return err
-	}
-	defer c.Close(&err)
-	return cmdutil.FlagError(run(ctx, c, key), map[string]string{"key": "the key"})
-}
-
-// endedText explains that a hold has ended. It names the backend, because a key for another one gives the same result.
-func endedText(ctx context.Context, c *backend.Conn, key recipes.HoldKey) string {
-	text := fmt.Sprintf("the hold has expired, was released or broken, or is not on the backend %s", c.Backend.Name())
-	ctx, cancel := context.WithTimeout(ctx, explain.HolderTimeout)
-	defer cancel()
-	if lock, err := c.Client.Inspect(ctx, key.Name()); err == nil && lock.Holding > 0 {
-		text += "; the lock is now " + explain.HoldersText(lock)
-	}
-	return text
 }

@@ -1,4 +1,4 @@
-// Package locks defines the commands hold, acquire, renew, release and semaphore.
+// Package locks defines the commands hold, acquire, renew, release, build and semaphore.
 package locks
 
 import (
@@ -22,20 +22,17 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// NewHoldCommand returns "lockctl hold".
-func NewHoldCommand(env *cmdutil.Env) *cobra.Command {
-	o := holdOptions{}
-	cmd := &cobra.Command{
-		Use:     "hold NAME... [flags] [-- CMD ARGS...]",
-		Aliases: []string{"lock"},
-		Short:   "Run a command while holding a distributed lock",
-		Long: `Acquire a distributed lock, run a command, and release the lock when the command and its
+const holdHelp = `Acquire a distributed lock, run a command, and release the lock when the command and its
 child processes have exited. If the lock is held, wait for it. Without a command, hold the
 lock until interrupted. On a terminal or in CI, a wait is reported after 2 seconds; "lockctl why"
 explains it in full.
 
-With several names, acquire all of the locks or none; this requires a command. With --at-most
-or --permits, the lock is a semaphore that allows several concurrent holders.
+With several names, acquire all of the locks or none; this requires a command. With --any,
+acquire whichever is free first instead. With --at-most or --permits, the lock is a semaphore
+that allows several concurrent holders.
+
+With --key or --id, run the command under the hold that "lockctl acquire" took. That hold is
+renewed while the command runs, and stays held afterward.
 
 If a lock cannot be renewed, the command and its child processes receive SIGTERM, and then
 SIGKILL before the lock expires. If the lock is broken, or the store loses it, they are terminated as
@@ -59,20 +56,33 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
        removed this waiter
    76  lock lost while it was held
    77  access denied
+   79  superseded by a newer build (--build)
   126  command cannot be run
-  127  command not found`,
+  127  command not found`
+
+// NewHoldCommand returns "lockctl hold".
+func NewHoldCommand(env *cmdutil.Env) *cobra.Command {
+	o := holdOptions{}
+	cmd := &cobra.Command{
+		Use:     "hold NAME... [flags] [-- CMD ARGS...]",
+		Aliases: []string{"lock"},
+		Short:   "Run a command while holding a distributed lock",
+		Long:    holdHelp,
 		Example: `  lockctl hold jobs/daily -- ./backup.sh
   lockctl hold jobs/daily --try -- ./backup.sh || test $? -eq 75   # skip if already running
   lockctl hold deploy --timeout 10m --label "release 1.4" -- make deploy
   lockctl hold --shared index -- ./search.sh
   lockctl hold --at-most 4 api/imports -- ./import.sh
-  lockctl hold accounts/ann accounts/bob -- ./transfer.sh`,
-		Args: cobra.MatchAll(cmdline.NameArgs(1, 1<<10), noLockSubcommand),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := cmdline.CheckOverride(o.OverrideFreeze, cmd.Flags().Changed); err != nil { // a missing reason swallows the "--"
+  lockctl hold accounts/ann accounts/bob -- ./transfer.sh
+  lockctl hold --any staging/1 staging/2 -- ./test.sh   # LOCKCTL_NAME has the member`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if err := o.checkValues(cmd.Flags().Changed); err != nil || cmd.Flags().Changed("key") {
 				return err
 			}
-			if err := o.parse(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {
+			return cobra.MatchAll(cmdline.NameArgs(1, maxNames), noLockSubcommand)(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.parseArgs(cmd, args); err != nil {
 				return err
 			}
 			return cmdrun.WithStdio(cmd.Context(), env, o.Options, cmd.Flags().Changed("output"), func(ctx context.Context) error {
@@ -101,6 +111,7 @@ func runHold(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error) {
 		return interrupt.Cause(waiting, err)
 	}
 	acquired := time.Now()
+	o.Names, _ = namesAndTokens(locks) // for a pool, only the member matters from here on
 
 	err = interrupt.Err(waiting) // a signal can arrive together with the locks
 	signaled := err != nil
@@ -110,6 +121,9 @@ func runHold(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error) {
 
 	release := func(ctx context.Context) error {
 		return releaseLocks(ctx, r, locks, o, signaled && time.Since(acquired) < o.MinHold)
+	}
+	if o.attaches() {
+		return r.Release(err, refTimeout, release, "left "+o.what()+" held")
 	}
 	err = r.Release(err, runner.ReleaseTimeout+o.MinHold, release, "released "+o.what())
 	if err == nil && !signaled {
@@ -131,9 +145,14 @@ func noteHoldTime(ctx context.Context, r *runner.Runner, o holdOptions, held tim
 
 // acquireLocks waits for the locks, or tries them once with --try.
 func acquireLocks(ctx context.Context, r *runner.Runner, o holdOptions) (locks backend.Locks, err error) {
-	err = awaitLocks(ctx, r, o, func(ctx context.Context) (err error) {
-		locks, err = r.Conn.Lock(ctx, o.LockOptions)
-		return err
+	if o.attaches() {
+		return attachLocks(ctx, r, o)
+	}
+	err = awaitLocks(ctx, r, o, func(ctx context.Context) (_ string, err error) {
+		if locks, err = r.Conn.Lock(ctx, o.LockOptions); err != nil {
+			return "", err
+		}
+		return locks.Holds[0].Name(), nil
 	}, func(context.Context) {}) // closing the client releases them
 	return locks, err
 }

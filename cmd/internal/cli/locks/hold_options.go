@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -17,15 +18,23 @@ import (
 	"github.com/lockctl/lockctl/internal/format/human"
 )
 
-// holdOptions are the flags and arguments of hold.
+// maxNames limits the arguments of a command that takes several locks.
+const maxNames = 1 << 10
+
+// holdOptions are the flags and arguments of hold and acquire.
 type holdOptions struct {
 	runner.Options // Name is superseded by Names
 	backend.LockOptions
+
+	// These describe a detached hold.
+	ref      holdRef
+	keyText  string
+	duration time.Duration
 }
 
 func (o *holdOptions) addFlags(flags *pflag.FlagSet) {
-	flags.BoolVar(&o.Try, "try", false, "fail immediately if the lock is not available")
-	cmdline.AddWaitFlags(flags, &o.Timeout)
+	o.addAdmissionFlags(flags)
+	o.addAttachFlags(flags)
 	cmdline.AddRunFlags(flags, &o.Options, "`DURATION` after which the lock of a crashed holder expires")
 	cmdrun.AddStdioFlag(flags, &o.Options)
 	flags.BoolVar(&o.Shared, "shared", false, "acquire a shared (read) lock, which other --shared holders can hold at the same time")
@@ -38,45 +47,59 @@ func (o *holdOptions) addFlags(flags *pflag.FlagSet) {
 		"NAME is then used only in messages")
 	flags.BoolVar(&o.ReleaseWhenAsked, "release-when-asked", false,
 		"on a release request (lockctl ask), send SIGTERM to the command and release the lock")
-	flags.StringVar(&o.OverrideFreeze, "override-freeze", "", "acquire the lock even if it is frozen, and record this `REASON` in the audit log")
 	flags.BoolVar(&o.FailOnDeadlock, "fail-on-deadlock", false,
 		"exit with code 75 if this is the youngest waiter with this flag in a deadlock of nested lockctl commands")
-	help.MarkAdvanced(flags, "fail-on-deadlock", "limit", "min-hold", "max-hold", "path", "release-when-asked")
+	help.MarkAdvanced(flags, "fail-on-deadlock", "for", "rollback", "limit", "min-hold", "max-hold", "path", "release-when-asked")
 }
 
-// parse stores and validates the arguments and flags. The arguments from index dash onward followed "--".
-func (o *holdOptions) parse(args []string, dash int, isSet func(flag string) bool) error {
-	dash, err := cmdrun.CheckStdioArgs(o.Options, args, dash, isSet)
-	if err != nil {
+// parseArgs stores and validates the arguments and flags of hold.
+func (o *holdOptions) parseArgs(cmd *cobra.Command, args []string) (err error) {
+	isSet, dash := cmd.Flags().Changed, cmd.ArgsLenAtDash()
+	if isSet("key") {
+		if args, dash, err = o.withKeyName(args, dash); err != nil {
+			return err
+		}
+	}
+	var members []string // without a command, no "--" ends the names
+	if o.Any && o.Stdio && dash < 0 {
+		args, members = args[:1], args[1:]
+	}
+	if dash, err = cmdrun.CheckStdioArgs(o.Options, args, dash, isSet); err != nil {
 		return err
 	}
 	args, dash = cmdline.NormalizeDash(args, dash)
-	o.Names = slices.Sorted(slices.Values(args[:max(dash, 1)]))
+	if err := o.parse(slices.Concat(args[:max(dash, 1)], members), args[max(dash, 1):], min(dash, 1), isSet); err != nil {
+		return err
+	}
+	return o.parseAttach(isSet)
+}
+
+// parse stores and validates what hold and acquire share. dash is 1 if "--" followed the names, 0 if it preceded them, and
+// otherwise -1.
+func (o *holdOptions) parse(names, command []string, dash int, isSet func(flag string) bool) error {
+	if o.Names = names; !o.Any {
+		o.Names = slices.Sorted(slices.Values(names))
+	}
 	limitFlag := "at-most"
 	if isSet("limit") {
 		limitFlag = "limit"
 	}
 	o.Semaphore = isSet("permits") || isSet(limitFlag)
-	several := len(o.Names) > 1
-	if several {
-		args, dash = args[dash-1:], 1
-	}
-	if err := cmdline.ParseRunArgs(&o.Options, "hold NAME", "lock", args, dash, isSet); err != nil {
+	several := len(names) > 1
+	if err := cmdline.ParseRunArgs(&o.Options, "hold NAME", "lock", slices.Concat(names[:1], command), dash, isSet); err != nil {
 		return err
 	}
-	for i := range o.Names[1:] {
-		if o.Names[i] == o.Names[i+1] {
-			return cmdutil.UsageErrorf("lock %q is specified twice", o.Names[i])
+	for i, name := range names {
+		if slices.Contains(names[:i], name) {
+			return cmdutil.UsageErrorf("lock %q is specified twice", name)
 		}
 	}
 	switch {
-	case isSet("timeout") && o.Try:
-		return cmdutil.UsageErrorf("--try and --timeout are mutually exclusive")
 	case isSet("limit") && isSet("at-most"):
 		return cmdutil.UsageErrorf("--limit is an alias for --at-most: specify only one")
 	case o.Semaphore && o.Shared:
 		return cmdutil.UsageErrorf("--shared cannot be combined with --at-most or --permits")
-	case o.Semaphore && several:
+	case o.Semaphore && several && !o.Any:
 		return cmdutil.UsageErrorf("--at-most and --permits require a single lock name")
 	case isSet("path") && o.Path == "":
 		return cmdutil.UsageErrorf("--path must not be empty")
@@ -93,16 +116,23 @@ func (o *holdOptions) parse(args []string, dash int, isSet func(flag string) boo
 	case isSet("max-hold") && o.MinHold > o.MaxHold:
 		return cmdutil.UsageErrorf("--min-hold %v must not exceed --max-hold %v", o.MinHold, o.MaxHold)
 	}
-	return nil
+	return o.checkAdmission(isSet)
 }
 
 // what describes the locks in messages.
 func (o holdOptions) what() string {
-	if len(o.Names) == 1 {
-		return fmt.Sprintf("lock %q", o.Names[0])
+	if o.Any && len(o.Names) > 1 {
+		return "any of the " + locksText(o.Names)
 	}
-	quoted := make([]string, len(o.Names))
-	for i, name := range o.Names {
+	return locksText(o.Names)
+}
+
+func locksText(names []string) string {
+	if len(names) == 1 {
+		return fmt.Sprintf("lock %q", names[0])
+	}
+	quoted := make([]string, len(names))
+	for i, name := range names {
 		quoted[i] = fmt.Sprintf("%q", name)
 	}
 	return "locks " + strings.Join(quoted, ", ")

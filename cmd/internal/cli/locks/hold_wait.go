@@ -13,9 +13,10 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// awaitLocks is the wait of "hold" and "acquire". It calls lock, which must use the current r.Conn, and explains a failure.
-// If the locks turn out to be frozen, it calls undo, replaces r.Conn and starts over.
-func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(context.Context) error, undo func(context.Context)) (err error) {
+// awaitLocks is the wait of "hold" and "acquire". It calls lock, which must use the current r.Conn and return the name
+// of a lock that it got. It explains a failure. If the locks turn out to be frozen, it calls undo, replaces r.Conn and
+// starts over.
+func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(context.Context) (string, error), undo func(context.Context)) (err error) {
 	if o.Path == "" {
 		r.Conn.PrefetchFreezes(ctx)
 	}
@@ -23,19 +24,20 @@ func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(
 		r.Env.Logf("warning: --override-freeze is not recorded, because this user has no access to freezes and ignores them")
 	}
 	if !o.Try && o.Path == "" {
-		if err := r.CheckNested(ctx, o.Names, o.Shared || o.Semaphore); err != nil {
+		if err := checkNested(ctx, r, o); err != nil {
 			return err
 		}
 		explain.ReportHolders(ctx, r, o.Names)
 	}
 	var held *recipes.HeldError // from the last attempt
 	attempt := func(ctx context.Context) (_ struct{}, err error) {
-		if err = lock(ctx); err == nil {
-			if full := r.Conn.ReopenIfFrozen(ctx, o.Names[0]); full != nil {
+		name, err := lock(ctx)
+		if err == nil {
+			if full := r.Conn.ReopenIfFrozen(ctx, name); full != nil {
 				undo(ctx)
 				_ = r.Conn.Client.Close() // releases the lease, which otherwise expires
 				r.Conn = full
-				err = lock(ctx)
+				_, err = lock(ctx)
 			}
 		}
 		held = explain.AsHeld(err)
@@ -49,8 +51,23 @@ func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(
 	switch {
 	case held != nil:
 		return explainHeld(ctx, r, o, held, err)
+	case errors.Is(err, recipes.ErrSuperseded):
+		return fmt.Errorf("%w; to deploy the older build on purpose, add --rollback REASON", err)
 	case o.Semaphore && errors.Is(err, recipes.ErrConflict):
 		return explain.LimitConflict(o.Names[0], err)
+	}
+	return err
+}
+
+// checkNested returns an error if the wait would deadlock with an enclosing lockctl. A pool needs only one other member.
+func checkNested(ctx context.Context, r *runner.Runner, o holdOptions) (err error) {
+	if !o.Any {
+		return r.CheckNested(ctx, o.Names, o.Shared || o.Semaphore)
+	}
+	for _, name := range o.Names {
+		if err = r.CheckNested(ctx, []string{name}, o.Shared || o.Semaphore); err == nil {
+			break
+		}
 	}
 	return err
 }
@@ -59,6 +76,8 @@ func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(
 func explainHeld(ctx context.Context, r *runner.Runner, o holdOptions, held *recipes.HeldError, err error) error {
 	expired := cmdutil.IsContended(err)
 	switch {
+	case o.Any && o.Try && len(o.Names) > 1 && held.Freeze == nil:
+		return cmdutil.Contendedf("none of the %d locks is available: %v", len(o.Names), held)
 	case held.Freeze != nil && o.Try:
 		return explain.FrozenError(fmt.Sprintf("lock %q", held.Name), held)
 	case held.Freeze != nil && expired:
