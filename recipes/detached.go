@@ -34,7 +34,7 @@ type DetachedOptions struct {
 	Backend string
 }
 
-// A DetachedHold is a hold that no process renews. It lasts until it is released or broken, or until it expires.
+// A DetachedHold is a hold that outlives its process. It lasts until it is released or broken, or until it expires.
 type DetachedHold struct {
 	// Key identifies the hold, and contains the lock's name and the fencing token.
 	Key HoldKey

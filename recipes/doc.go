@@ -46,7 +46,7 @@
 //
 // # More recipes
 //
-//   - [Multi] acquires several locks as a unit.
+//   - [Multi] acquires several locks as a unit, and [Pool] acquires whichever of them is free first.
 //   - [Client.AcquireDetached] acquires a lock that outlives the process, as in a CI pipeline.
 //   - [Once] runs an operation once per key and records the result.
 //   - [Counter] is a shared integer.

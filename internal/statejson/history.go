@@ -111,7 +111,7 @@ type Act struct {
 	Name    string `json:"name"`    // the name of the object that the action affected
 	Kind    string `json:"kind"`    // the object's kind
 	// Act is the action: "ask", "break", "limit", "requeue", "remove", "pause", "resume", "reset", "run", "freeze",
-	// "unfreeze", "override", "set", "lift", "acknowledge" or "unacknowledge". Other values are possible.
+	// "unfreeze", "override", "rollback", "set", "lift", "acknowledge" or "unacknowledge". Other values are possible.
 	Act    string        `json:"act"`
 	By     recipes.Owner `json:"by"`               // the operator who performed the action
 	At     time.Time     `json:"at,omitzero"`      // when the action was performed, by the operator's clock
