@@ -9,6 +9,7 @@ linters:
     - copyloopvar
     - errcheck
     - errorlint
+    - forbidigo
     - funlen
     - govet
     - ineffassign
@@ -43,6 +44,10 @@ linters:
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
+    forbidigo:
+      forbid:
+        - pattern: ^(os\.ReadFile|tls\.LoadX509KeyPair)$
+          msg: use limitfile.Read, because a mistaken path can name a huge file
     funlen:
       lines: 70
       statements: 60
@@ -71,7 +76,9 @@ linters:
     warn-unused: true
     rules:
       - path: _test\.go
-        linters: [funlen]
+        linters: [forbidigo, funlen]
+      - path: ^(bench|chaos|tools|internal/testing|recipes/leasetest|sqldb/sqldbtest)/|/proctable_linux\.go$ # no paths from users
+        linters: [forbidigo]
       - path: example_test\.go # examples show typical usage
         linters: [errcheck]
 formatters:

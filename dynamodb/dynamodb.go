@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -167,9 +169,19 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClie
 	return leases, nil
 }
 
+// fileVariables name the files that the AWS SDK reads without a size limit.
+var fileVariables = []string{
+	"AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CA_BUNDLE", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+}
+
 // newClient returns a client with the default AWS configuration, and its transport. Requests pass through the result of wrap.
 func newClient(ctx context.Context, region, endpoint string, wrap func(http.RoundTripper) http.RoundTripper) (*dynamodb.Client, *http.Transport, error) {
 	load := func(ctx context.Context) (aws.Config, error) {
+		for _, variable := range fileVariables {
+			if err := limitfile.Check(os.Getenv(variable), limitfile.Config); err != nil {
+				return aws.Config{}, fmt.Errorf("%s: %w", variable, err)
+			}
+		}
 		return config.LoadDefaultConfig(ctx, config.WithRegion(region), config.WithHTTPClient(awshttp.NewBuildableClient()),
 			config.WithLogger(logging.Nop{}), // errors are returned, not logged
 			config.WithRetryer(func() aws.Retryer {

@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/lockctl/lockctl/internal/connect/reload"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 	"github.com/lockctl/lockctl/internal/yamlfile"
 )
 
@@ -54,7 +55,7 @@ func (t Token) secret() string {
 	if info, err := os.Stat(t.File); err != nil || !info.Mode().IsRegular() { // a pipe cannot be reread
 		return ""
 	}
-	data, err := os.ReadFile(t.File)
+	data, err := limitfile.Read(t.File, limitfile.Secret)
 	if err != nil {
 		return ""
 	}
@@ -268,7 +269,7 @@ func (r *reader) tokens(node *yaml.Node) error {
 			return r.Errorf(item, `the token needs exactly one of "file" and "sha256"`)
 		case t.File != "":
 			if t.secret() == "" {
-				return r.Errorf(item, "the token file is unreadable, empty, or not a regular file: %s", t.File)
+				return r.Errorf(item, "the token file is too large, unreadable, empty, or not a regular file: %s", t.File)
 			}
 		default:
 			if t.Hash, err = hex.DecodeString(hash); err != nil || len(t.Hash) != sha256.Size {

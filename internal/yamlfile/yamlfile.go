@@ -17,7 +17,8 @@ import (
 	"github.com/lockctl/lockctl/internal/input/parse"
 )
 
-const maxFileSize = 1 << 20
+// MaxSize is the size limit of a file, in bytes.
+const MaxSize = 1 << 20
 
 // A Reader parses one file. Its errors are of type *Error.
 type Reader struct {
@@ -28,7 +29,7 @@ type Reader struct {
 // Read parses data as a mapping of known fields. An empty file is valid.
 func (r *Reader) Read(data []byte, known Fields) error {
 	data = bytes.TrimPrefix(data, []byte("\uFEFF"))
-	if len(data) > maxFileSize {
+	if len(data) > MaxSize {
 		return &Error{File: r.File, Problem: "the file is larger than 1 MiB"}
 	}
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
@@ -44,6 +45,9 @@ func (r *Reader) Read(data []byte, known Fields) error {
 	}
 	if !errors.Is(err, io.EOF) {
 		return syntaxError(r.File, data, err)
+	}
+	if _, err := r.expandedSize(&document, map[*yaml.Node]int{}); err != nil {
+		return err
 	}
 	return r.Fields(document.Content[0], known)
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/sqldb"
@@ -91,13 +92,14 @@ func (t *target) configWithoutSecrets() (*pgconn.Config, error) {
 	} {
 		params.Set(name, value)
 	}
-	u := t.source.URL()
-	u.RawQuery = params.Encode()
-	config, err := pgconn.ParseConfig(u.String())
+	config, err := parseWithLimits(t.source.URL(), params)
+	if errors.Is(err, limitfile.ErrTooLarge) {
+		return nil, invalidURL(err)
+	}
 	if err != nil {
 		return nil, invalidURL(errors.New("was rejected by pgx")) // pgx's error repeats the URL
 	}
-	return config, nil
+	return &config.Config, nil
 }
 
 // serversOf returns an identity that has only the servers of config.

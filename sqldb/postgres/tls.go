@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 )
 
 // libpqTLS translates the libpq parameters that overlap with lockctl's TLS parameters.
@@ -68,8 +69,7 @@ func (t *target) certIsCA() bool {
 	if t.params.Get("sslcert") == "" || t.params.Has("sslkey") {
 		return false
 	}
-	_, err := pgx.ParseConfig("postgres://localhost/?" + t.params.Encode())
-	return err != nil
+	return checkParams(t.params) != nil
 }
 
 // hasEncryptedPKCS8 reports whether a file contains a key that pgx cannot decrypt, even with sslpassword.
@@ -77,7 +77,7 @@ func hasEncryptedPKCS8(file string) bool {
 	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() { // reading a pipe again could block
 		return false
 	}
-	pem, err := os.ReadFile(file)
+	pem, err := limitfile.Read(file, limitfile.Secret)
 	return err == nil && tlsconfig.IsEncryptedPKCS8(pem)
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/recipes"
@@ -119,9 +120,7 @@ func (t *target) translateSocket(host string) error {
 
 // parseConfig returns pgx's configuration. It reads pgx's environment variables and files, and the URL's certificates.
 func (t *target) parseConfig() (*pgx.ConnConfig, error) {
-	u := t.source.URL()
-	u.RawQuery = t.params.Encode()
-	config, err := pgx.ParseConfig(u.String())
+	config, err := parseWithLimits(t.source.URL(), t.params)
 	if err != nil {
 		return nil, t.configProblem(err)
 	}
@@ -138,6 +137,9 @@ func (t *target) parseConfig() (*pgx.ConnConfig, error) {
 // configProblem describes which part of the URL pgx rejects, and why. pgx's own error repeats the URL and does not always
 // name the parameter.
 func (t *target) configProblem(err error) error {
+	if errors.Is(err, limitfile.ErrTooLarge) {
+		return err
+	}
 	if hasEncryptedPKCS8(cmp.Or(t.params.Get("sslkey"), os.Getenv("PGSSLKEY"))) {
 		return tlsconfig.ErrEncryptedKey
 	}
@@ -150,7 +152,7 @@ func (t *target) configProblem(err error) error {
 		if p.Name == "sslcert" && t.params.Has("sslkey") || p.Name == "sslkey" && t.params.Has("sslcert") {
 			continue // neither is valid alone, and pgx's error names the file
 		}
-		if _, paramErr := pgx.ParseConfig("postgres://localhost/?" + alone.Encode()); paramErr != nil {
+		if paramErr := checkParams(alone); paramErr != nil {
 			summary, err = "has an invalid "+url.QueryEscape(p.Written), paramErr
 			break
 		}

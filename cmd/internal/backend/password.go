@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/connect/reload"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 )
 
 // passwordFileWarnings reports the password files in a backend URL whose password starts or ends with a space. Such a
@@ -19,7 +20,7 @@ func passwordFileWarnings(backendURL string) (warnings []string) {
 		if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() || file == "/dev/stdin" || strings.HasPrefix(file, "/dev/fd/") {
 			continue // reading would consume a pipe or standard input
 		}
-		if data, err := os.ReadFile(file); err == nil && reload.Line(data) != reload.Trim(data) {
+		if data, err := limitfile.Read(file, limitfile.Secret); err == nil && reload.Line(data) != reload.Trim(data) {
 			warnings = append(warnings, "the password in the "+parameter+" starts or ends with whitespace, "+
 				"which counts as part of the password; remove it from the file unless that is intended")
 		}

@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/internal/connect/reload"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 	"github.com/lockctl/lockctl/internal/yamlfile"
 )
 
@@ -46,14 +45,9 @@ func Read(env *cmdutil.Env, path string) (*File, error) {
 // readText returns a file's content as UTF-8, or nothing if the file does not exist.
 func readText(path string) ([]byte, error) {
 	const limit = 4 << 20 // above that of package yamlfile, even in UTF-16
-	f, err := os.Open(path)
+	data, err := limitfile.Read(path, limit)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, nil
-	}
-	var data []byte
-	if err == nil {
-		defer func() { _ = f.Close() }() // it was only read
-		data, err = io.ReadAll(io.LimitReader(f, limit))
 	}
 	if err != nil {
 		return nil, cmdutil.UsageErrorf("cannot read the contexts: %w", err)

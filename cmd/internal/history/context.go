@@ -3,13 +3,13 @@ package history
 import (
 	"context"
 	"errors"
-	"os"
 	"strings"
 
 	"github.com/lockctl/lockctl/cmd/internal/backend"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reload"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 	"github.com/lockctl/lockctl/record"
 )
 
@@ -33,7 +33,7 @@ func consoleToken(env *cmdutil.Env, address string) (token, from string, err err
 	if c.ConsoleTokenFile == "" || !SameConsole(address, c.Console) {
 		return "", "", nil
 	}
-	data, err := os.ReadFile(c.ConsoleTokenFile)
+	data, err := limitfile.Read(c.ConsoleTokenFile, limitfile.Secret)
 	if err != nil {
 		return "", "", cmdutil.UsageErrorf("cannot read the console-token-file of context %q: %w", c.Name, err)
 	}

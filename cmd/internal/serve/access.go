@@ -13,6 +13,8 @@ import (
 	"github.com/lockctl/lockctl/console"
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
+	"github.com/lockctl/lockctl/internal/yamlfile"
 )
 
 const (
@@ -45,7 +47,7 @@ func (c *accessConfig) read() error {
 	if c.file == "" {
 		return nil
 	}
-	data, err := os.ReadFile(c.file)
+	data, err := limitfile.Read(c.file, yamlfile.MaxSize)
 	if err != nil {
 		return cmdutil.UsageErrorf("--access: %w", err)
 	}
@@ -137,7 +139,7 @@ func (r *accessReloader) denyingAll() bool { return r.failedPolls >= accessGrace
 // load applies the file if it has changed. A change counts only when two polls read the same text, because half of a rule
 // can allow more than the whole rule.
 func (r *accessReloader) load() (changed bool, err error) {
-	text, err := os.ReadFile(r.file)
+	text, err := limitfile.Read(r.file, yamlfile.MaxSize)
 	settled := bytes.Equal(text, r.last)
 	r.last = text
 	switch {

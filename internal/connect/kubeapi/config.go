@@ -2,7 +2,6 @@ package kubeapi
 
 import (
 	"cmp"
-	"os"
 	"strings"
 	"sync"
 
@@ -11,6 +10,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	"k8s.io/klog/v2"
 
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -19,8 +19,16 @@ import (
 // file, KUBECONFIG, ~/.kube/config, and the pod's service account. An empty context selects the current context.
 // Errors match recipes.ErrInvalid.
 func Load(file, context string) (config *rest.Config, namespace string, err error) {
+	guarded, done, err := limitfile.Guard(file, limitfile.Config)
+	if err != nil {
+		return nil, "", configError(err)
+	}
+	defer done()
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
-	rules.ExplicitPath, rules.MigrationRules, rules.WarnIfAllMissing = file, nil, false
+	rules.ExplicitPath, rules.MigrationRules, rules.WarnIfAllMissing = guarded, nil, false
+	if err := checkSizes(rules.GetLoadingPrecedence()...); err != nil {
+		return nil, "", err
+	}
 	overrides := &clientcmd.ConfigOverrides{CurrentContext: context}
 	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
 	// An empty file must not fall back to the pod's own cluster, because other processes would lock in a different one.
@@ -30,6 +38,9 @@ func Load(file, context string) (config *rest.Config, namespace string, err erro
 			return nil, "", configError(err)
 		}
 		loader = clientcmd.NewNonInteractiveClientConfig(*loaded, context, overrides, rules)
+	}
+	if err := checkCredentialSizes(loader, context); err != nil {
+		return nil, "", err
 	}
 	if config, err = loader.ClientConfig(); err == nil {
 		namespace, _, err = loader.Namespace()
@@ -44,13 +55,41 @@ func Load(file, context string) (config *rest.Config, namespace string, err erro
 	return config, namespace, nil
 }
 
+// checkCredentialSizes applies checkSizes to the files that a context refers to.
+func checkCredentialSizes(loader clientcmd.ClientConfig, context string) error {
+	raw, err := loader.RawConfig()
+	if err != nil {
+		return configError(err)
+	}
+	var files []string
+	if selected := raw.Contexts[cmp.Or(context, raw.CurrentContext)]; selected != nil {
+		if cluster := raw.Clusters[selected.Cluster]; cluster != nil {
+			files = append(files, cluster.CertificateAuthority)
+		}
+		if user := raw.AuthInfos[selected.AuthInfo]; user != nil {
+			files = append(files, user.ClientCertificate, user.ClientKey, user.TokenFile)
+		}
+	}
+	return checkSizes(files...)
+}
+
+// checkSizes refuses files that are too large, because client-go reads them without a limit.
+func checkSizes(files ...string) error {
+	for _, file := range files {
+		if err := limitfile.Check(file, limitfile.Config); err != nil {
+			return configError(err)
+		}
+	}
+	return nil
+}
+
 // LoadInCluster returns the configuration and namespace of the pod that this process runs in, regardless of any
 // kubeconfig. It falls back to Load if there is no service account.
 func LoadInCluster() (config *rest.Config, namespace string, err error) {
 	if config, err = rest.InClusterConfig(); err != nil {
 		return Load("", "")
 	}
-	name, err := os.ReadFile("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
+	name, err := limitfile.Read("/var/run/secrets/kubernetes.io/serviceaccount/namespace", limitfile.Config)
 	if err != nil {
 		return nil, "", configError(err)
 	}

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptrace"
-	"os"
 	"strings"
 	"sync/atomic"
 
 	"k8s.io/client-go/rest"
 
 	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -52,7 +52,7 @@ func (c *Client) setToken(request *http.Request) {
 	if c.tokenFile == "" {
 		return
 	}
-	data, err := os.ReadFile(c.tokenFile)
+	data, err := limitfile.Read(c.tokenFile, limitfile.Secret)
 	if token := strings.TrimSpace(string(data)); err == nil && token != "" {
 		request.Header.Set("Authorization", "Bearer "+token)
 	}

@@ -5,21 +5,26 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 )
 
 // A File is reread on each use. Pipes and devices, such as /dev/stdin, are read only once.
 type File struct {
 	name     string
-	readOnce bool // the file is a pipe or a device
+	limit    int64 // in bytes
+	readOnce bool  // the file is a pipe or a device
 
 	mu   sync.Mutex
 	last []byte // nil until the first successful read
 }
 
 // NewFile returns a File for name. It does not open the file.
-func NewFile(name string) *File {
+func NewFile(name string) *File { return newFile(name, limitfile.Config) }
+
+func newFile(name string, limit int64) *File {
 	info, err := os.Stat(name)
-	f := &File{name: name, readOnce: err == nil && !info.Mode().IsRegular()}
+	f := &File{name: name, limit: limit, readOnce: err == nil && !info.Mode().IsRegular()}
 	if f.readOnce && sharePipes.Load() {
 		shared, _ := pipes.LoadOrStore(name, f)
 		return shared.(*File)
@@ -45,7 +50,7 @@ func (f *File) Read() ([]byte, error) {
 	if f.last != nil && (err != nil || !info.Mode().IsRegular()) {
 		return f.last, nil
 	}
-	data, err := os.ReadFile(f.name)
+	data, err := limitfile.Read(f.name, f.limit)
 	if f.last != nil && (err != nil || Line(data) == "") {
 		return f.last, nil
 	}
@@ -61,7 +66,7 @@ func (f *File) IsStale() bool {
 	if f.readOnce {
 		return false
 	}
-	data, err := os.ReadFile(f.name)
+	data, err := limitfile.Read(f.name, f.limit)
 	return err != nil || Trim(data) == ""
 }
 
@@ -79,7 +84,7 @@ func NewPassword(file, fixed string) (*Password, error) {
 	if file == "" {
 		return FixedPassword(fixed), nil
 	}
-	p := &Password{file: NewFile(file)}
+	p := &Password{file: newFile(file, limitfile.Secret)}
 	_, err := p.file.Read()
 	return p, err
 }

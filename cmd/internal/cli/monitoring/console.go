@@ -1,8 +1,6 @@
 package monitoring
 
 import (
-	"os"
-
 	"github.com/spf13/cobra"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdline"
@@ -10,6 +8,8 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/help"
 	"github.com/lockctl/lockctl/cmd/internal/history"
 	"github.com/lockctl/lockctl/cmd/internal/serve"
+	"github.com/lockctl/lockctl/internal/input/limitfile"
+	"github.com/lockctl/lockctl/internal/yamlfile"
 	"github.com/lockctl/lockctl/problems"
 )
 
@@ -66,7 +66,7 @@ func readRules(env *cmdutil.Env, file string) (problems.Config, error) {
 	if file == "" {
 		return problems.Config{Rules: problems.Defaults()}, nil
 	}
-	data, err := os.ReadFile(file)
+	data, err := limitfile.Read(file, yamlfile.MaxSize)
 	if err != nil {
 		return problems.Config{}, cmdutil.UsageErrorf("--rules: %w", err)
 	}
