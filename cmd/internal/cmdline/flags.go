@@ -100,7 +100,14 @@ func AddRunFlags(flags *pflag.FlagSet, o *runner.Options, ttl string) {
 	flags.BoolVar(&o.AllProcesses, "all-processes", false,
 		"treat all descendants as part of the command, including daemons and processes started by su(1), sudo(8) or script(1): "+
 			"wait for them to exit, and terminate them if the command is terminated")
+	AddSignalFlag(flags, o)
 	flags.BoolVarP(&o.Verbose, "verbose", "v", false, "log progress to standard error")
+}
+
+// AddSignalFlag adds --signal-command-only.
+func AddSignalFlag(flags *pflag.FlagSet, o *runner.Options) {
+	flags.BoolVar(&o.CommandOnly, "signal-command-only", false,
+		"signal only the command, for wrappers that forward signals; SIGKILL still reaches its child processes")
 }
 
 // AddOwnerFlags adds the flags that describe a holder to others.
@@ -126,6 +133,8 @@ func ParseRunArgs(o *runner.Options, usage, what string, args []string, dash int
 		return NoCommandError(usage)
 	case len(o.Command) == 0 && o.AllProcesses:
 		return cmdutil.UsageErrorf("--all-processes requires a command: lockctl %s -- CMD", usage)
+	case len(o.Command) == 0 && o.CommandOnly:
+		return cmdutil.UsageErrorf("--signal-command-only requires a command: lockctl %s -- CMD", usage)
 	}
 	return CheckRunFlags(o, isSet)
 }

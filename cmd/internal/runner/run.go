@@ -45,7 +45,7 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 	c := supervise.Command{
 		Path: r.path, Args: r.Command, Env: r.commandEnv(l), Dir: r.process.Dir, User: r.process.User, Isolated: r.Concurrent,
 		Stdin: cmp.Or(l.Stdin, r.Env.Stdin), Stdout: cmp.Or(l.Stdout, r.Env.Stdout), Stderr: cmp.Or(l.Stderr, r.Env.Stderr),
-		Signals: r.Signals, AllProcesses: r.AllProcesses, Suspender: r.suspender,
+		Signals: r.Signals, AllProcesses: r.AllProcesses, SignalCommandOnly: r.CommandOnly, Suspender: r.suspender,
 		Log:          func(message string) { r.Env.Logf("%s", r.explainLeaseLoss(l.explain(message))) },
 		OnUnkillable: r.warnUnkillable, Limit: l.limit,
 	}

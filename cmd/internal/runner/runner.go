@@ -53,6 +53,7 @@ type Options struct {
 	Stdio        bool     // a parent process does the work, and closes standard input when it is done
 	Within       []string // the sessions of other holds that cannot end before this one; see WithEnclosing
 	AllProcesses bool     // see supervise.Command
+	CommandOnly  bool     // see supervise.Command.SignalCommandOnly
 	HoldsNothing bool     // the child runs without a lease that could be lost
 	Concurrent   bool     // several children can run at a time; see supervise.Command.Isolated
 

@@ -209,6 +209,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 	cmdline.AddWaitFlags(flags, &o.Timeout)
 	flags.StringVar(&o.Label, "label", "", "descriptive `TEXT` to show next to the owner")
 	flags.BoolVarP(&o.Verbose, "verbose", "v", false, "log progress to standard error")
+	cmdline.AddSignalFlag(flags, &o.Options)
 	o.addFlags(flags, "number of `TOKENS` to take before running the command", "bucket")
 	return cmd
 }

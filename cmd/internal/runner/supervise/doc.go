@@ -2,7 +2,8 @@
 //
 // The command's descendants count as part of it: they receive forwarded signals, they are terminated if the lock is
 // lost, and the command is finished only when the last of them has exited. A process that leaves the command's session,
-// as a daemon does, is included only if Command.AllProcesses is set.
+// as a daemon does, is included only if Command.AllProcesses is set. Command.SignalCommandOnly spares the descendants
+// forwarded signals and SIGTERM, but never SIGKILL.
 //
 // # Guarantees
 //

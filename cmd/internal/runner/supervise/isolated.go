@@ -26,6 +26,7 @@ type startMessage struct {
 	Args, Env    []string
 	User         *syscall.Credential
 	AllProcesses bool
+	CommandOnly  bool // Command.SignalCommandOnly
 	Grace        time.Duration
 	Program      string // the parent's process name
 	Lease        leaseMessage
@@ -128,7 +129,8 @@ func relayLease(to *gob.Encoder, lease Lease, c Command, done <-chan struct{}) {
 	self, _ := readProcess(os.Getpid()) // without a process table, the name is not used
 	err := to.Encode(startMessage{
 		Path: c.Path, Dir: c.Dir, Args: c.Args, Env: c.Env, User: c.User, AllProcesses: c.AllProcesses, Grace: c.Grace,
-		Program: self.name, Lease: describeLease(lease, c),
+		CommandOnly: c.SignalCommandOnly,
+		Program:     self.name, Lease: describeLease(lease, c),
 	})
 	for lost := lease.Context().Done(); err == nil; {
 		var sig os.Signal

@@ -37,7 +37,7 @@ func IsolatedMain() error {
 	result, err := Run(l, Command{
 		Path: start.Path, Dir: start.Dir, Args: start.Args, Env: start.Env, User: start.User,
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
-		Signals: l.signals, AllProcesses: start.AllProcesses, Grace: start.Grace, program: start.Program,
+		Signals: l.signals, AllProcesses: start.AllProcesses, SignalCommandOnly: start.CommandOnly, Grace: start.Grace, program: start.Program,
 		TTL:          func() time.Duration { return l.last.Load().TTL },
 		Limit:        func() time.Duration { return l.last.Load().Limit },
 		Log:          func(text string) { send(statusMessage{Log: text}) },

@@ -35,6 +35,16 @@ type delivery struct {
 // denied reports whether no process received the signal, for lack of permission.
 func (d delivery) denied() bool { return d.refused && !d.reached }
 
+// deliver is like send, but honors Command.SignalCommandOnly. A command that has exited or cannot be signaled passes nothing
+// on, so its descendants then receive the signal directly.
+func (s *supervisor) deliver(sig syscall.Signal) delivery {
+	jobControl := sig == syscall.SIGTSTP || sig == syscall.SIGCONT || sig == syscall.SIGWINCH
+	if s.cmd.SignalCommandOnly && !jobControl && !s.exited && syscall.Kill(s.pgid, sig) == nil {
+		return delivery{reached: true}
+	}
+	return s.send(sig)
+}
+
 // send signals each process group in the tree once. That fails only if a group runs as another user or has exited,
 // which the main loop detects by itself.
 func (s *supervisor) send(sig syscall.Signal) (total delivery) {
@@ -110,7 +120,7 @@ func (s *supervisor) forward(sig os.Signal) bool {
 	case num == syscall.SIGCONT && !s.suspending: // the command stopped any other groups deliberately
 		sent = s.sendTo([]int{s.pgid}, num)
 	default:
-		sent = s.send(num)
+		sent = s.deliver(num)
 	}
 	switch {
 	case num == syscall.SIGWINCH:

@@ -47,6 +47,10 @@ type Command struct {
 	// and script do.
 	AllProcesses bool
 
+	// SignalCommandOnly leaves it to the command to pass signals on to its descendants, for as long as it runs. SIGKILL and
+	// job control signals still reach all of them.
+	SignalCommandOnly bool
+
 	// Suspender handles SIGTSTP before and after Run. If it is nil, the Go runtime does.
 	Suspender *Suspender
 
@@ -340,7 +344,12 @@ func (s *supervisor) terminate(cause error, killAt, now time.Time) {
 	if timeLeft(killAt, now) <= 0 {
 		return
 	}
-	sent := s.send(syscall.SIGTERM)
+	if s.cmd.SignalCommandOnly && s.signal == syscall.SIGTERM { // a repeat would abort the graceful shutdown
+		s.send(syscall.SIGCONT)
+		s.log(fmt.Sprintf("the command has already received SIGTERM, and is about to be killed: %v", cause))
+		return
+	}
+	sent := s.deliver(syscall.SIGTERM)
 	s.send(syscall.SIGCONT)
 	if s.termDenied = sent.denied(); s.termDenied {
 		s.logSurvivors()
