@@ -126,6 +126,9 @@ func ParseTimeFlag(env *cmdutil.Env, flag, text string, read TimeParser, now tim
 	if err != nil {
 		return t, cmdutil.UsageErrorf("%s %q is not a valid time: %w", flag, text, err)
 	}
+	if parse.MayBeTimeRange(text) {
+		env.Logf("warning: %s %q is one time with the UTC offset %s, not a range", flag, text, t.Format("-0700"))
+	}
 	zone := strings.TrimPrefix(env.Getenv("TZ"), ":")
 	if _, err := time.LoadLocation(zone); err == nil || strings.HasPrefix(zone, "/") || UTCRule().MatchString(zone) {
 		return t, nil

@@ -23,7 +23,7 @@ var (
 //
 //   - "now", or a duration before now, such as "7d" or "2 hours ago"
 //   - a day: "today", "yesterday", "tomorrow" or "2026-12-01", which means midnight at its start
-//   - a day and a time of day, such as "2026-12-01T03:00Z" or "yesterday 3pm"
+//   - a day and a time of day, such as "2026-12-01T03:00Z", "yesterday 3pm" or "9 a.m. tomorrow"
 //   - a time of day or a weekday, such as "monday" or "mon 08:00", which means its latest occurrence
 //   - Unix time in seconds, such as "@1796094000"
 //
@@ -53,7 +53,7 @@ func End(text string, now time.Time) (time.Time, error) {
 
 // IsTimeOfDay reports whether text has the form of a time of day without a date.
 func IsTimeOfDay(text string) bool {
-	parts := calendarPattern().FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
+	parts := calendarPattern().FindStringSubmatch(normalizeCalendar(text))
 	return parts != nil && parts[1] == "" && parts[3] != ""
 }
 
@@ -73,7 +73,7 @@ const past, future = -1, 1
 func parseTime(text string, now time.Time, direction int) (t time.Time, wholeDay bool, err error) {
 	text = strings.Join(strings.Fields(text), " ")
 	if t, err = parseRelative(text, now, direction); errors.Is(err, errNotTime) {
-		t, wholeDay, err = parseCalendar(strings.ToLower(text), now, direction)
+		t, wholeDay, err = parseCalendar(normalizeCalendar(text), now, direction)
 	}
 	switch {
 	case !errors.Is(err, errNotTime):
@@ -114,12 +114,21 @@ func parseRelative(text string, now time.Time, direction int) (time.Time, error)
 // weekdays matches the name of a day of the week, or an abbreviation. The first three letters identify it.
 const weekdays = `(?:monday|tuesday|wednesday|thursday|friday|saturday|sunday|mon|tues?|wed|thu(?:rs?)?|fri|sat|sun),?`
 
-// calendarPattern matches an optional day, and an optional time of day with the zone that follows it.
-var calendarPattern = lazyregexp.New(`^(?:(today|yesterday|tomorrow|` + weekdays + `|\d{4}[-/]\d\d?[-/]\d\d?)(?:$|([t ])))?` +
-	`(?:(\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[ap]m)?|\d\d? ?[ap]m)( \d\d:\d\d| ?[-+a-z].*)?)?$`)
+// The patterns for a day and for a time of day.
+const (
+	dayForms   = `today|yesterday|tomorrow|` + weekdays + `|\d{4}[-/]\d\d?[-/]\d\d?`
+	clockForms = `\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[ap]m)?|\d\d? ?[ap]m`
+)
 
-// parseCalendar parses a day, a time of day, or both. text is in lowercase.
+// calendarPattern matches an optional day, and an optional time of day with the zone that follows it.
+var calendarPattern = lazyregexp.New(`^(?:(` + dayForms + `)(?:$|([t ])))?` +
+	`(?:(` + clockForms + `)( \d\d:\d\d| ?[-+a-z].*)?)?$`)
+
+// parseCalendar parses a day, a time of day, or both. text comes from normalizeCalendar.
 func parseCalendar(text string, now time.Time, direction int) (t time.Time, wholeDay bool, err error) {
+	if err := checkAmbiguity(text); err != nil {
+		return t, false, err
+	}
 	parts := calendarPattern().FindStringSubmatch(text)
 	if parts == nil || text == "" {
 		return t, false, errNotTime
@@ -185,6 +194,9 @@ func parseClock(text string) (time.Time, error) {
 	return time.Time{}, errNoSuchHour
 }
 
+// zoneLike matches text that is probably meant as a time zone, such as "+1", "05:00", "cest", "utc+2" or "europe/paris".
+var zoneLike = lazyregexp.New(`^(?:[-+\d]|(?:[a-z]{1,3}t|utc|msk|eastern|central|mountain|pacific)\b|[a-z]+/[a-z])`)
+
 // parseZone parses UTC or an offset. It refuses other abbreviations, because CST, for example, names three zones.
 func parseZone(text string, fallback *time.Location) (*time.Location, error) {
 	switch text {
@@ -199,6 +211,9 @@ func parseZone(text string, fallback *time.Location) (*time.Location, error) {
 			_, seconds := t.Zone()
 			return time.FixedZone("", seconds), nil
 		}
+	}
+	if !zoneLike().MatchString(text) {
+		return nil, errNotTime
 	}
 	return nil, errZone
 }

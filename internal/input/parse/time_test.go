@@ -102,6 +102,38 @@ func TestDeadline(t *testing.T) {
 	})
 }
 
+func TestTimesAsPeopleTypeThem(t *testing.T) {
+	requireTimes(t, parse.Deadline, now, map[string]string{
+		"9am tomorrow":           "2026-12-21T09:00:00+01:00",
+		"9 A.M. on Tuesday":      "2026-12-22T09:00:00+01:00",
+		"8am, mon":               "2026-12-21T08:00:00+01:00",
+		"5:30 p.m.":              "2026-12-20T17:30:00+01:00",
+		"tomorrow at noon":       "2026-12-21T12:00:00+01:00",
+		"9am UTC tomorrow":       "2026-12-21T09:00:00Z",
+		"9:00 pm tomorrow UTC":   "2026-12-21T21:00:00Z",
+		"15:30 2027-03-01":       "2027-03-01T15:30:00+01:00",
+		"09:00-1000":             "2026-12-20T09:00:00-10:00",
+		"03:00 -05:00":           "2026-12-20T03:00:00-05:00",
+		"2027-03-01 03:00-05:00": "2027-03-01T03:00:00-05:00",
+	})
+	requireTimes(t, parse.End, now, map[string]string{
+		"3pm yesterday": "2026-12-19T15:00:00+01:00",
+		"5 p.m.":        "2026-12-20T17:00:00+01:00",
+	})
+	for _, parser := range []timeParser{parse.Time, parse.End, parse.Deadline} {
+		requireRefusals(t, parser, map[string][]string{
+			"not a range": {
+				"18:00-20:00", "9:00-11:00", "18:00 - 20:00", "18:00-20", "9am-5pm", "9-5pm", "9am to 5pm", "18:00-20:00 UTC",
+				"18:00-20:00 tomorrow", "2027-03-01 18:00-20:00",
+			},
+			"weekday alone":       {"next monday 8am", "8am next monday"},
+			"either end":          {"midnight", "friday midnight"},
+			"use a value such as": {"9am tomorow", "9pm tonight", "monday 9am tuesday", "12-01"},
+			"time zone":           {"9am PST tomorrow", "9am Europe/Paris"},
+		})
+	}
+}
+
 func TestDaysFollowTheCalendarAcrossDaylightSaving(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	require.NoError(t, err)
