@@ -269,7 +269,7 @@ func (r *reader) tokens(node *yaml.Node) error {
 			return r.Errorf(item, `the token needs exactly one of "file" and "sha256"`)
 		case t.File != "":
 			if t.secret() == "" {
-				return r.Errorf(item, "the token file is too large, unreadable, empty, or not a regular file: %s", t.File)
+				return r.Errorf(item, "the token file is unreadable, empty, too large, or not a regular file: %s", t.File)
 			}
 		default:
 			if t.Hash, err = hex.DecodeString(hash); err != nil || len(t.Hash) != sha256.Size {

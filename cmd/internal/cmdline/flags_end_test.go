@@ -23,7 +23,7 @@ func TestParseUntil(t *testing.T) {
 		require.NoError(t, err, text)
 		require.Equal(t, want, at.In(zone).Format(time.RFC3339), text)
 	}
-	for _, text := range []string{"", "noon", "25:00", "-1h", "0s", "2026-02-28 15:04", "2026-02-28T14:04:05Z"} {
+	for _, text := range []string{"", "soon", "25:00", "-1h", "0s", "2026-02-28 15:04", "2026-02-28T14:04:05Z"} {
 		_, err := parseUntil(&cmdutil.Env{}, now, text)
 		require.Error(t, err, text)
 	}
