@@ -130,6 +130,8 @@ func TestAuthWithoutHello(t *testing.T) {
 		require.ErrorIs(t, err, recipes.ErrDenied)
 		require.ErrorContains(t, err, "access denied: "+wantErr)
 	}
+	_, emptyErr := redis.Dial(testContext(t), "redis://"+server.Addr()+"?password-file=/dev/null", nil)
+	require.ErrorContains(t, emptyErr, `the password file "/dev/null" is empty`)
 	mu.Lock()
 	defer mu.Unlock()
 	require.Contains(t, sent.String(), "*2\r\n$4\r\nauth\r\n$6\r\nsecret\r\n")

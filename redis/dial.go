@@ -207,6 +207,10 @@ func (t *target) explainConnectError(err error) error {
 		return reach.StoreError(err, fmt.Sprintf(`no Sentinel monitors a master named %q: check master= in the URL against "SENTINEL MASTERS"`, t.master))
 	case strings.HasPrefix(text, "ERR DB index"), strings.HasPrefix(text, "ERR SELECT is not allowed"):
 		return invalidURL("selects database %d, which the server does not have: use a lower number, or remove it", t.db)
+	case (missing || wrong) && t.sentinelPassword.EmptyFile() != "":
+		return reach.Denied(err, "authentication failed: "+backendurl.PasswordHintFor(t.sentinelPassword))
+	case (missing || wrong) && t.password.EmptyFile() != "":
+		return reach.Denied(err, "authentication failed: "+backendurl.PasswordHintFor(t.password))
 	case t.master != "": // the error could concern the Sentinels' password
 	case missing && t.User == "":
 		return reach.Denied(err, "the server requires a password: add user=default (or another user) to the URL, and "+backendurl.PasswordHint)

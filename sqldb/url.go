@@ -28,6 +28,9 @@ func (s *Source) Password(found string) string {
 	return found
 }
 
+// PasswordHint returns advice for an error about a missing password: how to supply one, or that its file is empty.
+func (s *Source) PasswordHint() string { return backendurl.PasswordHintFor(s.password) }
+
 // Take removes the named parameter from the URL and returns its value, or "" if it is not set.
 func (s *Source) Take(name string) string {
 	values := s.url.Query()

@@ -66,6 +66,9 @@ func newReceiver(position int, w problems.Webhook, o Options) (*receiver, error)
 	if r.url, err = reload.NewPassword(w.URLFile, w.URL); err != nil {
 		return nil, fmt.Errorf("webhook: url-file: %w", err)
 	}
+	if r.url.EmptyFile() != "" {
+		return nil, fmt.Errorf("webhook: url-file: %s is empty", w.URLFile)
+	}
 	secret, err := reload.NewPassword(w.SecretFile, o.Secret)
 	if err != nil {
 		return nil, fmt.Errorf("webhook: secret-file: %w", err)

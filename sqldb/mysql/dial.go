@@ -13,7 +13,6 @@ import (
 
 	driversql "github.com/go-sql-driver/mysql"
 
-	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -74,7 +73,7 @@ func (t *target) explainError(ctx context.Context, err error) error {
 	case number == insecureTransport:
 		return reach.Denied(err, "the server requires TLS: add tls=true or cacert=FILE to the URL")
 	case number == deniedToUser && t.password() == "":
-		return reach.Denied(err, fmt.Sprintf("user %q requires a password or does not exist: %s%s", user, backendurl.PasswordHint, t.tlsAdvice()))
+		return reach.Denied(err, fmt.Sprintf("user %q requires a password or does not exist: %s%s", user, t.source.PasswordHint(), t.tlsAdvice()))
 	case number == deniedToUser:
 		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist%s", user, t.tlsAdvice()))
 	case number != 0:

@@ -175,7 +175,7 @@ func (c *connector) explainError(err error) error {
 	case code == "" && errors.As(err, &connectErr):
 		return &reach.Error{Text: rootCause(connectErr).Error(), Kind: recipes.ErrUnavailable, Cause: err}
 	case code == wrongPassword && config.Password == "":
-		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", config.User, backendurl.PasswordHint))
+		return reach.Denied(err, fmt.Sprintf("user %q requires a password: %s", config.User, c.source.PasswordHint()))
 	case code == wrongPassword:
 		return reach.Denied(err, fmt.Sprintf("wrong password for user %q, or the user does not exist", config.User))
 	case code == notAuthorized && config.TLSConfig == nil && !strings.HasPrefix(config.Host, "/") &&

@@ -57,6 +57,10 @@ func testPasswords(t *testing.T, backend string) {
 	code, stderr = as(url.User("ann"), "ls")
 	require.Equal(t, cmdutil.ExitDenied, code)
 	require.Regexp(t, `^lockctl: \S+ at 127.0.0.1:\d+: access denied: user "ann" requires a password.*: set LOCKCTL_PASSWORD or add password-file=PATH to the URL(; if the account requires TLS.*)?\n$`, stderr)
+	u.RawQuery = strings.TrimPrefix(u.RawQuery+"&password-file=/dev/null", "&")
+	code, stderr = as(url.User("ann"), "ls")
+	require.Equal(t, cmdutil.ExitDenied, code)
+	require.Contains(t, stderr, `the password file "/dev/null" is empty`)
 }
 
 func TestPostgres(t *testing.T) {

@@ -1,10 +1,14 @@
 package cli
 
 import (
+	"strings"
+	"unicode"
+
 	"github.com/spf13/cobra"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdline"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 )
 
 // preRun applies the checks that all commands share, and completes env.
@@ -12,11 +16,30 @@ func preRun(env *cmdutil.Env, cmd *cobra.Command, args []string) error {
 	if err := cmdline.CheckSplitValues(env, cmd); err != nil {
 		return err
 	}
+	warnAboutVariables(env)
 	cmdline.WarnAboutNames(env, cmd, args)
 	cmdline.WarnAboutOverriddenFlags(env, cmd.Flags())
 	env.Destructive = isDestructive(cmd, args)
 	env.Idempotent = env.Destructive || cmdline.CommandName(cmd) == "latch down"
 	return cmdline.CheckOutput(env, cmd)
+}
+
+// verbatimVariables are used exactly as they are set, and the resulting errors cannot reveal a stray line ending. The code
+// that reads the other LOCKCTL_ variables removes or reports it.
+var verbatimVariables = []string{
+	"LOCKCTL_PASSWORD", "LOCKCTL_SENTINEL_PASSWORD", "LOCKCTL_CONFIG", "LOCKCTL_CONSOLE", "LOCKCTL_RECORD", "LOCKCTL_LINK",
+}
+
+// warnAboutVariables reports white space around the values of verbatimVariables, without printing them.
+func warnAboutVariables(env *cmdutil.Env) {
+	for _, name := range verbatimVariables {
+		value := env.Getenv(name)
+		if rest := strings.TrimRightFunc(value, unicode.IsSpace); rest != value {
+			env.Logf("warning: %s ends with %s, which counts as part of its value", name, backendurl.DescribeSpace(rune(value[len(rest)])))
+		} else if strings.TrimSpace(value) != value {
+			env.Logf("warning: %s starts with white space, which counts as part of its value", name)
+		}
+	}
 }
 
 // isDestructive reports whether a command deletes data or interferes with other processes, so that the user needs to know

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"strings"
+	"unicode"
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/text/lazyregexp"
@@ -74,6 +75,9 @@ var ErrName = fmt.Errorf(`a context name must be 1 to %d letters, digits, "-", "
 // CheckName returns ErrName if name is not a valid context name.
 func CheckName(name string) error {
 	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
+	if i := strings.IndexFunc(name, unicode.IsSpace); i >= 0 {
+		return fmt.Errorf("%w; this one contains %s", ErrName, backendurl.DescribeSpace(rune(name[i])))
+	}
 	if name == "" || len(name) > maxNameLength || strings.Trim(name, plain) != "" || name[0] == '-' {
 		return ErrName
 	}

@@ -37,7 +37,10 @@ func consoleToken(env *cmdutil.Env, address string) (token, from string, err err
 	if err != nil {
 		return "", "", cmdutil.UsageErrorf("cannot read the console-token-file of context %q: %w", c.Name, err)
 	}
-	return reload.Trim(data), c.ConsoleTokenFile, nil
+	if token = reload.Trim(data); token == "" { // not an error, because the console may need no token
+		env.Logf("warning: the console-token-file %q is empty", c.ConsoleTokenFile)
+	}
+	return token, c.ConsoleTokenFile, nil
 }
 
 // contextConsole returns the address of the context's console, or "" if there is none or it records no history.

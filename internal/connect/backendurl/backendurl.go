@@ -279,13 +279,22 @@ func (u URL) Credentials(user, password string) (string, *reload.Password, error
 	}
 	source, err := u.Password()
 	if err == nil && source.Current() == "" && u.User != "" {
-		err = invalid("specifies user %q without a password: %s", u.User, PasswordHint)
+		err = invalid("specifies user %q without a password: %s", u.User, PasswordHintFor(source))
 	}
 	return u.User, source, err
 }
 
 // PasswordHint is a hint for errors that explains how to supply a password.
 const PasswordHint = "set LOCKCTL_PASSWORD or add password-file=PATH to the URL"
+
+// PasswordHintFor is like PasswordHint, but names the cause if p comes from an empty file. Such a file is not an error by
+// itself, because the server may need no password.
+func PasswordHintFor(p *reload.Password) string {
+	if file := p.EmptyFile(); file != "" {
+		return fmt.Sprintf("the password file %q is empty", file)
+	}
+	return PasswordHint
+}
 
 // ReadPassword returns the password in file, or in the environment variable env if file is "".
 func ReadPassword(file, env string) (*reload.Password, error) {

@@ -108,3 +108,12 @@ func (p *Password) Raw() []byte {
 
 // IsStale reports whether the password file is currently missing, unreadable or empty.
 func (p *Password) IsStale() bool { return p.file != nil && p.file.IsStale() }
+
+// EmptyFile returns the path of the password file if that file has never contained a password, and otherwise "". p may
+// be nil.
+func (p *Password) EmptyFile() string {
+	if p == nil || p.file == nil || p.Current() != "" {
+		return ""
+	}
+	return p.file.name
+}

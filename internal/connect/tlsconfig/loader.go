@@ -130,6 +130,12 @@ func (l *Loader) loadPair() error {
 	if err != nil {
 		return fmt.Errorf("has a cert and key that cannot be loaded: %w", err)
 	}
+	switch {
+	case reload.Trim(cert) == "":
+		return errors.New("has a cert file that is empty: " + l.settings.Cert)
+	case reload.Trim(key) == "":
+		return errors.New("has a key file that is empty: " + l.settings.Key)
+	}
 	pair, err := tls.X509KeyPair(reload.Decode(cert), reload.Decode(key))
 	if err != nil && isEncrypted(reload.Decode(key)) {
 		return ErrEncryptedKey
