@@ -47,7 +47,7 @@ func testEveryCallerReaps(t *testing.T, s *zkserver.Server) {
 // testCloseRemovesOnlyWaitingEntries reads the nodes directly, as a client that does not reap them would.
 func testCloseRemovesOnlyWaitingEntries(t *testing.T, s *zkserver.Server) {
 	root, admin := rootFor(t), connectTo(t, s)
-	opened, err := Open(connectTo(t, s), &Options{Root: root})
+	opened, err := Open(testCtx(t), connectTo(t, s), &Options{Root: root})
 	require.NoError(t, err)
 	for name, c := range map[string]*recipes.Client{"dialed": dial(t, urlFor(s, root), nil), "opened": opened} {
 		nodes := func() int {

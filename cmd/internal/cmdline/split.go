@@ -95,7 +95,7 @@ func splitValues(cmd *cobra.Command, args []string) (split []splitValue) {
 			words = append([]string{value}, words...)
 		}
 		for n := min(len(words), maxWords); n > 1; n-- {
-			if !slices.ContainsFunc(words[1:n], endsValue) && isOneValue(cmd, flag, words[:n]) {
+			if !slices.ContainsFunc(words[:n], endsValue) && isOneValue(cmd, flag, words[:n]) {
 				split = append(split, splitValue{flag, words[:n]})
 				break
 			}
