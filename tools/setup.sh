@@ -49,10 +49,13 @@ need_rest() {
 	need etcd-server test -x /usr/bin/etcd
 	need python3-kazoo /usr/bin/python3 -c 'import kazoo'
 	need libcurator-recipes-java has_jar curator-recipes
+	need krb5-kdc test -x /usr/sbin/krb5kdc
+	need krb5-admin-server test -x /usr/sbin/kadmin.local
+	need krb5-user command -v kinit
 }
 
 # The services that Debian enables with those packages and their dependencies.
-services="postgresql redis-server mariadb rsync pgbouncer nginx prometheus prometheus-alertmanager etcd"
+services="postgresql redis-server mariadb rsync pgbouncer nginx prometheus prometheus-alertmanager etcd krb5-kdc krb5-admin-server"
 policy=/usr/sbin/policy-rc.d
 
 # enabled SERVICE checks the links themselves, because systemctl may be missing or unusable in a container.
