@@ -44,6 +44,22 @@ func Start(t testing.TB, n int, extra ...string) *Server {
 	return start(t, n, []string{"-XX:TieredStopAtLevel=1"}, extra)
 }
 
+// StartSASL is like Start, but enables SASL. login is the entry in the Server section of the JAAS file, and each property
+// is a Java system property as NAME=VALUE.
+func StartSASL(t testing.TB, n int, login string, properties ...string) *Server {
+	t.Helper()
+	jaas := filepath.Join(t.TempDir(), "jaas.conf")
+	write(t, jaas, "Server { "+login+"; };\n")
+	flags := []string{"-XX:TieredStopAtLevel=1", "-Djava.security.auth.login.config=" + jaas}
+	for _, property := range properties {
+		flags = append(flags, "-D"+property)
+	}
+	return start(t, n, flags, []string{"authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider"})
+}
+
+// RequireSASL is the property with which a server rejects unauthenticated clients.
+const RequireSASL = "zookeeper.sessionRequireClientSASLAuth=true"
+
 // StartStock is like Start, but with the timings of zoo_sample.cfg, under which a failover can take more than 10 s.
 func StartStock(t testing.TB, n int) *Server {
 	t.Helper()
