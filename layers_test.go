@@ -75,6 +75,7 @@ var confined = map[string]string{
 	"github.com/go-sql-driver":           programs + " sqldb/mysql",
 	"github.com/go-zookeeper":            programs + " zk",
 	"github.com/jackc":                   programs + " sqldb/postgres internal/history/recordurl",
+	"github.com/jcmturner":               programs + " zk/kerberos",
 	"github.com/labstack github.com/a-h": programs + " console ratelimit/echolimit",
 	"github.com/prometheus":              programs + " console telemetry/promtrace internal/server",
 	"github.com/redis":                   programs + " redis",
@@ -117,7 +118,7 @@ func TestLayersRejectWrongImports(t *testing.T) {
 		"recipes job", "etcd zk", "sqldb/mysql sqldb/postgres", "console etcd", "recipes/internal/x recipes", "new recipes",
 		"cmd/internal/cli/locks cmd/internal/cli/jobs", "cmd/internal/output redis", "cmd/internal/runner github.com/spf13/cobra",
 		"cmd/lockctl go.etcd.io/etcd/server/v3", "recipes example.com/module", "job internal/testing/soak", "job github.com/redis/go-redis",
-		"examples/service internal/text/oneline", "lockctl redis", "lockctl example.com/module",
+		"examples/service internal/text/oneline", "lockctl redis", "lockctl example.com/module", "zk github.com/jcmturner/gokrb5/v8",
 	} {
 		pkg, dep, _ := strings.Cut(wrong, " ")
 		assert.NotEmpty(t, violation(pkg, dep, true), wrong)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/connect/reach"
-	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
@@ -31,8 +30,8 @@ type conn struct {
 }
 
 // dialConn starts connecting to the servers, in order, and keeps trying until the conn is closed.
-func dialConn(servers []string, timeout time.Duration, secure *tlsconfig.Loader) (*conn, error) {
-	lib, transport, err := wire.Connect(servers, timeout, secure)
+func dialConn(servers []string, timeout time.Duration, o *Options) (*conn, error) {
+	lib, transport, err := wire.Connect(servers, timeout, o.tls, o.sasl)
 	if err != nil {
 		return nil, err
 	}

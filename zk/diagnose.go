@@ -173,6 +173,8 @@ func countVoters(servers []*memberState) int {
 
 // checkPermissions reads the ACL of the node under which the next lock would create a node.
 func (z *zkSession) checkPermissions(ctx context.Context, r *checkup.Report, o Options) {
+	saslID := z.saslID(ctx, o)
+	checkNewACL(r, o, saslID)
 	for node := o.Root + "/" + driver.SpaceLock; ; node = path.Dir(node) {
 		acl, err := call(ctx, z, func() ([]gozk.ACL, error) {
 			acl, _, err := z.conn.lib.GetACL(node)
@@ -181,7 +183,7 @@ func (z *zkSession) checkPermissions(ctx context.Context, r *checkup.Report, o O
 		if errors.Is(err, gozk.ErrNoNode) && node != "/" {
 			continue
 		}
-		switch allowed, otherScheme := mayCreate(acl, o); {
+		switch allowed, otherScheme := mayCreate(acl, o, saslID); {
 		case errors.Is(err, gozk.ErrNoAuth):
 			r.CheckGrants([]string{"READ on " + node}, nil, "", zkPage)
 		case err != nil:
@@ -199,13 +201,17 @@ func (z *zkSession) checkPermissions(ctx context.Context, r *checkup.Report, o O
 }
 
 // mayCreate reports whether an ACL lets the client create children. otherScheme is that of an entry that may allow it.
-func mayCreate(acl []gozk.ACL, o Options) (allowed bool, otherScheme string) {
+func mayCreate(acl []gozk.ACL, o Options, saslID string) (allowed bool, otherScheme string) {
 	own := []string{gozk.DigestACL(0, o.User, o.Password)[0].ID, o.User + ":x"} // the server hides the hash without ADMIN
 	for _, entry := range acl {
 		switch {
 		case entry.Perms&gozk.PermCreate == 0:
-		case entry.Scheme == "world", entry.Scheme == "digest" && o.User != "" && slices.Contains(own, entry.ID):
+		case entry.Scheme == "world", entry.Scheme == "digest" && o.digestUser() != "" && slices.Contains(own, entry.ID):
 			return true, ""
+		case entry.Scheme == "sasl" && saslID != "":
+			if entry.ID == saslID {
+				return true, ""
+			}
 		case entry.Scheme != "digest":
 			otherScheme = entry.Scheme
 		}

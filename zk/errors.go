@@ -9,6 +9,7 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
@@ -19,6 +20,8 @@ import (
 func mapError(err error) error {
 	var kind error
 	switch {
+	case errors.Is(wire.ParseCode(err), wire.SASLRequired):
+		return reach.Denied(wire.SASLRequired, wire.SASLRequired.Error())
 	case errors.Is(err, gozk.ErrNoAuth): // the server accepts any digest password, and only compares it with ACLs
 		return fmt.Errorf("%w: %w (check the user, the password and the node's ACL)", driver.ErrDenied, err)
 	case errors.Is(err, gozk.ErrAuthFailed), errors.Is(err, gozk.ErrInvalidACL):

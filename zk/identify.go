@@ -8,7 +8,7 @@ import (
 
 // Identify returns the identity of the data that a URL selects, without connecting. It is not intended for other programs.
 func Identify(rawURL string) (id backendurl.Identity, err error) {
-	u, err := backendurl.Parse(rawURL, scheme, defaultPort, sessionBytesParameter)
+	u, err := backendurl.Parse(rawURL, scheme, defaultPort, urlParameters...)
 	if err != nil {
 		return id, err
 	}

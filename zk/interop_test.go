@@ -27,10 +27,20 @@ const cycles = 20
 func checkExclusion(t *testing.T, s *zkserver.Server, peer func(path, file string) error) {
 	t.Helper()
 	root := rootFor(t)
-	path, file := root+"/shared", filepath.Join(t.TempDir(), "inside")
+	path := root + "/shared"
 	admin := connectTo(t, s)
 	createAll(t, admin, nil, path)
 	c := dial(t, urlFor(s, root+"/ours"), nil)
+	contend(t, c, path, peer)
+	children, _, err := admin.Children(path)
+	require.NoError(t, err)
+	require.Empty(t, children)
+}
+
+// contend runs the cycles of c and of peer concurrently.
+func contend(t *testing.T, c *recipes.Client, path string, peer func(path, file string) error) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "inside")
 	m, err := c.Mutex("shared", &recipes.MutexOptions{Path: path})
 	require.NoError(t, err)
 
@@ -46,9 +56,6 @@ func checkExclusion(t *testing.T, s *zkserver.Server, peer func(path, file strin
 		return nil
 	})
 	require.NoError(t, g.Wait())
-	children, _, err := admin.Children(path)
-	require.NoError(t, err)
-	require.Empty(t, children)
 }
 
 func criticalSection(file string) error {
@@ -87,10 +94,10 @@ func testExcludesCurator(t *testing.T, s *zkserver.Server) {
 	checkExclusion(t, s, curatorPeer(t, s))
 }
 
-func curatorPeer(t *testing.T, s *zkserver.Server) func(path, file string) error {
+func curatorPeer(t *testing.T, s *zkserver.Server, jvmFlags ...string) func(path, file string) error {
 	testserver.Find(t, "javac")
 	path := zkserver.ClassPath(t, "curator-client", "curator-framework", "curator-recipes", "guava", "jackson-core", "jackson-databind", "jackson-annotations")
-	return externalPeer(t, "java", "-cp", path, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "testdata/CuratorLock.java", s.Addrs()[0])
+	return externalPeer(t, "java", append(jvmFlags, "-cp", path, "-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "testdata/CuratorLock.java", s.Addrs()[0])...)
 }
 
 // externalPeer returns a peer that runs a program, appending the path, the file and cycles to its arguments.

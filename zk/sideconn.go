@@ -68,8 +68,8 @@ func (slot *sideSlot) acquire(ctx context.Context, s *store) (*sideConn, error) 
 func (slot *sideSlot) dial(s *store) *sideConn {
 	if slot.dialer == nil {
 		slot.dialer = wire.NewTreeDialer(wire.TreeConfig{
-			Servers: s.orderServers(s.servers), Timeout: s.opts.TTL, TLS: s.opts.tls,
-			User: s.opts.User, Password: s.opts.password, Group: &s.background,
+			Servers: s.orderServers(s.servers), Timeout: s.opts.TTL, TLS: s.opts.tls, SASL: s.opts.sasl,
+			User: s.opts.digestUser(), Password: s.opts.password, Group: &s.background,
 		})
 	}
 	ctx, cancel := context.WithCancel(s.ctx)

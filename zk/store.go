@@ -1,6 +1,7 @@
 package zk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -158,7 +159,7 @@ func (s *store) open(ctx context.Context, timeout time.Duration) (*zkSession, er
 		z := newZKSession(s.userConn, s.opts.Root)
 		return z, z.open(ctx, &s.opts)
 	}
-	c, err := dialConn(s.orderServers(s.servers), timeout, s.opts.tls)
+	c, err := dialConn(s.orderServers(s.servers), timeout, &s.opts)
 	if err != nil {
 		return nil, err
 	}
@@ -172,9 +173,11 @@ func (s *store) open(ctx context.Context, timeout time.Duration) (*zkSession, er
 		})
 	}
 	z := newZKSession(c, s.opts.Root)
+	denied := c.transport.Denied()
+	defer context.AfterFunc(denied, func() { cancel(context.Cause(denied)) })()
 	if err := z.open(ctx, &s.opts); err != nil {
 		s.discard(z)
-		return nil, c.withDialError(err)
+		return nil, cmp.Or(context.Cause(denied), c.withDialError(err))
 	}
 	return z, nil
 }

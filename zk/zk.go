@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/zk/internal/sasl"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
@@ -55,6 +56,8 @@ const (
 	maxTTL = 24 * time.Hour
 )
 
+var urlParameters = []string{sessionBytesParameter, "acl", "sasl", "keytab", "ccache", "krb5-conf", "service-principal"}
+
 // Options configures a client. A nil *Options selects the defaults.
 type Options struct {
 	// Root is the node under which all data is stored. It must begin with "/" and contain only printable
@@ -75,11 +78,13 @@ type Options struct {
 	MaxTTL time.Duration
 	// TLS is the TLS configuration for Dial. Defaults to the settings in the URL.
 	TLS *tls.Config
-	// User and Password are added to the connection as "digest" credentials. For Dial, each defaults to the
-	// value from the URL.
+	// User and Password are added to the connection as "digest" credentials, unless SASL is enabled. For Dial,
+	// each defaults to the value from the URL.
 	User, Password string
-	// ACL is applied to every node that the client creates. By default, it grants all permissions to the
-	// creator if User is set, and to everyone otherwise.
+	// SASL configures authentication with DIGEST-MD5 or Kerberos. Only Dial supports it.
+	SASL SASLOptions
+	// ACL is applied to every node that the client creates. It defaults to the URL's acl parameter. Without
+	// either, it grants all permissions to the creator if User or SASL is set, and to everyone otherwise.
 	ACL []gozk.ACL
 	// DisconnectIsLoss ends the session as soon as the connection breaks, so every hold is lost. Only Dial
 	// supports it. By default, holds remain valid until their deadlines, and survive if the client
@@ -98,7 +103,8 @@ type Options struct {
 	MaxSessionBytes int
 	// Warn, if not nil, receives human-readable warnings. Dial calls it before connecting if a password would
 	// be sent to a remote host without TLS, or if MaxSessionBytes exceeds the default. The client calls it once,
-	// from another goroutine, if a server grants its session a shorter timeout than TTL.
+	// from another goroutine, if a server grants its session a shorter timeout than TTL, and whenever a session
+	// ends because SASL authentication has failed.
 	Warn func(problem string)
 	// Client holds the options that are common to all drivers. ConnectTimeout and CloseTimeout default to half of
 	// TTL, but to at least 5 s and at most 20 s, so that calls outlast the election of a new leader.
@@ -106,6 +112,7 @@ type Options struct {
 
 	tls      *tlsconfig.Loader // from TLS or the URL; nil for Open and for plaintext connections
 	password *reload.Password  // from Password or the URL
+	sasl     sasl.Mechanism    // from SASL or the URL; nil if disabled
 }
 
 func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
@@ -139,7 +146,7 @@ func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
 		opts.password = reload.FixedPassword(opts.Password)
 	}
 	opts.ACL = slices.Clone(opts.ACL)
-	if len(opts.ACL) == 0 && opts.User != "" {
+	if len(opts.ACL) == 0 && (opts.User != "" || opts.sasl != nil) {
 		opts.ACL = gozk.AuthACL(gozk.PermAll)
 	}
 	if len(opts.ACL) == 0 {
@@ -153,6 +160,7 @@ func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
 
 func (o *Options) userProblem() string {
 	switch {
+	case o.sasl != nil: // loadCredentials has checked the user
 	case o.User == "" && o.Password != "":
 		return "is required when a password is set"
 	case o.User != "" && o.Password == "":
@@ -190,6 +198,9 @@ func Open(ctx context.Context, userConn *gozk.Conn, opts *Options) (*recipes.Cli
 	if userConn == nil {
 		return nil, invalid("conn", "is nil")
 	}
+	if opts != nil && opts.SASL != (SASLOptions{}) {
+		return nil, invalid("Options.SASL", "is supported only by Dial: Open cannot authenticate the reconnects of your connection")
+	}
 	o, err := opts.withDefaults(DefaultOpenTTL)
 	if err != nil {
 		return nil, err
@@ -214,7 +225,8 @@ func Dialer(timeout time.Duration) gozk.Dialer { return wire.UserDialer(timeout)
 
 // Dial connects to ZooKeeper, trying the servers in random order. The URL has the form
 // "zk://host:port,host:port/root?ttl=40s". Its other parameters are user, password-file, tls, cacert, cert, key,
-// server-name, fingerprint and max-session-bytes. Fields that are set in opts take precedence over the URL.
+// server-name, fingerprint, max-session-bytes, acl (as in "sasl:ann:cdrwa,world:anyone:r") and those of [SASLOptions].
+// Fields that are set in opts take precedence over the URL.
 //
 // The URL can include credentials, as in zk://user:password@host. Otherwise, the password comes from password-file
 // or the LOCKCTL_PASSWORD environment variable. Certificates are reread for each connection, and the password file
@@ -244,7 +256,7 @@ func resolveURL(url string, opts *Options) (u backendurl.URL, o Options, err err
 	if err := backendurl.CheckTypos(url, cmp.Or(opts, &Options{}).Warn); err != nil {
 		return u, o, err
 	}
-	u, err = backendurl.Parse(url, scheme, defaultPort, sessionBytesParameter)
+	u, err = backendurl.Parse(url, scheme, defaultPort, urlParameters...)
 	if err != nil {
 		return u, o, err
 	}
@@ -252,7 +264,7 @@ func resolveURL(url string, opts *Options) (u backendurl.URL, o Options, err err
 	if err != nil {
 		return u, o, err
 	}
-	if o.User != "" && o.tls == nil {
+	if o.digestUser() != "" && o.tls == nil {
 		backendurl.WarnPlaintext(o.Warn, u.Servers, "tls=true")
 	}
 	if o.Warn != nil && o.MaxSessionBytes > DefaultMaxSessionBytes {
@@ -279,11 +291,13 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 		}
 		o.MaxSessionBytes = cmp.Or(o.MaxSessionBytes, n)
 	}
-	var err error
-	if o.User, o.password, err = u.Credentials(o.User, o.Password); err != nil {
+	err := o.loadCredentials(u)
+	if text, ok := u.DriverParams["acl"]; ok && err == nil && len(o.ACL) == 0 {
+		o.ACL, err = parseACL(text)
+	}
+	if err != nil {
 		return o, err
 	}
-	o.Password = o.password.Current()
 	if o.TLS != nil {
 		o.tls = tlsconfig.Fixed(o.TLS)
 	} else if o.tls, err = u.LoadTLS(); err != nil {

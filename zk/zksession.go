@@ -50,7 +50,7 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 	var fired <-chan gozk.Event
 	err := retryUntilReply(ctx, func() (err error) {
 		z.id = 0
-		if err = z.authorize(ctx, o.User, o.password.Current()); err != nil {
+		if err = z.authorize(ctx, o.digestUser(), o.password.Current()); err != nil {
 			return err
 		}
 		start := time.Now()
@@ -81,7 +81,7 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 	}
 	z.windows = newReadWindows(z.ttl)
 	dials := z.dials() // must be read before callers can set watches
-	if !z.conn.calls.Go(func() { z.monitor(fired, loss, dials) }) {
+	if !z.conn.calls.Go(func() { z.monitor(fired, loss, dials, o.Warn) }) {
 		return driver.ErrClosed
 	}
 	return nil
@@ -116,10 +116,14 @@ func (z *zkSession) setExpiryWatch(ctx context.Context) (<-chan gozk.Event, erro
 // on a disconnect that must end the session.
 //
 // monitor also polls for reconnects, starting from the given dial count, and fires all watches after each one.
-func (z *zkSession) monitor(fired <-chan gozk.Event, loss <-chan struct{}, dials int) {
+func (z *zkSession) monitor(fired <-chan gozk.Event, loss <-chan struct{}, dials int, warn func(string)) {
 	ticker := time.NewTicker(connCheckInterval)
 	defer ticker.Stop()
 	defer z.watches.fireAll() // the connection may outlast the session
+	denied := context.Background()
+	if t := z.conn.transport; t != nil {
+		denied = t.Denied()
+	}
 	disconnected := false
 	for {
 		select {
@@ -137,6 +141,13 @@ func (z *zkSession) monitor(fired <-chan gozk.Event, loss <-chan struct{}, dials
 				z.cancel(fmt.Errorf("connection: %w", mapError(ev.Err)))
 				return
 			}
+		case <-denied.Done(): // only the next session reports ErrDenied, because the credentials may be valid by then
+			problem := "cannot reconnect to ZooKeeper: " + context.Cause(denied).Error()
+			z.cancel(fmt.Errorf("%w: %s", driver.ErrSessionOver, problem))
+			if warn != nil { // holders learn only that the session has ended
+				warn(problem)
+			}
+			return
 		case <-loss:
 			z.cancel(fmt.Errorf("%w: disconnected", driver.ErrSessionOver))
 			return

@@ -18,10 +18,11 @@ const (
 	firstAPIError Code = -100 // larger codes are system errors; smaller ones concern the request
 	NoNode        Code = -101
 	NoAuth        Code = -102
+	authFailed    Code = -115
 	notReadOnly   Code = -119
 	localSession  Code = -120
 	timedOut      Code = -122
-	saslRequired  Code = -124
+	SASLRequired  Code = -124
 	QuotaExceeded Code = -125
 	throttled     Code = -127
 )
@@ -31,7 +32,7 @@ var codeTexts = map[Code]string{
 	notReadOnly:   "the server has no leader and is in read-only mode",
 	localSession:  "the server uses local sessions (localSessionsEnabled), which cannot hold locks: set localSessionsUpgradingEnabled=true on the server",
 	timedOut:      "the request timed out on the server",
-	saslRequired:  "the server requires SASL, which is not supported: allow digest authentication on the server",
+	SASLRequired:  "the server requires authentication: add sasl=gssapi (Kerberos), or sasl=digest-md5 and a user, to the URL",
 	QuotaExceeded: "quota exceeded: view it with zkCli's listquota, or change it with setquota",
 	throttled:     "the server is overloaded and throttled the request",
 }
@@ -60,7 +61,7 @@ func (c Code) Transient() bool {
 var libraryErrors = map[Code]error{
 	0: nil, -8: gozk.ErrBadArguments, firstAPIError: gozk.ErrAPIError, NoNode: gozk.ErrNoNode, NoAuth: gozk.ErrNoAuth,
 	-103: gozk.ErrBadVersion, -108: gozk.ErrNoChildrenForEphemerals, -110: gozk.ErrNodeExists, -111: gozk.ErrNotEmpty,
-	-112: gozk.ErrSessionExpired, -114: gozk.ErrInvalidACL, -115: gozk.ErrAuthFailed, -116: gozk.ErrClosing,
+	-112: gozk.ErrSessionExpired, -114: gozk.ErrInvalidACL, authFailed: gozk.ErrAuthFailed, -116: gozk.ErrClosing,
 	-117: gozk.ErrNothing, -118: gozk.ErrSessionMoved,
 }
 

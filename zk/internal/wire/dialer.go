@@ -15,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/sasl"
 )
 
 const (
@@ -35,6 +36,7 @@ var errShutdown = errors.New("the connection was shut down")
 type dialer struct {
 	servers []string
 	tls     *tlsconfig.Loader // nil without TLS
+	sasl    sasl.Mechanism    // nil without SASL
 	timeout time.Duration     // the requested session timeout
 	lib     *gozk.Conn        // nil in a TreeDialer
 
@@ -47,6 +49,8 @@ type dialer struct {
 	refused   chan struct{}
 	lost      chan struct{}
 	confirmed chan struct{} // closed when the server has confirmed the close of the session
+	denied    context.Context
+	deny      context.CancelCauseFunc
 
 	mu       sync.Mutex
 	dials    int
@@ -58,6 +62,9 @@ type dialer struct {
 	ended    bool          // a server has reported that the session has ended
 	current  *tappedConn
 	failures failures // see LastErr
+
+	deniedSince  time.Time // see checkDenied
+	closingSince time.Time // when EndSession first failed on an open connection
 }
 
 func newDialer(servers []string, timeout time.Duration, secure *tlsconfig.Loader) *dialer {
@@ -67,6 +74,7 @@ func newDialer(servers []string, timeout time.Duration, secure *tlsconfig.Loader
 		refused: make(chan struct{}), lost: make(chan struct{}), confirmed: make(chan struct{}),
 	}
 	d.ctx, d.stop = context.WithCancel(context.Background())
+	d.denied, d.deny = context.WithCancelCause(context.Background())
 	return d
 }
 
@@ -75,9 +83,10 @@ type nopLogger struct{}
 func (nopLogger) Printf(string, ...any) {}
 
 // Connect returns a go-zookeeper connection that tries the servers in order until its Transport is closed. It does not
-// wait for a session. secure is nil for plaintext connections.
-func Connect(servers []string, timeout time.Duration, secure *tlsconfig.Loader) (*gozk.Conn, Transport, error) {
+// wait for a session. secure is nil for plaintext connections, and mechanism is nil without SASL.
+func Connect(servers []string, timeout time.Duration, secure *tlsconfig.Loader, mechanism sasl.Mechanism) (*gozk.Conn, Transport, error) {
 	d := newDialer(servers, timeout, secure)
+	d.sasl = mechanism
 	lib, events, err := gozk.Connect(servers, timeout, gozk.WithHostProvider(d), gozk.WithDialer(d.dial),
 		gozk.WithEventCallback(d.handleEvent), gozk.WithLogger(nopLogger{}), gozk.WithLogInfo(false))
 	if err != nil {
@@ -131,7 +140,7 @@ func (d *dialer) Pipeline() *Pipeline {
 func (d *dialer) Connected() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.attempts, d.stalled, d.failures = 0, 0, nil
+	d.attempts, d.stalled, d.failures, d.deniedSince = 0, 0, nil, time.Time{}
 }
 
 // dial is go-zookeeper's Dialer.
@@ -142,6 +151,9 @@ func (d *dialer) dial(network, address string, _ time.Duration) (net.Conn, error
 	ctx, cancel := context.WithTimeout(d.ctx, d.handshakeTimeout())
 	defer cancel()
 	conn, err := d.connect(ctx, network, address)
+	if err == nil {
+		conn, err = d.withSASL(d.ctx, conn, address)
+	}
 	if err != nil {
 		d.countRefusal(err)
 		return nil, err
@@ -196,13 +208,13 @@ func (d *dialer) handshakeTimeout() time.Duration {
 	return min(max(least, d.stalled), session/3)
 }
 
-// pace delays a connection attempt, longer with each round through the servers. Once the session has ended, it blocks
-// until Close, which keeps go-zookeeper from starting a second session.
+// pace delays a connection attempt, longer with each round through the servers. Once the session has ended or was
+// denied, it blocks until Close, which keeps go-zookeeper from starting a second session.
 func (d *dialer) pace() error {
 	d.mu.Lock()
 	round := d.attempts / len(d.servers)
 	d.attempts++
-	ended := d.ended
+	ended := d.ended || d.denied.Err() != nil
 	d.mu.Unlock()
 
 	switch {
@@ -221,9 +233,9 @@ func (d *dialer) pace() error {
 	return errShutdown
 }
 
-// countRefusal counts a failure to connect, unless a retry may succeed.
+// countRefusal counts a failure to connect, unless a retry may succeed or checkDenied handles it.
 func (d *dialer) countRefusal(err error) {
-	if isTimeout(err) || errors.Is(err, ErrHungUp) {
+	if isTimeout(err) || errors.Is(err, ErrHungUp) || denialOf(err) != nil {
 		return
 	}
 	d.mu.Lock()
@@ -241,6 +253,7 @@ func (d *dialer) attemptFailed(f failure, start time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.failures = d.failures.with(f)
+	d.checkDenied()
 	if isTimeout(f.err) {
 		d.stalled += time.Since(start)
 	}
@@ -384,9 +397,15 @@ func (d *dialer) EndSession(ctx context.Context) error {
 			if d.sessionEnded() {
 				return nil
 			}
+			if err := context.Cause(d.denied); err != nil {
+				return fmt.Errorf("end session: %w", err)
+			}
 			err := d.endSessionAt(ctx, server)
 			if err == nil {
 				return nil
+			}
+			if d.abandonClose(err) {
+				return fmt.Errorf("end session: %w: %w; the session will expire instead", driver.ErrRefused, cmp.Or(d.LastErr(), err))
 			}
 			if ctx.Err() != nil {
 				return fmt.Errorf("end session: %w: %w", ctx.Err(), cmp.Or(d.LastErr(), err))
@@ -423,17 +442,25 @@ func (d *dialer) endSessionAt(ctx context.Context, server string) error {
 
 // closeSessionAt calls closeSession on a new connection, and records a failure of the server.
 func (d *dialer) closeSessionAt(ctx context.Context, server string, h handshake) error {
-	ctx, cancel := context.WithTimeout(ctx, d.handshakeTimeout())
+	dialCtx, cancel := context.WithTimeout(ctx, d.handshakeTimeout())
 	defer cancel()
-	conn, err := d.connect(ctx, "tcp", server)
+	conn, err := d.connect(dialCtx, "tcp", server)
+	if err == nil {
+		conn, err = d.withSASL(ctx, conn, server)
+	}
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+	ctx, cancel = context.WithTimeout(ctx, d.handshakeTimeout())
+	defer cancel()
 	start := time.Now()
 	err = closeSession(ctx, conn, h)
 	if err != nil && !errors.Is(err, errNoSession) {
 		d.attemptFailed(newFailure(server, true, cmp.Or(ctx.Err(), err)), start)
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.closingSince = cmp.Or(d.closingSince, start)
 	}
 	return err
 }

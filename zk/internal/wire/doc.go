@@ -17,6 +17,7 @@
 //	pipeline.go            Send several requests in one write, which saves each Lock a round trip. Return a reply's
 //	                       zxid, which is the source of fencing tokens. Avoid two goroutine switches per request.
 //	tree.go                Set a recursive watch, or read many nodes in one request (both since ZooKeeper 3.6).
+//	sasl.go                Authenticate with SASL.
 //	code.go                Identify newer error codes, such as an exceeded quota: it returns them only as text.
 //	userdialer.go          The handshake timeout and packet checks from above, for a connection that the user creates.
 //
@@ -41,6 +42,9 @@ type Transport interface {
 	LastErr() error
 	// Refused returns a channel that is closed if every server refuses the first attempt to connect.
 	Refused() <-chan struct{}
+	// Denied returns a context that is canceled, with the reason as its cause, when the transport stops connecting
+	// because SASL authentication has failed permanently.
+	Denied() context.Context
 	// Lost returns a channel that is closed on the first disconnect after the session was established.
 	Lost() <-chan struct{}
 	// DropIfIdle switches to the next server if nothing has been received since the given time.
@@ -52,6 +56,6 @@ type Transport interface {
 	// the session. Close must be called only once.
 	Close(ctx context.Context)
 	// EndSession returns nil once the session is known to have ended. If no server confirmed Close, it closes the
-	// session over a new connection.
+	// session over a new connection. If SASL prevents that, it fails permanently and lets the session expire.
 	EndSession(ctx context.Context) error
 }

@@ -27,6 +27,7 @@ func newFailure(server string, connected bool, err error) failure {
 	var opErr *net.OpError
 	var errno syscall.Errno
 	switch {
+	case errors.As(err, new(saslError)):
 	case errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE), connected && errors.Is(err, io.EOF):
 		f.reason, f.err = ErrHungUp.Error(), ErrHungUp
 	case errors.As(err, &dnsErr):

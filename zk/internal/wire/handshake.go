@@ -52,11 +52,16 @@ var errNoSession = errors.New("the server does not recognize the session")
 // close, and errNoSession if the server rejects the session.
 //
 // It sends both requests in one write, which the server allows. Attaching alone renews the session, so if only replies
-// were being lost, retries would keep the session alive indefinitely.
+// were being lost, retries would keep the session alive indefinitely. Only a saslConn must wait for the handshake.
 func closeSession(ctx context.Context, conn net.Conn, h handshake) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // interrupts the I/O below
 	const xid = 1
-	if _, err := conn.Write(append(frame(connectRequest(h)), encodeRequest(xid, opCloseSession, nil)...)); err != nil {
+	first, closeRequest := frame(connectRequest(h)), encodeRequest(xid, opCloseSession, nil)
+	_, authenticates := conn.(*saslConn)
+	if !authenticates {
+		first = append(first, closeRequest...)
+	}
+	if _, err := conn.Write(first); err != nil {
 		return err
 	}
 
@@ -69,6 +74,10 @@ func closeSession(ctx context.Context, conn net.Conn, h handshake) error {
 		return errors.New("malformed response to a connect request")
 	case attached.session == 0:
 		return errNoSession
+	case authenticates:
+		if _, err := conn.Write(closeRequest); err != nil {
+			return err
+		}
 	}
 	reply, err = readSmallPacket(conn)
 	if err != nil {
@@ -76,6 +85,9 @@ func closeSession(ctx context.Context, conn net.Conn, h handshake) error {
 	}
 	if len(reply) < replyHeaderLen || binary.BigEndian.Uint32(reply) != xid {
 		return errors.New("malformed response to a close-session request")
+	}
+	if replyCode(reply) == SASLRequired { // the server closes only the connection
+		return SASLRequired
 	}
 	return nil
 }

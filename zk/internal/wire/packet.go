@@ -29,13 +29,15 @@ func frame(body []byte) []byte {
 }
 
 // readSmallPacket returns the body of the next packet, which must not exceed maxSmallPacket.
-func readSmallPacket(conn io.Reader) ([]byte, error) {
+func readSmallPacket(conn io.Reader) ([]byte, error) { return readPacket(conn, maxSmallPacket) }
+
+func readPacket(conn io.Reader, limit uint32) ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(conn, size[:]); err != nil {
 		return nil, err
 	}
 	n := binary.BigEndian.Uint32(size[:])
-	if n > maxSmallPacket {
+	if n > limit {
 		return nil, fmt.Errorf("response of %d bytes is too large", n)
 	}
 	body := make([]byte, n)

@@ -19,7 +19,9 @@ const (
 	opGetChildren2 = int32(12)
 	opMultiRead    = int32(22)
 	opSetAuth      = int32(100)
+	opSASL         = int32(102)
 	opAddWatch     = int32(106)
+	opWhoAmI       = int32(107)
 	opCloseSession = int32(-11)
 
 	watchPersistentRecursive = 1
@@ -90,6 +92,21 @@ func Get(path string) *Request {
 // order of the server's packets, and must neither block nor use the pipeline.
 func Watch(path string, onReply func(Node, error), onFire func(deleted bool)) *Request {
 	return &Request{op: opGetData, body: append(appendString(nil, path), 1), watch: &dataWatch{path, onReply, onFire}}
+}
+
+// WhoAmI returns a request for the connection's identities. Its result is [Request.SASLID].
+func WhoAmI() *Request { return &Request{op: opWhoAmI} }
+
+// SASLID decodes a list of identities, and returns the one of the sasl scheme, or "".
+func (r *Request) SASLID() (string, error) {
+	return decode(r, func(d *decoder) string {
+		for n := d.int32(); n > 0 && !d.short; n-- {
+			if scheme, id := d.string(), d.string(); scheme == "sasl" {
+				return id
+			}
+		}
+		return ""
+	})
 }
 
 // Zxid returns the zxid of the reply. For a write, it is the zxid of that write.

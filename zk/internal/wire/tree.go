@@ -16,9 +16,11 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/connect/reload"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/zk/internal/sasl"
 )
 
 // ErrNoResponse means that no server replied in time.
@@ -29,6 +31,7 @@ type TreeConfig struct {
 	Servers  []string          // in the order in which to try them
 	Timeout  time.Duration     // the session timeout to request
 	TLS      *tlsconfig.Loader // nil for plaintext connections
+	SASL     sasl.Mechanism    // optional
 	User     string            // for digest authentication; optional
 	Password *reload.Password
 	Group    *lifetime.Group // owns the goroutines of each connection
@@ -42,7 +45,9 @@ type TreeDialer struct {
 
 // NewTreeDialer returns a dialer for the given configuration.
 func NewTreeDialer(cfg TreeConfig) *TreeDialer {
-	return &TreeDialer{cfg, newDialer(cfg.Servers, cfg.Timeout, cfg.TLS)}
+	d := newDialer(cfg.Servers, cfg.Timeout, cfg.TLS)
+	d.sasl = cfg.SASL
+	return &TreeDialer{cfg, d}
 }
 
 // A TreeConn is a read-only connection with its own session, for watching and reading a tree. It does not use
@@ -77,7 +82,11 @@ func (td *TreeDialer) Dial(ctx context.Context, onEvent func(kind gozk.EventType
 			return nil, context.Cause(ctx)
 		}
 	}
-	return nil, cmp.Or(td.dialer.LastErr(), err)
+	if err = cmp.Or(td.dialer.LastErr(), err); errors.As(err, new(saslError)) {
+		// ErrHungUp makes callers fall back to the session's connection, which outlives an expired ticket.
+		err = &reach.Error{Text: err.Error(), Kind: ErrHungUp, Cause: err}
+	}
+	return nil, err
 }
 
 func (td *TreeDialer) dialServer(ctx context.Context, server string, onEvent func(gozk.EventType, string)) (*TreeConn, error) {
@@ -86,6 +95,9 @@ func (td *TreeDialer) dialServer(ctx context.Context, server string, onEvent fun
 	dialCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := d.connect(dialCtx, "tcp", server)
+	if err == nil {
+		conn, err = d.withSASL(ctx, conn, server)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,129 @@
+package kerberos
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jcmturner/gokrb5/v8/config"
+	"github.com/jcmturner/gokrb5/v8/credentials"
+	"github.com/jcmturner/gokrb5/v8/crypto"
+	"github.com/jcmturner/gokrb5/v8/iana/errorcode"
+	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+	"github.com/jcmturner/gokrb5/v8/iana/keyusage"
+	"github.com/jcmturner/gokrb5/v8/iana/patype"
+	"github.com/jcmturner/gokrb5/v8/keytab"
+	"github.com/jcmturner/gokrb5/v8/messages"
+	"github.com/jcmturner/gokrb5/v8/types"
+
+	"github.com/lockctl/lockctl/zk/internal/sasl"
+)
+
+// aesTypes are the supported encryption types. DES and RC4 are weak, and need other GSSAPI token formats.
+var aesTypes = []int32{
+	etypeID.AES256_CTS_HMAC_SHA1_96, etypeID.AES128_CTS_HMAC_SHA1_96, etypeID.AES256_CTS_HMAC_SHA384_192, etypeID.AES128_CTS_HMAC_SHA256_128,
+}
+
+// login gets a ticket-granting ticket with the keytab at path.
+func login(ctx context.Context, conf profile, path, want string) (ticket, error) {
+	client, keys, err := readKeytab(path, want)
+	if err != nil {
+		return ticket{}, err
+	}
+	settings := config.New()
+	owned := slices.DeleteFunc(slices.Clone(aesTypes), func(etype int32) bool {
+		_, _, err := keys.GetEncryptionKey(client.name, client.realm, 0, etype)
+		return err != nil
+	})
+	// The KDC encrypts its reply with the first type that the principal has, but may need another for the session key.
+	others := slices.DeleteFunc(slices.Clone(aesTypes), func(etype int32) bool { return slices.Contains(owned, etype) })
+	settings.LibDefaults.DefaultTktEnctypeIDs = slices.Concat(owned, others)
+	request, err := messages.NewASReqForTGT(client.realm, settings, client.name)
+	if err != nil {
+		return ticket{}, err
+	}
+	var reply messages.ASRep
+	err = callKDC(ctx, conf, client.realm, request.Marshal, reply.Unmarshal)
+	if refusal, ok := errors.AsType[messages.KRBError](err); ok && refusal.ErrorCode == errorcode.KDC_ERR_PREAUTH_REQUIRED {
+		if err = preauthenticate(&request, keys, owned, refusal); err == nil {
+			err = callKDC(ctx, conf, client.realm, request.Marshal, reply.Unmarshal)
+		}
+	}
+	if err != nil {
+		return ticket{}, explain(err, "the login of "+client.String(), "check that the principal is active and that "+path+" has its current key")
+	}
+	if !succeeds(func() error {
+		_, err := reply.Verify(settings, credentials.NewFromPrincipalName(client.name, client.realm).WithKeytab(keys), request)
+		return err
+	}) {
+		return ticket{}, sasl.Deniedf("cannot verify the Kerberos login of %s: check this host's clock, and that %s has its current key", client, path)
+	}
+	return ticket{client, reply.Ticket, reply.DecryptedEncPart.Key, reply.DecryptedEncPart.EndTime}, nil
+}
+
+// preauthenticate adds a timestamp to request, encrypted with the owned type of key that the KDC's refusal prefers.
+func preauthenticate(request *messages.ASReq, keys *keytab.Keytab, owned []int32, refusal messages.KRBError) error {
+	body := request.ReqBody
+	etype := owned[0]
+	var hints types.PADataSequence
+	_ = hints.Unmarshal(refusal.EData) // they are optional
+	for _, hint := range hints {
+		if info, err := hint.GetETypeInfo2(); err == nil && len(info) > 0 && slices.Contains(owned, info[0].EType) {
+			etype = info[0].EType
+		}
+	}
+	key, version, err := keys.GetEncryptionKey(body.CName, body.Realm, 0, etype)
+	if err != nil {
+		return err
+	}
+	now, err := types.GetPAEncTSEncAsnMarshalled()
+	if err != nil {
+		return err
+	}
+	sealed, err := crypto.GetEncryptedData(now, key, keyusage.AS_REQ_PA_ENC_TIMESTAMP, version)
+	if err != nil {
+		return err
+	}
+	value, err := sealed.Marshal()
+	request.PAData = types.PADataSequence{{PADataType: patype.PA_ENC_TIMESTAMP, PADataValue: value}}
+	return err
+}
+
+// requestTicket gets a ticket for service with a ticket-granting ticket for its realm.
+func requestTicket(ctx context.Context, conf profile, tgt ticket, service principal) (ticket, error) {
+	const remedy = "use the servers' full host names in the URL, or set service-principal=NAME/HOST@REALM"
+	settings := config.New()
+	settings.LibDefaults.DefaultTGSEnctypeIDs = aesTypes
+	request, err := messages.NewTGSReq(tgt.client.name, service.realm, settings, tgt.sealed, tgt.key, service.name, false)
+	if err != nil {
+		return ticket{}, sasl.Deniedf("the Kerberos ticket of %s has an unusable key: give the principal AES keys, and run kinit", tgt.client)
+	}
+	var reply messages.TGSRep
+	if err := callKDC(ctx, conf, service.realm, request.Marshal, reply.Unmarshal); err != nil {
+		return ticket{}, explain(err, "a ticket for "+service.String(), remedy)
+	}
+	if !succeeds(func() error { return reply.DecryptEncPart(tgt.key) }) {
+		return ticket{}, errBadReply
+	}
+	if ok, _ := reply.Verify(settings, request); !ok || !reply.DecryptedEncPart.SName.Equal(service.name) {
+		return ticket{}, sasl.Deniedf("the Kerberos KDC returned no valid ticket for %s: %s", service, remedy)
+	}
+	return ticket{tgt.client, reply.Ticket, reply.DecryptedEncPart.Key, reply.DecryptedEncPart.EndTime}, nil
+}
+
+// explain converts a KDC's refusal to a denial, and returns other errors unchanged.
+func explain(err error, what, remedy string) error {
+	refusal, ok := errors.AsType[messages.KRBError](err)
+	if !ok {
+		return err
+	}
+	switch refusal.ErrorCode {
+	case errorcode.KRB_AP_ERR_SKEW, errorcode.KRB_AP_ERR_TKT_NYV:
+		remedy = "synchronize this host's clock with the KDC's"
+	case errorcode.KRB_AP_ERR_TKT_EXPIRED, errorcode.KDC_ERR_TGT_REVOKED:
+		remedy = "run kinit"
+	case errorcode.KDC_ERR_ETYPE_NOSUPP:
+		remedy = "give the principal AES keys"
+	}
+	return sasl.Deniedf("the Kerberos KDC refused %s: %s; %s", what, errorcode.Lookup(refusal.ErrorCode), remedy)
+}
