@@ -116,7 +116,7 @@ func sameBackend(text string, c contexts.Context) bool {
 	rest := func(b Backend) string {
 		_, query, _ := strings.Cut(b.url, "?")
 		values, _ := url.ParseQuery(query) // the driver reports errors
-		for _, name := range []string{"ttl", "poll", "password", "password-file", "cacert", "cert", "key"} {
+		for _, name := range []string{"ttl", "poll", "password", "password-file", "cacert", "cert", "key", "keytab", "ccache"} {
 			values.Del(name)
 		}
 		return b.user() + "?" + values.Encode() // PostgreSQL's default schema and database depend on the user

@@ -21,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/sqldb/postgres"
 	"github.com/lockctl/lockctl/sqldb/sqlite"
 	"github.com/lockctl/lockctl/zk"
+	_ "github.com/lockctl/lockctl/zk/kerberos" // enables sasl=gssapi
 )
 
 // A Store is a system that lockctl can keep locks in, such as etcd or PostgreSQL.

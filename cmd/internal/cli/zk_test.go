@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/testing/kdcserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
@@ -58,4 +60,23 @@ func TestFullSessionOnZooKeeper(t *testing.T) {
 		require.Equal(t, cmdutil.ExitUsage, code, "%s: %s", command, stderr)
 		require.Regexp(t, `^lockctl: .*session is full: .*the limit is 50; .*max-session-bytes.*\n$`, stderr, command)
 	}
+}
+
+func TestKerberosOnZooKeeper(t *testing.T) {
+	t.Parallel()
+	const service = "zookeeper/127.0.0.1"
+	kdc := kdcserver.Start(t, "A.TEST")
+	s := zkserver.StartSASL(t, 1, kdcserver.Login(service, kdc.Keytab(t, service)), zkserver.RequireSASL, "java.security.krb5.conf="+kdc.Conf)
+	anonymous := "zk://" + s.Addrs()[0] + "/locks"
+	base := anonymous + "?sasl=gssapi&krb5-conf=" + kdc.Conf
+	url := base + "&keytab=" + kdc.Keytab(t, "app/a")
+	for url, want := range map[string]int{
+		url: 0, anonymous: cmdutil.ExitDenied, base + "&ccache=missing": cmdutil.ExitDenied, base + "&keytab=missing": cmdutil.ExitUsage,
+	} {
+		code, stderr := runSubprocess(t, url, "hold", "job", "--", "true")
+		require.Equal(t, want, code, stderr)
+	}
+	doctor(t, url).finds(checkup.Permissions, checkup.Warning, "only app/a@A.TEST can access")
+	doctor(t, url+"&acl=sasl:app:cdrwa").finds(checkup.Permissions, checkup.Critical, "identifies as app/a@A.TEST")
+	doctor(t, url+"&acl=sasl:app/a%40A.TEST:cdrwa").passes(checkup.Permissions)
 }
