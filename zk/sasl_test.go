@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
-	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -124,7 +123,6 @@ func TestSASLDigest(t *testing.T) {
 }
 
 func TestSASLFailover(t *testing.T) {
-	soak.Only(t)
 	t.Parallel()
 	s := zkserver.StartSASL(t, 3, digestUsers, zkserver.RequireSASL)
 	url := urlFor(s, rootFor(t)) + "?sasl=digest-md5&user=ann&password-file="
