@@ -15,6 +15,7 @@ import (
 const (
 	followBuffer        = 1024        // the number of events buffered for the consumer
 	slowConsumerTimeout = time.Second // how long a full buffer may block the store's watch
+	maxRecentHolds      = 256         // covers the holds that end while a break is being audited
 	// heartbeatInterval is how often Follow reports EventReached for a store that has no positions.
 	heartbeatInterval = 5 * time.Second
 	// outageDetectionTime is how long a watch may take to notice that the backend is unreachable.
@@ -32,7 +33,8 @@ const (
 // resumes there if the store still has that history. Stores differ in what they report:
 //
 //   - etcd keeps its history until compaction. Follow replays at most the last 100,000 changes.
-//   - ZooKeeper reports only what a watch sees, so short holds can be missed.
+//   - ZooKeeper reports only what a watch sees, so short holds can be missed, and a hold that was reported
+//     as ended can be reported again as broken.
 //   - SQL databases and Redis report every hold while Follow runs, but cannot resume.
 //   - Lease stores, and the holds of a [LeaseClient], are polled every LeaseOptions.Poll.
 //
@@ -153,6 +155,7 @@ type historyBuilder struct {
 	queues      map[driver.Queue]*trackedQueue
 	previous    map[driver.Queue]*trackedQueue // the queues from before the last Reset, until Synced
 	actsEmitted uint64                         // actLog.Total as of the last emitted audit entry
+	recent      []HoldRecord                   // the holds that ended last, if watchOnly; see applyBreak
 	scratch     []Entry                        // reused by countAdmitted
 
 	catchingUp  bool   // the stream may not have reached the present yet
@@ -350,7 +353,7 @@ func (h *historyBuilder) remove(ev driver.Event) {
 	case record.End == EndBroken:
 	case ev.SessionOver:
 		record.End = EndSession
-	case h.complete && !hold.attrs.Value().plain:
+	case ev.Released, h.complete && !hold.attrs.Value().plain:
 		record.End = cmp.Or(record.End, EndReleased)
 	default:
 		record.End = cmp.Or(record.End, EndUnknown)
@@ -360,6 +363,9 @@ func (h *historyBuilder) remove(ev driver.Event) {
 		record.Reason = ReasonDetached + time.Unix(expires, 0).UTC().Format(time.RFC3339)
 	}
 	h.emit(Event{Type: EventHold, Hold: record})
+	if h.watchOnly && key.Space == driver.SpaceLock {
+		h.recent = append(h.recent[max(len(h.recent)+1-maxRecentHolds, 0):], record)
+	}
 	switch {
 	case missed:
 	case q.Len() == 0:
@@ -432,12 +438,25 @@ func (h *historyBuilder) applyAuditLog(e driver.Entry) {
 	}
 	h.actsEmitted = log.Total
 	for _, act := range log.Acts[len(log.Acts)-fresh:] {
-		// A lease client gets no notice, so only the audit entry shows that its hold was broken.
-		if hold := h.queues[driver.Queue{Space: driver.SpaceLock, Name: act.Name}].hold(act.Part); hold != nil &&
-			act.Do == noticeBreak && hold.attrs.Value().plain {
-			outcome := hold.ensureOutcome()
-			outcome.end, outcome.by, outcome.reason = EndBroken, act.By, act.Reason
+		if act.Do == noticeBreak {
+			h.applyBreak(act)
 		}
 		h.emit(Event{Type: EventAct, Act: act})
+	}
+}
+
+// applyBreak records an audited break as the outcome of its hold, if the notice may not have done so. A lease client gets
+// no notice. A plain watch can miss it, and the holder can react to it before the break is audited.
+func (h *historyBuilder) applyBreak(act Act) {
+	hold := h.queues[driver.Queue{Space: driver.SpaceLock, Name: act.Name}].hold(act.Part)
+	if hold != nil && (h.watchOnly || hold.attrs.Value().plain) {
+		outcome := hold.ensureOutcome()
+		outcome.end, outcome.by, outcome.reason = EndBroken, act.By, act.Reason
+	}
+	for i := range h.recent {
+		if r := &h.recent[i]; r.ID == act.Part && r.Name == act.Name && r.End != EndBroken {
+			r.End, r.By, r.Reason = EndBroken, act.By, act.Reason
+			h.emit(Event{Type: EventHold, Hold: *r})
+		}
 	}
 }

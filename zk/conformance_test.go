@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func startSingleServer(t testing.TB) recipetest.Server { return newHarness(t, 1) }
 
-var limits = recipetest.Limits{CycleCommits: 2, CycleReads: 1, WakeReads: 1, TurnReads: 4, ViewWatches: 1, ItemCommits: 2}
+var limits = recipetest.Limits{CycleCommits: 2, CycleReads: 1, WakeReads: 1, TurnReads: 4, ViewWatches: 1, ItemCommits: 2, Endings: true}
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
@@ -56,6 +56,7 @@ func TestConformanceOpen(t *testing.T) {
 	limits := limits
 	limits.ViewWatches = 0 // indistinguishable from reads
 	limits.RereadsHolds = true
+	limits.Endings = false // needs a recursive watch
 	// A user's connection cannot be reconnected, so it survives only a shorter outage.
 	all := slices.DeleteFunc(recipetest.Names(), func(name string) bool { return name == "Outage" })
 	recipetest.RunSome(t, limits, func(t testing.TB) recipetest.Server {

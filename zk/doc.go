@@ -16,6 +16,8 @@
 // the driver can find a node whose creation was not acknowledged, and a delayed request cannot affect another
 // entry. The server deletes a container some time after it becomes empty.
 // The UUID of a semaphore's or reader's entry has version 8 and starts with a tag, which saves reading the entry.
+// A UUID with the variant digit "e" announces that a release creates and deletes the node <entry>-released in the same
+// transaction, which lets Client.Follow distinguish it from a lost session.
 //
 // Revisions, from which fencing tokens are derived, are zxids. Unlike sequence numbers, zxids keep increasing after
 // a container is deleted. They also order entries that have the same sequence number, which happens once the
@@ -116,6 +118,7 @@ package zk
 //	session.go            driver.Session; renew.go and activity.go prove that the session is alive
 //	  queue.go            wait queue operations, from Enter to Leave
 //	  resolve.go          recovery from a lost reply to a create request
+//	  release.go          marks releases for observers
 //	  handoff.go          saves a listing on contended locks and for new leaders
 //	  budget.go           limits the total size of a session's ephemeral paths
 //	store.go              driver.Store: opens ZooKeeper sessions, and closes the unclaimed ones

@@ -39,7 +39,6 @@ func TestExceededQuotaIsNotRetried(t *testing.T) {
 	sess := newSession(t, s, root, 20*time.Second)
 	existing := lockQueue("there")
 	own := enter(t, sess, existing, nil)
-	require.NoError(t, sess.Leave(testCtx(t), own))
 
 	admin := connectTo(t, s)
 	limits := "/zookeeper/quota" + root + "/zookeeper_limits"
@@ -50,6 +49,7 @@ func TestExceededQuotaIsNotRetried(t *testing.T) {
 	} {
 		create(t, admin, n.path, []byte(n.data), gozk.FlagPersistent, gozk.WorldACL(gozk.PermAll))
 	}
+	require.NoError(t, sess.Leave(testCtx(t), own), "a release needs no room for its marker")
 	server, dials := sess.zk.conn.lib.Server(), sess.zk.conn.transport.Dials()
 	queues := []driver.Queue{existing, {Space: driver.SpaceLock, Name: "new"}}
 	for _, q := range queues {

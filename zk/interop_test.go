@@ -17,6 +17,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
 // cycles is how many times each side acquires the lock.
@@ -35,6 +36,24 @@ func checkExclusion(t *testing.T, s *zkserver.Server, peer func(path, file strin
 	children, _, err := admin.Children(path)
 	require.NoError(t, err)
 	require.Empty(t, children)
+	checkPeerIsNeverLost(t, c, root+"/ours", peer)
+}
+
+// checkPeerIsNeverLost checks that a marked release wakes the peer, and that the peer's own releases are not taken for losses.
+func checkPeerIsNeverLost(t *testing.T, c *recipes.Client, root string, peer func(path, file string) error) {
+	t.Helper()
+	past, _ := recipetest.Follow(t, c, recipes.Position{})
+	first, file := lock(t, c, "followed"), filepath.Join(t.TempDir(), "inside")
+	var g errgroup.Group
+	g.Go(func() error { return peer(queueDir(root, "followed"), file) })
+	awaitEnd(t, past, "followed", 1, "")
+	require.NoError(t, first.Unlock(testCtx(t)))
+	require.NoError(t, g.Wait())
+	awaitEnd(t, past, "followed", 0, recipes.EndReleased)
+	awaitEnd(t, past, "followed", 1, recipes.EndUnknown)
+	for _, hold := range past.Holds("followed") {
+		require.NotEqual(t, recipes.EndSession, hold.End, hold.ID)
+	}
 }
 
 // contend runs the cycles of c and of peer concurrently.

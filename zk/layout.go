@@ -111,7 +111,7 @@ func newName(marker string) string {
 }
 
 // A tagged entry's name has the same length and format as any other, so older versions and Curator accept it. Its UUID
-// has version 8, which is reserved for custom formats, and starts with the tag. 90 random bits remain.
+// has version 8, which is reserved for custom formats, and starts with the tag. At least 88 random bits remain.
 const (
 	tagStart, tagEnd = len("_c_"), len("_c_00000000")
 	uuidVersionIndex = len("_c_00000000-0000-")

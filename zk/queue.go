@@ -74,7 +74,7 @@ const maxDirMissing = 3
 // create appends exactly one node to a queue, however many replies are lost. On error, either no node exists or ever
 // will, or the attempt is recorded as unresolved.
 func (s *session) create(ctx context.Context, dir string, value []byte, form nodeForm) (createResult, error) {
-	a, budget := &attempt{dir: dir, nodeForm: form}, s.zk.conn.budget
+	a, budget := &attempt{dir: dir, nodeForm: form, marking: s.store.marksReleasesIn(dir)}, s.zk.conn.budget
 	if err := budget.reserve(a, s.store.opts.MaxSessionBytes); err != nil {
 		return createResult{}, err
 	}
@@ -451,7 +451,7 @@ func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 }
 
 func (s *session) remove(ctx context.Context, path string) error {
-	return s.removed(path, s.zk.delete(ctx, path))
+	return s.removed(path, s.store.release(ctx, s.zk, path))
 }
 
 // removed handles the result of deleting an entry's node.

@@ -20,6 +20,7 @@ import (
 type attempt struct {
 	nodeForm
 	dir      string
+	marking  bool // see release.go
 	prefixes []string
 	pending  chan createResult // result of the last request, if its caller stopped waiting
 }
@@ -27,6 +28,9 @@ type attempt struct {
 // nextPrefix returns the prefix for the attempt's next request.
 func (a *attempt) nextPrefix() string {
 	prefix := a.newPrefix()
+	if a.marking {
+		prefix = withMarkingVariant(prefix)
+	}
 	a.prefixes = append(a.prefixes, prefix)
 	return prefix
 }
@@ -127,7 +131,7 @@ func (s *store) sweep(ctx context.Context, a *attempt) error {
 		return err
 	}
 	for _, path := range created {
-		if err := z.delete(ctx, path); err != nil && !errors.Is(err, gozk.ErrNoNode) {
+		if err := s.release(ctx, z, path); err != nil && !errors.Is(err, gozk.ErrNoNode) {
 			return err
 		}
 	}

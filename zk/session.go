@@ -71,7 +71,7 @@ func (s *session) Close(ctx context.Context) error {
 		return nil
 	}
 	for _, node := range s.zk.conn.budget.nodesOf(s) {
-		err := retryUntilReply(ctx, func() error { return s.remove(ctx, node) })
+		err := retryUntilReply(ctx, func() error { return s.removed(node, s.zk.delete(ctx, node)) }) // not a release
 		switch {
 		case err == nil, errors.Is(err, driver.ErrGone):
 		case errors.Is(err, driver.ErrSessionOver), errors.Is(err, driver.ErrClosed):

@@ -39,7 +39,6 @@ type treeWatcher struct {
 
 	listings, values batchReader
 	nextList         map[string]time.Time // by space: the earliest time to list it again
-	synced           bool
 }
 
 func newTreeWatcher(s *store, side *sideConn, scope driver.Scope, sink func(driver.Event)) *treeWatcher {

@@ -19,6 +19,7 @@ type treeCache struct {
 	scope      driver.Scope
 	sink       func(driver.Event)
 
+	synced    bool                  // the sink has received the initial state
 	queues    map[string]*treeQueue // by path
 	dirty     []*treeQueue          // queues for the next flush
 	deferred  []deferral            // in order of due time; see driver.Scope.Coalesce
@@ -46,6 +47,8 @@ type treeNode struct {
 	pending  bool // the node is in treeQueue.pending
 	stale    bool // an event has arrived since the last read request
 	gone     bool
+	released bool // an event has reported the marker of a release
+	lost     bool // an event has reported the deletion, without the marker that the name announces
 }
 
 // A deferral is a replaced register that is read at the due time, unless it is deleted first.
@@ -131,8 +134,13 @@ func (c *treeCache) apply(ev nodeEvent, now time.Time) {
 }
 
 func (c *treeCache) applyDelete(q *treeQueue, name string, now time.Time) {
+	if entry, isMarker := strings.CutSuffix(name, releasedSuffix); isMarker && q.nodes[entry] != nil {
+		q.nodes[entry].released = true
+		return
+	}
 	register := q.queue.IsRegister()
 	if n := q.nodes[name]; n != nil {
+		n.lost = !n.released && marksRelease(name)
 		if register && !q.dirty && !q.deferred && now.Sub(c.lastEvent) < c.scope.Coalesce {
 			q.deferred = true
 			c.deferred = append(c.deferred, deferral{q, now.Add(c.scope.Coalesce)})
@@ -287,7 +295,10 @@ func (c *treeCache) emit(q *treeQueue) {
 		}
 		delete(q.nodes, n.name)
 		if n.sent {
-			c.sink(driver.Event{Type: driver.Delete, Entry: driver.Entry{Queue: q.queue, ID: n.name}})
+			c.sink(driver.Event{
+				Type: driver.Delete, Entry: driver.Entry{Queue: q.queue, ID: n.name}, Released: n.released,
+				SessionOver: n.lost && c.synced, // before Synced, it would refer to the previous snapshot
+			})
 		}
 	}
 	if len(q.nodes) == 0 {

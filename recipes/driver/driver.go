@@ -355,8 +355,11 @@ type Event struct {
 	// change happened at some point between After and At.
 	At, After time.Time
 
-	// Only a Journal sets the following fields.
-	Position    Position // for Reset: the position of the entries that follow; for Reached: the position reached
-	Late        bool     // for Put and Delete: replayed from an unwatched period; for Reached: more replay follows
-	SessionOver bool     // for Delete: the entry was removed because its session ended
+	// Only a Journal sets Position and Late.
+	Position Position // for Reset: the position of the entries that follow; for Reached: the position reached
+	Late     bool     // for Put and Delete: replayed from an unwatched period; for Reached: more replay follows
+
+	// The cause of a Delete, if the store knows it. A Journal need not set Released, which is its default.
+	SessionOver bool // the entry was removed because its session ended
+	Released    bool // a client removed the entry
 }

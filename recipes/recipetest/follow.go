@@ -143,6 +143,9 @@ func (p *Past) Acts() (lines []string) {
 // hasJournal reports whether the store reports every change.
 func (env *testEnv) hasJournal(p *Past) bool { return env.limits.Journal || p.Position().Service != "" }
 
+// reportsEndings reports whether the store reports how the holds of locks end.
+func (env *testEnv) reportsEndings(p *Past) bool { return env.limits.Endings || env.hasJournal(p) }
+
 func testFollow(t *testing.T, env *testEnv) {
 	ctx := testContext(t)
 	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
@@ -151,9 +154,8 @@ func testFollow(t *testing.T, env *testEnv) {
 	p, _ := Follow(t, operator, recipes.Position{})
 	p.Shows(t, "early", "mutex a holds since some time")
 
-	// Only a store with a journal can report how a hold ended.
 	ended := func(how recipes.Ending) string {
-		if !env.hasJournal(p) {
+		if !env.reportsEndings(p) {
 			return ", unknown"
 		}
 		return ", " + string(how)
@@ -172,7 +174,7 @@ func testFollow(t *testing.T, env *testEnv) {
 		return slices.Contains(p.Acts(), "break lock broken by operator: it hangs holder "+a.Owner().String())
 	})
 	eventually(t, "the next hold to be reported", func() bool { return !p.Holds("broken")[1].Granted.IsZero() })
-	if env.hasJournal(p) {
+	if env.reportsEndings(p) {
 		p.Shows(t, "broken", "mutex a holds, broken by operator: it hangs", "mutex b holds")
 	}
 	env.server.Expire(t, b.SessionID())
@@ -185,7 +187,7 @@ func testFollow(t *testing.T, env *testEnv) {
 	require.Equal(t, hold.Token(), holds[0].Token)
 	require.Equal(t, next.Hold.Token(), holds[1].Token)
 	require.False(t, holds[1].Granted.At.Before(holds[0].Ended.At), "%+v", holds)
-	if env.hasJournal(p) {
+	if env.reportsEndings(p) {
 		require.Equal(t, recipes.EndSession, holds[1].End)
 	}
 }

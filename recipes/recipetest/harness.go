@@ -118,6 +118,8 @@ type Limits struct {
 	EntryHolds int
 	// Journal means that the driver is a driver.Journal, even though its positions name no service.
 	Journal bool
+	// Endings means that the driver reports how the holds of locks end, even though it is not a driver.Journal.
+	Endings bool
 	// NoPaths means that the driver rejects MutexOptions.Path.
 	NoPaths bool
 }

@@ -21,7 +21,7 @@ func TestZooKeeper(t *testing.T) {
 	t.Parallel()
 	server := zkserver.Start(t, 1)
 	quick := []string{"core/hold", "core/names", "core/view", "core/kinds", "core/lost", "core/places", "core/blocked"}
-	runScripts(t, scriptBackend{scheme: "zk", addr: server.Addrs()[0]}, append(soak.Or(quick, []string{"core/*"}), "detached/pipelines", "detached/ids")...)
+	runScripts(t, scriptBackend{scheme: "zk", addr: server.Addrs()[0]}, append(soak.Or(quick, []string{"core/*"}), "detached/pipelines", "detached/ids", "zk/*")...)
 }
 
 // TestPathOnZooKeeper checks that a lock held through another library excludes "lockctl hold --path".

@@ -217,11 +217,13 @@ func (w *Watcher) followHolds(ctx context.Context) error {
 		Follow(context.Context, recipes.Position) iter.Seq2[recipes.Event, error]
 	})
 	status, _ := w.model.Backend(w.backend.Name)
-	if !ok || w.hooks.OnHold == nil || status.Leases || status.Engine == "zookeeper" { // neither reports how holds end
+	if !ok || w.hooks.OnHold == nil || status.Leases { // a lease does not show how it ended
 		return errFinished
 	}
 	for event, err := range journal.Follow(ctx, recipes.Position{}) {
-		w.trends.recordEvent(w.backend.Name, event, w.model.Now())
+		if status.Engine != "zookeeper" { // it misses short claims, and does not report how claims end
+			w.trends.recordEvent(w.backend.Name, event, w.model.Now())
+		}
 		switch {
 		case err != nil:
 			return err
