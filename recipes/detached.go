@@ -55,6 +55,7 @@ type DetachedHold struct {
 //
 // AcquireDetached returns the errors of [Mutex.Lock]. If an error
 // comes with a Key, the hold may exist and could not be released; release it once the backend is reachable.
+// A failed call with an ID can also leave a hold, because a concurrent call may rely on it; retry or cancel the ID.
 func (c *Client) AcquireDetached(ctx context.Context, name string, d time.Duration, opts *DetachedOptions) (hold DetachedHold, err error) {
 	return c.AcquireAnyDetached(ctx, []string{name}, d, opts)
 }

@@ -101,16 +101,23 @@ func (s detachedHolds) acquire(ctx context.Context, r detachedRequest, newMutex 
 	return s.detachOrRelease(ctx, h, r.duration)
 }
 
-// detachOrRelease turns h into a detached hold. If that fails, it releases the lock.
+// detachOrRelease turns h into a detached hold. If that fails, it releases the lock, unless a twin may have reused it.
 func (s detachedHolds) detachOrRelease(ctx context.Context, h *Hold, d time.Duration) (DetachedHold, error) {
 	defer h.endRemoved() // the entry is now detached, removed, or left to expire
 	key := HoldKey{engine: s.client.Engine(), name: h.Name(), id: h.entry.snapshot().ID, token: h.Token(), queued: s.queues != nil}
 	if s.leases != nil { // the store has granted a TTL, and never shortens it
 		d = max(d, h.entry.session.ttl())
 	}
-	hold, err := s.detach(ctx, h, key, d)
+	err := s.prepareDetach(ctx, h)
 	if err == nil {
-		return hold, nil
+		var hold DetachedHold
+		if hold, err = s.detach(ctx, h, key, d); err == nil {
+			return hold, nil
+		}
+		if h.lock.holdID != "" && mayHaveDetached(err) {
+			s.leaveToExpire(h, key)
+			return DetachedHold{}, err
+		}
 	}
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.client.opts.CloseTimeout)
 	defer cancel()
@@ -123,29 +130,53 @@ func (s detachedHolds) detachOrRelease(ctx context.Context, h *Hold, d time.Dura
 	return DetachedHold{}, err
 }
 
+// mayHaveDetached reports whether a valid hold may exist although detach returned err.
+func mayHaveDetached(err error) bool {
+	if lost := (*LostError)(nil); errors.As(err, &lost) {
+		return lost.Reason != LostBroken
+	}
+	return !isPermanent(err) && !errors.Is(err, ErrDenied) || errors.Is(err, ErrClosed)
+}
+
+// leaveToExpire makes sure that the entry of h expires even if it was never extended. In the client's usual session, that
+// takes an extension, which cannot shorten the hold of a twin.
+func (s detachedHolds) leaveToExpire(h *Hold, key HoldKey) {
+	if !s.sharesSession() {
+		return
+	}
+	s.client.spawn(func() {
+		ctx := h.entry.session.ctx
+		if _, err := s.renew(ctx, key, MinDetachedDuration); err != nil && !mayHaveDetached(err) {
+			_, _ = s.release(ctx, key) // no caller waits for the result
+		}
+	})
+}
+
 // sharesSession reports whether detachable entries belong to the client's usual session.
 func (s detachedHolds) sharesSession() bool { return s.queues != nil && s.client.store.detachesEntries }
 
-// detach extends the entry of h for the first time.
-func (s detachedHolds) detach(ctx context.Context, h *Hold, key HoldKey, d time.Duration) (DetachedHold, error) {
+// prepareDetach separates the entry of h from its session.
+func (s detachedHolds) prepareDetach(ctx context.Context, h *Hold) error {
 	if !s.sharesSession() {
 		if err := h.awaitAlone(ctx); err != nil {
-			return DetachedHold{}, err
+			return err
 		}
 	}
 	// This update never ends, which stops recordAcquired and recordTTL. Their writes could attach the entry to the session
 	// again, and the extension includes the time of acquisition.
 	if _, err := h.beginUpdate(ctx, "detach lock"); err != nil {
-		return DetachedHold{}, err
+		return err
 	}
 	if lease, ok := h.entry.session.drv.(*leaseSession); ok {
 		lease.detach()
 	} else {
 		s.queues.Detach(h.SessionID())
 	}
-	if err := h.entry.lossError(); err != nil { // the session may have been closed before it was detached
-		return DetachedHold{}, err
-	}
+	return h.entry.lossError() // the session may have been closed before it was detached
+}
+
+// detach extends the entry of h for the first time.
+func (s detachedHolds) detach(ctx context.Context, h *Hold, key HoldKey, d time.Duration) (DetachedHold, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()

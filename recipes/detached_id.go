@@ -27,7 +27,8 @@ func (c *Client) FindDetached(ctx context.Context, id string, names ...string) (
 // their hold, and evicts those that still wait, as [Client.Break] does. Use it in a cleanup step, which needs no key.
 //
 // It returns the names of the locks that it released, and the number of waiters that it evicted. It is idempotent,
-// and retries and fails as [Client.ReleaseDetached] does.
+// and retries and fails as [Client.ReleaseDetached] does. It misses a call that is in no wait queue at that moment,
+// such as one that has just given way to another call with its ID.
 func (c *Client) CancelDetached(ctx context.Context, id string, names ...string) (released []string, evicted int, err error) {
 	return c.detachedHolds().cancel(ctx, id, names)
 }
@@ -135,6 +136,8 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r detachedRequest, lock 
 				return s.detachOrRelease(ctx, h, r.duration)
 			}
 			discard(h)
+		} else if r.Try && errors.Is(err, ErrHeld) && s.awaitTwin(ctx, r) {
+			continue
 		}
 		if ctx.Err() != nil || !errors.Is(err, errTwin) && !errors.Is(context.Cause(waitCtx), errTwin) {
 			if errors.Is(err, errTwin) {
@@ -143,6 +146,26 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r detachedRequest, lock 
 			return DetachedHold{}, err
 		}
 	}
+}
+
+// awaitTwin reports whether a twin has detached a hold. It waits briefly for a twin that is about to do so.
+func (s detachedHolds) awaitTwin(ctx context.Context, r detachedRequest) bool {
+	ctx, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
+	defer cancel()
+	for backoff, pending := (retry.Backoff{Initial: time.Millisecond}), true; pending && ctx.Err() == nil; {
+		pending = false
+		for _, name := range r.names {
+			twin, _ := s.firstWithID(ctx, r.ID, name) // the caller already has an error to return
+			if twin != nil && readEntry(*twin).IsDetached() {
+				return true
+			}
+			pending = pending || twin != nil
+		}
+		if pending {
+			backoff.Wait(ctx)
+		}
+	}
+	return false
 }
 
 // reuse extends and returns the hold of an earlier call. It returns ErrLost if there is none.
