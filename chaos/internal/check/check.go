@@ -103,11 +103,18 @@ func Run(events []history.Event, o Options) Result {
 	c.checkReleaseRequests()
 	c.checkBreaks()
 	c.checkFreezes()
+	c.checkBuilds()
+	c.checkSuperseded()
+	c.checkIDs()
+	c.checkCanceledHolds()
+	c.checkRemaining()
 	c.countSearches()
 	c.checkSurvival()
 	if o.Simulated {
 		c.checkCauses()
 		c.checkCancellation()
+		c.checkRetries()
+		c.checkAttachments()
 	}
 	c.checkSelfReported()
 	c.checkLinearizability()

@@ -41,6 +41,12 @@
 //   - cause: only a break, MaxHold or a fault that affects the process causes a lost hold or ErrUnavailable.
 //   - cancel: a call to acquire returns promptly at its deadline. Detached holds, jobs, Once and double barriers may
 //     clean up first.
+//   - builds, superseded: granted build numbers decrease only in a rollback, and only a higher number that was requested
+//     for the same lock supersedes a caller.
+//   - id, retry: an ID has at most one detached hold, and a further call with the ID promptly returns that hold.
+//   - canceled: after a cancellation, only a concurrent or later call can have an entry with the ID.
+//   - attach: an attached hold's context ends by its deadline, and not without a cause. The exclusion check requires the
+//     hold to last until that deadline.
 //   - listed: Inspect never lists a holder of a reader/writer lock as a waiter.
 //   - multi: the context of a MultiHold is canceled when any of its holds ends.
 //   - trace: each traced wait, hold and session ends exactly once.

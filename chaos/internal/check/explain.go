@@ -106,6 +106,8 @@ func (o *op) concerns(e history.Event, by time.Duration) bool {
 	switch e.Type {
 	case history.Upgraded: // even a failed upgrade affects the other readers
 		return e.Name == o.name && o.weakestMode() == shared && e.T > o.granted
+	case history.Canceling, history.Canceled, history.Granted, history.Failed, history.Release:
+		return o.hasID() && e.ID == o.id
 	case history.Frozen, history.Unfreezing:
 		return strings.HasPrefix(o.name, strings.TrimSuffix(e.Name, "*"))
 	case history.FaultBegin, history.FaultEnd, history.Killed, history.Paused, history.Stalled, history.Expired:

@@ -35,7 +35,7 @@ func (w freezeWindow) forbids(o *op, from, to time.Duration) bool {
 	if o.kind == history.Election {
 		kind = recipes.KindElection
 	}
-	return w.from < from && to < w.to && w.Covers(kind, o.name) && !o.isLease() && o.via != history.ViaOverride
+	return w.from < from && to < w.to && w.Covers(kind, o.name) && !o.isLease() && !o.reused && o.via != history.ViaOverride
 }
 
 // checkFreezes checks that no lock is granted or upgraded during a freeze. A process can be paused between a grant and its

@@ -30,6 +30,14 @@ func parseHistory(t *testing.T, text string) []history.Event {
 				e.Name = name
 			case name == "token":
 				e.Token = uint64(parseNumber(t, value))
+			case name == "build":
+				e.Build = uint64(parseNumber(t, value))
+			case name == "newer":
+				e.Newer = uint64(parseNumber(t, value))
+			case name == "reused":
+				e.Reused = value == "true"
+			case name == "ttl":
+				e.TTL = parseMillis(t, value)
 			case name == "n":
 				e.N = parseNumber(t, value)
 			case name == "value":

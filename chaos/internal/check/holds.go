@@ -59,7 +59,7 @@ func (c *checker) checkOverlap(active []holdInterval, s holdInterval) []holdInte
 			continue
 		}
 		kept = append(kept, p)
-		if p.op == s.op {
+		if p.op == s.op || p.op.sharesHold(s.op) {
 			continue
 		}
 		if p.to <= c.caughtUpAt(p.op.key.proc, s.from) {
@@ -121,6 +121,7 @@ func (c *checker) checkTokens() {
 				}
 				c.countCase("tokens")
 				switch floor := largest.floor(o.mode()); {
+				case floor > 0 && o.sharesHold(holders[floor]):
 				case floor > 0 && o.token <= floor:
 					c.violation("tokens", o.granted, "%v was granted after %v, but tokens must increase", o, holders[floor])
 				case o.token == 0 && o.mode() != counted:

@@ -20,7 +20,7 @@ const searchWindow = 3000
 func (c *checker) checkLinearizability() {
 	for _, kinds := range heldKinds {
 		for _, name := range c.names(kinds...) {
-			ops := c.grants(name, kinds...)
+			ops := distinctHolds(c.grants(name, kinds...))
 			for from := 0; from == 0 || from+searchWindow/2 < len(ops); from += searchWindow / 2 {
 				c.search(kinds[0]+" "+name, c.lockModel(kinds[0]), c.lockHistory(ops[from:min(from+searchWindow, len(ops))]))
 			}

@@ -45,7 +45,7 @@ func (t *timeline) indexBreaks() {
 // isTarget reports whether b may have removed o's entry. A waiter gets new joint tokens if a lease client overtakes it, so it
 // is then matched by its process.
 func (t *timeline) isTarget(o *op, b *breakAttempt) bool {
-	if b.ID != o.key.proc || b.gone != never && !b.removed {
+	if b.ID != o.key.proc && !o.reused || b.gone != never && !b.removed {
 		return false
 	}
 	return t.entryIssues(b.Token, o.token) || t.jointTokens && b.Token < o.token && o.called < b.T && b.T < o.granted && t.leaseBetween(o.name, b.Token, o.token)
@@ -82,13 +82,13 @@ func reportsBreak(err string) bool {
 func (c *checker) matchesBreak(o *op, e history.Event) bool {
 	candidates := o.breaks
 	switch {
-	case o.via == history.ViaMulti: // the error may be about another of its locks
+	case o.via == history.ViaMulti, o.granted == never && len(o.ids) > 1: // the error may be about another of its locks
 		candidates = slices.Concat(slices.Collect(maps.Values(c.breaks))...)
 	case o.granted == never:
 		candidates = c.breaks[o.name]
 	}
 	reason := brokenBy.FindStringSubmatch(e.Err)
-	if reason == nil && c.mayBeReopened(o, e.T) {
+	if reason == nil && (c.mayBeReopened(o, e.T) || o.revoked <= e.T) {
 		return true
 	}
 	return slices.ContainsFunc(candidates, func(b *breakAttempt) bool {
@@ -96,7 +96,7 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 			return false
 		}
 		// The goroutines that share a mutex pass its entry on, so the break may precede the call.
-		return b.ID == e.Proc && b.T <= e.T && (o.called <= b.T || o.kind == history.Mutex)
+		return b.T <= e.T && (o.reused || b.ID == e.Proc && (o.called <= b.T || o.kind == history.Mutex))
 	})
 }
 

@@ -17,7 +17,7 @@ func (c *checker) checkCauses() {
 		if o.failed != never && !o.abandoned && (o.failedUnavailable() || strings.Contains(o.failErr, " lost: ")) {
 			at, err = o.failed, o.failErr
 		}
-		if at >= o.expires {
+		if at >= min(o.expires, o.revoked) {
 			continue
 		}
 		c.countCase("cause")

@@ -39,9 +39,10 @@ type op struct {
 	via     string
 	n       int
 	token   uint64
-	id      string   // an item, a member, an action, a tick, or a Once's key and result
-	ids     []string // the members that a group read returned
-	value   int64    // an item's outcome, or the value of a counter or latch
+	id      string   // an item, a member, an action, a tick, a detached hold's ID, or a Once's key and result
+	ids     []string // the members of a pool, or those that a group read returned
+	build   uint64
+	value   int64 // an item's outcome, or the value of a counter or latch
 	called  time.Duration
 	granted time.Duration
 	failed  time.Duration
@@ -51,6 +52,8 @@ type op struct {
 	maybeWriter  bool            // the hold was exclusive, and no downgrade has succeeded since
 	expires      time.Duration   // the end of a detached hold
 	extended     time.Duration   // when a detached hold's last successful renewal started, or 0
+	reused       bool            // another call acquired the detached hold
+	revoked      time.Duration   // when a release of the detached hold or a cancellation of its ID first started
 	breaks       []*breakAttempt // those that target the operation's entry
 	release      time.Duration
 	released     time.Duration
@@ -86,6 +89,8 @@ type timeline struct {
 	faults                                     map[string][]span          // all except session terminations, by the only process that they affect, or ""
 	partitions                                 []span                     // the faults that affect the servers
 	breaks                                     map[string][]*breakAttempt // by lock
+	twins                                      map[string][]*op           // the calls for detached holds, by ID
+	cancels                                    map[string][]span          // by ID; one that did not succeed never ends
 	resets                                     map[string][]time.Duration // times of Resetting events, by job
 	ttl                                        time.Duration
 	ttls                                       map[string]time.Duration // by process; see ttlOf
@@ -106,8 +111,8 @@ func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *t
 		switch e.Type {
 		case history.Called:
 			o := &op{
-				key: opKey{e.Proc, e.Op}, loop: e.Loop, kind: e.Kind, name: e.Name, via: e.Via, n: e.N, id: e.ID, called: e.T,
-				granted: never, failed: never, lost: never, expires: never, release: never, released: never,
+				key: opKey{e.Proc, e.Op}, loop: e.Loop, kind: e.Kind, name: e.Name, via: e.Via, n: e.N, id: e.ID, ids: e.IDs, build: e.Build, called: e.T,
+				granted: never, failed: never, lost: never, expires: never, revoked: never, release: never, released: never,
 			}
 			t.ops = append(t.ops, o)
 			t.byKey[o.key] = o
@@ -149,6 +154,7 @@ func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *t
 	slices.SortStableFunc(t.ops, func(a, b *op) int { return cmp.Compare(a.granted, b.granted) })
 	t.markHandoffs()
 	t.indexBreaks()
+	t.indexIDs()
 	return t
 }
 
@@ -182,7 +188,10 @@ func (o *op) apply(e history.Event) {
 	case history.Granted:
 		o.granted, o.token, o.id, o.ids, o.n, o.value = e.T, e.Token, e.ID, e.IDs, e.N, e.Value
 		o.expires, o.maybeWriter = cmp.Or(e.Until, never), o.kind == history.Writer
-	case history.Extended:
+		if o.reused = e.Reused; slices.Contains(e.IDs, e.Name) { // the member that a pool chose
+			o.name = e.Name
+		}
+	case history.Extended, history.Attached:
 		o.expires, o.extended = max(o.expires, e.Until), e.Since
 	case history.Failed:
 		o.failed, o.failErr, o.abandoned = e.T, e.Err, e.Abandoned

@@ -42,6 +42,8 @@ func (e Event) Format(start time.Duration) string {
 	add(e.ID != "", id, e.ID)
 	add(e.IDs != nil, " ids=%v", e.IDs)
 	add(e.Token != 0, " token=%d", e.Token)
+	add(e.Build != 0, " build=%d", e.Build)
+	add(e.Reused, " reused=%t", e.Reused)
 	add(e.N != 0, " n=%d", e.N)
 	add(e.Value != 0, " value=%d", e.Value)
 	add(e.Since != 0, " started=%.3fs", (e.Since - start).Seconds())

@@ -19,6 +19,7 @@ const (
 	Upgraded    EventType = "upgraded"    // an upgrade of a read lock that started at Since returned; Err is set if it failed
 	Published   EventType = "published"   // a Publish that started at Since returned; Err is set if it failed
 	Extended    EventType = "extended"    // a renewal that started at Since extended a detached hold to Until
+	Attached    EventType = "attached"    // the context of a hold attached at Since for TTL has ended; Until is its deadline, and Err a loss
 	Release     EventType = "release"     // the hold is about to be released
 	Released    EventType = "released"    // the release returned; Err is set if its outcome is uncertain
 )
@@ -32,6 +33,10 @@ const (
 
 	Asking   EventType = "asking"   // an operator is about to send a release request
 	Breaking EventType = "breaking" // an operator is about to break the entry with Token; ID is the owner's process
+
+	Canceling EventType = "canceling" // the detached holds and waiters with ID are about to be canceled
+	Canceled  EventType = "canceled"  // the cancellation that started at Since released the locks IDs, and evicted N waiters
+	Remaining EventType = "remaining" // after that cancellation, N entries had ID; IDs are those that also existed before it
 
 	Frozen     EventType = "frozen"     // the freeze of target Name has returned; Until is set if it expires
 	Unfreezing EventType = "unfreezing" // the freeze of target Name is about to be ended
@@ -111,6 +116,7 @@ const (
 	ViaMulti         = "Multi"                       // the grant is recorded only when all locks are held
 	ViaOverride      = "OverrideFreeze"              // freezes do not apply
 	ViaDetachedLease = "LeaseClient.AcquireDetached" // likewise
+	ViaRollback      = "Rollback"                    // the build number may decrease
 )
 
 // ProcessFault is the Kind of faults that affect only the process Proc. They can overlap, so their FaultEnd events
@@ -149,7 +155,10 @@ type Event struct {
 	N         int           `json:"n,omitempty"` // permits, rate-limit tokens, an increment, or an item's attempt number
 	Value     int64         `json:"value,omitempty"`
 	ID        string        `json:"id,omitempty"`
-	IDs       []string      `json:"ids,omitempty"` // the members that a read of a group returned
+	IDs       []string      `json:"ids,omitempty"`    // the members of a pool, or those that a read of a group returned
+	Build     uint64        `json:"build,omitempty"`  // the caller's build number
+	Newer     uint64        `json:"newer,omitempty"`  // for Failed: the build that superseded the caller on the lock Name
+	Reused    bool          `json:"reused,omitempty"` // another call with the same ID had acquired the detached hold
 	Since     time.Duration `json:"since,omitempty"`
 	Until     time.Duration `json:"until,omitempty"`
 	TTL       time.Duration `json:"ttl,omitempty"` // for Started: the process's longest TTL, if the processes differ

@@ -13,6 +13,7 @@ type memorySession interface {
 	driver.Session
 	driver.Surveyor
 	driver.Claimer
+	driver.DetachableEnterer
 }
 
 // A linkedSession is a session of a linkedStore.
@@ -70,6 +71,12 @@ func enter[T any](ctx context.Context, l *link, request func(context.Context) (d
 func (s *linkedSession) Enter(ctx context.Context, q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {
 	return enter(ctx, s.link, func(ctx context.Context) (driver.Entry, *driver.Entry, error) {
 		return s.memorySession.Enter(ctx, q, value)
+	})
+}
+
+func (s *linkedSession) EnterDetachable(ctx context.Context, q driver.Queue, value []byte, mark string) (driver.Entry, *driver.Entry, error) {
+	return enter(ctx, s.link, func(ctx context.Context) (driver.Entry, *driver.Entry, error) {
+		return s.memorySession.EnterDetachable(ctx, q, value, mark)
 	})
 }
 

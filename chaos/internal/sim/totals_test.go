@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,7 +21,25 @@ type totals struct {
 	seen                     map[string]int // how often each fault fired, each check had a case, and each way to acquire succeeded
 }
 
-func newTotals() *totals { return &totals{seen: map[string]int{"upgrade": 0}} }
+// outcomes recognizes the results that must occur, other than a grant for each way to acquire.
+var outcomes = map[string]func(history.Event) bool{
+	"upgrade":                 func(e history.Event) bool { return e.Type == history.Upgraded && e.Err == "" },
+	"second member of a pool": func(e history.Event) bool { return e.Type == history.Granted && slices.Index(e.IDs, e.Name) > 0 },
+	"superseded by a waiter":  func(e history.Event) bool { return e.Newer != 0 && strings.Contains(e.Err, "is waiting") },
+	"superseded by a holder":  func(e history.Event) bool { return e.Newer != 0 && strings.Contains(e.Err, "already acquired") },
+	"reused hold":             func(e history.Event) bool { return e.Type == history.Granted && e.Reused },
+	"canceled hold":           func(e history.Event) bool { return e.Type == history.Canceled && len(e.IDs) > 0 },
+	"evicted waiter":          func(e history.Event) bool { return e.Type == history.Canceled && e.N > 0 },
+	"lost attachment":         func(e history.Event) bool { return e.Type == history.Attached && e.Err != "" },
+}
+
+func newTotals() *totals {
+	total := &totals{seen: map[string]int{}}
+	for name := range outcomes {
+		total.seen[name] = 0
+	}
+	return total
+}
 
 // add returns the number of runs so far.
 func (total *totals) add(out Outcome) int {
@@ -33,17 +52,20 @@ func (total *totals) add(out Outcome) int {
 	for _, name := range Faults() {
 		total.seen["fault "+name] += out.Fired[name]
 	}
-	for _, name := range append([]string{"cause", "cancel", "overlap", "fence"}, check.Checks...) {
+	for _, name := range append([]string{"cause", "cancel", "overlap", "fence", "builds", "rollback", "superseded", "id", "retry", "canceled", "attach"}, check.Checks...) {
 		total.seen["check "+name] += out.Counts.Cases[name]
 	}
 	for _, e := range out.History {
+		for name, occurred := range outcomes {
+			if occurred(e) {
+				total.seen[name]++
+			}
+		}
 		switch {
 		case e.Type == history.Called:
 			total.seen["grant "+cmp.Or(e.Via, e.Kind)] += 0
 		case e.Type == history.Granted:
 			total.seen["grant "+cmp.Or(e.Via, e.Kind)]++
-		case e.Type == history.Upgraded && e.Err == "":
-			total.seen["upgrade"]++
 		}
 	}
 	return total.runs

@@ -146,6 +146,9 @@ func (l *loop) limitWait(ctx context.Context, wait time.Duration) (context.Conte
 // recordFailure records a Failed event and backs off briefly.
 func (l *loop) recordFailure(ctx context.Context, e history.Event, err error) {
 	e.Type, e.Err, e.Abandoned = history.Failed, l.errorText(err), ctx.Err() != nil || time.Until(l.giveUpAt) <= 0
+	if superseded := (*recipes.SupersededError)(nil); errors.As(err, &superseded) {
+		e.Name, e.Newer = superseded.Name, superseded.Newer
+	}
 	if overdue := time.Since(l.giveUpAt); overdue > 0 {
 		e.Until = l.log.Now() - overdue
 	}
@@ -156,6 +159,7 @@ func (l *loop) recordFailure(ctx context.Context, e history.Event, err error) {
 // errClasses lists the sentinel errors that a worker can encounter.
 var errClasses = []error{
 	recipes.ErrHeld, recipes.ErrLost, recipes.ErrUnavailable, recipes.ErrConflict, context.Canceled, context.DeadlineExceeded, errRateLimited,
+	recipes.ErrSuperseded,
 }
 
 // errorText returns err's message. It records a violation if err matches none of errClasses.
@@ -262,7 +266,7 @@ func (l *loop) hold(ctx context.Context, e history.Event, lock lockFunc, use fun
 		l.recordFailure(ctx, e, err)
 		return
 	}
-	e.Token = hold.Token()
+	e.Name, e.Token = hold.Name(), hold.Token() // a pool chooses the lock
 	defer l.recordGrant(hold.Context(), e)()
 	use(hold, e)
 	l.release(e, hold.Unlock)

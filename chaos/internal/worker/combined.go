@@ -31,7 +31,7 @@ func (p *Process) newCombinedAction(spec Loop) (action, error) {
 		c.err = errors.Join(c.err, err)
 		ways["LeaseMutex.Lock"] = c.plain(history.Lease, 0, m.Lock)
 		ways["LeaseMutex.TryLock"] = c.plain(history.Lease, 0, m.TryLock)
-		ways[history.ViaDetachedLease] = c.detached(p.leases)
+		ways[history.ViaDetachedLease] = c.detached(p.leases, c.leaseRequest)
 	}
 	names := slices.Sorted(maps.Keys(ways))
 	return func(ctx context.Context, l *loop) {
@@ -68,23 +68,28 @@ func (c *combined) ways() map[string]action {
 	c.err = errors.Join(c.err, rwErr, semErr, electionErr, jobErr, multiErr)
 	with := func(o recipes.MutexOptions) action { return c.plain(history.Mutex, 0, c.mutex(c.Name, &o).Lock) }
 	return map[string]action{
-		"Lock":              c.plain(history.Mutex, 0, mutex.Lock),
-		"TryLock":           c.plain(history.Mutex, 0, mutex.TryLock),
-		"retained Lock":     c.plain(history.Mutex, 0, retained.Lock),
-		"retained TryLock":  c.plain(history.Mutex, 0, retained.TryLock),
-		"MinHold":           with(recipes.MutexOptions{MinHold: 50 * time.Millisecond}),
-		"MaxHold":           with(recipes.MutexOptions{MaxHold: 10 * time.Millisecond}),
-		history.ViaOverride: with(recipes.MutexOptions{OverrideFreeze: "hotfix"}),
-		"RLock":             c.changing(history.Reader, rw, rw.RLock),
-		"TryRLock":          c.changing(history.Reader, rw, rw.TryRLock),
-		"RWMutex.Lock":      c.changing(history.Writer, rw, rw.Lock),
-		"Acquire(1)":        c.plain(history.Semaphore, 1, sem.Lock),
-		"Acquire(2)":        c.plain(history.Semaphore, 2, sem.Locker(2).Lock),
-		"TryAcquire":        c.plain(history.Semaphore, 1, sem.TryLock),
-		history.ViaMulti:    func(ctx context.Context, l *loop) { c.holdBoth(ctx, l, multi) },
-		"AcquireDetached":   c.detached(c.client),
-		"Campaign":          func(ctx context.Context, l *loop) { c.lead(ctx, l, e) },
-		"Job.Run":           func(ctx context.Context, l *loop) { l.runTick(ctx, j) },
+		"Lock":                       c.plain(history.Mutex, 0, mutex.Lock),
+		"TryLock":                    c.plain(history.Mutex, 0, mutex.TryLock),
+		"retained Lock":              c.plain(history.Mutex, 0, retained.Lock),
+		"retained TryLock":           c.plain(history.Mutex, 0, retained.TryLock),
+		"MinHold":                    with(recipes.MutexOptions{MinHold: 50 * time.Millisecond}),
+		"MaxHold":                    with(recipes.MutexOptions{MaxHold: 10 * time.Millisecond}),
+		history.ViaOverride:          with(recipes.MutexOptions{OverrideFreeze: "hotfix"}),
+		"RLock":                      c.changing(history.Reader, rw, rw.RLock),
+		"TryRLock":                   c.changing(history.Reader, rw, rw.TryRLock),
+		"RWMutex.Lock":               c.changing(history.Writer, rw, rw.Lock),
+		"Acquire(1)":                 c.plain(history.Semaphore, 1, sem.Lock),
+		"Acquire(2)":                 c.plain(history.Semaphore, 2, sem.Locker(2).Lock),
+		"TryAcquire":                 c.plain(history.Semaphore, 1, sem.TryLock),
+		history.ViaMulti:             func(ctx context.Context, l *loop) { c.holdBoth(ctx, l, multi) },
+		"AcquireDetached":            c.detached(c.client, c.anonymousRequest),
+		"AcquireDetached with ID":    c.detached(c.client, c.singleRequest),
+		"AcquireAnyDetached with ID": c.detached(c.client, c.poolRequest),
+		"Pool":                       c.pooled(map[string]*recipes.Mutex{c.Name: retained, c.Partner: c.mutex(c.Partner, nil)}),
+		"Build":                      c.numbered(""),
+		history.ViaRollback:          c.numbered("bad release"),
+		"Campaign":                   func(ctx context.Context, l *loop) { c.lead(ctx, l, e) },
+		"Job.Run":                    func(ctx context.Context, l *loop) { l.runTick(ctx, j) },
 	}
 }
 
@@ -114,10 +119,14 @@ func (c *combined) use(ctx, held context.Context, l *loop, asked <-chan recipes.
 // plain returns an action for a hold whose mode never changes.
 func (c *combined) plain(kind string, permits int, lock lockFunc) action {
 	return func(ctx context.Context, l *loop) {
-		l.hold(ctx, history.Event{Kind: kind, Name: c.Name, N: permits}, lock, func(hold *recipes.Hold, e history.Event) {
-			c.use(ctx, hold.Context(), l, hold.Asked(), func() { l.access(hold, e, permits == 0) })
-		})
+		c.holdPlain(ctx, l, history.Event{Kind: kind, Name: c.Name, N: permits}, lock)
 	}
+}
+
+func (c *combined) holdPlain(ctx context.Context, l *loop, e history.Event, lock lockFunc) {
+	l.hold(ctx, e, lock, func(hold *recipes.Hold, e history.Event) {
+		c.use(ctx, hold.Context(), l, hold.Asked(), func() { l.access(hold, e, e.N == 0) })
+	})
 }
 
 // changing returns an action for a hold that is upgraded and downgraded at random.

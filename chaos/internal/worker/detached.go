@@ -11,46 +11,113 @@ import (
 
 // A detacher is a queue client or a lease client.
 type detacher interface {
-	AcquireDetached(ctx context.Context, name string, d time.Duration, opts *recipes.DetachedOptions) (recipes.DetachedHold, error)
+	AcquireAnyDetached(ctx context.Context, names []string, d time.Duration, opts *recipes.DetachedOptions) (recipes.DetachedHold, error)
 	RenewDetached(ctx context.Context, key recipes.HoldKey, d time.Duration) (recipes.DetachedHold, error)
+	AttachDetached(ctx context.Context, key recipes.HoldKey, d time.Duration) (*recipes.Hold, error)
 	ReleaseDetached(ctx context.Context, key recipes.HoldKey) (released bool, err error)
+	CancelDetached(ctx context.Context, id string, names ...string) (released []string, evicted int, err error)
 }
 
-// detached returns an action for a detached hold that is renewed at random, and so sometimes expires.
-func (c *combined) detached(client detacher) action {
+// detached returns an action for a detached hold. newRequest chooses the locks, the ID and the build number.
+func (c *combined) detached(client detacher, newRequest func(*loop) history.Event) action {
 	return func(ctx context.Context, l *loop) {
-		duration := func() time.Duration {
-			return max(recipes.MinDetachedDuration, time.Duration(l.rand.Int64N(int64(c.Linger/4))))
-		}
-		e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Detached, Name: c.Name})
-		defer cancel()
-		hold, err := client.AcquireDetached(waitCtx, c.Name, duration(), &recipes.DetachedOptions{Try: l.oneIn(4)})
-		if err != nil {
-			l.recordFailure(ctx, e, err)
-			return
-		}
-		held, lose := context.WithCancelCause(context.Background())
-		defer lose(nil)
-		e.Token, e.Until = hold.Key.Token(), l.log.Now()+time.Until(hold.Expires)
-		defer l.recordGrant(held, e)()
-		c.use(ctx, held, l, nil, func() {
-			if l.fencedWrite(held, e); !l.oneIn(4) {
-				return
-			}
-			if err := l.extend(ctx, client, hold.Key, duration(), e); errors.Is(err, recipes.ErrLost) {
-				lose(err)
-			} else if err != nil {
+		e := newRequest(l)
+		e.Kind, e.Name = history.Detached, c.Name
+		if e.ID != "" && l.oneIn(8) && !l.calm.Load() { // other loops may be at any step with this ID
+			cancelCtx, cancel := context.WithTimeout(ctx, unlockTimeout)
+			if err := l.cancelID(cancelCtx, client, e); err != nil {
 				l.errorText(err)
 			}
-		})
-		l.release(e, func(ctx context.Context) error {
-			released, err := client.ReleaseDetached(ctx, hold.Key)
-			if err == nil && !released {
-				return recipes.ErrLost
+			cancel()
+		}
+		for again := true; again && ctx.Err() == nil; {
+			again = c.holdDetached(ctx, l, client, e)
+		}
+	}
+}
+
+func (c *combined) duration(l *loop) time.Duration {
+	return max(recipes.MinDetachedDuration, time.Duration(l.rand.Int64N(int64(c.Linger/4))))
+}
+
+// holdDetached is one attempt of a pipeline's step. It reports whether the step must be retried, and then keeps the hold.
+func (c *combined) holdDetached(ctx context.Context, l *loop, client detacher, e history.Event) (again bool) {
+	again = e.ID != "" && l.oneIn(4)
+	e, waitCtx, cancel := l.begin(ctx, e)
+	defer cancel()
+	hold, err := client.AcquireAnyDetached(waitCtx, e.IDs, c.duration(l), &recipes.DetachedOptions{Try: l.oneIn(4), ID: e.ID, Build: e.Build})
+	if err != nil {
+		l.recordFailure(ctx, e, err)
+		return again
+	}
+	held, lose := context.WithCancelCause(context.Background())
+	defer lose(nil)
+	e.Name, e.Token, e.Reused, e.Until = hold.Key.Name(), hold.Key.Token(), hold.Reused, l.log.Now()+time.Until(hold.Expires)
+	defer l.recordGrant(held, e)()
+	handle := func(err error) {
+		if errors.Is(err, recipes.ErrLost) {
+			lose(err)
+		} else if err != nil {
+			l.errorText(err)
+		}
+	}
+	if l.oneIn(3) {
+		handle(c.useAttached(ctx, l, client, hold.Key, e))
+	} else {
+		c.use(ctx, held, l, nil, func() {
+			if l.fencedWrite(held, e); l.oneIn(4) { // so the hold sometimes expires
+				handle(l.extend(ctx, client, hold.Key, c.duration(l), e))
 			}
-			return err
 		})
 	}
+	if !again {
+		l.releaseDetached(client, hold.Key, e)
+	}
+	return again
+}
+
+// releaseDetached releases a hold by its key or by its ID.
+func (l *loop) releaseDetached(client detacher, key recipes.HoldKey, e history.Event) {
+	l.release(e, func(ctx context.Context) error {
+		if e.ID != "" && l.oneIn(3) && !l.calm.Load() {
+			return l.cancelID(ctx, client, e)
+		}
+		released, err := client.ReleaseDetached(ctx, key)
+		if err == nil && !released {
+			return recipes.ErrLost
+		}
+		return err
+	})
+}
+
+// useAttached works under an attached hold, and records when its context ends. It returns the error of AttachDetached.
+func (c *combined) useAttached(ctx context.Context, l *loop, client detacher, key recipes.HoldKey, e history.Event) error {
+	attachCtx, cancel := context.WithTimeout(ctx, unlockTimeout)
+	defer cancel()
+	end := e
+	end.Type, end.Since, end.TTL = history.Attached, l.log.Now(), c.duration(l)
+	hold, err := client.AttachDetached(attachCtx, key, end.TTL)
+	if err != nil {
+		return err
+	}
+	recorded := make(chan struct{})
+	context.AfterFunc(hold.Context(), func() {
+		defer close(recorded)
+		if cause := context.Cause(hold.Context()); errors.Is(cause, recipes.ErrLost) {
+			end.Err = cause.Error()
+		}
+		end.Until = l.log.Now() + time.Until(hold.Deadline())
+		l.log.Add(end)
+	})
+	e.Token = hold.Token()
+	c.use(ctx, hold.Context(), l, hold.Asked(), func() { l.fencedWrite(hold.Context(), e) })
+	unlockCtx, cancel := context.WithTimeout(ctx, unlockTimeout)
+	defer cancel()
+	if err := hold.Unlock(unlockCtx); err != nil {
+		l.errorText(err)
+	}
+	<-recorded
+	return nil
 }
 
 // extend renews a detached hold, and records a success.

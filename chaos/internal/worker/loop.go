@@ -32,7 +32,7 @@ type Loop struct {
 	Redial bool
 
 	// The remaining fields apply to the kind [history.Combined].
-	Partner string        // the other lock in a Multi
+	Partner string        // the other lock in a Multi or a Pool
 	Leases  bool          // also acquire the lock with a lease client
 	Linger  time.Duration // the maximum duration of a long hold
 	Seed    uint64        // for the choices on which all processes agree
