@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -29,6 +30,9 @@ func (c *combined) detached(client detacher, newRequest func(*loop) history.Even
 				l.errorText(err)
 			}
 			cancel()
+		}
+		if e.ID != "" && l.oneIn(2) { // calls with one ID would otherwise rarely start within a round trip of each other
+			retry.Sleep(ctx, time.Second-l.log.Now()%time.Second)
 		}
 		for again := true; again && ctx.Err() == nil; {
 			again = c.holdDetached(ctx, l, client, e)
