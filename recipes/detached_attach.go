@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -101,6 +102,10 @@ func (a *attachment) monitor(s *session) {
 	if s.startKeepalive(); a.key.queued {
 		s.watchInbox()
 	}
+	missing := make(chan struct{}, 1) // a store can hold a mutex while it calls the sink, which must not wait for a request
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { a.confirmLosses(s, missing) })
 	listed := false
 	err := c.reader.Watch(s.ctx, driver.Scope{Space: driver.SpaceLock, Name: a.key.name}, func(ev driver.Event) {
 		own := ev.Entry.ID == a.key.id
@@ -108,16 +113,30 @@ func (a *attachment) monitor(s *session) {
 		case ev.Type == driver.Reset, ev.Type == driver.Put && own:
 			listed = own
 		case ev.Type == driver.Delete && own, ev.Type == driver.Synced && !listed:
-			// A watch can be stale, and on Redlock it can miss a hold.
-			if err := a.Renew(s.ctx); errors.Is(err, driver.ErrGone) {
-				s.terminate(&LostError{Reason: LostUnknown})
+			select {
+			case missing <- struct{}{}:
+			default:
 			}
 		}
 	})
 	if s.ctx.Err() == nil && c.ctx.Err() == nil {
 		c.Warn(s.ctx, fmt.Errorf("lock %q: cannot watch the hold, so only a renewal will detect its loss: %w", a.key.name, mapError(err)))
 	}
-	<-s.ctx.Done()
+}
+
+// confirmLosses renews the hold whenever the watch reports it missing, until the session ends. A watch can be stale, and on
+// Redlock it can miss a hold.
+func (a *attachment) confirmLosses(s *session, missing <-chan struct{}) {
+	for {
+		select {
+		case <-s.ctx.Done():
+			return
+		case <-missing:
+			if err := a.Renew(s.ctx); errors.Is(err, driver.ErrGone) {
+				s.terminate(&LostError{Reason: LostUnknown})
+			}
+		}
+	}
 }
 
 func (a *attachment) ID() string                  { return a.entry.Session }
