@@ -134,5 +134,5 @@ func isPassword(name string) bool {
 }
 
 func isCredential(name string) bool {
-	return isPassword(name) || hasWord("user username passwordfile passfile sentineluser sentinelusername sentinelpasswordfile", Fold(name))
+	return isPassword(name) || hasWord("user username passwordfile passfile sentineluser sentinelusername sentinelpasswordfile sasl keytab ccache acl", Fold(name))
 }
