@@ -130,6 +130,9 @@ func TestEmptyBackend(t *testing.T) {
 			}
 			code, _, stderr := run(t, []string{"LOCKCTL_BACKEND=" + b.url}, "problems")
 			require.Equal(t, b.hasNote, code != cmdutil.ExitOK, "a monitoring check must notice a missing table: %s", stderr)
+			code, _, stderr = run(t, []string{"LOCKCTL_BACKEND=" + b.url}, "release", "x", "--id", "7")
+			require.Equal(t, name == "DynamoDB", strings.Contains(stderr, "does not support acquire"), stderr)
+			require.Equal(t, name != "DynamoDB", code == cmdutil.ExitOK, "a cleanup step must succeed: %s", stderr)
 			if b.missing != "" {
 				code, _, stderr := run(t, []string{"LOCKCTL_BACKEND=" + b.missing}, "ls")
 				require.NotEqual(t, cmdutil.ExitOK, code, stderr)

@@ -41,7 +41,7 @@ superseded.`,
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			isSet := cmd.Flags().Changed
-			if err := cmp.Or(o.parse(args, nil, -1, isSet), checkHoldDuration(o.duration, isSet)); err != nil {
+			if err := cmp.Or(o.parseCommon(args, nil, -1, isSet), checkHoldDuration(o.duration, isSet)); err != nil {
 				return err
 			}
 			o.ref.warnAboutID(env)

@@ -82,7 +82,7 @@ func NewHoldCommand(env *cmdutil.Env) *cobra.Command {
 			return cobra.MatchAll(cmdline.NameArgs(1, maxNames), noLockSubcommand)(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := o.parseArgs(cmd, args); err != nil {
+			if err := o.parse(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {
 				return err
 			}
 			return cmdrun.WithStdio(cmd.Context(), env, o.Options, cmd.Flags().Changed("output"), func(ctx context.Context) error {

@@ -52,9 +52,8 @@ func (o *holdOptions) addFlags(flags *pflag.FlagSet) {
 	help.MarkAdvanced(flags, "fail-on-deadlock", "for", "rollback", "limit", "min-hold", "max-hold", "path", "release-when-asked")
 }
 
-// parseArgs stores and validates the arguments and flags of hold.
-func (o *holdOptions) parseArgs(cmd *cobra.Command, args []string) (err error) {
-	isSet, dash := cmd.Flags().Changed, cmd.ArgsLenAtDash()
+// parse stores and validates the arguments and flags of hold. The arguments from index dash onward followed "--".
+func (o *holdOptions) parse(args []string, dash int, isSet func(flag string) bool) (err error) {
 	if isSet("key") {
 		if args, dash, err = o.withKeyName(args, dash); err != nil {
 			return err
@@ -68,15 +67,15 @@ func (o *holdOptions) parseArgs(cmd *cobra.Command, args []string) (err error) {
 		return err
 	}
 	args, dash = cmdline.NormalizeDash(args, dash)
-	if err := o.parse(slices.Concat(args[:max(dash, 1)], members), args[max(dash, 1):], min(dash, 1), isSet); err != nil {
+	if err := o.parseCommon(slices.Concat(args[:max(dash, 1)], members), args[max(dash, 1):], min(dash, 1), isSet); err != nil {
 		return err
 	}
 	return o.parseAttach(isSet)
 }
 
-// parse stores and validates what hold and acquire share. dash is 1 if "--" followed the names, 0 if it preceded them, and
+// parseCommon stores and validates what hold and acquire share. dash is 1 if "--" followed the names, 0 if it preceded them, and
 // otherwise -1.
-func (o *holdOptions) parse(names, command []string, dash int, isSet func(flag string) bool) error {
+func (o *holdOptions) parseCommon(names, command []string, dash int, isSet func(flag string) bool) error {
 	if o.Names = names; !o.Any {
 		o.Names = slices.Sorted(slices.Values(names))
 	}
