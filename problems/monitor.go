@@ -278,7 +278,7 @@ func (m *Monitor) Backend(source Source, away time.Time, problem string, now tim
 // Relevant reports whether a hold should be passed to [Monitor.Ended]. It returns true for a leader's term that
 // has ended, and for a lock that was lost because its session ended.
 func Relevant(h recipes.HoldRecord) bool {
-	return !h.Granted.IsZero() && !h.Ended.IsZero() &&
+	return !h.Granted.IsZero() && !h.Ended.IsZero() && !h.Withdrew() &&
 		(h.Kind == recipes.KindElection || h.End == recipes.EndSession && h.Kind.Family() == recipes.KindLock)
 }
 

@@ -2,12 +2,14 @@ package recipes_test
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/detachtest"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -99,5 +101,23 @@ func TestAttachedHoldIsRenewedUntilItsClientCloses(t *testing.T) {
 		time.Sleep(time.Until(attached.Deadline()))
 		require.True(t, waiter.Waiting())
 		locktest.Unlock(t, waiter.Granted(t))
+	})
+}
+
+func TestPoolWaiterReadsAtAConstantRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := memory.NewServer()
+		c := openMemory(t, server)
+		var names []string
+		for i := range 50 {
+			names = append(names, strconv.Itoa(i))
+			locktest.Lock(t, buildMutex(t, c, names[i], 0).Lock)
+		}
+		waiter := detachtest.AcquireAs(t, c, "run", names...)
+		time.Sleep(time.Minute)
+		before := server.Counts()
+		time.Sleep(time.Minute)
+		require.LessOrEqual(t, int(server.Counts().Reads-before.Reads), 70)
+		require.True(t, waiter.Waiting())
 	})
 }

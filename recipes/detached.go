@@ -29,6 +29,7 @@ type DetachedOptions struct {
 	// ID makes the call idempotent. If a hold with this ID exists, or a concurrent call acquires one, the call renews
 	// and returns that hold. The ID must be unique to the work, as that of a CI run is, and is at most 256 bytes
 	// without control characters. See [Client.FindDetached] and [Client.CancelDetached]. Defaults to none.
+	// Reusing a hold with another Build fails with [ErrConflict].
 	ID string
 	// Backend is any text that identifies the backend, for [HoldKey.MatchesBackend]. Defaults to none.
 	Backend string
@@ -100,7 +101,7 @@ func (c *Client) RenewDetached(ctx context.Context, key HoldKey, d time.Duration
 
 // ReleaseDetached releases a detached hold, and never a later hold of the same lock. It is idempotent: if the hold
 // has already ended, it changes nothing and returns false. It retries and fails as [Client.RenewDetached] does,
-// except that it never returns [ErrLost].
+// except that it never returns [ErrLost]. If work is attached to the hold, it uses [Client.Break] to stop that first.
 func (c *Client) ReleaseDetached(ctx context.Context, key HoldKey) (released bool, err error) {
 	return c.detachedHolds().release(ctx, key)
 }
@@ -137,7 +138,7 @@ func (c *leaseCore) RenewDetached(ctx context.Context, key HoldKey, d time.Durat
 	return c.detachedHolds().renew(ctx, key, d)
 }
 
-// ReleaseDetached is like [Client.ReleaseDetached]. It returns [ErrInvalid] for a key from a [Client].
+// ReleaseDetached is like [Client.ReleaseDetached], but does not wait for attached work. It returns [ErrInvalid] for a key from a [Client].
 func (c *leaseCore) ReleaseDetached(ctx context.Context, key HoldKey) (released bool, err error) {
 	return c.detachedHolds().release(ctx, key)
 }

@@ -121,7 +121,7 @@ func (s detachedHolds) detachOrRelease(ctx context.Context, h *Hold, d time.Dura
 	}
 	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.client.opts.CloseTimeout)
 	defer cancel()
-	if _, releaseErr := s.release(cleanup, key); releaseErr != nil {
+	if _, releaseErr := s.remove(cleanup, key); releaseErr != nil {
 		if s.sharesSession() { // the entry would last as long as the client
 			h.unlockAsync()
 		}

@@ -3,8 +3,10 @@ package recipes
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -59,6 +61,7 @@ func (s detachedHolds) attach(ctx context.Context, key HoldKey, d time.Duration)
 		session := newSession(s.client, a, start)
 		session.renewalInterval, session.inbox.notices = min(session.renewalInterval, maxAttachInterval), map[string]notice{}
 		qe := &queueEntry{lock: &l, session: session, stored: a.entry}
+		a.own = qe
 		_ = session.track(qe) // a new session has room
 		if !s.client.spawn(func() { a.monitor(session) }) {
 			return nil, ErrClosed
@@ -77,6 +80,9 @@ type attachment struct {
 	key   HoldKey
 	ttl   time.Duration
 	entry driver.Entry
+
+	own          *queueEntry // stands for entry in the session
+	announcement *queueEntry // nil if there is none
 }
 
 // open reads the hold and renews it. It returns the time from which the renewal counts.
@@ -91,8 +97,60 @@ func (a *attachment) open(ctx context.Context) (start time.Time, err error) {
 		stored := cmp.Or(time.Duration(meta.Duration)*time.Millisecond, defaultAttachDuration)
 		a.ttl = min(max(stored, defaultLeaseTTL), MaxDetachedDuration)
 	}
-	_, err = a.holds.extend(ctx, a.key, a.ttl, func(meta *entryMeta) { start, meta.Attached = time.Now(), true })
+	a.announce(ctx)
+	_, err = a.holds.extend(ctx, a.key, a.ttl, func(*entryMeta) { start = time.Now() })
+	if err != nil {
+		a.retract()
+	}
 	return start, err
+}
+
+// announce adds a notice to the hold's inbox, so that a break or a release gives the work time to stop. The notice targets no
+// entry, which makes its readers ignore it, and it ends with this client's own session.
+func (a *attachment) announce(ctx context.Context) {
+	if !a.key.queued || a.entry.ID == "" {
+		return
+	}
+	c, err := a.holds.client, error(nil)
+	if a.announcement, err = c.enterInbox(ctx, a.entry.Session, c.newNotice(noticeAttached, a.key.name, "", "")); err != nil && ctx.Err() == nil {
+		c.Warn(ctx, fmt.Errorf("a break or a release will not wait for this work to stop: %w", err))
+	}
+}
+
+func (a *attachment) retract() {
+	if a.announcement != nil {
+		a.announcement.leave()
+	}
+}
+
+// hasAttachments reports whether work may be running under a detached hold.
+func (c *Client) hasAttachments(ctx context.Context, hold driver.Entry) bool {
+	entries, err := c.list(ctx, driver.Scope{Space: driver.SpaceInbox, Name: hold.Session})
+	return err != nil && !errors.Is(err, ErrDenied) || hasAnnouncement(entries, hold.Queue.Name)
+}
+
+func hasAnnouncement(inbox []driver.Entry, name string) bool {
+	return slices.ContainsFunc(inbox, func(e driver.Entry) bool {
+		var n notice
+		return json.Unmarshal(e.Value, &n) == nil && n.Kind == noticeAttached && n.Lock == name
+	})
+}
+
+// breakIfAttached ends a hold with a break if work is running under it, so that the work stops before the next owner starts.
+// ended is false if the caller must still remove the hold.
+func (s detachedHolds) breakIfAttached(ctx context.Context, key HoldKey) (ended bool, err error) {
+	var attached *driver.Entry
+	_, err = s.change(ctx, key, func(ctx context.Context, e driver.Entry) error {
+		inbox, err := s.client.list(ctx, driver.Scope{Space: driver.SpaceInbox, Name: e.Session})
+		if hasAnnouncement(inbox, key.name) {
+			attached = &e
+		}
+		return err
+	})
+	if err != nil && !errors.Is(err, ErrDenied) { // a release needs no access to the inbox
+		return false, err
+	}
+	return attached != nil && s.client.Break(ctx, key.name, readEntry(*attached), "released while work was running under it") == nil, nil
 }
 
 // monitor runs the session until it ends. It ends the session when the hold's entry disappears or the client is closed.
@@ -144,19 +202,32 @@ func (a *attachment) TTL() time.Duration          { return a.ttl }
 func (a *attachment) Done() <-chan struct{}       { return nil }
 func (a *attachment) Prompt() bool                { return false }
 func (a *attachment) Close(context.Context) error { return nil }
-func (a *attachment) sessionEnded(*session)       {}
+func (a *attachment) sessionEnded(*session)       { a.retract() }
 func (a *attachment) holdReleased(s *session)     { s.terminate(&LostError{Reason: LostClosed}) }
 
 func (a *attachment) Renew(ctx context.Context) error {
-	_, err := a.holds.extend(ctx, a.key, a.ttl, func(meta *entryMeta) { meta.Attached = true })
+	_, err := a.holds.renew(ctx, a.key, a.ttl)
 	if errors.Is(err, ErrLost) {
 		return driver.ErrGone
 	}
 	return err
 }
 
-// Leave keeps the entry. Its renewal proves that the lock was held until the work ended.
-func (a *attachment) Leave(ctx context.Context, _ driver.Entry) error { return a.Renew(ctx) }
+// Leave keeps the entry, and its renewal proves that the lock was held until the work ended. After a break, the last
+// attachment removes the entry instead.
+func (a *attachment) Leave(ctx context.Context, _ driver.Entry) error {
+	if a.retract(); a.announcement != nil {
+		awaitRemovals(ctx, a.announcement.session.pendingRemovals(a.announcement.lock.queue))
+	}
+	if lost := (*LostError)(nil); !errors.As(a.own.lossError(), &lost) || lost.Reason != LostBroken {
+		return a.Renew(ctx)
+	}
+	if a.holds.client.hasAttachments(ctx, a.entry) {
+		return nil
+	}
+	_, err := a.holds.remove(ctx, a.key)
+	return err
+}
 
 func (a *attachment) Update(context.Context, driver.Entry, []byte) (driver.Entry, error) {
 	return a.entry, &InvalidError{Field: "hold", Problem: "is attached to a detached hold, which cannot publish a value"}

@@ -116,20 +116,11 @@ var errTwin = errors.New("another call with the same ID has acquired the lock")
 
 // acquireOnce is acquire for a request with an ID.
 func (s detachedHolds) acquireOnce(ctx context.Context, r detachedRequest, lock Locker[*Hold]) (DetachedHold, error) {
-	var scopes []driver.Scope
-	for _, name := range r.names {
-		scopes = append(scopes, driver.Scope{Space: driver.SpaceLock, Name: name})
-	}
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		if hold, err := s.reuse(ctx, r); !errors.Is(err, ErrLost) {
 			return hold, err
 		}
-		waitCtx, stop := s.client.abortOnEntry(ctx, scopes, func(e driver.Entry) error {
-			if _, ok := s.holdWithID(e, r.ID); ok {
-				return errTwin
-			}
-			return nil
-		})
+		waitCtx, stop := s.abortOnTwin(ctx, r)
 		h, err := r.lock(waitCtx, lock)
 		if stop(); err == nil {
 			if err = s.checkTwins(ctx, r, h); err == nil {
@@ -146,6 +137,23 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r detachedRequest, lock 
 			return DetachedHold{}, err
 		}
 	}
+}
+
+// twinPollInterval is how often a waiter checks one of its locks for a twin. Watches would make each waiter of a pool read
+// every entry of every member.
+const twinPollInterval = time.Second
+
+// abortOnTwin returns a context that is canceled with errTwin once a twin has detached a hold. The caller must call stop.
+func (s detachedHolds) abortOnTwin(ctx context.Context, r detachedRequest) (_ context.Context, stop func()) {
+	return abortOn(ctx, func(ctx context.Context, abort context.CancelCauseFunc) {
+		for i := 0; ctx.Err() == nil; i++ {
+			twin, _ := s.firstWithID(ctx, r.ID, r.names[i%len(r.names)]) // the wait itself reports errors
+			if twin != nil && readEntry(*twin).IsDetached() {
+				abort(errTwin)
+			}
+			retry.Sleep(ctx, twinPollInterval)
+		}
+	})
 }
 
 // awaitTwin reports whether a twin has detached a hold. It waits briefly for a twin that is about to do so.
@@ -176,9 +184,18 @@ func (s detachedHolds) reuse(ctx context.Context, r detachedRequest) (DetachedHo
 		defer cancel()
 	}
 	hold, err := s.findByID(ctx, r.ID, r.names)
-	if err == nil {
-		hold, err = s.renew(ctx, hold.Key, r.duration)
+	if err == nil && r.Build != 0 { // another number would run without having been admitted
+		_, err = s.change(ctx, hold.Key, func(_ context.Context, e driver.Entry) error {
+			if readEntry(e).Build() != r.Build {
+				return fmt.Errorf("lock %q: %w: the hold with this ID was not acquired as build %d; release it first", e.Queue.Name, ErrConflict, r.Build)
+			}
+			return nil
+		})
 	}
+	if err != nil {
+		return DetachedHold{}, err
+	}
+	hold, err = s.renew(ctx, hold.Key, r.duration)
 	hold.Reused = err == nil
 	return hold, err
 }

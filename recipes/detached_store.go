@@ -102,6 +102,19 @@ func (s detachedHolds) release(ctx context.Context, key HoldKey) (released bool,
 	if err := s.checkKey(key); err != nil {
 		return false, err
 	}
+	if key.queued {
+		if released, err = s.breakIfAttached(ctx, key); err != nil {
+			return false, fmt.Errorf("release lock %q: %w", key.name, err)
+		}
+	}
+	if released {
+		return true, nil
+	}
+	return s.remove(ctx, key)
+}
+
+// remove is release without regard for attached work.
+func (s detachedHolds) remove(ctx context.Context, key HoldKey) (removed bool, err error) {
 	unconfirmed := false // an earlier request may have removed the entry
 	found, err := s.change(ctx, key, func(ctx context.Context, e driver.Entry) (err error) {
 		if key.queued {

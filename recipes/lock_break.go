@@ -47,7 +47,7 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 	if err != nil {
 		return fmt.Errorf("break lock %q: %w", name, err)
 	}
-	if meta, _ := decodeMeta(target.Value); sent != nil && !meta.Expires.IsZero() && !meta.Attached { // only the history reads the notice
+	if sent != nil && readEntry(*target).IsDetached() && !c.hasAttachments(ctx, *target) { // only the history reads the notice
 		defer sent.leave()
 	} else if sent != nil {
 		grace, cancel := context.WithTimeout(ctx, c.opts.BreakGrace+sent.session.noticeDelay())

@@ -113,13 +113,24 @@ func (a *acquisition) runUnlessSuperseded(ctx context.Context) (*Hold, error) {
 	if cancel(); err != nil && !errors.Is(err, ErrUnavailable) { // the wait handles an outage
 		return nil, err
 	}
-	waitCtx, stop := l.client.abortOnEntry(ctx, waiterScopes(l.name), l.supersededBy)
+	waitCtx, stop := abortOn(ctx, l.watchBuilds(driver.SpaceLock), l.watchBuilds(driver.SpaceWait))
 	defer stop()
 	hold, err := a.queueUp(waitCtx)
 	if cause := context.Cause(waitCtx); err != nil && ctx.Err() == nil && cause != nil {
 		return nil, cause
 	}
 	return hold, err
+}
+
+// watchBuilds returns a monitor that aborts the wait when a newer build appears in the given space.
+func (l *lockable) watchBuilds(space string) waitMonitor {
+	return func(ctx context.Context, abort context.CancelCauseFunc) {
+		_ = l.client.reader.Watch(ctx, driver.Scope{Space: space, Name: l.name}, func(ev driver.Event) { // admitBuild reports a lack of access
+			if err := l.supersededBy(ev.Entry); err != nil && ev.Type == driver.Put {
+				abort(err)
+			}
+		})
+	}
 }
 
 // admitBuild records the build number of an entry at the front of the queue, unless it is superseded. On error, it leaves
@@ -136,6 +147,7 @@ func (qe *queueEntry) admitBuild(ctx context.Context) error {
 			return nil
 		case errors.Is(err, ErrSuperseded), errors.Is(context.Cause(ctx), ErrSuperseded):
 			qe.withdraw(withdrawnForBuild)
+			awaitRemovals(ctx, qe.session.pendingRemovals(l.queue)) // if the process exited first, the entry would look like a lost hold
 			return err
 		case lost != nil:
 			err = lost

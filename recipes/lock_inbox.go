@@ -24,9 +24,10 @@ type Request struct {
 
 // The values of notice.Kind.
 const (
-	noticeAsk   = "ask"
-	noticeBreak = "break"
-	noticeProbe = "probe" // see lock_probe.go
+	noticeAsk      = "ask"
+	noticeBreak    = "break"
+	noticeProbe    = "probe"    // see lock_probe.go
+	noticeAttached = "attached" // see attachment.announce
 )
 
 // A notice is the stored value of an inbox entry.

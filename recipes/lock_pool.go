@@ -13,6 +13,9 @@ import (
 // maxPoolMembers limits a Pool, whose waiters have an entry for each member.
 const maxPoolMembers = 1024
 
+// maxObservedMembers limits the calls of Trace.Blocked, for which a waiter keeps reading the whole queue.
+const maxObservedMembers = 3
+
 // A Pool acquires whichever of several locks is free first, such as one of three staging environments. The
 // hold's Name method returns the member that the caller got.
 //
@@ -20,7 +23,8 @@ const maxPoolMembers = 1024
 // the wait queue of every member, so it is served in FIFO order on each. The pool skips members that are frozen,
 // that the caller already holds, or for which its build is superseded.
 //
-// Deadlock detection ignores a wait for a pool. A [Trace] sees a separate wait for each member.
+// Deadlock detection ignores a wait for a pool. A [Trace] sees a separate wait for each member, and what
+// blocks the first three.
 //
 // Create a Pool with [NewPool]. It does not contact a backend until it is used, does not need to be closed, and
 // is safe for concurrent use.
@@ -66,9 +70,9 @@ func (p *Pool[H]) Lock(ctx context.Context) (H, error) {
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
-	for _, member := range p.members {
+	for i, member := range p.members {
 		wg.Go(func() {
-			call := &poolCall{turn: w.turn}
+			call := &poolCall{turn: w.turn, unobserved: i >= maxObservedMembers}
 			defer call.ended.Store(true)
 			hold, err := member.Lock(context.WithValue(waitCtx, poolCallKey{}, call))
 			if w.record(hold, err, ctx.Err() != nil) {
@@ -171,6 +175,7 @@ func discard(held Held) {
 // only until it has ended. A nil *poolCall always has the turn.
 type poolCall struct {
 	turn           chan struct{} // shared by the members; full while one of them has the turn
+	unobserved     bool
 	hasTurn, ended atomic.Bool
 }
 

@@ -99,7 +99,6 @@ type entryMeta struct {
 	Expires  time.Time `json:"expires,omitzero"`      // set for a detached hold, by the clock of its last renewer
 	Duration int64     `json:"duration_ms,omitempty"` // with which a detached hold was acquired
 	HoldID   string    `json:"hold_id,omitempty"`     // see DetachedOptions.ID
-	Attached bool      `json:"attached,omitempty"`    // a process has attached to the detached hold, and may act on a break
 
 	Build    uint64     `json:"build,omitempty"`    // see MutexOptions.Build
 	Declined withdrawal `json:"declined,omitempty"` // like Withdrawn, for the reasons that older versions don't know

@@ -8,25 +8,20 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// abortOnEntry returns the context for a wait that another owner's entry can make pointless. Once the wait has lasted for
-// observeDelay, it watches the given queues, and cancels the context with the first error that check returns. A watch can
-// skip entries or fail, so safety must not depend on it. The caller must call stop.
-func (c *Client) abortOnEntry(ctx context.Context, scopes []driver.Scope, check func(driver.Entry) error) (_ context.Context, stop func()) {
+// A waitMonitor runs until ctx is done, and calls abort if a wait has become pointless. It can fail, so safety must not depend
+// on it.
+type waitMonitor func(ctx context.Context, abort context.CancelCauseFunc)
+
+// abortOn returns the context for a wait, and starts the monitors once that wait has lasted for observeDelay. The caller must
+// call stop.
+func abortOn(ctx context.Context, monitors ...waitMonitor) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
-	for _, scope := range scopes {
+	for _, monitor := range monitors {
 		wg.Go(func() {
-			if retry.Sleep(ctx, observeDelay) != nil {
-				return
+			if retry.Sleep(ctx, observeDelay) == nil {
+				monitor(ctx, cancel)
 			}
-			_ = c.reader.Watch(ctx, scope, func(ev driver.Event) { // the wait itself reports a lack of access
-				if ev.Type != driver.Put {
-					return
-				}
-				if err := check(ev.Entry); err != nil {
-					cancel(err)
-				}
-			})
 		})
 	}
 	return ctx, func() {

@@ -59,12 +59,13 @@ func enclosingSessions(ctx context.Context) []string {
 
 // observed calls acquire with an observer, unless there is nothing to observe.
 func (l *lockable) observed(ctx context.Context, kind Kind, acquire func(context.Context) (*Hold, error)) (*Hold, error) {
-	if l.queue.Space != driver.SpaceLock {
+	pool := poolCallOf(ctx)
+	if l.queue.Space != driver.SpaceLock || pool != nil && pool.unobserved {
 		return acquire(ctx)
 	}
 	var holds *Hold
 	var sessions []string
-	if l.client.store != nil && poolCallOf(ctx) == nil { // a cycle through one member of a pool is not a deadlock
+	if l.client.store != nil && pool == nil { // a cycle through one member of a pool is not a deadlock
 		holds, _ = ctx.Value(holdKey{}).(*Hold)
 		sessions = enclosingSessions(ctx)
 	}

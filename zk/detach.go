@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path"
 	"strings"
-	"sync"
 	"time"
 
 	gozk "github.com/go-zookeeper/zk"
@@ -16,8 +15,8 @@ import (
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
-// A detached hold is a persistent node, whose expiry other clients enforce by the server's clock. A TTL node would not do,
-// because its TTL cannot change.
+// A detached hold is a persistent node, whose expiry other clients enforce by the server's clock; see reap.go. A TTL node
+// would not do, because its TTL cannot change.
 //
 // The node is persistent from the moment that it joins the queue. Replacing an ephemeral node after the grant would be unsafe:
 // the next waiter would take the deletion for a release. Until the node is extended, it is valid for as long as its
@@ -26,12 +25,8 @@ import (
 var (
 	_ driver.Detacher          = (*store)(nil)
 	_ driver.EntryDetacher     = (*store)(nil)
-	_ driver.Reaper            = (*store)(nil)
 	_ driver.DetachableEnterer = (*session)(nil)
 )
-
-// presenceInterval is how often a client checks that the owner of a waiting entry is still alive.
-const presenceInterval = 2 * time.Second
 
 // presencePath returns the path of a session's presence node. Readers of the inbox ignore it.
 func (s *store) presencePath(session string) string {
@@ -52,10 +47,15 @@ type expiry struct {
 	Until int64 `json:"zk_until"` // the previous expiry by the server's clock, in case that is later
 }
 
+func readExpiry(value []byte) (x expiry) {
+	_ = json.Unmarshal(value, &x) // a malformed entry counts as a waiter
+	return x
+}
+
 // expiryOf returns when a node expires by the server's clock, in Unix milliseconds, or 0 if it was never extended.
 func expiryOf(n wire.Node) int64 {
-	var x expiry
-	if json.Unmarshal(n.Data, &x) != nil || x.TTL <= 0 {
+	x := readExpiry(n.Data)
+	if x.TTL <= 0 {
 		return 0
 	}
 	return max(n.Stat.Mtime+x.TTL, x.Until)
@@ -132,19 +132,13 @@ func (s *session) removeWaitingIn(ctx context.Context, dir string) error {
 		}
 		n, err := s.zk.get(ctx, dir+"/"+name)
 		if err == nil && expiryOf(n) == 0 {
-			err = s.zk.deleteUnchanged(ctx, dir+"/"+name, n)
+			_, err = s.zk.multi(ctx, s.store.releaseOps(dir+"/"+name, n.Stat.Version))
 		}
 		if err != nil && !isConflict(err) {
 			return err
 		}
 	}
 	return ignoreNoNode(err)
-}
-
-// deleteUnchanged deletes a node unless it was written since it was read as n.
-func (z *zkSession) deleteUnchanged(ctx context.Context, node string, n wire.Node) error {
-	_, err := call(ctx, z, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(node, n.Stat.Version) })
-	return opError("delete", node, err)
 }
 
 // DetachesEntries implements driver.EntryDetacher.
@@ -200,61 +194,10 @@ func (s *store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl ti
 // Remove implements driver.Detacher.
 func (s *store) Remove(ctx context.Context, e driver.Entry) error {
 	return s.withNode(ctx, e, func(ctx context.Context, z *zkSession, node string) error {
-		return (&session{store: s, zk: z}).remove(ctx, node)
+		err := s.release(ctx, z, node)
+		if ignoreNoNode(err) == nil {
+			z.conn.budget.release(node)
+		}
+		return err
 	})
-}
-
-// Reap implements driver.Reaper.
-func (s *store) Reap(ctx context.Context, e driver.Entry) (next time.Duration, err error) {
-	err = s.withNode(ctx, e, func(ctx context.Context, z *zkSession, node string) error {
-		n, err := z.get(ctx, node)
-		if err != nil {
-			return err
-		}
-		if expires := expiryOf(n); expires != 0 {
-			next, err = s.clock.until(ctx, z, path.Dir(node), time.UnixMilli(expires))
-		} else if _, err = z.statUnreadable(ctx, s.presencePath(detachableSession(e.ID))); err == nil {
-			next = presenceInterval
-		} else if e.Queue.Raw == "" { // otherwise, the owner may have another root
-			err = ignoreNoNode(err)
-		} else {
-			next, err = time.Hour, nil
-		}
-		if err != nil || next > 0 {
-			return err
-		}
-		if err := z.deleteUnchanged(ctx, node, n); err != nil {
-			return err
-		}
-		return driver.ErrGone
-	})
-	return next, err
-}
-
-// A serverClock reads the clock of the ensemble's leader, which only the reply to a write reveals.
-type serverClock struct {
-	mu            sync.Mutex
-	reading, when time.Time // the server's time, and the local time at which the reply arrived
-}
-
-// maxReadingAge is how long a reading is used for estimates.
-const maxReadingAge = 10 * time.Minute
-
-// until returns the time until t by the server's clock. A result of 0 or less is never an estimate. To read the clock, it
-// writes the node at dir, whose data is unused.
-func (c *serverClock) until(ctx context.Context, z *zkSession, dir string, t time.Time) (time.Duration, error) {
-	c.mu.Lock()
-	reading, age := c.reading, time.Since(c.when)
-	c.mu.Unlock()
-	if left := t.Sub(reading) - age; age < maxReadingAge && left > 0 {
-		return left, nil
-	}
-	stat, err := z.set(ctx, dir, nil, anyVersion)
-	if err != nil {
-		return 0, err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.reading, c.when = time.UnixMilli(stat.Mtime), time.Now()
-	return t.Sub(c.reading), nil
 }

@@ -123,7 +123,7 @@ package zk
 //	  budget.go           limits the total size of a session's ephemeral paths
 //	store.go              driver.Store: opens ZooKeeper sessions, and closes the unclaimed ones
 //	  list.go, register.go  List and Swap; reader.go reads queues for them and for Watch
-//	  detach.go           detached holds and their expiry
+//	  detach.go, reap.go  detached holds and their expiry
 //	  bulk.go             List for many queues; window.go limits the reads on the session's connection
 //	  watch.go            Watch: tree.go and treecache.go use a recursive watch, and nodewatch.go one watch per node
 //	  sideconn.go         the connection that recursive watches and bulk reads share

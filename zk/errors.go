@@ -23,7 +23,7 @@ func mapError(err error) error {
 	case errors.Is(wire.ParseCode(err), wire.SASLRequired):
 		return reach.Denied(wire.SASLRequired, wire.SASLRequired.Error())
 	case errors.Is(err, gozk.ErrNoAuth): // the server accepts any digest password, and only compares it with ACLs
-		return fmt.Errorf("%w: %w (check the user, the password and the node's ACL)", driver.ErrDenied, err)
+		return fmt.Errorf("%w: %w (the node's ACL does not allow this user; check the ACL, and without SASL also the password)", driver.ErrDenied, err)
 	case errors.Is(err, gozk.ErrAuthFailed), errors.Is(err, gozk.ErrInvalidACL):
 		kind = driver.ErrDenied
 	case errors.Is(err, gozk.ErrSessionExpired):

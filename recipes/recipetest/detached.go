@@ -125,6 +125,6 @@ func testDetachedAttach(t *testing.T, env *testEnv) {
 	h = attach(second)
 	_, err = a.ReleaseDetached(testContext(t), second.Key)
 	require.NoError(t, err)
-	eventually(t, "the loss", func() bool { return h.Context().Err() != nil })
+	require.Error(t, h.Context().Err(), "the work must stop before the lock is free")
 	require.ErrorIs(t, h.Unlock(testContext(t)), recipes.ErrLost)
 }
