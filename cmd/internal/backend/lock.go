@@ -25,7 +25,7 @@ type LockOptions struct {
 
 	OverrideFreeze string // the reason to ignore a freeze, or ""
 	FailOnDeadlock bool
-	Build          int    // 0 for none
+	Build          uint64 // 0 for none
 	Rollback       string // the reason to ignore newer builds, or ""
 }
 
@@ -128,7 +128,7 @@ func (c *Conn) locker(name string, o LockOptions) (recipes.Locker[*recipes.Hold]
 	}
 	options := &recipes.MutexOptions{
 		Path: o.Path, MinHold: o.MinHold, MaxHold: o.MaxHold, OverrideFreeze: o.OverrideFreeze, FailOnDeadlock: o.FailOnDeadlock,
-		Build: uint64(o.Build), Rollback: o.Rollback,
+		Build: o.Build, Rollback: o.Rollback,
 	}
 	switch {
 	case o.Semaphore:

@@ -61,7 +61,8 @@ type exitEventJSON struct {
 }
 
 // WithStdio calls run. With --stdio, it cancels run's context when standard input closes, and reports the result as an event.
-func WithStdio(ctx context.Context, env *cmdutil.Env, o runner.Options, formatSet bool, run func(context.Context) error) (err error) {
+// run may change o.Name.
+func WithStdio(ctx context.Context, env *cmdutil.Env, o *runner.Options, formatSet bool, run func(context.Context) error) (err error) {
 	if !o.Stdio {
 		return run(ctx)
 	}

@@ -47,6 +47,8 @@ func (r *Runner) CheckNested(ctx context.Context, names []string, shares bool) e
 			switch {
 			case r.isWithin(name, e) && !bothShare:
 				return cmdutil.UsageErrorf("lock %q is held by the hold in --within (%s); waiting for it would deadlock", name, e.Owner)
+			case e.IsDetached() && slices.Contains(r.enclosingSessions(), e.Session):
+				return cmdutil.UsageErrorf("the enclosing lockctl runs under the hold of lock %q; waiting for it would deadlock", name)
 			case certain && !bothShare && sameSession(e.Owner.PID):
 				return cmdutil.UsageErrorf("lock %q is held by the enclosing lockctl (%s); waiting for it would deadlock", name, e.Owner)
 			case certain:
@@ -78,13 +80,18 @@ func (r *Runner) WithEnclosing(ctx context.Context) context.Context {
 	for _, outer := range r.Within {
 		ids = append(ids, r.resolveWithin(ctx, outer)...)
 	}
+	return recipes.WithEnclosingSessions(ctx, append(ids, r.enclosingSessions()...)...)
+}
+
+// enclosingSessions returns the sessions of the lockctl processes that wait for this one.
+func (r *Runner) enclosingSessions() (ids []string) {
 	for session := range strings.FieldsSeq(r.Env.Getenv(sessionsVariable)) {
 		owner, id, _ := strings.Cut(session, ":")
 		if pid, err := strconv.Atoi(owner); err == nil && id != "" && sameSession(pid) {
 			ids = append(ids, id)
 		}
 	}
-	return recipes.WithEnclosingSessions(ctx, ids...)
+	return ids
 }
 
 // resolveWithin returns the session that a value of --within stands for, if any.

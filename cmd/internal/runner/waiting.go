@@ -13,9 +13,6 @@ import (
 // reportInterval is the shortest time between two reports of one wait.
 const reportInterval = time.Minute
 
-// maxReportedMembers is how many locks of one wait are reported without that delay.
-const maxReportedMembers = 5
-
 // ReportsWaits reports whether to log what lockctl is waiting for. On a terminal or in a CI log, silence would look like
 // a hang. Under cron, any output would be mailed.
 func (r *Runner) ReportsWaits() bool { return r.Verbose || !r.Quiet && r.Env.Attended() }
@@ -54,7 +51,7 @@ func (w *waitReporter) trace() *recipes.Trace {
 func (w *waitReporter) blocked(_ context.Context, info recipes.WaitInfo) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !slices.Contains(w.reported, info.Name) && len(w.reported) < maxReportedMembers {
+	if !slices.Contains(w.reported, info.Name) {
 		w.reported = append(w.reported, info.Name)
 		w.stopLocked()
 		defer w.warnIfOwnRun(info)

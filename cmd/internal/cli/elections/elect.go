@@ -56,7 +56,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 			if err := o.parse(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {
 				return err
 			}
-			return cmdrun.WithStdio(cmd.Context(), env, o.Options, cmd.Flags().Changed("output"), func(ctx context.Context) error {
+			return cmdrun.WithStdio(cmd.Context(), env, &o.Options, cmd.Flags().Changed("output"), func(ctx context.Context) error {
 				if !o.observe {
 					return runElect(ctx, env, o)
 				}

@@ -81,7 +81,7 @@ func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error
 	var hold recipes.DetachedHold
 	err = awaitLocks(waiting, r, o, func(ctx context.Context) (_ string, err error) {
 		hold, err = r.Conn.Client.AcquireAnyDetached(ctx, o.Names, o.duration, &recipes.DetachedOptions{
-			Try: o.Try, OverrideFreeze: o.OverrideFreeze, Build: uint64(o.Build), Rollback: o.Rollback, ID: o.ref.id, Backend: r.Conn.Backend.ID(),
+			Try: o.Try, OverrideFreeze: o.OverrideFreeze, Build: o.Build, Rollback: o.Rollback, ID: o.ref.id, Backend: r.Conn.Backend.ID(),
 		})
 		return hold.Key.Name(), explainDetached(r.Conn, err)
 	}, func(ctx context.Context) { discardHold(ctx, r, &hold) })
@@ -90,7 +90,11 @@ func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error
 		reportDetached(env, hold, r.ReportsWaits() || (o.Any || hold.Reused) && !o.Quiet && !env.JSON())
 		err = cmdrun.WriteResult(env, hold.Key.String(), newDetachedJSON(r.Conn, hold))
 	}
-	if err != nil {
+	switch {
+	case err == nil:
+	case o.ref.id != "" && hold.Key != (recipes.HoldKey{}): // a concurrent attempt may be using it
+		env.Logf(`lock %q may stay held until "lockctl release" with the same --id, or until it expires`, hold.Key.Name())
+	default:
 		discardHold(ctx, r, &hold)
 	}
 	return err

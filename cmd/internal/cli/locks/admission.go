@@ -2,6 +2,8 @@ package locks
 
 import (
 	"cmp"
+	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -16,9 +18,25 @@ func (o *holdOptions) addAdmissionFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&o.Try, "try", false, "fail immediately if the lock is not available")
 	cmdline.AddWaitFlags(flags, &o.Timeout)
 	flags.BoolVar(&o.Any, "any", false, "acquire whichever of the named locks is free first")
-	flags.IntVar(&o.Build, "build", 0, "build `NUMBER`; exit with code 79 if a higher one is waiting or has already acquired the lock")
+	flags.Var((*buildValue)(&o.Build), "build", "build `NUMBER`; exit with code 79 if a higher one is waiting or has already acquired the lock")
 	flags.StringVar(&o.Rollback, "rollback", "", "acquire the lock even if --build is superseded, and record this `REASON` in the audit log")
 	flags.StringVar(&o.OverrideFreeze, "override-freeze", "", "acquire the lock even if it is frozen, and record this `REASON` in the audit log")
+}
+
+// A buildValue accepts only digits. Other integer flags would read the commit hash 1234e10 as a number, which would then
+// supersede every real build.
+type buildValue uint64
+
+func (v *buildValue) Type() string   { return "build" }
+func (v *buildValue) String() string { return strconv.FormatUint(uint64(*v), 10) }
+
+func (v *buildValue) Set(text string) error {
+	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 64)
+	if err != nil || n < 1 || n > recipes.MaxBuild {
+		return fmt.Errorf("must be a decimal integer from 1 to %d that increases with each build", uint64(recipes.MaxBuild))
+	}
+	*v = buildValue(n)
+	return nil
 }
 
 // checkValues validates the flags whose value swallows the next argument if it is missing. Call it before the arguments
@@ -34,8 +52,6 @@ func (o *holdOptions) checkAdmission(isSet func(flag string) bool) error {
 	switch {
 	case isSet("timeout") && o.Try:
 		return cmdutil.UsageErrorf("--try and --timeout are mutually exclusive")
-	case isSet("build") && (o.Build < 1 || uint64(o.Build) > recipes.MaxBuild):
-		return cmdutil.UsageErrorf("--build must be from 1 to %d, not %d", uint64(recipes.MaxBuild), o.Build)
 	case isSet("build") && (o.Shared || o.Semaphore || isSet("path")):
 		return cmdutil.UsageErrorf("--build cannot be combined with --shared, --at-most, --permits or --path")
 	case isSet("rollback") && !isSet("build"):

@@ -31,8 +31,7 @@ type holdRef struct {
 // addTo makes cmd take "KEY" or "NAME... --id ID".
 func (r *holdRef) addTo(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&r.id, "id", "", "`ID` that was passed to acquire; the arguments are then the same lock names")
-	cmd.Flags().Bool("any", false, "accepted so that the arguments of acquire can be repeated")
-	cmd.Flags().Lookup("any").Hidden = true
+	cmd.Flags().Bool("any", false, "the names are the members of a pool, as for acquire")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if err := misplacedDuration(cmd, args); err != nil {
 			return err
@@ -71,6 +70,9 @@ func (r *holdRef) setNames(cmd *cobra.Command, names []string) error {
 		if _, err := recipes.ParseHoldKey(name); err == nil {
 			return cmdutil.UsageErrorf("%s: give either a key, or lock names and --id", cmdline.CommandName(cmd))
 		}
+	}
+	if pool, _ := cmd.Flags().GetBool("any"); !pool && len(names) > 1 && cmd.Name() == "renew" {
+		return cmdutil.UsageErrorf("renew extends one hold; call it for each lock, or for a pool, add --any")
 	}
 	r.names = names
 	return cmdline.NameArgs(1, maxNames)(cmd, names)
@@ -111,7 +113,11 @@ func (r holdRef) connect(ctx context.Context, env *cmdutil.Env, run func(context
 		return err
 	}
 	defer c.Close(&err)
-	return explainDetached(c, run(ctx, c))
+	err = run(ctx, c)
+	if invalid := (*recipes.InvalidError)(nil); c.RecipesDenied && errors.As(err, &invalid) && invalid.Field == "key" {
+		return cmdutil.Errorf(cmdutil.ExitDenied, "access denied: the hold is in a wait queue, so this user needs the permissions for recipes")
+	}
+	return explainDetached(c, err)
 }
 
 // use calls f with the hold's key. If the hold has ended, the error explains that.
@@ -142,7 +148,9 @@ func (r holdRef) endedText(ctx context.Context, c *backend.Conn) string {
 	defer cancel()
 	if lock, err := c.Client.Inspect(ctx, r.names[0]); err == nil && lock.Holding > 0 && len(r.names) == 1 {
 		text += "; the lock is now " + explain.HoldersText(lock)
-		if id := lock.Entries[0].HoldID(); id != "" {
+		if id := lock.Entries[0].HoldID(); id != "" && id == r.id {
+			return fmt.Sprintf("the acquire with the ID %q has not completed; run it again", id)
+		} else if id != "" {
 			text += fmt.Sprintf(", with the ID %q", id)
 		}
 	}

@@ -85,8 +85,8 @@ func NewHoldCommand(env *cmdutil.Env) *cobra.Command {
 			if err := o.parse(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {
 				return err
 			}
-			return cmdrun.WithStdio(cmd.Context(), env, o.Options, cmd.Flags().Changed("output"), func(ctx context.Context) error {
-				return runHold(ctx, env, o)
+			return cmdrun.WithStdio(cmd.Context(), env, &o.Options, cmd.Flags().Changed("output"), func(ctx context.Context) error {
+				return runHold(ctx, env, o, &o.Name)
 			})
 		},
 	}
@@ -95,8 +95,8 @@ func NewHoldCommand(env *cmdutil.Env) *cobra.Command {
 }
 
 // runHold acquires the locks, runs the command while it holds them, and releases them. The error determines lockctl's
-// exit code. If the command failed, the error carries the command's exit code.
-func runHold(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error) {
+// exit code. If the command failed, the error carries the command's exit code. It sets member to the lock that it got.
+func runHold(ctx context.Context, env *cmdutil.Env, o holdOptions, member *string) (err error) {
 	o.Options.Features = o.LockOptions.Features()
 	r, err := runner.Start(ctx, env, o.Options, backend.NoFeatures)
 	if err != nil {
@@ -112,6 +112,7 @@ func runHold(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error) {
 	}
 	acquired := time.Now()
 	o.Names, _ = namesAndTokens(locks) // for a pool, only the member matters from here on
+	*member = o.Names[0]
 
 	err = interrupt.Err(waiting) // a signal can arrive together with the locks
 	signaled := err != nil

@@ -16,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/help"
 	"github.com/lockctl/lockctl/cmd/internal/runner"
 	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // maxNames limits the arguments of a command that takes several locks.
@@ -89,6 +90,9 @@ func (o *holdOptions) parseCommon(names, command []string, dash int, isSet func(
 		return err
 	}
 	for i, name := range names {
+		if _, err := recipes.ParseHoldKey(name); err == nil {
+			return cmdutil.UsageErrorf("the argument is a key, not a lock name; to run a command under that hold, use: lockctl hold --key KEY -- CMD")
+		}
 		if slices.Contains(names[:i], name) {
 			return cmdutil.UsageErrorf("lock %q is specified twice", name)
 		}
@@ -129,6 +133,9 @@ func (o holdOptions) what() string {
 func locksText(names []string) string {
 	if len(names) == 1 {
 		return fmt.Sprintf("lock %q", names[0])
+	}
+	if len(names) > 5 {
+		return fmt.Sprintf("locks %q, %q and %d others", names[0], names[1], len(names)-2)
 	}
 	quoted := make([]string, len(names))
 	for i, name := range names {

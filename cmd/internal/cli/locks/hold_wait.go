@@ -24,7 +24,7 @@ func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(
 		r.Env.Logf("warning: --override-freeze is not recorded, because this user has no access to freezes and ignores them")
 	}
 	if !o.Try && o.Path == "" {
-		if err := checkNested(ctx, r, o); err != nil {
+		if err := checkNested(ctx, r, o); err != nil && !o.reusesHold(ctx, r) {
 			return err
 		}
 		explain.ReportHolders(ctx, r, o.Names)
@@ -52,11 +52,19 @@ func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(
 	case held != nil:
 		return explainHeld(ctx, r, o, held, err)
 	case errors.Is(err, recipes.ErrSuperseded):
-		return fmt.Errorf("%w; to deploy the older build on purpose, add --rollback REASON", err)
+		return fmt.Errorf(`%w; to override that, add --rollback REASON, or see "lockctl build --help"`, err)
 	case o.Semaphore && errors.Is(err, recipes.ErrConflict):
 		return explain.LimitConflict(o.Names[0], err)
 	}
 	return err
+}
+
+// reusesHold reports whether "acquire" would get the existing hold with its ID instead of waiting.
+func (o holdOptions) reusesHold(ctx context.Context, r *runner.Runner) bool {
+	ctx, cancel := context.WithTimeout(ctx, r.Conn.Timeout())
+	defer cancel()
+	_, err := r.Conn.Client.FindDetached(ctx, o.ref.id, o.Names...)
+	return err == nil
 }
 
 // checkNested returns an error if the wait would deadlock with an enclosing lockctl. A pool needs only one other member.
@@ -76,7 +84,7 @@ func checkNested(ctx context.Context, r *runner.Runner, o holdOptions) (err erro
 func explainHeld(ctx context.Context, r *runner.Runner, o holdOptions, held *recipes.HeldError, err error) error {
 	expired := cmdutil.IsContended(err)
 	switch {
-	case o.Any && o.Try && len(o.Names) > 1 && held.Freeze == nil:
+	case o.Any && o.Try && len(o.Names) > 1:
 		return cmdutil.Contendedf("none of the %d locks is available: %v", len(o.Names), held)
 	case held.Freeze != nil && o.Try:
 		return explain.FrozenError(fmt.Sprintf("lock %q", held.Name), held)

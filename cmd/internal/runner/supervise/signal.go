@@ -40,6 +40,7 @@ func (d delivery) denied() bool { return d.refused && !d.reached }
 func (s *supervisor) deliver(sig syscall.Signal) delivery {
 	jobControl := sig == syscall.SIGTSTP || sig == syscall.SIGCONT || sig == syscall.SIGWINCH
 	if s.cmd.SignalCommandOnly && !jobControl && !s.exited && syscall.Kill(s.pgid, sig) == nil {
+		s.withheld = sig
 		return delivery{reached: true}
 	}
 	return s.send(sig)

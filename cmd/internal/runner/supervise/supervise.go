@@ -194,6 +194,7 @@ type supervisor struct {
 	warnedUnkillable bool             // OnUnkillable has been called
 	denied           []syscall.Signal // signals whose failure to be forwarded has been logged
 	termDenied       bool             // the lease is expiring, but no process could be sent SIGTERM
+	withheld         syscall.Signal   // the last signal that only the command received; see deliver
 	survived         bool             // some processes could not be killed, which has been logged
 }
 
@@ -404,7 +405,10 @@ func (s *supervisor) reapMatching(target int) {
 		case status.Stopped():
 		case pid == s.pgid && !s.exited:
 			s.exited, s.status, s.exitedAt = true, status, time.Now()
-			s.nextScan = time.Time{} // scan now, because the watcher cannot find the orphans through the command
+			s.nextScan = time.Time{}                                // scan now, because the watcher cannot find the orphans through the command
+			if status.Signaled() && status.Signal() == s.withheld { // the command had no handler that could pass it on
+				s.send(s.withheld)
+			}
 		default: // an orphan that this process inherited
 			s.watcher.reaped(pid)
 		}
