@@ -117,7 +117,7 @@ func TestPoolWaiterReadsAtAConstantRate(t *testing.T) {
 		time.Sleep(time.Minute)
 		before := server.Counts()
 		time.Sleep(time.Minute)
-		require.LessOrEqual(t, int(server.Counts().Reads-before.Reads), 70)
+		require.LessOrEqual(t, server.Counts().Reads-before.Reads, 70)
 		require.True(t, waiter.Waiting())
 	})
 }

@@ -106,6 +106,9 @@ func (c *checker) checkRetries() {
 		if o.called < holder.granted || c.holdEnd(holder) <= by || o.abandoned || !c.faultFree(o.key.proc, o.called, by) {
 			return
 		}
+		if o.build != 0 && o.build != holder.build { // a hold is not reused as another build
+			return
+		}
 		if c.countCase("retry"); o.granted > by {
 			c.violation("retry", by, "%v did not get the hold of %v, which has the same ID", o, holder)
 		}

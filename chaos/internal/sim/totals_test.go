@@ -61,10 +61,10 @@ func (total *totals) add(out Outcome) int {
 				total.seen[name]++
 			}
 		}
-		switch {
-		case e.Type == history.Called:
+		switch e.Type {
+		case history.Called:
 			total.seen["grant "+cmp.Or(e.Via, e.Kind)] += 0
-		case e.Type == history.Granted:
+		case history.Granted:
 			total.seen["grant "+cmp.Or(e.Via, e.Kind)]++
 		}
 	}
