@@ -18,6 +18,7 @@ func TestEveryFlagUsesTheSharedParsers(t *testing.T) {
 		"int":      {"010", "10"},
 		"int64":    {" 010", "10"},
 		"intSlice": {"065, 75", "65 75"},
+		"build":    {" 010", "10"},
 		"bool":     {"yes", "true"},
 	}
 	checked := 0
