@@ -128,6 +128,37 @@ func TestDeletedSessionIsReaped(t *testing.T) {
 	require.Greater(t, waiter.Granted(t).Token(), hold.Token())
 }
 
+// A plain statement does not take the session's advisory lock, so only the row lock orders it with a renewal.
+func TestRenewalSeesConcurrentEndOfSession(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	db := openDB(t, pgserver.Start(t).Database(t))
+	require.NoError(t, postgres.MigrateRecipes(ctx, db, nil))
+	for _, tc := range []struct{ statement, want string }{
+		{"UPDATE distributed_locks_sessions SET expires_at = 'epoch'", "over"},
+		{"DELETE FROM distributed_locks_sessions", "over"},
+		{"UPDATE distributed_locks_sessions SET ttl = ttl", "renewed"},
+	} {
+		exec(t, db, "DELETE FROM distributed_locks_sessions", "SELECT distributed_locks_v1_open('s', 600000000)")
+		tx, err := db.BeginTx(ctx, nil)
+		require.NoError(t, err)
+		_, err = tx.ExecContext(ctx, tc.statement)
+		require.NoError(t, err)
+
+		var got string
+		done := make(chan error, 1)
+		go func() {
+			done <- db.QueryRowContext(ctx, "SELECT tag FROM distributed_locks_v1_renew('s', 600000000) LIMIT 1").Scan(&got)
+		}()
+		testwait.Eventually(t, "the renewal to wait for the transaction", func() bool {
+			return count(t, db, "pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'") == 1
+		})
+		require.NoError(t, tx.Commit())
+		require.NoError(t, <-done)
+		require.Equal(t, tc.want, got, tc.statement)
+	}
+}
+
 func TestRecipesOnStandby(t *testing.T) {
 	t.Parallel()
 	primary := pgserver.Start(t)

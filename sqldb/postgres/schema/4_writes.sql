@@ -9,7 +9,7 @@ BEGIN
 	PERFORM pg_advisory_xact_lock({session_lock});
 	v_now := clock_timestamp();
 	SELECT expires_at, GREATEST(LEAST(expires_at, v_now + ttl), v_now + v_ttl) INTO v_before, v_expires FROM {table}_sessions
-	WHERE id = p_session AND expires_at > v_now;
+	WHERE id = p_session AND expires_at > v_now FOR NO KEY UPDATE; -- an operator's statement takes no advisory lock
 	IF NOT FOUND THEN
 		{fail 'over'}
 	END IF;
