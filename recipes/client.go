@@ -121,10 +121,11 @@ type Client struct {
 	ttlPolicy     *ttlpolicy.Policy // nil if the TTL is fixed
 	defaultConfig lockConfig        // shared by all locks that have default options
 
-	ctx    context.Context // canceled by Close
-	cancel context.CancelCauseFunc
-	wg     sync.WaitGroup // tracks all of the client's goroutines
-	pool   *lifetime.Pool
+	closing chan struct{}   // closed when Close no longer honors MinHold
+	ctx     context.Context // canceled by Close
+	cancel  context.CancelCauseFunc
+	wg      sync.WaitGroup // tracks all of the client's goroutines
+	pool    *lifetime.Pool
 
 	onces   *onceRegistry
 	updates throttle.UpdateGates
@@ -182,7 +183,7 @@ func newClient(reader storeReader, opts *ClientOptions) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{reader: reader, opts: o, onces: &onceRegistry{}}
+	c := &Client{reader: reader, opts: o, onces: &onceRegistry{}, closing: make(chan struct{})}
 	c.defaultConfig = lockConfig{owner: o.Owner, mutexMode: lockMode{meta: newTemplate(KindMutex, "", o.Owner)}}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.pool = lifetime.NewPool(&c.wg, c.ctx.Done())
@@ -262,13 +263,15 @@ func (c *Client) currentSession() *session {
 //
 // Close first waits for each [Item.Ack], Return, Fail or Release that is in progress, even if its caller has stopped
 // waiting, and for a [Once] that is storing results or sweeping. That can take another CloseTimeout. If an item's
-// outcome is still unconfirmed then, Close returns [ErrUnavailable].
+// outcome is still unconfirmed then, Close returns [ErrUnavailable]. Up to a fifth of that time goes to releases that
+// continue in the background, so that observers do not report them as lost locks.
 func (c *Client) Close() error { return c.closer.do(c.close) }
 
 func (c *Client) close() error {
 	flushCtx, cancel := context.WithTimeout(context.Background(), c.opts.CloseTimeout)
 	defer cancel()
 	err := c.onces.close(flushCtx)
+	c.finishReleases(flushCtx)
 	err = oneline.Join(err, c.closeWhenSettled(flushCtx))
 
 	c.mu.Lock()

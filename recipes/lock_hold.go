@@ -210,7 +210,7 @@ func (h *Hold) pinLocked() bool {
 // MutexOptions.Retain.
 //
 // If ctx is done before the release is confirmed, Unlock returns the context's error. The release continues
-// in the background, and [Client.Close] waits for it. A ctx derived from the hold's own context is a special
+// in the background, and [Client.Close] completes it. A ctx derived from the hold's own context is a special
 // case, because Unlock itself cancels it: Unlock then waits for at most MinHold plus CloseTimeout.
 func (h *Hold) Unlock(ctx context.Context) error {
 	if derivedFromHold(ctx, func(from *Hold) bool { return from == h }) {
@@ -341,7 +341,11 @@ func (h *Hold) removeAfter(cause error, after time.Duration, retried bool) {
 		graceCtx, h.endGrace = context.WithCancel(s.ctx)
 	}
 	if !s.client.spawn(func() {
-		retry.Sleep(graceCtx, after)
+		if wasLost {
+			retry.Sleep(graceCtx, after)
+		} else {
+			s.awaitMinHold(after)
+		}
 		err := h.entry.remove(retried)
 		if wasLost {
 			h.endGrace()

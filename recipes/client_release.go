@@ -1,0 +1,74 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// An entry that disappears with its session looks like a lost hold to observers, and raises an alert. Before Close ends
+// the session, it therefore removes the entries that callers have already released or abandoned.
+
+// releaseDivisor determines the share of CloseTimeout that Close spends on them. It is small because they only affect
+// the history, and would otherwise delay every exit during an outage.
+const releaseDivisor = 5
+
+// finishReleases blocks until the entries that no caller uses anymore are gone, or its share of the time has passed.
+func (c *Client) finishReleases(ctx context.Context) {
+	close(c.closing)
+	s := c.currentSession()
+	if s == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.opts.CloseTimeout/releaseDivisor)
+	defer cancel()
+	for _, qe := range s.retainedEntries() {
+		qe.lock.local.releaseIfRetained(qe)
+	}
+	awaitRemovals(ctx, s.markReleased())
+}
+
+// retainedEntries returns the entries that are between two holds.
+func (s *session) retainedEntries() (retained []*queueEntry) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, queue := range s.entries {
+		for _, qe := range queue {
+			if qe.hold == nil && qe.holdCount > 0 {
+				retained = append(retained, qe)
+			}
+		}
+	}
+	return retained
+}
+
+// markReleased is like pendingRemovals for all queues. It includes released holds whose removal has not started yet.
+func (s *session) markReleased() (removals []chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, queue := range s.entries {
+		for _, qe := range queue {
+			if qe.removed == nil && qe.hold != nil && errors.Is(context.Cause(qe.hold.ctx), errReleased) {
+				qe.removed = make(chan struct{})
+			}
+			if qe.removed != nil {
+				removals = append(removals, qe.removed)
+			}
+		}
+	}
+	return removals
+}
+
+// awaitMinHold sleeps for the remainder of a hold's MinHold, unless the session ends or the client is closing.
+func (s *session) awaitMinHold(left time.Duration) {
+	if left <= 0 {
+		return
+	}
+	timer := time.NewTimer(left)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-s.ctx.Done():
+	case <-s.client.closing:
+	}
+}
