@@ -89,6 +89,10 @@ const (
 	ReasonOtherMember = "acquired another member of its pool"
 )
 
+// ReasonUnconfirmed is the HoldRecord.Reason of a waiter whose session ended at the front of the wait queue, before it
+// recorded the acquisition. Most likely it died while waiting, but it may have held the lock briefly.
+const ReasonUnconfirmed = "never confirmed the acquisition"
+
 // ReasonDetached starts the HoldRecord.Reason of a detached hold that was released or has expired. Its last expiry
 // follows, in RFC 3339 format.
 const ReasonDetached = "detached until "

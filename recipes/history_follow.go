@@ -343,12 +343,8 @@ func (h *historyBuilder) remove(ev driver.Event) {
 	}
 	hold := *known // copy it, because q.Remove shifts the entries
 	q.Remove(hold.id)
-	earliest := hold.granted.After
-	if hold.granted.Exact() {
-		earliest = hold.granted.At
-	}
 	record := hold.record(key)
-	record.Ended = h.moment(laterOf(earliest, hold.since))
+	record.Ended = h.moment(laterOf(hold.earliestGrant(), hold.since))
 	switch {
 	case record.End == EndBroken:
 	case ev.SessionOver:
@@ -361,6 +357,9 @@ func (h *historyBuilder) remove(ev driver.Event) {
 	// A history database keeps a hold's first reason, so it is set only once the expiry is final and a break is ruled out.
 	if expires := hold.attrs.Value().expires; expires != 0 && (record.End == EndReleased || record.End == EndSession) {
 		record.Reason = ReasonDetached + time.Unix(expires, 0).UTC().Format(time.RFC3339)
+	}
+	if record.End == EndSession && key.Space == driver.SpaceLock && hold.isUnconfirmed() {
+		record.Reason = cmp.Or(record.Reason, ReasonUnconfirmed)
 	}
 	h.emit(Event{Type: EventHold, Hold: record})
 	if h.watchOnly && key.Space == driver.SpaceLock {

@@ -45,6 +45,7 @@ type holdAttrs struct {
 	shared  bool
 
 	plain, pending bool // see driver.Entry
+	unconfirmed    bool // the owner records its acquisition after a wait, and has not done so
 	withdrawn      withdrawal
 	expires        int64 // see Entry
 }
@@ -63,8 +64,8 @@ func newTrackedHold(e driver.Entry) trackedHold {
 	return trackedHold{
 		id: strings.Clone(e.ID), token: entry.Token, since: entry.Since,
 		attrs: unique.Make(holdAttrs{
-			identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared, e.Plain, e.Pending, entry.withdrawn,
-			entry.deployment().expires,
+			identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared, e.Plain, e.Pending,
+			entry.current && !e.Plain && entry.acquired.Equal(entry.Since), entry.withdrawn, entry.deployment().expires,
 		}),
 	}
 }
@@ -77,6 +78,19 @@ func (holdKeyer) Key(p trackedHold) (id string, order uint64) {
 
 func (p trackedHold) isShared() bool  { return p.attrs.Value().shared }
 func (p trackedHold) isPending() bool { return p.attrs.Value().pending }
+
+// isUnconfirmed reports whether the entry reached the front after a wait that its owner would have recorded, but did not.
+func (p trackedHold) isUnconfirmed() bool {
+	return p.attrs.Value().unconfirmed && !p.granted.IsZero() && p.earliestGrant().Sub(p.since) >= minRecordedWait
+}
+
+// earliestGrant returns the lower bound of the grant time, or the zero time if the entry is waiting.
+func (p trackedHold) earliestGrant() time.Time {
+	if p.granted.Exact() {
+		return p.granted.At
+	}
+	return p.granted.After
+}
 
 // ensureOutcome returns p.outcome, allocating it if necessary.
 func (p *trackedHold) ensureOutcome() *holdOutcome {

@@ -8,9 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -190,6 +192,82 @@ func testFollow(t *testing.T, env *testEnv) {
 	if env.reportsEndings(p) {
 		require.Equal(t, recipes.EndSession, holds[1].End)
 	}
+}
+
+// testCloseAfterRelease closes clients whose releases continue in the background. None of them has lost a lock.
+func testCloseAfterRelease(t *testing.T, env *testEnv) {
+	p, _ := Follow(t, env.client(t, Options{}), recipes.Position{})
+	if !env.reportsEndings(p) {
+		t.Skip("the store does not report how holds end")
+	}
+	observed := func(name string) {
+		eventually(t, "the hold to be reported", func() bool { return len(p.Holds(name)) == 1 })
+	}
+	unlockAsync := func(opts *recipes.MutexOptions) func(*recipes.Client, string) {
+		return func(c *recipes.Client, name string) {
+			hold := lock(t, mutexWith(t, c, name, opts))
+			observed(name)
+			_ = hold.Unlock(canceledContext()) // it may or may not be confirmed already
+		}
+	}
+	lock(t, mutex(t, env.client(t, Options{}), "taken"))
+	for name, release := range map[string]func(c *recipes.Client, name string){
+		"canceled": unlockAsync(nil),
+		"min-hold": unlockAsync(&recipes.MutexOptions{MinHold: time.Hour}),
+		"retained": unlockAsync(&recipes.MutexOptions{Retain: time.Hour}),
+		"multi": func(c *recipes.Client, name string) {
+			multi, err := recipes.NewMulti(map[string]recipes.Locker[*recipes.Hold]{name: mutex(t, c, name), "taken": mutex(t, c, "taken")})
+			require.NoError(t, err)
+			ctx, cancel := context.WithCancel(testContext(t))
+			defer cancel()
+			waiter := locktest.Async(ctx, multi.Lock)
+			observed(name)
+			cancel()
+			require.Error(t, waiter.Wait(t).Err)
+		},
+	} {
+		c := env.open(t)
+		release(c, name)
+		require.NoError(t, c.Close())
+		eventually(t, "the end of the hold to be reported", func() bool { return p.Holds(name)[0].End != "" })
+		require.Equal(t, recipes.EndReleased, p.Holds(name)[0].End, name)
+	}
+}
+
+// testFollowDeadWaiter lets two waiters reach the front after a long wait. Only one of them is there to take the lock.
+func testFollowDeadWaiter(t *testing.T, env *testEnv) {
+	holder, link := env.client(t, Options{}), env.server.Link(t)
+	p, _ := Follow(t, holder, recipes.Position{})
+	if !env.reportsEndings(p) {
+		t.Skip("the store does not report how holds end")
+	}
+	dead, alive := env.client(t, Options{Link: link}), env.client(t, Options{})
+	hold := lock(t, mutex(t, holder, "l"))
+	lockAsync(testContext(t), mutex(t, dead, "l"))
+	env.waitForEntries(t, holder, "l", 2)
+	next := lockAsync(testContext(t), mutex(t, alive, "l"))
+	eventually(t, "a long wait", func() bool {
+		holds := p.Holds("l")
+		return len(holds) == 3 && time.Since(holds[2].Since) > 2*time.Second
+	})
+	env.flushRequests(t, dead)
+	session := dead.SessionID()
+	link.StallBoth()
+	unlock(t, hold)
+	eventually(t, "the first waiter to be at the front", func() bool { return !p.Holds("l")[1].Granted.IsZero() })
+	env.server.Expire(t, session)
+	require.NoError(t, next.Wait(t).Err)
+	eventually(t, "the holder to confirm its acquisition", func() bool {
+		l := inspect(t, holder, "l")
+		return l.HeldSince.After(l.Entries[0].Since)
+	})
+	lock(t, mutex(t, holder, "later"))
+	eventually(t, "the history to catch up", func() bool { return len(p.Holds("later")) == 1 })
+	env.server.Expire(t, alive.SessionID())
+	eventually(t, "the end of the last hold to be reported", func() bool { return p.Holds("l")[2].End != "" })
+	holds := p.Holds("l")
+	require.Equal(t, []any{recipes.EndSession, recipes.ReasonUnconfirmed}, []any{holds[1].End, holds[1].Reason})
+	require.Equal(t, []any{recipes.EndSession, ""}, []any{holds[2].End, holds[2].Reason})
 }
 
 func testFollowItems(t *testing.T, env *testEnv) {

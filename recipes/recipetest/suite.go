@@ -127,6 +127,8 @@ var sharedTests = []testCase{
 	{"Watch", testWatch},
 	{"WatchPrefix", testWatchPrefix},
 	{"Follow", testFollow},
+	{"CloseAfterRelease", testCloseAfterRelease},
+	{"FollowDeadWaiter", testFollowDeadWaiter},
 	{"FollowItems", testFollowItems},
 	{"Acts", testActs},
 	{"NothingLeft", testNothingLeft},

@@ -204,7 +204,7 @@ func usedAsLimiter(stored json.RawMessage) bool {
 // Hold removes why work failed. The reason for a break is an operator's message to other users, and stays.
 func Hold(h recipes.HoldRecord) recipes.HoldRecord {
 	public := publicHold.of(h)
-	if h.End == recipes.EndBroken || h.Withdrew() {
+	if h.End == recipes.EndBroken || h.Withdrew() || h.End == recipes.EndSession && h.Reason == recipes.ReasonUnconfirmed {
 		public.Reason = h.Reason
 	}
 	return public

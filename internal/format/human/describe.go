@@ -65,6 +65,8 @@ func HoldOutcome(h recipes.HoldRecord) string {
 		return h.Reason
 	case waiting && (h.End == recipes.EndReleased || h.End == recipes.EndSession): // a process that stops waiting may also close its session
 		return "wait abandoned"
+	case h.End == recipes.EndSession && h.Reason == recipes.ReasonUnconfirmed:
+		return "session ended, probably while waiting"
 	case h.End == recipes.EndSession:
 		return "session ended"
 	case h.End == recipes.EndDead:
