@@ -23,9 +23,9 @@ func mapError(err error) error {
 	case errors.Is(wire.ParseCode(err), wire.SASLRequired):
 		return reach.Denied(wire.SASLRequired, wire.SASLRequired.Error())
 	case errors.Is(err, gozk.ErrNoAuth): // the server accepts any digest password, and only compares it with ACLs
-		return fmt.Errorf("%w: %w (the node's ACL does not allow this user; check the ACL, and without SASL also the password)", driver.ErrDenied, err)
+		return reach.Denied(err, err.Error()+" (the node's ACL does not allow this user; check the ACL, and without SASL also the password)")
 	case errors.Is(err, gozk.ErrAuthFailed), errors.Is(err, gozk.ErrInvalidACL):
-		kind = driver.ErrDenied
+		return reach.Denied(err, err.Error())
 	case errors.Is(err, gozk.ErrSessionExpired):
 		kind = driver.ErrSessionOver
 	case errors.Is(err, gozk.ErrClosing):
