@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/recipetest"
@@ -117,16 +118,56 @@ func TestHistoryEndings(t *testing.T) {
 		require.NoError(t, err)
 		return func() error { return lock(t, operator, name).Unlock(testCtx(t)) }
 	})
-	t.Run("MissedAcrossReconnect", func(t *testing.T) {
-		link := linkTo(t, h.Addrs()[0])
-		hold := lock(t, operator, "missed")
-		remote, _ := recipetest.Follow(t, dial(t, "zk://"+link.Addr()+root, nil), recipes.Position{})
-		link.Stall(faultlink.Replies)
-		require.NoError(t, hold.Unlock(testCtx(t)))
-		link.Cut()
-		link.Resume()
-		lock(t, operator, "later")
-		awaitEnd(t, remote, "later", 0, "")
-		require.Empty(t, remote.Holds("missed")[0].End, "consumers treat a hold that the new snapshot lacks as unknown")
-	})
+}
+
+func TestEndingsMissedWhileDisconnected(t *testing.T) {
+	t.Parallel()
+	h, root := newHarness(t, 1), rootFor(t)
+	url, link := urlFor(h.Server, root), linkTo(t, h.Addrs()[0])
+	survivor, victim := dial(t, url, nil), dial(t, url, nil)
+	lock(t, victim, "lost before the watch")
+	past, _ := recipetest.Follow(t, dial(t, "zk://"+link.Addr()+root, nil), recipes.Position{})
+
+	holds := map[string]*recipes.Hold{}
+	for _, name := range []string{"released", "released and taken", "released and recreated", "lost after a handoff"} {
+		holds[name] = lock(t, survivor, name)
+		awaitEnd(t, past, name, 0, "")
+	}
+	for _, name := range []string{"lost", "lost and taken"} {
+		lock(t, victim, name)
+		awaitEnd(t, past, name, 0, "")
+	}
+	m, err := victim.Mutex("lost after a handoff", nil)
+	require.NoError(t, err)
+	next := locktest.Async(testCtx(t), m.Lock)
+	awaitEnd(t, past, "lost after a handoff", 1, "")
+	require.NoError(t, holds["lost after a handoff"].Unlock(testCtx(t)))
+	require.NoError(t, next.Wait(t).Err)
+	awaitEnd(t, past, "lost after a handoff", 0, recipes.EndReleased)
+	createAll(t, h.admin, nil, queueDir(root, "older version"))
+	older, err := h.admin.Create(queueDir(root, "older version")+"/"+newPrefix(), nil, gozk.FlagEphemeralSequential, gozk.WorldACL(gozk.PermAll))
+	require.NoError(t, err)
+	awaitEnd(t, past, "older version", 0, "")
+
+	link.Stall(faultlink.Replies)
+	require.NoError(t, victim.Close())
+	require.NoError(t, h.admin.Delete(older, anyVersion))
+	for _, name := range []string{"released", "released and taken", "released and recreated"} {
+		require.NoError(t, holds[name].Unlock(testCtx(t)))
+	}
+	require.NoError(t, ignoreNoNode(h.admin.Delete(queueDir(root, "released and recreated"), anyVersion)))
+	for _, name := range []string{"released and taken", "released and recreated", "lost and taken"} {
+		lock(t, survivor, name)
+	}
+	link.Cut()
+	link.Resume()
+
+	awaitEnd(t, past, "lost and taken", 1, "") // the snapshot follows the losses
+	for _, name := range []string{"lost before the watch", "lost", "lost and taken"} {
+		require.Equal(t, recipes.EndSession, past.Holds(name)[0].End, name)
+	}
+	require.Equal(t, recipes.EndSession, past.Holds("lost after a handoff")[1].End)
+	for _, name := range []string{"released", "released and taken", "released and recreated", "older version"} {
+		require.Empty(t, past.Holds(name)[0].End, "%s: consumers treat a hold that the new snapshot lacks as unknown", name)
+	}
 }

@@ -52,7 +52,7 @@ func newTreeWatcher(s *store, side *sideConn, scope driver.Scope, sink func(driv
 
 // run reports changes until the connection breaks. It returns wire.Unimplemented if the server has no recursive
 // watches, and wire.NoAuth if some nodes are unreadable, because one watch is not enough in those cases.
-func (t *treeWatcher) run(ctx context.Context) error {
+func (t *treeWatcher) run(ctx context.Context, last *lastSynced) error {
 	defer t.side.subscribe(t.inbox)()
 	if err := t.side.conn.Watch(ctx, t.root); err != nil {
 		return err
@@ -69,7 +69,10 @@ func (t *treeWatcher) run(ctx context.Context) error {
 			return err
 		}
 	}
-	t.synced = true
+	if err := t.reportMissedLosses(ctx, last); err != nil {
+		return err
+	}
+	t.synced, last.queues = true, t.queues
 	t.sink(driver.Event{Type: driver.Synced})
 	return t.follow(ctx)
 }

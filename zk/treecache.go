@@ -31,6 +31,7 @@ type treeQueue struct {
 	queue    driver.Queue
 	dir      string
 	nodes    map[string]*treeNode // by name
+	created  int                  // a lower bound of the number of children ever created; see missed.go
 	pending  []*treeNode          // nodes with changes that the sink has not received
 	dirty    bool                 // the queue is in treeCache.dirty or in a running flush
 	deferred bool                 // the queue's changes wait in treeCache.deferred
@@ -116,6 +117,9 @@ func (c *treeCache) apply(ev nodeEvent, now time.Time) {
 		return
 	}
 	q := c.queueFor(dir, name)
+	if q != nil && ev.kind == gozk.EventNodeCreated {
+		q.created = createdUpTo(name)
+	}
 	switch {
 	case q == nil:
 	case q.queue.IsRegister():
@@ -136,6 +140,7 @@ func (c *treeCache) apply(ev nodeEvent, now time.Time) {
 func (c *treeCache) applyDelete(q *treeQueue, name string, now time.Time) {
 	if entry, isMarker := strings.CutSuffix(name, releasedSuffix); isMarker && q.nodes[entry] != nil {
 		q.nodes[entry].released = true
+		q.created++
 		return
 	}
 	register := q.queue.IsRegister()
@@ -158,7 +163,11 @@ func (c *treeCache) reconcile(dir string, names []string) {
 	listed := make(map[string]bool, len(names))
 	for _, name := range names {
 		listed[name] = true
-		if q := c.queueFor(dir, name); q != nil && q.nodes[name] == nil {
+		q := c.queueFor(dir, name)
+		if q == nil {
+			continue
+		}
+		if q.created = max(q.created, createdUpTo(name)); q.nodes[name] == nil {
 			c.markStale(q, name)
 		}
 	}

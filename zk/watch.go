@@ -17,8 +17,8 @@ const minListInterval = 10 * time.Millisecond
 // nodeWatcher otherwise.
 func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
 	backoff := retry.Backoff{Max: maxBackoff}
-	for {
-		synced, err := s.watch(ctx, scope, sink)
+	for last := new(lastSynced); ; {
+		synced, err := s.watch(ctx, scope, last, sink)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -35,14 +35,14 @@ func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.
 }
 
 // watch runs a watcher until the connection breaks. It reports whether the sink received driver.Synced.
-func (s *store) watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) (synced bool, err error) {
+func (s *store) watch(ctx context.Context, scope driver.Scope, last *lastSynced, sink func(driver.Event)) (synced bool, err error) {
 	if s.userConn == nil && scope.Prefix {
-		synced, err = s.watchTree(ctx, scope, sink)
+		synced, err = s.watchTree(ctx, scope, last, sink)
 		if errors.Is(err, wire.ErrHungUp) { // if the main connection works and this recurs, the server is at its connection limit
 			if _, err := s.syncedSession(ctx); err != nil {
 				return false, err
 			}
-			synced, err = s.watchTree(ctx, scope, sink)
+			synced, err = s.watchTree(ctx, scope, last, sink)
 		}
 		if !errors.Is(err, wire.Unimplemented) && !errors.Is(err, wire.NoAuth) && !errors.Is(err, wire.ErrHungUp) {
 			return synced, err
@@ -54,7 +54,7 @@ func (s *store) watch(ctx context.Context, scope driver.Scope, sink func(driver.
 }
 
 // watchTree runs a treeWatcher on a side connection, and starts over if the watcher falls too far behind.
-func (s *store) watchTree(ctx context.Context, scope driver.Scope, sink func(driver.Event)) (synced bool, err error) {
+func (s *store) watchTree(ctx context.Context, scope driver.Scope, last *lastSynced, sink func(driver.Event)) (synced bool, err error) {
 	slot := &s.spaceSide
 	if scope.Space == "" {
 		slot = &s.rootSide
@@ -66,7 +66,7 @@ func (s *store) watchTree(ctx context.Context, scope driver.Scope, sink func(dri
 	defer side.release()
 	for {
 		t := newTreeWatcher(s, side, scope, sink)
-		if err := t.run(ctx); !errors.Is(err, errOverflow) {
+		if err := t.run(ctx, last); !errors.Is(err, errOverflow) {
 			return t.synced, err
 		}
 	}

@@ -65,8 +65,8 @@ type Store interface {
 	//
 	// Watch calls sink from one goroutine at a time, in this order: Reset, a Put for each entry, Synced, and
 	// then Puts and Deletes as they occur. It may skip intermediate states, but not the final state. If it
-	// may have missed changes, it starts again with Reset. If the backend is unreachable, it reports Lost and
-	// keeps retrying.
+	// may have missed changes, it starts again with Reset, and may report losses as [Journal.Follow] does. If
+	// the backend is unreachable, it reports Lost and keeps retrying.
 	Watch(ctx context.Context, scope Scope, sink func(Event)) error
 
 	// Swap atomically creates, replaces or deletes the value of a register. The old argument is the
