@@ -40,7 +40,7 @@ func (r *Record) Follow(ctx context.Context, backend string, client Follower) er
 	for {
 		f := &recorder{
 			record: r, backend: backend, service: service, failing: failing,
-			open: map[key]int{}, pending: newBatch(), full: make(chan struct{}, 1), taken: make(chan struct{}),
+			open: map[key]int{}, jobs: newJobRuns(), pending: newBatch(), full: make(chan struct{}, 1), taken: make(chan struct{}),
 		}
 		err := f.run(ctx, client)
 		if f.nextService == nil {
@@ -64,6 +64,7 @@ type recorder struct {
 
 	round    int         // number of snapshots that the feed has started
 	open     map[key]int // reported holds that have not ended, with the round of their last report
+	jobs     jobRuns     // as of the current round
 	synced   bool
 	lastSeen time.Time // the time of the service's latest position
 
@@ -188,13 +189,12 @@ func (f *recorder) apply(e *recipes.Event) {
 	switch e.Type {
 	case recipes.EventBegun:
 		f.round++
-		f.synced = false
+		f.synced, f.jobs = false, newJobRuns()
 	case recipes.EventHold:
 		f.applyHold(&e.Hold)
+		f.applyHolds(f.jobs.applyHold(&e.Hold))
 	case recipes.EventJob:
-		for _, h := range attemptHolds(e.Job) {
-			f.applyHold(&h)
-		}
+		f.applyHolds(f.jobs.applyState(e.Job))
 	case recipes.EventAct:
 		f.pending.acts[actKey(&e.Act)] = e.Act
 	case recipes.EventSynced:
@@ -226,10 +226,17 @@ func (f *recorder) applyHold(h *recipes.HoldRecord) {
 	}
 }
 
+func (f *recorder) applyHolds(holds []recipes.HoldRecord) {
+	for i := range holds {
+		f.applyHold(&holds[i])
+	}
+}
+
 // finishSnapshot ends the holds that were open before the latest snapshot but are missing from it.
 func (f *recorder) finishSnapshot() {
 	f.synced = true
 	now := time.Now()
+	f.applyHolds(f.jobs.orphans(now))
 	for k, round := range f.open {
 		if round < f.round {
 			f.endUnobserved(k, f.lastSeen, now)
