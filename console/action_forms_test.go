@@ -59,6 +59,16 @@ func TestActionsAreOfferedOnlyWhereTheyMakeSense(t *testing.T) {
 	offers(recipes.KindSemaphore, "pool", "permits freeze remove")
 }
 
+func TestLockPageShowsIDAndBuild(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, nil)
+	must(s.client.AcquireDetached(t.Context(), "deploy", time.Hour, &recipes.DetachedOptions{ID: "<b>run-7", Build: 42}))
+	eventually(t, "the ID and the build to be shown", func() bool {
+		_, page := get(t, s.url+"/object?backend=mem&kind=mutex&name=deploy")
+		return strings.Contains(page, ">ID &lt;b&gt;run-7<") && strings.Contains(page, ">build 42<")
+	})
+}
+
 func TestEquivalentCommandFollowsTheForm(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, &Options{AllowChanges: true})

@@ -60,6 +60,7 @@ type entryView struct {
 	Since    time.Time // when a lock's holder acquired it; otherwise, when the entry was created
 	Expires  time.Time // of a detached hold
 	Build    uint64
+	HoldID   safeText
 	Session  safeText
 	Token    string
 	Part     safeText // the key of a Once
@@ -147,7 +148,7 @@ func newEntryView(o recipes.Object, i int, e recipes.Entry) entryView {
 	v := entryView{
 		Position: i + 1, Key: live.EscapeKey(e.ID), Holder: i < o.Holding, Role: roleLabel(o.Role(i)), Shared: e.Shared,
 		Owner: entryOwner(e), Since: e.Since, Session: newText(e.Session), Token: statejson.Token(e.Token), Part: newText(e.Part),
-		Expires: e.Expires(), Build: e.Build(),
+		Expires: e.Expires(), Build: e.Build(), HoldID: newText(e.HoldID()),
 	}
 	switch {
 	case o.Kind == recipes.KindQueue:
