@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
@@ -121,11 +122,10 @@ type Client struct {
 	ttlPolicy     *ttlpolicy.Policy // nil if the TTL is fixed
 	defaultConfig lockConfig        // shared by all locks that have default options
 
-	closing chan struct{}   // closed when Close no longer honors MinHold
-	ctx     context.Context // canceled by Close
-	cancel  context.CancelCauseFunc
-	wg      sync.WaitGroup // tracks all of the client's goroutines
-	pool    *lifetime.Pool
+	ctx    context.Context // canceled by Close
+	cancel context.CancelCauseFunc
+	wg     sync.WaitGroup // tracks all of the client's goroutines
+	pool   *lifetime.Pool
 
 	onces   *onceRegistry
 	updates throttle.UpdateGates
@@ -139,7 +139,9 @@ type Client struct {
 	settling   int           // the running goroutines of spawnSettlement
 	settled    chan struct{} // nil unless Close has had to wait for them; closed when none is left
 
-	closer closer
+	closer       closer
+	closing      chan struct{} // closed when Close no longer honors MinHold
+	closeStalled atomic.Int64  // a duration; see finishReleases
 }
 
 // A storeReader provides the read access that coordination stores and lease stores have in common.
@@ -256,15 +258,15 @@ func (c *Client) currentSession() *session {
 }
 
 // Close releases all of the client's holds, abandons its waits and ends its session. The context of each hold
-// is canceled with a [*LostError] whose Reason is [LostClosed], and blocked calls return [ErrClosed].
+// is canceled with a [*LostError] whose Reason is [LostClosed], and blocked calls return [ErrClosed]. Releases that
+// continue in the background are completed first, so that observers do not report them as lost locks.
 //
 // Close returns an error if the backend does not confirm within CloseTimeout. Any remaining entries then
 // expire with the session's TTL. Subsequent calls return the same result.
 //
 // Close first waits for each [Item.Ack], Return, Fail or Release that is in progress, even if its caller has stopped
 // waiting, and for a [Once] that is storing results or sweeping. That can take another CloseTimeout. If an item's
-// outcome is still unconfirmed then, Close returns [ErrUnavailable]. Up to a fifth of that time goes to releases that
-// continue in the background, so that observers do not report them as lost locks.
+// outcome is still unconfirmed then, Close returns [ErrUnavailable].
 func (c *Client) Close() error { return c.closer.do(c.close) }
 
 func (c *Client) close() error {

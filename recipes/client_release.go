@@ -9,23 +9,38 @@ import (
 // An entry that disappears with its session looks like a lost hold to observers, and raises an alert. Before Close ends
 // the session, it therefore removes the entries that callers have already released or abandoned.
 
-// releaseDivisor determines the share of CloseTimeout that Close spends on them. It is small because they only affect
-// the history, and would otherwise delay every exit during an outage.
-const releaseDivisor = 5
+// closeReserveDivisor determines the share of CloseTimeout that remains for ending the session if those removals are stuck.
+const closeReserveDivisor = 5
 
-// finishReleases blocks until the entries that no caller uses anymore are gone, or its share of the time has passed.
+// finishReleases blocks until the entries that no caller uses anymore are gone, or only the reserve is left. It records how
+// long it has waited without progress, so that Close waits for an unreachable backend for CloseTimeout in total.
 func (c *Client) finishReleases(ctx context.Context) {
 	close(c.closing)
 	s := c.currentSession()
 	if s == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.opts.CloseTimeout/releaseDivisor)
-	defer cancel()
 	for _, qe := range s.retainedEntries() {
 		qe.lock.local.releaseIfRetained(qe)
 	}
-	awaitRemovals(ctx, s.markReleased())
+	limit := c.opts.CloseTimeout - c.opts.CloseTimeout/closeReserveDivisor
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	progress := time.Now()
+	for _, gone := range s.markReleased() {
+		select {
+		case <-gone:
+			progress = time.Now()
+		case <-ctx.Done():
+			c.closeStalled.Store(int64(min(time.Since(progress), limit)))
+			return
+		}
+	}
+}
+
+// sessionCloseTimeout returns how long one attempt to end a session may take.
+func (c *Client) sessionCloseTimeout() time.Duration {
+	return c.opts.CloseTimeout - time.Duration(c.closeStalled.Load())
 }
 
 // retainedEntries returns the entries that are between two holds.

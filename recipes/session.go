@@ -316,7 +316,7 @@ func (s *session) closeInStore() {
 	}
 	var err error
 	for backoff := (retry.Backoff{}); ; backoff.Wait(s.client.ctx) {
-		ctx, cancel := context.WithTimeout(context.Background(), s.client.opts.CloseTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), s.client.sessionCloseTimeout())
 		err = s.drv.Close(ctx)
 		cancel()
 		if err == nil || isPermanent(err) || s.client.ctx.Err() != nil {
