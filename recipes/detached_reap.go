@@ -22,6 +22,10 @@ const (
 	maxReapInterval = time.Minute
 )
 
+// snapshotReapDelay is how long a watch spares the entries of its snapshot. Subscriptions that start together, such as a
+// console's alerts and history, then all see a hold that expired while none was running.
+const snapshotReapDelay = 2 * time.Second
+
 func isDetachable(e driver.Entry) bool { return strings.Contains(e.ID, driver.DetachableMark) }
 
 // A reapingStore is a driver.Store that removes overdue entries.
@@ -40,12 +44,13 @@ func (s *reapingStore) reap(ctx context.Context, e *driver.Entry) bool {
 	return errors.Is(err, driver.ErrGone)
 }
 
-// monitor removes e when it becomes overdue, in a goroutine that stop ends. It calls denied, if that is not nil, when the
-// client lacks the permission.
-func (s *reapingStore) monitor(ctx context.Context, e driver.Entry, denied func(error)) (stop func()) {
+// monitor removes e when it becomes overdue, but not before delay, in a goroutine that stop ends. It calls denied, if that
+// is not nil, when the client lacks the permission.
+func (s *reapingStore) monitor(ctx context.Context, e driver.Entry, delay time.Duration, denied func(error)) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
+		retry.Sleep(ctx, delay)
 		for backoff := (retry.Backoff{}); ctx.Err() == nil; {
 			switch next, err := s.reaper.Reap(ctx, e); {
 			case err == nil:
@@ -96,6 +101,7 @@ func (s *reapingStore) Watch(ctx context.Context, scope driver.Scope, sink func(
 		clear(monitors)
 	}
 	defer stopAll()
+	var delay time.Duration
 	return s.Store.Watch(ctx, scope, func(ev driver.Event) {
 		if stop := monitors[ev.Entry.ID]; stop != nil {
 			stop()
@@ -104,8 +110,11 @@ func (s *reapingStore) Watch(ctx context.Context, scope driver.Scope, sink func(
 		switch {
 		case ev.Type == driver.Reset:
 			stopAll()
+			delay = snapshotReapDelay
+		case ev.Type == driver.Synced:
+			delay = 0
 		case ev.Type == driver.Put && isDetachable(ev.Entry):
-			monitors[ev.Entry.ID] = s.monitor(ctx, ev.Entry, nil) // an observer often has only read access
+			monitors[ev.Entry.ID] = s.monitor(ctx, ev.Entry, delay, nil) // an observer often has only read access
 		}
 		sink(ev)
 	})
@@ -131,7 +140,7 @@ func (s *reapingSession) monitor(ctx context.Context, e driver.Entry) (stop func
 		return func() {}
 	}
 	name := displayName(e.Queue)
-	return s.client.store.reaping.monitor(ctx, e, func(err error) {
+	return s.client.store.reaping.monitor(ctx, e, 0, func(err error) {
 		s.warned.Do(func() {
 			s.client.Warn(ctx, fmt.Errorf("lock %q: this client cannot expire the detached hold that it waits for; "+
 				"if the wait continues, list the lock as a user with write access: %w", name, mapError(err)))
