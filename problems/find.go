@@ -271,7 +271,7 @@ func (r Rule) findLost(h *recipes.HoldRecord) (finding, bool) {
 				return fmt.Sprintf("lost by %s: its detached hold expired at %s without a release", clip(h.Owner.String()), clip(expiry))
 			}
 			if h.Reason == recipes.ReasonUnconfirmed {
-				return fmt.Sprintf("blocked by %s, which probably died while waiting: its session %s", clip(h.Owner.String()), describeEnd(h.Ended))
+				return fmt.Sprintf("blocked by %s: its session %s, probably while it was still waiting", clip(h.Owner.String()), describeEnd(h.Ended))
 			}
 			return fmt.Sprintf("lost by %s: its session %s", clip(h.Owner.String()), describeEnd(h.Ended))
 		},

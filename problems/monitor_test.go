@@ -226,7 +226,7 @@ func TestMonitorReportsDeadWaiter(t *testing.T) {
 		Granted: recipes.Moment{At: start}, Ended: recipes.Moment{At: start},
 	}, c.now)
 	c.runUntil(0)
-	require.Equal(t, []string{"lock-lost a: blocked by ann@a, which probably died while waiting: its session ended at 2026-03-01T03:00:00Z"}, texts(c.Problems()))
+	require.Equal(t, []string{"lock-lost a: blocked by ann@a: its session ended at 2026-03-01T03:00:00Z, probably while it was still waiting"}, texts(c.Problems()))
 }
 
 func TestMonitorReportsLostLockAndOutage(t *testing.T) {

@@ -90,7 +90,8 @@ const (
 )
 
 // ReasonUnconfirmed is the HoldRecord.Reason of a waiter whose session ended at the front of the wait queue, before it
-// recorded the acquisition. Most likely it died while waiting, but it may have held the lock briefly.
+// recorded the acquisition. Most likely it died or was cut off while waiting, but it may have
+// held the lock briefly.
 const ReasonUnconfirmed = "never confirmed the acquisition"
 
 // ReasonDetached starts the HoldRecord.Reason of a detached hold that was released or has expired. Its last expiry
