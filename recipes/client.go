@@ -129,7 +129,7 @@ type Client struct {
 
 	onces   *onceRegistry
 	updates throttle.UpdateGates
-	freezes freezeCache
+	freezes *freezeCache
 	shared  sharedReads
 
 	mu         sync.Mutex
@@ -186,6 +186,7 @@ func newClient(reader storeReader, opts *ClientOptions) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{reader: reader, opts: o, onces: &onceRegistry{}, closing: make(chan struct{})}
+	c.freezes = &freezeCache{reader: c}
 	c.defaultConfig = lockConfig{owner: o.Owner, mutexMode: lockMode{meta: newTemplate(KindMutex, "", o.Owner)}}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.pool = lifetime.NewPool(&c.wg, c.ctx.Done())

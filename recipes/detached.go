@@ -33,6 +33,9 @@ type DetachedOptions struct {
 	ID string
 	// Backend is any text that identifies the backend, for [HoldKey.MatchesBackend]. Defaults to none.
 	Backend string
+	// Owner replaces the client's owner for this hold, so that a server can acquire locks on behalf of its callers.
+	// Empty fields stay empty. Defaults to the client's owner.
+	Owner Owner
 }
 
 // A DetachedHold is a hold that outlives its process. It lasts until it is released or broken, or until it expires.

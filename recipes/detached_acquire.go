@@ -53,6 +53,10 @@ func (s detachedHolds) checkNames(names []string) error {
 func (l *lockable) makeDetachable(r detachedRequest) {
 	l.lockConfig = new(*l.lockConfig)
 	l.mark, l.holdID = backendMark(r.Backend), r.ID
+	if r.Owner != (Owner{}) {
+		r.Owner.Label = cmp.Or(r.Label, r.Owner.Label)
+		l.owner = r.Owner.sanitized()
+	}
 	l.mutexMode.meta = l.newTemplate(KindMutex, "", permitInfo{})
 }
 
@@ -63,7 +67,8 @@ func (r detachedRequest) lock(ctx context.Context, lock Locker[*Hold]) (*Hold, e
 	return lock.Lock(ctx)
 }
 
-// withOwnSession calls f with a client that shares c's connection, but not its session, unless the driver allows that.
+// withOwnSession calls f with a client that shares c's connection and its cache of freezes. It has its own
+// session, unless the driver lets detached holds share one.
 func (c *Client) withOwnSession(f func(*Client) error) error {
 	if c.store.detachesEntries {
 		return f(c)
@@ -72,7 +77,7 @@ func (c *Client) withOwnSession(f func(*Client) error) error {
 	if err != nil {
 		return err
 	}
-	own.store, own.bridge, own.borrowed = c.store, c.bridge, true
+	own.store, own.bridge, own.freezes, own.borrowed = c.store, c.bridge, c.freezes, true
 	closeOwn := func() { _ = own.Close() } // an unconfirmed close only leaves the session to expire
 	defer closeOwn()
 	defer context.AfterFunc(c.ctx, closeOwn)()
@@ -104,6 +109,7 @@ func (s detachedHolds) acquire(ctx context.Context, r detachedRequest, newMutex 
 // detachOrRelease turns h into a detached hold. If that fails, it releases the lock, unless a twin may have reused it.
 func (s detachedHolds) detachOrRelease(ctx context.Context, h *Hold, d time.Duration) (DetachedHold, error) {
 	defer h.endRemoved() // the entry is now detached, removed, or left to expire
+	s.acquiring = true
 	key := HoldKey{engine: s.client.Engine(), name: h.Name(), id: h.entry.snapshot().ID, token: h.Token(), queued: s.queues != nil}
 	if s.leases != nil { // the store has granted a TTL, and never shortens it
 		d = max(d, h.entry.session.ttl())

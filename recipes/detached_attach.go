@@ -125,32 +125,20 @@ func (a *attachment) retract() {
 
 // hasAttachments reports whether work may be running under a detached hold.
 func (c *Client) hasAttachments(ctx context.Context, hold driver.Entry) bool {
-	entries, err := c.list(ctx, driver.Scope{Space: driver.SpaceInbox, Name: hold.Session})
-	return err != nil && !errors.Is(err, ErrDenied) || hasAnnouncement(entries, hold.Queue.Name)
+	attached, err := c.isAttached(ctx, hold)
+	return attached || err != nil
 }
 
-func hasAnnouncement(inbox []driver.Entry, name string) bool {
+// isAttached reports whether work has announced that it runs under a detached hold.
+func (c *Client) isAttached(ctx context.Context, hold driver.Entry) (bool, error) {
+	inbox, err := c.list(ctx, driver.Scope{Space: driver.SpaceInbox, Name: hold.Session})
+	if errors.Is(err, ErrDenied) { // a release needs no access to the inbox
+		return false, nil
+	}
 	return slices.ContainsFunc(inbox, func(e driver.Entry) bool {
 		var n notice
-		return json.Unmarshal(e.Value, &n) == nil && n.Kind == noticeAttached && n.Lock == name
-	})
-}
-
-// breakIfAttached ends a hold with a break if work is running under it, so that the work stops before the next owner starts.
-// ended is false if the caller must still remove the hold.
-func (s detachedHolds) breakIfAttached(ctx context.Context, key HoldKey) (ended bool, err error) {
-	var attached *driver.Entry
-	_, err = s.change(ctx, key, func(ctx context.Context, e driver.Entry) error {
-		inbox, err := s.client.list(ctx, driver.Scope{Space: driver.SpaceInbox, Name: e.Session})
-		if hasAnnouncement(inbox, key.name) {
-			attached = &e
-		}
-		return err
-	})
-	if err != nil && !errors.Is(err, ErrDenied) { // a release needs no access to the inbox
-		return false, err
-	}
-	return attached != nil && s.client.Break(ctx, key.name, readEntry(*attached), "released while work was running under it") == nil, nil
+		return json.Unmarshal(e.Value, &n) == nil && n.Kind == noticeAttached && n.Lock == hold.Queue.Name
+	}), err
 }
 
 // monitor runs the session until it ends. It ends the session when the hold's entry disappears or the client is closed.

@@ -87,7 +87,7 @@ func (s detachedHolds) list(ctx context.Context, scope driver.Scope) (entries []
 
 // firstWithID returns the first entry of a lock's queue if it has the given ID, and otherwise nil.
 func (s detachedHolds) firstWithID(ctx context.Context, id, name string) (*driver.Entry, error) {
-	entries, err := s.list(ctx, driver.Scope{Space: driver.SpaceLock, Name: name, First: true})
+	entries, err := s.list(ctx, frontOf(name))
 	if len(entries) == 0 || readEntry(entries[0]).HoldID() != id {
 		return nil, err
 	}
@@ -140,18 +140,23 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r detachedRequest, lock 
 }
 
 // twinPollInterval is how often a waiter checks one of its locks for a twin. Watches would make each waiter of a pool read
-// every entry of every member.
+// every entry of every member. The waiters of a client share the reads, because a server can have thousands.
 const twinPollInterval = time.Second
 
 // abortOnTwin returns a context that is canceled with errTwin once a twin has detached a hold. The caller must call stop.
 func (s detachedHolds) abortOnTwin(ctx context.Context, r detachedRequest) (_ context.Context, stop func()) {
 	return abortOn(ctx, func(ctx context.Context, abort context.CancelCauseFunc) {
-		for i := 0; ctx.Err() == nil; i++ {
-			twin, _ := s.firstWithID(ctx, r.ID, r.names[i%len(r.names)]) // the wait itself reports errors
-			if twin != nil && readEntry(*twin).IsDetached() {
+		for i := 0; retry.Sleep(ctx, twinPollInterval) == nil; i++ { // the caller has just checked
+			c, name := s.client, r.names[i%len(r.names)]
+			front, _ := c.shared.fronts.do(ctx, c, name, twinPollInterval/2, func(ctx context.Context) ([]driver.Entry, error) {
+				return c.list(ctx, frontOf(name)) // the wait itself reports errors
+			})
+			if len(front) == 0 {
+				continue
+			}
+			if _, ok := s.holdWithID(front[0], r.ID); ok {
 				abort(errTwin)
 			}
-			retry.Sleep(ctx, twinPollInterval)
 		}
 	})
 }

@@ -17,6 +17,8 @@ type detachedHolds struct {
 	client *Client
 	queues driver.Detacher // nil unless the client has wait queues, and supports detached holds in them
 	leases *leaseStore     // nil unless the client has access to leases that the store expires
+
+	acquiring bool // keys come from this call's own hold, which may not be detached yet
 }
 
 func (c *Client) detachedHolds() detachedHolds {
@@ -102,21 +104,34 @@ func (s detachedHolds) release(ctx context.Context, key HoldKey) (released bool,
 	if err := s.checkKey(key); err != nil {
 		return false, err
 	}
-	if key.queued {
-		if released, err = s.breakIfAttached(ctx, key); err != nil {
-			return false, fmt.Errorf("release lock %q: %w", key.name, err)
+	var attached *driver.Entry
+	released, err = s.removeUnless(ctx, key, func(ctx context.Context, e driver.Entry) (spare bool, err error) {
+		if key.queued {
+			if spare, err = s.client.isAttached(ctx, e); spare {
+				attached = &e
+			}
 		}
-	}
-	if released {
-		return true, nil
+		return spare, err
+	})
+	// A break lets the work stop before the next owner starts.
+	if attached == nil || s.client.Break(ctx, key.name, readEntry(*attached), "released while work was running under it") == nil {
+		return released, err
 	}
 	return s.remove(ctx, key)
 }
 
 // remove is release without regard for attached work.
 func (s detachedHolds) remove(ctx context.Context, key HoldKey) (removed bool, err error) {
+	return s.removeUnless(ctx, key, func(context.Context, driver.Entry) (bool, error) { return false, nil })
+}
+
+// removeUnless removes the hold's entry, unless spare returns true for it. found is false if the hold had already ended.
+func (s detachedHolds) removeUnless(ctx context.Context, key HoldKey, spare func(context.Context, driver.Entry) (bool, error)) (found bool, err error) {
 	unconfirmed := false // an earlier request may have removed the entry
-	found, err := s.change(ctx, key, func(ctx context.Context, e driver.Entry) (err error) {
+	found, err = s.change(ctx, key, func(ctx context.Context, e driver.Entry) (err error) {
+		if spared, err := spare(ctx, e); spared || err != nil {
+			return err
+		}
 		if key.queued {
 			err = s.queues.Remove(ctx, e)
 		} else {
@@ -162,12 +177,29 @@ func (s detachedHolds) retry(ctx context.Context, request func(context.Context) 
 
 // find returns the hold's entry, or nil. An entry whose joint lease was broken can get a new token, and still blocks the queue.
 func (s detachedHolds) find(ctx context.Context, key HoldKey) (*driver.Entry, error) {
-	entries, i, err := s.client.locateEntry(ctx, key.name, Entry{ID: key.id, Token: key.token})
-	if key.queued && s.leases != nil {
-		i = slices.IndexFunc(entries, func(e driver.Entry) bool { return e.ID == key.id })
+	// A hold is almost always first, and its queue can be long.
+	for scope := frontOf(key.name); ; scope.First = false {
+		entries, err := s.client.list(ctx, scope)
+		if err != nil {
+			return nil, err
+		}
+		if i := slices.IndexFunc(entries, func(e driver.Entry) bool {
+			return e.ID == key.id && (firstToken(e) == key.token || key.queued && s.leases != nil)
+		}); i >= 0 && s.mayChange(entries[i]) {
+			return &entries[i], nil
+		}
+		if !scope.First {
+			return nil, nil
+		}
 	}
-	if i < 0 {
-		return nil, err
-	}
-	return &entries[i], nil
+}
+
+// mayChange keeps a made-up key from extending or removing an ordinary hold. A server gets its keys from its callers.
+func (s detachedHolds) mayChange(e driver.Entry) bool {
+	return s.acquiring || isDetachable(e) || readEntry(e).IsDetached()
+}
+
+// frontOf returns the scope of the first entry of a lock's queue.
+func frontOf(name string) driver.Scope {
+	return driver.Scope{Space: driver.SpaceLock, Name: name, First: true}
 }

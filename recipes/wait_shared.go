@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // sharedReads lets a client's waiters share the reads that observe their waits, so that the load on the store does not
@@ -13,6 +15,7 @@ type sharedReads struct {
 	holdTimes sharedRead[[]time.Duration]
 	graphs    sharedRead[*waitGraph]
 	deadlocks sharedRead[[]Deadlock]
+	fronts    sharedRead[[]driver.Entry] // the first entry of a lock's queue
 }
 
 // A sharedRead holds the reads that are in flight or recent, by key.
