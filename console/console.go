@@ -21,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/console/internal/alerts"
 	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/console/internal/lockapi"
 	"github.com/lockctl/lockctl/console/internal/metrics"
 	"github.com/lockctl/lockctl/console/internal/redact"
 	"github.com/lockctl/lockctl/console/internal/stream"
@@ -89,6 +90,13 @@ type Backend struct {
 	// Act opens a client for one operator action. The client should use by as its owner, so that the action is
 	// attributed to the user. The console closes the client afterward. If Act is nil, the backend is read-only.
 	Act func(ctx context.Context, by recipes.Owner) (*operate.Client, error)
+	// LockAPI enables the lock API for the backend, through which programs acquire locks and take rate-limit tokens over
+	// HTTP; see docs/reference/lock-api.md. It opens the client that all requests share. The console calls it again after an
+	// error, and closes the client when [Console.Run] returns.
+	//
+	// With Options.Access, callers need an API token and [access.Lock] or [access.Take]. Without it, the API accepts any
+	// request that comes directly from a loopback address.
+	LockAPI func(ctx context.Context) (*recipes.Client, error)
 	// LocksOnly marks a lease client, for which waiters are unknown and breaking a lock is the only action. [New] sets it
 	// if Client is a [*recipes.LeaseClient] or a [*recipes.UnfencedClient]. Set it for any wrapper of such a client.
 	// Otherwise, pages report that there are no waiters and offer actions that fail. See also [LateWatcher].
@@ -213,6 +221,7 @@ type Console struct {
 	scopes   *scopes   // for all other users
 	stream   *stream.Server
 	actions  *action.Runner
+	lockAPI  *lockapi.Handler
 	trends   trendCache
 
 	queueReads chan struct{} // full while the API reads a whole queue, which takes much memory
@@ -252,7 +261,7 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 	}
 	c.policy.Store(o.Access)
 	c.build(backends)
-	c.router = c.routes()
+	c.router, c.lockAPI = c.routes(), c.newLockAPI(backends)
 	return c, nil
 }
 
@@ -390,7 +399,7 @@ func validateBackends(backends []Backend) error {
 	return nil
 }
 
-// Run watches the backends until ctx is done. It then closes all update streams, waits for the console's goroutines
+// Run watches the backends until ctx is done. It then closes all update streams, ends the lock API's waits, waits for the console's goroutines
 // to exit, and returns nil. Run may be called only once; later calls return an error immediately.
 //
 // If a backend is unreachable or rejects the credentials, Run retries indefinitely, and pages display the error.
@@ -410,6 +419,7 @@ func (c *Console) Run(ctx context.Context) error {
 		background.Go(func() { c.restoreAcknowledgements(ctx, b) })
 	}
 	background.Go(func() { c.alerts.Run(ctx) })
+	background.Go(func() { c.lockAPI.Run(ctx) })
 	background.Go(func() { c.storeResolutions(ctx) })
 
 	<-ctx.Done()

@@ -42,6 +42,8 @@
 //	/api/locks                   the same for locks only
 //	/api/history, /api/stats     the history as JSON, see docs/reference/history.md
 //	/api/act                     performs an action; POST the form's fields and receive JSON
+//	/api/v1/…                    locks and rate limits for programs, if [Backend.LockAPI] is set; see
+//	                             docs/reference/lock-api.md
 //	/api/problems                problems as JSON, see [Problems]; filter with ?prefix=
 //	/healthz                     liveness, see [Health]; 200 while the console is running
 //	/readyz                      readiness, see [Readiness]; 200 while the console can serve requests, even if

@@ -85,8 +85,28 @@ func describeRemote(r *http.Request) string {
 
 // fromTrustedProxy reports whether a request comes from a trusted proxy.
 func (g hostGuard) fromTrustedProxy(r *http.Request) bool {
-	from := remoteAddr(r)
-	return slices.ContainsFunc(g.proxies, func(p netip.Prefix) bool { return p.Contains(from) })
+	return len(g.proxies) > 0 && g.trusts(remoteAddr(r))
+}
+
+func (g hostGuard) trusts(addr netip.Addr) bool {
+	return slices.ContainsFunc(g.proxies, func(p netip.Prefix) bool { return p.Contains(addr) })
+}
+
+// originalAddress returns the IP address of a request's sender, as far as trusted proxies report it, or "" if it is unknown.
+func (g hostGuard) originalAddress(r *http.Request) string {
+	addr := remoteAddr(r)
+	for _, hop := range slices.Backward(strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")) {
+		name, _ := splitHost(strings.TrimSpace(hop))
+		previous, err := netip.ParseAddr(name)
+		if err != nil || !g.trusts(addr) {
+			break
+		}
+		addr = previous.Unmap()
+	}
+	if !addr.IsValid() {
+		return ""
+	}
+	return addr.String()
 }
 
 // originalHost returns the host that the browser requested, which a trusted proxy may have rewritten.
@@ -117,7 +137,7 @@ func (g hostGuard) allowsOrigin(r *http.Request) bool {
 
 // crossOrigin returns the refusal of a cross-origin request. It explains how a misconfigured proxy can make a request
 // from the console's own page look like one.
-func (g hostGuard) crossOrigin(r *http.Request, summary string) error {
+func (g hostGuard) crossOrigin(r *http.Request, summary string) *refusal {
 	origin, host := r.Header.Get("Origin"), g.originalHost(r)
 	_, originHost, _ := strings.Cut(origin, "://")
 	name, _ := splitHost(host)
@@ -139,6 +159,26 @@ func (g hostGuard) crossOrigin(r *http.Request, summary string) error {
 		summary, human.Escape(cmp.Or(origin, "another site"), 100), human.Escape(host, 100), remedy)}
 }
 
+// checkOrigin refuses a request that can change something if it comes from a page of another origin.
+func (g hostGuard) checkOrigin(r *http.Request) *refusal {
+	original := *r
+	original.Host = g.originalHost(r)
+	if new(http.CrossOriginProtection).Check(&original) != nil {
+		return g.crossOrigin(r, "Cross-origin requests are not allowed.")
+	}
+	return nil
+}
+
+// checkHost refuses a request for a host that is not allowed.
+func (g hostGuard) checkHost(r *http.Request) *refusal {
+	if g.allowsHost(r.Host) || g.fromTrustedProxy(r) {
+		return nil
+	}
+	return &refusal{cause: causeHost, code: http.StatusMisdirectedRequest, message: fmt.Sprintf(
+		"The host name “%s” is not allowed. Allow it with lockctl console --allow-host, "+
+			"or pass the address of your proxy to --trust-proxy.", human.Escape(r.Host, 100))}
+}
+
 // maxFormSize is the maximum size of a form, in bytes.
 const maxFormSize = 1 << 20
 
@@ -147,10 +187,8 @@ const maxFormSize = 1 << 20
 func (c *Console) sameOrigin(next echo.HandlerFunc) echo.HandlerFunc {
 	return func(ec echo.Context) error {
 		r := ec.Request()
-		original := *r
-		original.Host = c.guard.originalHost(r)
-		if err := new(http.CrossOriginProtection).Check(&original); err != nil {
-			return c.guard.crossOrigin(r, "Cross-origin requests are not allowed.")
+		if refused := c.guard.checkOrigin(r); refused != nil {
+			return refused
 		}
 		r.Body = http.MaxBytesReader(ec.Response(), r.Body, maxFormSize)
 		return next(ec)
@@ -172,10 +210,8 @@ func (c *Console) secure(next echo.HandlerFunc) echo.HandlerFunc {
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
-		if r := ec.Request(); !c.guard.allowsHost(r.Host) && !c.guard.fromTrustedProxy(r) && !c.allowsUnlistedHost(ec.Path(), r.Host) {
-			return &refusal{cause: causeHost, code: http.StatusMisdirectedRequest, message: fmt.Sprintf(
-				"The host name “%s” is not allowed. Allow it with lockctl console --allow-host, "+
-					"or pass the address of your proxy to --trust-proxy.", human.Escape(r.Host, 100))}
+		if refused := c.guard.checkHost(ec.Request()); refused != nil && !c.allowsUnlistedHost(ec.Path(), ec.Request().Host) {
+			return refused
 		}
 		return next(ec)
 	}

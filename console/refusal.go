@@ -19,6 +19,8 @@ const (
 	causeUntrustedProxy cause = "untrusted proxy"
 	causeCredentials    cause = "credentials"
 	causeNoAccess       cause = "no access"
+	causeNoToken        cause = "no token"
+	causeNotLocal       cause = "not local"
 	causeNoUpgrade      cause = "no upgrade"
 	causeBlocked        cause = "blocked"
 )

@@ -23,7 +23,13 @@ const (
 	Configure Verb = "configure"  // pause and resume queues, set limits and values, and set or lift barriers
 )
 
-// Verbs returns all permissions.
+// The permissions for the lock API. A rule must name them, because neither [Verbs] nor "all" includes them.
+const (
+	Lock Verb = "lock" // acquire, renew and release locks
+	Take Verb = "take" // take tokens from rate limiters, including any of their keys
+)
+
+// Verbs returns the permissions for viewing and operating objects, which are all except [Lock] and [Take].
 func Verbs() []Verb { return []Verb{See, SeeValues, Ask, Break, Requeue, Delete, Configure} }
 
 // A Rule grants permissions on a set of objects to users and groups. Anything that no rule grants is denied.

@@ -175,7 +175,7 @@ func TestReadErrors(t *testing.T) {
 		"":                             "access.yml: has no rules",
 		"rules:\n  - may: see":         "access.yml:2: rules: the rule applies to no one",
 		"rules:\n  - groups: a":        "access.yml:2: rules: the rule grants no permissions",
-		"rules: [{groups: a, may: x}]": `access.yml:1: rules: may: unknown permission "x": use see, see-values, ask, break, requeue, delete, configure, or all`,
+		"rules: [{groups: a, may: x}]": `access.yml:1: rules: may: unknown permission "x": use see, see-values, ask, break, requeue, delete, configure, lock, take, or all`,
 		"rules: [{groups: a, may: see, names: a*b}]":   `invalid pattern "a*b": "*" is allowed only at the end`,
 		"rules: [{groups: a, may: all, names: []}]":    "access.yml:1: rules: names: the list is empty",
 		"rules: [{groups: a, may: all, clusters: []}]": "access.yml:1: rules: clusters: the list is empty",

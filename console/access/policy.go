@@ -238,15 +238,16 @@ func (r *reader) verbs(node *yaml.Node, to *[]Verb) error {
 	if err := r.ParseList(node, &words); err != nil {
 		return err
 	}
-	if slices.Equal(words, []string{"all"}) {
-		*to = Verbs()
-		return nil
-	}
+	known := append(Verbs(), Lock, Take)
 	for _, word := range words {
-		if !slices.Contains(Verbs(), Verb(word)) {
-			return r.Errorf(node, "unknown permission %q: use %s, or all", word, strings.ReplaceAll(strings.Trim(fmt.Sprint(Verbs()), "[]"), " ", ", "))
+		switch {
+		case word == "all":
+			*to = append(*to, Verbs()...)
+		case slices.Contains(known, Verb(word)):
+			*to = append(*to, Verb(word))
+		default:
+			return r.Errorf(node, "unknown permission %q: use %s, or all", word, strings.ReplaceAll(strings.Trim(fmt.Sprint(known), "[]"), " ", ", "))
 		}
-		*to = append(*to, Verb(word))
 	}
 	return nil
 }

@@ -43,6 +43,7 @@ type ConsoleOptions struct {
 	AccessFile     string
 	TrustedProxies []string
 	AllowChanges   bool
+	LockAPI        bool
 	ActBackends    []string // backend URLs with write credentials
 }
 
@@ -61,7 +62,7 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 		return err
 	}
 	writable, err := actionBackends(env, o, backends)
-	if err != nil {
+	if err := cmp.Or(err, checkLockAPI(env, o, backends)); err != nil {
 		return err
 	}
 	listener, err := Listen(o.Listen, "--listen")
@@ -86,7 +87,9 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 			env.Logf("%s has no lock table or database file yet; retrying in the background", backends[i].Name())
 		}
 		b := watchers[i].consoleBackend(name, recorded[i])
-		enableActions(&b, backends[i], writable[i], recorder)
+		if enableActions(&b, backends[i], writable[i], recorder); o.LockAPI {
+			enableLockAPI(&b, backends[i], writable[i])
+		}
 		shown, auth.backends = append(shown, b), append(auth.backends, b.Name)
 	}
 	for _, warning := range auth.proxyWarnings {

@@ -123,10 +123,11 @@ func Dev(ctx context.Context, env *cmdutil.Env, o DevOptions) (err error) {
 	return serveDev(ctx, listener, site, server, dir)
 }
 
-// newDevConsole returns a console that allows all actions. recorder may be nil.
+// newDevConsole returns a console that allows all actions and serves the lock API. recorder may be nil.
 func newDevConsole(env *cmdutil.Env, o DevOptions, b backend.Backend, client console.Watcher, recorder *history.Recorder) (*console.Console, error) {
-	shown := console.Backend{Name: "dev", Client: client, Recorded: b.Address()}
+	shown := console.Backend{Name: "dev", Client: client, Recorded: b.Address(), Identity: b.ID()}
 	enableActions(&shown, b, nil, recorder)
+	enableLockAPI(&shown, b, nil)
 	options := console.Options{Version: o.Version, AllowChanges: true, Warn: warner(env)}
 	if recorder != nil {
 		options.Record = recorder
@@ -195,12 +196,13 @@ func writeWelcome(env *cmdutil.Env, o DevOptions, dir string) error {
 		export = "export LOCKCTL_BACKEND=etcd://" + o.Listen + "\n    "
 	}
 	_, err := fmt.Fprintf(env.Stdout, `lockctl dev is running:
-  console  http://%s/
-  server   etcd://%s
-  data     %s
+  console  http://%[1]s/
+  lock API http://%[1]s/api/v1/
+  server   etcd://%[2]s
+  data     %[3]s
 
 Try these commands in other terminals:
-    %slockctl watch
+    %[4]slockctl watch
     lockctl hold jobs/daily -- sleep 10
 
 Press Ctrl-C to stop.

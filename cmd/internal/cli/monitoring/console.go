@@ -27,7 +27,10 @@ disabled: anyone who can connect can see every lock.
 
 Use --access to enable authentication and role-based access control (RBAC). Roles can permit actions
 such as breaking locks and requeuing dead letters. For local use, --allow-changes permits all actions
-without authentication.`,
+without authentication.
+
+With --lock-api, programs in any language can also acquire locks and take rate-limit tokens over HTTP.
+Unless the console listens on a loopback address, they need API tokens from --access.`,
 		Example: `  lockctl console --backend prod=etcd://10.0.0.1:2379 --backend staging=zk://10.0.0.2:2181
   lockctl console --record sqlite:/var/lib/lockctl/history.db
   lockctl console --listen :8700 --base-path /locks --allow-host ops.example.com`,
@@ -53,7 +56,8 @@ without authentication.`,
 		"forwarded-host headers are trusted (repeatable or comma-separated)")
 	flags.BoolVar(&o.AllowChanges, "allow-changes", false, "let anyone who can connect see data that is hidden by default, such as queue payloads, "+
 		"and perform all actions, such as breaking locks and pausing queues; requires a loopback address")
-	flags.StringArrayVar(&o.ActBackends, "act-backend", nil, "backend `URL` with write credentials, used for console actions on a monitored backend "+
+	flags.BoolVar(&o.LockAPI, "lock-api", false, "serve locks and rate limits over HTTP, under /api/v1/")
+	flags.StringArrayVar(&o.ActBackends, "act-backend", nil, "backend `URL` with write credentials, used for console actions and the lock API on a monitored backend "+
 		"(repeatable; adds to $"+serve.ActBackendVariable+")")
 	flags.StringVar(&o.Record, "record", "", "`URL` of the database to record history in, such as sqlite:FILE or postgres://host/db\n"+
 		"(default: $"+history.EnvVar+"; if unset, history is not recorded)")

@@ -1,0 +1,50 @@
+package serve
+
+import (
+	"context"
+	"slices"
+
+	"github.com/lockctl/lockctl/cmd/internal/backend"
+	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/console"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// checkLockAPI checks that --lock-api, if it is set, can be served safely. It warns about the backends that it cannot serve.
+func checkLockAPI(env *cmdutil.Env, o ConsoleOptions, backends []backend.Backend) error {
+	if !o.LockAPI {
+		return nil
+	}
+	if o.AccessFile == "" && !IsLoopback(o.Listen) {
+		return cmdutil.UsageErrorf("--lock-api requires API tokens, because --listen %s is not a loopback address; define them in an --access file", o.Listen)
+	}
+	const problem = "--lock-api does not support %s, because %s has no wait queues"
+	unsupported := slices.DeleteFunc(slices.Clone(backends), supportsLockAPI)
+	if len(unsupported) == len(backends) {
+		return cmdutil.UsageErrorf(problem+`; choose a store with all recipes from "lockctl backends"`, backends[0].Name(), backends[0].Store.Name)
+	}
+	for _, b := range unsupported {
+		env.Logf("warning: "+problem, b.Name(), b.Store.Name)
+	}
+	return nil
+}
+
+func supportsLockAPI(b backend.Backend) bool { return b.Supports(backend.Recipes) }
+
+// enableLockAPI makes the console serve the lock API for shown through the result of chooseWritable, if the store supports it.
+func enableLockAPI(shown *console.Backend, monitored backend.Backend, candidates []backend.Backend) {
+	if !supportsLockAPI(monitored) {
+		return
+	}
+	shown.LockAPI = func(ctx context.Context) (*recipes.Client, error) {
+		b, err := chooseWritable(ctx, monitored, candidates)
+		if err != nil {
+			return nil, err
+		}
+		c, err := b.Open(ctx, backend.Options{Require: backend.Recipes})
+		if err != nil {
+			return nil, err
+		}
+		return c.Recipes, nil
+	}
+}

@@ -1,0 +1,113 @@
+package lockapi
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/ratelimit/httplimit"
+)
+
+const (
+	// maxLimiters is the number of limiters that stay open for each backend. Callers choose the names.
+	maxLimiters = 1000
+	// decisionTimeout is how long a decision waits for the backend. Unlike a service's own, it has no fallback.
+	decisionTimeout = 2 * time.Second
+	// closeConcurrency is the number of limiters that a shutdown closes at a time.
+	closeConcurrency = 16
+)
+
+// A limiterCache keeps limiters open between requests, so that they can decide from leased tokens.
+type limiterCache struct {
+	mu     sync.Mutex
+	byName map[string]*limiter
+}
+
+type limiter struct {
+	*ratelimit.Limiter
+	headers *httplimit.Limit
+	used    time.Time // guarded by limiterCache.mu
+	evicted atomic.Bool
+}
+
+// limiter returns the named limiter. To make room, it closes the least recently used one, which a request may still be using.
+func (b *backend) limiter(ctx context.Context, name string, now time.Time) (*limiter, error) {
+	client, err := b.connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cache := &b.limiters
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
+	if l := cache.byName[name]; l != nil {
+		l.used = now
+		return l, nil
+	}
+	l := &limiter{used: now}
+	if l.Limiter, err = ratelimit.New(client, name, &ratelimit.Options{Timeout: decisionTimeout}); err != nil {
+		return nil, err
+	}
+	if l.headers, err = httplimit.NewLimit(l.Limiter, nil); err != nil {
+		return nil, err
+	}
+	if len(cache.byName) >= maxLimiters && !b.evict(cache.leastRecentlyUsed()) {
+		return nil, errStopping
+	}
+	if cache.byName == nil {
+		cache.byName = map[string]*limiter{}
+	}
+	cache.byName[name] = l
+	return l, nil
+}
+
+func (c *limiterCache) leastRecentlyUsed() (oldest *limiter) {
+	for _, l := range c.byName {
+		if oldest == nil || l.used.Before(oldest.used) {
+			oldest = l
+		}
+	}
+	return oldest
+}
+
+// forget evicts l, unless another request has done so.
+func (b *backend) forget(l *limiter) {
+	b.limiters.mu.Lock()
+	defer b.limiters.mu.Unlock()
+	if b.limiters.byName[l.Name()] == l {
+		b.evict(l)
+	}
+}
+
+// evict closes l in the background. It returns false if the server is stopping. The caller must hold the cache's mutex.
+func (b *backend) evict(l *limiter) bool {
+	started := b.handler.active.Go(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+		defer cancel()
+		l.evicted.Store(true)
+		if err := l.Close(ctx); err != nil {
+			b.warn(err)
+		}
+	})
+	if started {
+		delete(b.limiters.byName, l.Name())
+	}
+	return started
+}
+
+// closeLimiters returns the unspent tokens. No request may be active.
+func (b *backend) closeLimiters() {
+	ctx, cancel := context.WithTimeout(context.Background(), decisionTimeout)
+	defer cancel()
+	var closing errgroup.Group
+	closing.SetLimit(closeConcurrency)
+	for _, l := range b.limiters.byName {
+		closing.Go(func() error { return l.Close(ctx) })
+	}
+	if err := closing.Wait(); err != nil {
+		b.warn(err)
+	}
+}

@@ -1,0 +1,112 @@
+package lockapi
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/input/parse"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// A Code identifies a kind of problem. Programs depend on the values.
+type Code string
+
+// The codes. openapi.json defines them.
+const (
+	Held           Code = "held"
+	Frozen         Code = "frozen"
+	Lost           Code = "lost"
+	Denied         Code = "denied"
+	Invalid        Code = "invalid"
+	NotFound       Code = "not-found"
+	RateLimited    Code = "rate-limited"
+	TooManyWaiters Code = "too-many-waiters"
+	Unavailable    Code = "unavailable"
+)
+
+// A Problem is an error response, in the format of RFC 9457.
+type Problem struct {
+	Code   Code   `json:"code"`
+	Status int    `json:"status"`
+	Title  string `json:"title"` // set from Status
+	Detail string `json:"detail"`
+
+	Field      string    `json:"field,omitempty"`
+	Holder     string    `json:"holder,omitempty"`
+	Until      time.Time `json:"until,omitzero"`
+	RetryAfter float64   `json:"retry_after,omitempty"` // in seconds
+}
+
+func (p *Problem) Error() string { return p.Detail }
+
+var errStopping = &Problem{Status: http.StatusServiceUnavailable, Code: Unavailable, Detail: "The server is shutting down. Retry the request."}
+
+func (p *Problem) write(w http.ResponseWriter) {
+	switch h := w.Header(); {
+	case p.Status == http.StatusUnauthorized:
+		h.Set("WWW-Authenticate", "Bearer")
+	case p.Code == Unavailable, p.Code == TooManyWaiters:
+		h.Set("Retry-After", "1")
+	}
+	titled := *p
+	titled.Title = http.StatusText(p.Status)
+	writeJSON(w, p.Status, "application/problem+json", titled)
+}
+
+// invalid returns the problem of a malformed request.
+func invalid(format string, args ...any) *Problem {
+	return &Problem{Status: http.StatusBadRequest, Code: Invalid, Detail: fmt.Sprintf(format, args...)}
+}
+
+// invalidField is like invalid. The format continues a sentence about the field.
+func invalidField(field, format string, args ...any) *Problem {
+	p := invalid("The field %q %s.", field, fmt.Sprintf(format, args...))
+	p.Field = field
+	return p
+}
+
+// requestFields maps the arguments of package recipes to the fields that they come from.
+var requestFields = map[string]string{"name": "name", "key": "key", "ID": "id", "duration": "ttl", "n": "tokens"}
+
+// problemFor returns the response for an error. Anything unknown counts as an outage, because its outcome is unknown too.
+func problemFor(err error) *Problem {
+	if p, ok := errors.AsType[*Problem](err); ok {
+		return p
+	}
+	if bad, ok := errors.AsType[*recipes.InvalidError](err); ok && requestFields[bad.Field] != "" {
+		return invalidField(requestFields[bad.Field], "%s", bad.Problem)
+	}
+	switch {
+	case errors.Is(err, recipes.ErrInvalid), errors.Is(err, recipes.ErrConflict), errors.Is(err, errors.ErrUnsupported):
+		return invalid("%s", sentence(err))
+	case errors.Is(err, recipes.ErrDenied):
+		return &Problem{Status: http.StatusForbidden, Code: Denied, Detail: sentence(err) + " Check the server's credentials for the backend."}
+	}
+	return &Problem{Status: http.StatusServiceUnavailable, Code: Unavailable, Detail: sentence(err) + " Retry the request."}
+}
+
+func sentence(err error) string { return human.Capitalize(strings.TrimSuffix(err.Error(), ".")) + "." }
+
+// heldProblem explains why a lock was not acquired, after a wait of the given length.
+func heldProblem(held *recipes.HeldError, wait time.Duration) *Problem {
+	if f := held.Freeze; f != nil {
+		return &Problem{Status: http.StatusLocked, Code: Frozen, Until: f.Until, Detail: fmt.Sprintf("Lock %q is %s.", held.Name, f)}
+	}
+	p, who := &Problem{Status: http.StatusConflict, Code: Held}, "another owner" // another library's entry may hold private data
+	if held.Holder != (recipes.Owner{}) {
+		who = held.Holder.String()
+	}
+	if held.Err != nil {
+		p.Detail = fmt.Sprintf("Lock %q was not acquired within %s, because %s holds it or is ahead in the wait queue.", held.Name, parse.FormatDuration(wait), who)
+		return p
+	}
+	p.Detail, p.Until = fmt.Sprintf("Lock %q is held by %s.", held.Name, who), held.Expires
+	if held.Holder != (recipes.Owner{}) {
+		p.Holder = who
+	}
+	return p
+}

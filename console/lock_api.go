@@ -1,0 +1,73 @@
+package console
+
+import (
+	"errors"
+	"net/http"
+	"net/netip"
+	"slices"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/lockapi"
+	"github.com/lockctl/lockctl/internal/format/human"
+)
+
+const lockAPIPath = apiPath + "v1/"
+
+func (c *Console) newLockAPI(backends []Backend) *lockapi.Handler {
+	config := lockapi.Config{
+		Path: c.opts.BasePath + lockAPIPath, Authenticate: c.authenticateCaller, Address: c.guard.originalAddress, Warn: c.opts.Warn,
+	}
+	for _, b := range backends {
+		config.Backends = append(config.Backends, lockapi.Backend{Name: b.Name, Former: b.Former, Identity: b.Identity, Open: b.LockAPI})
+	}
+	return lockapi.New(config)
+}
+
+// authenticateCaller identifies the sender of a request to the lock API, and logs a refusal.
+func (c *Console) authenticateCaller(r *http.Request) (lockapi.Caller, error) {
+	caller, refused := c.identifyCaller(r)
+	if refused != nil {
+		c.refusals.add(r, refused)
+		return caller, &lockapi.Problem{Status: refused.code, Code: lockapi.Denied, Detail: refused.message}
+	}
+	return caller, nil
+}
+
+func (c *Console) identifyCaller(r *http.Request) (none lockapi.Caller, _ *refusal) {
+	if refused := c.guard.checkHost(r); refused != nil {
+		return none, refused
+	}
+	if refused := c.guard.checkOrigin(r); refused != nil {
+		return none, refused
+	}
+	policy := c.policy.Load()
+	if policy == nil {
+		if !isLocal(r) {
+			return none, &refusal{cause: causeNotLocal, code: http.StatusForbidden, message: "The lock API requires API tokens for requests " +
+				"from other hosts and through proxies. Start the console with --access."}
+		}
+		return lockapi.Caller{}, nil
+	}
+	person, err := policy.Identify(r, false) // a user who is signed in to the console must not lend a page the right to lock
+	switch {
+	case errors.Is(err, access.ErrUnknown):
+		return none, &refusal{cause: causeNoToken, code: http.StatusUnauthorized,
+			message: "The lock API requires an API token. Send it in the header “Authorization: Bearer TOKEN”."}
+	case err != nil && len(policy.Rules) == 0:
+		return none, &refusal{cause: causeCredentials, code: http.StatusUnauthorized, message: noRulesMessage}
+	case err != nil:
+		return none, &refusal{cause: causeCredentials, code: http.StatusUnauthorized, message: human.Capitalize(err.Error()) + "."}
+	}
+	return lockapi.Caller{Name: person.Name, Rights: new(policy.Rights(person))}, nil
+}
+
+// proxyHeaders reveal that a request has passed through a proxy.
+var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-Ip"}
+
+// isLocal reports whether a request comes from this machine, and shows no sign that a proxy relays it from another.
+func isLocal(r *http.Request) bool {
+	host, _ := splitHost(r.Host)
+	addr, _ := netip.ParseAddr(host)
+	return remoteAddr(r).IsLoopback() && (host == "localhost" || addr.IsLoopback()) &&
+		!slices.ContainsFunc(proxyHeaders, func(name string) bool { return len(r.Header[name]) > 0 })
+}
