@@ -176,6 +176,7 @@ bench: ## benchmark against other libraries, and write the reports into bin/
 	$(BENCH) growth -o bin/performance-growth.md
 	$(BENCH) recipes -o bin/performance-recipes.md
 	$(BENCH) ttl >bin/performance-ttl.md
+	$(BENCH) http -o bin/performance-http.md
 
 figures: setup ## run the benchmarks that docs/design/performance.md publishes, and write the reports into bin/figures
 	./tools/figures.sh

@@ -9,14 +9,15 @@
 //	go run ./bench growth                  run each recipe at several sizes, to show how its cost grows
 //	go run ./bench recipes                 compare the recipes on databases and Redis with simpler alternatives
 //	go run ./bench ttl                     compare fixed TTLs with an adaptive one, under growing stalls
+//	go run ./bench http                    measure the console's HTTP API for locks and rate limits
 //
 // docs/design/performance.md publishes the main figures, which "make figures" measures.
 //
 // Bench starts etcd, ZooKeeper, the databases, Redis, dynalite and the Kubernetes API server on free loopback
 // ports, and removes them afterward. The report marks servers and libraries that are not installed as not
 // measured. To install them on Debian, run tools/setup.sh. The Debian packages are zookeeper,
-// default-jdk-headless, libcurator-recipes-java, python3-kazoo, etcd-client, redis-server, postgresql and
-// mariadb-server.
+// default-jdk-headless, libcurator-recipes-java, python3-kazoo, etcd-client, etcd-server, redis-server,
+// postgresql and mariadb-server.
 //
 // # Adding a scenario
 //
@@ -28,4 +29,5 @@
 // the scenarios for lease stores, and storepeers.go has the other libraries for those stores. recipepeers.go compares
 // the work queue and the semaphore with other libraries. growth.go lists the workloads of the growth subcommand.
 // recipes.go lists the scenarios of the recipes subcommand, which accepts the same flags except for -nodes.
+// So does the http subcommand, whose scenarios are in http_requests.go and http_waiters.go.
 package main

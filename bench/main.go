@@ -24,6 +24,10 @@ func main() {
 		exitOn(rateWorker(os.Args[2], os.Stdin, os.Stdout))
 		return
 	}
+	if len(os.Args) == 3 && os.Args[1] == serveEchoCommand {
+		exitOn(serveEcho(os.Args[2], os.Stdin))
+		return
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if len(os.Args) > 1 && os.Args[1] == ratesCommand {
@@ -40,6 +44,10 @@ func main() {
 	}
 	s, err := parseFlags(os.Args[1:], os.Stderr)
 	exitOn(err)
+	if s.http {
+		exitOn(runHTTP(ctx, s, os.Stdout, os.Stderr))
+		return
+	}
 	exitOn(run(ctx, s, os.Stdout, os.Stderr))
 }
 
@@ -56,6 +64,7 @@ func exitOn(err error) {
 // settings holds the parsed flags.
 type settings struct {
 	recipes    bool // whether this is the recipes subcommand
+	http       bool // whether this is the http subcommand
 	quick      bool
 	rounds     int
 	duration   time.Duration // per contender and round
@@ -88,6 +97,8 @@ func parseFlags(args []string, usage io.Writer) (settings, error) {
 	duration, nodes := 2*time.Second, "1"
 	if s.recipes = len(args) > 0 && args[0] == recipesCommand; s.recipes {
 		args, duration = args[1:], 500*time.Millisecond
+	} else if s.http = len(args) > 0 && args[0] == httpCommand; s.http {
+		args = args[1:]
 	} else {
 		flags.StringVar(&nodes, "nodes", nodes, "comma-separated etcd and ZooKeeper cluster `SIZES`, such as 1,3")
 	}

@@ -20,4 +20,5 @@ bench recipes -run '/(lock|contention|queue.*)$|^redis/' -o $out/recipes.md
 bench rates -duration 5s -run '^(million|strict|paced-[0-9]+-90)/8/' -o $out/rates.md
 bench growth -run '^(queue|semaphore|once|limiter|ls)/' -o $out/growth.md
 bench ttl -speed 10 >$out/ttl.md
+bench http -o $out/http.md
 exit $failed
