@@ -2,7 +2,12 @@ package recipes_test
 
 import (
 	"context"
+	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
+	"hash/crc32"
+	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,6 +59,45 @@ func TestHoldKeyText(t *testing.T) {
 		_, err = c.AcquireDetached(t.Context(), "other", d, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 	}
+}
+
+func TestMadeUpKeyCannotChangeOrdinaryHold(t *testing.T) {
+	c, ctx := openMemory(t, memory.NewServer()), t.Context()
+	m, err := c.Mutex("pay", nil)
+	require.NoError(t, err)
+	hold, err := m.Lock(ctx)
+	require.NoError(t, err)
+	lock, err := c.Inspect(ctx, "pay")
+	require.NoError(t, err)
+	token, body := strconv.FormatUint(hold.Token(), 10), strings.Join([]string{"q", c.Engine(), lock.Entries[0].ID, "pay"}, "\x00")
+	signed := binary.BigEndian.AppendUint32([]byte(body), crc32.ChecksumIEEE([]byte(token+body)))
+	key, err := recipes.ParseHoldKey(token + "." + base64.RawURLEncoding.EncodeToString(signed))
+	require.NoError(t, err)
+
+	_, err = c.RenewDetached(ctx, key, time.Hour)
+	require.ErrorIs(t, err, recipes.ErrLost)
+	released, err := c.ReleaseDetached(ctx, key)
+	require.NoError(t, err)
+	require.False(t, released)
+	require.NoError(t, hold.Unlock(ctx))
+}
+
+func TestDetachedWaitersShareTheirReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := memory.NewServer()
+		c := openMemory(t, server)
+		_, err := c.AcquireDetached(t.Context(), "pay", time.Hour, nil)
+		require.NoError(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for i := range 100 {
+			go c.AcquireDetached(ctx, "pay", time.Hour, &recipes.DetachedOptions{ID: strconv.Itoa(i)}) //nolint:errcheck // it only waits
+			time.Sleep(7 * time.Millisecond)
+		}
+		before := server.Counts().Reads
+		time.Sleep(10 * time.Second)
+		require.InDelta(t, 15, server.Counts().Reads-before, 10)
+	})
 }
 
 func TestDetachedWaitEndsWithClient(t *testing.T) {

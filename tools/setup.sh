@@ -41,6 +41,7 @@ need_rest() {
 	need mmdebstrap command -v mmdebstrap
 	need systemd command -v systemd-analyze
 	need jq command -v jq
+	need curl command -v curl
 	need docker-compose command -v docker-compose
 	need python3 command -v python3
 	need nodejs command -v node

@@ -112,9 +112,17 @@ func (d *deployment) write(name, text string) {
 	require.NoError(d.t, os.WriteFile(filepath.Join(d.dir, name), []byte(text), 0o600))
 }
 
-func (d *deployment) consoleLog() string {
-	data, _ := os.ReadFile(filepath.Join(d.dir, "console.log")) // the console may not have created it yet
+func (d *deployment) read(name string) string {
+	data, _ := os.ReadFile(filepath.Join(d.dir, name)) // a program may not have created it yet
 	return string(data)
+}
+
+func (d *deployment) consoleLog() string { return d.read("console.log") }
+
+func (d *deployment) roots() *x509.CertPool {
+	roots := x509.NewCertPool()
+	roots.AddCert(d.ca.Cert)
+	return roots
 }
 
 func (d *deployment) shell(line string) *exec.Cmd {
@@ -126,8 +134,14 @@ func (d *deployment) shell(line string) *exec.Cmd {
 // start runs a command line until the test ends, and waits for it to be ready.
 func (d *deployment) start(name, line string, ready func() error) *testserver.Server {
 	d.t.Helper()
+	return d.startWith(name, line, syscall.SIGTERM, ready)
+}
+
+// startWith is like start, with the signal that stops the command.
+func (d *deployment) startWith(name, line string, stop syscall.Signal, ready func() error) *testserver.Server {
+	d.t.Helper()
 	return testserver.Start(d.t, testserver.Spec{
-		Name: name, Stop: syscall.SIGTERM, Ready: ready, Command: func() *exec.Cmd { return d.shell("exec " + line) },
+		Name: name, Stop: stop, Ready: ready, Command: func() *exec.Cmd { return d.shell("exec " + line) },
 	})
 }
 
@@ -171,10 +185,16 @@ func (d *deployment) hold(name string) {
 // startNginx runs the documented server block, with the given edits.
 func (d *deployment) startNginx(edits ...string) {
 	d.t.Helper()
-	nginx := testserver.Find(d.t, "nginx", "/usr/sbin/nginx")
 	cert, key := d.ca.Server(d.t, publicName)
 	block := edit(d.t, documented(d.t, guide, "(?s)```nginx\n(.*?)```"), edits...)
 	block = edit(d.t, block, "/etc/ssl/ops.example.com.crt", cert, "/etc/ssl/ops.example.com.key", key)
+	d.runNginx(block)
+}
+
+// runNginx runs nginx with the given contents of its http block.
+func (d *deployment) runNginx(block string) {
+	d.t.Helper()
+	nginx := testserver.Find(d.t, "nginx", "/usr/sbin/nginx")
 	config := "daemon off; master_process off; pid nginx.pid; error_log stderr; events {}\nhttp { access_log off;\n"
 	for _, module := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		config += module + "_temp_path " + module + ";\n"
@@ -191,11 +211,9 @@ type client struct {
 
 // newClient returns a client that connects from the given loopback address, and only to the loopback interface.
 func (d *deployment) newClient(from string) client {
-	roots := x509.NewCertPool()
-	roots.AddCert(d.ca.Cert)
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 	transport := &http.Transport{
-		TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true,
+		TLSClientConfig: &tls.Config{RootCAs: d.roots()}, DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			_, port, _ := net.SplitHostPort(addr) // net/http has validated it
 			return dialer.DialContext(ctx, network, "127.0.0.1:"+port)

@@ -1,0 +1,84 @@
+package console
+
+import (
+	"net/netip"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+func TestLockAPIIsOffByDefault(t *testing.T) {
+	c, _, _ := startSynced(t, &Options{AllowChanges: true})
+	off := replica{Console: c, t: t}.post("acquire", tryPay)
+	requireProblem(t, off, 404, "not-found")
+	require.Contains(t, off.Detail, "--lock-api")
+}
+
+func TestLockAPIWithoutTokensServesOnlyLocalPrograms(t *testing.T) {
+	simulateReplica(t, &Options{AllowedHosts: []string{"locks.example.com"}}, func(t *testing.T, r replica) {
+		for _, headers := range [][]string{
+			{"Origin", "https://evil.test"}, {"Origin", "null"}, {"Origin", "http://127.0.0.1:3000"}, {"Sec-Fetch-Site", "same-site"},
+			{"X-Forwarded-For", "203.0.113.9"}, {"Forwarded", "for=203.0.113.9"},
+		} {
+			requireProblem(t, r.post("acquire", tryPay, headers...), 403, "denied")
+		}
+		request := newAPIRequest(t.Context(), "acquire", tryPay)
+		request.RemoteAddr = "10.0.0.9:50000"
+		requireProblem(t, r.send(request), 403, "denied")
+		for host, status := range map[string]int{"locks.example.com": 403, "10.0.0.1": 403, "rebound.test": 421} {
+			request = newAPIRequest(t.Context(), "acquire", tryPay)
+			request.Host = host
+			requireProblem(t, r.send(request), status, "denied")
+		}
+		require.Empty(t, r.entries("pay"))
+		require.Equal(t, 200, r.post("acquire", tryPay, "Sec-Fetch-Mode", "cors").Status, "as fetch in Node.js sends it")
+	})
+}
+
+func TestLockAPIPermissions(t *testing.T) {
+	policy := tokenPolicy(`[{users: admin, may: all}, {users: ci, names: pay, may: [all, lock]}, {users: web, names: pay, may: take},
+		{users: other, names: other/, may: [lock, take]}]`, "admin", "coded", "ci", "web", "other")
+	policy.Rules = append(policy.Rules, access.Rule{Users: []string{"coded"}, May: access.Verbs()})
+	opts := &Options{Access: policy, TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.1/32")}}
+	simulateReplica(t, opts, func(t *testing.T, r replica) {
+		must(ratelimit.Set(t.Context(), r.client, "pay", ratelimit.Config{Rate: ratelimit.PerSecond(10)}))
+		hold := r.post("acquire", tryPay, append(bearer("ci"), "X-Forwarded-For", "1.1.1.1, 203.0.113.9")...)
+		require.Equal(t, recipes.Owner{Program: "ci", User: "ci", Host: "203.0.113.9"}, r.entries("pay")[0].Owner)
+		for _, test := range [][3]string{
+			{"acquire", `{"name": "pay", "ttl": "1m", "wait": "1s"}`, "ci"}, {"renew", hold.keyed(`, "ttl": "1m"`), "ci"},
+			{"release", hold.keyed(""), "ci"}, {"take", `{"name": "pay", "key": "tenant"}`, "web"},
+		} {
+			operation, body, allowed := test[0], test[1], test[2]
+			for _, headers := range [][]string{nil, bearer("wrong"), {"X-Forwarded-User", allowed}} {
+				requireProblem(t, r.post(operation, body, headers...), 401, "denied")
+			}
+			for _, token := range policy.Tokens {
+				if token.Name != allowed {
+					requireProblem(t, r.post(operation, body, bearer(token.Name)...), 403, "denied")
+				}
+			}
+			requireProblem(t, r.post(operation, body, append(bearer(allowed), "Origin", "https://evil.test")...), 403, "denied")
+			require.Contains(t, []string{"", "held"}, r.post(operation, body, bearer(allowed)...).Code)
+		}
+	})
+}
+
+func TestRevocationEndsAWait(t *testing.T) {
+	simulateReplica(t, &Options{Access: tokenPolicy("[{users: ci, may: lock}]", "ci")}, func(t *testing.T, r replica) {
+		r.post("acquire", tryPay, bearer("ci")...)
+		waiter := r.begin(t.Context(), "acquire", awaitPay, bearer("ci")...)
+		time.Sleep(time.Minute)
+		require.NoError(t, r.SetAccess(tokenPolicy("[{users: ci, may: all}]", "ci")))
+		revoked := time.Now()
+		requireProblem(t, <-waiter, 403, "denied")
+		require.LessOrEqual(t, time.Since(revoked), 3*time.Second)
+		synctest.Wait()
+		require.Len(t, r.entries("pay"), 1)
+	})
+}

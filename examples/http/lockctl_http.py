@@ -1,0 +1,177 @@
+"""A client for lockctl's lock API. Copy this file into your project; it needs only Python 3.9 or later."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import logging
+import random
+import socket
+import threading
+import time
+import urllib.parse
+import uuid
+from typing import Any, Iterator
+
+_RETRY_FOR = 15.0  # seconds for which acquire and release retry through an outage, in addition to any wait
+_MAX_WAIT = 3600.0  # the server's limit for one request
+
+
+class LockError(Exception):
+    """A failed request. code is "held", "frozen", "lost", "denied", "invalid", "unavailable" or another code of the API."""
+
+    def __init__(self, code: str, detail: str, retry_after: float | None = None) -> None:
+        super().__init__(detail)
+        self.code = code
+        self.retry_after = retry_after
+
+    @property
+    def temporary(self) -> bool:
+        return self.code in ("unavailable", "too-many-waiters")
+
+
+class _Deadline:
+    """A time on both clocks, because the monotonic clock stops while the machine is suspended."""
+
+    def __init__(self, seconds: float = 0) -> None:
+        self.monotonic, self.wall = time.monotonic() + seconds, time.time() + seconds
+
+    def add(self, seconds: float) -> _Deadline:
+        self.monotonic, self.wall = self.monotonic + seconds, self.wall + seconds
+        return self
+
+    def left(self) -> float:
+        return min(self.monotonic - time.monotonic(), self.wall - time.time())
+
+
+class Hold:
+    """A held lock. token is its fencing token. The event lost is set when the work must stop."""
+
+    def __init__(self, response: dict[str, Any], sent: _Deadline, ttl: float) -> None:
+        self.name: str = response["name"]
+        self.key: str = response["key"]
+        self.token = int(response["token"])
+        self.lost = threading.Event()
+        self._ttl, self._reason, self._ended = ttl, "", threading.Event()
+        self._extend(response, sent)
+
+    def check(self) -> None:
+        """Raises LockError if the lock is lost. Unlike lost, it is reliable right after the process was paused."""
+        if self._deadline.left() <= 0:
+            self._lose("it was not renewed in time")
+        if self.lost.is_set():
+            raise LockError("lost", f"Lock {self.name!r} was lost: {self._reason}")
+
+    def _extend(self, response: dict[str, Any], sent: _Deadline) -> None:
+        self._deadline = sent.add(response["valid_for"] - self._ttl / 8)  # leaves time to stop the work
+
+    def _lose(self, reason: str) -> None:
+        self._reason = self._reason or reason
+        self.lost.set()
+        self._ended.set()
+
+    def _watch(self) -> None:  # on its own thread, so that a stuck renewal cannot delay the signal
+        with contextlib.suppress(LockError):
+            while not self._ended.wait(min(self._deadline.left(), self._ttl / 16)):
+                self.check()
+
+
+class Client:
+    """url is the console's, with any base path. backend is needed only if the console has several. Thread-safe."""
+
+    def __init__(self, url: str = "http://127.0.0.1:8700", token: str | None = None, backend: str | None = None) -> None:
+        self._url, self._backend = urllib.parse.urlsplit(url), backend
+        if self._url.scheme not in ("http", "https"):
+            raise ValueError("The URL must start with http:// or https://.")
+        self._headers = {"Content-Type": "application/json"}
+        if token:
+            self._headers["Authorization"] = "Bearer " + token.strip()
+
+    @contextlib.contextmanager
+    def lock(self, name: str, ttl: float = 30, wait: float = 0, label: str | None = None) -> Iterator[Hold]:
+        """Holds a lock for the with block, after waiting up to wait seconds. It expires ttl seconds after a crash.
+
+        Raises LockError if the lock was not acquired, and when the block ends if it was lost.
+        """
+        hold = self._acquire({"name": name, "ttl": f"{ttl:f}s", "label": label, "host": socket.gethostname()}, ttl, wait)
+        threading.Thread(target=hold._watch, daemon=True).start()
+        threading.Thread(target=self._renew, args=(hold,), daemon=True).start()
+        try:
+            yield hold
+            hold.check()
+        finally:
+            hold._ended.set()
+            was_held = self._release(hold)
+        if not was_held:
+            raise LockError("lost", f"Lock {name!r} was lost: it had ended before the release")
+
+    def take(self, name: str, key: str | None = None, tokens: int = 1) -> float:
+        """Takes tokens from a rate limit. Returns 0 if it got them, and otherwise the seconds to wait before a retry."""
+        try:
+            self._post("take", {"name": name, "key": key, "tokens": tokens}, _RETRY_FOR)
+        except LockError as error:
+            if error.retry_after is None:
+                raise
+            return error.retry_after
+        return 0
+
+    def _acquire(self, request: dict[str, Any], ttl: float, wait: float) -> Hold:
+        request["id"] = str(uuid.uuid4())  # a retry gets the hold whose response was lost
+        end = time.monotonic() + wait
+        while True:
+            sent, left = _Deadline(), max(end - time.monotonic(), 0)
+            part = min(left, _MAX_WAIT)
+            try:
+                hold = Hold(self._post("acquire", {**request, "wait": f"{part:f}s"}, part + _RETRY_FOR), sent, ttl)
+                if hold._deadline.left() > ttl / 2:
+                    return hold
+                raise LockError("unavailable", "The responses are too slow for this TTL.")  # the retry renews the hold
+            except LockError as error:
+                goes_on = error.code in ("held", "frozen") and left > part
+                if not goes_on and (not error.temporary or time.monotonic() > end + _RETRY_FOR):
+                    raise
+            time.sleep(random.uniform(0.05, 0.5))
+
+    def _renew(self, hold: Hold) -> None:
+        ttl = hold._ttl
+        while not hold._ended.wait(max(hold._deadline.left() - ttl * 5 / 8, min(ttl / 20, 1))):
+            sent = _Deadline()
+            try:
+                response = self._post("renew", {"key": hold.key, "ttl": f"{ttl:f}s"}, min(ttl / 4, _RETRY_FOR))
+                hold.check()  # a late success must not undo a loss
+                hold._extend(response, sent)
+            except LockError as error:
+                if not error.temporary:
+                    hold._lose(str(error))
+
+    def _release(self, hold: Hold) -> bool:
+        """Returns False if the hold is known to have ended earlier."""
+        end, retried = time.monotonic() + min(hold._ttl, _RETRY_FOR), False
+        while True:
+            try:
+                return self._post("release", {"key": hold.key}, _RETRY_FOR)["released"] or retried
+            except LockError as error:
+                if not error.temporary or time.monotonic() > end:
+                    logging.getLogger(__name__).warning("Lock %r may stay held until it expires: %s", hold.name, error)
+                    return True
+            retried = True
+            time.sleep(random.uniform(0.05, 0.5))
+
+    def _post(self, operation: str, fields: dict[str, Any], timeout: float) -> dict[str, Any]:
+        connect = http.client.HTTPSConnection if self._url.scheme == "https" else http.client.HTTPConnection
+        path, body = f"{self._url.path.rstrip('/')}/api/v1/{operation}", json.dumps({**fields, "backend": self._backend})
+        try:
+            with contextlib.closing(connect(self._url.netloc, timeout=timeout)) as connection:
+                connection.request("POST", path, body.encode(), self._headers)
+                response = connection.getresponse()
+                status, kind, data = response.status, response.headers.get_content_type(), response.read()
+            if status == 200 and kind == "application/json":
+                return json.loads(data)
+            problem = json.loads(data) if kind == "application/problem+json" else {}
+        except (OSError, ValueError, http.client.HTTPException) as error:
+            raise LockError("unavailable", f"No response from {self._url.netloc}: {error}") from error
+        if "code" in problem:
+            raise LockError(problem["code"], problem["detail"], problem.get("retry_after"))
+        code = "unavailable" if status >= 500 or status in (408, 429) else "denied" if status in (401, 403) else "invalid"
+        raise LockError(code, f"The response from {self._url.netloc}{path} has status {status}, and is not from the lock API.")
