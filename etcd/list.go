@@ -40,6 +40,9 @@ type getFunc func(context.Context) (*clientv3.GetResponse, error)
 func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
 	if scope.First && !scope.Prefix {
 		resp, err := s.getWithRetry(ctx, func(ctx context.Context) (*clientv3.GetResponse, error) {
+			if scope.ID != "" { // to find the first key, etcd loads all
+				return s.get(ctx, s.scopePrefix(scope)+scope.ID)
+			}
 			return s.get(ctx, s.scopePrefix(scope), clientv3.WithFirstCreate()...)
 		})
 		if err != nil {

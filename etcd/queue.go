@@ -208,9 +208,9 @@ func (s *session) awaitOn(ctx context.Context, stream int64, other driver.Entry)
 		return err
 	}
 	created := make(chan clientv3.WatchChan, 1)
-	done := make(chan struct{})
-	defer close(done)
-	if !s.running.Go(func() { s.watchEntry(other.Handle.(*handle).key, stream, created, done) }) {
+	waiting, done := context.WithCancel(context.Background())
+	defer done()
+	if !s.running.Go(func() { s.watchEntry(waiting, other.Handle.(*handle).key, stream, created) }) {
 		return driver.ErrClosed
 	}
 	moved, responded := s.store.health.watchesMoved(), s.store.health.expectWatch(ctx)
@@ -243,13 +243,12 @@ func (s *session) awaitOn(ctx context.Context, stream int64, other driver.Entry)
 	}
 }
 
-// watchEntry watches key until done is closed. It ignores the waiter's context, because if a watch is canceled while it
-// is being created, the client library forgets the watch and leaks it on the server.
-func (s *session) watchEntry(key string, stream int64, created chan<- clientv3.WatchChan, done <-chan struct{}) {
+// watchEntry starts a watch of key that lasts until waiting is done. It ignores that context at first, because if a watch is
+// canceled while it is being created, the client library forgets the watch and leaks it on the server.
+func (s *session) watchEntry(waiting context.Context, key string, stream int64, created chan<- clientv3.WatchChan) {
 	ctx, cancel := context.WithCancel(s.ctx)
-	defer cancel()
 	created <- s.store.api().Watch(onStream(ctx, stream), key, clientv3.WithCreatedNotify())
-	<-done
+	context.AfterFunc(waiting, cancel)
 }
 
 // unchanged reports whether the entry still exists unmodified, as of revision or later.

@@ -117,7 +117,7 @@ type Client struct {
 	store         *storeDriver   // nil for a lease store, which has no sessions or registers
 	journal       driver.Journal // covers the same entries as reader; nil if the driver has none
 	bridge        *bridge        // nil unless the store shares its locks with lease clients
-	borrowed      bool           // another client owns reader; see withOwnSession
+	lender        *Client        // nil unless another client owns reader; see withOwnSession
 	opts          ClientOptions
 	ttlPolicy     *ttlpolicy.Policy // nil if the TTL is fixed
 	defaultConfig lockConfig        // shared by all locks that have default options
@@ -131,6 +131,7 @@ type Client struct {
 	updates throttle.UpdateGates
 	freezes *freezeCache
 	shared  sharedReads
+	lent    lending
 
 	mu         sync.Mutex
 	closed     bool
@@ -287,7 +288,7 @@ func (c *Client) close() error {
 		err = oneline.Join(err, <-current.closeResult)
 	}
 	c.wg.Wait()
-	if !c.borrowed {
+	if c.lender == nil {
 		err = oneline.Join(err, c.reader.Close())
 	}
 	if err != nil {
@@ -357,6 +358,7 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 // connect opens a session. Several callers may be waiting for the result, so it uses none of their contexts.
 func (c *Client) connect(call *connectCall) {
 	defer close(call.done)
+	defer c.awaitTurnToConnect()()
 	ctx, cancel := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
 	defer cancel()
 	start := time.Now()

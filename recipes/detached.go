@@ -78,13 +78,12 @@ func (c *Client) AcquireAnyDetached(ctx context.Context, names []string, d time.
 		return hold, fmt.Errorf("lock %q: %w", names[0], ErrDeadlock)
 	}
 	if !c.runInline(func() {
-		err = c.withOwnSession(func(own *Client) (err error) {
-			hold, err = holds.acquire(ctx, r, func(name string) (Locker[*Hold], error) {
+		hold, err = c.withOwnSession(func(own *Client) (DetachedHold, error) {
+			return holds.acquire(ctx, r, func(name string) (Locker[*Hold], error) {
 				l, err := own.newLockable(name, &MutexOptions{Label: r.Label, OverrideFreeze: r.OverrideFreeze, Build: r.Build, Rollback: r.Rollback})
 				l.makeDetachable(r)
 				return &Mutex{l}, err
 			})
-			return err
 		})
 	}) {
 		return hold, ErrClosed

@@ -67,23 +67,6 @@ func (r detachedRequest) lock(ctx context.Context, lock Locker[*Hold]) (*Hold, e
 	return lock.Lock(ctx)
 }
 
-// withOwnSession calls f with a client that shares c's connection and its cache of freezes. It has its own
-// session, unless the driver lets detached holds share one.
-func (c *Client) withOwnSession(f func(*Client) error) error {
-	if c.store.detachesEntries {
-		return f(c)
-	}
-	own, err := newClient(c.reader, &c.opts)
-	if err != nil {
-		return err
-	}
-	own.store, own.bridge, own.freezes, own.borrowed = c.store, c.bridge, c.freezes, true
-	closeOwn := func() { _ = own.Close() } // an unconfirmed close only leaves the session to expire
-	defer closeOwn()
-	defer context.AfterFunc(c.ctx, closeOwn)()
-	return f(own)
-}
-
 // acquire acquires one of the request's locks, which newMutex creates, and detaches the hold.
 func (s detachedHolds) acquire(ctx context.Context, r detachedRequest, newMutex func(name string) (Locker[*Hold], error)) (_ DetachedHold, err error) {
 	members := make([]Locker[*Hold], len(r.names))

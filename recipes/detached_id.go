@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -85,6 +86,11 @@ func (s detachedHolds) list(ctx context.Context, scope driver.Scope) (entries []
 	return entries, nil
 }
 
+// frontOf returns the scope of the first entry of a lock's queue.
+func frontOf(name string) driver.Scope {
+	return driver.Scope{Space: driver.SpaceLock, Name: name, First: true}
+}
+
 // firstWithID returns the first entry of a lock's queue if it has the given ID, and otherwise nil.
 func (s detachedHolds) firstWithID(ctx context.Context, id, name string) (*driver.Entry, error) {
 	entries, err := s.list(ctx, frontOf(name))
@@ -145,20 +151,25 @@ const twinPollInterval = time.Second
 
 // abortOnTwin returns a context that is canceled with errTwin once a twin has detached a hold. The caller must call stop.
 func (s detachedHolds) abortOnTwin(ctx context.Context, r detachedRequest) (_ context.Context, stop func()) {
-	return abortOn(ctx, func(ctx context.Context, abort context.CancelCauseFunc) {
-		for i := 0; retry.Sleep(ctx, twinPollInterval) == nil; i++ { // the caller has just checked
-			c, name := s.client, r.names[i%len(r.names)]
-			front, _ := c.shared.fronts.do(ctx, c, name, twinPollInterval/2, func(ctx context.Context) ([]driver.Entry, error) {
-				return c.list(ctx, frontOf(name)) // the wait itself reports errors
-			})
-			if len(front) == 0 {
-				continue
-			}
+	ctx, abort := context.WithCancelCause(ctx)
+	c, polls := s.client, 0
+	stopPolls := lifetime.Repeat(ctx, twinPollInterval, func(ctx context.Context) (time.Duration, bool) { // the caller has just checked
+		name := r.names[polls%len(r.names)]
+		polls++
+		front, _ := c.shared.fronts.do(ctx, c, name, twinPollInterval/2, func(ctx context.Context) ([]driver.Entry, error) {
+			return c.list(ctx, frontOf(name)) // the wait itself reports errors
+		})
+		if len(front) > 0 {
 			if _, ok := s.holdWithID(front[0], r.ID); ok {
 				abort(errTwin)
 			}
 		}
+		return twinPollInterval, true
 	})
+	return ctx, func() {
+		abort(nil)
+		stopPolls()
+	}
 }
 
 // awaitTwin reports whether a twin has detached a hold. It waits briefly for a twin that is about to do so.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -44,33 +45,24 @@ func (s *reapingStore) reap(ctx context.Context, e *driver.Entry) bool {
 	return errors.Is(err, driver.ErrGone)
 }
 
-// monitor removes e when it becomes overdue, but not before delay, in a goroutine that stop ends. It calls denied, if that
+// monitor removes e when it becomes overdue, but not before delay, until stop is called. It calls denied, if that
 // is not nil, when the client lacks the permission.
 func (s *reapingStore) monitor(ctx context.Context, e driver.Entry, delay time.Duration, denied func(error)) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		retry.Sleep(ctx, delay)
-		for backoff := (retry.Backoff{}); ctx.Err() == nil; {
-			switch next, err := s.reaper.Reap(ctx, e); {
-			case err == nil:
-				retry.Sleep(ctx, min(max(next, minReapInterval), maxReapInterval))
-			case errors.Is(err, driver.ErrGone), errors.Is(err, driver.ErrClosed):
-				return
-			case errors.Is(err, driver.ErrDenied):
-				if denied != nil {
-					denied(err)
-				}
-				retry.Sleep(ctx, maxReapInterval)
-			default:
-				backoff.Wait(ctx)
+	var backoff retry.Backoff
+	return lifetime.Repeat(ctx, delay, func(ctx context.Context) (time.Duration, bool) {
+		switch next, err := s.reaper.Reap(ctx, e); {
+		case err == nil:
+			return min(max(next, minReapInterval), maxReapInterval), true
+		case errors.Is(err, driver.ErrGone), errors.Is(err, driver.ErrClosed):
+			return 0, false
+		case errors.Is(err, driver.ErrDenied):
+			if denied != nil {
+				denied(err)
 			}
+			return maxReapInterval, true
 		}
+		return backoff.Next(), true
 	})
-	return func() {
-		cancel()
-		wg.Wait()
-	}
 }
 
 // List lists again after a removal, because omitting the entry would not give the guarantees of driver.Store.List.

@@ -178,7 +178,7 @@ func (s detachedHolds) retry(ctx context.Context, request func(context.Context) 
 // find returns the hold's entry, or nil. An entry whose joint lease was broken can get a new token, and still blocks the queue.
 func (s detachedHolds) find(ctx context.Context, key HoldKey) (*driver.Entry, error) {
 	// A hold is almost always first, and its queue can be long.
-	for scope := frontOf(key.name); ; scope.First = false {
+	for scope := (driver.Scope{Space: driver.SpaceLock, Name: key.name, First: true, ID: key.id}); ; scope.First, scope.ID = false, "" {
 		entries, err := s.client.list(ctx, scope)
 		if err != nil {
 			return nil, err
@@ -197,9 +197,4 @@ func (s detachedHolds) find(ctx context.Context, key HoldKey) (*driver.Entry, er
 // mayChange keeps a made-up key from extending or removing an ordinary hold. A server gets its keys from its callers.
 func (s detachedHolds) mayChange(e driver.Entry) bool {
 	return s.acquiring || isDetachable(e) || readEntry(e).IsDetached()
-}
-
-// frontOf returns the scope of the first entry of a lock's queue.
-func frontOf(name string) driver.Scope {
-	return driver.Scope{Space: driver.SpaceLock, Name: name, First: true}
 }

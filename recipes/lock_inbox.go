@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -76,14 +77,21 @@ type inbox struct {
 // watchInbox starts watching the session's inbox. Only the first call has an effect.
 func (s *session) watchInbox() {
 	s.inboxOnce.Do(func() {
-		scope := driver.Scope{Space: driver.SpaceInbox, Name: s.drv.ID(), Lazy: true}
-		s.client.spawn(func() { // exits when the session ends
-			// Locking must work even without permission to read the inbox.
-			if err := s.client.reader.Watch(s.ctx, scope, s.handleInboxEvent); errors.Is(err, driver.ErrDenied) {
-				s.client.Warn(s.ctx, fmt.Errorf("this client cannot read inbox/ under its root, so it notices a break only after it has lost "+
-					"the lock, misses release requests, and appears unresponsive: %w", mapError(err)))
-			}
-		})
+		if c := s.client; c.lender != nil && c.bridge == nil { // a database delivers notices to each session
+			c.lender.lent.inboxes.subscribe(c.lender, s)
+		} else {
+			c.startInboxWatch(s.ctx, driver.Scope{Space: driver.SpaceInbox, Name: s.drv.ID(), Lazy: true}, s.handleInboxEvent)
+		}
+	})
+}
+
+// startInboxWatch watches inboxes until ctx is done. Locking must work even without permission to read them.
+func (c *Client) startInboxWatch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) {
+	c.spawn(func() {
+		if err := c.reader.Watch(ctx, scope, sink); errors.Is(err, driver.ErrDenied) {
+			c.Warn(ctx, fmt.Errorf("this client cannot read inbox/ under its root, so it notices a break only after it has lost "+
+				"the lock, misses release requests, and appears unresponsive: %w", mapError(err)))
+		}
 	})
 }
 

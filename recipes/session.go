@@ -35,7 +35,7 @@ type session struct {
 	// These are nil if the store has no wait queues.
 	queues   *storeSession
 	gates    *permitGates
-	entering throttle.EnterSlots
+	entering *throttle.EnterSlots
 
 	quarantine quarantine
 
@@ -98,6 +98,9 @@ func startStoreSession(c *Client, drv *storeSession, start time.Time, requested 
 	}
 	s.renewalInterval = min(s.renewalInterval, drv.interval)
 	s.queues, s.inbox.notices = drv, map[string]notice{}
+	if s.entering = new(throttle.EnterSlots); c.lender != nil {
+		s.entering = &c.lender.lent.entering
+	}
 	s.gates = &permitGates{byQueue: map[driver.Queue]*permitGate{}}
 	if drv.verifier == nil {
 		drv.verifier = &awaitVerifier{session: s}

@@ -30,11 +30,11 @@ func deferFirstGC() {
 const largeHeap = 48 << 20
 
 // tuneGC sets the GC percentage after each collection. A small heap may double, as usual. A large heap, such as that of
-// a console with many objects, may grow by only 30%.
+// a console with many objects, may grow by only 30%. Stacks count, because each waiter of the lock API has several.
 func tuneGC() {
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(live)
-	debug.SetGCPercent(max(30, int(100*largeHeap/max(live[0].Value.Uint64(), largeHeap))))
+	debug.SetGCPercent(max(30, int(100*largeHeap/max(live[0].Value.Uint64()+live[1].Value.Uint64(), largeHeap))))
 	afterNextGC(tuneGC)
 }
 

@@ -256,6 +256,9 @@ type Scope struct {
 	Raw    string
 	First  bool // for List: only the first entry of each queue is needed; the driver may return more
 	Lazy   bool // for Watch: send nothing while idle, even though a silently broken connection may go unnoticed
+	// ID applies with First to a List of one queue. If it is set, the driver may instead return only the entry with this ID,
+	// or nothing if there is none.
+	ID string
 	// Behind applies to a List of one queue. It is the ID of an entry of the Store's current session. Only
 	// the entries behind that entry are needed, as of when it became first. The driver may return more
 	// entries, or a later state.

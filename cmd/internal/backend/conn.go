@@ -55,6 +55,8 @@ type Options struct {
 	PreferQueue bool
 	// MaxConns limits the pool of a SQL database; see sqldb.Options.
 	MaxConns int
+	// RenewalsPerTTL defaults to the constant of that name.
+	RenewalsPerTTL int
 	// RetryFor is how long ConnectWith and OpenRetrying keep trying to reach the backend. By default, they try once.
 	RetryFor time.Duration
 	// Trace receives the client's events, if it is not nil.

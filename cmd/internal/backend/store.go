@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -234,7 +235,8 @@ func asClient[C Client](client C, err error) (Client, error) {
 }
 
 func (o Options) client() recipes.ClientOptions {
-	return recipes.ClientOptions{Owner: o.Owner, ConnectTimeout: RequestTimeout, RenewalsPerTTL: RenewalsPerTTL, Trace: o.trace}
+	renewals := cmp.Or(o.RenewalsPerTTL, RenewalsPerTTL)
+	return recipes.ClientOptions{Owner: o.Owner, ConnectTimeout: RequestTimeout, RenewalsPerTTL: renewals, Trace: o.trace}
 }
 
 func (o Options) database() sqldb.Options {

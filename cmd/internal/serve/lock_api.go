@@ -10,6 +10,10 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
+// waiterRenewals is the lowest possible rate of renewals per TTL. Most stores have a session for each waiter, and no work
+// depends on it.
+const waiterRenewals = 4
+
 // checkLockAPI checks that --lock-api, if it is set, can be served safely. It warns about the backends that it cannot serve.
 func checkLockAPI(env *cmdutil.Env, o ConsoleOptions, backends []backend.Backend) error {
 	if !o.LockAPI {
@@ -41,7 +45,7 @@ func enableLockAPI(shown *console.Backend, monitored backend.Backend, candidates
 		if err != nil {
 			return nil, err
 		}
-		c, err := b.Open(ctx, backend.Options{Require: backend.Recipes})
+		c, err := b.Open(ctx, backend.Options{Require: backend.Recipes, RenewalsPerTTL: waiterRenewals})
 		if err != nil {
 			return nil, err
 		}

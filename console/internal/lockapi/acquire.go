@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/input/weblink"
 	"github.com/lockctl/lockctl/recipes"
@@ -141,7 +142,8 @@ func (r acquireRequest) try(ctx context.Context, client *recipes.Client) (recipe
 	return client.AcquireDetached(ctx, r.name, r.ttl, &r.options)
 }
 
-// await waits for the lock until the time is up, the caller disconnects, or supervise ends the wait. An error can come with a hold.
+// await waits for the lock until the time is up, the caller disconnects or loses its permission, or the server stops.
+// An error can come with a hold.
 func (h *Handler) await(c *call, client *recipes.Client, r acquireRequest) (recipes.DetachedHold, error) {
 	if !h.waiters.add(c.caller.Name) {
 		return recipes.DetachedHold{}, &Problem{Status: http.StatusTooManyRequests, Code: TooManyWaiters, Detail: fmt.Sprintf(
@@ -150,10 +152,15 @@ func (h *Handler) await(c *call, client *recipes.Client, r acquireRequest) (reci
 	defer h.waiters.remove(c.caller.Name)
 	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Time{}) // HTTP/2 would reset the stream at the server's WriteTimeout
 	allowed, abort := context.WithCancelCause(c.r.Context())
-	var wg sync.WaitGroup
-	defer wg.Wait()
 	defer abort(nil)
-	wg.Go(func() { abort(h.supervise(allowed, c, r.name)) })
+	defer context.AfterFunc(h.stopping, func() { abort(errStopping) })()
+	defer lifetime.Repeat(allowed, recheckInterval, func(context.Context) (time.Duration, bool) {
+		caller, err := h.config.Authenticate(c.r)
+		if err := cmp.Or(err, caller.check(access.Lock, c.backend.Name, r.name)); err != nil {
+			abort(err)
+		}
+		return recheckInterval, true
+	})()
 	ctx, cancel := context.WithDeadline(allowed, c.received.Add(r.wait))
 	defer cancel()
 
@@ -161,29 +168,10 @@ func (h *Handler) await(c *call, client *recipes.Client, r acquireRequest) (reci
 	switch {
 	case err != nil && allowed.Err() != nil:
 		return hold, context.Cause(allowed)
-	case errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, recipes.ErrHeld) && hold.Key == recipes.HoldKey{}:
+	case err != nil && ctx.Err() != nil && !errors.Is(err, recipes.ErrHeld) && hold.Key == recipes.HoldKey{}:
 		return r.try(allowed, client) // the wait ended during a request, which proves no outage
 	}
 	return hold, err
-}
-
-// supervise blocks until ctx is done, the server stops or the caller loses its permission, and returns the reason.
-func (h *Handler) supervise(ctx context.Context, c *call, name string) error {
-	ticker := time.NewTicker(recheckInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-h.stopping.Done():
-			return errStopping
-		case <-ticker.C:
-		}
-		caller, err := h.config.Authenticate(c.r)
-		if err := cmp.Or(err, caller.check(access.Lock, c.backend.Name, name)); err != nil {
-			return err
-		}
-	}
 }
 
 // explain converts the errors that only acquire has.
