@@ -16,14 +16,6 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/worktree"
 )
 
-// init lets the test binary act as the Echo server.
-func init() {
-	if len(os.Args) == 3 && os.Args[1] == serveEchoCommand {
-		exitOn(serveEcho(os.Args[2], os.Stdin))
-		os.Exit(0)
-	}
-}
-
 func TestHTTPReportsEveryScenario(t *testing.T) {
 	tier.Long(t)
 	if runtime.GOOS != "linux" {

@@ -33,6 +33,10 @@ func TestMain(m *testing.M) {
 		exitOn(rateWorker(os.Args[2], os.Stdin, os.Stdout))
 		os.Exit(0)
 	}
+	if len(os.Args) == 3 && os.Args[1] == serveEchoCommand {
+		exitOn(serveEcho(os.Args[2], os.Stdin))
+		os.Exit(0)
+	}
 	goleak.VerifyTestMain(m)
 }
 

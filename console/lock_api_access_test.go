@@ -36,7 +36,7 @@ func TestLockAPIWithoutTokensServesOnlyLocalPrograms(t *testing.T) {
 			request.Host = host
 			requireProblem(t, r.send(request), status, "denied")
 		}
-		require.Empty(t, r.entries("pay"))
+		require.Empty(t, r.payEntries())
 		require.Equal(t, 200, r.post("acquire", tryPay, "Sec-Fetch-Mode", "cors").Status, "as fetch in Node.js sends it")
 	})
 }
@@ -49,7 +49,7 @@ func TestLockAPIPermissions(t *testing.T) {
 	simulateReplica(t, opts, func(t *testing.T, r replica) {
 		must(ratelimit.Set(t.Context(), r.client, "pay", ratelimit.Config{Rate: ratelimit.PerSecond(10)}))
 		hold := r.post("acquire", tryPay, append(bearer("ci"), "X-Forwarded-For", "1.1.1.1, 203.0.113.9")...)
-		require.Equal(t, recipes.Owner{Program: "ci", User: "ci", Host: "203.0.113.9"}, r.entries("pay")[0].Owner)
+		require.Equal(t, recipes.Owner{Program: "ci", User: "ci", Host: "203.0.113.9"}, r.payEntries()[0].Owner)
 		for _, test := range [][3]string{
 			{"acquire", `{"name": "pay", "ttl": "1m", "wait": "1s"}`, "ci"}, {"renew", hold.keyed(`, "ttl": "1m"`), "ci"},
 			{"release", hold.keyed(""), "ci"}, {"take", `{"name": "pay", "key": "tenant"}`, "web"},
@@ -72,13 +72,13 @@ func TestLockAPIPermissions(t *testing.T) {
 func TestRevocationEndsAWait(t *testing.T) {
 	simulateReplica(t, &Options{Access: tokenPolicy("[{users: ci, may: lock}]", "ci")}, func(t *testing.T, r replica) {
 		r.post("acquire", tryPay, bearer("ci")...)
-		waiter := r.begin(t.Context(), "acquire", awaitPay, bearer("ci")...)
+		waiter := r.beginAcquire(t.Context(), awaitPay, bearer("ci")...)
 		time.Sleep(time.Minute)
 		require.NoError(t, r.SetAccess(tokenPolicy("[{users: ci, may: all}]", "ci")))
 		revoked := time.Now()
 		requireProblem(t, <-waiter, 403, "denied")
 		require.LessOrEqual(t, time.Since(revoked), 3*time.Second)
 		synctest.Wait()
-		require.Len(t, r.entries("pay"), 1)
+		require.Len(t, r.payEntries(), 1)
 	})
 }

@@ -74,10 +74,10 @@ func (r replica) post(operation, body string, headers ...string) reply {
 	return r.send(newAPIRequest(r.t.Context(), operation, body, headers...))
 }
 
-// begin is like post, but does not wait for the response.
-func (r replica) begin(ctx context.Context, operation, body string, headers ...string) <-chan reply {
+// beginAcquire is like post, but does not wait for the response.
+func (r replica) beginAcquire(ctx context.Context, body string, headers ...string) <-chan reply {
 	result := make(chan reply, 1)
-	go func() { result <- r.send(newAPIRequest(ctx, operation, body, headers...)) }()
+	go func() { result <- r.send(newAPIRequest(ctx, "acquire", body, headers...)) }()
 	return result
 }
 
@@ -102,8 +102,8 @@ func (r replica) send(request *http.Request) reply {
 	return result
 }
 
-func (r replica) entries(name string) []recipes.Entry {
-	return must(r.client.Inspect(r.t.Context(), name)).Entries
+func (r replica) payEntries() []recipes.Entry {
+	return must(r.client.Inspect(r.t.Context(), "pay")).Entries
 }
 
 // requireProblem checks the status and the code of an error response.

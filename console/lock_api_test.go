@@ -52,7 +52,7 @@ func TestAnyReplicaRenewsAndReleases(t *testing.T) {
 		again := second.post("release", hold.keyed(""))
 		require.Equal(t, []any{200, false}, []any{again.Status, again.Released})
 		requireProblem(t, second.post("renew", hold.keyed(`, "ttl": "1m"`)), 410, "lost")
-		require.Len(t, second.entries("pay"), 1)
+		require.Len(t, second.payEntries(), 1)
 	})
 }
 
@@ -65,9 +65,9 @@ func TestValidityCoversTheWait(t *testing.T) {
 			deadline := sent.Add(time.Duration(hold.ValidFor * float64(time.Second)))
 			require.InDelta(t, 29, time.Until(deadline).Seconds(), 1)
 			time.Sleep(time.Until(deadline))
-			require.Len(t, r.entries("pay"), 1, "the hold ended before its deadline")
+			require.Len(t, r.payEntries(), 1, "the hold ended before its deadline")
 			time.Sleep(2 * time.Second)
-			require.Empty(t, r.entries("pay"))
+			require.Empty(t, r.payEntries())
 		}
 	})
 }
@@ -80,14 +80,14 @@ func TestWaitersAreServedInOrderUnlessTheyLeave(t *testing.T) {
 		leaving, disconnect := context.WithCancel(t.Context())
 		var waiters []<-chan reply
 		for _, ctx := range []context.Context{t.Context(), leaving, t.Context(), t.Context()} {
-			waiters = append(waiters, r.begin(ctx, "acquire", awaitPay))
+			waiters = append(waiters, r.beginAcquire(ctx, awaitPay))
 			synctest.Wait()
 		}
 		disconnect()
 		<-waiters[1]
 		synctest.Wait()
-		require.Len(t, r.entries("pay"), 4)
-		require.NoError(t, r.client.Break(t.Context(), "pay", r.entries("pay")[3], "not today"))
+		require.Len(t, r.payEntries(), 4)
+		require.NoError(t, r.client.Break(t.Context(), "pay", r.payEntries()[3], "not today"))
 		evicted := <-waiters[3]
 		requireProblem(t, evicted, 410, "lost")
 		require.Contains(t, evicted.Detail, "not today")
@@ -95,13 +95,13 @@ func TestWaitersAreServedInOrderUnlessTheyLeave(t *testing.T) {
 		for _, waiter := range []<-chan reply{waiters[0], waiters[2]} {
 			require.True(t, r.post("release", hold.keyed("")).Released)
 			hold = <-waiter
-			require.Equal(t, hold.Token, fmt.Sprint(r.entries("pay")[0].Token))
+			require.Equal(t, hold.Token, fmt.Sprint(r.payEntries()[0].Token))
 		}
-		last := r.begin(t.Context(), "acquire", awaitPay)
+		last := r.beginAcquire(t.Context(), awaitPay)
 		synctest.Wait()
 		r.stop()
 		requireProblem(t, <-last, 503, "unavailable")
-		require.Len(t, r.entries("pay"), 1)
+		require.Len(t, r.payEntries(), 1)
 	})
 }
 
@@ -110,14 +110,14 @@ func TestRetryWithIDGetsTheSameHold(t *testing.T) {
 	simulateReplica(t, opts, func(t *testing.T, r replica) {
 		const request = `{"name": "pay", "ttl": "30s", "wait": "20m", "id": 7}`
 		r.post("acquire", `{"name": "pay", "ttl": "1m"}`, bearer("ops")...)
-		lost := r.begin(t.Context(), "acquire", request, bearer("ci")...)
+		lost := r.beginAcquire(t.Context(), request, bearer("ci")...)
 		synctest.Wait()
 		retried := r.post("acquire", request, bearer("ci")...)
 		require.Equal(t, []any{(<-lost).Key, true}, []any{retried.Key, retried.Reused})
 
 		require.Equal(t, retried.Key, r.post("acquire", tryPay, append(bearer("ci"), "Idempotency-Key", `"7"`)...).Key)
 		requireProblem(t, r.post("acquire", tryPay, append(bearer("ops"), "Idempotency-Key", "7")...), 409, "held")
-		require.Len(t, r.entries("pay"), 1)
+		require.Len(t, r.payEntries(), 1)
 	})
 }
 
@@ -142,7 +142,7 @@ func TestLockAPIHonorsFreezesAndReportsOutages(t *testing.T) {
 		}
 		r.link.Resume()
 		require.Equal(t, 200, r.post("release", hold.keyed("")).Status)
-		require.Empty(t, r.entries("pay"))
+		require.Empty(t, r.payEntries())
 	})
 }
 
