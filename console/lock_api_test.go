@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -146,6 +147,21 @@ func TestLockAPIHonorsFreezesAndReportsOutages(t *testing.T) {
 	})
 }
 
+func TestShutdownAnswersWaitersDuringAnOutage(t *testing.T) {
+	simulateReplica(t, nil, func(t *testing.T, r replica) {
+		r.post("acquire", tryPay)
+		waiter := r.beginAcquire(t.Context(), awaitPay)
+		synctest.Wait()
+		r.link.StallRequests()
+		start := time.Now()
+		var stopping sync.WaitGroup
+		defer stopping.Wait()
+		stopping.Go(r.stop)
+		requireProblem(t, <-waiter, 503, "unavailable")
+		require.Zero(t, time.Since(start))
+	})
+}
+
 func TestTake(t *testing.T) {
 	simulateReplica(t, nil, func(t *testing.T, r replica) {
 		requireProblem(t, r.post("take", `{"name": "api"}`), 404, "not-found")
@@ -214,7 +230,7 @@ func TestLockAPIExplainsBadInput(t *testing.T) {
 			{"acquire", start + `"id": ""}`, `"id" is empty`},
 			{"acquire", start + `"id": "` + strings.Repeat("x", 129) + `"}`, `the maximum is 128`},
 			{"acquire", start + `"link": "javascript:alert(1)"}`, `"link"`},
-			{"acquire", start + `"backend": "test"}`, `"backend" must be one of ["prod"]`},
+			{"acquire", start + `"backend": "test"}`, `"backend" must be "prod"`},
 			{"acquire?wait=1m", tryPay, `"wait" belongs in the JSON body`},
 			{"renew", `{"key": "8192", "ttl": "30s"}`, `is not the "key" from a response`},
 			{"release", `{"key": null}`, `"key" is required`},

@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -19,7 +20,7 @@ type lending struct {
 }
 
 // withOwnSession calls f with a client that has its own session, unless the driver lets detached holds share that of c.
-func (c *Client) withOwnSession(f func(*Client) (DetachedHold, error)) (DetachedHold, error) {
+func (c *Client) withOwnSession(ctx context.Context, f func(*Client) (DetachedHold, error)) (DetachedHold, error) {
 	if c.store.detachesEntries {
 		return f(c)
 	}
@@ -31,8 +32,9 @@ func (c *Client) withOwnSession(f func(*Client) (DetachedHold, error)) (Detached
 	closeOwn := func() { _ = own.Close() } // an unconfirmed close only leaves the session to expire
 	stop := context.AfterFunc(c.ctx, closeOwn)
 	hold, err := f(own)
-	// Once its only entry is detached, the caller need not wait for the end of the session.
-	if stop(); err != nil || hold.Reused || !c.spawn(closeOwn) {
+	// The caller need not wait for the end of the session if its only entry is detached, or if the caller has canceled.
+	inBackground := err == nil && !hold.Reused || errors.Is(ctx.Err(), context.Canceled)
+	if stop(); !inBackground || !c.spawn(closeOwn) {
 		closeOwn()
 	}
 	return hold, err

@@ -40,6 +40,22 @@ function stopwatch() {
 const sleep = (seconds, signal) => setTimeout(Math.min(Math.max(seconds, 0), 3600) * 1000, true, { signal }).catch(() => false);
 const backOff = () => sleep(0.05 + Math.random() * 0.45);
 
+/**
+ * Returns options, or throws if JavaScript would ignore or convert one of them.
+ * @template T @param {T} options @param {Record<string, RegExp>} types @returns {T}
+ */
+function checked(options, types) {
+  const known = Object.keys(types).join(", ");
+  if (typeof options !== "object" || options === null) throw new TypeError(`The options must be an object with any of: ${known}.`);
+  for (const [name, value] of Object.entries(options)) {
+    if (!types[name]) throw new TypeError(`The option ${name} is unknown. Use any of: ${known}.`);
+    if (value !== undefined && !(types[name].test(typeof value) && (typeof value !== "number" || value >= 0))) {
+      throw new TypeError(`The option ${name} must be a ${types[name].source.replace("|", " or a ")}${/ttl|wait/.test(name) ? " of seconds" : ""}.`);
+    }
+  }
+  return options;
+}
+
 /** A held lock. `token` is its fencing token, a BigInt. `signal` is aborted when the work must stop. */
 class Hold {
   #lost = new AbortController();
@@ -86,7 +102,8 @@ export class Client {
    * @param {string} url The console's URL, with any base path.
    * @param {{token?: string, backend?: string}} options `backend` is needed only if the console has several.
    */
-  constructor(url = "http://127.0.0.1:8700", { token, backend } = {}) {
+  constructor(url = "http://127.0.0.1:8700", options = {}) {
+    const { token, backend } = checked(options, { token: /string/, backend: /string/ });
     if (!/^https?:\/\//.test(url)) throw new TypeError("The URL must start with http:// or https://.");
     this.#url = url.replace(/\/*$/, "/api/v1/");
     this.#headers = { "Content-Type": "application/json", ...(token && { Authorization: `Bearer ${token.trim()}` }) };
@@ -102,7 +119,9 @@ export class Client {
    * @param {(hold: Hold) => T | Promise<T>} work
    * @returns {Promise<T>}
    */
-  async withLock(name, { ttl = 30, wait = 0, label }, work) {
+  async withLock(name, options, work) {
+    const { ttl = 30, wait = 0, label } = checked(options, { ttl: /number/, wait: /number/, label: /string/ });
+    if (typeof work !== "function") throw new TypeError("The third argument must be the function to run under the lock.");
     const hold = await this.#acquire({ name, ttl: `${ttl}s`, label, host: hostname() }, ttl, wait);
     const done = new AbortController();
     const background = Promise.all([hold.watch(done.signal), this.#renew(hold, done.signal)]);
@@ -125,7 +144,8 @@ export class Client {
    * Takes tokens from a rate limit. Resolves to 0 if it got them, and otherwise to the time to wait before a retry.
    * @param {string} name @param {{key?: string, tokens?: number}} options @returns {Promise<number>}
    */
-  async take(name, { key, tokens } = {}) {
+  async take(name, options = {}) {
+    const { key, tokens } = checked(options, { key: /string|number/, tokens: /number/ });
     try {
       await this.#post("take", { name, key, tokens }, RETRY_FOR);
       return 0;
@@ -142,7 +162,7 @@ export class Client {
       const [sinceSent, left] = [stopwatch(), Math.max(wait - waited(), 0)];
       const part = Math.min(left, MAX_WAIT);
       try {
-        const response = await this.#post("acquire", { ...request, id, wait: `${part.toFixed(3)}s` }, part + RETRY_FOR);
+        const response = await this.#post("acquire", { ...request, id, wait: `${part.toFixed(2)}s` }, part + RETRY_FOR);
         const hold = new Hold(response, sinceSent, ttl);
         if (hold.left() > ttl / 2) return hold;
         throw new LockError("unavailable", "The responses are too slow for this TTL."); // the retry renews the hold
@@ -188,7 +208,7 @@ export class Client {
   async #post(operation, fields, timeout, signal) {
     const url = new URL(this.#url + operation);
     const body = JSON.stringify({ ...fields, backend: this.#backend });
-    let status, problem;
+    let status, problem, hint;
     try {
       const response = await new Promise((resolve, reject) => {
         const options = { method: "POST", headers: this.#headers, timeout: Math.ceil(timeout * 1000), signal };
@@ -199,11 +219,13 @@ export class Client {
       status = response.statusCode;
       if (status === 200 && type === "application/json") return JSON.parse(data);
       problem = type === "application/problem+json" ? JSON.parse(data) : {};
+      hint = type === "text/plain" ? data.slice(0, 300).trim() : "It is not from the lock API.";
     } catch (error) {
+      if (/CERT|UNABLE_TO_VERIFY/.test(error.code)) throw new LockError("invalid", `The certificate of ${url.host} is not trusted: ${error.message}`);
       throw new LockError("unavailable", `No response from ${url.host}: ${error.message || error.code}`);
     }
     if (problem.code) throw new LockError(problem.code, problem.detail, problem.retry_after);
     const code = status >= 500 || status === 408 || status === 429 ? "unavailable" : status === 401 || status === 403 ? "denied" : "invalid";
-    throw new LockError(code, `The response from ${url.host}${url.pathname} has status ${status}, and is not from the lock API.`);
+    throw new LockError(code, `The response from ${url.host}${url.pathname} has status ${status}. ${hint}`);
   }
 }

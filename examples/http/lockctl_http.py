@@ -8,11 +8,12 @@ import json
 import logging
 import random
 import socket
+import ssl
 import threading
 import time
 import urllib.parse
 import uuid
-from typing import Any, Iterator
+from typing import Any, ContextManager, Iterator
 
 _RETRY_FOR = 15.0  # seconds for which acquire and release retry through an outage, in addition to any wait
 _MAX_WAIT = 3600.0  # the server's limit for one request
@@ -25,6 +26,9 @@ class LockError(Exception):
         super().__init__(detail)
         self.code = code
         self.retry_after = retry_after
+
+    def __reduce__(self) -> tuple[Any, ...]:  # multiprocessing hangs on an exception that it cannot unpickle
+        return LockError, (self.code, str(self), self.retry_after)
 
     @property
     def temporary(self) -> bool:
@@ -77,6 +81,19 @@ class Hold:
                 self.check()
 
 
+class _Block:
+    """A context manager that is no decorator. That would release the lock before a coroutine or a generator has run."""
+
+    def __init__(self, manager: ContextManager[Hold]) -> None:
+        self._manager = manager
+
+    def __enter__(self) -> Hold:
+        return self._manager.__enter__()
+
+    def __exit__(self, *exception: Any) -> bool | None:
+        return self._manager.__exit__(*exception)
+
+
 class Client:
     """url is the console's, with any base path. backend is needed only if the console has several. Thread-safe."""
 
@@ -88,12 +105,18 @@ class Client:
         if token:
             self._headers["Authorization"] = "Bearer " + token.strip()
 
-    @contextlib.contextmanager
-    def lock(self, name: str, ttl: float = 30, wait: float = 0, label: str | None = None) -> Iterator[Hold]:
+    def lock(self, name: str, ttl: float = 30, wait: float = 0, label: str | None = None) -> ContextManager[Hold]:
         """Holds a lock for the with block, after waiting up to wait seconds. It expires ttl seconds after a crash.
 
         Raises LockError if the lock was not acquired, and when the block ends if it was lost.
         """
+        for field, value in ("ttl", ttl), ("wait", wait):
+            if isinstance(value, bool) or not isinstance(value, (int, float)) or not value >= 0:
+                raise TypeError(f"{field} must be a number of seconds, not {value!r}.")
+        return _Block(self._hold(name, ttl, wait, label))
+
+    @contextlib.contextmanager
+    def _hold(self, name: str, ttl: float, wait: float, label: str | None) -> Iterator[Hold]:
         hold = self._acquire({"name": name, "ttl": f"{ttl:f}s", "label": label, "host": socket.gethostname()}, ttl, wait)
         threading.Thread(target=hold._watch, daemon=True).start()
         threading.Thread(target=self._renew, args=(hold,), daemon=True).start()
@@ -123,7 +146,7 @@ class Client:
             sent, left = _Deadline(), max(end - time.monotonic(), 0)
             part = min(left, _MAX_WAIT)
             try:
-                hold = Hold(self._post("acquire", {**request, "wait": f"{part:f}s"}, part + _RETRY_FOR), sent, ttl)
+                hold = Hold(self._post("acquire", {**request, "wait": f"{part:.2f}s"}, part + _RETRY_FOR), sent, ttl)
                 if hold._deadline.left() > ttl / 2:
                     return hold
                 raise LockError("unavailable", "The responses are too slow for this TTL.")  # the retry renews the hold
@@ -169,9 +192,12 @@ class Client:
             if status == 200 and kind == "application/json":
                 return json.loads(data)
             problem = json.loads(data) if kind == "application/problem+json" else {}
+        except ssl.SSLCertVerificationError as error:
+            raise LockError("invalid", f"The certificate of {self._url.netloc} is not trusted: {error}") from error
         except (OSError, ValueError, http.client.HTTPException) as error:
             raise LockError("unavailable", f"No response from {self._url.netloc}: {error}") from error
         if "code" in problem:
             raise LockError(problem["code"], problem["detail"], problem.get("retry_after"))
         code = "unavailable" if status >= 500 or status in (408, 429) else "denied" if status in (401, 403) else "invalid"
-        raise LockError(code, f"The response from {self._url.netloc}{path} has status {status}, and is not from the lock API.")
+        hint = data[:300].decode(errors="replace").strip() if kind == "text/plain" else "It is not from the lock API."
+        raise LockError(code, f"The response from {self._url.netloc}{path} has status {status}. {hint}")

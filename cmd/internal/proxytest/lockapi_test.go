@@ -86,6 +86,30 @@ func TestHTTPGuideAsDocumented(t *testing.T) {
 	})
 }
 
+func TestClientsRefuseMisuse(t *testing.T) {
+	t.Parallel()
+	d := newLockDeployment(t)
+	d.write("misuse.py", `import pickle
+from lockctl_http import Client, LockError
+c = Client("http://`+d.consoleAddr+`")
+for misuse in lambda: c.lock("a")(print), lambda: c.lock("a", ttl="30s"), lambda: c.lock("a", wait=None):
+    try:
+        misuse()
+    except TypeError:
+        print("refused")
+print(pickle.loads(pickle.dumps(LockError("held", "by ann"))).code)
+`)
+	require.Equal(t, strings.Repeat("refused\n", 3)+"held\n", d.run("python3 misuse.py"))
+	d.write("misuse.mjs", `import { Client } from "./lockctl-http.mjs";
+const url = "http://`+d.consoleAddr+`", c = new Client(url), work = () => {};
+for (const misuse of [
+  () => c.withLock("a", { wait: "5m" }, work), () => c.withLock("a", { wait: NaN }, work), () => c.withLock("a", { TTL: 300 }, work),
+  () => c.withLock("a", work), () => c.withLock("a", {}), () => c.take("a", "tenant"), async () => new Client(url, "token"),
+]) await misuse().catch((error) => console.log(error.name));
+`)
+	require.Equal(t, strings.Repeat("TypeError\n", 7), d.run("node misuse.mjs"))
+}
+
 func TestClientsSignalALoss(t *testing.T) {
 	t.Parallel()
 	for _, l := range languages {
@@ -102,7 +126,7 @@ func TestClientsSignalALoss(t *testing.T) {
 				d.start("holder", holder+"pay >holder.log", func() error { return nil })
 				await("^held\n")
 			}
-			require.Regexp(t, "^denied .*permission", d.run(holder+"other"))
+			require.Regexp(t, "^denied .*permission for \"other\"\\.\n", d.run(holder+"other"))
 
 			start()
 			require.Regexp(t, `^held Lock "pay" is held by billing@`, d.run(holder+"pay"))

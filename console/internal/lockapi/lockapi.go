@@ -11,12 +11,14 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -59,8 +61,11 @@ func (c Caller) check(verb access.Verb, backend, name string) error {
 	if c.Rights == nil || c.Rights.May(verb, backend, name) {
 		return nil
 	}
-	return &Problem{Status: http.StatusForbidden, Code: Denied, Detail: fmt.Sprintf(
-		"The API token %q lacks the “%s” permission for %q. An access rule must name it, because “all” does not include it.", c.Name, verb, name)}
+	detail := fmt.Sprintf("No access rule grants the API token %q the “%s” permission for %q.", c.Name, verb, name)
+	if !slices.ContainsFunc(access.Verbs(), func(v access.Verb) bool { return !c.Rights.May(v, backend, name) }) {
+		detail += " “all” does not include that permission."
+	}
+	return &Problem{Status: http.StatusForbidden, Code: Denied, Detail: detail}
 }
 
 // A Handler serves the API. It is safe for concurrent use.
@@ -157,7 +162,8 @@ func (h *Handler) route(c *call) (response any, err error) {
 		return json.RawMessage(Spec), nil
 	case !known:
 		return nil, &Problem{Status: http.StatusNotFound, Code: NotFound, Detail: fmt.Sprintf(
-			"Send a POST request to acquire, renew, release or take under %[1]s, with the name in its body. %[1]s%[2]s describes them.", h.config.Path, specPath)}
+			"The path %q does not exist. The operations under %s are acquire, renew, release and take; see %s there.",
+			human.Clip(c.r.URL.Path, human.Short), h.config.Path, specPath)}
 	case method != http.MethodPost:
 		c.w.Header().Set("Allow", http.MethodPost)
 		return nil, &Problem{Status: http.StatusMethodNotAllowed, Code: Invalid, Detail: "Send a POST request with a JSON object as its body."}
@@ -196,9 +202,12 @@ func (h *Handler) selectBackend(body body) (*backend, error) {
 	}
 	var names []string
 	for _, b := range h.backends {
-		names = append(names, b.Name)
+		names = append(names, strconv.Quote(b.Name))
 	}
-	return nil, invalidField("backend", "must be one of %q", names)
+	if name == "" {
+		return nil, invalidField("backend", "is required, because this server has several: %s", human.JoinWords(names, "and"))
+	}
+	return nil, invalidField("backend", "must be %s", human.JoinWords(names, "or"))
 }
 
 func writeJSON(w http.ResponseWriter, status int, contentType string, v any) {

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -82,14 +81,16 @@ func problemFor(err error) *Problem {
 	}
 	switch {
 	case errors.Is(err, recipes.ErrInvalid), errors.Is(err, recipes.ErrConflict), errors.Is(err, errors.ErrUnsupported):
-		return invalid("%s", sentence(err))
+		return invalid("%s", failure(err))
 	case errors.Is(err, recipes.ErrDenied):
-		return &Problem{Status: http.StatusForbidden, Code: Denied, Detail: sentence(err) + " Check the server's credentials for the backend."}
+		return &Problem{Status: http.StatusForbidden, Code: Denied, Detail: failure(err) + " Check the server's credentials for the backend."}
 	}
-	return &Problem{Status: http.StatusServiceUnavailable, Code: Unavailable, Detail: sentence(err) + " Retry the request."}
+	return &Problem{Status: http.StatusServiceUnavailable, Code: Unavailable, Detail: failure(err) + " Retry it."}
 }
 
-func sentence(err error) string { return human.Capitalize(strings.TrimSuffix(err.Error(), ".")) + "." }
+func failure(err error) string {
+	return "The request failed: " + strings.TrimSuffix(err.Error(), ".") + "."
+}
 
 // heldProblem explains why a lock was not acquired, after a wait of the given length.
 func heldProblem(held *recipes.HeldError, wait time.Duration) *Problem {
@@ -101,7 +102,7 @@ func heldProblem(held *recipes.HeldError, wait time.Duration) *Problem {
 		who = held.Holder.String()
 	}
 	if held.Err != nil {
-		p.Detail = fmt.Sprintf("Lock %q was not acquired within %s, because %s holds it or is ahead in the wait queue.", held.Name, parse.FormatDuration(wait), who)
+		p.Detail = fmt.Sprintf("Lock %q was not acquired within %s, because %s holds it or is ahead in the wait queue.", held.Name, parse.FormatDuration(wait.Round(time.Millisecond)), who)
 		return p
 	}
 	p.Detail, p.Until = fmt.Sprintf("Lock %q is held by %s.", held.Name, who), held.Expires

@@ -80,7 +80,7 @@ func runAsk(ctx context.Context, env *cmdutil.Env, name, reason string, timeout 
 	if holder := lock.Holders()[0]; holder.IsLease() || holder.IsDetached() {
 		cause := "uses a lease client, which cannot receive one"
 		if holder.IsDetached() {
-			cause = "used acquire and has exited; the lock expires at " + output.Time(holder.Expires())
+			cause = "has a detached hold, which receives no requests, and may still be working; unless it is renewed, the lock expires at " + output.Time(holder.Expires())
 		}
 		return cmdutil.Errorf(cmdutil.ExitNotAcquired, "%s: no release request was sent, because its holder %s %s; "+
 			"wait for it, or force the release with: lockctl break %s --reason TEXT", what, output.Owner(holder), cause, explain.NameArgument(name))

@@ -152,7 +152,7 @@ func describeBreak(lock recipes.Object, entry recipes.Entry, queued bool) string
 	case others > 0:
 		return fmt.Sprintf("%s; it is still held by %s", text, human.Count(others, "other holder"))
 	case entry.IsDetached():
-		return text + "; the hold was detached, so work outside \"lockctl hold\" may continue until the next \"lockctl renew\""
+		return text + "; the hold was detached, so work outside \"lockctl hold\" may continue until its next renewal"
 	case !queued:
 		return text + "; the holder is not notified and may keep working until its next lease renewal"
 	}
