@@ -85,7 +85,8 @@ type Backend struct {
 	URL string
 	// Address is an optional shorter form of URL that the history API also accepts. Backends may share an address.
 	Address string
-	// Identity is an optional canonical form of URL, by which the history API recognizes other spellings of it.
+	// Identity is an optional canonical form of URL, by which the history API recognizes other spellings of it. The lock API
+	// uses it to recognize a key from another backend.
 	Identity string
 	// Act opens a client for one operator action. The client should use by as its owner, so that the action is
 	// attributed to the user. The console closes the client afterward. If Act is nil, the backend is read-only.
@@ -277,7 +278,7 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 // Access control precedes rendering: a restricted user reads a mirror. The history database has no mirror, so each
 // handler that reads it must filter its own queries.
 //
-// Each internal package may import only those after it: stream, ui, metrics, action, history, alerts, redact, live.
+// Each internal package may import only those after it: stream, ui, metrics, action, history, lockapi, alerts, redact, live.
 func (c *Console) build(backends []Backend) {
 	o := c.opts
 	var sources []live.Source

@@ -34,7 +34,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength != 0 { // net/http reads the body before it responds, even if the handler ignores it
 		_ = dw.control.SetReadDeadline(time.Now().Add(c.bodyTimeout))
 	}
-	if c.lockAPI.Serves(r) { // it needs none of the middleware for pages, which would halve its throughput
+	if c.lockAPI.Serves(r) { // it needs none of the middleware for pages, such as nonces and compression
 		c.lockAPI.ServeHTTP(dw, r)
 		return
 	}

@@ -194,7 +194,7 @@ func (s detachedHolds) find(ctx context.Context, key HoldKey) (*driver.Entry, er
 	}
 }
 
-// mayChange keeps a made-up key from extending or removing an ordinary hold. A server gets its keys from its callers.
+// mayChange keeps a forged key from extending or removing an ordinary hold. A server gets its keys from its callers.
 func (s detachedHolds) mayChange(e driver.Entry) bool {
 	return s.acquiring || isDetachable(e) || readEntry(e).IsDetached()
 }

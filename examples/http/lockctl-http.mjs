@@ -1,4 +1,4 @@
-// A client for lockctl's lock API. Copy this file into your project; it needs only Node.js 18 or later.
+// A client for lockctl's lock API. Copy this file into your project; it needs only Node.js 20 or later.
 // All durations are in seconds.
 
 import { randomUUID } from "node:crypto";
