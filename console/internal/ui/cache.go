@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"math"
 	"sync"
 	"sync/atomic"
 
@@ -119,27 +118,6 @@ func (p *Pages) rowHTML(s *live.Snapshot) []byte {
 		panic(err) // Row encoded it
 	}
 	return []byte(m.HTML)
-}
-
-// detailPart returns the body of an object's page. The caller must hold p.mu.
-func (p *Pages) detailPart(s *live.Snapshot, v View) *Part {
-	limit, cached := maxTableRows, &cacheOf(s).detail
-	if v.ShowAll {
-		limit, cached = math.MaxInt, &cacheOf(s).full
-	}
-	if v.ErrorClass != "" { // too rare to be worth caching
-		cached = new(*Part)
-	}
-	if *cached == nil {
-		*cached = newLazyPart("object", s.Revision, func() []byte {
-			return live.Recover(func() []byte {
-				return render(objectDetail(newDetailModel(p.config.Site, s, p.Model.Now(), limit, v.ErrorClass)))
-			}, func(message string) []byte {
-				return render(malformedDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
-			})
-		})
-	}
-	return *cached
 }
 
 // raw returns a component for markup that has already been rendered, and therefore escaped.

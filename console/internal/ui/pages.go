@@ -78,19 +78,6 @@ func NewPages(model *live.Model, config Config) *Pages {
 // MaySee reports whether the users of p may see a problem.
 func (p *Pages) MaySee(problem problems.Problem) bool { return p.config.MaySee(problem) }
 
-// A View selects the content of a page: one object, all problems, or (if it is zero) all objects.
-type View struct {
-	Backend    string
-	Object     recipes.Object // only Kind and Name are set
-	ShowAll    bool           // the object's tables are not truncated
-	ErrorClass string         // if set, only the dead letters with this error are shown
-	Viewer     *Viewer        // if set, the content includes the parts of an object's page that depend on the user
-
-	Problems bool
-
-	Selected string // the backend in the page's menu, which filters its problems; "" for all
-}
-
 // Content is the content of a view at one revision, or the difference from an earlier revision.
 type Content struct {
 	Revision uint64
@@ -192,18 +179,6 @@ func (p *Pages) statusParts(tx live.Tx) []*Part {
 		}
 	}
 	return p.status
-}
-
-// objectPart returns the body of an object's page.
-func (p *Pages) objectPart(tx live.Tx, v View) *Part {
-	if since, unseen := tx.Unseen(v.Backend, v.Object); unseen {
-		return newPart("object", tx.Revision, unseenDetail(newText(v.Object.Name), newKindView(v.Object.Kind), since))
-	}
-	s := tx.Object(v.Backend, v.Object)
-	if freeze := p.jobFreeze(tx.Backends(), s); freeze != nil {
-		return p.frozenJobPart(tx.Revision, s, freeze)
-	}
-	return p.detailPart(s, v)
 }
 
 // listParts returns the parts above the rows of the list page.

@@ -1,0 +1,54 @@
+package ui
+
+import (
+	"math"
+
+	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// A View selects the content of a page: one object, all problems, or (if it is zero) all objects.
+type View struct {
+	Backend    string
+	Object     recipes.Object // only Kind and Name are set
+	ShowAll    bool           // the object's tables are not truncated
+	ErrorClass string         // if set, only the dead letters with this error are shown
+	Viewer     *Viewer        // if set, the content includes the parts of an object's page that depend on the user
+
+	Problems bool
+
+	Selected string // the backend in the page's menu, which filters its problems; "" for all
+}
+
+// objectPart returns the body of an object's page. It must be called from within read.
+func (p *Pages) objectPart(tx live.Tx, v View) *Part {
+	if since, unseen := tx.Unseen(v.Backend, v.Object); unseen {
+		return newPart("object", tx.Revision, unseenDetail(newText(v.Object.Name), newKindView(v.Object.Kind), since))
+	}
+	s := tx.Object(v.Backend, v.Object)
+	if freeze := p.jobFreeze(tx.Backends(), s); freeze != nil {
+		return p.frozenJobPart(tx.Revision, s, freeze)
+	}
+	return p.detailPart(s, v)
+}
+
+// detailPart returns the body of an object's page. The caller must hold p.mu.
+func (p *Pages) detailPart(s *live.Snapshot, v View) *Part {
+	limit, cached := maxTableRows, &cacheOf(s).detail
+	if v.ShowAll {
+		limit, cached = math.MaxInt, &cacheOf(s).full
+	}
+	if v.ErrorClass != "" { // too rare to be worth caching
+		cached = new(*Part)
+	}
+	if *cached == nil {
+		*cached = newLazyPart("object", s.Revision, func() []byte {
+			return live.Recover(func() []byte {
+				return render(objectDetail(newDetailModel(p.config.Site, s, p.Model.Now(), limit, v.ErrorClass)))
+			}, func(message string) []byte {
+				return render(malformedDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
+			})
+		})
+	}
+	return *cached
+}
