@@ -47,7 +47,7 @@ var layers = []string{
 	"lockctl dynamodb etcd k8s recipes/memory redis sqldb/* zk election job ratelimit",
 	"internal/database sqldb/internal",
 	"sqldb",
-	"internal/connect internal/checkup internal/txstore",
+	"internal/connect internal/checkup internal/coverage internal/txstore",
 	// The core.
 	"recipes",
 	"recipes/internal",

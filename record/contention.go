@@ -93,7 +93,7 @@ func (r *Record) Contention(ctx context.Context, q ContentionQuery) (Contention,
 	case q.Step <= 0 || q.Step%time.Microsecond != 0 || q.Step > math.MaxInt64/time.Duration(q.Steps):
 		return Contention{}, &recipes.InvalidError{Field: "Step", Problem: "must be a positive number of microseconds, and the period must fit in a time.Duration"}
 	}
-	locks, err := r.newLockFilter(ctx, &q)
+	locks, err := r.newScanFilter(ctx, q.Backends, q.Match, isContendable)
 	if err != nil {
 		return Contention{}, readError(err)
 	}

@@ -12,8 +12,8 @@
 // to [Options.Log]. It never deletes a hold that has not ended.
 //
 // A million holds take about 115 MB in SQLite and 160 MB in PostgreSQL, plus about 120 bytes for each
-// distinct process that has held something. Follow also maintains rollups for [Record.Stats] and
-// [Record.Contention], which add about 16 MB, or more if most holds have distinct names.
+// distinct process that has held something. Follow also maintains rollups for [Record.Stats],
+// [Record.Contention] and [Record.Timeline], which add about 18 MB, or more if most holds have distinct names.
 //
 // # SQLite
 //
@@ -43,6 +43,7 @@
 //	lockctl_owners    processes, their sessions and their links
 //	lockctl_holds     one row per hold or wait
 //	lockctl_acts      one row per operator action
+//	lockctl_coverage  when each backend was recorded or unreachable; optional, see [Record.Coverage]
 //
 // The rollups are derived from the holds, and are optional:
 //

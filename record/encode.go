@@ -97,6 +97,9 @@ var endings = []recipes.Ending{
 	recipes.EndBroken,
 }
 
+// endingReleased is the code of the most common ending.
+const endingReleased = 1
+
 func encodeEnding(h *recipes.HoldRecord) int64 {
 	if h.Ended.IsZero() {
 		return 0

@@ -43,3 +43,6 @@ func (r *Record) RollUpAsScheduled(ctx context.Context) {
 	r.roller.nextPass = time.Time{}
 	r.rollUpIfDue(ctx)
 }
+
+// SetLaneLimit overrides how many objects get a lane in a timeline's first scan.
+func (r *Record) SetLaneLimit(n int) { r.laneLimit = n }

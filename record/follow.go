@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/coverage"
 	"github.com/lockctl/lockctl/internal/database/pooler"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -14,7 +15,7 @@ import (
 const (
 	// flushInterval is how often pending events are written. A shorter hold is usually written only once.
 	flushInterval = time.Second
-	// checkpointInterval is how often the position is saved if there are no other events.
+	// checkpointInterval is how often the position is saved if there are no other events, and how often the coverage is.
 	checkpointInterval = 15 * time.Second
 	// reconcileInterval is how often the writer checks for aliases and abandoned services.
 	reconcileInterval = time.Minute
@@ -68,6 +69,8 @@ type recorder struct {
 	synced   bool
 	lastSeen time.Time // the time of the service's latest position
 
+	observer coverage.Observer
+
 	mu      sync.Mutex
 	pending *batch
 	taken   chan struct{} // closed when pending is replaced
@@ -77,6 +80,8 @@ type recorder struct {
 	unsaved       *batch // a batch that has been taken but not written yet
 	lastWrite     time.Time
 	lastReconcile time.Time // see reconcileInterval
+	lastCoverage  time.Time // when saveCoverage last wrote
+	savedCoverage map[coverage.Period]bool
 	failing       bool
 }
 
@@ -149,6 +154,7 @@ func (f *recorder) consume(ctx context.Context, client Follower) error {
 			return nil
 		}
 		f.apply(&event)
+		f.observer.Handle(&event, time.Now())
 		if err := f.waitForRoom(ctx); err != nil {
 			return err
 		}
@@ -308,9 +314,14 @@ func (f *recorder) writeLoop(ctx context.Context) {
 		case <-tick.C:
 		case <-f.full:
 		}
-		if f.unsaved != nil || f.nextBatch(false) {
-			_ = f.save(ctx) // finalFlush writes what is left
+		var periods []coverage.Period
+		if time.Since(f.lastCoverage) >= checkpointInterval {
+			periods = f.observer.Report(time.Now()).Periods
 		}
+		if f.nextBatch(false) && f.save(ctx) != nil {
+			return // ctx is done, and finalFlush writes what is left
+		}
+		f.saveCoverage(ctx, periods)
 		f.record.rollUpIfDue(ctx)
 	}
 }
@@ -325,6 +336,7 @@ func (f *recorder) finalFlush(parent context.Context) {
 			return
 		}
 	}
+	f.saveCoverage(ctx, f.observer.Report(time.Now()).Periods)
 }
 
 func (f *recorder) nextBatch(final bool) bool {

@@ -25,6 +25,8 @@ type trimmer struct {
 	mu                    sync.Mutex // guards the fields below
 	opened                time.Time  // the origin of uptime
 	nextObject, nextOwner int64      // the IDs at which the search for unreferenced rows continues
+	savedTrimmed          int64      // see saveTrimmed
+	coverageCutoff        int64      // see expireCoverage
 	schedule              schedule
 	clock                 clockGuard
 	log                   trimLog
@@ -74,6 +76,10 @@ func (r *Record) trim(ctx context.Context, now time.Time, uptime time.Duration) 
 	if err := r.roller.err.Load(); err != nil {
 		r.trimmer.log.warn("rollups", "statistics may be slow, because the rollups cannot be maintained: %v", oneline.Error(*err))
 	}
+	if err := r.coverageErr.Load(); err != nil && *err != nil {
+		r.trimmer.log.warn("coverage", "outages and recorded periods are not saved, because lockctl_coverage cannot be written: %v", oneline.Error(*err))
+	}
+	defer r.saveTrimmed(ctx)
 	err := r.enforceKeep(ctx, now, uptime)
 	if err == nil {
 		err = r.deleteAll(ctx, &r.trimmer.log.surplusActs, surplusActs, maxActs)

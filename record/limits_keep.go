@@ -27,6 +27,7 @@ func (r *Record) enforceKeep(ctx context.Context, now time.Time, uptime time.Dur
 	if trusted, err := r.trustClock(ctx, now, uptime); err != nil || !trusted {
 		return err
 	}
+	r.expireCoverage(ctx, cutoff)
 	if err := r.deleteAll(ctx, &log.expiredHolds, expiredHolds, cutoff); err != nil {
 		return err
 	}

@@ -40,6 +40,7 @@ type deletions struct {
 	announced                bool
 	rows                     int
 	first, last              int64
+	latest                   int64 // like last, but includes the rows that are logged
 	quietUntil               time.Duration
 }
 
@@ -48,6 +49,7 @@ func (t *deletions) add(at int64) {
 		t.first, t.last = at, at
 	}
 	t.rows, t.first, t.last = t.rows+1, min(t.first, at), max(t.last, at)
+	t.latest = max(t.latest, at)
 }
 
 func (l *trimLog) printf(format string, args ...any) {

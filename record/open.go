@@ -6,6 +6,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/database/publication"
@@ -28,8 +29,8 @@ type Options struct {
 	// history. It is called with nil when Follow has recovered.
 	Trouble func(error)
 	// Log, if not nil, receives one-line messages for an operator: what was deleted because of Keep and Size, why
-	// a limit is not being enforced, why the rollups cannot be maintained, and whether another PostgreSQL schema
-	// contains a separate history. Open and Follow call it, never concurrently.
+	// a limit is not being enforced, why the rollups or the coverage cannot be maintained, and whether another
+	// PostgreSQL schema contains a separate history. Open and Follow call it, never concurrently.
 	Log func(message string)
 }
 
@@ -51,8 +52,10 @@ type Record struct {
 	links           bool // lockctl_owners has the column link
 	trimmer         trimmer
 	roller          roller
-	sortLimit       int         // from sortLimits; tests override it
-	sizes           rollupSizes // tests override them
+	coverageErr     atomic.Pointer[error] // of the latest write to lockctl_coverage
+	laneLimit       int                   // tests override it
+	sortLimit       int                   // from sortLimits; tests override it
+	sizes           rollupSizes           // tests override them
 }
 
 // Open returns the history in db, creating its tables if they do not exist. The caller remains responsible for
@@ -85,7 +88,7 @@ func Open(ctx context.Context, db *sql.DB, d Dialect, opts *Options) (*Record, e
 	if err := prepare(ctx, db, d, &o); err != nil {
 		return nil, oneline.Error(err)
 	}
-	r := &Record{db: db, dialect: d, options: o, sortLimit: sortLimits[d], sizes: defaultRollupSizes}
+	r := &Record{db: db, dialect: d, options: o, laneLimit: defaultLaneLimit, sortLimit: sortLimits[d], sizes: defaultRollupSizes}
 	r.links = prepareLinks(ctx, db, d, &o)
 	r.trimmer.opened, r.trimmer.log = time.Now(), newTrimLog(&o)
 	return r, nil

@@ -18,6 +18,7 @@ func TestPublishedHistoryKeepsItsSchema(t *testing.T) {
 	upgrade := func() error {
 		r, err := record.Open(t.Context(), db, record.PostgreSQL, &record.Options{Log: func(message string) { logged = append(logged, message) }})
 		require.NoError(t, err)
+		require.NoError(t, r.Trim(t.Context(), time.Now())) // adds lockctl_coverage
 		_, err = r.RollUp(t.Context(), time.Minute)
 		return err
 	}
@@ -32,7 +33,7 @@ func TestPublishedHistoryKeepsItsSchema(t *testing.T) {
 	require.NoError(t, upgrade(), "rebuilding the rollups adds no table")
 
 	exec(t, db, "ALTER TABLE lockctl_owners DROP COLUMN link", "DROP FUNCTION lockctl_log_changes CASCADE",
-		"DROP TABLE lockctl_segments, lockctl_rollups, lockctl_changes, lockctl_rollup_state")
+		"DROP TABLE lockctl_segments, lockctl_rollups, lockctl_changes, lockctl_rollup_state, lockctl_coverage")
 	older := columns()
 	require.ErrorContains(t, upgrade(), `publication "everything" includes lockctl_rollups`)
 	require.Len(t, logged, 1)

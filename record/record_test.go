@@ -46,6 +46,8 @@ var suite = map[string]func(t *testing.T, d database){
 	"ContentionIgnoresRollups":        testContentionIgnoresRollups,
 	"ContentionMergesObjects":         testContentionMergesObjects,
 	"ContentionReadsRollups":          testContentionReadsRollups,
+	"Coverage":                        testCoverage,
+	"CoverageOfOlderHistory":          testCoverageOfOlderHistory,
 	"FlushesWhileFollowing":           testFlushesWhileFollowing,
 	"FollowBackfillsRollups":          testFollowBackfillsRollups,
 	"HalvedSizeKeepsHalf":             testHalvedSizeKeepsHalf,
@@ -66,6 +68,10 @@ var suite = map[string]func(t *testing.T, d database){
 	"SizeKeepsLastEnded":              testSizeKeepsLastEnded,
 	"Stats":                           testStats,
 	"SurvivesWriteErrors":             testSurvivesWriteErrors,
+	"Timeline":                        testTimeline,
+	"TimelineIgnoresRollups":          testTimelineIgnoresRollups,
+	"TimelineReadsHostsFromRollups":   testTimelineReadsHostsFromRollups,
+	"TimelineSummarizes":              testTimelineSummarizes,
 	"TrimEnforcesKeepAndSize":         testTrimEnforcesKeepAndSize,
 	"TrimKeepsActiveAcknowledgements": testTrimKeepsActiveAcknowledgements,
 	"TrimLogIsRateLimited":            testTrimLogIsRateLimited,
@@ -128,7 +134,8 @@ func testPrivileges(t *testing.T, url string) {
 	}
 	writer, reader := openAs("record_writer", "SELECT, INSERT, UPDATE, DELETE"), openAs("record_reader", "SELECT")
 	h := holdEvent(recipes.HoldRecord{Kind: recipes.KindMutex, Name: "a", Since: time.Now(), End: recipes.EndReleased, Ended: recipes.Moment{At: time.Now()}})
-	recordEvents(t, writer, begun, h, synced)
+	recordEvents(t, writer, begun, h, synced, reachedEvent(recipes.Position{At: time.Now().Add(time.Minute)}))
+	require.Zero(t, coverageOf(t, reader, "prod"), "the table is optional")
 	require.Len(t, holds(t, reader, record.Query{Name: "a"}), 1)
 	require.NoError(t, writer.Trim(t.Context(), time.Now().AddDate(1, 0, 0)))
 	require.Empty(t, holds(t, reader, record.Query{Name: "a"}))

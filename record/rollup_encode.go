@@ -16,7 +16,7 @@ import (
 //	details    the number of groups and each group; then for each run of holds with the same object and group:
 //	           the length of the prefix that the name shares with the previous one, the rest of the name,
 //	           the object, the group's index, the first since, and as one string: the holds. The object and since
-//	           are differences from the previous run.
+//	           are differences from the previous run. For the first group, see rollup_owners.go.
 //	hold       since as a difference from the previous hold, the ending and a bit for each nullable column
 //	           that is set, and those columns
 //	histogram  the sum as the bits of a float64, the maximum, and the counts by bucket
@@ -198,14 +198,15 @@ func encodeBlock(holds []namedInterval) (b block, summary, details []byte) {
 		tallies[index].add(&h.interval)
 	}
 	var s, d encoder
-	d.uint(int64(len(groups)))
+	runs, owners := encodeRuns(holds, indexes)
+	d.uint(int64(1 + len(groups)))
+	d.group(group{kind: ownersKind, login: string(owners)})
 	for i, g := range groups {
 		s.group(g)
 		s.bytes(encodeTally(tallies[i]))
 		d.group(g)
 	}
-	d.runs(holds, indexes)
-	return b, s, d
+	return b, s, append(d, runs...)
 }
 
 func encodeTally(t *tally) []byte {
@@ -246,9 +247,9 @@ func (t *tally) addSummary(summary []byte, m *matcher) (matched bool, err error)
 // nullableColumns is the number of bits that an encoded hold uses to mark its columns as set.
 const nullableColumns = 4
 
-func (e *encoder) runs(holds []namedInterval, groups map[group]int) {
+func encodeRuns(holds []namedInterval, groups map[group]int) (e, owners encoder) {
 	var previous namedInterval
-	var run encoder
+	var run, runOwners encoder
 	for len(holds) > 0 {
 		first := holds[0]
 		shared := 0
@@ -258,17 +259,20 @@ func (e *encoder) runs(holds []namedInterval, groups map[group]int) {
 		e.uint(int64(shared))
 		e.bytes([]byte(first.name[shared:]))
 		e.int(first.object - previous.object)
-		e.uint(int64(groups[first.group]))
+		e.uint(int64(1 + groups[first.group]))
 		// A run starts from the first hold of the previous run, so that a reader can skip the rest of that run.
 		e.int(first.since - previous.since)
-		since := first.since
-		for run = run[:0]; len(holds) > 0 && holds[0].object == first.object && holds[0].group == first.group; holds = holds[1:] {
+		since, owner := first.since, int64(0)
+		for run, runOwners = run[:0], runOwners[:0]; len(holds) > 0 && holds[0].object == first.object && holds[0].group == first.group; holds = holds[1:] {
 			run.interval(&holds[0].interval, since)
-			since = holds[0].since
+			runOwners.int(holds[0].owner - owner)
+			since, owner = holds[0].since, holds[0].owner
 		}
 		e.bytes(run)
+		owners.bytes(runOwners)
 		previous = first
 	}
+	return e, owners
 }
 
 func (e *encoder) interval(s *interval, previous int64) {
@@ -309,10 +313,11 @@ func (d *decoder) nullable(flag int64) int64 {
 
 // A run reads the holds in a block that have the same object and group.
 type run struct {
-	name  []byte
-	group *group
-	hold  interval // its object is set before the first call to next
-	holds decoder
+	name   []byte
+	group  *group
+	hold   interval // its object is set before the first call to next
+	holds  decoder
+	owners decoder // empty unless the caller needs them
 }
 
 // next advances to the next hold, and reports whether there is one.
@@ -320,15 +325,22 @@ func (r *run) next() bool {
 	if !r.holds.more() {
 		return false
 	}
-	r.holds.interval(&r.hold)
+	if r.holds.interval(&r.hold); r.owners.more() {
+		r.hold.owner += r.owners.int()
+	}
 	return !r.holds.failed
 }
 
 // eachRun calls read for each run in a block's details whose group matches. The run is valid only during the call.
-func eachRun(details []byte, match func(group) bool, read func(*run) error) error {
+func eachRun(details []byte, match func(group) bool, needsOwners bool, read func(*run) error) error {
 	d := decoder{data: details}
 	groups := make([]*group, d.upTo(len(details))) // nil unless the group matches
+	data, hasOwners := d.owners()
+	owners := decoder{data: data}
 	for i := range groups {
+		if i == 0 && hasOwners {
+			continue
+		}
 		if g := d.group(); match(g) {
 			groups[i] = &g
 		}
@@ -341,6 +353,9 @@ func eachRun(details []byte, match func(group) bool, read func(*run) error) erro
 		index := d.upTo(len(groups) - 1)
 		since += d.int()
 		r.holds = decoder{data: d.bytes()}
+		if needsOwners {
+			r.owners, r.hold.owner = decoder{data: owners.bytes()}, 0
+		}
 		if d.failed || groups[index] == nil {
 			continue
 		}
@@ -348,7 +363,7 @@ func eachRun(details []byte, match func(group) bool, read func(*run) error) erro
 		if err := read(&r); err != nil {
 			return err
 		}
-		if r.holds.failed {
+		if r.holds.failed || r.owners.failed || owners.failed {
 			d.fail()
 		}
 	}
@@ -357,7 +372,7 @@ func eachRun(details []byte, match func(group) bool, read func(*run) error) erro
 
 // addDetails adds the holds of a block that match, except those whose since is in changed.
 func (t *tally) addDetails(details []byte, m *matcher, changed *timeSet) error {
-	return eachRun(details, m.group, func(r *run) error {
+	return eachRun(details, m.group, false, func(r *run) error {
 		for matches := m.name(r.name); matches && r.next(); {
 			if m.interval(&r.hold) && !changed.has(r.hold.since) {
 				t.add(&r.hold)

@@ -98,7 +98,7 @@ type rollupQuery struct {
 // tallyRollups tallies the matching holds of all usable segments, and returns the spans that are left.
 func (r *Record) tallyRollups(ctx context.Context, q *Query) (t *tally, rest []span, err error) {
 	t = &tally{}
-	rest, err = r.readRollups(ctx, q, func(rollups rollupQuery, segments []segment) error {
+	rest, err = r.readRollups(ctx, q, false, func(rollups rollupQuery, segments []segment) error {
 		rollups.tally, rollups.exactBelow = t, r.sizes.exact
 		return rollups.run(ctx, segments)
 	})
@@ -107,7 +107,7 @@ func (r *Record) tallyRollups(ctx context.Context, q *Query) (t *tally, rest []s
 
 // readRollups calls read with the usable segments, unless this login cannot read rollups. It returns the spans that the
 // segments do not cover.
-func (r *Record) readRollups(ctx context.Context, q *Query, read func(rollupQuery, []segment) error) (rest []span, err error) {
+func (r *Record) readRollups(ctx context.Context, q *Query, needsOwners bool, read func(rollupQuery, []segment) error) (rest []span, err error) {
 	rest = []span{allTime}
 	err = r.snapshot(ctx, func(db reader) error {
 		if status, err := checkRollups(ctx, db); err != nil || !status.readable {
@@ -121,7 +121,13 @@ func (r *Record) readRollups(ctx context.Context, q *Query, read func(rollupQuer
 		if err != nil {
 			return err
 		}
-		segments = slices.DeleteFunc(segments, func(s segment) bool { return s.changes >= maxChanges })
+		var unusable map[int64]bool
+		if needsOwners {
+			if unusable, err = segmentsWithoutOwners(ctx, db); err != nil {
+				return err
+			}
+		}
+		segments = slices.DeleteFunc(segments, func(s segment) bool { return s.changes >= maxChanges || unusable[s.start] })
 		rest = gaps(segments)
 		return read(rollupQuery{matcher: m, db: db}, segments)
 	})

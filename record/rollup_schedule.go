@@ -145,12 +145,16 @@ func (b *builder) plan(ctx context.Context, refresh bool) (spans []span, err err
 				spans = append(spans, gap)
 			}
 		}
+		var outdated map[int64]bool
+		if refresh {
+			outdated, err = segmentsWithoutOwners(ctx, db)
+		}
 		for _, s := range segments {
-			if s.changes >= rebuildChanges || refresh && s.changes > 0 {
+			if s.changes >= rebuildChanges || refresh && s.changes > 0 || outdated[s.start] {
 				spans = append(spans, s.span)
 			}
 		}
-		return nil
+		return err
 	})
 	return spans, err
 }

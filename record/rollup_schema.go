@@ -129,15 +129,17 @@ func checkRollups(ctx context.Context, db reader) (s rollupStatus, err error) {
 	return s, err
 }
 
+// prepareNewTables serializes migrations on PostgreSQL, and places new tables beside the holds, which may not be in the
+// first schema of the search path.
+const prepareNewTables = "SELECT pg_advisory_xact_lock(" + migrationLock + `), set_config('search_path', CAST(CAST(relnamespace AS regnamespace) AS text), true)
+FROM pg_catalog.pg_class WHERE oid = CAST('lockctl_holds' AS regclass)`
+
 // installRollups creates the rollup tables and triggers, unless they all exist.
 func installRollups(ctx context.Context, db *sql.DB, d Dialect, ifPublished publication.Refusal) error {
 	return updateRollups(ctx, db, d, func(tx *sql.Tx) error {
 		var mayPublish bool // the tables are new, and in PostgreSQL
 		if d == PostgreSQL {
-			// The new tables belong beside the holds, which may not be in the first schema of the search path.
-			const setUp = "SELECT pg_advisory_xact_lock(" + migrationLock + `), set_config('search_path', CAST(CAST(relnamespace AS regnamespace) AS text), true)
-FROM pg_catalog.pg_class WHERE oid = CAST('lockctl_holds' AS regclass)`
-			if _, err := tx.ExecContext(ctx, setUp); err != nil {
+			if _, err := tx.ExecContext(ctx, prepareNewTables); err != nil {
 				return err
 			}
 			if err := tx.QueryRowContext(ctx, "SELECT to_regclass('lockctl_rollups') IS NULL").Scan(&mayPublish); err != nil {

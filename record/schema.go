@@ -98,6 +98,7 @@ var schema = []string{
 	label   {bytes} NOT NULL,
 	PRIMARY KEY (at, id)
 ){table}`,
+	createCoverage,
 	`CREATE TABLE IF NOT EXISTS lockctl_record (version bigint PRIMARY KEY)`,
 	`INSERT INTO lockctl_record (version) SELECT {version} WHERE NOT EXISTS (SELECT 1 FROM lockctl_record)`,
 }

@@ -26,6 +26,7 @@ type interval struct {
 	object, owner                        int64
 	since, ending                        int64
 	granted, grantedGap, ended, endedGap int64 // or null
+	standby                              bool  // its object's waiters wait by design; set only by scanHolds
 }
 
 func scanInterval(rows *sql.Rows) (s interval, k key, err error) {

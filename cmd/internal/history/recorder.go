@@ -164,6 +164,24 @@ func (r *Recorder) Contention(ctx context.Context, q record.ContentionQuery) (re
 	return db.Contention(ctx, q)
 }
 
+// Timeline implements the optional method of console.Recorder that the timeline page requires.
+func (r *Recorder) Timeline(ctx context.Context, q record.TimelineQuery) (record.Timeline, error) {
+	db, err := r.open(ctx)
+	if err != nil {
+		return record.Timeline{}, err
+	}
+	return db.Timeline(ctx, q)
+}
+
+// Coverage implements the optional method of console.Recorder that reports what earlier processes recorded.
+func (r *Recorder) Coverage(ctx context.Context, backend string, p record.Period) (record.Coverage, error) {
+	db, err := r.open(ctx)
+	if err != nil {
+		return record.Coverage{}, err
+	}
+	return db.Coverage(ctx, backend, p)
+}
+
 // SearchNames implements the optional method of console.Recorder that the search requires.
 func (r *Recorder) SearchNames(ctx context.Context, q record.Query, words ...string) iter.Seq2[record.Name, error] {
 	db, err := r.open(ctx)

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"slices"
 	"sync"
+
+	"github.com/lockctl/lockctl/recipes"
 )
 
 const (
@@ -21,14 +23,16 @@ var errScanStopped = errors.New("the scan was stopped")
 // A holdScan visits individual holds. The summaries of blocks cannot serve it, because they have neither the waits of
 // each object nor the times of the durations.
 type holdScan struct {
-	locks *lockFilter
-	visit func(*interval) bool // returns false to stop the scan
+	filter *scanFilter
+	visit  func(*interval) bool // returns false to stop the scan
 }
 
 // scanHolds visits the holds that match both a query and a filter, in no particular order, until visit returns false.
-func (r *Record) scanHolds(ctx context.Context, q *Query, locks *lockFilter, visit func(*interval) bool) error {
-	scan := holdScan{locks, visit}
-	rest, err := r.readRollups(ctx, q, func(rollups rollupQuery, segments []segment) error { return scan.rollups(ctx, rollups, segments) })
+func (r *Record) scanHolds(ctx context.Context, q *Query, filter *scanFilter, visit func(*interval) bool) error {
+	scan := holdScan{filter, visit}
+	rest, err := r.readRollups(ctx, q, filter.owners != nil, func(rollups rollupQuery, segments []segment) error {
+		return scan.rollups(ctx, rollups, segments)
+	})
 	if err != nil && !errors.Is(err, errScanStopped) {
 		return readError(err)
 	}
@@ -94,12 +98,17 @@ func readAhead(ctx context.Context, db reader, blocks []int64, decode func(detai
 
 // details visits the holds of a block, except those whose since is in changed.
 func (scan holdScan) details(details []byte, m *matcher, changed *timeSet) error {
-	return eachRun(details, scan.locks.group, func(r *run) error {
-		if !m.name(r.name) || scan.locks.match != nil && !scan.locks.evaluate(r.hold.object, *r.group, r.name) {
+	f := scan.filter
+	var previous *group
+	return eachRun(details, f.group, f.owners != nil, func(r *run) error {
+		if !selects(f.objects, r.hold.object) || !m.name(r.name) || f.match != nil && !f.evaluate(r.hold.object, *r.group, r.name) {
 			return nil
 		}
+		if r.group != previous {
+			previous, r.hold.standby = r.group, !isContendable(recipes.Kind(r.group.kind))
+		}
 		for r.next() {
-			if m.interval(&r.hold) && !changed.has(r.hold.since) && !scan.visit(&r.hold) {
+			if selects(f.owners, r.hold.owner) && m.interval(&r.hold) && !changed.has(r.hold.since) && !scan.visit(&r.hold) {
 				return errScanStopped
 			}
 		}
@@ -133,18 +142,20 @@ func (scan holdScan) span(ctx context.Context, r *Record, q *Query, s span) erro
 func (scan holdScan) rows(ctx context.Context, db reader, holds []interval) error {
 	var unknown []int64
 	for i := range holds {
-		if scan.locks.results.get(holds[i].object) == 0 {
+		if scan.filter.results.get(holds[i].object) == 0 {
 			unknown = append(unknown, holds[i].object)
 		}
 	}
 	if slices.Sort(unknown); len(unknown) > 0 {
-		err := eachObject(ctx, db, "id {ids}", idList(slices.Compact(unknown)), func(id int64, g group, name []byte) { scan.locks.evaluate(id, g, name) })
+		err := eachObject(ctx, db, "id {ids}", idList(slices.Compact(unknown)), func(id int64, g group, name []byte) { scan.filter.evaluate(id, g, name) })
 		if err != nil {
 			return err
 		}
 	}
 	for i := range holds {
-		if scan.locks.results.get(holds[i].object) == included && !scan.visit(&holds[i]) {
+		h, f := &holds[i], scan.filter
+		result := f.results.get(h.object)
+		if h.standby = result == includedStandby; result > 0 && selects(f.objects, h.object) && selects(f.owners, h.owner) && !scan.visit(h) {
 			return errScanStopped
 		}
 	}
