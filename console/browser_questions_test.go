@@ -126,6 +126,7 @@ func TestBrowserSectionsAreAccessible(t *testing.T) {
 		"/", "/locks", "/waits", "/jobs", "/queues", "/contention", "/audit", "/problems", "/host?name=ci-3", "/search?q=b", "/freeze",
 		"/act?do=freeze&backend=prod&name=deploy/", "/object?backend=staging&name=ledger", "/object?backend=prod&name=billing/run",
 		"/object?backend=prod&kind=queue&name=mails", "/object?backend=prod&kind=limiter&name=api", "/history?backend=prod&name=deploy/web",
+		"/timeline?span=7d", "/timeline?at=now&view=table",
 	} {
 		page.do(withScheme("light"), chromedp.EmulateViewport(1280, 900))
 		page.open(f.url + path)

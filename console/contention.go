@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -11,7 +12,7 @@ import (
 	"github.com/a-h/templ"
 	"github.com/labstack/echo/v4"
 
-	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/input/parse"
@@ -24,14 +25,15 @@ type contentionSource interface {
 }
 
 func (c *Console) contentionRoutes() []route {
-	params := paramSpec{single: []string{"period", "name", "prefix", "backend", "cluster"}}.
-		mistaking("period", "span", "range", "since", "last").mistaking("prefix", "q", "search", "filter").mistaking("", "kind", "until", "at", "user")
-	return []route{{string(ui.SectionContention), params, c.contentionPage}}
+	params := paramSpec{single: []string{"period", "since", "until", "tz", "name", "prefix", "backend", "cluster"}}.
+		mistaking("period", "span", "range", "last").mistaking("since", "from", "start").mistaking("until", "to", "end").
+		mistaking("prefix", "q", "search", "filter").mistaking("", "kind", "host", "at", "user")
+	return []route{{string(ui.SectionContention), params, c.inUTC(c.contentionPage)}}
 }
 
 // contentionPage shows how long clients waited for locks, compared with the previous period.
 func (c *Console) contentionPage(ec echo.Context) error {
-	filter, err := parseContentionFilter(ec)
+	filter, err := parseContentionFilter(ec, c.opts.Now())
 	if err != nil {
 		return err
 	}
@@ -51,21 +53,43 @@ func (c *Console) contentionPage(ec echo.Context) error {
 	return writePage(ec, http.StatusOK, r.Contention(report))
 }
 
-func parseContentionFilter(ec echo.Context) (f ui.ContentionFilter, err error) {
-	f = ui.ContentionFilter{Period: ui.DayPeriod, Name: ec.QueryParam("name"), Prefix: strings.TrimSuffix(strings.TrimSpace(ec.QueryParam("prefix")), "*")}
-	if text := ec.QueryParam("period"); text != "" {
-		length, err := parse.PositiveDuration(text)
-		i := slices.IndexFunc(ui.ContentionPeriods, func(p ui.ContentionPeriod) bool { return p.Length() == length })
-		if err != nil || i < 0 {
-			return f, badParameter("period", text, "expected 1h, 24h, 7d or 30d")
-		}
-		f.Period = ui.ContentionPeriods[i]
+func parseContentionFilter(ec echo.Context, now time.Time) (f ui.ContentionFilter, err error) {
+	f = ui.ContentionFilter{Name: ec.QueryParam("name"), Prefix: strings.TrimSuffix(strings.TrimSpace(ec.QueryParam("prefix")), "*")}
+	if f.Period, err = parseContentionPeriod(ec.QueryParam, now); err != nil {
+		return f, err
 	}
 	if f.Name != "" && f.Prefix != "" {
 		return f, badParameter("prefix", f.Prefix, "“name” already selects one lock; remove one of the two")
 	}
 	f.Backend, err = parseBackendFilter(ec)
 	return f, err
+}
+
+// parseContentionPeriod reads a preset or a custom range. The range ends now at the latest, because the comparison with
+// the previous period would otherwise be wrong.
+func parseContentionPeriod(get func(string) string, now time.Time) (ui.ContentionPeriod, error) {
+	text, custom := get("period"), get("since")+get("until") != ""
+	switch {
+	case custom && text != "":
+		return ui.DayPeriod, badParameter("period", text, "it conflicts with “since” and “until”; remove it")
+	case custom:
+		p, err := parseBoundedPeriod(get, now)
+		if p = p.UpTo(now); err == nil && p.Length() < history.MinPeriod {
+			err = badParameter("since", cmp.Or(get("since"), p.From.Format(time.RFC3339)), "it must be in the past")
+		}
+		if err != nil {
+			return ui.DayPeriod, err
+		}
+		return ui.CustomPeriod(p), nil
+	case text == "":
+		return ui.DayPeriod, nil
+	}
+	length, err := parse.PositiveDuration(text)
+	i := slices.IndexFunc(ui.ContentionPeriods, func(p ui.ContentionPeriod) bool { return p.Length() == length })
+	if err != nil || i < 0 {
+		return ui.DayPeriod, badParameter("period", text, "expected 1h, 24h, 7d or 30d; for another range, use “since” and “until”")
+	}
+	return ui.ContentionPeriods[i], nil
 }
 
 // contentionUnavailable returns why the console cannot report contention, or "" if it can.
@@ -82,20 +106,19 @@ func (c *Console) contentionUnavailable() string {
 // readContention queries the locks that a user may see. The history must be available. With full, it also ranks the
 // locks and reads the previous period.
 func (c *Console) readContention(ctx context.Context, user principal, f ui.ContentionFilter, full bool) (report ui.ContentionReport, err error) {
-	now := c.opts.Now()
-	report = ui.ContentionReport{Filter: f, Until: now, Since: now.Truncate(time.Minute).Add(time.Minute - f.Period.Length())}
-	q := record.ContentionQuery{Since: report.Since, Step: f.Period.Step, Steps: f.Period.Steps, Now: now, Name: f.Name, Prefix: f.Prefix}
-	if full {
-		q.Compare, q.Top = true, ui.MaxContendedLocks
+	now, source := c.opts.Now(), c.opts.Record.(contentionSource)
+	period := f.Period.Range(now)
+	report = ui.ContentionReport{Filter: f, Until: now, Since: period.From}
+	scope, err := c.newHistoryScope(user, f.Backend)
+	if err != nil {
+		return report, err
 	}
-	shown := map[string]string{} // the console's name for each name in the database
-	for _, b := range user.pages.Model.Backends() {
-		if f.Backend != "" && b.Name != f.Backend {
-			continue
+	for _, b := range scope.backends {
+		coverage, err := c.writers[b.Name].ReadCoverage(ctx, period, now)
+		if err != nil {
+			return report, err
 		}
-		recorded := c.names.recorded(b.Name)
-		shown[recorded], q.Backends = b.Name, append(q.Backends, recorded)
-		report.Coverage = append(report.Coverage, c.writers[b.Name].Coverage(now))
+		report.Coverage = append(report.Coverage, coverage)
 		if b.Leases {
 			report.LeaseStores = append(report.LeaseStores, b.Name)
 		}
@@ -103,17 +126,39 @@ func (c *Console) readContention(ctx context.Context, user principal, f ui.Conte
 			report.NotRecording = append(report.NotRecording, b.Name)
 		}
 	}
-	if len(q.Backends) == 0 { // which would select all backends
-		return report, errors.New("the backend does not exist")
+	q := record.ContentionQuery{
+		Since: report.Since, Step: f.Period.Step, Steps: f.Period.Steps, Now: now,
+		Name: f.Name, Prefix: f.Prefix, Backends: scope.recorded, Match: scope.match,
 	}
-	if !user.mayAll(access.See, f.Backend, "") {
-		q.Match = func(backend, name string) bool { return user.may(access.See, shown[backend], name) }
+	if full {
+		q.Compare, q.Top = true, ui.MaxContendedLocks
 	}
-	report.Contention, err = c.opts.Record.(contentionSource).Contention(ctx, q)
+	if report.Contention, err = source.Contention(ctx, q); err != nil {
+		return report, err
+	}
 	for i := range report.Locks {
-		report.Locks[i].Backend = shown[report.Locks[i].Backend]
+		report.Locks[i].Backend = scope.shown[report.Locks[i].Backend]
+	}
+	if report.Trend = (ui.Trend{Start: q.Since, Step: q.Step, Steps: report.Steps}); !f.Period.IsCustom() {
+		report.Trend, err = fitTrend(ctx, source, q, report.Trend, report.Recorded)
 	}
 	return report, err
+}
+
+// fitTrend narrows a trend to the history, which starts at recorded. For a short history, it repeats q with finer steps.
+func fitTrend(ctx context.Context, source contentionSource, q record.ContentionQuery, t ui.Trend, recorded time.Time) (ui.Trend, error) {
+	for {
+		var refine bool
+		if t, refine = t.Fit(recorded, q.Now); !refine {
+			return t, nil
+		}
+		q.Since, q.Step, q.Steps, q.Compare, q.Top = t.Start, t.Step, len(t.Steps), false, 0
+		finer, err := source.Contention(ctx, q)
+		if err != nil {
+			return t, err
+		}
+		t.Steps = finer.Steps
+	}
 }
 
 // overviewTrends returns the overview's heading and small charts for the last 24 hours on a backend ("" for all). If the

@@ -78,10 +78,14 @@ func requestAs(user, path string) *http.Request {
 
 var contentionTags = regexp.MustCompile(`<[^>]*>`)
 
-// contentionText returns the status of a contention page, and the text and markup of its main element.
 func contentionText(c *Console, user, query string) (code int, text, markup string) {
+	return mainText(c, user, "/contention"+query)
+}
+
+// mainText returns the status of a page, and the text and markup of its main element.
+func mainText(c *Console, user, path string) (code int, text, markup string) {
 	response := httptest.NewRecorder()
-	c.ServeHTTP(response, requestAs(user, "/contention"+query))
+	c.ServeHTTP(response, requestAs(user, path))
 	_, markup, _ = strings.Cut(response.Body.String(), "<main")
 	return response.Code, collapseSpace(html.UnescapeString(contentionTags.ReplaceAllString(markup, " "))), markup
 }
@@ -109,13 +113,15 @@ func TestContentionComparesPeriods(t *testing.T) {
 			"steady prod 40.0 s 40.0 s +0% 40.0 s 1 1 Charts History growing prod 30.0 s 10.0 s +200% 25.0 s 2 2 Charts History <b>new</b> staging 2.00 s 0 s new",
 			"This console is not recording prod at the moment",
 		},
-		"?period=1h":       {"Contention is easing: clients waited 5.00 s in total in the last hour, down from 25.0 s in the previous hour."},
-		"?name=steady":     {"Contention is steady", "Only the lock steady"},
-		"?period=7d":       {"Clients waited 2m 02s in total in the last 7 days. The most contended lock is steady", "no holds of these locks are recorded for the previous 7 days"},
-		"?prefix=gr":       {"the history of these locks starts at 2026-11-29 21:00:11 and does not cover the previous 24 hours", "growing prod 30.0 s 25.0 s 2 2"},
-		"?prefix=gr*":      {"growing prod 30.0 s"},
-		"?backend=staging": {"Clients waited 2.00 s in total"},
-		"?prefix=lead":     {"No holds or waits are recorded for the last 24 hours."},
+		"?period=1h":                 {"Contention is easing: clients waited 5.00 s in total in the last hour, down from 25.0 s in the previous hour."},
+		"?name=steady":               {"Contention is steady", "Only the lock steady"},
+		"?period=7d":                 {"Clients waited 2m 02s in total in the last 7 days. The most contended lock is steady", "no holds of these locks are recorded for the previous 7 days"},
+		"?prefix=gr":                 {"the history of these locks starts at 2026-11-29 21:00:11 and does not cover the previous 24 hours", "growing prod 30.0 s 25.0 s 2 2"},
+		"?prefix=gr*":                {"growing prod 30.0 s"},
+		"?backend=staging":           {"Clients waited 2.00 s in total"},
+		"?since=4h&until=1h":         {"Clients waited 1m 07s in total in the selected period.", "From 2026-11-30 23:00:00 UTC to 2026-12-01 02:00:00", "Holds per 2 minutes"},
+		"?since=1h&until=2027-01-01": {"Contention is easing: clients waited 5.00 s in total in the selected period, down from 1m 05s in the previous period."},
+		"?prefix=lead":               {"No holds or waits are recorded for the last 24 hours."},
 	} {
 		code, text, _ := contentionText(c, "ann", query)
 		require.Equal(t, http.StatusOK, code, query)
@@ -133,6 +139,7 @@ func TestContentionComparesPeriods(t *testing.T) {
 	}
 	for query, want := range map[string]string{
 		"?period=2h": "expected 1h, 24h, 7d or 30d", "?span=7d": "Use “period” instead", "?name=a&prefix=b": "remove one of the two",
+		"?period=1h&since=2h": "it conflicts with", "?since=2027-01-01&until=2027-01-02": "it must be in the past", "?since=1h&until=2h": "must be later",
 	} {
 		code, text, _ := contentionText(c, "ann", query)
 		require.Equal(t, http.StatusBadRequest, code, query)
@@ -150,7 +157,7 @@ func TestContentionObeysAccessRules(t *testing.T) {
 	require.NotEqual(t, trendsMarkup(t, alone, "ann", ""), trendsMarkup(t, shared, "ann", ""))
 	require.Equal(t, trendsMarkup(t, alone, "bob", ""), trendsMarkup(t, shared, "bob", ""))
 	require.Contains(t, trendsMarkup(t, shared, "bob", ""), "Total wait per 30 minutes: the peak is 3.00 s")
-	require.Contains(t, trendsMarkup(t, shared, "ann", "staging"), "Total wait per 30 minutes: the peak is 9.00 s")
+	require.Contains(t, trendsMarkup(t, shared, "ann", "staging"), "Total wait per second: the peak is 1.00 s")
 	for _, query := range []string{"", "?period=7d", "?name=hidden", "?prefix=h", "?backend=prod"} {
 		_, _, want := contentionText(alone, "bob", query)
 		code, _, got := contentionText(shared, "bob", query)
@@ -185,6 +192,19 @@ func TestContentionStatesWhatIsUnknown(t *testing.T) {
 	_, text, _ := contentionText(c, "", "")
 	for _, want := range []string{"k8s has no wait queue", "Wait time, p99 unknown", "Lost holds unknown", "Showing the top 25 of 30 locks"} {
 		require.Contains(t, text, want)
+	}
+}
+
+func TestChartsFitTheHistory(t *testing.T) {
+	t.Parallel()
+	for age, want := range map[time.Duration]string{
+		30 * time.Second: "Locks since 2026-12-01 02:59:30.*Holds per second",
+		2 * time.Hour:    "Locks since 2026-12-01 01:00:00.*Holds per 2 minutes",
+		15 * time.Hour:   "Locks since 2026-11-30 11:31:00.*Holds per 30 minutes",
+		50 * time.Hour:   "Locks in the last 24 hours.*Holds per 30 minutes",
+	} {
+		c := contentionConsole(t, historyOf(t, pastHolds{waitedHold("a", age, time.Second), waitedHold("a", 5*time.Second, 0)}, nil))
+		require.Regexp(t, want, collapseSpace(contentionTags.ReplaceAllString(trendsMarkup(t, c, "ann", ""), " ")))
 	}
 }
 

@@ -99,7 +99,7 @@ func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 		return page
 	}
 
-	const unobserved = "the lock may or may not have been held. No hold is recorded, but this console process was not observing the backend then."
+	const unobserved = "the lock may or may not have been held. No hold is recorded, but the history of that time is incomplete."
 	for n, want := range map[int]string{
 		-5: unobserved,
 		5:  "the lock was free, unless the history for that time has been deleted by a retention limit.",
@@ -112,11 +112,11 @@ func TestHistoryDistinguishesFreeFromNotObserved(t *testing.T) {
 	} {
 		require.Contains(t, summaryOf(at(n)), want, "minute %d", n)
 	}
-	require.Contains(t, at(36), `<rect class="gap" x="0%" y="18" width="100%"`)
+	require.Contains(t, at(36), `<rect class="gap" x="0%" width="100%"`)
 	require.Contains(t, at(36), "so holds may be missing.</p>")
-	require.Contains(t, at(40), `<rect class="gap" x="0%" y="18" width="50%"`)
+	require.Contains(t, at(40), `<rect class="gap" x="0%" width="50%"`)
 	require.NotContains(t, at(50), `class="gap"`)
-	require.Contains(t, at(50), "This console was observing the backend")
+	require.Contains(t, at(50), "A console was recording the backend")
 	require.NotContains(t, at(60), `class="gap"`, "the coverage must reach the time of the page")
 
 	o.handle(reachedEvent(59, 0), minute(59))

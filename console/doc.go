@@ -23,7 +23,8 @@
 //	                             without JavaScript, ?show=all removes the limit of 100 rows
 //	/search?q=Q                  the hosts, and the names in the history, that match
 //	/host?name=H                 what the processes on a host hold, lead and wait for
-//	/contention                  waits and holds over time, if history is enabled; select with ?period= and ?prefix=
+//	/timeline                    what happened to all objects during a period, see docs/reference/console/timeline.md
+//	/contention                  waits and holds over time, see docs/reference/console/contention.md
 //	/audit, /audit.csv           the audit log of all objects, see docs/reference/console/audit.md
 //	/freeze                      the form that selects the name or prefix to freeze
 //	/previews                    the start of the values of queue items; for the console's own script
@@ -34,7 +35,7 @@
 //	/acknowledge?id=ID           the form that acknowledges a problem; POST submits it
 //	/history?backend=B&kind=K&name=N
 //	                             the holds and audit log of one object, if history is enabled; select a period (in
-//	                             UTC) with ?at= and ?span=, or with ?since= and ?until=
+//	                             UTC) with ?at= and ?span=, or with ?since= and ?until=; ?hold= adds one hold's record
 //	/item?backend=B&name=N&id=I  a queue item and the output of its failed attempts; requires permission to see values
 //	/act?do=D&backend=B&kind=K&name=N
 //	                             the confirmation form for an action, with the equivalent command; POST performs it
@@ -121,8 +122,6 @@
 //     and end. The charts of queues and limiters are always kept in memory, in at most 7 KB per object.
 //   - A lease client sees no wait queue, so pages show the number of waiters as unknown. JSON and metrics report 0. On a
 //     SQL database or Redis, the full client sees all waiters except those that use a lease client.
-//   - The history database does not store when a backend was observed. The history page therefore reports a lock
-//     as free only for periods that this console has observed since it started.
 //
 // # Security
 //

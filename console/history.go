@@ -21,7 +21,6 @@ import (
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
-	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )
@@ -51,18 +50,44 @@ func (c *Console) historyPage(ec echo.Context) error {
 	if err != nil {
 		return err
 	}
-	r := c.renderer(ec)
-	page := ui.HistoryPage{Continued: from.Read > 0, Coverage: c.writers[v.Backend].Coverage(r.Now)}
+	user, r := principalOf(ec), c.renderer(ec)
+	page := ui.HistoryPage{Continued: from.Read > 0}
 	if page.Requested, err = parsePeriod(ec.QueryParam, r.Now); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ec.Request().Context(), historyTimeout)
 	defer cancel()
-	page.Object, err = history.ReadObject(ctx, c.historyFor(principalOf(ec)), c.objectQuery(v), page.Requested, from, r.Now)
-	if err != nil {
+	source, q := c.historyFor(user), c.objectQuery(v)
+	if key := ec.QueryParam("hold"); key != "" {
+		if page.Selected, err = findHold(ctx, source, q, key); err != nil {
+			return err
+		}
+		page.Requested = cmp.Or(page.Requested, history.Extent(page.Selected, r.Now).Scale(2))
+	}
+	if page.Object, err = history.ReadObject(ctx, source, q, page.Requested, from, r.Now); err != nil {
+		return historyError(err)
+	}
+	backend, _ := user.pages.Model.Backend(v.Backend)
+	if page.Backend, err = c.readBackendPast(ctx, user, backend, page.Period, r.Now); err != nil {
 		return historyError(err)
 	}
 	return writePage(ec, http.StatusOK, r.History(v, page))
+}
+
+// findHold returns the hold that a link refers to.
+func findHold(ctx context.Context, source record.Source, q record.Query, text string) (*recipes.HoldRecord, error) {
+	key, ok := history.ParseHoldKey(text)
+	if !ok {
+		return nil, badParameter("hold", text, "expected the value from a link in a timeline")
+	}
+	h, err := history.FindHold(ctx, source, q, key)
+	switch {
+	case err != nil:
+		return nil, historyError(err)
+	case h == nil:
+		return nil, echo.NewHTTPError(http.StatusNotFound, "This hold is not in the history. A retention limit may have deleted it.")
+	}
+	return h, nil
 }
 
 // objectQuery returns the query that selects the view's object in the history database.
@@ -76,68 +101,6 @@ func parseCursor(ec echo.Context) (history.Cursor, error) {
 		return cursor, badParameter("cursor", ec.QueryParam("cursor"), "expected a cursor from a previous response")
 	}
 	return cursor, nil
-}
-
-// parsePeriod reads a period from the parameters since, until, at and span. A span extends from since, up to until or
-// around at, and otherwise ends now. Times without a zone are in UTC.
-func parsePeriod(get func(string) string, now time.Time) (p history.Period, err error) {
-	if err := parseTimes(get, now, map[string]*time.Time{"since": &p.From, "until": &p.Until, "at": &p.At}); err != nil {
-		return p, err
-	}
-	text := get("span")
-	span, err := parse.PositiveDuration(cmp.Or(text, ui.DefaultSpan))
-	if err != nil || span > history.MaxPeriod {
-		return p, badParameter("span", text, "expected a duration, such as 10m, 1h or 7d")
-	}
-	span = max(span, history.MinPeriod)
-	switch hasFrom, hasUntil, hasSpan := !p.From.IsZero(), !p.Until.IsZero(), text != ""; {
-	case hasFrom && hasUntil:
-		if hasSpan && span != p.Length() {
-			return p, badParameter("span", text, "“since” and “until” already determine the period; remove one of the three")
-		}
-	case hasFrom && hasSpan:
-		p.Until = p.From.Add(span)
-	case hasFrom:
-		p.Until = now.UTC()
-	case hasUntil && hasSpan:
-		p.From = p.Until.Add(-span)
-	case hasUntil:
-		p.From = p.Until.Add(-24 * time.Hour)
-	case !p.At.IsZero():
-		p = history.Around(p.At, span, p.At)
-	case hasSpan:
-		p.From, p.Until = now.UTC().Add(-span), now.UTC()
-	}
-	if p.IsSet() && p.Length() < history.MinPeriod {
-		return p, emptyPeriod(cmp.Or(get("until"), "now"), p.From, p.Until)
-	}
-	return p, nil
-}
-
-// emptyPeriod returns the error for a period that does not end after its start. It includes the resolved times, because
-// a time of day can mean yesterday.
-func emptyPeriod(untilText string, since, until time.Time) error {
-	return badParameter("until", untilText, fmt.Sprintf("it must be later than “since”, but the period is from %s until %s",
-		since.UTC().Format(time.RFC3339), until.UTC().Format(time.RFC3339)))
-}
-
-// spacedOffset matches a time of day and a zone offset whose "+" was decoded as a space.
-var spacedOffset = lazyregexp.New(`(:\d\d(?:\.\d+)?) ((?:0\d|1[0-4])(?::?\d\d)?)$`)
-
-// parseTimes reads the named parameters that are set. Times without a zone are in UTC.
-func parseTimes(get func(string) string, now time.Time, into map[string]*time.Time) (err error) {
-	for name, t := range into {
-		read := parse.Time
-		if name == "until" {
-			read = parse.End
-		}
-		if text := get(name); text != "" {
-			if *t, err = read(spacedOffset().ReplaceAllString(text, "$1+$2"), now.UTC()); err != nil {
-				return badParameter(name, text, err.Error())
-			}
-		}
-	}
-	return nil
 }
 
 // apiHistory responds with a statejson.History.

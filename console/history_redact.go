@@ -2,15 +2,18 @@ package console
 
 import (
 	"context"
+	"errors"
 	"iter"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/redact"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )
 
-// historyFor returns the history as a user may read it. Handlers must not read Options.Record directly.
+// historyFor returns the history as a user may read it. A handler that reads Options.Record directly must use a
+// historyScope, and redact the result itself.
 func (c *Console) historyFor(user principal) record.Source {
 	if user.policy == nil {
 		return c.opts.Record
@@ -66,4 +69,34 @@ func (r redactedHistory) Acts(ctx context.Context, q record.Query) iter.Seq2[rec
 			}
 		}
 	}
+}
+
+// maySeeHistoryValues reports whether the user may see the errors in an object's history. See historyFor.
+func (p principal) maySeeHistoryValues(backend, name string) bool {
+	return p.policy == nil || p.may(access.SeeValues, backend, name)
+}
+
+// A historyScope restricts a query of many objects to those that a user may see.
+type historyScope struct {
+	backends []live.Backend
+	recorded []string                        // their names in the database
+	shown    map[string]string               // the console's name for each name in the database
+	match    func(backend, name string) bool // takes a name from recorded; nil if the user may see everything
+}
+
+// newHistoryScope returns the scope for one backend, or for all if backend is "".
+func (c *Console) newHistoryScope(user principal, backend string) (historyScope, error) {
+	s := historyScope{shown: map[string]string{}}
+	for _, b := range user.pages.Model.Backends() {
+		if recorded := c.names.recorded(b.Name); backend == "" || b.Name == backend {
+			s.backends, s.recorded, s.shown[recorded] = append(s.backends, b), append(s.recorded, recorded), b.Name
+		}
+	}
+	if len(s.backends) == 0 { // a query would select all backends
+		return s, errors.New("the backend does not exist")
+	}
+	if !user.mayAll(access.See, backend, "") {
+		s.match = func(backend, name string) bool { return user.may(access.See, s.shown[backend], name) }
+	}
+	return s, nil
 }

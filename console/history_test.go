@@ -183,10 +183,10 @@ func TestHistoryPageDrawsTimeline(t *testing.T) {
 	_, page := get(t, url+deployHistoryPath+"&at=2026-12-01T03:00&span=1h")
 	require.Equal(t, "At 2026-12-01 03:00:00, the lock was held by deploy.sh on build-2 (release 4.2), which acquired it at 2026-12-01 02:13:00. "+
 		"The lock was broken by ann at 2026-12-01 03:20:00 (reason: it &lt;b&gt;hung&lt;/b&gt;). 1 process was waiting.", summaryOf(page))
-	require.Regexp(t, `<rect class="failed" x="0%" y="40" width="83.33%"`, page)
-	require.Regexp(t, `<rect class="wait" x="30%" y="60" width="53.33%"`, page)
-	require.Regexp(t, `<rect class="over" x="83.33%" y="60" width="16.67%"`, page)
-	require.Regexp(t, `<circle class="act broke" cx="83.33%"`, page)
+	require.Regexp(t, `<rect class="failed" x="0%" y="5" width="83.33%"`, page)
+	require.Regexp(t, `<rect class="wait" x="30%" y="23" width="53.33%"`, page)
+	require.Regexp(t, `<rect class="over" x="83.33%" y="23" width="16.67%"`, page)
+	require.Regexp(t, `<use class="broke" x="83.33%"`, page)
 	require.Equal(t, 2, strings.Count(page, "<td role=\"cell\" class=\"c-held"), "the table has the same holds")
 	for _, title := range []string{"← Earlier", "Zoom in", "Zoom out"} {
 		response, other := get(t, strings.TrimSuffix(url, "/locks")+findAttr(t, page, `<a href="([^"]*)">`+title))
@@ -197,7 +197,7 @@ func TestHistoryPageDrawsTimeline(t *testing.T) {
 	require.Equal(t, summaryOf(page), summaryOf(again))
 
 	_, page = get(t, url+deployHistoryPath+"&at=2026-12-01T01:30&span=10m")
-	require.Equal(t, "At 2026-12-01 01:30:00, the lock may or may not have been held. No hold is recorded, but this console process was not observing the backend then.", summaryOf(page))
+	require.Equal(t, "At 2026-12-01 01:30:00, the lock may or may not have been held. No hold is recorded, but the history of that time is incomplete.", summaryOf(page))
 	require.Contains(t, page, "No holds are recorded for this period.")
 	for _, bad := range []string{"at=soon", "at=2026-12-01&span=x", "since=2026-12-02&until=2026-12-01", "at=2026-12-01&span=99999w"} {
 		response, _ := get(t, url+deployHistoryPath+"&"+bad)
@@ -219,13 +219,13 @@ func TestBrowserHistory(t *testing.T) {
 	page.waitFor("document.querySelector('.crumbs .past')")
 	page.click(".crumbs .past")
 	page.waitFor("location.pathname === '/history' && document.querySelectorAll('.timeline rect.failed').length === 1")
-	require.Equal(t, "Asia/Tokyo", page.eval("document.querySelector('.picker [data-zone]').innerText"))
-	page.eval("document.querySelector('[name=at]').value = '2026-12-01T12:00:00', ''")
+	require.Equal(t, "Asia/Tokyo", page.eval("document.querySelector('.itself [data-zone]').innerText"))
+	page.eval("document.querySelector('[name=at]').value = '2026-12-01 12:00', ''")
 	page.click(".picker button")
 	page.waitFor("new URLSearchParams(location.search).get('at') === '2026-12-01T03:00:00Z' && document.querySelector('.said')")
 	require.Equal(t, "At 2026-12-01 12:00:00, the lock was held by deploy.sh on build-2 (release 4.2), which acquired it at 2026-12-01 11:13:00. "+
 		"The lock was broken by ann at 2026-12-01 12:20:00 (reason: it <b>hung</b>). 1 process was waiting.", collapseSpace(page.eval("document.querySelector('.said').innerText")))
-	require.Equal(t, "2026-12-01T12:00:00", page.eval("document.querySelector('[name=at]').value.padEnd(19, ':00')"))
+	require.Equal(t, "2026-12-01 12:00:00", page.eval("document.querySelector('[name=at]').value"))
 	page.requireContrast("a history")
 	page.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
 	require.Equal(t, "390", page.eval("String(document.documentElement.scrollWidth)"))

@@ -272,6 +272,7 @@ var probes = map[string]probe{
 	"GET /locks":    {getPath("/locks?show=all"), "job failure register leader key foreign"},
 
 	"GET /jobs":       {getPath("/jobs"), ""},
+	"GET /timeline":   {getPath("/timeline?span=1h"), "job"},
 	"GET /contention": {getPath("/contention"), ""},
 
 	"GET /audit":     {getPath("/audit"), "removed before after"},

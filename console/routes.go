@@ -62,7 +62,7 @@ func (c *Console) routes() *echo.Echo {
 	for path, handler := range map[string]echo.HandlerFunc{
 		"/object":              c.objectPage,
 		"/lock":                c.objectPage,
-		"/history":             c.historyPage,
+		"/history":             c.inUTC(c.historyPage),
 		"/item":                c.itemPage,
 		"/acknowledge":         c.acknowledgePage,
 		apiPath + "locks":      c.apiLocks,
@@ -78,7 +78,7 @@ func (c *Console) routes() *echo.Echo {
 	} {
 		g.Match([]string{http.MethodGet, http.MethodHead}, path, checkQuery(queryParams[path], handler))
 	}
-	for _, r := range slices.Concat(c.overviewRoutes(), c.lockRoutes(), c.jobRoutes(), c.queueRoutes(), c.contentionRoutes(), c.auditRoutes()) {
+	for _, r := range slices.Concat(c.overviewRoutes(), c.lockRoutes(), c.jobRoutes(), c.queueRoutes(), c.timelineRoutes(), c.contentionRoutes(), c.auditRoutes()) {
 		g.Match([]string{http.MethodGet, http.MethodHead}, r.path, checkQuery(r.params, r.handler))
 	}
 	g.GET(ui.SocketPath, c.socket)

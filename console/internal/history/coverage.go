@@ -1,33 +1,31 @@
 package history
 
 import (
+	"context"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
 )
 
-// maxObserved limits the periods that an observer remembers. Older periods count as not observed.
-const maxObserved = 1000
-
-// A Coverage describes when this console received the events of a backend for the history. Outside those periods, the
-// absence of a hold does not prove that a lock was free. The history database does not store coverage.
+// A Coverage describes when the events of a backend were recorded. Outside those periods, the absence of a hold does not
+// prove that a lock was free.
 type Coverage struct {
-	periods []Period // in order
-	Exact   bool     // the store reports every hold, however short
+	recorded, outages []Period // each in order, without overlaps
+	Exact             bool     // the store reports every hold, however short
 }
 
-// Includes reports whether the console observed the backend at the given time.
+// Includes reports whether the backend was recorded at the given time.
 func (c Coverage) Includes(at time.Time) bool {
-	return slices.ContainsFunc(c.periods, func(p Period) bool { return !at.Before(p.From) && !at.After(p.Until) })
+	return slices.ContainsFunc(c.recorded, func(p Period) bool { return p.Contains(at) })
 }
 
-// Gaps returns the parts of p that the console did not observe, including any part in the future.
+// Gaps returns the parts of p that were not recorded, including outages and any part in the future.
 func (c Coverage) Gaps(p Period) (gaps []Period) {
-	for _, seen := range c.periods {
-		if !seen.Until.After(p.From) || !seen.From.Before(p.Until) {
-			continue
+	first, _ := slices.BinarySearchFunc(c.recorded, p.From, func(seen Period, from time.Time) int { return seen.Until.Compare(from) })
+	for _, seen := range c.recorded[first:] {
+		if !seen.From.Before(p.Until) {
+			break
 		}
 		if seen.From.After(p.From) {
 			gaps = append(gaps, Period{From: p.From, Until: seen.From})
@@ -40,57 +38,64 @@ func (c Coverage) Gaps(p Period) (gaps []Period) {
 	return gaps
 }
 
-// An observer derives a Coverage from the event feed of a backend.
-type observer struct {
-	mu   sync.Mutex
-	seen Coverage
-	live bool      // the last period is still open, and its Until is when the backend last confirmed its position
-	lost time.Time // when a live feed was interrupted; zero if it has resumed or restarted since
-}
-
-func (o *observer) handle(e *recipes.Event, now time.Time) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	switch e.Type {
-	case recipes.EventSynced:
-		o.open(now)
-	case recipes.EventReached:
-		o.seen.Exact = e.Position.Revision != 0
-		if !o.lost.IsZero() && e.Position.At.After(o.lost) { // etcd resumes without another EventSynced
-			o.open(now)
-		}
-		if n := len(o.seen.periods); o.live && e.Position.At.After(o.seen.periods[n-1].Until) {
-			o.seen.periods[n-1].Until = e.Position.At
-		}
-	case recipes.EventLost:
-		if o.live {
-			o.live, o.lost = false, now
-		}
-	case recipes.EventBegun:
-		o.live, o.lost = false, time.Time{}
+// Outages returns the periods that overlap p, in which a console could not reach the backend and no other recorded it.
+func (c Coverage) Outages(p Period) (outages []Period) {
+	for _, outage := range c.outages {
+		outages = append(outages, c.Gaps(outage)...)
 	}
+	return slices.DeleteFunc(outages, func(outage Period) bool { return !outage.Overlaps(p) })
 }
 
-// open starts a period. The caller holds the mutex.
-func (o *observer) open(now time.Time) {
-	o.live, o.lost = true, time.Time{}
-	o.seen.periods = append(o.seen.periods[max(0, len(o.seen.periods)+1-maxObserved):], Period{From: now, Until: now})
-}
-
-// stop closes the current period when the feed ends.
-func (o *observer) stop() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.live = false
-}
-
-// coverage returns what has been observed up to now.
-func (o *observer) coverage(now time.Time) Coverage {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	c := Coverage{periods: slices.Clone(o.seen.periods), Exact: o.seen.Exact}
-	if o.live {
-		c.periods[len(c.periods)-1].Until = now
+// Coverage returns what this process has observed of the backend, up to now. Nothing counts as recorded while writes
+// fail, because observed holds may then be missing from the database.
+func (w *Writer) Coverage(now time.Time) Coverage {
+	report, healthy := w.observer.Report(now), w.Healthy()
+	if report.Live {
+		report.Periods[len(report.Periods)-1].Until = now
+	}
+	c := Coverage{Exact: report.Exact}
+	for _, p := range report.Periods {
+		if p.Outage {
+			c.outages = append(c.outages, Period{From: p.From, Until: p.Until})
+		} else if healthy {
+			c.recorded = append(c.recorded, Period{From: p.From, Until: p.Until})
+		}
 	}
 	return c
+}
+
+// ReadCoverage is like Coverage, but adds what other and earlier processes have stored for a period, and removes what
+// retention has deleted.
+func (w *Writer) ReadCoverage(ctx context.Context, p Period, now time.Time) (Coverage, error) {
+	c := w.Coverage(now)
+	db, ok := w.Database.(interface {
+		Coverage(ctx context.Context, backend string, p record.Period) (record.Coverage, error)
+	})
+	if !ok {
+		return c, nil
+	}
+	if !p.At.IsZero() {
+		p.From, p.Until = earlier(p.From, p.At), later(p.Until, p.At)
+	}
+	stored, err := db.Coverage(ctx, w.HistoryName, record.Period{From: p.From, Until: p.Until})
+	c.recorded, c.outages = union(c.recorded, stored.Recorded, stored.Trimmed), union(c.outages, stored.Outages, stored.Trimmed)
+	return c, err
+}
+
+// union merges periods, and drops everything before start.
+func union(all []Period, stored []record.Period, start time.Time) (merged []Period) {
+	for _, p := range stored {
+		all = append(all, Period{From: p.From, Until: p.Until})
+	}
+	slices.SortFunc(all, func(a, b Period) int { return a.From.Compare(b.From) })
+	for _, p := range all {
+		switch last := len(merged) - 1; {
+		case p.Until.Before(start):
+		case last >= 0 && !p.From.After(merged[last].Until):
+			merged[last].Until = later(merged[last].Until, p.Until)
+		default:
+			merged = append(merged, Period{From: later(p.From, start), Until: p.Until})
+		}
+	}
+	return merged
 }

@@ -107,6 +107,15 @@ func readInstant(ctx context.Context, s record.Source, q record.Query, at time.T
 	return in, nil
 }
 
+// InstantOf returns the state at a time, according to the given holds.
+func InstantOf(at time.Time, holds []recipes.HoldRecord) *Instant {
+	in := &Instant{At: at}
+	for _, h := range holds {
+		in.add(h)
+	}
+	return in
+}
+
 func (in *Instant) add(h recipes.HoldRecord) {
 	unsure := func(m recipes.Moment) bool { return !m.Exact() && m.After.Before(in.At) && m.At.After(in.At) }
 	switch {

@@ -42,5 +42,33 @@ func (p Period) Scale(by float64) Period {
 	if !p.At.IsZero() {
 		middle = p.At
 	}
-	return Around(middle, time.Duration(by*float64(p.Length())), p.At)
+	return Around(middle, time.Duration(min(by*float64(p.Length()), float64(MaxPeriod))), p.At)
+}
+
+// Contains reports whether a time is within p, including its bounds.
+func (p Period) Contains(at time.Time) bool { return !at.Before(p.From) && !at.After(p.Until) }
+
+// Overlaps reports whether the periods share any time.
+func (p Period) Overlaps(other Period) bool {
+	return p.From.Before(other.Until) && other.From.Before(p.Until)
+}
+
+// UpTo returns p without its part after a time.
+func (p Period) UpTo(limit time.Time) Period {
+	p.Until = earlier(p.Until, limit)
+	return p
+}
+
+func earlier(a, b time.Time) time.Time {
+	if b.Before(a) {
+		return b
+	}
+	return a
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/alerts"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/coverage"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )
@@ -47,7 +48,7 @@ type WriterConfig struct {
 type Writer struct {
 	WriterConfig
 	running  atomic.Bool
-	observer observer
+	observer coverage.Observer
 	synced   chan struct{} // closed when the subscription first reaches the present
 
 	mu     sync.Mutex
@@ -88,22 +89,13 @@ func (w *Writer) Healthy() bool {
 	return w.running.Load() && (!ok || db.Problem() == nil)
 }
 
-// Coverage returns when the writer has observed the backend, up to now. It is empty while writes fail, because observed
-// holds may then be missing from the database.
-func (w *Writer) Coverage(now time.Time) Coverage {
-	if !w.Healthy() {
-		return Coverage{}
-	}
-	return w.observer.coverage(now)
-}
-
 // Engine implements [record.Follower].
 func (w *Writer) Engine() string { return w.Client.Engine() }
 
 // Follow implements [record.Follower]. It observes the client's events on their way to the database.
 func (w *Writer) Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error] {
 	return func(yield func(recipes.Event, error) bool) {
-		defer w.observer.stop()
+		defer func() { w.observer.Stop(w.Now()) }()
 		for event, err := range w.Client.Follow(ctx, from) {
 			if err == nil {
 				w.observe(&event)
@@ -116,7 +108,7 @@ func (w *Writer) Follow(ctx context.Context, from recipes.Position) iter.Seq2[re
 }
 
 func (w *Writer) observe(e *recipes.Event) {
-	w.observer.handle(e, w.Now())
+	w.observer.Handle(e, w.Now())
 	if e.Type == recipes.EventHold && !e.Hold.Ended.Exact() {
 		w.Alerts.RestoreLoss(w.Backend, e.Hold)
 	}

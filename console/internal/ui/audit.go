@@ -40,6 +40,11 @@ var otherPhrases = map[recipes.Action]string{
 
 // describeAuditEntry states who performed an action, when and why.
 func describeAuditEntry(a recipes.Act) sentence {
+	return describeAction(a).text(" ").ago(a.At).reason(a.Reason)
+}
+
+// describeAction states who performed which action.
+func describeAction(a recipes.Act) sentence {
 	s := sentence{}.person(a.By)
 	if phrase := cmp.Or(action.AuditPhrase(a), otherPhrases[a.Do]); phrase != "" {
 		s = s.text(" %s", phrase)
@@ -54,8 +59,13 @@ func describeAuditEntry(a recipes.Act) sentence {
 	case a.Do == recipes.ActLimit && human.Change(a) != "":
 		s = s.text(" (").quote(human.Change(a)).text(")")
 	}
-	if s = s.text(" ").ago(a.At); a.Reason != "" {
-		s = s.text(" (reason: ").quote(a.Reason).text(")")
-	}
 	return s
+}
+
+// reason appends an operator's reason, unless it is empty.
+func (s sentence) reason(text string) sentence {
+	if text == "" {
+		return s
+	}
+	return s.text(" (reason: ").quote(text).text(")")
 }

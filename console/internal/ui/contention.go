@@ -2,6 +2,7 @@ package ui
 
 import (
 	"fmt"
+	"maps"
 	"net/url"
 	"strconv"
 	"time"
@@ -17,30 +18,6 @@ import (
 // MaxContendedLocks is the number of locks that the contention page lists.
 const MaxContendedLocks = 25
 
-// A ContentionPeriod is a period that the contention page offers. It ends with the current minute.
-type ContentionPeriod struct {
-	Step  time.Duration
-	Steps int
-
-	value, label   string // in URLs and on its button
-	name, stepName string // in sentences
-}
-
-// Length returns the duration of the period.
-func (p ContentionPeriod) Length() time.Duration { return p.Step * time.Duration(p.Steps) }
-
-var (
-	// DayPeriod is the default period, and the period of the overview.
-	DayPeriod = ContentionPeriod{30 * time.Minute, 48, "24h", "24 h", "24 hours", "30 minutes"}
-	// ContentionPeriods lists all periods, shortest first.
-	ContentionPeriods = []ContentionPeriod{
-		{time.Minute, 60, "1h", "1 h", "hour", "minute"},
-		DayPeriod,
-		{3 * time.Hour, 56, "7d", "7 d", "7 days", "3 hours"},
-		{12 * time.Hour, 60, "30d", "30 d", "30 days", "12 hours"},
-	}
-)
-
 // minWait is record.MinWait for sentences.
 var minWait = fmt.Sprint(record.MinWait.Milliseconds(), " ms")
 
@@ -50,8 +27,15 @@ type ContentionFilter struct {
 	Backend, Name, Prefix string // "" for all
 }
 
+// selection returns the parameters other than the period.
+func (f ContentionFilter) selection() url.Values {
+	return url.Values{"backend": {f.Backend}, "name": {f.Name}, "prefix": {f.Prefix}}
+}
+
 func (f ContentionFilter) parameters() url.Values {
-	return url.Values{"period": {f.Period.value}, "backend": {f.Backend}, "name": {f.Name}, "prefix": {f.Prefix}}
+	parameters := f.selection()
+	maps.Copy(parameters, f.Period.parameters("period"))
+	return parameters
 }
 
 func (f ContentionFilter) withPeriod(p ContentionPeriod) ContentionFilter {
@@ -73,11 +57,12 @@ type ContentionReport struct {
 	record.Contention
 	Filter      ContentionFilter
 	Since       time.Time // the start of the period
+	Trend       Trend     // covers less than the period if the history starts later
 	Unavailable string    // why there are no figures, or ""
 
 	LeaseStores  []string // the selected backends that have no wait queue
 	NotRecording []string // the selected backends that this console is not recording now
-	// Coverage holds, for each selected backend, when this console observed it. Until is the time of the query.
+	// Coverage holds, for each selected backend, when it was recorded. Until is the time of the query.
 	Coverage []history.Coverage
 	Until    time.Time
 }
@@ -93,6 +78,24 @@ func (r Renderer) Trends(report ContentionReport) templ.Component { return trend
 type contentionModel struct {
 	pageModel
 	ContentionReport
+}
+
+func (m contentionModel) picker() periodPicker {
+	return periodPicker{Site: m.Site, Path: string(SectionContention), Keep: m.Filter.selection(), Shown: m.Filter.Period.Range(m.Now)}
+}
+
+// timelineURL returns the URL of the timeline for the same locks and period.
+func (m contentionModel) timelineURL() templ.SafeURL {
+	f := m.Filter
+	return m.Site.timeline(TimelineFilter{Period: f.Period.custom, Span: f.Period.value, Backend: f.Backend, Prefix: f.Name + f.Prefix})
+}
+
+// trendTitle names the period of the charts on the overview.
+func (r ContentionReport) trendTitle() sentence {
+	if r.Trend.Start.After(r.Since) {
+		return sentence{}.text("Locks since ").moment(r.Trend.Start)
+	}
+	return sentence{}.text("Locks in %s", r.Filter.Period.phrase())
 }
 
 func isIdle(a record.Activity) bool { return a == record.Activity{} }
@@ -156,9 +159,9 @@ func formatWhole(n float64) string {
 // assessment states whether contention is getting worse, and on which lock.
 func (m contentionModel) assessment() (s sentence) {
 	period, now, before := m.Filter.Period.name, m.Total.Waited, m.Previous.Waited
-	waited := "clients waited " + formatWait(now) + " in total in the last " + period
+	waited := "clients waited " + formatWait(now) + " in total in " + m.Filter.Period.phrase()
 	if now == 0 {
-		waited = "no waits were recorded in the last " + period
+		waited = "no waits were recorded in " + m.Filter.Period.phrase()
 	}
 	switch trend := directionOf(now, before); {
 	case !m.isComparable() || now+before == 0:
@@ -269,7 +272,7 @@ func (m contentionModel) rows() (rows []contendedRow) {
 			Share: decimal(max(100*float64(l.Waited)/float64(m.Locks[0].Waited), 2)) + "%",
 		}
 		if row.Object != "" {
-			row.History = templ.SafeURL(m.Site.history(l.Backend, o) + "&span=" + m.Filter.Period.value)
+			row.History = templ.SafeURL(m.Site.history(l.Backend, o) + "&" + m.Filter.Period.parameters("span").Encode())
 			row.Trend = m.Site.contention(ContentionFilter{Period: m.Filter.Period, Backend: l.Backend, Name: l.Name})
 		}
 		rows = append(rows, row)

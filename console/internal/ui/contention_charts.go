@@ -10,16 +10,16 @@ import (
 )
 
 func (r ContentionReport) chart(title string, all ...series) chart {
-	return chart{Title: title, Start: r.Since, Step: r.Filter.Period.Step, Series: all}
+	return chart{Title: title, Start: r.Trend.Start, Step: r.Trend.Step, Series: all}
 }
 
 // series returns a value for each step. A step is unknown rather than zero if it precedes the history, or if nothing
-// is recorded for it and this console did not observe it.
+// is recorded for it and no console observed it.
 func (r ContentionReport) series(name string, t tone, value func(record.Activity) float64) series {
 	s := series{Name: name, Tone: t}
-	for i, a := range r.Steps {
-		v, end := value(a), r.Since.Add(time.Duration(i+1)*r.Filter.Period.Step)
-		if isIdle(a) && (r.Recorded.IsZero() || !end.After(r.Recorded) || !r.observed(end.Add(-r.Filter.Period.Step), end)) {
+	for i, a := range r.Trend.Steps {
+		v, end := value(a), r.Trend.Start.Add(time.Duration(i+1)*r.Trend.Step)
+		if isIdle(a) && (r.Recorded.IsZero() || !end.After(r.Recorded) || !r.observed(end.Add(-r.Trend.Step), end)) {
 			v = math.NaN()
 		}
 		s.Values = append(s.Values, v)
@@ -27,7 +27,7 @@ func (r ContentionReport) series(name string, t tone, value func(record.Activity
 	return s
 }
 
-// observed reports whether the console observed all selected backends during the elapsed part of a period.
+// observed reports whether a console observed all selected backends during the elapsed part of a period.
 func (r ContentionReport) observed(from, until time.Time) bool {
 	if until.After(r.Until) {
 		until = r.Until
@@ -60,7 +60,7 @@ func (r ContentionReport) holdChart() chart {
 }
 
 func (r ContentionReport) barChart(title string, all ...series) chart {
-	c := r.chart(title+" per "+r.Filter.Period.stepName, all...)
+	c := r.chart(title+" per "+stepName(r.Trend.Step), all...)
 	c.Bars, c.Small, c.Format = true, true, formatWhole
 	return c
 }

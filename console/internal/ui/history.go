@@ -1,46 +1,46 @@
 package ui
 
 import (
+	"cmp"
+	"fmt"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/a-h/templ"
 
 	"github.com/lockctl/lockctl/console/internal/history"
-	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const (
-	// DefaultSpan is the length of the period around an instant, unless the URL specifies one.
-	DefaultSpan = "1h"
-
-	shownAuditEntries = 20 // audit entries in the table
-	// notObserved explains the shaded parts of a timeline.
-	notObserved = "This console process was not observing the backend during this period, so holds may be missing."
-)
+const shownAuditEntries = 20 // audit entries in the table
 
 // HistoryPage holds the content of an object's history page.
 type HistoryPage struct {
 	history.Object
 	Requested history.Period
-	Continued bool // it is not the first page
-	Coverage  history.Coverage
+	Continued bool                // it is not the first page
+	Selected  *recipes.HoldRecord // the hold whose record is shown, or nil
+	Backend   BackendPast
 }
 
 // History returns the history page of the view's object.
 func (r Renderer) History(v View, h HistoryPage) templ.Component {
 	name, base := newText(v.Object.Name), r.Site.history(v.Backend, v.Object)
-	backend, _ := r.Pages.Model.Backend(v.Backend)
 	m := historyModel{
-		pageModel: r.page("History of " + name.Shown), Name: name, Kind: newKindView(v.Object.Kind), Backend: backend,
-		Object: r.Site.Object(v.Backend, v.Object), Period: h.Requested, Continued: h.Continued, coverage: h.Coverage,
-		Query: url.Values{"backend": {v.Backend}, "kind": {string(v.Object.Kind)}, "name": {v.Object.Name}},
+		pageModel: r.page("History of " + name.Shown), Name: name, Kind: newKindView(v.Object.Kind), Backend: h.Backend,
+		Object: r.Site.Object(v.Backend, v.Object), Period: h.Requested, Continued: h.Continued, Selected: h.Selected,
+		Picker: periodPicker{
+			Site: r.Site, Path: "/history", Requested: h.Requested, Shown: cmp.Or(h.Period, h.Requested), Now: r.Now,
+			Keep: url.Values{"backend": {v.Backend}, "kind": {string(v.Object.Kind)}, "name": {v.Object.Name}},
+		},
 	}
 	for _, hold := range h.Holds {
-		m.Holds = append(m.Holds, newHoldView(hold, r.Now))
+		row := newHoldView(hold, r.Now)
+		row.Href = holdURL(base, &hold)
+		m.Holds = append(m.Holds, row)
 	}
 	for _, a := range h.Acts[:min(len(h.Acts), shownAuditEntries)] {
 		m.AuditEntries = append(m.AuditEntries, newAuditEntryView(a))
@@ -49,14 +49,35 @@ func (r Renderer) History(v View, h HistoryPage) templ.Component {
 		m.Older = base + periodQuery(h.Requested) + "&cursor=" + h.Next
 	}
 	if h.Period.IsSet() {
-		m.Timeline = newTimeline(h.Period, h.Timeline, h.Acts, r.Now)
-		m.Timeline.shade(m.gaps(h.Period))
-		m.Permalink, m.PeriodLinks = base+periodQuery(h.Period), periodLinks(base, h.Period, r.Now)
+		m.Timeline = r.objectTimeline(v.Object, h)
 	}
 	if h.Instant != nil {
-		m.Instant = describeInstant(h.Instant, v.Object.Kind, h.Coverage, r.Now)
+		m.Instant = describeInstant(h.Instant, v.Object.Kind, h.Backend.Coverage, r.Now)
 	}
 	return historyPage(m)
+}
+
+func (r Renderer) objectTimeline(o recipes.Object, h HistoryPage) *timeline {
+	t, holds := newTimeline(r.Site, h.Period, r.Now), h.Timeline
+	if len(holds) > 0 && o.Kind == recipes.KindLock {
+		o.Kind = holds[0].Kind // a freeze of a prefix does not cover an election
+	}
+	h.Backend.Freezes = slices.DeleteFunc(h.Backend.Freezes, func(f history.Freeze) bool { return !f.CoversObject(o) })
+	t.addBackend(h.Backend, h.Acts)
+	track := t.addObject(h.Backend, o)
+	if track.Href = ""; len(holds) > history.MaxTimelineHolds {
+		holds = holds[:history.MaxTimelineHolds]
+		track.shade("omitted", fmt.Sprintf("Only the latest %d holds are drawn.", len(holds)), h.Period.UpTo(statejson.Earliest(holds[len(holds)-1])))
+	}
+	track.drawHolds(holds)
+	track.markFailures(holds)
+	if h.Selected != nil {
+		selected := holdURL(track.base, h.Selected)
+		for i := range track.Bars {
+			track.Bars[i].Selected = track.Bars[i].Href == selected
+		}
+	}
+	return t
 }
 
 // historyModel is the data of an object's history page.
@@ -64,32 +85,31 @@ type historyModel struct {
 	pageModel
 	Name         safeText
 	Kind         kindView
-	Backend      live.Backend
+	Backend      BackendPast
 	Object       string // the URL of the object's page
-	Query        url.Values
 	Period       history.Period
-	Permalink    string // the URL of the displayed period, with absolute times
-	PeriodLinks  []periodLink
+	Picker       periodPicker
 	Instant      sentence // the object's state at the requested instant
+	Selected     *recipes.HoldRecord
 	Timeline     *timeline
 	Holds        []holdView
 	AuditEntries []auditEntryView
 	Older        string // the URL of the next page, or ""
 	Continued    bool   // this is not the first page
-
-	coverage history.Coverage
 }
 
-// shownPeriod returns the displayed period, which is chosen automatically if the request specifies none.
-func (m historyModel) shownPeriod() history.Period {
-	if m.Timeline != nil {
-		return m.Timeline.period
+// describeMoment returns a time, or its bounds if it is not known exactly.
+func describeMoment(m recipes.Moment) (s sentence) {
+	switch {
+	case m.IsZero():
+		return s.text("–")
+	case m.Exact():
+		return s.on(m.At)
+	case m.After.Unix() <= 0: // there is no lower bound
+		return s.text("no later than ").on(m.At)
 	}
-	return m.Period
+	return s.text("between ").on(m.After).text(" and ").on(m.At)
 }
-
-// A periodLink is a link to another period.
-type periodLink struct{ Title, Href string }
 
 // A holdView is a recorded hold or wait, ready for display.
 type holdView struct {
@@ -100,6 +120,7 @@ type holdView struct {
 	Waited, Held string
 	Token        string
 	Outcome      string
+	Href         string // the URL of its record, or ""
 }
 
 // An auditEntryView is an audit entry, ready for display.
@@ -110,39 +131,18 @@ type auditEntryView struct {
 	Details string // what was changed, and why
 }
 
-// gaps returns the parts of p, up to the present, that the console did not observe.
-func (m historyModel) gaps(p history.Period) []history.Period {
-	if p.Until.After(m.Now) {
-		p.Until = m.Now
-	}
-	return m.coverage.Gaps(p)
-}
-
 // emptyPeriod explains what it means that the selected period has no holds.
 func (m historyModel) emptyPeriod() string {
-	const observed = "This console was observing the backend, so there were no holds, unless a retention limit has deleted them."
+	const observed = "A console was recording the backend, so there were no holds, unless a retention limit has deleted them."
 	switch {
 	case m.Period.From.After(m.Now):
 		return "The period is in the future."
-	case len(m.gaps(m.Period)) > 0:
-		return "This console process was not observing the backend during the shaded part of the timeline, so holds may be missing."
-	case !m.coverage.Exact:
+	case len(m.Backend.Coverage.Gaps(m.Period.UpTo(m.Now))) > 0:
+		return "The hatched part of the timeline was not recorded, or has been deleted, so holds may be missing."
+	case !m.Backend.Coverage.Exact:
 		return observed + " " + shortHolds
 	}
 	return observed
-}
-
-// periodLinks returns the links that pan and zoom the period. base is the URL of the history page.
-func periodLinks(base string, p history.Period, now time.Time) []periodLink {
-	to := func(title string, p history.Period) periodLink { return periodLink{title, base + periodQuery(p)} }
-	all := []periodLink{to("← Earlier", p.Shift(-0.5))}
-	if p.Until.Before(now) {
-		all = append(all, to("Later →", p.Shift(0.5)))
-	}
-	if p.Length() > 10*history.MinPeriod {
-		all = append(all, to("Zoom in", p.Scale(1.0/3)))
-	}
-	return append(all, to("Zoom out", p.Scale(3)), periodLink{"Latest", base})
 }
 
 func newHoldView(h recipes.HoldRecord, now time.Time) holdView {
@@ -188,35 +188,7 @@ func formatSpan(s statejson.Span) string {
 	return human.Duration(s.Least) + " – " + human.Duration(s.Most)
 }
 
-// periodQuery returns the URL parameters that select p, as absolute times.
-func periodQuery(p history.Period) string {
-	if !p.IsSet() {
-		return ""
-	}
-	text := func(t time.Time) string { return url.QueryEscape(t.UTC().Format(time.RFC3339Nano)) }
-	q := "&since=" + text(p.From) + "&until=" + text(p.Until)
-	if !p.At.IsZero() {
-		q += "&at=" + text(p.At)
-	}
-	return q
-}
-
-// spanChoices are the lengths that the form offers.
-var spanChoices = []struct {
-	value, title string
-	length       time.Duration
-}{
-	{"10m", "10 minutes", 10 * time.Minute}, {"1h", "1 hour", time.Hour}, {"6h", "6 hours", 6 * time.Hour}, {"1d", "1 day", 24 * time.Hour},
-	{"7d", "7 days", 7 * 24 * time.Hour}, {"30d", "30 days", 30 * 24 * time.Hour},
-}
-
-// closestSpan returns the longest choice that fits into p.
-func closestSpan(p history.Period) string {
-	choice := DefaultSpan
-	for _, s := range spanChoices {
-		if s.length <= p.Length() {
-			choice = s.value
-		}
-	}
-	return choice
+// partTitle names HoldRecord.Part for a kind.
+func partTitle(kind recipes.Kind) string {
+	return cmp.Or(map[recipes.Kind]string{recipes.KindJob: "Scheduled time", recipes.KindQueue: "Item", recipes.KindPartition: "Shard"}[kind], "Key")
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// describeInstant reports who held the object, since when, and how the hold ended. It calls the object free only if the
-// console observed the backend at that time.
+// describeInstant reports who held the object, since when, and how the hold ended. It calls the object free only if a
+// console recorded the backend at that time.
 func describeInstant(in *history.Instant, kind recipes.Kind, coverage history.Coverage, now time.Time) sentence {
 	noun := "the object"
 	if live.IsLock(kind) {
@@ -35,7 +35,7 @@ func describeInstant(in *history.Instant, kind recipes.Kind, coverage history.Co
 		s = s.text(", %s may have been held by ", noun).process(newOwnerView(in.Maybe[len(in.Maybe)-1].Owner)).
 			text(". The exact start or end of that hold was not observed.")
 	case !coverage.Includes(in.At):
-		s = s.text(", %s may or may not have been held. No hold is recorded, but this console process was not observing the backend then.", noun)
+		s = s.text(", %s may or may not have been held. No hold is recorded, but the history of that time is incomplete.", noun)
 	default:
 		if s = s.text(", %s was free", noun); !in.Retained {
 			s = s.text(", unless the history for that time has been deleted by a retention limit")

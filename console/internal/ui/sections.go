@@ -19,6 +19,7 @@ const (
 	SectionWaits      Section = "/waits"
 	SectionJobs       Section = "/jobs"
 	SectionQueues     Section = "/queues"
+	SectionTimeline   Section = "/timeline"
 	SectionContention Section = "/contention"
 	SectionAudit      Section = "/audit"
 )
@@ -35,6 +36,7 @@ var navigation = []navEntry{
 	{SectionWaits, "Wait graph"},
 	{SectionJobs, "Jobs"},
 	{SectionQueues, "Queues and limiters"},
+	{SectionTimeline, "Timeline"},
 	{SectionContention, "Contention"},
 	{SectionAudit, "Audit log"},
 }

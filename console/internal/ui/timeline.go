@@ -1,120 +1,165 @@
 package ui
 
 import (
-	"fmt"
-	"slices"
-	"strconv"
+	"net/url"
 	"time"
 
 	"github.com/lockctl/lockctl/console/internal/history"
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/internal/format/human"
-	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const (
-	maxLanes  = 12  // rows of bars
-	maxLabels = 200 // labeled bars
+// maxFreezeTracks limits the tracks for the freezes of a backend. The last one is shared by all remaining targets.
+const maxFreezeTracks = 6
 
-	minBarWidth   = 0.25 // in percent; narrower bars are widened, and merged with their neighbors
-	minLabelWidth = 8.0  // in percent; narrower bars have no label
-	laneTop       = 40   // the y coordinate of the first lane, below the axis and the action markers
-	laneStep      = 20
-	barHeight     = 15
-)
+// A BackendPast holds what happened to a whole backend during a period.
+type BackendPast struct {
+	live.Backend
+	Coverage history.Coverage
+	Freezes  []history.Freeze // oldest first
+}
 
-// A timeline is a chart of an object's history. Horizontal values are percentages, and vertical values are pixels.
+// A timeline is a chart with a track for each backend, frozen name and object. Horizontal values are percentages, and
+// vertical values are pixels.
 type timeline struct {
-	Bars      []timeBar
-	Gaps      []timeBar // the periods that the console did not observe
-	Actions   []timeMark
-	Ticks     []timeMark
-	At        string // the position of the requested instant, or ""
-	Height    int
-	Holds     int
-	Truncated bool // the period has more holds than are drawn
-	Overflows bool // more than maxLanes holds and waits overlap
+	Tracks     []*track
+	Ticks      []timeMark
+	At         string // the position of the requested instant, or ""
+	Overflows  bool   // a track has too few rows for its overlapping bars
+	Summarized bool   // a track has columns instead of bars
 
-	period history.Period
-	now    time.Time
-	lanes  []lane
+	site    Site
+	period  history.Period
+	now     time.Time
+	classes map[string]bool // that the legend must explain
 }
 
-// A timeBar is a part of a hold or a wait, or several parts that are too short to distinguish.
-type timeBar struct {
-	X, Width string
-	Y        int
-	Class    string
-	Title    string
-	Label    string
-}
-
-// A timeMark is a tick on the axis, or the marker of an action.
+// A timeMark is a tick on the axis, or the marker of an event.
 type timeMark struct {
-	X      string
-	Class  string
-	Title  string
-	At     time.Time
-	Format string // for a tick, the name of a format in history.js
+	X, Class    string
+	Title, Href string
+	Y           int
+	At          time.Time
+	Format      string // for a tick, the name of a format in markup.js
 }
 
-// A lane is a row of bars in chronological order.
-type lane struct {
-	until time.Time // the end of its last hold
-	bars  []laneBar
+var timelineLegend = []struct{ class, text string }{
+	{"over", "hold, term or run"}, {"holds", "in progress"}, {"maybe", "exact time unknown"}, {"wait", "wait"}, {"failed", "unsuccessful"},
+	{"lost", "loss or failure"}, {"broke", "break"}, {"act", "operator action"}, {"freeze", "freeze"}, {"outage", "outage"},
+	{"scheduler", "job scheduler"}, {"gap", "not recorded"}, {"omitted", "too many holds to draw; zoom in"}, {"future", "future"},
 }
 
-type laneBar struct {
-	from, to float64
-	class    string
-	holds    int
-	title    string
-	label    string
-}
-
-// newTimeline returns the chart of a period. holds must be sorted newest first.
-func newTimeline(p history.Period, holds []recipes.HoldRecord, acts []recipes.Act, now time.Time) *timeline {
-	t := &timeline{period: p, now: now, Truncated: len(holds) > history.MaxTimelineHolds, Ticks: axisTicks(p)}
-	holds = holds[:min(len(holds), history.MaxTimelineHolds)]
-	t.Holds = len(holds)
-	for i := range slices.Backward(holds) {
-		t.draw(&holds[i])
-	}
-	labels := 0
-	for i, l := range t.lanes {
-		for _, b := range l.bars {
-			bar := timeBar{X: percent(b.from), Width: percent(b.to - b.from), Y: laneTop + i*laneStep, Class: b.class, Title: b.title}
-			if b.holds > 1 {
-				bar.Title = strconv.Itoa(b.holds) + " holds or waits; zoom in to see them separately"
-			} else if b.to-b.from >= minLabelWidth && labels < maxLabels {
-				labels++
-				bar.Label = b.label
-			}
-			t.Bars = append(t.Bars, bar)
-		}
-	}
-	for _, a := range acts {
-		if x := t.position(a.At); x >= 0 && x <= 100 {
-			class := "act"
-			if a.Do == recipes.ActBreak {
-				class = "act broke"
-			}
-			t.Actions = append(t.Actions, timeMark{X: percent(x), Class: class, Title: human.Escape(formatUTC(a.At)+": "+describeAuditEntry(a).plain(), human.Long)})
-		}
-	}
-	if !p.At.IsZero() {
+func newTimeline(site Site, p history.Period, now time.Time) *timeline {
+	t := &timeline{site: site, period: p, now: now, Ticks: axisTicks(p), classes: map[string]bool{}}
+	if !p.At.IsZero() && p.Contains(p.At) {
 		t.At = percent(t.position(p.At))
 	}
-	t.Height = laneTop + max(len(t.lanes), 1)*laneStep
 	return t
 }
 
-// shade marks the periods that the console did not observe.
-func (t *timeline) shade(gaps []history.Period) {
-	for _, gap := range gaps {
-		from, to := t.position(gap.From), t.position(gap.Until)
-		t.Gaps = append(t.Gaps, timeBar{X: percent(from), Width: percent(max(to-from, minBarWidth))})
+func (t *timeline) addTrack(label, note string) *track {
+	added := &track{timeline: t, Label: newText(label), Note: note, Height: barHeight + 2*trackPadding}
+	added.shade("future", "This time is in the future.", history.Period{From: t.now, Until: t.period.Until})
+	t.Tracks = append(t.Tracks, added)
+	return added
+}
+
+// addBackend adds a track with a backend's outages and operator actions, and tracks for its freezes.
+func (t *timeline) addBackend(b BackendPast, acts []recipes.Act) {
+	backend := t.addTrack(b.Name, "backend")
+	backend.shadeCoverage(b.Coverage)
+	for _, a := range acts {
+		title := formatUTC(a.At) + ": " + newText(a.Name).Shown + ": " + describeAction(a).reason(a.Reason).plain()
+		backend.mark(timeMark{At: a.At, Class: actionClass(a), Title: title, Href: t.site.auditEntry(b.Name, a.Name, a.At)})
 	}
+	targets := map[string]*track{}
+	for _, f := range b.Freezes {
+		target := f.Target
+		if targets[target] == nil && len(targets) >= maxFreezeTracks-1 {
+			target = "Other names"
+		}
+		if targets[target] == nil {
+			targets[target] = t.addTrack(target, "freeze")
+		}
+		targets[target].drawFreeze(f, t.site.auditEntry(b.Name, f.Target, f.At))
+	}
+}
+
+func actionClass(a recipes.Act) string {
+	if a.Do == recipes.ActBreak {
+		return "broke"
+	}
+	return "act"
+}
+
+// addObject adds a track for an object's holds.
+func (t *timeline) addObject(b BackendPast, o recipes.Object) *track {
+	added := t.addTrack(o.Name, "")
+	if added.Icon, added.base = newKindView(o.Kind).Icon, t.site.historyOf(b.Name, o); added.base != "" {
+		added.Href = added.base + periodQuery(t.period)
+	}
+	var frozen []history.Period
+	for _, f := range b.Freezes {
+		if f.CoversObject(o) && !f.EndUnknown {
+			frozen = append(frozen, f.Period(t.now))
+		}
+	}
+	added.shade("frozen", "A freeze covered this name.", frozen...)
+	added.shadeCoverage(b.Coverage)
+	return added
+}
+
+func (t *track) drawFreeze(f history.Freeze, href string) {
+	p := f.Period(t.now)
+	from, to := max(t.position(p.From), 0), min(t.position(p.Until), 100)
+	text := sentence{}.quote(f.Target).suspension(" frozen", f.By, time.Time{}, f.Reason).plain()
+	bar := timeBar{X: percent(from), Width: percent(max(to-from, minBarWidth)), Y: trackPadding, Height: barHeight, Class: "freeze", Href: href}
+	if f.EndUnknown {
+		bar.Class, text = "maybe", text+"; the end was not recorded"
+	}
+	if bar.Title = formatUTC(f.At) + ": " + text; to-from >= minLabelWidth {
+		bar.Label = text
+	}
+	t.Bars, t.classes[bar.Class] = append(t.Bars, bar), true
+}
+
+func (t *track) shadeCoverage(c history.Coverage) {
+	t.shade("gap", "This period was not recorded, or has been deleted, so holds may be missing.", c.Gaps(t.period.UpTo(t.now))...)
+	t.shade("outage", "The console could not reach the backend.", c.Outages(t.period)...)
+}
+
+// shade fills periods, which must be sorted by their start. It joins those that would touch.
+func (t *track) shade(class, title string, periods ...history.Period) {
+	var spans [][2]float64
+	for _, p := range periods {
+		from := min(max(t.position(p.From), 0), 100-minBarWidth)
+		to := min(max(t.position(p.Until), from+minBarWidth), 100)
+		switch last := len(spans) - 1; {
+		case !p.Overlaps(t.period):
+		case last >= 0 && from <= spans[last][1]:
+			spans[last][1] = max(spans[last][1], to)
+		default:
+			spans = append(spans, [2]float64{from, to})
+		}
+	}
+	for _, s := range spans {
+		t.Shades, t.classes[class] = append(t.Shades, timeBar{X: percent(s[0]), Width: percent(s[1] - s[0]), Class: class, Title: title}), true
+	}
+}
+
+// historyOf returns the URL of an object's history, or "" if its name is too long for a URL.
+func (s Site) historyOf(backend string, o recipes.Object) string {
+	if s.Object(backend, o) == "" {
+		return ""
+	}
+	return s.history(backend, o)
+}
+
+// auditEntry returns the URL of the audit log for a name, in the seconds around a time.
+func (s Site) auditEntry(backend, name string, at time.Time) string {
+	around := periodParameters(history.Around(at.Round(time.Second), 2*time.Second, time.Time{}))
+	return s.page(string(SectionAudit), url.Values{"backend": {backend}, "name": {name}, "since": around["since"], "until": around["until"]})
 }
 
 func percent(x float64) string { return decimal(x) + "%" }
@@ -124,86 +169,9 @@ func (t *timeline) position(at time.Time) float64 {
 	return 100 * float64(at.Sub(t.period.From)) / float64(t.period.Length())
 }
 
-// draw adds a hold and the wait before it to the first lane that has room.
-func (t *timeline) draw(h *recipes.HoldRecord) {
-	start, end := statejson.Earliest(*h), t.now
-	if !h.Ended.IsZero() {
-		end = h.Ended.At
-	}
-	i := slices.IndexFunc(t.lanes, func(l lane) bool { return !l.until.After(start) })
-	switch {
-	case i >= 0:
-	case len(t.lanes) < maxLanes:
-		i = len(t.lanes)
-		t.lanes = append(t.lanes, lane{})
-	default:
-		i, t.Overflows = maxLanes-1, true
-	}
-	l := &t.lanes[i]
-	if end.After(l.until) {
-		l.until = end
-	}
-	title, label := holdTooltip(h, t.now), human.Escape(h.Owner.Program+" "+h.Owner.Host, human.Short)
-	addBar := func(from, to time.Time, class string) {
-		a, b := max(t.position(from), 0), min(t.position(to), 100)
-		if b >= a && a <= 100 && b >= 0 && to.After(from) {
-			l.add(laneBar{a, b, class, 1, title, label})
-		}
-	}
-	if h.Granted.IsZero() {
-		addBar(start, end, "wait")
-		return
-	}
-	// An inexact time lies within an interval that was not observed, which is drawn as "maybe".
-	granted, heldUntil := h.Granted.At, end
-	if !h.Granted.Exact() && h.Granted.After.After(start) {
-		addBar(start, h.Granted.After, "wait")
-		addBar(h.Granted.After, granted, "maybe")
-	} else {
-		addBar(start, granted, "wait")
-	}
-	if !h.Ended.IsZero() && !h.Ended.Exact() && h.Ended.After.After(granted) {
-		heldUntil = h.Ended.After
-		addBar(heldUntil, end, "maybe")
-	}
-	addBar(granted, heldUntil, endClass(h))
-}
-
-// endClass returns the CSS class of a hold, depending on whether it is current, ended normally or failed.
-func endClass(h *recipes.HoldRecord) string {
-	switch h.End {
-	case "":
-		return "holds"
-	case recipes.EndReleased, recipes.EndDone, recipes.EndUnknown:
-		return "over"
-	}
-	return "failed"
-}
-
-// add appends a bar, or merges it into a recent bar of the same class if the two would be indistinguishable.
-func (l *lane) add(b laneBar) {
-	b.to = max(b.to, b.from+minBarWidth)
-	for i := len(l.bars) - 1; i >= 0 && i >= len(l.bars)-4; i-- {
-		last := &l.bars[i]
-		if last.class == b.class && b.from < last.to+minBarWidth/2 && (b.to-b.from <= 2*minBarWidth || last.to-last.from <= 2*minBarWidth || last.holds > 1) {
-			last.to, last.holds = max(last.to, b.to), last.holds+1
-			return
-		}
-	}
-	l.bars = append(l.bars, b)
-}
-
-// holdTooltip describes a hold in one line.
-func holdTooltip(h *recipes.HoldRecord, now time.Time) string {
-	current := statejson.AsOf(now, *h)
-	text := h.Owner.String() + ", " + human.HoldStart(*h, formatUTC)
-	if waited := formatSpan(statejson.Waited(current)); waited != "" {
-		text += ", waited " + waited
-	}
-	if held := formatSpan(statejson.Held(current)); held != "" {
-		text += ", held " + held
-	}
-	return human.Escape(text+", "+human.HoldOutcome(*h), human.Long)
+// timeAt is the inverse of position.
+func (t *timeline) timeAt(x float64) time.Time {
+	return t.period.From.Add(time.Duration(x / 100 * float64(t.period.Length())))
 }
 
 func formatUTC(t time.Time) string { return human.DateTime(t) + " UTC" }
@@ -238,10 +206,4 @@ func axisTicks(p history.Period) []timeMark {
 		}
 	}
 	return marks
-}
-
-// describe returns the timeline's text alternative for screen readers.
-func (t *timeline) describe() string {
-	return fmt.Sprintf("Timeline of %s and %s. The tables below list the same data.",
-		human.Plural(t.Holds, "hold or wait", "holds and waits"), human.Plural(len(t.Actions), "operator action", "operator actions"))
 }

@@ -4,8 +4,11 @@
 
 (() => {
   for (const field of document.querySelectorAll('input[data-moment]')) {
-    field.value = momentFormats.full(new Date(Number(field.dataset.moment))).replace(' ', 'T');
+    const text = momentFormats.full(new Date(Number(field.dataset.moment)));
+    field.value = field.type === 'text' ? text : text.replace(' ', 'T');
   }
+  // The server parses free-form times in this zone, and redirects to a URL in UTC.
+  for (const field of document.querySelectorAll('input[name="tz"]')) field.value = zoneName;
   for (const button of document.querySelectorAll('[data-tomorrow]')) {
     const morning = new Date();
     morning.setDate(morning.getDate() + 1);

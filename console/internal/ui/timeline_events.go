@@ -1,0 +1,160 @@
+package ui
+
+import (
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/console/internal/history"
+	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/statejson"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
+)
+
+// A timelineEvent is a row of the table that lists what a timeline marks.
+type timelineEvent struct {
+	At        time.Time
+	Qualifier string // qualifies At, such as "after "
+	Class     string // as in the legend
+	Title     string
+	Href      string // the URL of the event's record, or ""
+	Backend   string
+	Object    safeText
+	Details   sentence
+}
+
+// events returns the period's events, newest first.
+func (m timelineModel) events() (all []timelineEvent) {
+	broken := map[[3]string]bool{} // their audit entries would repeat them
+	for i := range m.Lanes {
+		l := &m.Lanes[i]
+		for j := range l.Holds {
+			h := &l.Holds[j]
+			for _, e := range holdEvents(h, m.Period) {
+				e.Backend, e.Object, e.Href = l.Backend, newText(l.Name), holdURL(m.Site.historyOf(l.Backend, laneObject(l)), h)
+				if all = append(all, e); e.Class == "broke" && h.By != (recipes.Owner{}) {
+					broken[[3]string{l.Backend, l.Name, h.ID}] = true
+				}
+			}
+		}
+	}
+	for _, a := range m.acts {
+		if a.Do != recipes.ActBreak || !broken[[3]string{a.Backend, a.Name, a.Part}] {
+			all = append(all, timelineEvent{
+				At: a.At, Class: actionClass(a.Act), Title: "Operator action", Href: m.Site.auditEntry(a.Backend, a.Name, a.At),
+				Backend: a.Backend, Object: newText(a.Name), Details: describeAction(a.Act).reason(a.Reason),
+			})
+		}
+	}
+	for _, b := range m.Backends {
+		all = append(all, m.backendEvents(b)...)
+	}
+	slices.SortStableFunc(all, func(a, b timelineEvent) int { return b.At.Compare(a.At) })
+	return all
+}
+
+// holdEvents returns the start of a leadership term and the failure of a hold, if they are within the period.
+func holdEvents(h *recipes.HoldRecord, p history.Period) (events []timelineEvent) {
+	owner := func() sentence { return sentence{}.process(newOwnerView(h.Owner)) }
+	if h.Kind == recipes.KindElection && !h.Granted.IsZero() && !h.Withdrew() && p.Contains(h.Granted.At) {
+		e := timelineEvent{At: h.Granted.At, Class: "over", Title: "Leader elected", Details: owner()}
+		if !h.Granted.Exact() {
+			e.Qualifier = "by "
+		}
+		// A candidate that yields to one with a higher priority holds the lock briefly, without ever leading.
+		if held := statejson.Held(*h); h.End == recipes.EndReleased && held.Known && held.Most < time.Second {
+			e.Title, e.Details = "Handover", e.Details.text(" yielded or resigned after %s", formatSpan(held))
+		}
+		events = append(events, e)
+	}
+	if _, failed := failureTime(h, p); !failed {
+		return events
+	}
+	e := timelineEvent{At: h.Ended.At, Class: failureClass(h), Title: failureTitle(h), Details: owner()}
+	if !h.Ended.Exact() {
+		e.Qualifier = "by "
+	}
+	if held := formatSpan(statejson.Held(*h)); held != "" {
+		e.Details = e.Details.text(", after %s", held)
+	}
+	switch {
+	case h.End == recipes.EndBroken && h.By != (recipes.Owner{}):
+		e.Details = e.Details.text(": broken by ").person(h.By).reason(h.Reason)
+	case h.End == recipes.EndDead:
+		e.Details = e.Details.text(": item ").quote(h.Part)
+	case h.End == recipes.EndFailed && h.Reason != "":
+		e.Details = e.Details.text(": ").quote(h.Reason)
+	default:
+		e.Details = e.Details.text(": ").quote(human.HoldOutcome(*h))
+	}
+	return append(events, e)
+}
+
+func failureTitle(h *recipes.HoldRecord) string {
+	switch {
+	case h.End == recipes.EndBroken && h.Granted.IsZero() && h.ID != h.Session: // see human.HoldOutcome
+		return "Waiter removed"
+	case h.End == recipes.EndBroken:
+		return "Lock broken"
+	case h.End == recipes.EndFailed:
+		return "Run failed"
+	case h.End == recipes.EndDead:
+		return "Dead letter"
+	case h.Reason == recipes.ReasonUnconfirmed:
+		return "Session ended"
+	case h.Kind == recipes.KindElection:
+		return "Leader lost"
+	}
+	return "Hold lost"
+}
+
+func (m timelineModel) backendEvents(b BackendPast) (all []timelineEvent) {
+	add := func(p history.Period, class, title, text string) {
+		details := sentence{}.text("%s for %s", text, human.Duration(p.Length()))
+		if p.Until.Before(m.Now) {
+			details = details.text(", until ").on(p.Until)
+		} else {
+			details = details.text(" so far")
+		}
+		all = append(all, timelineEvent{At: p.From, Class: class, Title: title, Backend: b.Name, Details: details})
+	}
+	for _, p := range b.Coverage.Outages(m.Period) {
+		add(p, "outage", "Outage", "The console could not reach the backend")
+	}
+	for _, p := range b.Coverage.Gaps(m.Period.UpTo(m.Now)) {
+		add(p, "gap", "Not recorded", "Holds may be missing")
+	}
+	for _, f := range m.freezes(b) {
+		all = append(all, timelineEvent{
+			At: f.At, Class: "freeze", Title: "Freeze", Href: m.Site.auditEntry(b.Name, f.Target, f.At),
+			Backend: b.Name, Object: newText(f.Target), Details: describePastFreeze(f),
+		})
+	}
+	return all
+}
+
+func describePastFreeze(f history.Freeze) sentence {
+	switch s := (sentence{}).suspension("Frozen", f.By, time.Time{}, f.Reason); {
+	case f.EndUnknown:
+		return s.text("; the end was not recorded")
+	case f.Ended.IsZero():
+		return s.text("; still active")
+	default:
+		return s.text("; ended at ").on(f.Ended)
+	}
+}
+
+// omitsEvents reports whether the table lacks some of the period's events.
+func (m timelineModel) omitsEvents() bool {
+	missing := m.Total.Failures
+	for i := range m.Lanes {
+		l := &m.Lanes[i]
+		for j := range l.Holds {
+			if _, failed := failureTime(&l.Holds[j], m.Period); failed {
+				missing--
+			}
+		}
+	}
+	busyElection := func(l record.Lane) bool { return l.Summarized && l.Kind == recipes.KindElection }
+	return missing > 0 || m.moreActs || len(m.Events) > maxEvents || m.Omitted > 0 || slices.ContainsFunc(m.Lanes, busyElection)
+}
