@@ -7,18 +7,18 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
 
 	"github.com/lockctl/lockctl/internal/input/weblink"
+	"github.com/lockctl/lockctl/internal/text/storedtext"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // maxText is the maximum length in bytes of a reason, and of each string in an Owner.
-const maxText = 256
+const maxText = storedtext.MaxBytes
 
 // An Owner identifies the process that holds or waits for a lock. It is written to every entry for display,
 // and locking does not depend on it.
@@ -201,27 +201,8 @@ func sanitize(text string) string {
 	if textProblem(text, maxText) == "" {
 		return text
 	}
-	const ellipsis = "…"
-	var b []byte
-	keep := 0 // the longest prefix of b that leaves room for the ellipsis
-	for len(text) > 0 && len(b) <= maxText {
-		r, size := utf8.DecodeRuneInString(text)
-		switch {
-		case r == utf8.RuneError && size == 1:
-			b = fmt.Appendf(b, `\x%02x`, text[0])
-		case unicode.IsControl(r):
-			b = append(b, strings.Trim(strconv.QuoteRune(r), "'")...)
-		default:
-			b = append(b, text[:size]...)
-		}
-		if text = text[size:]; len(b) <= maxText-len(ellipsis) {
-			keep = len(b)
-		}
-	}
-	if len(b) > maxText {
-		return string(b[:keep]) + ellipsis
-	}
-	return string(b)
+	text, _ = storedtext.Fit(text)
+	return text
 }
 
 // textProblem returns a description of why text is invalid or longer than limit bytes, or "" if it is acceptable.

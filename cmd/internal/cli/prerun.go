@@ -19,6 +19,7 @@ func preRun(env *cmdutil.Env, cmd *cobra.Command, args []string) error {
 	warnAboutVariables(env)
 	cmdline.WarnAboutNames(env, cmd, args)
 	cmdline.WarnAboutOverriddenFlags(env, cmd.Flags())
+	cmdline.WarnAboutTruncatedFlags(env, cmd.Flags())
 	env.Destructive = isDestructive(cmd, args)
 	env.Idempotent = env.Destructive || cmdline.CommandName(cmd) == "latch down"
 	return cmdline.CheckOutput(env, cmd)

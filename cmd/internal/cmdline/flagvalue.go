@@ -14,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/help"
 	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/text/lazyregexp"
+	"github.com/lockctl/lockctl/internal/text/storedtext"
 )
 
 // A parsedValue reads a flag with package parse, and passes the canonical form on to pflag. By itself, pflag refuses
@@ -114,6 +115,19 @@ func WarnAboutOverriddenFlags(env *cmdutil.Env, flags *pflag.FlagSet) {
 			env.Logf("warning: --%s takes one value, so only the last one, %q, applies", flag.Name, v.String())
 		}
 	})
+}
+
+// WarnAboutTruncatedFlags reports each reason or label that is too long to be stored in full. It is not an error,
+// because scripts pass text of any length, such as commit messages.
+func WarnAboutTruncatedFlags(env *cmdutil.Env, flags *pflag.FlagSet) {
+	for _, name := range []string{"reason", "label", "override-freeze", "rollback"} {
+		if !flags.Changed(name) {
+			continue
+		}
+		if _, truncated := storedtext.Fit(flags.Lookup(name).Value.String()); truncated {
+			env.Logf("warning: --%s is too long, and will be truncated to %d bytes", name, storedtext.MaxBytes)
+		}
+	}
 }
 
 // A TimeParser is one of the functions for times in package parse.

@@ -20,6 +20,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
 	"github.com/lockctl/lockctl/cmd/internal/output"
 	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/text/storedtext"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -212,6 +213,7 @@ command names it and exits with code 75.`,
   lockctl unfreeze deploy/ --only "restarting the registry"`,
 		Args: targetArgs,
 		RunE: cmdrun.WithConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
+			only, _ = storedtext.Fit(only) // as the freeze has stored it
 			return runUnfreeze(ctx, env, c, args[0], reason, func(f recipes.Freeze) bool { return !cmd.Flags().Changed("only") || f.Reason == only })
 		}),
 	}
