@@ -46,6 +46,15 @@ func (r Rule) findDeadlock(o recipes.Object, c *cycle) (finding, bool) {
 	}}, true
 }
 
+// Cycle returns a deadlock that the problem's lock is part of, or one without waits if there is none. Each lock of a
+// deadlock has its own problem, and Cycle lets a caller present them as one. The caller must not modify the result.
+func (m *Monitor) Cycle(p Problem) recipes.Deadlock {
+	if s := m.stateOf(p); s != nil && s.cycle != nil {
+		return s.cycle.deadlock
+	}
+	return recipes.Deadlock{}
+}
+
 // nestedWaits holds the locks of one backend that can be part of a deadlock.
 type nestedWaits struct {
 	locks map[*objectState]bool

@@ -212,10 +212,15 @@ func (m *Monitor) RememberLoss(source Source, h recipes.HoldRecord, now time.Tim
 // Subject returns the object that a problem is about, as it was last reported to the monitor. It returns the
 // zero Object if the monitor does not know the object.
 func (m *Monitor) Subject(p Problem) recipes.Object {
-	if known := m.states[p.Backend+"\x00"+recipes.Object{Kind: recipes.Kind(p.Kind), Name: p.Name}.Key()]; known != nil {
+	if known := m.stateOf(p); known != nil {
 		return known.object
 	}
 	return recipes.Object{}
+}
+
+// stateOf returns the state of a problem's object, or nil.
+func (m *Monitor) stateOf(p Problem) *objectState {
+	return m.states[p.Backend+"\x00"+recipes.Object{Kind: recipes.Kind(p.Kind), Name: p.Name}.Key()]
 }
 
 // Resync replaces the monitor's set of objects. It calls report, which must pass every existing object to
