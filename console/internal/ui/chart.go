@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -100,32 +99,11 @@ func (c chart) peak() float64 {
 	return peak
 }
 
-// top returns the value at the top of the plot: a round number that is at least the peak.
-func (c chart) top() float64 {
-	peak := c.peak()
-	if !(peak > 0) {
-		return 1
-	}
-	base := 1.0
-	if c.Seconds && peak > 3600 {
-		base = 3600
-	} else if c.Seconds && peak > 60 {
-		base = 60
-	}
-	unit := base * math.Pow(10, math.Floor(math.Log10(peak/base)))
-	for _, factor := range []float64{1, 2, 4, 6, 8} {
-		if factor*unit >= peak {
-			return factor * unit
-		}
-	}
-	return 10 * unit
-}
-
 func (c chart) viewBox() string { return fmt.Sprintf("0 0 %d %d", max(c.length(), 1), plotHeight) }
 
 // paths returns the SVG path of each series.
 func (c chart) paths() []string {
-	scale, base := plotHeight/c.top(), make([]float64, c.length())
+	scale, base := plotHeight/c.valueAxis().top(), make([]float64, c.length())
 	paths := make([]string, len(c.Series))
 	for n, s := range c.Series {
 		var d strings.Builder
@@ -149,42 +127,10 @@ func (c chart) paths() []string {
 	return paths
 }
 
-// describe returns the values of an interval, for its tooltip.
-func (c chart) describe(i int) string {
-	var values []string
-	for _, s := range c.Series {
-		values = append(values, s.Name+": "+c.format(s.Values[i]))
-	}
-	return " · " + strings.Join(values, ", ")
-}
-
 // summary is the chart's text alternative. The table has the details.
 func (c chart) summary() string {
 	if peak := c.peak(); !math.IsNaN(peak) {
 		return c.Title + ": the peak is " + c.format(peak)
 	}
 	return c.Title + ": no data"
-}
-
-// axisTimes returns the start, middle and end of the chart.
-func (c chart) axisTimes() []time.Time {
-	end := c.at(c.length())
-	return []time.Time{c.Start, c.Start.Add(end.Sub(c.Start) / 2), end}
-}
-
-// axisFormat returns how the time axis is labeled: the name of a format in markup.js, and its equivalent layout.
-func (c chart) axisFormat() (name, layout string) {
-	switch span := c.at(c.length()).Sub(c.Start); {
-	case span > 48*time.Hour:
-		return "day", "2 Jan"
-	case span < 10*time.Minute:
-		return "second", time.TimeOnly
-	}
-	return "time", "15:04"
-}
-
-// column returns the left edge and the width of an interval, as percentages of the plot.
-func (c chart) column(i int) (x, width string) {
-	percent := func(n int) string { return strconv.FormatFloat(100*float64(n)/float64(c.length()), 'f', 2, 64) + "%" }
-	return percent(i), percent(1)
 }

@@ -27,14 +27,26 @@ type trendPeriod struct {
 	resolution live.Resolution
 	intervals  []live.Interval
 	estimated  bool
+	suffix     string // of the titles
 }
 
 func newTrendPeriod(t *live.Trend, r live.Resolution, now time.Time) trendPeriod {
-	return trendPeriod{r, t.Intervals(r, now), t.Estimated()}
+	return trendPeriod{r, t.Intervals(r, now), t.Estimated(), ", " + periodName(r)}
+}
+
+// minIntervals keeps the first values of a trend from filling a whole chart.
+const minIntervals = 6
+
+// from omits the intervals before the recording started.
+func (p trendPeriod) from(since time.Time) trendPeriod {
+	for len(p.intervals) > minIntervals && !p.intervals[1].Start.After(since) {
+		p.intervals, p.suffix = p.intervals[1:], " so far"
+	}
+	return p
 }
 
 func (p trendPeriod) chart(title string, all ...series) chart {
-	return chart{Title: title + ", " + periodName(p.resolution), Start: p.intervals[0].Start, Step: p.resolution.Step(), Series: all}
+	return chart{Title: title + p.suffix, Start: p.intervals[0].Start, Step: p.resolution.Step(), Series: all}
 }
 
 // depths returns a queue's peak numbers of pending items and dead letters in each interval.
@@ -98,7 +110,7 @@ func formatRate(rate float64) string {
 
 // recentPeriod returns the period of the first charts on the object's page, which must have a trend.
 func (m detailModel) recentPeriod() trendPeriod {
-	return newTrendPeriod(m.Trend, recentResolution(m.Trend.Since(), m.now), m.now)
+	return newTrendPeriod(m.Trend, recentResolution(m.Trend.Since(), m.now), m.now).from(m.Trend.Since())
 }
 
 // day returns the last 24 hours of the object's trend. ok is false if the recent period covers all of the trend.
@@ -106,7 +118,7 @@ func (m detailModel) day() (p trendPeriod, ok bool) {
 	if m.now.Sub(m.Trend.Since()) <= live.Hour.Period() {
 		return p, false
 	}
-	return newTrendPeriod(m.Trend, live.Day, m.now), true
+	return newTrendPeriod(m.Trend, live.Day, m.now).from(m.Trend.Since()), true
 }
 
 func (p trendPeriod) queueCharts() []chart {

@@ -99,6 +99,24 @@ const momentFormats = {
 };
 const zoneName = Intl.DateTimeFormat().resolvedOptions().timeZone || 'your time zone';
 
+/**
+ * alignTicks moves the ticks of a chart's time axis to round times in the user's time zone. See chart_axes.go.
+ * @param {SVGElement} plot
+ */
+function alignTicks(plot) {
+  const [start, span, step] = [plot.dataset.start, plot.dataset.step * plot.dataset.length, plot.dataset.tickStep].map(Number);
+  const zoneOffset = (ms) => new Date(ms).getTimezoneOffset() * 60000;
+  const first = Math.ceil((start - zoneOffset(start)) / step) * step + zoneOffset(start);
+  plot.querySelectorAll('.x-tick').forEach((tick, i) => {
+    let at = first + i * step;
+    if (step > 3600000) at += zoneOffset(at) - zoneOffset(start); // daylight saving time may have started or ended
+    const date = new Date(at);
+    tick.setAttribute('x', `${100 * (at - start) / span}%`);
+    tick.classList.toggle('beyond', at < start || at > start + span);
+    tick.lastElementChild.textContent = momentFormats[step < 60000 ? 'second' : date.getHours() || date.getMinutes() ? 'time' : 'day'](date);
+  });
+}
+
 // initTimes prepares the time elements in new markup: it adds tooltips, and shows ages and local times.
 function initTimes(root) {
   for (const time of root.querySelectorAll('time[data-ms]')) {
@@ -118,7 +136,13 @@ function initTimes(root) {
     element.textContent = momentFormats[form](new Date(Number(moment))) + after;
   }
   for (const element of root.querySelectorAll('[data-zone]')) element.textContent = zoneName;
+  root.querySelectorAll('[data-tick-step]').forEach(alignTicks);
   updateTimes(root);
 }
 
 initTimes(document);
+
+// On a phone, the navigation scrolls sideways. scrollIntoView would also move the starting point of the Tab key.
+for (const link of document.querySelectorAll('.sections [aria-current="true"]')) {
+  link.parentElement.scrollLeft = link.offsetLeft + (link.offsetWidth - innerWidth) / 2;
+}
