@@ -41,9 +41,13 @@ type Action struct {
 	Params []string
 
 	// Unavailable explains why the action makes no sense in the object's current state, or returns "". It is optional.
-	// An unavailable action has no button, and its form shows the explanation. It is not refused, because the state may
-	// be out of date.
+	// An unavailable action has no button, and its form shows the explanation. The runner does not refuse it, because
+	// the state may be out of date.
 	Unavailable func(o recipes.Object, now time.Time) string
+	// WhileFrozen, if set, explains why the action is unavailable while a freeze covers the object.
+	WhileFrozen string
+	// Strict is set if Run refuses the action while it is unavailable, so that its form can't be submitted then.
+	Strict bool
 	// KeepsButton disables the button of an unavailable action instead of removing it, because users look for it.
 	KeepsButton bool
 
@@ -104,12 +108,16 @@ func (a *Action) HasButton(o recipes.Object) bool {
 	return !a.NoButton && (!a.AcceptsPrefix || !isPrefix)
 }
 
-// WhyUnavailable returns the result of [Action.Unavailable], or "" if the action makes sense in every state.
-func (a *Action) WhyUnavailable(o recipes.Object, now time.Time) string {
-	if a.Unavailable == nil {
-		return ""
+// WhyUnavailable explains why the object's state or one of its backend's freezes rules out the action, or returns "".
+func (a *Action) WhyUnavailable(o recipes.Object, now time.Time, freezes ...recipes.Freeze) string {
+	why := ""
+	if a.Unavailable != nil {
+		why = a.Unavailable(o, now)
 	}
-	return a.Unavailable(o, now)
+	if why == "" && slices.ContainsFunc(freezes, func(f recipes.Freeze) bool { return f.Covers(o.Kind, o.Name) }) {
+		return a.WhileFrozen
+	}
+	return why
 }
 
 // AuditPhrase returns the phrase that an action defines for an audit entry, or "". It prefers the actions for the

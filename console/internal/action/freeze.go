@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/text/storedtext"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -86,7 +87,8 @@ func (r *Request) Prefix() (prefix string, ok bool) {
 func (r *Request) selects(f recipes.Freeze) bool {
 	name, isPrefix := r.Prefix()
 	other, ok := f.Prefix()
-	return other == name && ok == isPrefix && (!r.Form.Has("only") || f.Reason == r.Form.Get("only"))
+	only, _ := storedtext.Fit(r.Form.Get("only"))
+	return other == name && ok == isPrefix && (!r.Form.Has("only") || f.Reason == only || f.Reason == r.Form.Get("only"))
 }
 
 // describeSelected lists the known freezes that the request selects, or returns "".

@@ -23,7 +23,8 @@ const (
 var jobActions = []*Action{
 	{
 		Name: "run", Label: "Run now", Permission: access.Requeue, Kinds: []recipes.Kind{recipes.KindJob},
-		KeepsButton: true,
+		KeepsButton: true, Strict: true,
+		WhileFrozen: "The job is frozen, so a run cannot start. Unfreeze it first, or use “lockctl job run” with --override-freeze.",
 		Unavailable: func(o recipes.Object, _ time.Time) string {
 			s, err := job.StateOf(o)
 			if err != nil {
@@ -65,6 +66,7 @@ var jobActions = []*Action{
 	},
 	{
 		Name: "resume", Label: "Resume", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindJob},
+		Strict:      true,
 		Unavailable: func(o recipes.Object, _ time.Time) string { return unless(jobState(o).Pause != nil, notPaused) },
 		Describe: fixed[*Request]("Scheduled runs start again within a few seconds. " +
 			"The job's policy for missed ticks determines whether it catches up on the runs that it skipped."),

@@ -30,7 +30,7 @@ var lockActions = []*Action{
 		Name: "ask", Label: "Request release", Permission: access.Ask, Kinds: []recipes.Kind{recipes.KindLock},
 		Params:         []string{"for"},
 		NotifiesHolder: true,
-		Unavailable:    whyNoRequest,
+		Unavailable:    whyNoRequest, Strict: true,
 		Describe: fixed[*Request]("The lock's holders receive your release request and decide whether to honor it. " +
 			"The request stays active until they release the lock or the timeout expires."),
 		Fields: func(r *Request) []Field {
@@ -83,7 +83,7 @@ var lockActions = []*Action{
 	{
 		Name: "break", Label: "Break", Permission: access.Break, Kinds: []recipes.Kind{recipes.KindLock},
 		Params:   []string{"entry", "token", "typed"},
-		OnLeases: true, Destructive: true, NotifiesHolder: true,
+		OnLeases: true, Destructive: true, NotifiesHolder: true, Strict: true,
 		Unavailable: func(o recipes.Object, _ time.Time) string {
 			return unless(len(o.Entries) > 0, "The lock has no holder or waiter to remove.")
 		},
@@ -140,13 +140,9 @@ func requestRelease(ctx context.Context, c *operate.Client, r *Request) (Outcome
 		r.update(lock)
 		return Outcome{}, errorf(Gone, "The lock is no longer held, so no request was sent.")
 	}
-	if lock.Holders()[0].IsDetached() {
-		return Outcome{}, errorf(Conflict, "No request was sent, because the hold is detached, so no process would receive it. "+
-			"Wait until the lock is released or expires, or break it.")
-	}
-	if lock.Holders()[0].IsLease() {
-		return Outcome{}, errorf(Conflict, "No request was sent, because the holder uses a lease client, which cannot receive release requests. "+
-			"Wait for the holder to finish, or break the lock.")
+	if why := whyNoRequest(lock, r.Now); why != "" {
+		r.update(lock)
+		return Outcome{}, errorf(Conflict, "No request was sent. %s", why)
 	}
 	timeout, _ := r.duration() // checked by Validate
 	if timeout == 0 {

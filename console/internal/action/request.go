@@ -72,6 +72,14 @@ func (r *Request) Fields() []Field {
 	return r.Action.Fields(r)
 }
 
+// WhyUnavailable calls [Action.WhyUnavailable] for the request's object.
+func (r *Request) WhyUnavailable() string {
+	return r.Action.WhyUnavailable(r.Object, r.Now, r.Freezes...)
+}
+
+// WouldFail reports whether the action is known to be refused in the object's current state.
+func (r *Request) WouldFail() bool { return r.Action.Strict && !r.Stale && r.WhyUnavailable() != "" }
+
 // update replaces the request's object with a newer state from the backend.
 func (r *Request) update(o recipes.Object) {
 	if r.Object = o; !r.SeesValues {

@@ -90,10 +90,10 @@ var stateActions = []*Action{
 			}
 			return "Remove " + string(kind)
 		},
-		Unavailable: whyNoRemoval,
-		Describe:    fixed[*Request]("The object's stored state is removed permanently, unless the object is in use."),
-		Fields:      func(*Request) []Field { return []Field{CurrentState{}} },
-		Run:         removeObject,
+		Unavailable: whyNoRemoval, Strict: true,
+		Describe: fixed[*Request]("The object's stored state is removed permanently, unless the object is in use."),
+		Fields:   func(*Request) []Field { return []Field{CurrentState{}} },
+		Run:      removeObject,
 		Command: func(r *Request) string {
 			if r.Object.Kind == recipes.KindLatch {
 				return r.command("latch rm", nil)
