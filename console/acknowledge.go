@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/labstack/echo/v4"
@@ -85,10 +84,10 @@ func (c *Console) submitAcknowledgement(ec echo.Context) error {
 	if form.Get("do") != "back" {
 		until, invalid := parseExpiry(form, now)
 		act.Do, act.After = recipes.ActAcknowledge, until.UTC().Format(time.RFC3339)
-		if act.Reason = human.Clip(strings.TrimSpace(form.Get("reason")), ui.MaxReason); act.Reason == "" {
+		if act.Reason, _ = storedReason(ec); act.Reason == "" {
 			invalid = "Enter a reason. Other users will see it."
 		}
-		if invalid != "" {
+		if invalid = cmp.Or(invalid, checkReasonLength(ec)); invalid != "" {
 			return c.writeAcknowledgeForm(ec, http.StatusBadRequest, selected, invalid)
 		}
 	}
@@ -98,7 +97,7 @@ func (c *Console) submitAcknowledgement(ec echo.Context) error {
 	case err != nil:
 		return echo.NewHTTPError(http.StatusServiceUnavailable, "The acknowledgement could not be saved: "+human.Escape(err.Error(), 300))
 	}
-	return ec.Redirect(http.StatusSeeOther, c.site().List())
+	return ec.Redirect(http.StatusSeeOther, c.site().Home())
 }
 
 // acknowledge stores and applies a copy of act for each problem.

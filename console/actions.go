@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/labstack/echo/v4"
 
@@ -98,6 +99,11 @@ func (c *Console) buttonRefusal(user principal, backend, name string) func(*acti
 	}
 }
 
+// mayFreeze reports whether the principal's roles allow any freeze. It is true without access control.
+func (p principal) mayFreeze() bool {
+	return p.policy == nil || slices.ContainsFunc(p.console.model.BackendNames(), func(name string) bool { return p.rights.MayIn(access.Configure, name) })
+}
+
 // perform performs an action, unless that would ignore a part of its form.
 func (c *Console) perform(r *action.Request) (action.Outcome, *action.Error) {
 	if failure := checkActionForm(r); failure != nil && r.DeniedReason == "" {
@@ -128,9 +134,15 @@ func (c *Console) submitAction(ec echo.Context) error {
 	} else if preview != "" {
 		return c.actionPage(ec)
 	}
+	reject := func(failure *action.Error) error {
+		return writePage(ec, errorStatus[failure.Code], c.renderer(ec).Action(r, failure, c.opts.Record != nil))
+	}
+	if invalid := checkReasonLength(ec); invalid != "" && r.DeniedReason == "" {
+		return reject(&action.Error{Code: action.Invalid, Field: "reason", Message: invalid})
+	}
 	outcome, failure := c.perform(r)
 	if failure != nil {
-		return writePage(ec, errorStatus[failure.Code], c.renderer(ec).Action(r, failure, c.opts.Record != nil))
+		return reject(failure)
 	}
 	return ec.Redirect(http.StatusSeeOther, c.site().ActionTarget(r)+"&"+outcome.Query(r.Action))
 }
@@ -148,8 +160,9 @@ func (c *Console) apiAction(ec echo.Context) error {
 		}
 		return ec.JSON(errorStatus[failure.Code], failure)
 	}
+	_, truncated := storedReason(ec)
 	return ec.JSON(http.StatusOK, actionResult{
-		r.Action.Name, outcome.Count, outcome.Remaining, outcome.Skipped, outcome.Ignoring, outcome.Pending, outcome.Unaudited,
+		r.Action.Name, outcome.Count, outcome.Remaining, outcome.Skipped, outcome.Ignoring, outcome.Pending, outcome.Unaudited, truncated,
 	})
 }
 
@@ -165,6 +178,8 @@ type actionResult struct {
 	Ignoring  int  `json:"ignoring,omitempty"`  // for "freeze", the number of processes that were seen to ignore freezes
 	Pending   bool `json:"pending,omitempty"`   // for "run", true if the run was requested but has not started yet
 	Unaudited bool `json:"unaudited,omitempty"` // true if the action succeeded, but its audit entry could not be written
+	// ReasonTruncated is true if the reason was too long, so that only its first 256 bytes were stored.
+	ReasonTruncated bool `json:"reason_truncated,omitempty"`
 }
 
 // An auditLog stores the audit entries of backends that have no audit log of their own. [*record.Record] implements it.

@@ -151,7 +151,7 @@ func TestBrowserShowsEtcdAndZooKeeper(t *testing.T) {
 	list := browser.openTab()
 	url := serve(t, c)
 	list.openLive(url + "/locks")
-	list.waitFor("document.querySelectorAll('#backends li[data-state=live]').length === 2")
+	list.waitFor("document.querySelector('#link-word').innerText === 'live'")
 
 	for name, client := range map[string]*recipes.Client{"etcd": etcdClient, "zk": onZK} {
 		mutex := must(client.Mutex("jobs/daily", nil))
@@ -175,7 +175,7 @@ func TestBrowserReconnectsWithoutHeartbeats(t *testing.T) {
 	url := serve(t, c)
 	list := startBrowser(t).openTab()
 	list.openLive(url + "/locks")
-	list.expect("document.querySelector('#link-word').innerText !== 'live'")()
+	list.expect("!(" + isLive + ")")()
 	list.waitFor(isLive)
 }
 

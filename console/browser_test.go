@@ -213,7 +213,7 @@ func rowElement(key string) string {
 }
 
 const (
-	isLive  = "document.querySelector('#link').dataset.state === 'live' && document.querySelector('#link-word').innerText === 'live'"
+	isLive  = "document.querySelector('#link').dataset.state === 'live'"
 	isEmpty = "document.querySelector('#empty').checkVisibility()"
 )
 

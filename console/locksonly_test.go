@@ -104,8 +104,9 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 func TestLeaseStorePages(t *testing.T) {
 	t.Parallel()
 	s, _ := startOnSQLite(t, func(*Backend) {})
-	_, page := get(t, s.url+"/locks")
+	_, page := get(t, s.url)
 	require.Contains(t, textOf(page), "Locks held 1 Lock waiters unknown")
+	_, page = get(t, s.url+"/locks")
 	require.Equal(t, "waiters unknown", rowCells(t, page, "deploy")["queue"])
 	_, page = get(t, s.url+"/object?backend=db&name=deploy")
 	require.Contains(t, summaryOf(page), "The number of waiters is unknown because this backend has no wait queue.")

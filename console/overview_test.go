@@ -21,22 +21,22 @@ func TestProblemsAreGroupedAndFiltered(t *testing.T) {
 		problems.Rule{ID: "deadlock", When: problems.Deadlock, Severity: problems.Critical})
 	f.hold(f.process("staging", "seed@db-2"), "a-slow")
 	f.deadlock("prod", "billing/account", "ledger")
-	f.await("sre", "/object?backend=prod&name=ledger", "deadlock:")
-	f.await("sre", "/", "(3) Overview", "prod billing/account deadlock:", "prod ledger deadlock:", "staging a-slow held")
+	f.await("sre", "/object?backend=prod&name=ledger", "Deadlock billing/account ledger")
+	f.await("sre", "/", "(2) Overview", "Deadlock billing/account ledger prod", "Long hold a-slow staging Held")
 
 	_, page := fetch(t, http.MethodGet, f.url+"/", userHeader("ann", "sre"))
-	require.Equal(t, []string{`class="is-critical"`, `class="is-critical"`, `class="is-warning"`}, regexp.MustCompile(`class="is-\w+"`).FindAllString(page, -1))
-	require.Equal(t, 5, strings.Count(page, `class="need"`), "each deadlocked lock is also held for too long")
+	require.Equal(t, []string{`class="is-critical"`, `class="is-warning"`}, regexp.MustCompile(`class="is-\w+"`).FindAllString(page, -1))
+	require.Equal(t, 4, strings.Count(page, `class="need"`), "each deadlocked lock is also held for too long")
 	require.Contains(t, page, `href="/overview?backend=staging"`)
 
 	for _, path := range []string{"/overview?backend=staging", "/problems?backend=staging", "/locks?cluster=staging", "/?cluster=staging"} {
 		text := f.text("sre", path)
 		require.Contains(t, text, "(1) ", path)
-		require.Contains(t, text, "staging a-slow held", path)
+		require.Regexp(t, "Long hold a-slow|a-slow Long hold", text, path)
 		require.NotContains(t, text, "ledger", path)
 	}
-	require.NotContains(t, f.text("sre", "/object?backend=staging&name=a-slow"), "deadlock")
-	text := f.await("billing", "/", "(1) Overview", "billing/account deadlock:")
+	require.NotContains(t, f.text("sre", "/object?backend=staging&name=a-slow"), "Deadlock")
+	text := f.await("billing", "/", "(1) Overview", "Deadlock billing/account", "The cycle includes locks that you may not see.")
 	require.NotContains(t, text, "ledger")
 	require.NotContains(t, text, "staging")
 }

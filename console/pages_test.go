@@ -131,8 +131,9 @@ func TestListFiltersByBackend(t *testing.T) {
 		require.Contains(t, page, `<a href="/locks?sort=kind" data-cluster="" aria-current="false">`)
 		require.Contains(t, page, `class="list single"`)
 	}
-	_, page = get(t, url+"/locks?cluster=prod&q=x")
+	_, page = get(t, url+"/overview?backend=prod")
 	require.Contains(t, textOf(page), "Locks held 1 Lock waiters 1")
+	_, page = get(t, url+"/locks?cluster=prod&q=x")
 	require.Contains(t, page, `<input type="hidden" name="cluster" value="prod">`)
 	require.Contains(t, page, `href="/locks?cluster=prod&amp;kind=mutex&amp;q=x"`)
 	response, page := get(t, url+"/locks?cluster=nope")
@@ -342,7 +343,7 @@ func TestAssetsAreCacheable(t *testing.T) {
 	_, url, _ := startWithLocks(t)
 	_, page := get(t, url+"/locks")
 	files := regexp.MustCompile(`(?:href|src)="(/assets/[^"]+)"`).FindAllStringSubmatch(page, -1)
-	require.Len(t, files, 6)
+	require.Len(t, files, 7)
 	for _, file := range files {
 		response, body := get(t, url+file[1])
 		require.Equal(t, http.StatusOK, response.code)

@@ -107,7 +107,7 @@ func TestAcknowledgeUntilExpiryOrRemoval(t *testing.T) {
 	form := regexp.MustCompile(`/acknowledge\?id=([0-9a-f]+)"`).FindStringSubmatch(page)
 	require.NotNil(t, form)
 	_, page = get(t, address+"/acknowledge?id="+form[1])
-	require.Contains(t, textOf(page), "deploy held for")
+	require.Contains(t, textOf(page), "Long hold deploy Held for")
 	require.NotContains(t, page, "disabled")
 	send := func(fields ...string) (int, string) {
 		response, err := http.PostForm(address+"/acknowledge", setPairs(url.Values{"id": {form[1]}}, fields))
@@ -124,7 +124,7 @@ func TestAcknowledgeUntilExpiryOrRemoval(t *testing.T) {
 	}
 	code, text := send("reason", "a <long> migration")
 	require.Equal(t, http.StatusOK, code)
-	require.Regexp(t, "warning: other held .* 1 acknowledged warning: deploy held .* a &lt;long&gt; migration \\); expires", text)
+	require.Regexp(t, "warning: Long hold other Held .* 1 acknowledged warning: Long hold deploy Held .* a &lt;long&gt; migration \\); expires", text)
 	ack := list()[0].Acknowledged
 	require.Equal(t, "a <long> migration", ack.Reason)
 	require.WithinDuration(t, c.model.Now().Add(defaultAck), ack.Until, time.Minute)
@@ -189,7 +189,7 @@ func TestProblemsAreRestoredFromHistory(t *testing.T) {
 	s.load(t)
 	eventually(t, "both elections should be reported", func() bool { return len(c.alerts.Assess().Problems) == 2 })
 	_, page := get(t, address)
-	require.Regexp(t, "critical: boss no leader and no candidates \\(ongoing for since .* 1 acknowledged critical: known", textOf(page))
+	require.Regexp(t, "critical: No leader boss for since .* No leader and no candidates 1 acknowledged critical: No leader known", textOf(page))
 }
 
 // TestRestoredHistoryIsEvaluatedAtOnce checks that a new console does not report an incomplete list for longer than it
@@ -224,7 +224,7 @@ func TestBrowserProblems(t *testing.T) {
 
 	page := browser.openTab()
 	page.open(listen(t, c))
-	page.waitFor("document.querySelector('#needs .is-critical')?.innerText.includes('billing/boss no leader and no candidates')")
+	page.waitFor("document.querySelector('#needs .is-critical')?.innerText.match(/No leader.billing.boss.*No leader and no candidates/s)")
 	page.requireContrast("a problem")
 	page.waitFor("!document.querySelector('#needs .act')") // the console is read-only
 	page.open(page.eval("location.origin") + "/acknowledge?id=" + c.alerts.Assess().Problems[0].ID)
@@ -237,7 +237,7 @@ func TestBrowserProblems(t *testing.T) {
 
 	startContender(t, address, "billing/boss", leaderLabel)
 	page.waitFor("document.querySelector('#object').innerText.includes('Led for')")
-	page.click("#up")
+	page.click(".brand")
 	page.waitFor("document.querySelector('#needs')?.innerText.trim() === 'No problems need attention.'")
 }
 

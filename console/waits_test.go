@@ -72,7 +72,7 @@ func TestBrowserWaitGraphFollowsChanges(t *testing.T) {
 	page.openLive(f.url + "/waits")
 	hold := f.deadlock("prod", "a", "b")
 	page.waitFor("document.querySelectorAll('.deadlocked .cycle li').length === 2")
-	page.waitFor("document.title === '(2) Wait graph · lockctl'")
+	page.waitFor("document.title === '(1) Wait graph · lockctl'")
 	page.checkAccessibility()
 	require.NoError(t, hold.Unlock(t.Context()))
 	page.waitFor("!document.querySelector('.chain') && document.title === 'Wait graph · lockctl'")

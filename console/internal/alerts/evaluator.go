@@ -242,7 +242,7 @@ func (e *Evaluator) applyBackends(backends []live.Backend, now time.Time) {
 func (e *Evaluator) publish(incomplete bool, now time.Time) []problems.Problem {
 	found := e.monitor.Problems()
 	e.acks.nextExpiry, e.monitorRevision = e.markAcknowledged(found, now), e.monitor.Revision()
-	r := &Result{Groups: e.Group(found), Incomplete: incomplete, replaced: make(chan struct{})}
+	r := &Result{Groups: e.group(found), Incomplete: incomplete, replaced: make(chan struct{})}
 	close(e.result.Swap(r).replaced)
 	return found
 }

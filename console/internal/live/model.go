@@ -42,7 +42,8 @@ type Model struct {
 	changed   chan struct{} // closed and replaced on every change
 	log       changeLog
 	listings  map[Filter]*listing
-	inBulk    bool // listings are not maintained; see bulk
+	flags     map[string]Flag // by key; see SetFlags
+	inBulk    bool            // listings are not maintained; see bulk
 }
 
 // Revisions records when parts of a model last changed.
@@ -94,14 +95,6 @@ func (m *Model) Close() {
 	for _, s := range m.log.slots {
 		s.stopTimer()
 	}
-}
-
-// SkipRevision uses up a revision without waking any reader. It lets a reader number a change of its own, such as a
-// new list of problems, in the same sequence as the model's changes.
-func (m *Model) SkipRevision() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.revisions.Revision++
 }
 
 // The remaining methods require m.mu.

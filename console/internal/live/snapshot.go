@@ -34,7 +34,8 @@ type Snapshot struct {
 	Backend     *Backend // the backend's status at Revision
 	Object      recipes.Object
 	Activity    Activity
-	Stale       bool // the backend was lost at Revision
+	Flag        *Flag // nil if the object has no problem, or does not exist
+	Stale       bool  // the backend was lost at Revision
 
 	// Cache is where the model's reader keeps data derived from the snapshot, so that both are freed together.
 	Cache atomic.Value
@@ -45,6 +46,9 @@ func (s *Snapshot) init(m *Model, b *backend, prev *Snapshot) {
 	s.Revision, s.Backend = m.revisions.Revision, b.current()
 	if s.RowRevision == 0 {
 		s.RowRevision = s.Revision
+	}
+	if flag, ok := m.flags[s.Key]; ok && !s.Object.Gone() {
+		s.Flag = new(flag)
 	}
 	if prev != nil {
 		s.Key = prev.Key // share the string

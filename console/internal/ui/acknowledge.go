@@ -10,9 +10,6 @@ import (
 	"github.com/lockctl/lockctl/problems"
 )
 
-// MaxReason is the maximum length of an acknowledgement's reason, in characters.
-const MaxReason = 200
-
 // An AcknowledgeForm is the state of the form that acknowledges problems.
 type AcknowledgeForm struct {
 	Problems []problems.Problem // never empty

@@ -25,7 +25,7 @@ func hostLink(host string) templ.SafeURL {
 func (r Renderer) Host(host, backend string) templ.Component {
 	m := r.panelModel(SectionLocks, Panel{Name: "host", Backend: backend, Host: host})
 	m.PageTitle, m.forBackend = "Host "+newText(host).Shown, r.Site.pageByBackend(HostPath, url.Values{"name": {host}})
-	return panelPage(m)
+	return hostPage(m, r.Site.page("/timeline", url.Values{"host": {host}, "backend": {backend}}))
 }
 
 // A hostRole is a way in which a process takes part in an object. Each has a table on the host's page.
@@ -73,7 +73,7 @@ func hostPanel(f *fleet) templ.Component {
 			}
 			role := roleOf(s.Object, i)
 			if m.Counts[role]++; m.Counts[role] <= maxTableRows {
-				m.Rows[role] = append(m.Rows[role], newHostRow(s, i, role))
+				m.Rows[role] = append(m.Rows[role], newHostRow(s, i, role, f.Now))
 			}
 		}
 	}
@@ -86,7 +86,7 @@ func hostPanel(f *fleet) templ.Component {
 
 func roleOf(o recipes.Object, i int) hostRole {
 	switch role, e := o.Role(i), o.Entries[i]; {
-	case role == recipes.RoleWaiter && isBlocked(e):
+	case role == recipes.RoleWaiter && isBlocked(e) && o.Kind != recipes.KindQueue:
 		return roleWaits
 	case role == recipes.RoleWaiter:
 		return roleStandsBy
@@ -100,7 +100,7 @@ func roleOf(o recipes.Object, i int) hostRole {
 	return roleMember
 }
 
-func newHostRow(s *live.Snapshot, i int, role hostRole) hostRow {
+func newHostRow(s *live.Snapshot, i int, role hostRole, now time.Time) hostRow {
 	o, e := s.Object, s.Object.Entries[i]
 	row := hostRow{Snapshot: s, Entry: e, Since: e.Since}
 	if i < len(o.HoldingSince) {
@@ -114,11 +114,24 @@ func newHostRow(s *live.Snapshot, i int, role hostRole) hostRow {
 	case role == roleLeads && !s.Backend.Leases:
 		row.Effect = describeSuccessor(o, e.Owner.Host)
 	case role == roleWaits, role == roleStandsBy:
-		row.Effect = describeBlocker(o)
+		row.Effect = describeWait(o, now)
 	case e.Part != "":
 		row.Effect = row.Effect.quote(e.Part)
 	}
 	return row
+}
+
+// describeWait states what a waiter waits for. Only the waiters of a lock wait for a holder.
+func describeWait(o recipes.Object, now time.Time) (s sentence) {
+	switch queue, _ := o.State.(recipes.QueueState); {
+	case live.IsLock(o.Kind):
+		return describeBlocker(o)
+	case queue.Paused(now):
+		return s.text("idle worker; the queue is paused")
+	case o.Kind == recipes.KindQueue:
+		return s.text("idle worker, waiting for an item")
+	}
+	return s.quote(o.Summary(now))
 }
 
 // describeSuccessor states who takes over an election or a job if the host goes down.

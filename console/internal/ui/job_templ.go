@@ -151,7 +151,7 @@ func jobDetail(m detailModel) templ.Component {
 		if templ_7745c5c3_Err != nil {
 			return templ_7745c5c3_Err
 		}
-		templ_7745c5c3_Err = jobStatusLabel(newJobStatus(m.job), m.Stale).Render(ctx, templ_7745c5c3_Buffer)
+		templ_7745c5c3_Err = jobStatusLabel(newJobStatus(m.job), m.Stale, nil).Render(ctx, templ_7745c5c3_Buffer)
 		if templ_7745c5c3_Err != nil {
 			return templ_7745c5c3_Err
 		}

@@ -34,6 +34,14 @@ type jobRow struct {
 	freeze *recipes.Freeze
 }
 
+// rank orders the jobs with unacknowledged problems before the others, because an overdue job can look idle or running.
+func (r jobRow) rank() int {
+	if r.Flag != nil && !r.Flag.Acknowledged {
+		return -1
+	}
+	return r.Status.rank()
+}
+
 // jobsPanel lists all jobs, starting with those that need attention.
 func jobsPanel(f *fleet) templ.Component {
 	jobs := f.Objects(func(o recipes.Object) bool { return o.Kind == recipes.KindJob })
@@ -42,7 +50,7 @@ func jobsPanel(f *fleet) templ.Component {
 		freeze := f.Pages.jobFreeze(f.Backends, s)
 		rows[i] = jobRow{Snapshot: s, Status: statusOf(s).withFreeze(freeze), freeze: freeze}
 	}
-	slices.SortStableFunc(rows, func(a, b jobRow) int { return a.Status.rank() - b.Status.rank() })
+	slices.SortStableFunc(rows, func(a, b jobRow) int { return a.rank() - b.rank() })
 	m := jobsModel{
 		Total: len(jobs), Counts: map[jobState]int{}, Single: f.Single(), NotLive: live.NotLive(f.Backends),
 		AllJobs: f.Site.query(ListQuery{Kind: recipes.KindJob, Backend: f.Backend}),

@@ -3,7 +3,6 @@ package ui
 import (
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/a-h/templ"
 
@@ -40,7 +39,7 @@ func (r Renderer) List(q ListQuery) templ.Component {
 	}
 	var totals live.Totals
 	p.read(func(tx live.Tx) {
-		m.parts = slices.Concat(p.statusParts(tx), p.listParts(tx, summaryKey{backend: q.Backend}))
+		m.parts = p.statusParts(tx)
 		m.Rows, m.Found = tx.Find(q.Filter(), limit)
 		totals = tx.Totals(q.Backend)
 	})

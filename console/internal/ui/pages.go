@@ -41,7 +41,7 @@ type Config struct {
 // Pages provides the changing content of all pages for the users of one model. It is safe for concurrent use.
 type Pages struct {
 	Model *live.Model
-	// SummaryInterval is the minimum time between updates to the summary and the problems on open list pages.
+	// SummaryInterval is the minimum time between updates to the counts and the problems on open list pages.
 	SummaryInterval time.Duration
 	// PanelInterval is the minimum time between updates to a [Panel].
 	PanelInterval time.Duration
@@ -109,7 +109,7 @@ func (p *Pages) read(collect func(tx live.Tx)) {
 // revision, which is always the case for 0. Its cost is proportional to the result.
 func (p *Pages) Since(v View, revision uint64) (c Content) {
 	p.read(func(tx live.Tx) {
-		c = Content{Revision: tx.Revision, Full: !tx.CanResume(revision), Signals: Signals{Model: tx.Changed}}
+		c = Content{Revision: tx.Revision, Full: !tx.CanResume(revision), Signals: Signals{tx.Changed, p.problems.result.Replaced()}}
 		if c.Full {
 			revision = 0
 		}
@@ -118,7 +118,6 @@ func (p *Pages) Since(v View, revision uint64) (c Content) {
 		}
 		addIfNewer := func(parts ...*Part) {
 			c.Parts = append(c.Parts, slices.DeleteFunc(parts, func(part *Part) bool { return part.revision <= revision })...)
-			c.Signals.Parts = p.problems.result.Replaced()
 		}
 		switch {
 		case v.Problems:
@@ -149,7 +148,7 @@ func (p *Pages) Since(v View, revision uint64) (c Content) {
 	return c
 }
 
-// Window returns the rows of a window, and all parts of the list page around it. The summary and the problems may be up
+// Window returns the rows of a window, and all parts of the list page around it. The counts and the problems may be up
 // to SummaryInterval old.
 func (p *Pages) Window(w *live.Window) (c Content, v live.Viewport) {
 	p.read(func(tx live.Tx) {
@@ -181,10 +180,9 @@ func (p *Pages) statusParts(tx live.Tx) []*Part {
 	return p.status
 }
 
-// listParts returns the parts above the rows of the list page.
+// listParts returns the parts above the rows of the list page: the links that filter by kind, and the badge.
 func (p *Pages) listParts(tx live.Tx, key summaryKey) []*Part {
-	top := p.problemsPart(tx, problemQuery{id: "needs", limit: maxTopProblems, backend: key.backend})
-	return append(slices.Clip(p.summaryParts(tx, key)), top, p.attentionPart(tx, key.backend))
+	return []*Part{p.summaryParts(tx, key)[1], p.attentionPart(tx, key.backend)}
 }
 
 // summaryParts returns the totals and the links that filter by kind.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -33,14 +34,13 @@ func newFixture(t testing.TB) fixture {
 
 func (f fixture) list(revision uint64) Content { return f.pages.Since(View{}, revision) }
 
-// part returns the markup of a part of the list page.
+// part returns the markup of a part of the overview.
 func (f fixture) part(id string) string {
-	var parts []*Part
-	f.pages.read(func(tx live.Tx) { parts = f.pages.listParts(tx, summaryKey{}) })
+	parts := f.pages.Panel(Panel{Name: panelOverview}, true).Parts
 	return string(parts[slices.IndexFunc(parts, func(p *Part) bool { return p.ID == id })].HTML())
 }
 
-// problems returns the text of the problems on the list page, without their links.
+// problems returns the text of the problems on the overview, without their links.
 func (f fixture) problems() string {
 	return regexp.MustCompile(` (Acknowledge|Change) \S+`).ReplaceAllString(textOf(f.part("needs")), "")
 }
@@ -176,7 +176,7 @@ func TestAbsentLockIsUnknownWhileBackendIsUnreachable(t *testing.T) {
 	require.Contains(t, body(u), "The holder of this lock is unknown.")
 }
 
-func TestProblemsOnListPage(t *testing.T) {
+func TestProblemsOnOverview(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
 	require.Equal(t, "No problems found so far, but some checks are incomplete.", h.problems(), "before the first evaluation")
@@ -188,10 +188,10 @@ func TestProblemsOnListPage(t *testing.T) {
 	}
 	h.Hold("deploy", "1", "2", "3")
 	h.Hold("<other>", "4")
-	const deploy = "warning: deploy held for since 1 Mar 12:01:10 UTC by prog-1 on web-1 , 2 waiting, the longest for since 1 Mar 11:00:00 UTC ; a typical hold lasts 14 s"
+	const deploy = "warning: Long wait deploy Held for since 1 Mar 12:01:10 UTC by prog-1 on web-1 , 2 waiting, the longest for since 1 Mar 11:00:00 UTC ; a typical hold lasts 14 s"
 	require.Equal(t, deploy, h.evaluateAfter(0))
-	const other = "warning: &lt;other&gt; held for since 1 Mar 12:01:10 UTC by prog-4 on web-1"
-	require.Equal(t, other+" "+deploy, h.evaluateAfter(5*time.Hour))
+	const other = "warning: Long hold &lt;other&gt; Held for since 1 Mar 12:01:10 UTC by prog-4 on web-1"
+	require.Equal(t, other+" "+strings.Replace(deploy, "Long wait", "Long hold", 1), h.evaluateAfter(5*time.Hour))
 
 	h.Hold("deploy") // the page need not wait for the evaluator
 	require.Equal(t, other, h.problems())
@@ -207,7 +207,7 @@ func TestProblemsAreFilteredPerScope(t *testing.T) {
 	scoped := fixture{Fixture: livetest.New(t)}
 	scoped.pages = NewPages(scoped.Model, Config{Alerts: h.alerts, MaySee: func(p problems.Problem) bool { return p.Name == "billing/a" }})
 	scoped.Hold("billing/a", "1")
-	require.Contains(t, scoped.problems(), "billing/a held")
+	require.Contains(t, scoped.problems(), "billing/a Held")
 	require.NotContains(t, scoped.problems(), "deploy")
 	h.Hold("billing/a")
 	require.Contains(t, h.evaluateAfter(time.Second), "deploy")
@@ -224,18 +224,18 @@ func TestAcknowledgementEndsWithItsHold(t *testing.T) {
 		}})
 	}
 	h.Hold("deploy", "1")
-	require.Contains(t, h.evaluateAfter(5*time.Hour), "warning: deploy")
+	require.Contains(t, h.evaluateAfter(5*time.Hour), "warning: Long hold deploy")
 	acknowledge()
-	require.Contains(t, h.problems(), "No problems need attention. 1 acknowledged warning: deploy")
+	require.Contains(t, h.problems(), "No problems need attention. 1 acknowledged warning: Long hold deploy")
 	require.Contains(t, h.evaluateAfter(time.Hour), "No problems need attention. 1 acknowledged")
 	h.Hold("deploy")
 	require.Equal(t, "No problems need attention.", h.evaluateAfter(time.Second))
 	h.Hold("deploy", "2")
 	h.evaluateAfter(2 * time.Minute)
-	require.Regexp(t, "^warning: deploy", h.evaluateAfter(5*time.Hour), "the acknowledgement should not cover the next hold")
+	require.Regexp(t, "^warning: Long hold deploy", h.evaluateAfter(5*time.Hour), "the acknowledgement should not cover the next hold")
 
 	// A restarted console replays the acknowledgement, which applies only if it was made during the current hold.
-	for held, want := range map[time.Duration]string{5 * time.Hour: "No problems need attention. 1 acknowledged", 10 * time.Hour: "warning: deploy"} {
+	for held, want := range map[time.Duration]string{5 * time.Hour: "No problems need attention. 1 acknowledged", 10 * time.Hour: "warning: Long hold deploy"} {
 		restarted := newFixture(t)
 		restarted.Clock = livetest.Noon.Add(held)
 		acknowledged := livetest.Noon.Add(5 * time.Hour)
@@ -244,5 +244,31 @@ func TestAcknowledgementEndsWithItsHold(t *testing.T) {
 			Do: recipes.ActAcknowledge, Kind: recipes.KindMutex, Name: "deploy", Part: "lock-held", At: acknowledged, After: acknowledged.Add(100 * time.Hour).Format(time.RFC3339),
 		}})
 		require.Contains(t, restarted.evaluateAfter(5*time.Hour), want)
+	}
+}
+
+func TestRowFollowsItsProblem(t *testing.T) {
+	t.Parallel()
+	h := newFixture(t)
+	h.Hold("slow", "1")
+	h.HoldSince(h.Clock.Add(3*time.Hour), "fine", "2")
+	before := h.list(0)
+	h.evaluateAfter(5 * time.Hour)
+	<-before.Signals.Parts
+	after := h.list(before.Revision)
+	require.Equal(t, []string{"slow"}, livetest.Names(after.Rows), "time alone changes the row, and no other")
+	require.Contains(t, string(h.pages.Row(after.Rows[0])), "Long hold")
+	h.evaluateAfter(time.Second)
+	require.Empty(t, h.list(after.Revision).Rows, "publishing a flag causes no further changes")
+
+	h.Hold("slow", "3")
+	h.evaluateAfter(time.Second)
+	require.NotContains(t, string(h.pages.Row(h.list(after.Revision).Rows[0])), "Long hold")
+}
+
+func TestEveryConditionHasATitle(t *testing.T) {
+	t.Parallel()
+	for _, rule := range problems.Defaults() {
+		require.NotEmpty(t, problemTitles[rule.When], rule.When)
 	}
 }

@@ -73,10 +73,11 @@ func (f *fleet) includes(backend string) bool { return f.Backend == "" || f.Back
 // A fleetState holds the model and the problems at one revision, and the panels that were requested from it.
 type fleetState struct {
 	*throttle
-	revision uint64
-	objects  []*live.Snapshot // including removed ones
-	backends []live.Backend
-	problems []alerts.Group
+	revision  uint64
+	objects   []*live.Snapshot // including removed ones
+	backends  []live.Backend
+	problems  []alerts.Group
+	deadlocks map[string]string // see problemState
 
 	parts map[Panel]*Part // Pages.mu guards it
 }
@@ -102,7 +103,7 @@ func (p *Pages) fleetState(tx live.Tx, fresh bool) *fleetState {
 	if p.fleet == nil || p.fleet.isDue() || fresh && p.fleet.isOutdated() {
 		p.fleet = &fleetState{
 			throttle: p.newThrottle(tx, p.PanelInterval), revision: tx.Revision, objects: tx.All(), backends: tx.Backends(),
-			problems: p.problems.groups, parts: map[Panel]*Part{},
+			problems: p.problems.groups, deadlocks: p.problems.deadlocks, parts: map[Panel]*Part{},
 		}
 	}
 	return p.fleet

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 
@@ -8,10 +9,10 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/alerts"
 	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/problems"
 )
 
 const (
-	maxTopProblems      = 5    // objects above the rows of the list page
 	maxOverviewProblems = 15   // objects on the overview
 	maxProblems         = 1000 // objects on the problems page
 	maxProblemLists     = 4096 // cached lists; each open page of an object has one
@@ -21,7 +22,8 @@ const (
 type problemState struct {
 	result               *alerts.Result
 	groups               []alerts.Group
-	active, acknowledged [][]alerts.Group // by object, the one with the most severe problem first
+	deadlocks            map[string]string // for the key of each deadlocked lock, the key of its deadlock's group
+	active, acknowledged [][]alerts.Group  // by object, the one with the most severe problem first
 }
 
 // A problemQuery selects the content of a part that lists problems.
@@ -47,15 +49,15 @@ type problemSelection struct {
 	incomplete                   bool
 }
 
-// objectProblems holds the problems of an object or a backend.
+// objectProblems holds the problems of an object, a backend, or the locks of a deadlock.
 type objectProblems struct {
-	groups   []alerts.Group
-	snapshot *live.Snapshot // may be nil
+	groups    []alerts.Group
+	snapshots []*live.Snapshot // for each group; may be nil
 }
 
 func (s problemSelection) equal(other problemSelection) bool {
 	same := func(a, b objectProblems) bool {
-		return a.snapshot == b.snapshot && reflect.DeepEqual(a.groups, b.groups)
+		return slices.Equal(a.snapshots, b.snapshots) && reflect.DeepEqual(a.groups, b.groups)
 	}
 	return s.moreActive == other.moreActive && s.moreAcknowledged == other.moreAcknowledged && s.incomplete == other.incomplete &&
 		slices.EqualFunc(s.active, other.active, same) && slices.EqualFunc(s.acknowledged, other.acknowledged, same)
@@ -67,31 +69,48 @@ func (p *Pages) syncProblems() {
 	if result == p.problems.result {
 		return
 	}
-	groups := slices.DeleteFunc(slices.Clone(result.Groups), func(g alerts.Group) bool { return !p.MaySee(g.Problems[0]) })
-	p.problems = problemState{result, groups, groupByObject(groups, false), groupByObject(groups, true)}
-	p.Model.SkipRevision() // so that the new parts are newer than anything that a client has
+	s := problemState{result: result, groups: result.Visible(p.MaySee), deadlocks: map[string]string{}}
+	for _, g := range s.groups {
+		if g.When == problems.Deadlock {
+			for key := range g.Keys {
+				s.deadlocks[key] = g.Key
+			}
+		}
+	}
+	s.active, s.acknowledged = s.byObject(false), s.byObject(true)
+	p.problems = s
+	p.Model.SetFlags(flagsOf(s.groups))
 }
 
-// groupByObject collects the groups that are acknowledged, or those that are not. It keeps their order.
-func groupByObject(groups []alerts.Group, acknowledged bool) (objects [][]alerts.Group) {
+// byObject collects the groups that are acknowledged, or those that are not. It keeps their order. The locks of a
+// deadlock count as one object, because their long holds and waits have the same cause.
+func (s *problemState) byObject(acknowledged bool) (objects [][]alerts.Group) {
 	indexes := map[string]int{}
-	for _, g := range groups {
+	for _, g := range s.groups {
 		if g.Acknowledged() != acknowledged {
 			continue
 		}
-		if i, ok := indexes[g.Key]; ok {
+		key := cmp.Or(s.deadlocks[g.Key], g.Key)
+		if i, ok := indexes[key]; ok {
 			objects[i] = append(objects[i], g)
 		} else {
-			indexes[g.Key], objects = len(objects), append(objects, []alerts.Group{g})
+			indexes[key], objects = len(objects), append(objects, []alerts.Group{g})
 		}
 	}
 	return objects
 }
 
-func (q problemQuery) filter(all [][]alerts.Group) (matches [][]alerts.Group) {
+// filter returns the groups that match a query.
+func (s *problemState) filter(all [][]alerts.Group, q problemQuery) (matches [][]alerts.Group) {
+	deadlock := s.deadlocks[q.key]
+	related := func(g alerts.Group) bool { return g.Key == q.key || g.When == problems.Deadlock && g.Key == deadlock }
 	for _, groups := range all {
-		if g := groups[0]; (q.backend == "" || g.Problems[0].Backend == q.backend) && (q.key == "" || g.Key == q.key) {
+		switch {
+		case q.backend != "" && groups[0].Problems[0].Backend != q.backend:
+		case q.key == "":
 			matches = append(matches, groups)
+		case slices.ContainsFunc(groups, related):
+			matches = append(matches, slices.DeleteFunc(slices.Clone(groups), func(g alerts.Group) bool { return !related(g) }))
 		}
 	}
 	return matches
@@ -107,8 +126,8 @@ func (p *Pages) problemsPart(tx live.Tx, q problemQuery) *Part {
 		list = &problemList{}
 		p.problemLists[q] = list
 	}
-	if list.result != p.problems.result {
-		list.result, list.active, list.acknowledged = p.problems.result, q.filter(p.problems.active), q.filter(p.problems.acknowledged)
+	if all := &p.problems; list.result != all.result {
+		list.result, list.active, list.acknowledged = all.result, all.filter(all.active, q), all.filter(all.acknowledged, q)
 	}
 	s := problemSelection{incomplete: list.result.Incomplete && q.key == ""}
 	s.active, s.moreActive = firstProblems(tx, list.active, q.limit)
@@ -130,12 +149,14 @@ func (p *Pages) problemsPart(tx live.Tx, q problemQuery) *Part {
 // of locks that were released after the last evaluation.
 func firstProblems(tx live.Tx, all [][]alerts.Group, limit int) (objects []objectProblems, more int) {
 	for ; len(all) > 0 && len(objects) < limit; all = all[1:] {
-		groups, s := all[0], tx.Get(all[0][0].Key)
-		if s == nil || s.Object.Gone() {
-			groups = slices.DeleteFunc(slices.Clone(groups), func(g alerts.Group) bool { return g.Contention })
+		var o objectProblems
+		for _, g := range all[0] {
+			if s := tx.Get(g.Key); !g.Contention() || s != nil && !s.Object.Gone() {
+				o.groups, o.snapshots = append(o.groups, g), append(o.snapshots, s)
+			}
 		}
-		if len(groups) > 0 {
-			objects = append(objects, objectProblems{groups, s})
+		if len(o.groups) > 0 {
+			objects = append(objects, o)
 		}
 	}
 	return objects, len(all)

@@ -14,7 +14,24 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const enoughHolds = 5 // completed holds that are needed to report a typical duration
+const (
+	enoughHolds = 5 // completed holds that are needed to report a typical duration
+	maxSubjects = 4 // locks in the title of a deadlock
+)
+
+var problemTitles = map[problems.Condition]string{
+	problems.Held:            "Long hold",
+	problems.Waiting:         "Long wait",
+	problems.Deadlock:        "Deadlock",
+	problems.Leaderless:      "No leader",
+	problems.Lost:            "Lock lost",
+	problems.ItemWaiting:     "Item overdue",
+	problems.DeadLetters:     "Dead letters",
+	problems.JobFailed:       "Job failed",
+	problems.JobLate:         "Job overdue",
+	problems.BackendAway:     "Backend unreachable",
+	problems.MalformedFreeze: "Malformed freeze",
+}
 
 // problemsModel is the data of a list of problems.
 type problemsModel struct {
@@ -31,61 +48,103 @@ func andMore(n int) string { return fmt.Sprintf("and %d more", n) }
 
 // A problemView is a group of problems, ready for display.
 type problemView struct {
-	Key         string
-	Severity    string
-	Href        string
-	Name        safeText
-	Description sentence
-	Stale       bool
-	Backend     live.Backend // only the name is set if the object is unknown
-	Deadlock    string       // the URL of the wait graph, for a deadlock
+	Key      string
+	Severity string
+	Title    string
+	Subjects []problemSubject // never empty
+	Age      sentence         // nil if it is unknown, or part of the details
+	Details  []sentence
+	Stale    bool
+	Backend  live.Backend // only the name is set if the object is unknown
+	Deadlock string       // the URL of the wait graph, for a deadlock
 
 	Acknowledge  string // the URL of the form; "" if the user may not acknowledge the problems
 	Acknowledged *problems.Acknowledgement
 }
 
+// A problemSubject is an object or a backend that has a problem.
+type problemSubject struct {
+	Name safeText
+	Href string // "" for a backend
+}
+
 func (p *Pages) newProblemViews(objects []objectProblems) [][]problemView {
 	views := make([][]problemView, len(objects))
 	for i, o := range objects {
-		for _, g := range o.groups {
-			views[i] = append(views[i], p.newProblemView(g, o.snapshot))
+		for n, g := range o.groups {
+			views[i] = append(views[i], p.newProblemView(g, o.snapshots[n]))
 		}
 	}
 	return views
 }
 
-// newProblemView describes a group. s is the snapshot of its object, or nil.
+// newProblemView describes a group. s is the snapshot of its first object, or nil.
 func (p *Pages) newProblemView(g alerts.Group, s *live.Snapshot) problemView {
 	first := p.config.Alerts.WithError(g.Problems[0], s)
 	v := problemView{
-		Key: first.ID, Severity: string(first.Severity), Name: newText(cmp.Or(first.Name, first.Backend)),
-		Description: describeProblem(first, g.Event), Backend: live.Backend{Name: first.Backend},
-	}
-	if p.config.MayAcknowledge(first) {
-		ids := url.Values{}
-		for _, problem := range g.Problems {
-			ids.Add("id", problem.ID)
-		}
-		v.Acknowledge = p.config.Site.acknowledge() + "?" + ids.Encode()
-	}
-	if g.Deadlock {
-		v.Deadlock = p.config.Site.Section(SectionWaits, first.Backend)
+		Key: first.ID, Severity: string(first.Severity), Title: problemTitles[g.When], Subjects: p.subjectsOf(g),
+		Age: describeAge(first, g.When), Details: []sentence{describeProblem(first, g.When)},
+		Backend: live.Backend{Name: first.Backend}, Acknowledge: p.acknowledgeURL(g),
 	}
 	if g.Acknowledged() {
 		v.Acknowledged = first.Acknowledged
 	}
-	if first.Name != "" {
-		v.Href = p.config.Site.Object(first.Backend, g.Object())
-	}
 	if s != nil {
 		v.Stale, v.Backend = s.Stale, *s.Backend
 	}
-	if g.Contention && s != nil && s.Object.Holding > 0 {
-		v.Description = live.Recover(
+	switch {
+	case len(g.Waits) > 0:
+		v.Details, v.Deadlock = p.describeWaits(g), p.config.Site.Section(SectionWaits, first.Backend)
+	case g.Contention() && s != nil && s.Object.Holding > 0:
+		v.Age, v.Details[0] = nil, live.Recover(
 			func() sentence { return describeContention(s.Object, s.Activity.Holds) },
-			func(string) sentence { return v.Description })
+			func(string) sentence { return v.Details[0] })
 	}
 	return v
+}
+
+func (p *Pages) subjectsOf(g alerts.Group) (subjects []problemSubject) {
+	for _, problem := range g.Problems {
+		subject := problemSubject{Name: newText(cmp.Or(problem.Name, problem.Backend))}
+		if problem.Name != "" {
+			subject.Href = p.config.Site.Object(problem.Backend, recipes.Object{Kind: recipes.Kind(problem.Kind), Name: problem.Name})
+		}
+		if !slices.Contains(subjects, subject) {
+			subjects = append(subjects, subject)
+		}
+	}
+	return subjects
+}
+
+// acknowledgeURL returns the URL of the form for all problems of a group, or "" if the user could not submit it.
+func (p *Pages) acknowledgeURL(g alerts.Group) string {
+	ids := url.Values{}
+	for _, problem := range g.Problems {
+		if !p.config.MayAcknowledge(problem) {
+			return ""
+		}
+		ids.Add("id", problem.ID)
+	}
+	return p.config.Site.acknowledge() + "?" + ids.Encode()
+}
+
+// describeWaits lists the waits of a deadlock for the locks that the user may see.
+func (p *Pages) describeWaits(g alerts.Group) (lines []sentence) {
+	visible := slices.DeleteFunc(slices.Clone(g.Waits), func(w recipes.NestedWait) bool {
+		problem := g.Problems[0]
+		problem.Name = w.Name
+		return !p.MaySee(problem)
+	})
+	for _, w := range visible[:min(len(visible), maxSubjects)] {
+		lines = append(lines, sentence{}.process(newOwnerView(w.Waiter)).text(" waits for ").quote(w.Name).text(", held by ").process(newOwnerView(w.Holder)))
+	}
+	if more := len(visible) - maxSubjects; more > 0 {
+		lines = append(lines, sentence{}.text("%s", andMore(more)))
+	}
+	if len(visible) < len(g.Waits) {
+		lines = append(lines, sentence{}.text("The cycle includes locks that you may not see."))
+	}
+	return lines
 }
 
 // describeAcknowledgement states who acknowledged a problem, why, and until when.
@@ -93,20 +152,27 @@ func describeAcknowledgement(a problems.Acknowledgement) sentence {
 	return sentence{}.text("acknowledged by ").person(a.By).text(" (reason: ").quote(a.Reason).text("); expires ").in(a.Until)
 }
 
-// describeProblem returns the text of a problem's rule, followed by its age.
-func describeProblem(p problems.Problem, event bool) sentence {
+// describeProblem returns the text of a problem's rule.
+func describeProblem(p problems.Problem, when problems.Condition) sentence {
 	words := human.Escape(p.Text, human.Long)
-	s := sentence{}.escaped(words)
-	if finding, _, _ := strings.Cut(words, ": "); rfc3339().MatchString(finding) { // an error may follow, which must appear unchanged
-		s = sentence{}.withTimes(finding, sentence.moment).escaped(words[len(finding):])
+	if when != problems.Waiting { // that text starts with the name of a program
+		words = human.Capitalize(words)
 	}
+	if finding, _, _ := strings.Cut(words, ": "); rfc3339().MatchString(finding) { // an error may follow, which must appear unchanged
+		return sentence{}.withTimes(finding, sentence.moment).escaped(words[len(finding):])
+	}
+	return sentence{}.escaped(words)
+}
+
+// describeAge states how long a condition has lasted, or when an event occurred.
+func describeAge(p problems.Problem, when problems.Condition) sentence {
 	switch {
 	case p.Since.IsZero():
-		return s
-	case event:
-		return s.text(" (").ago(p.Since).text(")")
+		return nil
+	case when == problems.Lost:
+		return sentence{}.ago(p.Since)
 	}
-	return s.text(" (ongoing ").since(p.Since).text(")")
+	return sentence{}.since(p.Since)
 }
 
 // describeContention names a lock's oldest holder, and adds its waiters and the typical duration of a hold.
@@ -118,7 +184,7 @@ func describeContention(o recipes.Object, holds live.Holds) sentence {
 		}
 	}
 	since := o.HoldingSince[longest]
-	s := sentence{}.text("held ").since(since).text(" by ").owner(o.Entries[longest])
+	s := sentence{}.text("Held ").since(since).text(" by ").owner(o.Entries[longest])
 	if others := o.Holding - 1; others > 0 {
 		s = s.text(" and %d more", others)
 	}

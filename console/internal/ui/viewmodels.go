@@ -101,6 +101,7 @@ type rowModel struct {
 	Since     time.Time // see live.Since
 	Waiters   int
 	Stale     bool
+	Flag      *live.Flag
 	Malformed string // why the object can't be shown, or ""
 
 	HoldKey   string // changes with each handoff
@@ -115,7 +116,7 @@ func newRowModel(site Site, s *live.Snapshot, o recipes.Object, now time.Time) r
 	r := rowModel{
 		Key: s.Key, Href: site.Object(s.Backend.Name, o), Name: newText(o.Name), Kind: newKindView(o.Kind),
 		Backend: *s.Backend, Object: newObjectView(o, now), Since: live.Since(o), SinceKey: strconv.FormatInt(s.SinceKey(), 10),
-		Waiters: len(o.Waiters()), Stale: s.Stale, Search: s.SearchText(), HolderKey: s.HolderKey(),
+		Waiters: len(o.Waiters()), Stale: s.Stale, Flag: s.Flag, Search: s.SearchText(), HolderKey: s.HolderKey(),
 	}
 	if live.IsLock(o.Kind) && o.Holding > 0 {
 		r.HoldKey = cmp.Or(statejson.Token(o.Entries[0].Token), live.EscapeKey(o.Entries[0].ID))

@@ -74,12 +74,8 @@ func waitsPanel(f *fleet) templ.Component {
 	for _, s := range f.Objects(hasBlockedWaiters) {
 		byBackend[s.Backend.Name] = append(byBackend[s.Backend.Name], s)
 	}
-	reported := map[string]bool{}
-	for _, g := range f.state.problems {
-		reported[g.Key] = reported[g.Key] || g.Deadlock
-	}
 	for _, b := range f.Backends {
-		m.Chains = append(m.Chains, findChains(byBackend[b.Name], reported)...)
+		m.Chains = append(m.Chains, findChains(byBackend[b.Name], f.state.deadlocks)...)
 	}
 	slices.SortStableFunc(m.Chains, func(a, b *waitChain) int {
 		switch {
@@ -101,7 +97,7 @@ func waitsPanel(f *fleet) templ.Component {
 
 // findChains arranges the locks of one backend as trees, so that each waiter appears once. reported holds the keys of
 // the locks that have a deadlock problem.
-func findChains(snapshots []*live.Snapshot, reported map[string]bool) (chains []*waitChain) {
+func findChains(snapshots []*live.Snapshot, reported map[string]string) (chains []*waitChain) {
 	objects, locks := make([]recipes.Object, len(snapshots)), map[string]*waitLock{}
 	for i, s := range snapshots {
 		objects[i], locks[s.Object.Name] = s.Object, newWaitLock(s)
@@ -114,7 +110,7 @@ func findChains(snapshots []*live.Snapshot, reported map[string]bool) (chains []
 	start := func(root *waitLock) {
 		if !root.visited {
 			c := &waitChain{Root: root}
-			if root.visit(func(l *waitLock) { owners[l], c.Reported = c, c.Reported || reported[l.Key] }); root.Blocks > 0 {
+			if root.visit(func(l *waitLock) { owners[l], c.Reported = c, c.Reported || reported[l.Key] != "" }); root.Blocks > 0 {
 				chains = append(chains, c)
 			}
 		}

@@ -155,14 +155,10 @@
   // inUse reports whether the user may be about to select a row, in which case the rows must not move.
   const inUse = () => hovered || tbody.contains(document.activeElement);
 
-  // updatePinned asks the server to pin the rows or to resume sorting. It also fixes the height of the problems above
-  // the table, so that they can't shift the rows.
+  // updatePinned asks the server to pin the rows or to resume sorting.
   function updatePinned() {
     if (pinned === inUse()) return;
     pinned = !pinned;
-    const problemsPanel = byID('needs');
-    problemsPanel.style.height = pinned ? `${problemsPanel.offsetHeight}px` : '';
-    problemsPanel.classList.toggle('still', pinned);
     sendQuery();
   }
 
@@ -310,6 +306,7 @@
     patchChildren(part, content);
     if (id === 'kinds') updateFilterLinks();
     if (id === 'attention') updateTitle();
+    document.dispatchEvent(new Event('partchange'));
   }
 
   // ---- The stream
@@ -432,12 +429,27 @@
     if (next !== state) {
       state = next;
       byID('link').dataset.state = state;
-      byID('link-word').textContent = state;
       document.documentElement.dataset.link = state;
       updateTitle();
     }
-    const healthy = state === 'live' || state === 'connecting';
-    byID('link-since').textContent = healthy ? '' : `last update ${formatDuration(Date.now() - lastMessageAt)} ago`;
+    const [word, detail] = describeState();
+    byID('link').dataset.shown = word;
+    if (byID('link-word').textContent !== word) byID('link-word').textContent = word; // screen readers announce each write
+    byID('link-since').textContent = detail;
+  }
+
+  /**
+   * describeState returns the text of the badge. A page is live only if the console is also connected to its backends.
+   * @returns {[word: string, detail: string]}
+   */
+  function describeState() {
+    if (state === 'connecting') return [state, ''];
+    if (state !== 'live') return [state, `last update ${formatDuration(Date.now() - lastMessageAt)} ago`];
+    for (const [alert, word, condition] of [['lost', 'outage', 'unreachable'], ['wait', 'loading', 'connecting']]) {
+      const n = document.querySelectorAll(`#alerts .alert-${alert}`).length;
+      if (n) return [word, `${n} ${n === 1 ? 'backend' : 'backends'} ${condition}`];
+    }
+    return [state, ''];
   }
 
   function tick() {
