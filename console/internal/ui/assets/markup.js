@@ -132,8 +132,8 @@ function initTimes(root) {
     time.textContent = momentFormats[today ? 'second' : 'full'](date);
   }
   for (const element of root.querySelectorAll('[data-moment]:not(input)')) {
-    const { moment, form = 'full', after = '' } = element.dataset;
-    element.textContent = momentFormats[form](new Date(Number(moment))) + after;
+    const { moment, form = 'full' } = element.dataset;
+    element.textContent = momentFormats[form](new Date(Number(moment)));
   }
   for (const element of root.querySelectorAll('[data-zone]')) element.textContent = zoneName;
   root.querySelectorAll('[data-tick-step]').forEach(alignTicks);
