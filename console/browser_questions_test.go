@@ -47,7 +47,7 @@ func startIncident(t *testing.T) (testFleet, testJob) {
 		At: time.Date(year, month, day-1, 12, 0, 0, 0, time.UTC),
 	}))
 	must(f.client.Freeze(ctx, "billing/", &recipes.FreezeOptions{Reason: "month end"}))
-	f.await("", "/", "deadlock:", "dead letters", "month end")
+	f.await("", "/", "Deadlock", "dead letters", "month end")
 	return f, nightly
 }
 
@@ -110,12 +110,12 @@ func TestBrowserAnswersOnCallQuestions(t *testing.T) {
 	require.NotContains(t, page.eval("document.querySelector('main').innerText"), "only-on-ci-30")
 
 	click = ask("Is this alert for prod or staging?")
-	page.shows(`staging\s+(critical:\s+)?account\W+deadlock.*prod\s+(warning:\s+)?mails\W+2 dead letters`)
+	page.shows(`Deadlock\s+account\s+ledger\s+staging.*Dead letters\s+mails\s+prod\s+2 dead letters`)
 	click("header .menu summary")
 	click(`header .menu a[href$="=prod"]`)
 	page.waitFor("location.search === '?backend=prod'")
 	page.shows("2 dead letters")
-	require.NotContains(t, page.eval("document.querySelector('main').innerText"), "deadlock")
+	require.NotContains(t, page.eval("document.querySelector('main').innerText"), "Deadlock")
 }
 
 func TestBrowserSectionsAreAccessible(t *testing.T) {

@@ -115,6 +115,8 @@
 //
 // # Limitations
 //
+//   - A reason has at most 256 bytes. If a script posts a longer one to /act or /acknowledge, the console truncates it and
+//     responds with a Lockctl-Warning header.
 //   - Authentication is disabled unless [Options.Access] is set. Anyone who can reach the console then sees all
 //     names, holders, member metadata and register values, but not the values of queue items. Listen on a loopback
 //     address, or run the console behind an authenticating proxy.

@@ -263,13 +263,13 @@ func perObject(path string) func(crawler) string {
 }
 
 var probes = map[string]probe{
-	"GET /":         {getPath("/?show=all"), "job failure register leader key foreign"},
+	"GET /":         {getPath("/?show=all"), "register leader key foreign"},
 	"GET /overview": {getPath("/overview?backend=prod"), "job failure"},
 	"GET /search":   {getPath("/search?q=e"), ""},
 	"GET /host":     {getPath("/host?name=open-host"), ""},
 	"GET /waits":    {getPath("/waits"), ""},
 	"GET /freeze":   {getPath("/freeze"), ""},
-	"GET /locks":    {getPath("/locks?show=all"), "job failure register leader key foreign"},
+	"GET /locks":    {getPath("/locks?show=all"), "register leader key foreign"},
 
 	"GET /jobs":       {getPath("/jobs"), ""},
 	"GET /timeline":   {getPath("/timeline?span=1h"), "job"},

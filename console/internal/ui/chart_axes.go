@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/a-h/templ"
 )
 
 const secondsPerDay = 24 * 3600
@@ -94,28 +96,42 @@ type timeTick struct {
 	Beyond   bool // it is after the chart's end, but may be needed in another time zone
 }
 
-func (c chart) span() time.Duration { return time.Duration(c.length()) * c.Step }
+// A timeAxis is the horizontal axis of a chart or a timeline.
+type timeAxis struct {
+	start time.Time
+	span  time.Duration
+}
+
+func (c chart) timeAxis() timeAxis { return timeAxis{c.Start, time.Duration(c.length()) * c.Step} }
+
+// attributes returns what markup.js needs on the element that contains the ticks.
+func (a timeAxis) attributes() templ.Attributes {
+	return templ.Attributes{
+		"data-start": millis(a.start), "data-span": strconv.FormatInt(a.span.Milliseconds(), 10),
+		"data-tick-step": strconv.FormatInt(a.tickStep().Milliseconds(), 10),
+	}
+}
 
 // tickStep returns the distance between the labels of the time axis, which must fit on a phone.
-func (c chart) tickStep() time.Duration {
-	seconds := roundSeconds(c.span().Seconds() / 5)
+func (a timeAxis) tickStep() time.Duration {
+	seconds := roundSeconds(a.span.Seconds() / 5)
 	if seconds < 60 { // labels with seconds are wider
-		seconds = max(roundSeconds(c.span().Seconds()/4), 1)
+		seconds = max(roundSeconds(a.span.Seconds()/4), 1)
 	}
 	return time.Duration(seconds) * time.Second
 }
 
-func (c chart) timeTicks() (ticks []timeTick) {
-	step := c.tickStep()
-	at := c.Start.UTC().Add(step - 1).Truncate(step)
-	for range c.span()/step + 1 {
-		layout, offset := "15:04", at.Sub(c.Start)
+func (a timeAxis) ticks() (ticks []timeTick) {
+	step := a.tickStep()
+	at := a.start.UTC().Add(step - 1).Truncate(step)
+	for range a.span/step + 1 {
+		layout, offset := "15:04", at.Sub(a.start)
 		if step < time.Minute {
 			layout = time.TimeOnly
 		} else if at.Unix()%secondsPerDay == 0 {
 			layout = "2 Jan"
 		}
-		ticks = append(ticks, timeTick{plotPosition(offset, c.span()), at.Format(layout), offset > c.span()})
+		ticks = append(ticks, timeTick{plotPosition(offset, a.span), at.Format(layout), offset > a.span})
 		at = at.Add(step)
 	}
 	return ticks

@@ -48,7 +48,7 @@ func TestChartHasRoundTimeTicks(t *testing.T) {
 	t.Parallel()
 	labels := func(step time.Duration, n int) (all []string) {
 		c := chart{Start: livetest.Noon.Add(7 * time.Second), Step: step, Series: []series{{Values: make([]float64, n)}}}
-		for _, tick := range c.timeTicks() {
+		for _, tick := range c.timeAxis().ticks() {
 			if !tick.Beyond {
 				all = append(all, tick.Label)
 			}

@@ -40,19 +40,14 @@ var (
 func CustomPeriod(p history.Period) ContentionPeriod {
 	step := roundStep(p.Length())
 	if p.Length()%step != 0 {
-		step = (p.Length() / 60).Truncate(time.Microsecond)
+		step = (p.Length() / 50).Truncate(time.Millisecond) // exact for whole seconds; scripts have no finer unit
 	}
 	return ContentionPeriod{Step: step, Steps: int(p.Length() / step), name: "period", custom: p}
 }
 
 // roundStep returns the shortest round step that divides a length into few enough steps.
 func roundStep(length time.Duration) time.Duration {
-	for _, step := range axisSteps {
-		if length/step < maxContentionSteps {
-			return step
-		}
-	}
-	return axisSteps[len(axisSteps)-1]
+	return time.Duration(roundSeconds(max(length.Seconds()/maxContentionSteps, 1))) * time.Second
 }
 
 // Length returns the duration of the period.

@@ -24,7 +24,7 @@ type BackendPast struct {
 // vertical values are pixels.
 type timeline struct {
 	Tracks     []*track
-	Ticks      []timeMark
+	Axis       timeAxis
 	At         string // the position of the requested instant, or ""
 	Overflows  bool   // a track has too few rows for its overlapping bars
 	Summarized bool   // a track has columns instead of bars
@@ -35,13 +35,12 @@ type timeline struct {
 	classes map[string]bool // that the legend must explain
 }
 
-// A timeMark is a tick on the axis, or the marker of an event.
+// A timeMark is the marker of an event.
 type timeMark struct {
 	X, Class    string
 	Title, Href string
 	Y           int
 	At          time.Time
-	Format      string // for a tick, the name of a format in markup.js
 }
 
 var timelineLegend = []struct{ class, text string }{
@@ -51,7 +50,7 @@ var timelineLegend = []struct{ class, text string }{
 }
 
 func newTimeline(site Site, p history.Period, now time.Time) *timeline {
-	t := &timeline{site: site, period: p, now: now, Ticks: axisTicks(p), classes: map[string]bool{}}
+	t := &timeline{site: site, period: p, now: now, Axis: timeAxis{p.From, p.Length()}, classes: map[string]bool{}}
 	if !p.At.IsZero() && p.Contains(p.At) {
 		t.At = percent(t.position(p.At))
 	}
@@ -175,35 +174,3 @@ func (t *timeline) timeAt(x float64) time.Time {
 }
 
 func formatUTC(t time.Time) string { return human.DateTime(t) + " UTC" }
-
-// axisSteps lists the possible intervals between ticks on the axis.
-var axisSteps = []time.Duration{
-	time.Second, 5 * time.Second, 15 * time.Second, 30 * time.Second, time.Minute, 2 * time.Minute, 5 * time.Minute, 10 * time.Minute, 15 * time.Minute, 30 * time.Minute,
-	time.Hour, 2 * time.Hour, 3 * time.Hour, 6 * time.Hour, 12 * time.Hour, 24 * time.Hour, 2 * 24 * time.Hour, 7 * 24 * time.Hour, 30 * 24 * time.Hour,
-	90 * 24 * time.Hour, 365 * 24 * time.Hour,
-}
-
-// axisTicks returns up to six ticks, which is as many as fit on a narrow screen.
-func axisTicks(p history.Period) []timeMark {
-	step := axisSteps[len(axisSteps)-1]
-	for _, s := range axisSteps {
-		if p.Length() <= 6*s {
-			step = s
-			break
-		}
-	}
-	format, layout := "time", "15:04"
-	switch {
-	case step < time.Minute:
-		format, layout = "second", time.TimeOnly
-	case step >= 24*time.Hour:
-		format, layout = "day", "2 Jan"
-	}
-	var marks []timeMark
-	for at := p.From.UTC().Truncate(step).Add(step); at.Before(p.Until) && len(marks) < 12; at = at.Add(step) {
-		if x := 100 * float64(at.Sub(p.From)) / float64(p.Length()); x > 2 && x < 96 {
-			marks = append(marks, timeMark{X: percent(x), At: at, Format: format, Title: at.Format(layout)})
-		}
-	}
-	return marks
-}

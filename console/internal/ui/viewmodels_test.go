@@ -90,7 +90,8 @@ func TestTimelineMergesShortHoldsButKeepsBrokenOnes(t *testing.T) {
 		}
 		holds = append(holds, h)
 	}
-	chart := newTimeline(history.Period{From: livetest.Noon, Until: livetest.Noon.Add(time.Hour)}, holds, nil, livetest.Noon.Add(time.Hour))
+	chart := newTimeline(Site{}, history.Period{From: livetest.Noon, Until: livetest.Noon.Add(time.Hour)}, livetest.Noon.Add(time.Hour)).addTrack("busy", "")
+	chart.drawHolds(holds)
 	classes := map[string]int{}
 	for _, bar := range chart.Bars {
 		classes[bar.Class]++

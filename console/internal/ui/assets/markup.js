@@ -104,7 +104,7 @@ const zoneName = Intl.DateTimeFormat().resolvedOptions().timeZone || 'your time 
  * @param {SVGElement} plot
  */
 function alignTicks(plot) {
-  const [start, span, step] = [plot.dataset.start, plot.dataset.step * plot.dataset.length, plot.dataset.tickStep].map(Number);
+  const [start, span, step] = [plot.dataset.start, plot.dataset.span, plot.dataset.tickStep].map(Number);
   const zoneOffset = (ms) => new Date(ms).getTimezoneOffset() * 60000;
   const first = Math.ceil((start - zoneOffset(start)) / step) * step + zoneOffset(start);
   plot.querySelectorAll('.x-tick').forEach((tick, i) => {
