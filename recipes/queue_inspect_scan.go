@@ -28,6 +28,8 @@ var scannedStates = map[ItemState][]dispatch.State{
 	ItemDead:    {dispatch.Dead},
 }
 
+var errItemState = &InvalidError{Field: "state", Problem: "must be ready, delayed, taken or dead"}
+
 // errNotPaged means that a queue must be read at once, because it is small or the store has no pages.
 var errNotPaged = errors.New("the queue is not read in pages")
 
@@ -42,7 +44,7 @@ func (q *Queue[T]) Scan(ctx context.Context, state ItemState) iter.Seq2[QueuedIt
 	return func(yield func(QueuedItem[T], error) bool) {
 		states, ok := scannedStates[state]
 		if !ok {
-			yield(QueuedItem[T]{}, &InvalidError{Field: "state", Problem: "must be ready, delayed, taken or dead"})
+			yield(QueuedItem[T]{}, errItemState)
 			return
 		}
 		now := time.Now()
@@ -67,35 +69,47 @@ func (q *Queue[T]) Scan(ctx context.Context, state ItemState) iter.Seq2[QueuedIt
 func (q *Queue[T]) scanPages(ctx context.Context, states []dispatch.State, now time.Time, visit func(QueuedItem[T]) bool) error {
 	claimed := map[string]bool{} // these items often move on to a later state
 	for page, err := range q.client.itemPages(ctx, dispatch.Page{Queue: q.name, Now: now}, states) {
-		var claims []driver.Entry
+		var claims *queueModel
 		if err == nil && page.state == dispatch.Claimed {
-			claims, err = q.client.list(ctx, q.scope(driver.SpaceClaim))
+			claims, err = q.readClaims(ctx)
 		}
 		if err != nil {
 			return err
 		}
-		m := newQueueModel()
-		for _, e := range claims {
-			m.put(e, itemID(e.Queue.Name))
-		}
 		for _, e := range page.items {
-			rec, id := readRecord(e), itemID(e.Queue.Name)
-			if claimed[id] {
+			item := decodeItem[T](e, claims)
+			if claimed[item.ID] {
 				continue
 			}
 			if page.state == dispatch.Claimed {
-				claimed[id] = true
+				claimed[item.ID] = true
 			}
-			info := rec.info(id)
-			if workers := m.claims[id]; workers != nil {
-				info.setWorker(workers.Entries()[0])
-			}
-			if !visit(newQueuedItem[T](info, rec)) {
+			if !visit(item) {
 				return nil
 			}
 		}
 	}
 	return nil
+}
+
+// readClaims returns a model that has only the queue's claims.
+func (q *Queue[T]) readClaims(ctx context.Context) (*queueModel, error) {
+	claims, err := q.client.list(ctx, q.scope(driver.SpaceClaim))
+	m := newQueueModel()
+	for _, e := range claims {
+		m.put(e, itemID(e.Queue.Name))
+	}
+	return m, err
+}
+
+// decodeItem returns a stored item with its worker from m, which may be nil.
+func decodeItem[T any](e driver.Entry, m *queueModel) QueuedItem[T] {
+	rec, id := readRecord(e), itemID(e.Queue.Name)
+	info := rec.info(id)
+	if m != nil && m.claims[id] != nil {
+		info.setWorker(m.claims[id].Entries()[0])
+	}
+	return newQueuedItem[T](info, rec)
 }
 
 type itemPage struct {
@@ -114,16 +128,11 @@ func (c *Client) itemPages(ctx context.Context, request dispatch.Page, states []
 		for _, request.State = range states {
 			request.Limit = firstPageItems
 			for more := true; more; more = request.Cursor != "" {
-				unsupported := false
-				items, err := readUntilClosed(ctx, c, func(ctx context.Context) (items []driver.Entry, err error) {
-					items, request.Cursor, err = c.store.inspector.PageItems(ctx, request)
-					unsupported = errors.Is(err, dispatch.ErrUnsupported)
-					return items, err
-				})
-				if unsupported && !started {
+				items, next, err := c.readPage(ctx, request)
+				if errors.Is(err, dispatch.ErrUnsupported) && !started {
 					err = errNotPaged
 				}
-				if err == nil && len(items) == 0 {
+				if request.Cursor = next; err == nil && len(items) == 0 {
 					continue
 				}
 				if !yield(itemPage{request.State, items}, err) || err != nil {
@@ -133,6 +142,15 @@ func (c *Client) itemPages(ctx context.Context, request dispatch.Page, states []
 			}
 		}
 	}
+}
+
+// readPage returns one page and the cursor after it.
+func (c *Client) readPage(ctx context.Context, request dispatch.Page) (items []driver.Entry, next string, err error) {
+	items, err = readUntilClosed(ctx, c, func(ctx context.Context) (items []driver.Entry, err error) {
+		items, next, err = c.store.inspector.PageItems(ctx, request)
+		return items, err
+	})
+	return items, next, err
 }
 
 // checkPaged returns errNotPaged unless the queue is large and the store may have pages.
