@@ -84,7 +84,7 @@ func TestBrowserFiltersByKind(t *testing.T) {
 	list.waitFor("location.pathname === '/object' && " + isLive)
 	require.Equal(t, "queue", list.eval("document.querySelector('.title .tag').innerText"))
 	list.press("j", "j", "j", "j", "j")
-	require.Equal(t, "t1", list.eval("document.activeElement.dataset.key"), "the focus moves from the items to the workers")
+	require.Contains(t, list.eval("document.activeElement.innerText"), "mail-2", "the focus moves from the items to the workers")
 }
 
 func TestBrowserFiltersByKindWithoutScript(t *testing.T) {
@@ -98,7 +98,7 @@ func TestBrowserFiltersByKindWithoutScript(t *testing.T) {
 	page.waitFor("location.pathname === '/object'")
 	text := collapseSpace(page.eval("document.body.innerText"))
 	require.Contains(t, text, "taken-1")
-	require.Contains(t, text, "due in")
+	require.Contains(t, text, "due at")
 	require.Contains(t, text, "UTC")
 }
 

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -35,14 +37,16 @@ func TestBrowserSelectionAndPreviewsSurviveUpdates(t *testing.T) {
 
 	put("c", "third")
 	must(q.Put(ctx, "urgent", &recipes.PutOptions{ID: "dead", Priority: 1}))
-	require.NoError(t, must(q.Take(ctx)).Fail(ctx, 0, recipes.Failure{Error: "no host"})) // adds a table above the first
-	page.waitFor("document.querySelectorAll('.item-group').length === 2 && " + previewOf("c") + ` === '"third"'`)
+	require.NoError(t, must(q.Take(ctx)).Fail(ctx, 0, recipes.Failure{Error: "no host"})) // adds the errors above the table
+	page.waitFor("document.querySelector('.reasons') && " + previewOf("c") + ` === '"third"'`)
 	require.Equal(t, "a,b", page.eval(checkedItems), "a new row must not be selected")
 	require.Equal(t, "true", page.eval("String(document.activeElement.indeterminate)"))
 	require.Contains(t, page.eval(previewOf("a")), "first")
 	require.Equal(t, "null", page.eval("String(document.querySelector('[data-item=a]').shadowRoot.querySelector('b'))"))
+	page.typeInto("#find", "sec")
 	put("b", "replaced")
 	page.waitFor(previewOf("b") + ` === '"replaced"'`)
+	require.Equal(t, "sec", page.eval("document.activeElement.value"))
 	page.checkAccessibility()
 
 	page.click(".acts [value=delete]")
@@ -77,4 +81,46 @@ func TestBrowserRequeueFromQueuesSection(t *testing.T) {
 	page.click(".buttons button")
 	page.waitFor(isLive + " && document.querySelector('.done')")
 	require.Empty(t, must(q.DeadLetters(t.Context())))
+}
+
+// TestBrowserFindsCustomersItem goes from the overview to an item's page with three clicks.
+func TestBrowserFindsCustomersItem(t *testing.T) {
+	t.Parallel()
+	browser, s := startBrowser(t), newFixture(t, &Options{AllowChanges: true})
+	ids := putOrders(t, s.client, soak.Or(2000, 100_000))
+	wanted := ids[len(ids)-1]
+	s.waitForTextAs("", mailsPage, fmt.Sprint("All ", len(ids)))
+	page := browser.openTab()
+	page.openLive(s.url)
+	page.click(".sections a[href*=queues]")
+	page.waitFor(isLive + " && document.querySelector('.flows')")
+	page.click(".flows a[href*=mails]")
+	page.waitFor(isLive + " && " + rowElement(ids[0]))
+	page.checkAccessibility()
+	page.press("/")
+	page.waitFor("document.activeElement.id === 'find'")
+	page.do(command(input.InsertText, input.InsertTextParams{Text: " MÜLLER"}))
+	page.press("\r")
+	page.waitFor(isLive + " && document.querySelector('mark')?.innerText === 'Müller'")
+	page.checkAccessibility()
+
+	require.NoError(t, openQueue(s.client, "mails").Remove(t.Context(), ids[0]))
+	page.waitFor(fmt.Sprintf("document.querySelector('.item-tabs b').innerText === '%d'", len(ids)-1))
+	require.Equal(t, []string{wanted}, listedItems(page.eval("document.body.innerHTML")), "an update keeps the results")
+	page.click(".c-item a")
+	page.waitFor(fmt.Sprintf("document.querySelector('h1')?.innerText === %q && document.querySelector('[href*=delete]')", wanted))
+}
+
+func TestBrowserItemListWithoutScript(t *testing.T) {
+	t.Parallel()
+	page := startBrowser(t).openTab(withoutScript())
+	s, _ := newPagedFixture(t, &Options{AllowChanges: true}, nil)
+	page.open(s.url + mailsPage)
+	page.click(".item-tabs [href*=ready]")
+	page.waitFor("location.search.includes('state=ready') && document.querySelector('[rel=next]')")
+	page.click("[rel=next]")
+	page.waitFor(rowElement("order-50") + " && !" + rowElement("order-49"))
+	page.typeInto("#find", "c7@")
+	page.click(".item-tools button")
+	page.waitFor(rowElement("order-7") + " && document.body.innerText.includes('1 match in 1049 ready items')")
 }

@@ -5,12 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/labstack/echo/v4"
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/console/internal/redact"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/recipes"
@@ -25,7 +27,7 @@ var (
 	errNoItemReads  = errors.New("the backend's client cannot read items")
 )
 
-// itemPage reads an item from its backend, because the model contains neither the values nor the output of work.
+// itemPage shows an item. It reads the backend if the model lacks the item, or if the user may see its value.
 func (c *Console) itemPage(ec echo.Context) error {
 	user, name, id := principalOf(ec), ec.QueryParam("name"), ec.QueryParam("id")
 	b, ok := user.pages.Model.Backend(ec.QueryParam("backend"))
@@ -33,26 +35,44 @@ func (c *Console) itemPage(ec echo.Context) error {
 		return errItemNotFound
 	}
 	page := ui.ItemPage{Backend: b, Queue: name, ID: id, ActionRefusal: c.buttonRefusal(user, b.Name, name)}
-	if refusal := user.check(access.SeeValues, b.Name, name); refusal != "" {
+	refusal := user.check(access.SeeValues, b.Name, name)
+	if refusal != "" {
 		page.Refusal = "The item's value and errors are hidden. " + refusal
-		return writePage(ec, http.StatusOK, c.renderer(ec).Item(page))
 	}
-	ctx, cancel := context.WithTimeout(ec.Request().Context(), itemTimeout)
-	defer cancel()
-	q, err := c.openQueue(ctx, b, name)
-	if errors.Is(err, errNoItemReads) {
-		page.Refusal = noItemReadsMessage
-		return writePage(ec, http.StatusOK, c.renderer(ec).Item(page))
-	} else if err != nil {
-		return err
+	s, _ := user.pages.Model.Object(b.Name, recipes.Object{Kind: recipes.KindQueue, Name: name}).Object.State.(recipes.QueueState)
+	if i := slices.IndexFunc(s.Items, func(item *recipes.ItemInfo) bool { return item.ID == id }); i >= 0 {
+		page.Item.ItemInfo = *s.Items[i]
 	}
-	switch page.Item, err = q.Item(ctx, id); {
-	case isMissingItem(err):
-		return echo.NewHTTPError(http.StatusNotFound, "This item is no longer in the queue. It was completed or removed.")
-	case err != nil:
-		return echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: "+human.Escape(err.Error(), 300))
+	if refusal == "" || page.Item.ID == "" && s.Omitted != nil {
+		switch item, err := c.readItem(ec.Request().Context(), b, name, id); {
+		case errors.Is(err, errNoItemReads):
+			page.Refusal = noItemReadsMessage
+		case err != nil:
+			return err
+		case refusal != "":
+			page.Item = redact.Item(item)
+		default:
+			page.Item = item
+		}
 	}
 	return writePage(ec, http.StatusOK, c.renderer(ec).Item(page))
+}
+
+// readItem reads an item from its backend. The error is errNoItemReads or an [echo.HTTPError].
+func (c *Console) readItem(ctx context.Context, b live.Backend, name, id string) (item recipes.QueuedItem[json.RawMessage], _ error) {
+	ctx, cancel := context.WithTimeout(ctx, itemTimeout)
+	defer cancel()
+	q, err := c.openQueue(ctx, b, name)
+	if err != nil {
+		return item, err
+	}
+	switch item, err = q.Item(ctx, id); {
+	case isMissingItem(err):
+		return item, echo.NewHTTPError(http.StatusNotFound, "This item is no longer in the queue. It was completed or removed.")
+	case err != nil:
+		return item, echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: "+human.Escape(err.Error(), 300))
+	}
+	return item, nil
 }
 
 // openQueue returns a queue for reading items. The error is errNoItemReads or an [echo.HTTPError].

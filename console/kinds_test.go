@@ -264,7 +264,7 @@ func TestPageOfEachKind(t *testing.T) {
 		"mutex&name=job":            {"State held", "1 holder app app-1 7"},
 		"boss&name=boss":            {"State held", "1 holder app app-2 7"},
 		"group&name=web":            {"Members 2", "1 app web-2 7 {&#34;addr&#34;:&#34;10.0.0.2&#34;}", "2 app web-3 7 – "},
-		"queue&name=mail":           {"Ready 1 Delayed 1 Taken 1 Dead 1 Idle workers 1", "ready-1 ready 4 0 ", "delayed-1 delayed 0 0", "due in", "taken-1 taken 0 2 ", "app mail-1 7", "dead-1 dead 0 0", "poison message", "1 waiting app mail-2 7"},
+		"queue&name=mail":           {"All 4 Ready 1 Delayed 1 Taken 1 Dead 1", "ready-1 ready 4 0 ", "delayed-1 due in", "UTC delayed 0 0", "taken-1 app mail-1 7 taken 0 2 ", "dead-1 poison message dead 0 0", "app mail-2 7 1"},
 		"register&name=config":      {"Version 30", "Updated by app adm-1 7", "{ &#34;limit&#34;: 20, &#34;hosts&#34;: ["},
 		"counter&name=builds":       {"Count 42", "Version 31", "Updated by app ci-1 7"},
 		"latch&name=ready":          {"State closed", "Counted down 2 of 5", "Updated by app web-4 7", "counted down 3 more times"},
@@ -307,14 +307,17 @@ func TestStreamUpdatesQueuesAndKindCounts(t *testing.T) {
 	queue := subscribe(t, url, "view=object&backend=etcd&kind=queue&name=mail")
 	list.next()
 	queue.next()
-	require.Contains(t, textOf(queue.parts["object"]), "Ready 1 Delayed 1 Taken 1 Dead 1")
+	waitForTabs := func(text string) {
+		queue.readUntil(func() bool { return strings.Contains(textOf(queue.parts["item-tabs"]), text) })
+	}
+	waitForTabs("Ready 1 Delayed 1 Taken 1 Dead 1")
 
 	claim := putMember(driver.SpaceClaim, "mail"+driver.PartSeparator+"ready-1", "c2", 50, recipes.KindQueue, "", appOn("mail-2"))
 	s.emit(t, claim)
-	queue.waitForText("Ready 0 Delayed 1 Taken 2 Dead 1")
+	waitForTabs("Ready 0 Delayed 1 Taken 2 Dead 1")
 	list.readUntil(func() bool { return strings.Contains(list.rows["etcd/queue/mail"], "1 delayed, 2 taken, 1 dead") })
 	s.emit(t, deletionOf(putItem("ready-1", 20, "", appOn("")))) // acknowledged
-	queue.waitForText("Ready 0 Delayed 1 Taken 1 Dead 1")
+	waitForTabs("Ready 0 Delayed 1 Taken 1 Dead 1")
 
 	s.emit(t, putPause(51, appOn("adm-3")))
 	queue.waitForText("Resumes manually Paused by app adm-3")

@@ -17,7 +17,6 @@ import (
 const (
 	recentHoldsTimeout = 2 * time.Second // an object's page works without its history
 	maxRecentHolds     = 256
-	maxErrorClass      = 1000 // bytes; no dead letter has a longer error
 )
 
 // parseObjectView returns the object that a request selects, if the user may see it. The kind defaults to lock.
@@ -38,8 +37,7 @@ func parseObjectView(ec echo.Context) (ui.View, error) {
 	}); err != nil {
 		return ui.View{}, err
 	}
-	class := ec.QueryParam("error")
-	return ui.View{Backend: b.Name, Object: o, ShowAll: ec.QueryParam("show") == "all", ErrorClass: class[:min(len(class), maxErrorClass)]}, nil
+	return ui.View{Backend: b.Name, Object: o, ShowAll: ec.QueryParam("show") == "all"}, nil
 }
 
 func (c *Console) objectPage(ec echo.Context) error {
@@ -47,8 +45,12 @@ func (c *Console) objectPage(ec echo.Context) error {
 	if err != nil {
 		return err
 	}
+	if v.Items, err = parseItemQuery(ec, v); err != nil {
+		return err
+	}
 	v.Viewer = c.newViewer(ec, v)
-	return writePage(ec, http.StatusOK, c.renderer(ec).Object(v, ec.QueryParams()))
+	items := c.readItems(ec, v)
+	return writePage(ec, http.StatusOK, c.renderer(ec).Object(v, ec.QueryParams(), items))
 }
 
 // newViewer returns the viewer for a request for an object's page or its update stream.

@@ -45,8 +45,9 @@ var (
 
 	listParams = paramSpec{single: []string{"q", "cluster", "backend"}, repeatable: []string{"kind"}}.
 			mistaking("q", "name", "prefix", "search", "query", "filter").mistaking("kind", "type")
-	backendParams     = paramSpec{single: []string{"backend", "cluster"}} // see parseBackendFilter
-	objectParams      = paramSpec{single: []string{"backend", "kind", "name", "error"}}.mistaking("kind", "type")
+	backendParams = paramSpec{single: []string{"backend", "cluster"}} // see parseBackendFilter
+	objectParams  = paramSpec{single: []string{"backend", "kind", "name", "error", "state", "q", "cursor"}}.
+			mistaking("kind", "type").mistaking("q", "search", "query").mistaking("state", "tab")
 	acknowledgeParams = paramSpec{single: []string{"do", "reason", "for", "hours"}, repeatable: []string{"id"}}.mistaking("for", expiryNames...)
 
 	// queryParams holds the specs of GET routes by path. parseHistoryQuery also refuses all unknown parameters.
@@ -146,7 +147,7 @@ func actionParams(r *action.Request) paramSpec {
 		s = s.mistaking("", expiryNames...)
 	case a.SelectsItems: // without "item", it applies to all dead letters
 		s.repeatable = []string{"item", "seen"}
-		s = s.mistaking("item", itemNames...).mistaking("error", "last_error").mistaking("", "limit", "count")
+		s = s.mistaking("item", itemNames...).mistaking("error", "last_error").mistaking("", "limit", "count", "q", "search")
 	case r.Object.Kind == recipes.KindQueue: // it applies to the whole queue
 		s = s.mistaking("", itemNames...)
 	}

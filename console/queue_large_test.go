@@ -48,9 +48,11 @@ func TestLargeQueue(t *testing.T) {
 	awaitLive(t, s.c)
 
 	_, page := get(t, s.url+"/object?backend=mem&kind=queue&name=mails")
-	for _, want := range []string{"300 items are ready", "100 more not shown", "805 more not shown", "cover the first", "lockctl queue ls mails"} {
+	for _, want := range []string{"300 items are ready", "50 of 1305 items", "among the first 1000"} {
 		require.Contains(t, page, want)
 	}
+	_, page = get(t, s.url+mailsPage+"&error=refused")
+	require.Equal(t, []string{"0301", "1302", "1303"}, listedItems(page))
 	_, page = get(t, s.url+"/api/objects")
 	require.Contains(t, page, `"tally":{"dead":1005,"ready":300}`)
 	require.Contains(t, page, "bounced")

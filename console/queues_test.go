@@ -201,7 +201,7 @@ func TestPreviews(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled, "a request must not wait for a slot beyond its deadline")
 }
 
-func TestDeadLetterPageOffersActions(t *testing.T) {
+func TestItemPageOffersActions(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, queueRoles())
 	q := openQueue(s.client, "mails")
@@ -217,7 +217,9 @@ func TestDeadLetterPageOffersActions(t *testing.T) {
 	response, body := s.postForm("/act", setPairs(form, []string{"reason", "fixed"}), "X-Forwarded-User", "ann", "X-Forwarded-Groups", "support")
 	require.Equal(t, http.StatusSeeOther, response.code, body)
 	require.Len(t, must(q.DeadLetters(t.Context())), 1)
-	require.NotContains(t, s.waitForTextAs("sre", path, "State ready"), "Requeue…")
+	require.NotContains(t, s.waitForTextAs("sre", path, "State ready", "Delete…"), "Requeue…")
+	must(q.Take(t.Context()))
+	require.NotContains(t, s.waitForTextAs("sre", path, "State taken", "cannot be deleted"), "/act?")
 }
 
 // TestDeadLetterReasonReachesOnlyThoseWhoMaySeeIt checks pages, the API and notifications in each mode.

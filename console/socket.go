@@ -44,6 +44,9 @@ func (c *Console) socket(ec echo.Context) error {
 		if err != nil {
 			return err
 		}
+		if v.Items, err = parseItemQuery(ec, v); err != nil {
+			return err
+		}
 		v.Selected = selected.Name
 		v.Viewer = c.newViewer(ec, v)
 		client.Feed, client.LargeUpdate = stream.NewViewFeed(user.pages, v, revision), v.ShowAll

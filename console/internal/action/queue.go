@@ -27,12 +27,18 @@ var queueActions = []*Action{
 			isDead := func(item *recipes.ItemInfo) bool { return item.Dead != "" }
 			return unless(slices.ContainsFunc(queueState(o).Items, isDead), "This queue has no dead letters.")
 		},
-		Describe: fixed[*Request]("The dead letters are returned to the queue, and their attempt counts are reset."),
+		Describe: describeItems("The dead letters are returned to the queue, and their attempt counts are reset."),
 		Fields:   itemFields,
 		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 			s, err := selectedItems(ctx, c, r)
 			if err != nil {
 				return Outcome{}, err
+			}
+			// The form stated how many dead letters have this error. For a large queue, it stated only a minimum.
+			if r.Form.Get("error") != "" && r.Form.Has("seen") && queueState(r.Object).Omitted[recipes.ItemDead] == 0 {
+				if err := s.checkSeen(r, "requeued"); err != nil {
+					return Outcome{}, err
+				}
 			}
 			return sweep(ctx, c, r, recipes.ActRequeue, s)
 		},
@@ -47,14 +53,14 @@ var queueActions = []*Action{
 		Unavailable: func(o recipes.Object, _ time.Time) string {
 			return unless(queueState(o).Total() > 0, "This queue has no items.")
 		},
-		Describe: fixed[*Request]("The items are deleted permanently. Items that a worker has claimed are not deleted."),
+		Describe: describeItems("The items are deleted permanently. Items that a worker has claimed are not deleted."),
 		Fields:   itemFields,
 		Run: func(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 			s, err := selectedItems(ctx, c, r)
 			if err != nil {
 				return Outcome{}, err
 			}
-			if err := s.checkSeen(r); err != nil {
+			if err := s.checkSeen(r, "deleted"); err != nil {
 				return Outcome{}, err
 			}
 			return sweep(ctx, c, r, recipes.ActRemove, s)
@@ -110,11 +116,28 @@ func queueState(o recipes.Object) recipes.QueueState {
 	return s
 }
 
+// AppliesToItem reports whether the action can change a queue item in the given state.
+func (a *Action) AppliesToItem(state recipes.ItemState) bool {
+	return a.SelectsItems && (state == recipes.ItemDead || a.Permission == access.Delete && state != recipes.ItemTaken)
+}
+
+func describeItems(effect string) func(*Request) string {
+	return func(r *Request) string {
+		if lacksSelection(r) {
+			return noSelectionMessage
+		}
+		return effect
+	}
+}
+
 // itemFields confirms the checked items, or lets the user choose dead letters if no item was checked.
 func itemFields(r *Request) []Field {
 	const maxGroups = 50
 	if ids := r.Form["item"]; len(ids) > 0 {
 		return []Field{SelectedItems{ids}}
+	}
+	if lacksSelection(r) {
+		return []Field{Hidden{CheckedOnly, "1"}}
 	}
 	omitted := queueState(r.Object).Omitted[recipes.ItemDead]
 	groups, counts := []DeadLetterGroup{{Count: omitted}}, map[string]int{}
@@ -170,6 +193,9 @@ func sweepMessage(verb string, o Outcome) string {
 func itemsCommand(r *Request, subcommand string) string {
 	if ids := r.Form["item"]; len(ids) > 0 {
 		return r.command(subcommand, r.withReason(), ids...)
+	}
+	if lacksSelection(r) {
+		return r.command(subcommand, r.withReason(), "ID")
 	}
 	condition := `.state == "dead"`
 	if wanted := r.Form.Get("error"); strings.Contains(wanted, "…") {

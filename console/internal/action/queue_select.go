@@ -18,6 +18,14 @@ const (
 	maxScanTime = Timeout / 3
 )
 
+// CheckedOnly is the form field that limits an action to the checked items, even if there are none. A list sets it if it
+// excludes dead letters that the action would otherwise apply to.
+const CheckedOnly = "checked"
+
+const noSelectionMessage = "No items are selected. Go back to the list, and select the items to act on."
+
+func lacksSelection(r *Request) bool { return r.Form.Has(CheckedOnly) && len(r.Form["item"]) == 0 }
+
 // A selection is the items that an action applies to.
 type selection struct {
 	ids    []string
@@ -28,6 +36,9 @@ type selection struct {
 func selectedItems(ctx context.Context, c *operate.Client, r *Request) (s selection, _ error) {
 	if s.ids = r.Form["item"]; len(s.ids) > 0 {
 		return s, nil
+	}
+	if lacksSelection(r) {
+		return s, invalid("item", noSelectionMessage)
 	}
 	queues, err := c.Recipes.Objects(ctx, recipes.Filter{
 		Kinds: []recipes.Kind{recipes.KindQueue}, Name: r.Object.Name, SummarizeAbove: recipes.LargeQueue,
@@ -76,9 +87,9 @@ func matchingLetters(r *Request, queue recipes.Object) (ids []string) {
 	return ids
 }
 
-// checkSeen refuses to delete more dead letters than the form showed. If the form had no exact count for the chosen error,
+// checkSeen refuses to change more dead letters than the form showed. If the form had no exact count for the chosen error,
 // the total must not have grown.
-func (s selection) checkSeen(r *Request) error {
+func (s selection) checkSeen(r *Request, done string) error {
 	if len(r.Form["item"]) > 0 {
 		return nil
 	}
@@ -87,7 +98,7 @@ func (s selection) checkSeen(r *Request) error {
 		what, n, class = "dead letters", max(n, queue.Count(time.Now())[recipes.ItemDead]), ""
 	}
 	if n > seenLetters(r, class) {
-		return errorf(Conflict, "The number of %s has grown to %d since the page was loaded. Nothing was deleted.", what, n)
+		return errorf(Conflict, "The number of %s has grown to %d since the page was loaded. Nothing was %s.", what, n, done)
 	}
 	return nil
 }

@@ -132,6 +132,11 @@ func redactJob(o recipes.Object, stored json.RawMessage, keep func(job.Attempt) 
 	return data
 }
 
+// Item removes the value and the errors of an item that was read from its backend.
+func Item(item recipes.QueuedItem[json.RawMessage]) recipes.QueuedItem[json.RawMessage] {
+	return recipes.QueuedItem[json.RawMessage]{ItemInfo: redactItem(item.ItemInfo)}
+}
+
 // redactItem removes why an item failed. In ItemInfo.Dead, a colon is followed by the worker's error or by a decoding
 // error, which can quote the item's value.
 func redactItem(item recipes.ItemInfo) recipes.ItemInfo {

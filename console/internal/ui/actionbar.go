@@ -28,12 +28,12 @@ func newActionBar(site Site, v View, s *live.Snapshot, now time.Time) (bar actio
 	o := v.objectOf(s)
 	base, object := site.Base+ActionPath, objectQuery(v.Backend, o)
 	for _, a := range action.For(o.Kind, *s.Backend) {
-		if !a.HasButton(o) {
+		if !a.HasButton(o) || a.SelectsItems && v.Items.State != "" && !a.AppliesToItem(v.Items.State) {
 			continue
 		}
 		refusal, unavailable := v.Viewer.Refusal(a), a.WhyUnavailable(o, now)
 		if a.SelectsItems && refusal == "" {
-			bar.ItemsForm = base + "?preview=1&" + object + errorQuery(v.ErrorClass)
+			bar.ItemsForm = base + "?preview=1&" + object + v.Items.actionParameters()
 		}
 		if unavailable != "" && (!a.KeepsButton || o.Gone()) {
 			continue

@@ -8,43 +8,44 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const maxErrorGroups = 20 // error classes on a queue's page
+// maxGroupedLetters bounds the cost of grouping, which each update of each open page repeats.
+const maxGroupedLetters = 10_000
+
+// maxErrorGroups holds the number of error classes on each tab of a queue's page.
+var maxErrorGroups = map[recipes.ItemState]int{"": 3, recipes.ItemDead: 20}
 
 // An errorGroup summarizes the dead letters that have the same error class.
 type errorGroup struct {
-	Text  safeText
+	Text  string // not escaped
 	Count int
-	Href  string // the URL of the queue's page, filtered by this error
+	Query ItemQuery // selects the group
 }
 
-// groupDeadLetters sets m.ErrorGroups and returns the dead letters grouped by error class, largest group first. If
-// errorClass is set, it instead sets m.ErrorFilter and returns only the matching dead letters.
-func (m *detailModel) groupDeadLetters(dead []*recipes.ItemInfo, errorClass string) []*recipes.ItemInfo {
-	byClass := map[string][]*recipes.ItemInfo{}
-	var keys []string
-	for _, item := range dead {
-		key := action.ErrorClass(item.LastError)
-		if byClass[key] == nil {
-			keys = append(keys, key)
-		}
-		byClass[key] = append(byClass[key], item)
+// errorGroups returns the largest groups of the model's dead letters, if the page shows them, and the number of other groups.
+func (m queueModel) errorGroups() (groups []*errorGroup, more int) {
+	limit := maxErrorGroups[m.Query.State]
+	if limit == 0 || m.Query.Filtered() || m.Query.Cursor != "" {
+		return nil, 0
 	}
-	slices.SortStableFunc(keys, func(a, b string) int { return cmp.Compare(len(byClass[b]), len(byClass[a])) })
-	if errorClass != "" {
-		m.ErrorFilter = newText(errorClass)
-		return slices.DeleteFunc(dead, func(item *recipes.ItemInfo) bool { return !action.ErrorMatches(item.LastError, errorClass) })
-	}
-	dead = dead[:0]
-	for _, key := range keys {
-		dead = append(dead, byClass[key]...)
-		if key == "" || len(m.ErrorGroups) == maxErrorGroups {
-			continue
+	byClass := map[string]*errorGroup{}
+	for _, item := range m.groupedLetters() {
+		switch class := action.ErrorClass(item.LastError); {
+		case class == "":
+		case byClass[class] == nil:
+			group := &errorGroup{Text: item.LastError, Count: 1}
+			group.Query.ErrorClass = class
+			byClass[class], groups = group, append(groups, group)
+		default:
+			byClass[class].Text = class
+			byClass[class].Count++
 		}
-		group := errorGroup{Text: newText(key), Count: len(byClass[key]), Href: "?" + objectQuery(m.Backend.Name, m.Object) + errorQuery(key)}
-		if group.Count == 1 {
-			group.Text = newText(byClass[key][0].LastError)
-		}
-		m.ErrorGroups = append(m.ErrorGroups, group)
 	}
-	return dead
+	slices.SortStableFunc(groups, func(a, b *errorGroup) int { return cmp.Compare(b.Count, a.Count) })
+	return groups[:min(limit, len(groups))], max(0, len(groups)-limit)
+}
+
+// groupedLetters returns the first dead letters in the model, where they follow all other items.
+func (m queueModel) groupedLetters() []*recipes.ItemInfo {
+	listed := m.count(recipes.ItemDead) - m.backlog().Omitted[recipes.ItemDead]
+	return m.items()[len(m.items())-listed:][:min(listed, maxGroupedLetters)]
 }

@@ -23,30 +23,11 @@ type detailModel struct {
 	live.Activity
 	limit       int // the maximum number of rows in each table
 	EntryRows   []entryView
-	MoreEntries int       // entries beyond the limit
-	Items       itemsView // a queue's items, except for dead letters
-	Dead        itemsView
-	ErrorGroups []errorGroup // of the dead letters
-	ErrorFilter safeText     // if set, only the dead letters with this error are shown
-	Keys        []safeText   // the latest keys of a Once
-	MoreKeys    int          // keys beyond the limit
+	MoreEntries int        // entries beyond the limit
+	Keys        []safeText // the latest keys of a Once
+	MoreKeys    int        // keys beyond the limit
 
 	Document string // a register's formatted value
-}
-
-// itemsView is a table of work queue items.
-type itemsView struct {
-	Items   []itemView
-	More    int // items beyond the limit
-	Omitted int // further items that the console has not read, because the queue is large
-}
-
-func (v *itemsView) add(item *recipes.ItemInfo, now time.Time, limit int) {
-	if len(v.Items) < limit {
-		v.Items = append(v.Items, newItemView(item, now))
-	} else {
-		v.More++
-	}
 }
 
 // entryView is a row in the table of holders, waiters or members.
@@ -68,40 +49,21 @@ type entryView struct {
 	Metadata safeText // a group member's metadata
 }
 
-// itemView is a work queue item, ready for display.
-type itemView struct {
-	RawID      string // the unescaped ID; "" if it contains characters that a form can't submit
-	ID         safeText
-	Key        string
-	State      string
-	Priority   int
-	Attempts   int
-	By         ownerView
-	At         time.Time
-	Due        time.Time
-	Worker     *ownerView
-	Follows    bool // Worker has claimed the previous version of the item
-	DeadReason safeText
-	Href       string // the URL of the item's page, or ""
-}
-
-func newDetailModel(site Site, s *live.Snapshot, now time.Time, limit int, errorClass string) detailModel {
+func newDetailModel(_ Site, s *live.Snapshot, now time.Time, limit int, _ string) detailModel {
 	o := s.Object
 	m := detailModel{
 		objectView: newObjectView(o, now), Name: newText(o.Name), Backend: *s.Backend, Stale: s.Stale, Activity: s.Activity,
 		limit: limit,
 	}
-	entries := o.Entries
-	first := 0
-	if o.Kind == recipes.KindQueue { // workers are shown beside their items
-		first = o.Holding
-		entries = o.Waiters()
+	if o.Kind == recipes.KindQueue { // see queueModel
+		return m
 	}
+	entries := o.Entries
 	m.MoreEntries = max(0, len(entries)-limit)
 	entries = entries[:min(limit, len(entries))]
 	candidates := election.Candidates(recipes.Object{Entries: entries})
 	for i, e := range entries {
-		v := newEntryView(o, first+i, e)
+		v := newEntryView(o, i, e)
 		switch o.Kind {
 		case recipes.KindElection:
 			v.Number = candidates[i].Priority
@@ -115,26 +77,6 @@ func newDetailModel(site Site, s *live.Snapshot, now time.Time, limit int, error
 	}
 	if o.Kind == recipes.KindRegister {
 		m.Document = m.document()
-	}
-	var dead []*recipes.ItemInfo
-	for _, item := range m.items() {
-		if item.State(now) == recipes.ItemDead {
-			dead = append(dead, item)
-		} else {
-			m.Items.add(item, now, limit)
-		}
-	}
-	for _, item := range m.groupDeadLetters(dead, errorClass) {
-		m.Dead.add(item, now, limit)
-	}
-	m.Dead.Omitted = m.backlog().Omitted[recipes.ItemDead]
-	m.Items.Omitted = m.backlog().Total() - len(m.items()) - m.Dead.Omitted
-	for _, v := range []itemsView{m.Items, m.Dead} {
-		for i := range v.Items {
-			if id := v.Items[i].RawID; id != "" {
-				v.Items[i].Href = site.item(s.Backend.Name, o.Name, id)
-			}
-		}
 	}
 	keys := m.keys()
 	m.MoreKeys = max(0, len(keys)-limit)
@@ -150,10 +92,7 @@ func newEntryView(o recipes.Object, i int, e recipes.Entry) entryView {
 		Owner: entryOwner(e), Since: e.Since, Session: newText(e.Session), Token: statejson.Token(e.Token), Part: newText(e.Part),
 		Expires: e.Expires(), Build: e.Build(), HoldID: newText(e.HoldID()),
 	}
-	switch {
-	case o.Kind == recipes.KindQueue:
-		v.Position = i - o.Holding + 1
-	case live.IsLock(o.Kind) && v.Holder:
+	if live.IsLock(o.Kind) && v.Holder {
 		v.Since = o.HoldingSince[i]
 	}
 	if o.Kind == recipes.KindGroup {
@@ -169,30 +108,11 @@ func roleLabel(role recipes.Role) string {
 	return string(role)
 }
 
-func newItemView(item *recipes.ItemInfo, now time.Time) itemView {
-	v := itemView{
-		ID: newText(item.ID), Key: live.EscapeKey(item.ID), State: string(item.State(now)), Priority: item.Priority,
-		Attempts: item.Attempts, By: newOwnerView(item.By), At: item.At, Due: item.Due, DeadReason: newText(item.Dead), Follows: item.Follows,
-	}
-	// Prefer LastError, which has more detail than the error in Dead.
-	if redacted := item.WithoutError(); redacted.Dead != item.Dead && item.LastError != "" {
-		v.DeadReason = newText(redacted.Dead + ": " + item.LastError)
-	}
-	if termtext.Escape(item.ID) == item.ID {
-		v.RawID = item.ID
-	}
-	if item.Worker != nil {
-		worker := newOwnerView(*item.Worker)
-		v.Worker = &worker
-	}
-	return v
-}
-
 func (m detailModel) class() string { return staleClass(m.Stale) }
 
 // showAllURL returns the relative URL of the same page without truncated tables.
 func (m detailModel) showAllURL() templ.SafeURL {
-	return templ.SafeURL("?" + objectQuery(m.Backend.Name, m.Object) + errorQuery(m.ErrorFilter.Full) + "&" + showAll)
+	return templ.SafeURL("?" + objectQuery(m.Backend.Name, m.Object) + "&" + showAll)
 }
 
 // waiterCount returns the number of waiters, including those beyond the limit.

@@ -20,8 +20,8 @@ import (
 type ItemPage struct {
 	Backend   live.Backend
 	Queue, ID string
-	Item      recipes.QueuedItem[json.RawMessage] // not set if Refusal is
-	Refusal   string                              // why the item is not shown, or ""
+	Item      recipes.QueuedItem[json.RawMessage] // zero if the item is unknown
+	Refusal   string                              // why its value and errors are not shown, or ""
 	// ActionRefusal returns why the button for an action is disabled, or "".
 	ActionRefusal func(*action.Action) string
 }
@@ -64,27 +64,22 @@ func (r Renderer) Item(p ItemPage) templ.Component {
 		Command: "lockctl queue show " + termtext.ShellQuote(p.Queue) + " " + termtext.ShellQuote(p.ID),
 	}
 	m.Section = SectionQueues
-	if p.Refusal == "" {
+	if p.Item.ID != "" {
 		m.Item, m.Value = newItemView(&p.Item.ItemInfo, r.Now), formatValue(p.Item.Raw)
-		for _, f := range slices.Backward(p.Item.Failures) {
-			m.Attempts = append(m.Attempts, attemptView{f, newText(f.Error), escapeLines(f.Output)})
-		}
-	} else { // the user's model has what the queue's page shows
-		s, _ := r.Pages.Model.Object(p.Backend.Name, queue).Object.State.(recipes.QueueState)
-		if i := slices.IndexFunc(s.Items, func(item *recipes.ItemInfo) bool { return item.ID == p.ID }); i >= 0 {
-			m.Item = newItemView(s.Items[i], r.Now)
-		}
 	}
-	if m.Item.State == string(recipes.ItemDead) && m.Item.RawID != "" {
-		m.Actions = r.deadLetterActions(p, queue)
+	for _, f := range slices.Backward(p.Item.Failures) {
+		m.Attempts = append(m.Attempts, attemptView{f, newText(f.Error), escapeLines(f.Output)})
+	}
+	if m.Item.RawID != "" {
+		m.Actions = r.actionsOfItem(p, queue)
 	}
 	return itemPage(m)
 }
 
-// deadLetterActions returns a button for each action that applies to selected items.
-func (r Renderer) deadLetterActions(p ItemPage, queue recipes.Object) (all []itemAction) {
+// actionsOfItem returns a button for each action that applies to the item in its current state.
+func (r Renderer) actionsOfItem(p ItemPage, queue recipes.Object) (all []itemAction) {
 	for _, a := range action.For(queue.Kind, p.Backend) {
-		if a.SelectsItems {
+		if a.AppliesToItem(p.Item.State(r.Now)) {
 			href := r.Site.Base + ActionPath + "?do=" + a.Name + "&" + objectQuery(p.Backend.Name, queue) + "&item=" + url.QueryEscape(p.ID)
 			all = append(all, itemAction{strings.TrimSuffix(a.Label, " items"), href, a.Destructive, p.ActionRefusal(a)})
 		}

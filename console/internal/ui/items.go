@@ -1,87 +1,108 @@
 package ui
 
 import (
-	"bytes"
-	"encoding/json"
-	"net/url"
+	"context"
+	"errors"
+	"fmt"
 
-	"github.com/a-h/templ"
-
+	"github.com/lockctl/lockctl/console/internal/itemsearch"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const (
-	// PreviewPath is the path that returns previews of items, relative to [Site.Base].
-	PreviewPath = "/previews"
-
-	maxPreview = 200 // characters
-)
-
-// Preview returns the start of an item's value as one line of escaped text.
-func Preview(value json.RawMessage) string {
-	var compact bytes.Buffer
-	if json.Compact(&compact, value) == nil {
-		value = compact.Bytes()
-	}
-	return human.Escape(value, maxPreview)
+// itemsModel is the data of one page of a queue's items.
+type itemsModel struct {
+	queueModel
+	itemsearch.Page
+	Rows []itemView
 }
 
-// itemScript returns the script for the item tables, if the page shows a queue.
-func (m pageModel) itemScript(v View) templ.Component {
-	switch {
-	case v.Object.Kind != recipes.KindQueue:
-		return templ.NopComponent
-	case v.Viewer.HiddenOutput != "":
-		return itemScriptTag(m, "")
-	}
-	return itemScriptTag(m, m.Site.page(PreviewPath, url.Values{"backend": {v.Backend}, "name": {v.Object.Name}}))
-}
-
-// selectable returns the number of rows that have a checkbox.
-func (v itemsView) selectable() (n int) {
-	for _, item := range v.Items {
-		if item.RawID != "" {
-			n++
+func newItemsModel(queue queueModel, page itemsearch.Page) itemsModel {
+	m, terms := itemsModel{queueModel: queue, Page: page}, itemsearch.ParseTerms(queue.Query.Text)
+	for _, item := range page.Items {
+		row := newItemView(&item.ItemInfo, m.now)
+		if row.RawID != "" {
+			row.Href = m.itemURL(row.RawID)
 		}
+		if m.hasValues() {
+			row.Value, row.Failure = excerptsOf(item, terms)
+		}
+		m.Rows = append(m.Rows, row)
 	}
-	return n
+	return m
 }
 
-// dead reports whether the table, which must not be empty, lists dead letters.
-func (v itemsView) dead() bool { return v.Items[0].State == string(recipes.ItemDead) }
+func (m itemsModel) itemURL(id string) string { return m.Site.item(m.Backend.Name, m.Object.Name, id) }
 
-func (v itemsView) selectAllLabel() string {
-	rows := human.Plural(v.selectable(), "item", "items")
-	if v.dead() {
-		rows = human.Plural(v.selectable(), "dead letter", "dead letters")
+// hasValues reports whether the rows contain values. Otherwise, items.js requests them if the user may see them.
+func (m itemsModel) hasValues() bool { return m.Query.Static && m.Query.SeesValues }
+
+// lacksValues reports whether a search should have covered values, but had only the model.
+func (m itemsModel) lacksValues() bool { return m.Query.SearchesValues() && !m.Query.Static }
+
+// incomplete reports whether the page may lack items that belong on it.
+func (m itemsModel) incomplete() bool { return m.Stopped || m.Unread > 0 || m.lacksValues() }
+
+// caption states how many items the page shows. It claims a total number of matches only if that is known.
+func (m itemsModel) caption() string {
+	q, matches := m.Query, human.Plural(len(m.Rows), "match", "matches")
+	switch total := m.count(q.State); {
+	case !q.Filtered() && total > len(m.Rows):
+		return fmt.Sprintf("%d of %s", len(m.Rows), human.Count(total, q.noun()))
+	case !q.Filtered():
+		return human.Count(len(m.Rows), q.noun())
+	case q.Cursor != "" || m.Next != "" || m.incomplete():
+		return matches + " on this page"
 	}
-	if v.hidden() > 0 {
-		rows += " shown"
-	}
-	return "Select all (" + rows + ")"
+	return matches + " in " + human.Count(m.Examined, q.noun())
 }
 
-// notSelectedNote explains what happens to the rows beyond the limit.
-func (v itemsView) notSelectedNote() string {
-	note := human.Plural(v.hidden(), "more is", "more are") + " not shown and will not be selected."
-	if v.dead() {
-		note += " To act on all dead letters, select none."
+func (m itemsModel) emptyTitle() string {
+	q, none := m.Query, "No "
+	if q.Cursor != "" {
+		none = "No more "
 	}
-	return note
+	switch {
+	case q.Filtered():
+		return none + q.noun() + "s match."
+	case m.count("") == 0:
+		return "This queue is empty."
+	}
+	return none + q.noun() + "s."
 }
 
-// hidden returns the number of items that the table does not show.
-func (v itemsView) hidden() int { return v.More + v.Omitted }
+// emptyAdvice holds the explanation of each empty tab.
+var emptyAdvice = map[recipes.ItemState]string{
+	"":                  "Items will appear here when they are enqueued.",
+	recipes.ItemReady:   "Items appear here while they wait for a worker.",
+	recipes.ItemDelayed: "Items appear here while they wait for their due time or for a retry.",
+	recipes.ItemTaken:   "Items appear here while workers process them.",
+	recipes.ItemDead:    "Items appear here when their last attempt has failed.",
+}
+
+func (m itemsModel) stoppedMessage() string {
+	noun := m.Query.noun()
+	if m.Query.Cursor != "" {
+		noun = "more " + noun
+	}
+	return fmt.Sprintf("It reached its time limit after %s of %d, with %s.",
+		human.Count(m.Examined, noun), max(m.Examined, m.count(m.Query.State)), human.Plural(len(m.Rows), "match", "matches"))
+}
+
+func (m itemsModel) errorMessage() string {
+	switch invalid := errors.Is(m.Err, recipes.ErrInvalid); {
+	case invalid && m.Stale:
+		return "The backend is unreachable."
+	case invalid:
+		return "The link to this page is invalid."
+	case errors.Is(m.Err, context.DeadlineExceeded):
+		return "The backend did not return them in time."
+	}
+	return "Cause: " + human.Escape(m.Err.Error(), human.Long) + "."
+}
 
 // listCommand returns the command that lists all items of the queue.
-func (m detailModel) listCommand() string {
+func (m itemsModel) listCommand() string {
 	return "lockctl queue ls " + termtext.ShellQuote(m.Object.Name)
-}
-
-// sampleNote explains which dead letters the error groups and the filter cover, if the queue has omitted ones.
-func (m detailModel) sampleNote() string {
-	total := m.backlog().Count(m.now)[recipes.ItemDead]
-	return "Grouping and filtering by error cover the first " + human.Plural(total-m.Dead.Omitted, "dead letter.", "dead letters.")
 }

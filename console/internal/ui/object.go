@@ -6,34 +6,37 @@ import (
 	"github.com/a-h/templ"
 
 	"github.com/lockctl/lockctl/console/internal/action"
+	"github.com/lockctl/lockctl/console/internal/itemsearch"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // objectModel is the data of an object's page.
 type objectModel struct {
 	pageModel
 	Backend string
-	History string // the URL of the history page, or ""
-	Done    string // the confirmation of the action that led to this page, or ""
-	Picks   bool   // the user can select items for an action
-	Hint    *hint  // nil if the object is known
-	Script  templ.Component
+	History string          // the URL of the history page, or ""
+	Done    string          // the confirmation of the action that led to this page, or ""
+	Hint    *hint           // nil if the object is known
+	Queue   templ.Component // nil unless the object is a queue
 }
 
 // Object returns the page of an object, which need not exist. The view must have a Viewer. The request's query may
-// contain the outcome of an action.
-func (r Renderer) Object(v View, query url.Values) templ.Component {
-	parameters := "view=object&" + objectQuery(v.Backend, v.Object)
-	if v.ShowAll {
+// contain the outcome of an action. If items is not nil, a queue's page lists them instead of the model's.
+func (r Renderer) Object(v View, query url.Values, items *itemsearch.Page) templ.Component {
+	parameters := "view=object&" + objectQuery(v.Backend, v.Object) + v.Items.parameters()
+	if v.ShowAll && v.Object.Kind != recipes.KindQueue { // an ItemQuery includes it
 		parameters += "&" + showAll
 	}
-	m := objectModel{
-		pageModel: r.livePage(newText(v.Object.Name).Shown, v, parameters+errorQuery(v.ErrorClass)),
-		Backend:   v.Backend, Hint: r.newHint(v),
+	if v.Items.Static = items != nil; v.Items.Static {
+		parameters += "&items=static"
 	}
-	m.Script = m.itemScript(v)
+	m := objectModel{pageModel: r.livePage(newText(v.Object.Name).Shown, v, parameters), Backend: v.Backend, Hint: r.newHint(v)}
 	s := r.Pages.Model.Object(v.Backend, v.Object)
 	kind := v.objectOf(s).Kind
-	m.Section, m.Done, m.Picks = sectionOf(kind), action.DoneMessage(query, kind), newActionBar(r.Site, v, s, r.Now).ItemsForm != ""
+	m.Section, m.Done = sectionOf(kind), action.DoneMessage(query, kind)
+	if v.Object.Kind == recipes.KindQueue {
+		m.Queue = queueBody(m.pageModel, newQueueModel(r.Site, s, r.Now, v), items, newActionBar(r.Site, v, s, r.Now).ItemsForm != "")
+	}
 	if v.Viewer.History != nil {
 		m.History = r.Site.history(v.Backend, v.Object)
 	}

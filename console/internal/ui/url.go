@@ -79,14 +79,6 @@ func objectQuery(backend string, o recipes.Object) string {
 	return "backend=" + url.QueryEscape(backend) + "&kind=" + url.QueryEscape(string(o.Kind)) + "&name=" + escapeName(o.Name)
 }
 
-// errorQuery returns the URL parameter that selects dead letters by their error, or "" to select all.
-func errorQuery(class string) string {
-	if class == "" {
-		return ""
-	}
-	return "&error=" + url.QueryEscape(class)
-}
-
 // escapeName is url.QueryEscape, except that it keeps slashes, which are common in names and valid in queries.
 func escapeName(name string) string { return strings.ReplaceAll(url.QueryEscape(name), "%2F", "/") }
 

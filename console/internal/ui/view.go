@@ -9,15 +9,23 @@ import (
 
 // A View selects the content of a page: one object, all problems, or (if it is zero) all objects.
 type View struct {
-	Backend    string
-	Object     recipes.Object // only Kind and Name are set
-	ShowAll    bool           // the object's tables are not truncated
-	ErrorClass string         // if set, only the dead letters with this error are shown
-	Viewer     *Viewer        // if set, the content includes the parts of an object's page that depend on the user
+	Backend string
+	Object  recipes.Object // only Kind and Name are set
+	ShowAll bool           // the object's tables are not truncated
+	Items   ItemQuery      // for a queue
+	Viewer  *Viewer        // if set, the content includes the parts of an object's page that depend on the user
 
 	Problems bool
 
 	Selected string // the backend in the page's menu, which filters its problems; "" for all
+}
+
+// rowLimit returns the maximum number of rows in each of the object's tables.
+func (v View) rowLimit() int {
+	if v.ShowAll {
+		return math.MaxInt
+	}
+	return maxTableRows
 }
 
 // objectPart returns the body of an object's page. It must be called from within read.
@@ -34,17 +42,14 @@ func (p *Pages) objectPart(tx live.Tx, v View) *Part {
 
 // detailPart returns the body of an object's page. The caller must hold p.mu.
 func (p *Pages) detailPart(s *live.Snapshot, v View) *Part {
-	limit, cached := maxTableRows, &cacheOf(s).detail
+	cached := &cacheOf(s).detail
 	if v.ShowAll {
-		limit, cached = math.MaxInt, &cacheOf(s).full
-	}
-	if v.ErrorClass != "" { // too rare to be worth caching
-		cached = new(*Part)
+		cached = &cacheOf(s).full
 	}
 	if *cached == nil {
 		*cached = newLazyPart("object", s.Revision, func() []byte {
 			return live.Recover(func() []byte {
-				return render(objectDetail(newDetailModel(p.config.Site, s, p.Model.Now(), limit, v.ErrorClass)))
+				return render(objectDetail(newDetailModel(p.config.Site, s, p.Model.Now(), v.rowLimit(), "")))
 			}, func(message string) []byte {
 				return render(malformedDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
 			})

@@ -21,7 +21,8 @@ type ViewerOptions struct {
 }
 
 // A Viewer provides the parts of an object's page that users can't share: the buttons, which depend on the user's
-// permissions, and the object's past, which depends on the history database. Each Viewer serves one page or one stream.
+// permissions, a queue's items, which depend on the URL, and the object's past, which depends on the history database.
+// Each Viewer serves one page or one stream.
 type Viewer struct {
 	ViewerOptions
 	history  func() ([]recipes.HoldRecord, error) // calls History at most once
@@ -65,10 +66,13 @@ func (p *Pages) viewerParts(tx live.Tx, v View) (parts []*Part) {
 	if bar := newActionBar(p.config.Site, v, s, p.Model.Now()); w.buttons == nil || !bar.equal(*w.buttons) {
 		w.buttons, parts = &bar, append(parts, newPart("acts", tx.Revision, actionButtons(bar)))
 	}
+	_, unseen := tx.Unseen(v.Backend, v.Object)
+	if v.Object.Kind == recipes.KindQueue {
+		return append(parts, p.queueParts(tx.Revision, s, v, unseen)...)
+	}
 	if !live.IsLock(s.Object.Kind) {
 		return parts
 	}
-	_, unseen := tx.Unseen(v.Backend, v.Object)
 	if version := newPastVersion(v.objectOf(s), s, unseen); w.past == nil || version != *w.past {
 		w.past, parts = &version, append(parts, newLazyPart("past", tx.Revision, func() []byte {
 			return live.Recover(

@@ -1,12 +1,12 @@
-// Adds "Select all" and previews of values to the item tables on a queue's page.
+// Adds "Select all" and previews of values to the item table on a queue's page.
 //
-// Live updates are shared by many users, so they contain neither. This script puts its text into shadow roots, which an
+// Live updates come from the model, so they contain neither. This script puts its text into shadow roots, which an
 // update leaves alone, and restores it in any row that an update replaces.
 'use strict';
 
 (() => {
-  const root = document.getElementById('object');
-  const previewURL = document.currentScript.dataset.previews; // "" if the user may not see values
+  const root = document.getElementById('items');
+  const previewURL = document.currentScript.dataset.previews; // "" if the user may not see values, or if the rows have them
 
   // setText also sets a tooltip, because the text may be truncated.
   function setText(element, text) {
@@ -17,23 +17,21 @@
 
   // ---- Selection. A row that appears later is never selected, because the user has not seen it.
 
-  const checkboxesOf = (group) => [...group.querySelectorAll('input[name="item"]')];
+  const checkboxes = () => [...root.querySelectorAll('input[name="item"]')];
 
   function updateSelection() {
-    for (const group of root.querySelectorAll('.item-group')) {
-      const all = checkboxesOf(group);
-      const selected = all.filter((box) => box.checked).length;
-      const control = group.querySelector('.select-all input');
-      if (!control) continue;
-      control.checked = selected > 0 && selected === all.length;
-      control.indeterminate = selected > 0 && selected < all.length;
-      setText(group.querySelector('.selected'), selected ? `${selected} selected` : '');
-    }
+    const control = root.querySelector('.select-all input');
+    if (!control) return;
+    const all = checkboxes();
+    const selected = all.filter((box) => box.checked).length;
+    control.checked = selected > 0 && selected === all.length;
+    control.indeterminate = selected > 0 && selected < all.length;
+    setText(root.querySelector('.selected'), selected ? `${selected} selected` : '');
   }
 
   root.addEventListener('change', ({ target }) => {
     if (target.matches('.select-all input')) {
-      for (const box of checkboxesOf(target.closest('.item-group'))) box.checked = target.checked;
+      for (const box of checkboxes()) box.checked = target.checked;
     }
     updateSelection();
   });
@@ -107,8 +105,13 @@
     scheduleRequest();
   }
 
+  // A search of a large queue takes seconds.
+  const search = document.querySelector('.item-tools button');
+  search.form.addEventListener('submit', () => { search.textContent = 'Searching…'; });
+  addEventListener('pagehide', () => { search.textContent = 'Search'; });
+
   root.classList.add('selectable');
-  root.classList.toggle('previews', Boolean(previewURL));
+  if (previewURL) root.classList.add('previews');
   new MutationObserver(update).observe(root, { childList: true, subtree: true, attributeFilter: ['data-put'] });
   addEventListener('pageshow', update); // the browser has restored the checkboxes by then
   if (previewURL) {

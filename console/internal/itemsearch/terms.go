@@ -1,0 +1,109 @@
+package itemsearch
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/lockctl/lockctl/recipes"
+)
+
+// Terms are the words of a search. An item matches if it contains all of them, ignoring case.
+type Terms []string
+
+// ParseTerms splits search text into words. A JSON field such as `"customer": 42` is one word.
+func ParseTerms(text string) Terms { return strings.Fields(fold(joinFields(text))) }
+
+// joinFields removes the space that some JSON encoders, and an item's page, put after the name of a field.
+func joinFields(text string) string { return strings.ReplaceAll(text, `": `, `":`) }
+
+// fold removes differences in case. It preserves the number of characters, which Locate relies on.
+func fold(text string) string {
+	return strings.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, text)
+}
+
+func (t Terms) match(item Item) bool {
+	if len(t) == 0 {
+		return true
+	}
+	texts := slices.Concat([]string{item.ID, item.Dead, item.LastError}, ValueTexts(item.Raw), FailureTexts(item.Failures))
+	all := fold(joinFields(strings.Join(texts, "\n")))
+	return !slices.ContainsFunc(t, func(word string) bool { return !strings.Contains(all, word) })
+}
+
+// Locate splits the first of the texts that contains a term around that term. If none does, match is "".
+func (t Terms) Locate(texts ...string) (before, match, after string) {
+	for _, text := range texts {
+		text = joinFields(text)
+		folded := fold(text)
+		for _, word := range t {
+			if prefix, _, ok := strings.Cut(folded, word); ok {
+				runes, start := []rune(text), utf8.RuneCountInString(prefix)
+				end := start + utf8.RuneCountInString(word)
+				return string(runes[:start]), string(runes[start:end]), string(runes[end:])
+			}
+		}
+	}
+	return "", "", ""
+}
+
+// FailureTexts returns the searched text of failed attempts.
+func FailureTexts(failures []recipes.Failure) (texts []string) {
+	for _, f := range failures {
+		texts = append(texts, f.Error, f.Output)
+	}
+	return texts
+}
+
+// ValueTexts returns the searched forms of a value, the most readable first. Encoders escape characters such as "ü", "&" and
+// "/", and do so twice if a string contains JSON.
+func ValueTexts(value json.RawMessage) []string {
+	stored := string(value)
+	once := unescape(stored)
+	return slices.Compact([]string{unescape(once), once, stored})
+}
+
+// unescape decodes the JSON escape sequences in text, and keeps all other backslashes.
+func unescape(text string) string {
+	if !strings.Contains(text, `\`) {
+		return text
+	}
+	out := make([]byte, 0, len(text))
+	for {
+		plain, rest, _ := strings.Cut(text, `\`)
+		if rest == "" {
+			return string(append(out, text...))
+		}
+		r, size := decodeEscape(rest)
+		out, text = utf8.AppendRune(append(out, plain...), r), rest[size:]
+	}
+}
+
+// decodeEscape decodes the sequence at the start of text, which follows a backslash.
+func decodeEscape(text string) (r rune, size int) {
+	if i := strings.IndexByte(`"\/bfnrt`, text[0]); i >= 0 {
+		return rune("\"\\/\b\f\n\r\t"[i]), 1
+	}
+	r, ok := codeUnit(text, "u")
+	if !ok {
+		return '\\', 0
+	}
+	if low, ok := codeUnit(text[len("u0000"):], `\u`); ok && utf16.IsSurrogate(r) {
+		return utf16.DecodeRune(r, low), len(`u0000\u0000`)
+	}
+	return r, len("u0000")
+}
+
+// codeUnit parses the four hexadecimal digits that follow prefix.
+func codeUnit(text, prefix string) (rune, bool) {
+	digits, ok := strings.CutPrefix(text, prefix)
+	if !ok || len(digits) < 4 {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(digits[:4], 16, 16)
+	return rune(n), err == nil
+}
