@@ -35,6 +35,7 @@ var layers = []string{
 	"console",
 	"console/internal/stream",
 	"console/internal/metrics console/internal/ui",
+	"console/internal/itemsearch",
 	"console/internal/action console/internal/history console/internal/lockapi",
 	"console/internal/alerts",
 	"console/internal/redact",

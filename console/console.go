@@ -227,7 +227,7 @@ type Console struct {
 	lockAPI  *lockapi.Handler
 	trends   trendCache
 
-	queueReads chan struct{} // full while the API reads a whole queue, which takes much memory
+	queueReads chan struct{} // full while the API or a search reads a whole queue, which is expensive
 
 	refusals   *refusalLog
 	handshakes refusedHandshakes

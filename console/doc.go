@@ -30,13 +30,14 @@
 //	/previews                    the start of the values of queue items; for the console's own script
 //	/object?backend=B&kind=K&name=N
 //	                             one object, even if it does not exist yet; kind defaults to lock; ?show=all removes
-//	                             the limit of 200 rows per table; ?error=E selects a queue's dead letters by error
+//	                             the limit of 200 rows per table; for a queue, ?state= selects a tab, ?q= searches,
+//	                             ?cursor= selects a page, and ?error=E selects dead letters by error
 //	/problems                    all problems
 //	/acknowledge?id=ID           the form that acknowledges a problem; POST submits it
 //	/history?backend=B&kind=K&name=N
 //	                             the holds and audit log of one object, if history is enabled; select a period (in
 //	                             UTC) with ?at= and ?span=, or with ?since= and ?until=; ?hold= adds one hold's record
-//	/item?backend=B&name=N&id=I  a queue item and the output of its failed attempts; requires permission to see values
+//	/item?backend=B&name=N&id=I  a queue item and its actions; its value and failed attempts require permission to see values
 //	/act?do=D&backend=B&kind=K&name=N
 //	                             the confirmation form for an action, with the equivalent command; POST performs it
 //	/api/objects                 all objects as JSON, see [Snapshot]; filter with ?q=, ?kind= and ?cluster=

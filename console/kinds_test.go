@@ -164,11 +164,11 @@ func TestListOfAllKinds(t *testing.T) {
 	_, page := get(t, url+"/locks")
 	for name, want := range map[string]struct{ kind, holder, host, queue string }{
 		"pool":   {"semaphore", "app", "web-1 7", "–"},
-		"main":   {"election", "app 10.0.0.1:80", "ctl-1 7", "1 waiting"},
+		"main":   {"election", "app 10.0.0.1:80", "ctl-1 7", "next: ctl-2 1 waiting"},
 		"job":    {"mutex", "app", "app-1 7", "–"},
 		"boss":   {"boss", "app", "app-2 7", "–"},
 		"web":    {"group", "2 members web-2 web-3", "–", "–"},
-		"mail":   {"queue", "ready delayed taken dead 1 ready, 1 delayed, 1 taken, 1 dead", "–", "1 waiting"},
+		"mail":   {"queue", "ready delayed taken dead 1 ready, 1 delayed, 1 taken, 1 dead", "–", "1 idle"},
 		"config": {"register", `{&#34;limit&#34;:20,&#34;hosts&#34;:[&#34;a&#34;,&#34;b&#34;]}`, "adm-1 7", "–"},
 		"builds": {"counter", "42", "ci-1 7", "–"},
 		"ready":  {"latch", "3 of 5 remaining", "web-4 7", "–"},
@@ -191,8 +191,9 @@ func TestListOfAllKinds(t *testing.T) {
 	}
 	require.Len(t, listedNames(page), 13, "inboxes, limits and claims are not listed")
 	require.NotContains(t, page, "what is to be done")
-	require.Contains(t, page, "Work items")
-	require.Contains(t, page, "1 dead")
+	_, overview := get(t, url)
+	require.Contains(t, overview, "Work items")
+	require.Contains(t, overview, "1 dead")
 	require.Contains(t, page, `class="list single"`, "one backend needs no column")
 }
 

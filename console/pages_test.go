@@ -246,8 +246,9 @@ func TestLongQueueStillShowsDeadLetters(t *testing.T) {
 	})
 	_, url, _ := startSynced(t, nil, append(items, putItem("bad-one", 999, `,"dead":"poison message"`, program("p")))...)
 	_, page := get(t, url+"/object?backend=etcd&kind=queue&name=mail")
-	require.Contains(t, page, "bad-one")
-	require.Contains(t, page, "7 more not shown.")
+	require.Contains(t, textOf(page), "Dead 1")
+	_, page = get(t, url+"/object?backend=etcd&kind=queue&name=mail&state=dead")
+	require.Equal(t, []string{"bad-one"}, listedItems(page))
 }
 
 func TestResponsesAreCompressed(t *testing.T) {

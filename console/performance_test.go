@@ -57,7 +57,7 @@ func TestPageAllocationsAreBounded(t *testing.T) { //nolint:paralleltest // meas
 		{recipes.KindGroup, "talkative", "300 more not shown", generate(500, func(i int) driver.Event {
 			return putMember(driver.SpaceGroup, "talkative", fmt.Sprint("g", i), uint64(i+1), recipes.KindGroup, `"published":"`+long[:64<<10]+`"`, appOn("a"))
 		})},
-		{recipes.KindQueue, "mail", "19800 more", generate(20_000, func(i int) driver.Event {
+		{recipes.KindQueue, "mail", "50 of 20000 items", generate(20_000, func(i int) driver.Event {
 			return putItem(fmt.Sprint("item-", i), uint64(i+1), "", appOn("a"))
 		})},
 		{recipes.KindOnce, "pay", "49800 older", []driver.Event{

@@ -100,7 +100,7 @@ func TestQueuesSection(t *testing.T) {
 	require.NotContains(t, page, "example.com")
 	require.Equal(t, []string{"billing/invoices"}, flowNames(s.waitForTextAs("billing", "/queues", "billing/invoices", "No limiters.")))
 	s.waitForTextAs("sre", "/object?backend=mem&kind=limiter&name=api/ann@example.com", "all keys together, on the page of api")
-	s.waitForTextAs("sre", "/object?backend=mem&kind=limiter&name=api", "Tokens per second, last 10 minutes", "The rates include all keys")
+	s.waitForTextAs("sre", "/object?backend=mem&kind=limiter&name=api", "Tokens per second so far", "The rates include all keys")
 }
 
 func TestQueuesSectionIsLiveAndBounded(t *testing.T) {

@@ -411,6 +411,7 @@ func checkFilters(t *testing.T, d *deployment) {
 		"/object?backend=prod&kind=limiter&name=api/%s", "/history?backend=prod&kind=limiter&name=api/%s",
 		"/act?do=limit&backend=prod&kind=limiter&name=api/%s", "/object?backend=prod&kind=queue&name=mails&error=%s:+secret-output",
 		"/act?do=requeue&backend=prod&kind=queue&name=mails&error=%s:+secret-output",
+		"/object?backend=prod&kind=queue&name=mails&q=%s", "view=object&backend=prod&kind=queue&name=mails&q=%s",
 	} {
 		for _, group := range []string{"operators", "sre"} {
 			c := crawler{deployment: d, group: group}

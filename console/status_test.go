@@ -114,6 +114,7 @@ func TestFrozenJobOffersNoRun(t *testing.T) {
 	for target, frozen := range map[string]bool{"other": false, "night*": true} {
 		s.c.watchers[0].ApplyFreezes([]recipes.Freeze{{Target: target}})
 		require.Equal(t, frozen, strings.Contains(s.readText("/act?do=run&backend=mem&kind=job&name=nightly", nil), "The job is frozen"))
+		require.Equal(t, !frozen, s.offered(recipes.KindJob, "nightly")[0] == "run")
 	}
 }
 

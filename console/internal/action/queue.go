@@ -93,7 +93,7 @@ var queueActions = []*Action{
 		Audit:   map[recipes.Action]string{recipes.ActPause: "paused the queue"},
 	},
 	{
-		Name: "resume", Label: "Resume", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindQueue},
+		Name: "resume", Label: "Resume", Strict: true, Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindQueue},
 		Unavailable: func(o recipes.Object, now time.Time) string {
 			return unless(queueState(o).Paused(now), "This queue is not paused.")
 		},

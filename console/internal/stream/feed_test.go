@@ -154,13 +154,13 @@ func TestThrottledSummaryCatchesUp(t *testing.T) {
 		}
 		return html
 	}
-	require.Contains(t, nextHTML(), `<dt>Locks held</dt><dd class="num">0</dd>`)
+	require.Contains(t, nextHTML(), `<b class="num">0</b>`)
 	h.Hold("a", "1")
 	require.Empty(t, nextHTML())
 	h.pages.Since(ui.View{}, 1)
 	_, changed := feed.Next()
 	<-changed.Parts
-	require.Contains(t, nextHTML(), `<dt>Locks held</dt><dd class="num">1</dd>`)
+	require.Contains(t, nextHTML(), `<b class="num">1</b>`)
 }
 
 // TestPinnedWindowReceivesSummary checks that a page is woken for a new summary while the pointer is over its rows.
@@ -219,14 +219,13 @@ func TestFeedIsWokenOnlyByChangesInItsWindow(t *testing.T) {
 func TestProblemsAreSentOnce(t *testing.T) {
 	t.Parallel()
 	h := newFixture(t)
-	h.pages.SummaryInterval = 0
-	const maxTopProblems = 5 // on the list page
+	const maxTopProblems = 15 // on the overview
 	for i := range maxTopProblems + 2 {
 		h.Hold(fmt.Sprint("lock-", i), "1")
 	}
 	h.alerts.Evaluate()
-	feeds := []*WindowFeed{NewWindowFeed(h.pages, Query{Count: 10}), NewWindowFeed(h.pages, Query{Count: 10})}
-	nextProblems := func(feed *WindowFeed) []byte {
+	feeds := []Feed{NewPanelFeed(h.pages, ui.Panel{Name: "overview"}), NewPanelFeed(h.pages, ui.Panel{Name: "overview"})}
+	nextProblems := func(feed Feed) []byte {
 		if d, _ := feed.Next(); d != nil {
 			for _, part := range d.parts {
 				if part.ID == "needs" {
@@ -237,7 +236,6 @@ func TestProblemsAreSentOnce(t *testing.T) {
 		return nil
 	}
 	for _, feed := range feeds {
-		defer feed.Close()
 		require.Contains(t, string(nextProblems(feed)), "No problems need attention.")
 	}
 	h.Hold("other", "1")
@@ -248,7 +246,7 @@ func TestProblemsAreSentOnce(t *testing.T) {
 	one, two := nextProblems(feeds[0]), nextProblems(feeds[1])
 	require.Contains(t, string(one), "and 3 more")
 	require.Same(t, &one[0], &two[0])
-	h.Hold("lock-6", "1", "2")
+	h.Hold("lock-9", "1", "2")
 	require.Nil(t, nextProblems(feeds[0]), "the changed lock is not among the listed problems")
 	h.Hold("lock-1", "1", "2")
 	require.Contains(t, string(nextProblems(feeds[0])), "1 waiting")

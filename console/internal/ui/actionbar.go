@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // An actionBar holds the action buttons of an object's page for one user.
@@ -24,14 +25,14 @@ type actionButton struct {
 }
 
 // newActionBar returns the buttons of the actions that make sense in the snapshot's state.
-func newActionBar(site Site, v View, s *live.Snapshot, now time.Time) (bar actionBar) {
+func newActionBar(site Site, v View, s *live.Snapshot, now time.Time, freezes ...recipes.Freeze) (bar actionBar) {
 	o := v.objectOf(s)
 	base, object := site.Base+ActionPath, objectQuery(v.Backend, o)
 	for _, a := range action.For(o.Kind, *s.Backend) {
 		if !a.HasButton(o) || a.SelectsItems && v.Items.State != "" && !a.AppliesToItem(v.Items.State) {
 			continue
 		}
-		refusal, unavailable := v.Viewer.Refusal(a), a.WhyUnavailable(o, now)
+		refusal, unavailable := v.Viewer.Refusal(a), a.WhyUnavailable(o, now, freezes...)
 		if a.SelectsItems && refusal == "" {
 			bar.ItemsForm = base + "?preview=1&" + object + v.Items.actionParameters()
 		}

@@ -49,7 +49,7 @@ type entryView struct {
 	Metadata safeText // a group member's metadata
 }
 
-func newDetailModel(_ Site, s *live.Snapshot, now time.Time, limit int, _ string) detailModel {
+func newDetailModel(s *live.Snapshot, now time.Time, limit int) detailModel {
 	o := s.Object
 	m := detailModel{
 		objectView: newObjectView(o, now), Name: newText(o.Name), Backend: *s.Backend, Stale: s.Stale, Activity: s.Activity,

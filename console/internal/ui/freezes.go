@@ -2,6 +2,7 @@ package ui
 
 import (
 	"net/url"
+	"slices"
 
 	"github.com/a-h/templ"
 
@@ -58,6 +59,12 @@ func (p *Pages) Freezes(b live.Backend) (visible []recipes.Freeze, ok bool) {
 		}
 	}
 	return visible, ok
+}
+
+// freezesOf calls [Pages.Freezes] for the backend with the given name, which must exist.
+func (p *Pages) freezesOf(tx live.Tx, backend string) []recipes.Freeze {
+	freezes, _ := p.Freezes(tx.Backends()[slices.Index(p.Model.BackendNames(), backend)])
+	return freezes
 }
 
 // freezesPart returns the notices about the freezes that cover an object. It must be called from within read.

@@ -28,7 +28,7 @@ func (p *Pages) jobFreeze(backends []live.Backend, s *live.Snapshot) (longest *r
 func (p *Pages) frozenJobPart(revision uint64, s *live.Snapshot, freeze *recipes.Freeze) *Part {
 	return newLazyPart("object", revision, func() []byte {
 		return live.Recover(func() []byte {
-			m := newDetailModel(p.config.Site, s, p.Model.Now(), maxTableRows, "")
+			m := newDetailModel(s, p.Model.Now(), maxTableRows)
 			m.job.Frozen = freeze
 			return render(objectDetail(m))
 		}, func(message string) []byte {

@@ -165,7 +165,7 @@ func jobPast(site Site, v View, s *live.Snapshot, now time.Time) templ.Component
 	if v.ShowAll {
 		limit = math.MaxInt
 	}
-	m := runsModel{detailModel: newDetailModel(site, s, now, limit, ""), HiddenOutput: v.Viewer.HiddenOutput}
+	m := runsModel{detailModel: newDetailModel(s, now, limit), HiddenOutput: v.Viewer.HiddenOutput}
 	if !m.isJob() {
 		return templ.NopComponent
 	}

@@ -20,7 +20,7 @@ type queueModel struct {
 }
 
 func newQueueModel(site Site, s *live.Snapshot, now time.Time, v View) queueModel {
-	return queueModel{newDetailModel(site, s, now, v.rowLimit(), ""), site, v.Items}
+	return queueModel{newDetailModel(s, now, v.rowLimit()), site, v.Items}
 }
 
 // queueParts returns the parts around the search form. The form belongs to none of them, so updates can't disturb typing.

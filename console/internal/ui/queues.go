@@ -207,7 +207,7 @@ func (m queuesModel) resolution() live.Resolution { return recentResolution(m.Si
 
 // depthSparkline returns the pending items of a queue that has a trend.
 func (m queuesModel) depthSparkline(r queueRow) chart {
-	c := newTrendPeriod(r.Activity.Trend, m.resolution(), m.Now).depthChart()
+	c := newTrendPeriod(r.Activity.Trend, m.resolution(), m.Now).from(m.Since).depthChart()
 	c.Series = c.Series[:1]
 	return c
 }

@@ -153,14 +153,14 @@ func queuesAndLimiters(m queuesModel) templ.Component {
 			return templ_7745c5c3_Err
 		}
 		if !m.Since.IsZero() {
-			templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 12, "<p class=\"note\">Rates are averages over the last minute, and trends cover the ")
+			templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 12, "<p class=\"note\">Rates are averages over the last minute, and trends cover up to the ")
 			if templ_7745c5c3_Err != nil {
 				return templ_7745c5c3_Err
 			}
 			var templ_7745c5c3_Var7 string
 			templ_7745c5c3_Var7, templ_7745c5c3_Err = templ.JoinStringErrs(periodName(m.resolution()) + ". ")
 			if templ_7745c5c3_Err != nil {
-				return templ.Error{Err: templ_7745c5c3_Err, FileName: `queues.templ`, Line: 43, Col: 100}
+				return templ.Error{Err: templ_7745c5c3_Err, FileName: `queues.templ`, Line: 43, Col: 106}
 			}
 			_, templ_7745c5c3_Err = templ_7745c5c3_Buffer.WriteString(templ.EscapeString(templ_7745c5c3_Var7))
 			if templ_7745c5c3_Err != nil {
@@ -680,7 +680,7 @@ func limiterTable(m queuesModel) templ.Component {
 				return templ_7745c5c3_Err
 			}
 			if r.Activity.Trend != nil && r.view.limiter.Set {
-				templ_7745c5c3_Err = sparkline(newTrendPeriod(r.Activity.Trend, m.resolution(), m.Now).tokenChart()).Render(ctx, templ_7745c5c3_Buffer)
+				templ_7745c5c3_Err = sparkline(newTrendPeriod(r.Activity.Trend, m.resolution(), m.Now).from(m.Since).tokenChart()).Render(ctx, templ_7745c5c3_Buffer)
 				if templ_7745c5c3_Err != nil {
 					return templ_7745c5c3_Err
 				}

@@ -49,7 +49,7 @@ func (p *Pages) detailPart(s *live.Snapshot, v View) *Part {
 	if *cached == nil {
 		*cached = newLazyPart("object", s.Revision, func() []byte {
 			return live.Recover(func() []byte {
-				return render(objectDetail(newDetailModel(p.config.Site, s, p.Model.Now(), v.rowLimit(), "")))
+				return render(objectDetail(newDetailModel(s, p.Model.Now(), v.rowLimit())))
 			}, func(message string) []byte {
 				return render(malformedDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
 			})

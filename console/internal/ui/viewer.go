@@ -63,7 +63,7 @@ func (p *Pages) viewerParts(tx live.Tx, v View) (parts []*Part) {
 		return nil
 	}
 	s := tx.Object(v.Backend, v.Object)
-	if bar := newActionBar(p.config.Site, v, s, p.Model.Now()); w.buttons == nil || !bar.equal(*w.buttons) {
+	if bar := newActionBar(p.config.Site, v, s, p.Model.Now(), p.freezesOf(tx, v.Backend)...); w.buttons == nil || !bar.equal(*w.buttons) {
 		w.buttons, parts = &bar, append(parts, newPart("acts", tx.Revision, actionButtons(bar)))
 	}
 	_, unseen := tx.Unseen(v.Backend, v.Object)

@@ -43,12 +43,25 @@ func putRange(t *testing.T, q *recipes.Queue[int], first, end int, o recipes.Put
 	require.NoError(t, err)
 }
 
+// scanStates counts the items that Scan yields, and checks that the pages of Find have the same ones.
 func scanStates(t *testing.T, q *recipes.Queue[int], state recipes.ItemState) itemCounts {
-	counts := itemCounts{}
-	for item, err := range q.Scan(testwait.Context(t), state) {
+	ctx, counts := testwait.Context(t), itemCounts{}
+	var scanned, found []string
+	for item, err := range q.Scan(ctx, state) {
 		require.NoError(t, err)
 		counts[item.State(time.Now())]++
+		scanned = append(scanned, item.ID)
 	}
+	opts := recipes.FindOptions[int]{State: state, Limit: 337, Match: func(recipes.QueuedItem[int]) bool { return true }}
+	for more := true; more; more = opts.Cursor != "" {
+		page, err := q.Find(ctx, &opts)
+		require.NoError(t, err)
+		for _, item := range page.Items {
+			found = append(found, item.ID)
+		}
+		opts.Cursor = page.Next
+	}
+	require.Equal(t, scanned, found)
 	return counts
 }
 
