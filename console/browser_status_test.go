@@ -93,11 +93,11 @@ func TestBrowserChartShowsValues(t *testing.T) {
 	require.Empty(t, page.eval(values))
 	page.mouse(input.DispatchMouseEventTypeMouseMoved, plot)
 	page.waitFor(values + " !== ''")
-	page.mouse(input.DispatchMouseEventTypeMouseMoved, "document.querySelector('h1')")
+	page.mouse(input.DispatchMouseEventTypeMouseMoved, "")
 	page.waitFor(values + " === ''")
 
 	require.Equal(t, "06:00,12:00,18:00", page.eval(`((plot) => {
-		Object.assign(plot.dataset, {start: 0, step: 3600000, length: 24, tickStep: 6 * 3600000});
+		Object.assign(plot.dataset, {start: 0, span: 24 * 3600000, tickStep: 6 * 3600000});
 		alignTicks(plot);
 		return [...plot.querySelectorAll('text')].slice(0, 3).map((text) => text.textContent).join();
 	})(`+plot+")"), "ticks are round in the user's time zone")

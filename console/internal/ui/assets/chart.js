@@ -99,6 +99,7 @@
 
   document.addEventListener('pointermove', onPointer);
   document.addEventListener('pointerdown', onPointer);
+  document.documentElement.addEventListener('pointerleave', (event) => event.pointerType === 'mouse' && onPointer(event));
   document.addEventListener('keydown', onKeyDown);
   document.addEventListener('focusin', ({ target }) => {
     if (target.matches(PLOT) && selected?.plot !== target) select({ plot: target, at: latest(target) });
