@@ -114,11 +114,11 @@ func (c *Console) readContention(ctx context.Context, user principal, f ui.Conte
 		return report, err
 	}
 	for _, b := range scope.backends {
-		coverage, err := c.writers[b.Name].ReadCoverage(ctx, period, now)
+		coverage, err := c.writers[b.Name].ReadCoverage(ctx, history.Period{Until: period.Until}, now) // see Coverage.Interrupted
 		if err != nil {
 			return report, err
 		}
-		report.Coverage = append(report.Coverage, coverage)
+		report.Backends = append(report.Backends, ui.BackendPast{Backend: b, Coverage: coverage})
 		if b.Leases {
 			report.LeaseStores = append(report.LeaseStores, b.Name)
 		}

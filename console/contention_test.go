@@ -119,7 +119,7 @@ func TestContentionComparesPeriods(t *testing.T) {
 		"?prefix=gr":                 {"the history of these locks starts at 2026-11-29 21:00:11 and does not cover the previous 24 hours", "growing prod 30.0 s 25.0 s 2 2"},
 		"?prefix=gr*":                {"growing prod 30.0 s"},
 		"?backend=staging":           {"Clients waited 2.00 s in total"},
-		"?since=4h&until=1h":         {"Clients waited 1m 07s in total in the selected period.", "From 2026-11-30 23:00:00 UTC to 2026-12-01 02:00:00", "Holds per 2 minutes"},
+		"?since=4h&until=1h":         {"Clients waited 1m 07s in total in the selected period.", "From 2026-11-30 23:00:00 to 2026-12-01 02:00:00", "Holds per 2 minutes"},
 		"?since=1h&until=2027-01-01": {"Contention is easing: clients waited 5.00 s in total in the selected period, down from 1m 05s in the previous period."},
 		"?prefix=lead":               {"No holds or waits are recorded for the last 24 hours."},
 	} {

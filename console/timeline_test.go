@@ -20,10 +20,15 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// A coveredHistory is a history database with the coverage that earlier consoles would have stored.
-type coveredHistory struct {
+type fullHistory interface {
 	Recorder
 	timelineSource
+	contentionSource
+}
+
+// A coveredHistory is a history database with the coverage that earlier consoles would have stored.
+type coveredHistory struct {
+	fullHistory
 	coverage record.Coverage
 }
 
@@ -63,7 +68,7 @@ func nightHistory(t *testing.T, others bool) *coveredHistory {
 		a.Kind, a.By = recipes.KindLock, dana
 		require.NoError(t, history.(auditLog).Note(t.Context(), "etcd://prod", a))
 	}
-	return &coveredHistory{history, history.(timelineSource), record.Coverage{
+	return &coveredHistory{history.(fullHistory), record.Coverage{
 		Recorded: []record.Period{{From: minute(-1000), Until: minute(-24)}, {From: minute(-21), Until: minute(300)}},
 		Outages:  []record.Period{{From: minute(-24), Until: minute(-18)}}, // another console reconnected sooner
 	}}
@@ -87,14 +92,15 @@ func TestTimelineShowsWhatHappened(t *testing.T) {
 			"Leader elected 2026-12-01 02:57:00 billing app on web-2", "Leader lost 2026-12-01 02:57:00 billing app on ci-2",
 			"Outage 2026-12-01 02:36:00 The console could not reach the backend for 3m 00s", "Freeze 2026-11-30 12:00:00 ledger",
 		}, []string{"more events"}},
-		"at=03:00&view=table":      {[]string{"billing app on web-2 2 1 1h 00m 0 s deploy app on ci-1 2 1 51m 00s 30m 00s", "busy none 100 0"}, []string{"Drag"}},
-		"at=02:37&view=table":      {[]string{"busy unknown"}, nil},
-		"at=03:00&prefix=+team/e*": {[]string{"1 failure, 1 freeze, 1 hold of 1 object"}, []string{"deploy", "ledger"}},
-		"at=03:00&host=CI-2":       {[]string{"2 holds of 2 objects", "Leader lost"}, []string{"web-2", "team/"}},
-		"at=03:00&kind=election":   {[]string{"1 failure, 2 holds of 1 object"}, []string{"deploy", "Freeze"}},
-		"at=07:00":                 {[]string{"Recorded in this period: nothing."}, []string{"incomplete", "not recorded"}},
-		"at=2026-11-01":            {[]string{"nothing. The history of this period is incomplete.", "not recorded"}, nil},
-		"at=tomorrow":              {[]string{"The period is in the future."}, []string{"not recorded"}},
+		"at=03:00&view=table":            {[]string{"billing app on web-2 2 1 1h 00m 0 s deploy app on ci-1 2 1 51m 00s 30m 00s", "busy none 100 0"}, []string{"Drag"}},
+		"at=02:37&view=table":            {[]string{"busy unknown"}, nil},
+		"at=03:00&prefix=+team/e*":       {[]string{"1 failure, 1 freeze, 1 hold of 1 object"}, []string{"deploy", "ledger"}},
+		"at=03:00&host=CI-2":             {[]string{"2 holds of 2 objects", "Leader lost"}, []string{"web-2", "team/"}},
+		"at=03:00&kind=election":         {[]string{"1 failure, 2 freezes, 2 holds of 1 object"}, []string{"deploy"}},
+		"at=03:00&kind=mutex&prefix=led": {[]string{"1 outage, 1 freeze."}, nil},
+		"at=07:00":                       {[]string{"Recorded in this period: nothing."}, []string{"incomplete", "not recorded"}},
+		"at=2026-11-01":                  {[]string{"nothing. The history of this period is incomplete.", "not recorded"}, nil},
+		"at=tomorrow":                    {[]string{"The period is in the future."}, []string{"not recorded"}},
 	} {
 		code, text, _ := mainText(c, "", "/timeline?"+query)
 		require.Equal(t, http.StatusOK, code, text)
@@ -124,6 +130,32 @@ func TestTimelineDoesNotShowDeletedHistoryAsIdle(t *testing.T) {
 	history.coverage.Trimmed = minute(0)
 	_, _, markup := mainText(morningConsole(t, Options{Record: history}), "", "/timeline?at=03:00")
 	require.Contains(t, markup, `<rect class="gap" x="0%" width="50%"`)
+}
+
+func TestTimelineStatesWhatIsUnknown(t *testing.T) {
+	t.Parallel()
+	lost, run := minuteHold(recipes.KindMutex, "a", "ci-1", -20, -20, 15, recipes.EndSession), minuteHold(recipes.KindJob, "b", "ci-1", 0, 0, 9, recipes.EndUnknown)
+	lost.Ended.After, run.Part = minute(-15), "tick"
+	c := morningConsole(t, Options{Record: historyOf(t, pastHolds{lost, run}, nil)})
+	_, text, markup := mainText(c, "", "/timeline?at=03:00")
+	require.Regexp(t, "1 failure, 1 unknown outcome.*Hold lost by 2026-12-01 03:15:00.*Run interrupted", text)
+	require.Contains(t, markup, `<use class="lost inexact" x="75%"`)
+	require.Contains(t, markup, `<rect class="unknown" x="50%"`)
+	_, text, _ = mainText(c, "", "/timeline?at=03:05&span=10m&view=table")
+	require.Regexp(t, "period: 1 unknown outcome.*a possibly app on ci-1 .* b app on ci-1 1 unknown", text, "the loss counts only when it was noticed")
+}
+
+func TestContentionDoesNotCompareWithAGap(t *testing.T) {
+	t.Parallel()
+	history := historyOf(t, pastHolds{waitedHold("a", 5*time.Hour, 0), waitedHold("a", 90*time.Minute, time.Minute), waitedHold("a", 55*time.Minute, time.Second)}, nil)
+	for recordedUntil, want := range map[int]string{
+		0:   "Contention is easing.*Lost holds 0",
+		-45: `03:00:00 \( UTC \) Clients waited.*There is no comparison, because more than a tenth.*prod was not recorded for 45m 00s.*Lost holds unknown`,
+	} {
+		covered := &coveredHistory{history.(fullHistory), record.Coverage{Recorded: []record.Period{{From: minute(-600), Until: minute(recordedUntil)}}}}
+		_, text, _ := contentionText(morningConsole(t, Options{Record: covered}), "", "?since=02:00&until=03:00")
+		require.Regexp(t, want, text)
+	}
 }
 
 func TestTimelineLimitsItsLanes(t *testing.T) {
@@ -195,7 +227,9 @@ func TestBrowserAnswersWhatHappenedAtThree(t *testing.T) {
 	page.click(`.sections a[href="/timeline"]`)
 	page.shows("Recorded in this period: nothing")
 	page.click("[name=at]")
-	page.press("4", ":", "0", "0", kb.Enter) // 03:00 UTC
+	page.press("4", "x", kb.Enter)
+	page.waitFor("document.querySelector('[name=at]').validationMessage.includes('“4x”')")
+	page.press(kb.Backspace, ":", "0", "0", kb.Enter) // 03:00 UTC
 	page.shows("Lock broken.*04:15:00.*it hung.*Run failed.*Leader lost.*Outage")
 	require.Equal(t, "?at=2026-12-01T03%3A00%3A00Z&span=1h", page.eval("location.search"))
 	page.checkAccessibility()

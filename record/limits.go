@@ -77,7 +77,8 @@ func (r *Record) trim(ctx context.Context, now time.Time, uptime time.Duration) 
 		r.trimmer.log.warn("rollups", "statistics may be slow, because the rollups cannot be maintained: %v", oneline.Error(*err))
 	}
 	if err := r.coverageErr.Load(); err != nil && *err != nil {
-		r.trimmer.log.warn("coverage", "outages and recorded periods are not saved, because lockctl_coverage cannot be written: %v", oneline.Error(*err))
+		r.trimmer.log.warn("coverage", "outages and recorded periods are not saved: %v; check that the table lockctl_coverage "+
+			"exists, and that this login has SELECT, INSERT, UPDATE and DELETE on it", oneline.Error(*err))
 	}
 	defer r.saveTrimmed(ctx)
 	err := r.enforceKeep(ctx, now, uptime)

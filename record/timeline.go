@@ -61,11 +61,12 @@ type Lane struct {
 	Summarized bool
 }
 
-// Usage summarizes holds and waits during a period or a step. An event whose time is not known exactly counts at the
-// earliest time at which it can have happened.
+// Usage summarizes holds and waits during a period or a step. If a time is not known exactly, durations use the
+// earliest possible time, and Failures and Unknown use the latest, at which the end was noticed.
 type Usage struct {
 	Holds    int64         // the number of holds granted; those from before the period count in its first step
 	Failures int64         // the number of holds that ended in a failure; see IsFailure
+	Unknown  int64         // the number of holds that ended in an unknown way, and can be missing from Failures
 	Held     time.Duration // the time that all clients together spent holding
 	Waited   time.Duration // as in Activity
 }

@@ -3,12 +3,14 @@ package record
 import (
 	"math"
 	"slices"
+
+	"github.com/lockctl/lockctl/recipes"
 )
 
 const (
 	// The limits of Lane.Holds.
 	maxLaneHolds, maxLaneFailures, maxLaneHolders = 60, 10, 5
-	// defaultLaneLimit is how many objects get their own steps in the first scan, at 4 KB each.
+	// defaultLaneLimit is how many objects get their own steps in the first scan, at 5 KB each.
 	defaultLaneLimit = 4096
 )
 
@@ -38,14 +40,14 @@ type laneTally struct {
 }
 
 // A stepTally is a Usage with durations in microseconds.
-type stepTally struct{ holds, failures, held, waited int64 }
+type stepTally struct{ holds, failures, unknown, held, waited int64 }
 
 func (s *stepTally) merge(o stepTally) {
-	*s = stepTally{s.holds + o.holds, s.failures + o.failures, sum(s.held, o.held), sum(s.waited, o.waited)}
+	*s = stepTally{s.holds + o.holds, s.failures + o.failures, s.unknown + o.unknown, sum(s.held, o.held), sum(s.waited, o.waited)}
 }
 
 func (s *stepTally) usage() Usage {
-	return Usage{Holds: s.holds, Failures: s.failures, Held: duration(s.held), Waited: duration(s.waited)}
+	return Usage{Holds: s.holds, Failures: s.failures, Unknown: s.unknown, Held: duration(s.held), Waited: duration(s.waited)}
 }
 
 func newTimelineTally(q *TimelineQuery, limit int) *timelineTally {
@@ -59,9 +61,9 @@ func newTimelineTally(q *TimelineQuery, limit int) *timelineTally {
 // An extent is the part of a hold or wait that lies within the period.
 type extent struct {
 	wait, hold span // either can be empty
-	ended      int64
 	granted    bool // hold is within the period, even if it is empty
 	failed     bool // it ended in a failure within the period
+	unknown    bool // it ended in an unknown way within the period
 	holder     bool // it held, or may have held, at the query's instant
 }
 
@@ -83,8 +85,10 @@ func (t *timelineTally) measure(s *interval, e *extent) bool {
 	if !s.standby && s.since != unknownTime && waitEnd-s.since >= minWaitMicros {
 		e.wait = span{max(s.since, t.start), min(waitEnd, t.stop)}
 	}
-	e.ended = max(ended, t.start)
-	e.failed = s.ending != endingReleased && ended < t.stop && isFailure(endingOf(s.ending), s.granted != null)
+	if s.ending != endingReleased && s.end() < t.stop {
+		end := endingOf(s.ending)
+		e.failed, e.unknown = isFailure(end, s.granted != null), e.granted && end == recipes.EndUnknown
+	}
 	return (e.granted || e.failed || !s.standby) && (s.ended != null || t.now >= t.start)
 }
 
@@ -106,8 +110,11 @@ func (t *timelineTally) add(s *interval) bool {
 		l.starts = append(l.starts, s.since)
 	}
 	if e.failed {
-		l.steps[(e.ended-t.start)/t.step].failures++
+		l.steps[(s.end()-t.start)/t.step].failures++
 		l.failures = keepLatest(l.failures, maxLaneFailures, s.since)
+	}
+	if e.unknown {
+		l.steps[(s.end()-t.start)/t.step].unknown++
 	}
 	if e.holder {
 		l.holders = keepLatest(l.holders, maxLaneHolders, s.since)

@@ -44,7 +44,7 @@ func testTimeline(t *testing.T, d database) {
 		recipes.HoldRecord{Kind: recipes.KindElection, Name: "leader", Since: at(-7200), Granted: exactly(5)},
 		recipes.HoldRecord{Kind: recipes.KindElection, Name: "leader", Since: at(-7200), ID: "standby"},
 		recipes.HoldRecord{Kind: recipes.KindQueue, Name: "idle", Since: at(1)}, released(recipes.KindQueue, "a", 1, 3, 4))
-	const z, a, queue, leader = "mutex z {2 1 5s 44s} lists 2", "mutex a {2 0 22s 10s} lists 2", "queue a {1 0 1s 0s} lists 1", "election leader {1 0 1m45s 0s} lists 1"
+	const z, a, queue, leader = "mutex z {2 1 0 5s 44s} lists 2", "mutex a {2 0 0 22s 10s} lists 2", "queue a {1 0 0 1s 0s} lists 1", "election leader {1 0 0 1m45s 0s} lists 1"
 	for _, c := range []struct {
 		query record.TimelineQuery
 		want  []string
@@ -54,7 +54,7 @@ func testTimeline(t *testing.T, d database) {
 		{record.TimelineQuery{Prefix: "a"}, []string{a, queue}},
 		{record.TimelineQuery{Kinds: []recipes.Kind{recipes.KindLock}}, []string{z, a, leader}},
 		{record.TimelineQuery{Kinds: []recipes.Kind{recipes.KindElection}}, []string{leader}},
-		{record.TimelineQuery{Host: "ci-3"}, []string{"mutex z {1 1 4s 20s} lists 1"}},
+		{record.TimelineQuery{Host: "ci-3"}, []string{"mutex z {1 1 0 4s 20s} lists 1"}},
 		{record.TimelineQuery{Host: "ci"}, nil},
 		{record.TimelineQuery{Backends: []string{"staging"}}, nil},
 		{record.TimelineQuery{Match: func(_, name string) bool { return name == "leader" }}, []string{leader}},

@@ -38,6 +38,17 @@ func (c Coverage) Gaps(p Period) (gaps []Period) {
 	return gaps
 }
 
+// Interrupted returns how much of p was not recorded. It ignores the time before the first recorded period, because
+// earlier releases recorded holds without storing coverage.
+func (c Coverage) Interrupted(p Period) (total time.Duration) {
+	if len(c.recorded) > 0 {
+		for _, gap := range c.Gaps(Period{From: later(p.From, c.recorded[0].From), Until: p.Until}) {
+			total += gap.Length()
+		}
+	}
+	return total
+}
+
 // Outages returns the periods that overlap p, in which a console could not reach the backend and no other recorded it.
 func (c Coverage) Outages(p Period) (outages []Period) {
 	for _, outage := range c.outages {

@@ -10,7 +10,7 @@ import (
 	"github.com/lockctl/lockctl/record"
 )
 
-// A Freeze is a past or active freeze.
+// A Freeze is a past or active freeze. If the audit log has only its end, just Target and Ended are set.
 type Freeze struct {
 	recipes.Freeze
 	Ended time.Time // when it expired, or was lifted or replaced; zero if it is active
@@ -68,6 +68,8 @@ func replayFreezes(acts []recipes.Act) (all []Freeze) {
 		if j := slices.IndexFunc(candidates, func(i int) bool { return ends(a, all[i].Freeze) }); j >= 0 {
 			all[candidates[j]].Ended = a.At
 			candidates = slices.Delete(candidates, j, j+1)
+		} else if a.Before != "" {
+			all = append(all, Freeze{Freeze: recipes.Freeze{Target: a.Name}, Ended: a.At})
 		}
 		if a.Do == recipes.ActFreeze {
 			until, _ := time.Parse("until "+time.RFC3339, a.After) // zero if the freeze has no expiry

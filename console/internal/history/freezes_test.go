@@ -1,6 +1,7 @@
 package history
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -55,5 +56,10 @@ func TestReadFreezes(t *testing.T) {
 		require.Equal(t, [][]any{
 			{"older", 0, 6, false}, {"expired", 1, 4, false}, {"a/", 2, 3, false}, {"a/", 3, 6, false}, {"a/", 4, 5, false}, {"vanished", 5, 6, true},
 		}, got)
+
+		log.AuditEntries = slices.DeleteFunc(log.AuditEntries, func(a record.Act) bool { return a.Do == recipes.ActFreeze })
+		freezes, err = ReadFreezes(ctx, &log, nil, true, time.Now())
+		require.NoError(t, err)
+		require.Equal(t, []Freeze{{Freeze: recipes.Freeze{Target: "a/"}, Ended: log.AuditEntries[0].At}}, freezes, "retention has deleted the start")
 	})
 }

@@ -36,6 +36,7 @@ func (m detailModel) recentActions() []recipes.Act {
 // otherPhrases describes the audit entries that no console action writes. See action.Action.Audit.
 var otherPhrases = map[recipes.Action]string{
 	recipes.ActReset: "reset the state", recipes.ActAcknowledge: "acknowledged a problem", recipes.ActUnacknowledge: "removed an acknowledgement",
+	recipes.ActOverride: "overrode a freeze",
 }
 
 // describeAuditEntry states who performed an action, when and why.

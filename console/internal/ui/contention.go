@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -62,8 +63,8 @@ type ContentionReport struct {
 
 	LeaseStores  []string // the selected backends that have no wait queue
 	NotRecording []string // the selected backends that this console is not recording now
-	// Coverage holds, for each selected backend, when it was recorded. Until is the time of the query.
-	Coverage []history.Coverage
+	// Backends holds, for each selected backend, when it was recorded. Until is the time of the query.
+	Backends []BackendPast
 	Until    time.Time
 }
 
@@ -104,7 +105,18 @@ func isIdle(a record.Activity) bool { return a == record.Activity{} }
 // of twice the period is always deleting it.
 func (r ContentionReport) isComparable() bool {
 	p := r.Filter.Period
-	return !isIdle(r.Previous) && !r.Recorded.IsZero() && !r.Recorded.After(r.Since.Add(p.Step-p.Length()))
+	return !isIdle(r.Previous) && !r.Recorded.IsZero() && !r.Recorded.After(r.Since.Add(p.Step-p.Length())) && !r.eitherIsInterrupted()
+}
+
+func (r ContentionReport) period() history.Period { return r.Filter.Period.Range(r.Until) }
+
+// isInterrupted reports whether so much of a period was not recorded that the gap alone could look like a trend.
+func (r ContentionReport) isInterrupted(p history.Period) bool {
+	return slices.ContainsFunc(r.Backends, func(b BackendPast) bool { return b.Coverage.Interrupted(p.UpTo(r.Until)) > p.Length()/10 })
+}
+
+func (r ContentionReport) eitherIsInterrupted() bool {
+	return r.isInterrupted(r.period()) || r.isInterrupted(r.period().Shift(-1))
 }
 
 // A direction is how a total wait has changed. Its value is a CSS class.
@@ -156,6 +168,17 @@ func formatWhole(n float64) string {
 	return human.Number(n)
 }
 
+// formatOutcomes formats a count of outcomes, which is a lower bound if others are unknown.
+func formatOutcomes(n, unknown int64) string {
+	switch {
+	case unknown == 0:
+		return formatWhole(float64(n))
+	case n == 0:
+		return "unknown"
+	}
+	return "≥ " + formatWhole(float64(n))
+}
+
 // assessment states whether contention is getting worse, and on which lock.
 func (m contentionModel) assessment() (s sentence) {
 	period, now, before := m.Filter.Period.name, m.Total.Waited, m.Previous.Waited
@@ -197,6 +220,8 @@ func (r ContentionReport) missingComparison() (s sentence) {
 	switch period := r.Filter.Period.name; {
 	case r.isComparable():
 		return nil
+	case r.eitherIsInterrupted():
+		return s.text("There is no comparison, because more than a tenth of this period or the previous one was not recorded.")
 	case isIdle(r.Previous) || r.Recorded.IsZero():
 		return s.text("There is no comparison, because no holds of these locks are recorded for the previous %s.", period)
 	default:
@@ -208,6 +233,11 @@ func (r ContentionReport) missingComparison() (s sentence) {
 func (r ContentionReport) caveats() (all []sentence) {
 	for _, name := range r.NotRecording {
 		all = append(all, sentence{}.text("This console is not recording ").quote(name).text(" at the moment. Recent holds may be missing, and waits that have ended may still count as ongoing."))
+	}
+	for _, b := range r.Backends {
+		if missing := b.Coverage.Interrupted(r.period().UpTo(r.Until)); missing > r.period().Length()/100 {
+			all = append(all, sentence{}.quote(b.Name).text(" was not recorded for %s of this period, so the totals may be too low.", human.Duration(missing)))
+		}
 	}
 	if r.Total.Unknown > 0 && len(r.LeaseStores) == 0 {
 		all = append(all, sentence{}.text("The end of %s was not observed, so the totals may be too low.",
@@ -237,13 +267,10 @@ func (r ContentionReport) facts() (facts []contentionFact) {
 		return formatWait(d)
 	}
 	outcomes := func(n, unknown int64) string {
-		switch {
-		case unknown == 0:
-			return formatWhole(float64(n))
-		case n == 0:
-			return "unknown"
+		if r.isInterrupted(r.period()) {
+			unknown++
 		}
-		return "≥ " + formatWhole(float64(n))
+		return formatOutcomes(n, unknown)
 	}
 	add("Total wait", func(a record.Activity) string { return formatWait(a.Waited) })
 	add("Wait time, p50", func(a record.Activity) string { return percentile(a.Waits, a.Waits.P50) })

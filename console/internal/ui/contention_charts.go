@@ -32,7 +32,7 @@ func (r ContentionReport) observed(from, until time.Time) bool {
 	if until.After(r.Until) {
 		until = r.Until
 	}
-	return !slices.ContainsFunc(r.Coverage, func(c history.Coverage) bool { return len(c.Gaps(history.Period{From: from, Until: until})) > 0 })
+	return !slices.ContainsFunc(r.Backends, func(b BackendPast) bool { return len(b.Coverage.Gaps(history.Period{From: from, Until: until})) > 0 })
 }
 
 func (r ContentionReport) percentileChart(title string, times func(record.Activity) record.Times) chart {

@@ -149,6 +149,8 @@ func newHoldView(h recipes.HoldRecord, now time.Time) holdView {
 	v := holdView{Owner: newOwnerView(h.Owner), Part: newText(h.Part), Token: statejson.Token(h.Token), Outcome: human.Escape(human.HoldOutcome(h), human.Long)}
 	if h.Kind == recipes.KindJob && h.Part != "" { // the part of a job's run is its tick
 		v.Part = newText("run for " + h.Part)
+	} else if isScheduler(&h) {
+		v.Part = newText("scheduler")
 	}
 	if h.Granted.IsZero() && h.Token != 0 { // a waiter has no token yet, only a lower bound
 		v.Token = "≥ " + v.Token

@@ -58,7 +58,7 @@ func periodForms(p periodPicker) templ.Component {
 		if templ_7745c5c3_Err != nil {
 			return templ_7745c5c3_Err
 		}
-		templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 3, "<input type=\"hidden\" name=\"tz\" value=\"UTC\"> <label>Center on <input name=\"at\" placeholder=\"03:00 or yesterday 3pm\" autocomplete=\"off\" autocapitalize=\"off\" required")
+		templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 3, "<input type=\"hidden\" name=\"tz\" value=\"UTC\"> <label>Center on <input name=\"at\" placeholder=\"03:00 or 2h ago\" autocomplete=\"off\" autocapitalize=\"off\" required")
 		if templ_7745c5c3_Err != nil {
 			return templ_7745c5c3_Err
 		}

@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"net/url"
 	"time"
 
@@ -10,7 +11,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// maxFreezeTracks limits the tracks for the freezes of a backend. The last one is shared by all remaining targets.
+// maxFreezeTracks limits the tracks for the freezes of a backend. The last one is shared by all remaining freezes.
 const maxFreezeTracks = 6
 
 // A BackendPast holds what happened to a whole backend during a period.
@@ -41,12 +42,13 @@ type timeMark struct {
 	Title, Href string
 	Y           int
 	At          time.Time
+	Inexact     bool // the event may have happened before At
 }
 
 var timelineLegend = []struct{ class, text string }{
 	{"over", "hold, term or run"}, {"holds", "in progress"}, {"maybe", "exact time unknown"}, {"wait", "wait"}, {"failed", "unsuccessful"},
 	{"lost", "loss or failure"}, {"broke", "break"}, {"act", "operator action"}, {"freeze", "freeze"}, {"outage", "outage"},
-	{"scheduler", "job scheduler"}, {"gap", "not recorded"}, {"omitted", "too many holds to draw; zoom in"}, {"future", "future"},
+	{"unknown", "outcome unknown"}, {"scheduler", "job scheduler"}, {"gap", "not recorded"}, {"omitted", "too many holds to draw; zoom in"}, {"future", "future"},
 }
 
 func newTimeline(site Site, p history.Period, now time.Time) *timeline {
@@ -72,16 +74,17 @@ func (t *timeline) addBackend(b BackendPast, acts []recipes.Act) {
 		title := formatUTC(a.At) + ": " + newText(a.Name).Shown + ": " + describeAction(a).reason(a.Reason).plain()
 		backend.mark(timeMark{At: a.At, Class: actionClass(a), Title: title, Href: t.site.auditEntry(b.Name, a.Name, a.At)})
 	}
-	targets := map[string]*track{}
+	type identity struct{ target, reason string } // freezes with the same identity never overlap
+	tracks := map[identity]*track{}
 	for _, f := range b.Freezes {
-		target := f.Target
-		if targets[target] == nil && len(targets) >= maxFreezeTracks-1 {
-			target = "Other names"
+		id := identity{f.Target, f.Reason}
+		if tracks[id] == nil && len(tracks) >= maxFreezeTracks-1 {
+			id = identity{target: "Others"}
 		}
-		if targets[target] == nil {
-			targets[target] = t.addTrack(target, "freeze")
+		if tracks[id] == nil {
+			tracks[id] = t.addTrack(id.target, "freeze")
 		}
-		targets[target].drawFreeze(f, t.site.auditEntry(b.Name, f.Target, f.At))
+		tracks[id].drawFreeze(f, t.site.auditEntry(b.Name, f.Target, cmp.Or(f.At, f.Ended)))
 	}
 }
 
@@ -100,7 +103,7 @@ func (t *timeline) addObject(b BackendPast, o recipes.Object) *track {
 	}
 	var frozen []history.Period
 	for _, f := range b.Freezes {
-		if f.CoversObject(o) && !f.EndUnknown {
+		if f.CoversObject(o) && !f.EndUnknown && !f.At.IsZero() {
 			frozen = append(frozen, f.Period(t.now))
 		}
 	}
@@ -117,7 +120,11 @@ func (t *track) drawFreeze(f history.Freeze, href string) {
 	if f.EndUnknown {
 		bar.Class, text = "maybe", text+"; the end was not recorded"
 	}
-	if bar.Title = formatUTC(f.At) + ": " + text; to-from >= minLabelWidth {
+	if bar.Title = formatUTC(f.At) + ": " + text; f.At.IsZero() {
+		text = newText(f.Target).Shown + " frozen; the start is not in the history"
+		bar.Class, bar.Title = "maybe", text
+	}
+	if to-from >= minLabelWidth {
 		bar.Label = text
 	}
 	t.Bars, t.classes[bar.Class] = append(t.Bars, bar), true

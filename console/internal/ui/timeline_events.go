@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -39,10 +40,14 @@ func (m timelineModel) events() (all []timelineEvent) {
 		}
 	}
 	for _, a := range m.acts {
+		details := describeAction(a.Act).reason(a.Reason)
+		if a.Do == recipes.ActUnfreeze { // a name can have several freezes
+			details = append(details.text("; it "), describeChange(a.Act)...)
+		}
 		if a.Do != recipes.ActBreak || !broken[[3]string{a.Backend, a.Name, a.Part}] {
 			all = append(all, timelineEvent{
 				At: a.At, Class: actionClass(a.Act), Title: "Operator action", Href: m.Site.auditEntry(a.Backend, a.Name, a.At),
-				Backend: a.Backend, Object: newText(a.Name), Details: describeAction(a.Act).reason(a.Reason),
+				Backend: a.Backend, Object: newText(a.Name), Details: details,
 			})
 		}
 	}
@@ -55,9 +60,8 @@ func (m timelineModel) events() (all []timelineEvent) {
 
 // holdEvents returns the start of a leadership term and the failure of a hold, if they are within the period.
 func holdEvents(h *recipes.HoldRecord, p history.Period) (events []timelineEvent) {
-	owner := func() sentence { return sentence{}.process(newOwnerView(h.Owner)) }
 	if h.Kind == recipes.KindElection && !h.Granted.IsZero() && !h.Withdrew() && p.Contains(h.Granted.At) {
-		e := timelineEvent{At: h.Granted.At, Class: "over", Title: "Leader elected", Details: owner()}
+		e := timelineEvent{At: h.Granted.At, Class: "over", Title: "Leader elected", Details: sentence{}.processWithPID(h.Owner)}
 		if !h.Granted.Exact() {
 			e.Qualifier = "by "
 		}
@@ -67,10 +71,11 @@ func holdEvents(h *recipes.HoldRecord, p history.Period) (events []timelineEvent
 		}
 		events = append(events, e)
 	}
-	if _, failed := failureTime(h, p); !failed {
+	interrupted := h.Kind == recipes.KindJob && !isScheduler(h) && h.End == recipes.EndUnknown && endedIn(h, p)
+	if !failedIn(h, p) && !interrupted {
 		return events
 	}
-	e := timelineEvent{At: h.Ended.At, Class: failureClass(h), Title: failureTitle(h), Details: owner()}
+	e := timelineEvent{At: h.Ended.At, Class: failureClass(h), Title: failureTitle(h), Details: sentence{}.processWithPID(h.Owner)}
 	if !h.Ended.Exact() {
 		e.Qualifier = "by "
 	}
@@ -78,6 +83,8 @@ func holdEvents(h *recipes.HoldRecord, p history.Period) (events []timelineEvent
 		e.Details = e.Details.text(", after %s", held)
 	}
 	switch {
+	case interrupted:
+		e.Class, e.Title, e.Details = "unknown", "Run interrupted", e.Details.text(": no outcome was recorded")
 	case h.End == recipes.EndBroken && h.By != (recipes.Owner{}):
 		e.Details = e.Details.text(": broken by ").person(h.By).reason(h.Reason)
 	case h.End == recipes.EndDead:
@@ -88,6 +95,14 @@ func holdEvents(h *recipes.HoldRecord, p history.Period) (events []timelineEvent
 		e.Details = e.Details.text(": ").quote(human.HoldOutcome(*h))
 	}
 	return append(events, e)
+}
+
+// processWithPID is like process, but distinguishes the processes of one host.
+func (s sentence) processWithPID(o recipes.Owner) sentence {
+	if s = s.process(newOwnerView(o)); o.PID != 0 {
+		return s.text(", PID %d", o.PID)
+	}
+	return s
 }
 
 func failureTitle(h *recipes.HoldRecord) string {
@@ -102,6 +117,8 @@ func failureTitle(h *recipes.HoldRecord) string {
 		return "Dead letter"
 	case h.Reason == recipes.ReasonUnconfirmed:
 		return "Session ended"
+	case isScheduler(h):
+		return "Scheduler lost"
 	case h.Kind == recipes.KindElection:
 		return "Leader lost"
 	}
@@ -121,12 +138,12 @@ func (m timelineModel) backendEvents(b BackendPast) (all []timelineEvent) {
 	for _, p := range b.Coverage.Outages(m.Period) {
 		add(p, "outage", "Outage", "The console could not reach the backend")
 	}
-	for _, p := range b.Coverage.Gaps(m.Period.UpTo(m.Now)) {
-		add(p, "gap", "Not recorded", "Holds may be missing")
+	for _, p := range m.gaps(b) {
+		add(p, "gap", "Not recorded", "Within this period, holds may be missing")
 	}
 	for _, f := range m.freezes(b) {
 		all = append(all, timelineEvent{
-			At: f.At, Class: "freeze", Title: "Freeze", Href: m.Site.auditEntry(b.Name, f.Target, f.At),
+			At: f.At, Class: "freeze", Title: "Freeze", Href: m.Site.auditEntry(b.Name, f.Target, cmp.Or(f.At, f.Ended)),
 			Backend: b.Name, Object: newText(f.Target), Details: describePastFreeze(f),
 		})
 	}
@@ -135,6 +152,8 @@ func (m timelineModel) backendEvents(b BackendPast) (all []timelineEvent) {
 
 func describePastFreeze(f history.Freeze) sentence {
 	switch s := (sentence{}).suspension("Frozen", f.By, time.Time{}, f.Reason); {
+	case f.At.IsZero():
+		return sentence{}.text("The start is not in the history; ended at ").on(f.Ended)
 	case f.EndUnknown:
 		return s.text("; the end was not recorded")
 	case f.Ended.IsZero():
@@ -150,7 +169,7 @@ func (m timelineModel) omitsEvents() bool {
 	for i := range m.Lanes {
 		l := &m.Lanes[i]
 		for j := range l.Holds {
-			if _, failed := failureTime(&l.Holds[j], m.Period); failed {
+			if failedIn(&l.Holds[j], m.Period) {
 				missing--
 			}
 		}

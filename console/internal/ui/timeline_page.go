@@ -111,7 +111,8 @@ func (r *TimelineReport) selects(backend string, concerns func(*record.Lane) boo
 func (r *TimelineReport) freezes(b BackendPast) []history.Freeze {
 	return slices.DeleteFunc(slices.Clone(b.Freezes), func(f history.Freeze) bool {
 		named := strings.HasPrefix(f.Target, r.Filter.Prefix) || f.Covers(recipes.KindLock, r.Filter.Prefix)
-		return !named || !r.selects(b.Name, func(l *record.Lane) bool { return f.CoversObject(laneObject(l)) })
+		ofKind := r.Filter.Host == "" && f.CoversObject(recipes.Object{Kind: cmp.Or(r.Filter.Kind, recipes.KindLock), Name: f.Target})
+		return !named || !ofKind && !r.selects(b.Name, func(l *record.Lane) bool { return f.CoversObject(laneObject(l)) })
 	})
 }
 
@@ -190,6 +191,14 @@ func (m timelineModel) chart() *timeline {
 	return t
 }
 
+// gaps returns the parts of the period that were not recorded. The default period starts with the recording of the first
+// backend, which the others follow within moments.
+func (m timelineModel) gaps(b BackendPast) []history.Period {
+	return slices.DeleteFunc(b.Coverage.Gaps(m.Period.UpTo(m.Now)), func(gap history.Period) bool {
+		return !m.Filter.Period.IsSet() && gap.Until.Sub(m.Period.From) < time.Second
+	})
+}
+
 // summary states how much happened during the period.
 func (m timelineModel) summary() string {
 	var outages, freezes int
@@ -204,6 +213,7 @@ func (m timelineModel) summary() string {
 	}
 	add(outages, "outage")
 	add(int(m.Total.Failures), "failure")
+	add(int(m.Total.Unknown), "unknown outcome")
 	add(freezes, "freeze")
 	if add(len(m.acts), "operator action"); m.moreActs {
 		counts[len(counts)-1] = "more than " + counts[len(counts)-1]
@@ -215,7 +225,7 @@ func (m timelineModel) summary() string {
 	switch {
 	case m.Period.From.After(m.Now):
 		return "The period is in the future."
-	case slices.ContainsFunc(m.Backends, func(b BackendPast) bool { return len(b.Coverage.Gaps(m.Period.UpTo(m.Now))) > 0 }):
+	case slices.ContainsFunc(m.Backends, func(b BackendPast) bool { return len(m.gaps(b)) > 0 }):
 		return text + " The history of this period is incomplete."
 	}
 	return text
@@ -228,12 +238,12 @@ func (m timelineModel) holdersAt(l *record.Lane) (s sentence) {
 	switch {
 	case in.At.After(m.Now) || !m.Period.Contains(in.At):
 	case len(in.Held) > 0:
-		if s = s.process(newOwnerView(in.Held[0].Owner)); slices.ContainsFunc(in.Held, func(h recipes.HoldRecord) bool { return h.Owner != in.Held[0].Owner }) {
+		if s = s.processWithPID(in.Held[0].Owner); slices.ContainsFunc(in.Held, func(h recipes.HoldRecord) bool { return h.Owner != in.Held[0].Owner }) {
 			s = s.text(" and others")
 		}
 		return s
 	case len(in.Maybe) > 0:
-		return s.text("possibly ").process(newOwnerView(in.Maybe[0].Owner))
+		return s.text("possibly ").processWithPID(in.Maybe[0].Owner)
 	case b.Coverage.Includes(in.At) && m.Filter.Host != "":
 		return s.text("none on this host")
 	case b.Coverage.Includes(in.At):

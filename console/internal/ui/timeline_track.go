@@ -97,7 +97,7 @@ func holdParts(h *recipes.HoldRecord, now time.Time) (wait holdPart, held []hold
 	return wait, append(held, holdPart{granted, sure, endClass(h)}, holdPart{sure, extent.Until, "maybe"})
 }
 
-// endClass returns the CSS class of a hold, depending on whether it is current, ended normally or failed.
+// endClass returns the CSS class of a hold, depending on whether and how it has ended.
 func endClass(h *recipes.HoldRecord) string {
 	if isScheduler(h) {
 		return "scheduler"
@@ -105,7 +105,9 @@ func endClass(h *recipes.HoldRecord) string {
 	switch h.End {
 	case "":
 		return "holds"
-	case recipes.EndReleased, recipes.EndDone, recipes.EndUnknown:
+	case recipes.EndUnknown:
+		return "unknown"
+	case recipes.EndReleased, recipes.EndDone:
 		return "over"
 	}
 	return "failed"
@@ -252,19 +254,27 @@ func holdTooltip(h *recipes.HoldRecord, now time.Time) string {
 	return human.Escape(text+", "+human.HoldOutcome(*h), human.Long)
 }
 
-// failureTime returns when a hold failed, if it did so within the period. An inexact time counts as early as possible.
-func failureTime(h *recipes.HoldRecord, p history.Period) (time.Time, bool) {
-	at := slices.MaxFunc([]time.Time{cmp.Or(h.Ended.After, h.Ended.At), p.From}, time.Time.Compare)
-	return at, record.IsFailure(*h) && !h.Ended.At.Before(p.From) && at.Before(p.Until)
+// endedIn reports whether the end of a hold was noticed within a period.
+func endedIn(h *recipes.HoldRecord, p history.Period) bool {
+	return !h.Ended.At.Before(p.From) && h.Ended.At.Before(p.Until)
+}
+
+func failedIn(h *recipes.HoldRecord, p history.Period) bool {
+	return record.IsFailure(*h) && endedIn(h, p)
 }
 
 // markFailures marks the ends of the holds that were lost or broken, or that failed.
 func (t *track) markFailures(holds []recipes.HoldRecord) {
 	for i := range holds {
 		h := &holds[i]
-		if at, failed := failureTime(h, t.period); failed {
-			t.mark(timeMark{At: at, Y: t.middles[h], Class: failureClass(h), Title: holdTooltip(h, t.now), Href: holdURL(t.base, h)})
+		if !failedIn(h, t.period) {
+			continue
 		}
+		m := timeMark{At: h.Ended.At, Y: t.middles[h], Class: failureClass(h), Title: holdTooltip(h, t.now), Href: holdURL(t.base, h)}
+		if m.Inexact = !h.Ended.Exact(); m.Inexact {
+			m.Title += "; this may have happened up to " + human.Duration(h.Ended.At.Sub(h.Ended.After)) + " before the marker"
+		}
+		t.mark(m)
 	}
 }
 

@@ -28,9 +28,19 @@ func (t *track) summarize(kind recipes.Kind, total record.Usage, steps []record.
 		}
 		return float64(u.Held) + float64(u.Holds) // a hold can have no length
 	}
-	columns := func(height float64, value func(record.Usage) float64) string {
+	waited := func(u record.Usage) float64 { return float64(u.Waited) }
+	peak := func(value func(record.Usage) float64) float64 {
+		return max(value(slices.MaxFunc(steps, func(a, b record.Usage) int { return cmp.Compare(value(a), value(b)) })), 1)
+	}
+	peakHeld := peak(held)
+	failed := func(u record.Usage) float64 { // its share of the column, but always visible
+		if u.Failures == 0 {
+			return 0
+		}
+		return max(held(u)*float64(u.Failures)/float64(max(u.Holds, u.Failures)), peakHeld/4)
+	}
+	columns := func(height, peak float64, value func(record.Usage) float64) string {
 		var path strings.Builder
-		peak := value(slices.MaxFunc(steps, func(a, b record.Usage) int { return cmp.Compare(value(a), value(b)) }))
 		for i, step := range steps {
 			if v := value(step); v > 0 {
 				fmt.Fprintf(&path, "M%d.5 %dv%.0f", i, usageBaseline, height*max(v/peak, 0.12))
@@ -40,9 +50,9 @@ func (t *track) summarize(kind recipes.Kind, total record.Usage, steps []record.
 	}
 	t.Summary = &usageChart{
 		Title:    describeUsage(total),
-		Held:     columns(-usageAbove, held),
-		Waited:   columns(usageBelow, func(u record.Usage) float64 { return float64(u.Waited) }),
-		Failures: columns(-usageAbove/3, func(u record.Usage) float64 { return float64(min(u.Failures, 1)) }),
+		Held:     columns(-usageAbove, peakHeld, held),
+		Waited:   columns(usageBelow, peak(waited), waited),
+		Failures: columns(-usageAbove, peakHeld, failed),
 	}
 	t.Height, t.Summarized = usageBaseline+usageBelow+barSpacing, true
 	t.classes["over"], t.classes["wait"], t.classes["failed"] = true, true, t.classes["failed"] || total.Failures > 0

@@ -9,6 +9,18 @@
   }
   // The server parses free-form times in this zone, and redirects to a URL in UTC.
   for (const field of document.querySelectorAll('input[name="tz"]')) field.value = zoneName;
+  // Report a mistyped time at its field, instead of leaving the page.
+  for (const field of document.querySelectorAll('input[name="at"]')) {
+    field.addEventListener('input', () => field.setCustomValidity(''));
+    field.form.addEventListener('submit', async (event) => {
+      event.preventDefault();
+      const url = `${field.form.action}?${new URLSearchParams(new FormData(field.form))}`;
+      const response = await fetch(url, { redirect: 'manual' }).catch(() => null); // the navigation reports a failure
+      const message = response?.status === 400 && parseHTML(await response.text()).querySelector('.empty strong')?.textContent;
+      field.setCustomValidity(message ? message.replace(/^Invalid at/, 'Invalid time') : '');
+      if (field.reportValidity()) location.assign(url);
+    });
+  }
   for (const button of document.querySelectorAll('[data-tomorrow]')) {
     const morning = new Date();
     morning.setDate(morning.getDate() + 1);
