@@ -119,7 +119,7 @@ func (c *Console) readContention(ctx context.Context, user principal, f ui.Conte
 			return report, err
 		}
 		report.Backends = append(report.Backends, ui.BackendPast{Backend: b, Coverage: coverage})
-		if b.Leases {
+		if b.IsLeaseStore() {
 			report.LeaseStores = append(report.LeaseStores, b.Name)
 		}
 		if b.State != live.StateLive || !c.writers[b.Name].Healthy() {

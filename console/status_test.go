@@ -64,12 +64,32 @@ func TestHostPageShowsIdleWorkers(t *testing.T) {
 	t.Parallel()
 	f := startFleet(t, false)
 	q := must(recipes.NewQueue[int](f.process("prod", "mailer@web-1"), "mails", nil))
-	f.run(t.Context(), func(ctx context.Context) { _, _ = q.Take(ctx) }) // fails when the test ends
-	text := f.await("", "/host?name=web-1", "Stands by for", "idle worker, waiting for an item")
+	for range 3 {
+		f.run(t.Context(), func(ctx context.Context) { _, _ = q.Take(ctx) }) // fails when the test ends
+	}
+	text := f.await("", "/host?name=web-1", "Stands by for", "idle worker, waiting for an item (and 2 more in this process)")
 	require.NotRegexp(t, "Waits for|acquired", text)
-	require.Contains(t, f.text("", "/locks"), "1 idle")
+	require.Contains(t, f.text("", "/locks"), "3 idle")
 	_, page := get(t, f.url+"/host?name=web-1&backend=prod")
 	require.Contains(t, page, `href="/timeline?backend=prod&amp;host=web-1"`)
+}
+
+func TestListShowsFreezes(t *testing.T) {
+	t.Parallel()
+	f := startFleet(t, true)
+	f.client, f.backend = f.process("prod", "app@web-1"), "prod"
+	f.hold(f.client, "billing/ledger")
+	f.hold(f.client, "other")
+	f.await("billing", "/locks", "ledger")
+	frozenRows := func(want int) {
+		for _, group := range []string{"sre", "billing"} {
+			eventually(t, "the rows should follow the freeze", func() bool { return strings.Count(f.text(group, "/locks"), "frozen") == want })
+		}
+	}
+	must(f.client.Freeze(t.Context(), "billing/", nil))
+	frozenRows(1)
+	must(f.client.Unfreeze(t.Context(), "billing/", ""))
+	frozenRows(0)
 }
 
 func TestJobListShowsProblems(t *testing.T) {

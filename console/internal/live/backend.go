@@ -59,6 +59,10 @@ type Backend struct {
 	MalformedFreeze string
 }
 
+// IsLeaseStore is like Leases, but false for a backend that has been unreachable from the start, which may yet turn out to
+// have wait queues.
+func (b Backend) IsLeaseStore() bool { return b.Leases && (b.Synced || b.State != StateLost) }
+
 // NotLive returns the backends that are connecting or lost.
 func NotLive(all []Backend) []Backend {
 	return slices.DeleteFunc(slices.Clone(all), func(b Backend) bool { return b.State == StateLive })

@@ -1,8 +1,5 @@
 package live
 
-// bulkFlags is the number of changed flags above which the listings are rebuilt instead of updated.
-const bulkFlags = 5000
-
 // A Flag summarizes an object's worst problem. It is part of the object's snapshot, so that a row is rendered and sent
 // again when its problem changes. A [Mirror] does not copy flags, because its users may see fewer problems.
 type Flag struct {
@@ -29,16 +26,5 @@ func (m *Model) SetFlags(flags map[string]Flag) {
 		}
 	}
 	m.flags = flags
-	publish := func() {
-		for _, key := range changed {
-			if s := m.log.get(key); s != nil && !s.Object.Gone() {
-				m.put(m.backend(s.Backend.Name), s.clone())
-			}
-		}
-	}
-	if len(changed) > bulkFlags {
-		m.bulk(publish)
-	} else {
-		publish()
-	}
+	m.republish(changed)
 }

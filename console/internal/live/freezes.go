@@ -18,6 +18,16 @@ func (b Backend) ActiveFreezes(now time.Time) (active []recipes.Freeze, ok bool)
 	return slices.DeleteFunc(slices.Clone(*b.freezes), func(f recipes.Freeze) bool { return !f.Until.IsZero() && !f.Until.After(now) }), true
 }
 
+// FreezeOf returns a freeze that covers an object, or nil. The object gets a new snapshot when it is frozen or unfrozen.
+func (b Backend) FreezeOf(o recipes.Object) *recipes.Freeze {
+	if b.freezes != nil {
+		if i := slices.IndexFunc(*b.freezes, func(f recipes.Freeze) bool { return f.CoversObject(o) }); i >= 0 {
+			return &(*b.freezes)[i]
+		}
+	}
+	return nil
+}
+
 // watchFreezes keeps the freezes in the backend's status up to date, if the backend can have any.
 func (w *Watcher) watchFreezes(ctx context.Context, client Client) {
 	store, ok := client.(interface {
@@ -55,4 +65,11 @@ func (w *Watcher) setFreezes(freezes *[]recipes.Freeze, malformed string) {
 	}
 	status.freezes, status.MalformedFreeze = freezes, malformed
 	w.model.statusChanged()
+	var changed []string
+	for key, slot := range w.model.log.slots {
+		if s := slot.snapshot; s.Backend.Name == status.Name && (s.Backend.FreezeOf(s.Object) == nil) != (status.FreezeOf(s.Object) == nil) {
+			changed = append(changed, key)
+		}
+	}
+	w.model.republish(changed)
 }

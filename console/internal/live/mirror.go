@@ -53,12 +53,12 @@ func (m *Mirror) Sync() (changed <-chan struct{}) {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.copyStatus(d.Backends) // first, because snapshots refer to it
 	if d.Full {
 		m.bulk(func() { m.replaceAll(projected) })
 	} else {
 		m.putAll(projected)
 	}
-	m.copyStatus(d.Backends)
 	return d.Changed
 }
 

@@ -132,6 +132,23 @@ func (m *Model) put(b *backend, next *Snapshot) {
 	}
 }
 
+// republish publishes new snapshots of the existing objects with the given keys.
+func (m *Model) republish(keys []string) {
+	const bulkAbove = 5000
+	publish := func() {
+		for _, key := range keys {
+			if s := m.log.get(key); s != nil && !s.Object.Gone() {
+				m.put(m.backend(s.Backend.Name), s.clone())
+			}
+		}
+	}
+	if len(keys) > bulkAbove {
+		m.bulk(publish)
+	} else {
+		publish()
+	}
+}
+
 // remove publishes that the object of a snapshot no longer exists.
 func (m *Model) remove(b *backend, s *Snapshot) {
 	m.put(b, &Snapshot{Key: s.Key, Object: absent(s.Object), Activity: s.Activity})

@@ -69,7 +69,7 @@ func (c chart) valueAxis() valueAxis {
 	}
 	a := valueAxis{step, int(math.Ceil(peak/step - 1e-9)), units[0]}
 	for _, unit := range units {
-		if unit.size <= step || unit.size == 1 && a.top() >= 1 { // "1.5 s" instead of "1500 ms"
+		if unit.size <= step || (unit.size == 1 || !c.Seconds && unit.size > 1e3) && a.top() >= unit.size { // "1.5 s" instead of "1500 ms"
 			a.unit = unit
 		}
 	}

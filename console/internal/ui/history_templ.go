@@ -295,7 +295,7 @@ func historyPage(m historyModel) templ.Component {
 					return templ_7745c5c3_Err
 				}
 			}
-			if m.Backend.Leases {
+			if m.Backend.IsLeaseStore() {
 				templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 27, "<p class=\"note\">This backend has no wait queue, so a waiter appears here only after it acquires the lock.</p>")
 				if templ_7745c5c3_Err != nil {
 					return templ_7745c5c3_Err

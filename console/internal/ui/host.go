@@ -25,7 +25,7 @@ func hostLink(host string) templ.SafeURL {
 func (r Renderer) Host(host, backend string) templ.Component {
 	m := r.panelModel(SectionLocks, Panel{Name: "host", Backend: backend, Host: host})
 	m.PageTitle, m.forBackend = "Host "+newText(host).Shown, r.Site.pageByBackend(HostPath, url.Values{"name": {host}})
-	return hostPage(m, r.Site.page("/timeline", url.Values{"host": {host}, "backend": {backend}}))
+	return hostPage(m, r.Site.timeline(TimelineFilter{Host: host, Backend: backend}))
 }
 
 // A hostRole is a way in which a process takes part in an object. Each has a table on the host's page.
@@ -46,9 +46,9 @@ var hostRoleTitles = [numRoles]string{"Holds", "Leads", "Works on", "Waits for",
 // hostModel is the data of a host's page.
 type hostModel struct {
 	*fleet
-	Rows    [numRoles][]hostRow // truncated
-	Counts  [numRoles]int
-	Similar []string // other hosts, if this one has no entries
+	Rows            [numRoles][]hostRow // truncated
+	Counts, Omitted [numRoles]int
+	Similar         []string // other hosts, if this one has no entries
 }
 
 // A hostRow is one entry of a process on the host.
@@ -56,6 +56,7 @@ type hostRow struct {
 	*live.Snapshot
 	Entry  recipes.Entry
 	Since  time.Time
+	Others int      // further idle workers of the same process
 	Effect sentence // what else is involved
 }
 
@@ -67,12 +68,23 @@ func hostPanel(f *fleet) templ.Component {
 	}
 	objects := f.Objects(func(o recipes.Object) bool { return slices.ContainsFunc(o.Entries, onHost) })
 	for _, s := range objects {
+		idle := map[recipes.Owner]int{} // the row of each process with idle workers
 		for i, e := range s.Object.Entries {
 			if !onHost(e) {
 				continue
 			}
 			role := roleOf(s.Object, i)
-			if m.Counts[role]++; m.Counts[role] <= maxTableRows {
+			m.Counts[role]++
+			isIdle := role == roleStandsBy && s.Object.Kind == recipes.KindQueue
+			switch row, listed := idle[e.Owner]; {
+			case isIdle && listed:
+				m.Rows[role][row].Others++
+			case len(m.Rows[role]) == maxTableRows:
+				m.Omitted[role]++
+			default:
+				if isIdle {
+					idle[e.Owner] = len(m.Rows[role])
+				}
 				m.Rows[role] = append(m.Rows[role], newHostRow(s, i, role, f.Now))
 			}
 		}

@@ -494,7 +494,7 @@ func timelineContent(m timelineModel) templ.Component {
 			}
 		}
 		for _, b := range m.Backends {
-			if b.Leases {
+			if b.IsLeaseStore() {
 				templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 43, "<p class=\"note\"><bdi>")
 				if templ_7745c5c3_Err != nil {
 					return templ_7745c5c3_Err

@@ -118,6 +118,9 @@ func newRowModel(site Site, s *live.Snapshot, o recipes.Object, now time.Time) r
 		Backend: *s.Backend, Object: newObjectView(o, now), Since: live.Since(o), SinceKey: strconv.FormatInt(s.SinceKey(), 10),
 		Waiters: len(o.Waiters()), Stale: s.Stale, Flag: s.Flag, Search: s.SearchText(), HolderKey: s.HolderKey(),
 	}
+	if o.Kind == recipes.KindJob { // its own state mentions a freeze only once a run is due
+		r.Object.job.Frozen = cmp.Or(s.Backend.FreezeOf(o), r.Object.job.Frozen)
+	}
 	if live.IsLock(o.Kind) && o.Holding > 0 {
 		r.HoldKey = cmp.Or(statejson.Token(o.Entries[0].Token), live.EscapeKey(o.Entries[0].ID))
 	}

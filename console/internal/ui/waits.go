@@ -259,5 +259,5 @@ func describeDeadlock(d recipes.Deadlock) (s sentence) {
 
 // LeaseBackends returns the selected backends whose waiters are unknown.
 func (f *fleet) LeaseBackends() []live.Backend {
-	return slices.DeleteFunc(slices.Clone(f.Backends), func(b live.Backend) bool { return !b.Leases })
+	return slices.DeleteFunc(slices.Clone(f.Backends), func(b live.Backend) bool { return !b.IsLeaseStore() })
 }
