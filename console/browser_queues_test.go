@@ -124,3 +124,30 @@ func TestBrowserItemListWithoutScript(t *testing.T) {
 	page.click(".item-tools button")
 	page.waitFor(rowElement("order-7") + " && document.body.innerText.includes('1 match in 1049 ready items')")
 }
+
+func TestBrowserLostSelectionDoesNotBecomeAll(t *testing.T) {
+	t.Parallel()
+	page, s := startBrowser(t).openTab(), newFixture(t, &Options{AllowChanges: true})
+	q := openQueue(s.client, "mails")
+	for _, id := range []string{"a", "b", "c"} {
+		addDeadLetter(t, q, id, "a letter", recipes.Failure{Error: "bounced"})
+	}
+	s.waitForTextAs("", mailsPage, "Dead 3")
+	for id, list := range map[string]string{"a": "&state=dead", "b": "&error=bounced"} {
+		page.openLive(s.url + mailsPage + list)
+		page.click("[name=item][value=" + id + "]")
+		require.NoError(t, q.Remove(t.Context(), id))
+		page.waitFor("!" + rowElement(id))
+		page.click(".acts [value=delete]")
+		page.waitFor("document.querySelector('.buttons button')?.disabled && !document.querySelector('#error')")
+	}
+
+	page.openLive(s.url + mailsPage)
+	page.click(".acts [value=delete]")
+	page.waitFor("document.querySelector('#reason') && document.querySelector('#error').validity.valueMissing")
+	page.typeInto("#reason", "obsolete")
+	page.eval("document.querySelector('#error').selectedIndex = 1; ''")
+	page.click(".buttons button")
+	page.waitFor("document.querySelector('.done')")
+	require.Empty(t, must(q.DeadLetters(t.Context())))
+}

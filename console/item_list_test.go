@@ -184,8 +184,9 @@ func TestBulkActionsStayWithinTheItemList(t *testing.T) {
 		require.Equal(t, !offersAll, strings.Contains(form, `name="checked"`), query)
 	}
 	search := strings.Replace(target("&q=ann"), "preview=1&", "", 1)
-	response, _ := s.postForm(search, url.Values{"do": {"requeue"}, "reason": {"fixed"}})
+	response, refused := s.postForm(search, url.Values{"do": {"requeue"}, "reason": {"fixed"}})
 	require.Equal(t, http.StatusBadRequest, response.code)
+	require.Equal(t, 1, strings.Count(refused, "No items are selected"))
 
 	form := s.loadForm("requeue", recipes.KindQueue, "mails", "error", "bounced")
 	addDeadLetter(t, q, "c", "cy", recipes.Failure{Error: "bounced"})

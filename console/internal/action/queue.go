@@ -159,7 +159,7 @@ func itemFields(r *Request) []Field {
 		return cmp.Or(cmp.Compare(counts[b], counts[a]), strings.Compare(a, b))
 	})
 	for i, class := range largest {
-		if i < maxGroups || class == wanted { // without its option, the form would submit "all dead letters"
+		if i < maxGroups || class == wanted {
 			groups = append(groups, DeadLetterGroup{class, counts[class], omitted > 0})
 		}
 	}

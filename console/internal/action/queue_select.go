@@ -19,10 +19,10 @@ const (
 )
 
 // CheckedOnly is the form field that limits an action to the checked items, even if there are none. A list sets it if it
-// excludes dead letters that the action would otherwise apply to.
+// excludes dead letters that the action would otherwise apply to, or if the user has checked an item.
 const CheckedOnly = "checked"
 
-const noSelectionMessage = "No items are selected. Go back to the list, and select the items to act on."
+const noSelectionMessage = "No items are selected. An item is deselected when it leaves the list. Go back, and select the items to act on."
 
 func lacksSelection(r *Request) bool { return r.Form.Has(CheckedOnly) && len(r.Form["item"]) == 0 }
 

@@ -77,8 +77,10 @@ func (r *Request) WhyUnavailable() string {
 	return r.Action.WhyUnavailable(r.Object, r.Now, r.Freezes...)
 }
 
-// WouldFail reports whether the action is known to be refused in the object's current state.
-func (r *Request) WouldFail() bool { return r.Action.Strict && !r.Stale && r.WhyUnavailable() != "" }
+// WouldFail reports whether the action is known to be refused in the object's current state, or for lack of items.
+func (r *Request) WouldFail() bool {
+	return r.Action.Strict && !r.Stale && r.WhyUnavailable() != "" || r.Action.SelectsItems && lacksSelection(r)
+}
 
 // update replaces the request's object with a newer state from the backend.
 func (r *Request) update(o recipes.Object) {

@@ -100,3 +100,9 @@ func letterGroupLabel(g action.DeadLetterGroup) string {
 	}
 	return fmt.Sprintf("%s (%d)", cmp.Or(newText(g.Error).Shown, "All dead letters"), g.Count)
 }
+
+// chose reports whether the user chose a group. A link can choose an error, but only the form can choose all dead letters.
+func (m actionModel) chose(g action.DeadLetterGroup) bool {
+	form := m.Request.Form
+	return g.Error == form.Get("error") && (g.Error != "" || form.Has("error") && form.Has("seen"))
+}

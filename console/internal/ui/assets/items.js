@@ -18,12 +18,14 @@
   // ---- Selection. A row that appears later is never selected, because the user has not seen it.
 
   const checkboxes = () => [...root.querySelectorAll('input[name="item"]')];
+  let picked = false; // the user has selected items, even if an update has removed their rows since
 
   function updateSelection() {
     const control = root.querySelector('.select-all input');
     if (!control) return;
     const all = checkboxes();
     const selected = all.filter((box) => box.checked).length;
+    picked ||= selected > 0;
     control.checked = selected > 0 && selected === all.length;
     control.indeterminate = selected > 0 && selected < all.length;
     setText(root.querySelector('.selected'), selected ? `${selected} selected` : '');
@@ -33,8 +35,14 @@
     if (target.matches('.select-all input')) {
       for (const box of checkboxes()) box.checked = target.checked;
     }
+    picked = false;
     updateSelection();
   });
+
+  // A lost selection must not turn into a group of dead letters; see action.CheckedOnly.
+  addEventListener('formdata', ({ target, formData }) => {
+    if (picked && target.id === 'picked') formData.set('checked', '1');
+  }, true);
 
   // ---- Previews, which are requested for the rows in the viewport
 
