@@ -87,3 +87,17 @@ func TestSearchSaysThatHistoryIsDisabled(t *testing.T) {
 	require.Contains(t, page, "this console does not record history")
 	require.NotContains(t, page, "Nothing matches.")
 }
+
+func TestSearchLinksToItemSearches(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, queueRoles())
+	putOrders(t, s.client, 2)
+	for _, name := range "abcdefghijk" {
+		must(openQueue(s.client, "billing/"+string(name)).Put(t.Context(), "", nil))
+	}
+	page := s.waitForTextAs("sre", "/search?q=a%26b", "only the first item IDs", "billing/i and 2 more")
+	require.Equal(t, mailsPage+"&q=a%26b", findAttr(t, page, `href="(/object[^"]*)"`))
+	require.NotContains(t, s.waitForTextAs("billing", "/search?q=x", "billing/j and 1 more"), "mails")
+	_, page = s.getAs("sre", "/search?q=x&kind=mutex")
+	require.NotContains(t, page, "mails")
+}

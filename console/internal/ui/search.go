@@ -1,6 +1,8 @@
 package ui
 
 import (
+	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -37,6 +39,9 @@ type searchModel struct {
 	Hosts     []string
 	MoreHosts int
 	Single    bool
+
+	Queues     []*live.Snapshot // the largest queues that may have a matching item
+	MoreQueues int
 }
 
 // Search returns the page with the matches of a query that the list lacks: hosts and past names.
@@ -50,10 +55,31 @@ func (r Renderer) Search(q ListQuery, past PastNames) templ.Component {
 		return slices.Contains(search.Terms, live.Term{Field: live.FieldHost, Value: host}) ||
 			len(search.Words) > 0 && !slices.ContainsFunc(search.Words, func(word string) bool { return !strings.Contains(host, word) })
 	})
+	if len(search.Words) > 0 && len(search.Terms) == 0 { // terms describe owners
+		m.Queues, m.MoreQueues = r.queuesWithItems(q)
+	}
 	return searchPage(m)
 }
 
 // searchURL returns the URL of the search page for the list's query.
 func (m pageModel) searchURL() string {
 	return m.Site.Base + SearchPath + strings.TrimPrefix(m.Site.query(m.List), m.Site.List())
+}
+
+// queuesWithItems returns the largest nonempty queues within the query's backend and kinds, and the number of others.
+func (r Renderer) queuesWithItems(q ListQuery) (queues []*live.Snapshot, more int) {
+	const limit = 10
+	if q.Kind != "" && !slices.Contains(strings.Split(string(q.Kind), ","), string(recipes.KindQueue)) {
+		return nil, 0
+	}
+	r.Pages.read(func(tx live.Tx) {
+		queues, _ = tx.Find(live.NewFilter("", recipes.KindQueue, q.Backend, live.ByName), math.MaxInt)
+	})
+	size := func(s *live.Snapshot) int {
+		state, _ := s.Object.State.(recipes.QueueState)
+		return state.Total()
+	}
+	queues = slices.DeleteFunc(queues, func(s *live.Snapshot) bool { return size(s) == 0 || len(s.Object.Name) > live.MaxName })
+	slices.SortStableFunc(queues, func(a, b *live.Snapshot) int { return cmp.Compare(size(b), size(a)) })
+	return queues[:min(limit, len(queues))], max(0, len(queues)-limit)
 }
