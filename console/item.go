@@ -68,7 +68,7 @@ func (c *Console) readItem(ctx context.Context, b live.Backend, name, id string)
 	}
 	switch item, err = q.Item(ctx, id); {
 	case isMissingItem(err):
-		return item, echo.NewHTTPError(http.StatusNotFound, "This item is no longer in the queue. It was completed or removed.")
+		return item, echo.NewHTTPError(http.StatusNotFound, "The queue has no item with this ID. Either the ID is incorrect, or the item was completed or deleted.")
 	case err != nil:
 		return item, echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: "+human.Escape(err.Error(), 300))
 	}

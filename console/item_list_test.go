@@ -210,3 +210,11 @@ func TestQueuePageGroupsIdleWorkersAndShowsWholeErrors(t *testing.T) {
 	require.Equal(t, 1, strings.Count(textOf(page), "host-0"))
 	require.Contains(t, textOf(page), "attempt 2 failed: "+problem)
 }
+
+func TestEmptyResultsClaimOnlyWhatIsKnown(t *testing.T) {
+	t.Parallel()
+	s, _ := newPagedFixture(t, queueRoles(), nil)
+	s.waitForTextAs("sre", mailsPage+"&state=dead&q=müller", "Items in other states were not searched.")
+	s.waitForTextAs("support", mailsPage+"&error=bounced", "You do not have permission to filter by error. Show all dead letters")
+	s.waitForTextAs("sre", "/item?backend=mem&name=mails&id=never", "The queue has no item with this ID.")
+}

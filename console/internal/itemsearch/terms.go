@@ -12,18 +12,51 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// Terms are the words of a search. An item matches if it contains all of them, ignoring case.
-type Terms []string
+// Terms are the words of a search. An item matches if it contains one form of each word, ignoring case.
+type Terms [][]string
+
+// delimiters are the characters that surround text that was pasted from a message or a log.
+const delimiters = "\"'`<>“”„‘’‚"
 
 // ParseTerms splits search text into words. A JSON field such as `"customer": 42` is one word.
-func ParseTerms(text string) Terms { return strings.Fields(fold(joinFields(text))) }
+func ParseTerms(text string) Terms {
+	var terms Terms
+	for word := range strings.FieldsSeq(joinFields(fold(text))) {
+		terms = append(terms, wordForms(word))
+	}
+	return terms
+}
+
+// wordForms returns a word as typed, without its delimiters, and as a JSON field if it looks like name=value or name:value.
+func wordForms(word string) []string {
+	forms := []string{word}
+	if bare := strings.Trim(word, delimiters); bare != "" && !strings.Contains(word, `":`) {
+		forms = append(forms, bare)
+	}
+	if i := strings.IndexAny(word, ":="); i > 0 {
+		field, value := `"`+strings.Trim(word[:i], delimiters)+`":`, strings.Trim(word[i+1:], delimiters)
+		if len(word[i+1:]) == len(value)+len(`""`) { // a quoted value is complete
+			value += `"`
+		}
+		forms = append(forms, field+value, field+`"`+value)
+	}
+	return slices.Compact(forms)
+}
 
 // joinFields removes the space that some JSON encoders, and an item's page, put after the name of a field.
 func joinFields(text string) string { return strings.ReplaceAll(text, `": `, `":`) }
 
-// fold removes differences in case. It preserves the number of characters, which Locate relies on.
+// fold removes differences in case and in the style of quotes. It preserves the number of characters, which Locate relies on.
 func fold(text string) string {
-	return strings.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, text)
+	return strings.Map(func(r rune) rune {
+		switch r {
+		case '“', '”', '„':
+			return '"'
+		case '‘', '’', '‚':
+			return '\''
+		}
+		return unicode.ToLower(unicode.ToUpper(r))
+	}, text)
 }
 
 func (t Terms) match(item Item) bool {
@@ -31,8 +64,9 @@ func (t Terms) match(item Item) bool {
 		return true
 	}
 	texts := slices.Concat([]string{item.ID, item.Dead, item.LastError}, ValueTexts(item.Raw), FailureTexts(item.Failures))
-	all := fold(joinFields(strings.Join(texts, "\n")))
-	return !slices.ContainsFunc(t, func(word string) bool { return !strings.Contains(all, word) })
+	all := joinFields(fold(strings.Join(texts, "\n")))
+	occurs := func(form string) bool { return strings.Contains(all, form) }
+	return !slices.ContainsFunc(t, func(forms []string) bool { return !slices.ContainsFunc(forms, occurs) })
 }
 
 // Locate splits the first of the texts that contains a term around that term. If none does, match is "".
@@ -40,7 +74,7 @@ func (t Terms) Locate(texts ...string) (before, match, after string) {
 	for _, text := range texts {
 		text = joinFields(text)
 		folded := fold(text)
-		for _, word := range t {
+		for _, word := range slices.Concat(t...) {
 			if prefix, _, ok := strings.Cut(folded, word); ok {
 				runes, start := []rune(text), utf8.RuneCountInString(prefix)
 				end := start + utf8.RuneCountInString(word)

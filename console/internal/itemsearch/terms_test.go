@@ -20,6 +20,8 @@ func TestTermsMatch(t *testing.T) {
 		"": true, " order-7\t": true, "order-8": false, "MÜLLER & söhne": true, `M\u00fcller`: true, "muller": false, "😀": true,
 		"a/b": true, `c:\new`: true, `"city": "köln"`: true, "ΟΔΌΣ": true, `"customer":42`: true, `"total": 99`: true,
 		`"customer": 99`: false, "timeout 550 müller": true, "timeout 551": false, ".*": false, "\xff": false,
+		"customer: 42": true, "customer=42": true, "customer=99": false, "city='köln'": true, `"city":"kö"`: false, `"tomer":42`: false,
+		"'order-7'": true, "<a/b>": true, "“order-7”": true, "‘order-7’": true, "“customer”: 42": true, "<>": false,
 	} {
 		require.Equal(t, want, ParseTerms(text).match(item), text)
 	}

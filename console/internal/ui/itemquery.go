@@ -114,8 +114,11 @@ func (q ItemQuery) withAllRows() ItemQuery {
 // actsOnLetters reports whether an action without checked items may offer all dead letters with the query's error. It must
 // not if the list excludes some of them.
 func (q ItemQuery) actsOnLetters() bool {
-	return q.Text == "" && (q.State == "" || q.State == recipes.ItemDead) && (q.ErrorClass == "" || q.SeesValues)
+	return q.Text == "" && (q.State == "" || q.State == recipes.ItemDead) && !q.errorHidden()
 }
+
+// errorHidden reports whether the query selects an error although the user may not see errors, so that nothing can match.
+func (q ItemQuery) errorHidden() bool { return q.ErrorClass != "" && !q.SeesValues }
 
 // actionParameters returns the suffix for an objectQuery that keeps an action within the list.
 func (q ItemQuery) actionParameters() string {

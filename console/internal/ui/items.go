@@ -19,6 +19,9 @@ type itemsModel struct {
 }
 
 func newItemsModel(queue queueModel, page itemsearch.Page) itemsModel {
+	if queue.Query.errorHidden() {
+		return itemsModel{queueModel: queue}
+	}
 	m, terms := itemsModel{queueModel: queue, Page: page}, itemsearch.ParseTerms(queue.Query.Text)
 	for _, item := range page.Items {
 		row := newItemView(&item.ItemInfo, m.now)
@@ -64,12 +67,26 @@ func (m itemsModel) emptyTitle() string {
 		none = "No more "
 	}
 	switch {
+	case q.errorHidden():
+		return "You do not have permission to filter by error."
 	case q.Filtered():
 		return none + q.noun() + "s match."
 	case m.count("") == 0:
 		return "This queue is empty."
 	}
 	return none + q.noun() + "s."
+}
+
+// searchScope explains what a search without results has covered.
+func (m itemsModel) searchScope() string {
+	searched := "Searched " + human.Count(m.Examined, m.Query.noun())
+	switch {
+	case m.Query.State != "":
+		return searched + ". Items in other states were not searched."
+	case !m.Query.SeesValues:
+		return searched + " by ID."
+	}
+	return searched + ". Try fewer or shorter words. A search cannot find completed or deleted items."
 }
 
 // emptyAdvice holds the explanation of each empty tab.
