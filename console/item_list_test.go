@@ -161,6 +161,12 @@ func TestItemSearchReportsWhatItDidNotRead(t *testing.T) {
 	require.NotContains(t, pages[len(pages)-1], "stopped early")
 	s.waitForTextAs("sre", mailsPage+"&q=order-1000", "An item has exactly this ID: order-1000")
 
+	_, pages = s.walk("sre", "&q=c40@")
+	last := pages[len(pages)-1]
+	require.Contains(t, last, "Its matches are on earlier pages.")
+	_, matches := s.getAs("sre", "/object"+findAttr(t, last, `href="([^"]*)">Back to the matches`))
+	require.Equal(t, []string{"order-40"}, listedItems(matches))
+
 	denied.Store(true)
 	require.NotContains(t, s.waitForTextAs("sre", mailsPage+"&q=müller", "The items could not be read."), "No items match")
 

@@ -25,8 +25,9 @@ type ItemQuery struct {
 	// Static reports that the page's items were read from the backend, so that updates must not replace them.
 	Static bool
 
-	page  int      // the number of pages before this one
-	trail []string // the cursors of the latest of them, because backends page only forward
+	page    int      // the number of pages before this one
+	trail   []string // the cursors of the latest of them, because backends page only forward
+	matched int      // the number of the first earlier page that had a match, or 0
 }
 
 // ParseItemQuery reads a query from the parameters of a page or its stream. It reports whether the state is valid.
@@ -40,6 +41,7 @@ func ParseItemQuery(values url.Values) (q ItemQuery, ok bool) {
 	if q.Cursor = values.Get("cursor"); q.Cursor != "" {
 		number, _ := strconv.ParseInt(values.Get("page"), 10, 32)
 		q.page, q.trail = max(int(number), 2)-1, strings.Fields(values.Get("trail"))
+		q.matched, _ = strconv.Atoi(values.Get("matched"))
 	}
 	switch state := strings.ToLower(strings.TrimSpace(values.Get("state"))); {
 	case q.ErrorClass != "":
@@ -57,6 +59,9 @@ func (q ItemQuery) parameters() string {
 	}
 	if q.page > 0 {
 		values.Set("page", strconv.Itoa(q.page+1))
+	}
+	if q.matchedEarlier() {
+		values.Set("matched", strconv.Itoa(q.matched))
 	}
 	if q.Limit > itemsPerPage {
 		values.Set("show", "all")
@@ -94,6 +99,16 @@ func (q ItemQuery) previous() (_ ItemQuery, ok bool) {
 	}
 	q.Cursor, q.page, q.trail = q.trail[last], q.page-1, q.trail[:last]
 	return q, true
+}
+
+func (q ItemQuery) matchedEarlier() bool { return q.matched > 0 && q.matched <= q.page }
+
+// firstMatch returns the query of the first page that had a match, or of the first page if that cursor is no longer known.
+func (q ItemQuery) firstMatch() ItemQuery {
+	for q.matchedEarlier() {
+		q, _ = q.previous()
+	}
+	return q
 }
 
 func (q ItemQuery) withState(state recipes.ItemState) ItemQuery {

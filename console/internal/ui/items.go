@@ -38,6 +38,15 @@ func newItemsModel(queue queueModel, page itemsearch.Page) itemsModel {
 
 func (m itemsModel) itemURL(id string) string { return m.Site.item(m.Backend.Name, m.Object.Name, id) }
 
+// nextPage returns the query of the next page, which remembers whether a search has had a match.
+func (m itemsModel) nextPage() ItemQuery {
+	next := m.Query.next(m.Next)
+	if m.Query.Filtered() && len(m.Rows) > 0 && !m.Query.matchedEarlier() {
+		next.matched = m.Query.page + 1
+	}
+	return next
+}
+
 // hasValues reports whether the rows contain values. Otherwise, items.js requests them if the user may see them.
 func (m itemsModel) hasValues() bool { return m.Query.Static && m.Query.SeesValues }
 
@@ -69,6 +78,8 @@ func (m itemsModel) emptyTitle() string {
 	switch {
 	case q.errorHidden():
 		return "You do not have permission to filter by error."
+	case q.matchedEarlier():
+		return "The search is complete. Its matches are on earlier pages."
 	case q.Filtered():
 		return none + q.noun() + "s match."
 	case m.count("") == 0:
@@ -81,6 +92,8 @@ func (m itemsModel) emptyTitle() string {
 func (m itemsModel) searchScope() string {
 	searched := "Searched " + human.Count(m.Examined, m.Query.noun())
 	switch {
+	case m.Query.Cursor != "":
+		return searched + " in this last step."
 	case m.Query.State != "":
 		return searched + ". Items in other states were not searched."
 	case !m.Query.SeesValues:
