@@ -37,7 +37,8 @@ func parseItemQuery(ec echo.Context, v ui.View) (ui.ItemQuery, error) {
 // they are sufficient or because the backend is known to be unreadable.
 func (c *Console) readItems(ec echo.Context, v ui.View) *itemsearch.Page {
 	s := principalOf(ec).pages.Model.Object(v.Backend, v.Object)
-	if state, _ := s.Object.State.(recipes.QueueState); v.Object.Kind != recipes.KindQueue || s.Stale || !v.Items.NeedsBackend(state) {
+	state, _ := s.Object.State.(recipes.QueueState)
+	if v.Object.Kind != recipes.KindQueue || s.Stale || !v.Items.NeedsBackend(state) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ec.Request().Context(), itemListTimeout)
@@ -45,6 +46,11 @@ func (c *Console) readItems(ec echo.Context, v ui.View) *itemsearch.Page {
 	q, err := c.openQueue(ctx, *s.Backend, v.Object.Name)
 	if err != nil {
 		return nil
+	}
+	if state.Total() > recipes.LargeQueue { // a full search of a smaller queue is fast
+		if page := v.Items.ByID(ctx, q, c.opts.Now()); page != nil {
+			return page
+		}
 	}
 	if v.Items.Filtered() { // it may read the whole queue
 		select {

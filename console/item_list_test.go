@@ -159,7 +159,6 @@ func TestItemSearchReportsWhatItDidNotRead(t *testing.T) {
 	require.NotContains(t, pages[0], "No items match")
 	require.NotContains(t, pages[0], "exactly this ID")
 	require.NotContains(t, pages[len(pages)-1], "stopped early")
-	s.waitForTextAs("sre", mailsPage+"&q=order-1000", "An item has exactly this ID: order-1000")
 
 	_, pages = s.walk("sre", "&q=c40@")
 	last := pages[len(pages)-1]
@@ -223,4 +222,20 @@ func TestEmptyResultsClaimOnlyWhatIsKnown(t *testing.T) {
 	s.waitForTextAs("sre", mailsPage+"&state=dead&q=müller", "Items in other states were not searched.")
 	s.waitForTextAs("support", mailsPage+"&error=bounced", "You do not have permission to filter by error. Show all dead letters")
 	s.waitForTextAs("sre", "/item?backend=mem&name=mails&id=never", "The queue has no item with this ID.")
+}
+
+func TestExactIDNeedsNoSearch(t *testing.T) {
+	t.Parallel()
+	var reads atomic.Int64
+	s, _ := newPagedFixture(t, queueRoles(), func() error { reads.Add(1); return nil })
+	_, page := s.getAs("sre", mailsPage+"&q='order-100'")
+	require.Equal(t, []string{"order-100"}, listedItems(page))
+	require.Zero(t, reads.Load())
+	_, page = s.getAs("sre", "/object"+findAttr(t, page, `href="([^"]*)">Run the full search`))
+	require.Len(t, listedItems(page), 11)
+	require.NotZero(t, reads.Load())
+	for _, query := range []string{"&q=order-100&state=dead", "&q=letter&error=other"} {
+		_, page = s.getAs("sre", mailsPage+query)
+		require.Empty(t, listedItems(page), query)
+	}
 }

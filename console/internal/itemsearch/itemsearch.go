@@ -5,6 +5,7 @@ package itemsearch
 import (
 	"context"
 	"encoding/json"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/console/internal/action"
@@ -25,6 +26,7 @@ type Query struct {
 	ErrorClass string            // see action.ErrorMatches
 	Cursor     string            // "" for the first page
 	Limit      int
+	Scan       bool // search all items even if Text is an ID
 	SeesValues bool // the user may see values and errors
 }
 
@@ -35,7 +37,7 @@ type Page struct {
 	Next     string // the cursor of the next page, or ""
 	Stopped  bool   // the search ran out of time before the page was full
 	Unread   int    // the number of items that were not considered because the model omits them
-	ExactID  bool   // the search text is the ID of an item, which may be on a later page
+	ExactID  bool   // the search text is the ID of the only item, and no others were searched
 	Err      error  // if set, the result is unknown
 }
 
@@ -91,6 +93,24 @@ func (q Query) FromModel(s recipes.QueueState, now time.Time) Page {
 	return page
 }
 
+// ByID answers the query without a search if its text is the ID of an item that it selects. Otherwise, it returns nil.
+func (q Query) ByID(ctx context.Context, queue *recipes.Queue[json.RawMessage], now time.Time) *Page {
+	if q.Text == "" || q.Cursor != "" || q.Scan {
+		return nil
+	}
+	item, err := queue.Item(ctx, q.Text)
+	if bare := strings.Trim(q.Text, delimiters); err != nil && bare != q.Text {
+		item, err = queue.Item(ctx, bare)
+	}
+	if err != nil || q.State != "" && item.State(now) != q.State || !q.matcher()(item) {
+		return nil // if the backend has failed, the search reports it
+	}
+	if !q.SeesValues {
+		item = redact.Item(item)
+	}
+	return &Page{Items: []Item{item}, Examined: 1, ExactID: true}
+}
+
 // FromBackend answers the query by reading the queue. See [recipes.FindOptions] for stop.
 func (q Query) FromBackend(ctx context.Context, queue *recipes.Queue[json.RawMessage], stop func() bool) Page {
 	opts := recipes.FindOptions[json.RawMessage]{State: q.State, Cursor: q.Cursor, Limit: min(q.Limit, maxRead)}
@@ -100,10 +120,6 @@ func (q Query) FromBackend(ctx context.Context, queue *recipes.Queue[json.RawMes
 	found, err := queue.Find(ctx, &opts)
 	page := Page{Items: found.Items, Examined: found.Examined, Next: found.Next, Err: err}
 	page.Stopped = q.Filtered() && page.Next != "" && len(page.Items) < opts.Limit
-	if q.Text != "" && q.Cursor == "" && page.Next != "" {
-		_, err := queue.Item(ctx, q.Text)
-		page.ExactID = err == nil
-	}
 	if !q.SeesValues {
 		for i, item := range page.Items {
 			page.Items[i] = redact.Item(item)

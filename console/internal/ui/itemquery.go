@@ -34,7 +34,7 @@ type ItemQuery struct {
 func ParseItemQuery(values url.Values) (q ItemQuery, ok bool) {
 	text, class := []rune(strings.Join(strings.Fields(values.Get("q")), " ")), values.Get("error")
 	q.Text, q.ErrorClass = string(text[:min(len(text), maxSearch)]), class[:min(len(class), maxErrorClass)]
-	q.Limit, q.Static = itemsPerPage, values.Get("items") == "static"
+	q.Limit, q.Static, q.Scan = itemsPerPage, values.Get("items") == "static", values.Get("scan") == "1"
 	if values.Get("show") == "all" {
 		q.Limit = math.MaxInt
 	}
@@ -62,6 +62,9 @@ func (q ItemQuery) parameters() string {
 	}
 	if q.matchedEarlier() {
 		values.Set("matched", strconv.Itoa(q.matched))
+	}
+	if q.Scan && q.Text != "" {
+		values.Set("scan", "1")
 	}
 	if q.Limit > itemsPerPage {
 		values.Set("show", "all")
@@ -119,6 +122,11 @@ func (q ItemQuery) withState(state recipes.ItemState) ItemQuery {
 func (q ItemQuery) withoutText() ItemQuery {
 	q.Text = ""
 	return q.first()
+}
+
+func (q ItemQuery) withScan() ItemQuery {
+	q.Scan = true
+	return q
 }
 
 func (q ItemQuery) withAllRows() ItemQuery {

@@ -64,6 +64,8 @@ func (m itemsModel) caption() string {
 		return fmt.Sprintf("%d of %s", len(m.Rows), human.Count(total, q.noun()))
 	case !q.Filtered():
 		return human.Count(len(m.Rows), q.noun())
+	case m.ExactID:
+		return matches + " by ID"
 	case q.Cursor != "" || m.Next != "" || m.incomplete():
 		return matches + " on this page"
 	}
