@@ -239,3 +239,16 @@ func TestExactIDNeedsNoSearch(t *testing.T) {
 		require.Empty(t, listedItems(page), query)
 	}
 }
+
+func TestSharedIdleEntriesAreALowerBound(t *testing.T) {
+	t.Parallel()
+	for engine, want := range map[string]string{"redis": "0 of 1+ busy", "etcd": "0 of 1 busy"} {
+		store := newFakeStore(engine)
+		c, base := startConsole(t, nil, store)
+		store.load(t, putMember(driver.SpaceTurn, "mail", "t", 1, recipes.KindQueue, "", appOn("a")))
+		awaitLive(t, c)
+		fixture{t: t, url: base}.waitForTextAs("", "/queues", want)
+		_, page := get(t, base+"/object?kind=queue&name=mail&backend="+engine)
+		require.Equal(t, engine == "redis", strings.Contains(textOf(page), "at least 1"), engine)
+	}
+}

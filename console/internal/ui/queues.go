@@ -176,7 +176,16 @@ func (r queueRow) workers() string {
 	if len(r.Object.Entries) == 0 {
 		return "none"
 	}
-	return strconv.Itoa(r.Object.Holding) + " of " + strconv.Itoa(len(r.Object.Entries)) + " busy"
+	total := strconv.Itoa(len(r.Object.Entries))
+	if len(r.Object.Entries) > r.Object.Holding && sharesIdleEntries(r.Backend.Engine) {
+		total += "+"
+	}
+	return strconv.Itoa(r.Object.Holding) + " of " + total + " busy"
+}
+
+// sharesIdleEntries reports whether one entry may stand for several idle workers of a process, as on SQL databases and Redis.
+func sharesIdleEntries(engine string) bool {
+	return !slices.Contains([]string{"etcd", "zookeeper", "memory"}, engine)
 }
 
 func newLimiterRow(row flowRow) limiterRow {
