@@ -34,7 +34,7 @@ func (c *Console) itemPage(ec echo.Context) error {
 	if !ok || name == "" || len(name) > live.MaxName || id == "" || len(id) > live.MaxName || !user.may(access.See, b.Name, name) {
 		return errItemNotFound
 	}
-	page := ui.ItemPage{Backend: b, Queue: name, ID: id, ActionRefusal: c.buttonRefusal(user, b.Name, name)}
+	page := ui.ItemPage{Backend: b, Queue: name, ID: id, List: ui.OriginList(ec.QueryParams()), ActionRefusal: c.buttonRefusal(user, b.Name, name)}
 	refusal := user.check(access.SeeValues, b.Name, name)
 	if refusal != "" {
 		page.Refusal = "The item's value and errors are hidden. " + refusal

@@ -252,3 +252,18 @@ func TestSharedIdleEntriesAreALowerBound(t *testing.T) {
 		require.Equal(t, engine == "redis", strings.Contains(textOf(page), "at least 1"), engine)
 	}
 }
+
+func TestActionsReturnToTheItemList(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, &Options{AllowChanges: true})
+	addDeadLetter(t, openQueue(s.client, "mails"), "a", "ann", recipes.Failure{Error: "bounced"})
+	const query = "q=ann&state=dead"
+	list := s.waitForTextAs("", mailsPage+"&"+query, "Dead 1")
+	_, item := s.getAs("", findAttr(t, list, `href="(/item[^"]*)"`))
+	for _, path := range []string{findAttr(t, list, `action="(/act[^"]*)"`) + "&do=requeue", findAttr(t, item, `href="(/act[^"]*)"`)} {
+		_, form := s.getAs("", path)
+		require.Equal(t, query, findAttr(t, form, `name="list" value="([^"]*)"`), path)
+	}
+	response, _ := s.postForm("/act", s.loadForm("requeue", recipes.KindQueue, "mails", "item", "a", "list", query+"&name=other"))
+	require.Equal(t, mailsPage+"&"+query+"&count=1&done=requeue", response.header.Get("Location"))
+}

@@ -51,7 +51,7 @@ func (s Site) ActionTarget(r *action.Request) string {
 	if _, ok := r.Prefix(); ok {
 		return s.Section(SectionOverview, r.Backend.Name)
 	}
-	return s.Object(r.Backend.Name, r.Object)
+	return s.Object(r.Backend.Name, r.Object) + OriginList(r.Form).parameters()
 }
 
 // value returns the submitted value of a field, or initial if the field was not submitted.

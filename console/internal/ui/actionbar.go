@@ -27,7 +27,7 @@ type actionButton struct {
 // newActionBar returns the buttons of the actions that make sense in the snapshot's state.
 func newActionBar(site Site, v View, s *live.Snapshot, now time.Time, freezes ...recipes.Freeze) (bar actionBar) {
 	o := v.objectOf(s)
-	base, object := site.Base+ActionPath, objectQuery(v.Backend, o)
+	base, object := site.Base+ActionPath, objectQuery(v.Backend, o)+v.Items.listParameter()
 	for _, a := range action.For(o.Kind, *s.Backend) {
 		if !a.HasButton(o) || a.SelectsItems && v.Items.State != "" && !a.AppliesToItem(v.Items.State) {
 			continue

@@ -20,6 +20,7 @@ import (
 type ItemPage struct {
 	Backend   live.Backend
 	Queue, ID string
+	List      ItemQuery                           // the list that links to the page
 	Item      recipes.QueuedItem[json.RawMessage] // zero if the item is unknown
 	Refusal   string                              // why its value and errors are not shown, or ""
 	// ActionRefusal returns why the button for an action is disabled, or "".
@@ -60,7 +61,7 @@ func (r Renderer) Item(p ItemPage) templ.Component {
 	queue := recipes.Object{Kind: recipes.KindQueue, Name: p.Queue}
 	m := itemModel{
 		pageModel: r.page("Item " + newText(p.ID).Shown), Queue: newText(p.Queue), Backend: p.Backend.Name, ID: newText(p.ID), Refusal: p.Refusal,
-		Object:  r.Site.Object(p.Backend.Name, queue),
+		Object:  r.Site.Object(p.Backend.Name, queue) + p.List.parameters(),
 		Command: "lockctl queue show " + termtext.ShellQuote(p.Queue) + " " + termtext.ShellQuote(p.ID),
 	}
 	m.Section = SectionQueues
@@ -81,7 +82,7 @@ func (r Renderer) actionsOfItem(p ItemPage, queue recipes.Object) (all []itemAct
 	for _, a := range action.For(queue.Kind, p.Backend) {
 		if a.AppliesToItem(p.Item.State(r.Now)) {
 			href := r.Site.Base + ActionPath + "?do=" + a.Name + "&" + objectQuery(p.Backend.Name, queue) + "&item=" + url.QueryEscape(p.ID)
-			all = append(all, itemAction{strings.TrimSuffix(a.Label, " items"), href, a.Destructive, p.ActionRefusal(a)})
+			all = append(all, itemAction{strings.TrimSuffix(a.Label, " items"), href + p.List.listParameter(), a.Destructive, p.ActionRefusal(a)})
 		}
 	}
 	return all

@@ -154,6 +154,26 @@ func (q ItemQuery) actionParameters() string {
 	return ""
 }
 
+// listField is the parameter that carries an ItemQuery through an item's page and an action's form, and back to the list.
+const listField = "list"
+
+// listParameter returns the suffix for a URL from which the user returns to this list.
+func (q ItemQuery) listParameter() string {
+	if list, ok := strings.CutPrefix(q.parameters(), "&"); ok {
+		return "&" + listField + "=" + url.QueryEscape(list)
+	}
+	return ""
+}
+
+// OriginList returns the list that a request came from. It is parsed so that it can't add other parameters to a redirect.
+func OriginList(request url.Values) ItemQuery {
+	values, err := url.ParseQuery(request.Get(listField))
+	if q, ok := ParseItemQuery(values); ok && err == nil {
+		return q
+	}
+	return ItemQuery{}
+}
+
 // noun returns what the query's tab lists, in the singular.
 func (q ItemQuery) noun() string {
 	if q.State == recipes.ItemDead {

@@ -36,7 +36,9 @@ func newItemsModel(queue queueModel, page itemsearch.Page) itemsModel {
 	return m
 }
 
-func (m itemsModel) itemURL(id string) string { return m.Site.item(m.Backend.Name, m.Object.Name, id) }
+func (m itemsModel) itemURL(id string) string {
+	return m.Site.item(m.Backend.Name, m.Object.Name, id) + m.Query.listParameter()
+}
 
 // nextPage returns the query of the next page, which remembers whether a search has had a match.
 func (m itemsModel) nextPage() ItemQuery {
