@@ -298,7 +298,7 @@ func TestQueueActions(t *testing.T) {
 
 	form := s.loadForm("requeue", recipes.KindQueue, "mails")
 	form["item"] = []string{"m3", "m4", "none"}
-	require.Equal(t, "Requeued 2 items. Skipped 1 item that had changed in the meantime.", s.submit(form))
+	require.Equal(t, "Requeued 2 items. Skipped 1 item, because only current dead letters can be requeued.", s.submit(form))
 	s.waitForObject(recipes.KindQueue, "mails", dead(7))
 	form = s.loadForm("delete", recipes.KindQueue, "mails", "error", "no host 1")
 	_, page = s.postForm("/act?preview=1", form)

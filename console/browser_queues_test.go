@@ -151,3 +151,12 @@ func TestBrowserLostSelectionDoesNotBecomeAll(t *testing.T) {
 	page.waitFor("document.querySelector('.done')")
 	require.Empty(t, must(q.DeadLetters(t.Context())))
 }
+
+func TestBrowserPauseFactsOnAPhone(t *testing.T) {
+	t.Parallel()
+	page, s := startBrowser(t).openTab(chromedp.EmulateViewport(390, 844)), newFixture(t, &Options{AllowChanges: true})
+	s.submit(s.loadForm("pause", recipes.KindQueue, "mails"))
+	page.openLive(s.url + mailsPage)
+	page.waitFor(`/^Paused\s+\d.*ago/.test(document.querySelector('.facts.paused')?.innerText)`)
+	require.Equal(t, "wrap", page.eval("getComputedStyle(document.querySelector('.paused .by')).flexWrap"))
+}

@@ -102,7 +102,7 @@ func TestItemPagesReachEveryItem(t *testing.T) {
 		require.Equal(t, want, ids)
 		require.Len(t, pages, 1+len(want)/1000)
 		s.waitForTextAs("sre", mailsPage+"&state=+Taken", "No taken items.")
-		s.waitForTextAs("sre", mailsPage+"&cursor=cut-off", "The link to this page is invalid.")
+		s.waitForTextAs("sre", mailsPage+"&cursor=cut-off", "The link to this page is invalid. Go to the first page")
 		code, _ := s.getAs("sre", mailsPage+"&state=done")
 		require.Equal(t, http.StatusBadRequest, code)
 	}
@@ -266,4 +266,12 @@ func TestActionsReturnToTheItemList(t *testing.T) {
 	}
 	response, _ := s.postForm("/act", s.loadForm("requeue", recipes.KindQueue, "mails", "item", "a", "list", query+"&name=other"))
 	require.Equal(t, mailsPage+"&"+query+"&count=1&done=requeue", response.header.Get("Location"))
+}
+
+func TestQueuePagesShowTextFaithfully(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, &Options{AllowChanges: true})
+	putOrders(t, s.client, 1)
+	s.waitForTextAs("", "/item?backend=mem&name=mails&id=order-0", "Müller")
+	require.NotContains(t, s.waitForTextAs("", mailsPage+"&q="+strings.Repeat("x", 201), "only its first 200 characters"), "maxlength")
 }

@@ -43,7 +43,7 @@ var queueActions = []*Action{
 			return sweep(ctx, c, r, recipes.ActRequeue, s)
 		},
 		Command: func(r *Request) string { return itemsCommand(r, "queue requeue") },
-		Done:    func(o Outcome) string { return sweepMessage("Requeued", o) },
+		Done:    func(o Outcome) string { return sweepMessage("Requeued", recipes.ActRequeue, o) },
 		Audit:   map[recipes.Action]string{recipes.ActRequeue: "requeued dead letters"},
 	},
 	{
@@ -66,7 +66,7 @@ var queueActions = []*Action{
 			return sweep(ctx, c, r, recipes.ActRemove, s)
 		},
 		Command: func(r *Request) string { return itemsCommand(r, "queue rm") },
-		Done:    func(o Outcome) string { return sweepMessage("Deleted", o) },
+		Done:    func(o Outcome) string { return sweepMessage("Deleted", recipes.ActRemove, o) },
 	},
 	{
 		Name: "pause", Label: "Pause", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindQueue},
@@ -173,15 +173,21 @@ func sweep(ctx context.Context, c *operate.Client, r *Request, do recipes.Action
 	case done > 0: // the user can repeat the action for the rest
 		return Outcome{Count: done, Skipped: skipped, Remaining: s.unread + len(s.ids) - done - skipped}, nil
 	case err == nil:
-		return Outcome{}, errorf(Conflict, "Nothing was changed, because the items have been modified or are claimed by workers.")
+		return Outcome{}, errorf(Conflict, "Nothing was changed, because %s.", skipReasons[do])
 	}
 	return Outcome{}, err
 }
 
-func sweepMessage(verb string, o Outcome) string {
+// skipReasons explains why a sweep skips items. They may have been in the wrong state all along.
+var skipReasons = map[recipes.Action]string{
+	recipes.ActRequeue: "only current dead letters can be requeued",
+	recipes.ActRemove:  "only unclaimed items that are still in the queue can be deleted",
+}
+
+func sweepMessage(verb string, do recipes.Action, o Outcome) string {
 	text := verb + " " + human.Plural(o.Count, "item.", "items.")
 	if o.Skipped > 0 {
-		text += " Skipped " + human.Plural(o.Skipped, "item", "items") + " that had changed in the meantime."
+		text += " Skipped " + human.Plural(o.Skipped, "item", "items") + ", because " + skipReasons[do] + "."
 	}
 	if o.Remaining > 0 {
 		text += " The action timed out with " + human.Plural(o.Remaining, "item", "items") + " remaining. Repeat it to continue."

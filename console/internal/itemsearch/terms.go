@@ -102,7 +102,14 @@ func ValueTexts(value json.RawMessage) []string {
 }
 
 // unescape decodes the JSON escape sequences in text, and keeps all other backslashes.
-func unescape(text string) string {
+func unescape(text string) string { return unescapeIf(text, func(rune) bool { return true }) }
+
+// Readable decodes the escape sequences of printable characters in JSON. The result is equivalent JSON.
+func Readable(text string) string {
+	return unescapeIf(text, func(r rune) bool { return unicode.IsPrint(r) && r != '"' && r != '\\' && r != utf8.RuneError })
+}
+
+func unescapeIf(text string, wanted func(rune) bool) string {
 	if !strings.Contains(text, `\`) {
 		return text
 	}
@@ -113,7 +120,11 @@ func unescape(text string) string {
 			return string(append(out, text...))
 		}
 		r, size := decodeEscape(rest)
-		out, text = utf8.AppendRune(append(out, plain...), r), rest[size:]
+		if out, text = append(out, plain...), rest[size:]; wanted(r) {
+			out = utf8.AppendRune(out, r)
+		} else {
+			out = append(append(out, '\\'), rest[:size]...)
+		}
 	}
 }
 

@@ -39,3 +39,9 @@ func TestLocateCountsCharacters(t *testing.T) {
 	before, match, after := ParseTerms("none izmir").Locate("Ankara", "İİ İzmir!") // folding shortens "İ" by a byte
 	require.Equal(t, []string{"İİ ", "İzmir", "!"}, []string{before, match, after})
 }
+
+func TestReadableKeepsJSONEquivalent(t *testing.T) {
+	t.Parallel()
+	const kept = `\" \u0022 \\u00fc \n \u001b \u202e \ud83d \ud83d\u0041`
+	require.Equal(t, "ü😀"+kept, Readable(`\u00fc\ud83d\ude00`+kept))
+}

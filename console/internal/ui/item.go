@@ -10,6 +10,7 @@ import (
 	"github.com/a-h/templ"
 
 	"github.com/lockctl/lockctl/console/internal/action"
+	"github.com/lockctl/lockctl/console/internal/itemsearch"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/text/termtext"
@@ -90,6 +91,7 @@ func (r Renderer) actionsOfItem(p ItemPage, queue recipes.Object) (all []itemAct
 
 // formatValue indents a JSON value and truncates it to maxValue characters.
 func formatValue(value json.RawMessage) string {
+	value = json.RawMessage(itemsearch.Readable(string(value)))
 	return human.Clip(escapeLines(string(termtext.IndentJSON(value, utf8.UTFMax*(maxValue+1)))), maxValue)
 }
 

@@ -18,7 +18,9 @@ const (
 )
 
 // Preview returns the start of an item's value as one line of escaped text.
-func Preview(value json.RawMessage) string { return human.Escape(compactJSON(value), maxPreview) }
+func Preview(value json.RawMessage) string {
+	return human.Escape(itemsearch.Readable(string(compactJSON(value))), maxPreview)
+}
 
 func compactJSON(value json.RawMessage) json.RawMessage {
 	var compact bytes.Buffer

@@ -25,6 +25,8 @@ type ItemQuery struct {
 	// Static reports that the page's items were read from the backend, so that updates must not replace them.
 	Static bool
 
+	truncated bool // the search text was longer than maxSearch
+
 	page    int      // the number of pages before this one
 	trail   []string // the cursors of the latest of them, because backends page only forward
 	matched int      // the number of the first earlier page that had a match, or 0
@@ -34,6 +36,7 @@ type ItemQuery struct {
 func ParseItemQuery(values url.Values) (q ItemQuery, ok bool) {
 	text, class := []rune(strings.Join(strings.Fields(values.Get("q")), " ")), values.Get("error")
 	q.Text, q.ErrorClass = string(text[:min(len(text), maxSearch)]), class[:min(len(class), maxErrorClass)]
+	q.truncated = len(text) > maxSearch
 	q.Limit, q.Static, q.Scan = itemsPerPage, values.Get("items") == "static", values.Get("scan") == "1"
 	if values.Get("show") == "all" {
 		q.Limit = math.MaxInt

@@ -124,12 +124,13 @@ func (m itemsModel) stoppedMessage() string {
 		human.Count(m.Examined, noun), max(m.Examined, m.count(m.Query.State)), human.Plural(len(m.Rows), "match", "matches"))
 }
 
+// invalidCursor reports whether a retry is pointless. The model of a stale backend also rejects the backend's valid cursors.
+func (m itemsModel) invalidCursor() bool { return errors.Is(m.Err, recipes.ErrInvalid) && !m.Stale }
+
 func (m itemsModel) errorMessage() string {
-	switch invalid := errors.Is(m.Err, recipes.ErrInvalid); {
-	case invalid && m.Stale:
+	switch {
+	case errors.Is(m.Err, recipes.ErrInvalid): // see invalidCursor
 		return "The backend is unreachable."
-	case invalid:
-		return "The link to this page is invalid."
 	case errors.Is(m.Err, context.DeadlineExceeded):
 		return "The backend did not return them in time."
 	}
