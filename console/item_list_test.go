@@ -249,7 +249,7 @@ func TestSharedIdleEntriesAreALowerBound(t *testing.T) {
 		awaitLive(t, c)
 		fixture{t: t, url: base}.waitForTextAs("", "/queues", want)
 		_, page := get(t, base+"/object?kind=queue&name=mail&backend="+engine)
-		require.Equal(t, engine == "redis", strings.Contains(textOf(page), "at least 1"), engine)
+		require.Equal(t, engine == "redis", strings.Count(textOf(page), "at least 1") == 2, "the summary and the table on %s", engine)
 	}
 }
 

@@ -226,6 +226,8 @@ func (m detailModel) describeQueue() (s sentence) {
 	}
 	if busy, idle := m.Holding, len(m.Waiters()); busy+idle == 0 {
 		s = s.text(" There are no workers.")
+	} else if idle > 0 && sharesIdleEntries(m.Backend.Engine) {
+		s = s.text(" Workers: %d busy, at least %d idle.", busy, idle)
 	} else {
 		s = s.text(" Workers: %d busy, %d idle.", busy, idle)
 	}
