@@ -54,7 +54,7 @@ func jobsPanel(f *fleet) templ.Component {
 	m := jobsModel{
 		Total: len(jobs), Counts: map[jobState]int{}, Single: f.Single(), NotLive: live.NotLive(f.Backends),
 		AllJobs: f.Site.query(ListQuery{Kind: recipes.KindJob, Backend: f.Backend}),
-		Leases:  slices.DeleteFunc(slices.Clone(f.Backends), func(b live.Backend) bool { return !b.Leases }),
+		Leases:  f.LeaseBackends(),
 	}
 	for i, row := range rows {
 		s := row.Snapshot
