@@ -278,6 +278,19 @@ func (s fixture) addDeadLetters(n int) {
 	}
 }
 
+func TestRequeueChecksOnlyTheFormsCounts(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, &Options{AllowChanges: true})
+	s.addDeadLetters(4)
+	form := url.Values{"do": {"requeue"}, "backend": {"mem"}, "kind": {"queue"}, "name": {"mails"}, "reason": {"fixed"}, "error": {"no host 0"}}
+	form["seen"] = []string{"1 ", "1 no host 0"}
+	response, body := s.postForm("/act", form)
+	require.Equal(t, http.StatusConflict, response.code, body)
+	form.Set("seen", "1")
+	response, body = s.postForm("/api/act", form)
+	require.Equal(t, http.StatusOK, response.code, body)
+}
+
 func TestQueueActions(t *testing.T) {
 	t.Parallel()
 	ctx, s := context.Background(), newFixture(t, &Options{AllowChanges: true})

@@ -34,8 +34,9 @@ var queueActions = []*Action{
 			if err != nil {
 				return Outcome{}, err
 			}
-			// The form stated how many dead letters have this error. For a large queue, it stated only a minimum.
-			if r.Form.Get("error") != "" && r.Form.Has("seen") && queueState(r.Object).Omitted[recipes.ItemDead] == 0 {
+			// The form stated how many dead letters have this error. For a large queue, it stated only a minimum. The form
+			// sends a count for each group; a script's single count is ignored, as it is by released versions.
+			if r.Form.Get("error") != "" && len(r.Form["seen"]) > 1 && queueState(r.Object).Omitted[recipes.ItemDead] == 0 {
 				if err := s.checkSeen(r, "requeued"); err != nil {
 					return Outcome{}, err
 				}

@@ -62,11 +62,3 @@ func describeAction(a recipes.Act) sentence {
 	}
 	return s
 }
-
-// reason appends an operator's reason, unless it is empty.
-func (s sentence) reason(text string) sentence {
-	if text == "" {
-		return s
-	}
-	return s.text(" (reason: ").quote(text).text(")")
-}

@@ -87,9 +87,7 @@ func (p *Pages) freezesPart(tx live.Tx, v View) *Part {
 
 // describeFreeze appends who set a freeze, why, and until when.
 func describeFreeze(s sentence, f recipes.Freeze) sentence {
-	if s = s.person(f.By); f.Reason != "" {
-		s = s.text(" (reason: ").quote(f.Reason).text(")")
-	}
+	s = s.person(f.By).reason(f.Reason)
 	if f.Until.IsZero() {
 		return s.text(", with no expiry")
 	}

@@ -66,10 +66,7 @@ func (s sentence) ending(h recipes.HoldRecord) sentence {
 		if s = s.text("The lock was broken"); h.By != (recipes.Owner{}) {
 			s = s.text(" by ").person(h.By)
 		}
-		if s = s.text("%s", at).on(h.Ended.At); h.Reason != "" {
-			s = s.text(" (reason: ").quote(h.Reason).text(")")
-		}
-		return s
+		return s.text("%s", at).on(h.Ended.At).reason(h.Reason)
 	case h.End == recipes.EndUnknown:
 		return s.text("The hold ended%s", at).on(h.Ended.At)
 	}

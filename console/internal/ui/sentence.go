@@ -79,10 +79,15 @@ func (s sentence) suspension(participle string, by recipes.Owner, until time.Tim
 	if s = s.text("%s by ", participle).person(by); !until.IsZero() {
 		s = s.text(" until ").moment(until)
 	}
-	if reason != "" {
-		s = s.text(" (reason: ").quote(reason).text(")")
+	return s.reason(reason)
+}
+
+// reason appends an operator's reason, unless it is empty.
+func (s sentence) reason(text string) sentence {
+	if text == "" {
+		return s
 	}
-	return s
+	return s.text(" (reason: ").quote(text).text(")")
 }
 
 // plain returns the sentence as plain text, without its times.

@@ -124,7 +124,7 @@ func (m detailModel) day() (p trendPeriod, ok bool) {
 func (p trendPeriod) queueCharts() []chart {
 	charts := []chart{p.depthChart(), p.throughputChart()}
 	for i := range charts {
-		charts[i].Small = true // so that the items stay near the top of the page
+		charts[i].Small = true
 	}
 	return charts
 }
