@@ -2,7 +2,6 @@ package lockctl_test
 
 import (
 	"fmt"
-	"os/exec"
 	"path"
 	"slices"
 	"strings"
@@ -91,13 +90,9 @@ var confined = map[string]string{
 func TestImportsFollowTheLayers(t *testing.T) {
 	t.Parallel()
 	worktree.Track(t)
-	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-f",
-		`{{.Standard}}|{{.ImportPath}}|{{join .Imports " "}}|{{join .Deps " "}}`, "./...")
-	list.Stderr = t.Output()
-	out, err := list.Output()
-	require.NoError(t, err)
+	out := goOutput(t, "list", "-deps", "-f", `{{.Standard}}|{{.ImportPath}}|{{join .Imports " "}}|{{join .Deps " "}}`, "./...")
 	standard, checked := map[string]bool{}, 0
-	for line := range strings.Lines(string(out)) { // a package comes after its dependencies
+	for line := range strings.Lines(out) { // a package comes after its dependencies
 		fields := strings.Split(line, "|")
 		standard[fields[1]] = fields[0] == "true"
 		if !within(fields[1], module) {

@@ -20,7 +20,8 @@ const (
 
 type queue = recipes.Queue[json.RawMessage]
 
-func (c *Client) queue(name string) (*queue, error) {
+// openQueue is not a method, because every package that uses Client would then compile the generic queue.
+func openQueue(c *Client, name string) (*queue, error) {
 	if err := c.requireRecipes("work queues"); err != nil {
 		return nil, err
 	}
@@ -39,7 +40,7 @@ func itemAction(q *queue, do recipes.Action) func(ctx context.Context, id string
 // dead letters, and [recipes.ActRemove] removes unclaimed items. Items stops at the first error and returns
 // the number of items that it changed.
 func (c *Client) Items(ctx context.Context, name string, do recipes.Action, ids []string, reason string) (done int, err error) {
-	q, err := c.queue(name)
+	q, err := openQueue(c, name)
 	if err != nil {
 		return 0, err
 	}
@@ -59,7 +60,7 @@ func (c *Client) Items(ctx context.Context, name string, do recipes.Action, ids 
 // changed, for example because another process is handling them. It stops when ctx is done or at the first
 // error other than such a conflict. It returns the numbers of items changed and skipped.
 func (c *Client) Sweep(ctx context.Context, name string, do recipes.Action, ids []string, reason string) (done, skipped int, err error) {
-	q, err := c.queue(name)
+	q, err := openQueue(c, name)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -123,7 +124,7 @@ func summarizeIDs(ids []string) string {
 
 // Pause stops a work queue from delivering items; see [recipes.Queue.Pause].
 func (c *Client) Pause(ctx context.Context, name string, o recipes.PauseOptions) error {
-	q, err := c.queue(name)
+	q, err := openQueue(c, name)
 	if err != nil {
 		return err
 	}
@@ -140,7 +141,7 @@ func (c *Client) Pause(ctx context.Context, name string, o recipes.PauseOptions)
 
 // Resume resumes a paused work queue. It returns the pause that it ended, or nil if the queue was not paused.
 func (c *Client) Resume(ctx context.Context, name, reason string) (*recipes.QueuePause, error) {
-	q, err := c.queue(name)
+	q, err := openQueue(c, name)
 	if err != nil {
 		return nil, err
 	}

@@ -70,7 +70,7 @@ type actLog struct {
 	Acts  []Act  `json:"acts"`  // oldest first
 }
 
-func (c *Client) auditLog() *Register[actLog] {
+func auditLog(c *Client) *Register[actLog] {
 	key := driver.Queue{Space: driver.SpaceAct, Name: "log"}
 	return &Register[actLog]{client: c, name: key.Name, queue: key}
 }
@@ -97,7 +97,7 @@ func (c *Client) NoteAct(ctx context.Context, act Act) error {
 	for _, text := range []*string{(*string)(&act.Do), (*string)(&act.Kind), &act.Part, &act.Before, &act.After, &act.Reason} {
 		*text = sanitize(*text)
 	}
-	_, err := c.auditLog().Update(ctx, func(log actLog) (actLog, error) {
+	_, err := auditLog(c).Update(ctx, func(log actLog) (actLog, error) {
 		log.Total++
 		log.Acts = append(log.Acts, act)
 		for len(log.Acts) > maxActs || len(log.Acts) > 1 && encodedSize(log) > maxActBytes {
@@ -122,7 +122,7 @@ func encodedSize(log actLog) int {
 // Acts returns the recent entries of the audit log, newest first. It costs one read and returns the errors of
 // [Register.Get].
 func (c *Client) Acts(ctx context.Context) ([]Act, error) {
-	log, err := c.auditLog().Get(ctx)
+	log, err := auditLog(c).Get(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read audit log: %w", err)
 	}
@@ -134,7 +134,7 @@ func (c *Client) Acts(ctx context.Context) ([]Act, error) {
 // sequence ends under the same conditions as [Client.Watch]. It costs one watch on a single value.
 func (c *Client) WatchActs(ctx context.Context) iter.Seq2[[]Act, error] {
 	return func(yield func([]Act, error) bool) {
-		for log, err := range c.auditLog().Watch(ctx) {
+		for log, err := range auditLog(c).Watch(ctx) {
 			slices.Reverse(log.Value.Acts)
 			if !yield(log.Value.Acts, err) {
 				return

@@ -14,13 +14,13 @@ import (
 //
 // Set and Lift each cost one read and one commit. Wait costs one watch.
 type Barrier struct {
-	state *Register[struct{}] // has a value while the barrier is set
+	state *registerRef[struct{}] // has a value while the barrier is set
 }
 
 // Barrier returns the barrier with the given name, without contacting the backend. Names follow the rules of
 // [Client.Mutex], but barriers have their own namespace. It returns [ErrInvalid] for an invalid name.
 func (c *Client) Barrier(name string) (*Barrier, error) {
-	state, err := newRegister[struct{}](c, driver.SpaceBarrier, name)
+	state, err := newRegisterRef[struct{}](c, driver.SpaceBarrier, name)
 	return &Barrier{state}, err
 }
 
@@ -32,7 +32,7 @@ func (b *Barrier) Name() string { return b.state.name }
 // Set returns [ErrUnavailable], [ErrDenied] or [ErrClosed]. After ErrUnavailable the outcome is unknown, and
 // it is safe to retry.
 func (b *Barrier) Set(ctx context.Context) error {
-	_, err := b.state.CompareAndSwap(ctx, 0, struct{}{})
+	_, err := asRegister(b.state).CompareAndSwap(ctx, 0, struct{}{})
 	if errors.Is(err, ErrConflict) { // already set
 		return nil
 	}
@@ -42,11 +42,11 @@ func (b *Barrier) Set(ctx context.Context) error {
 // Lift unblocks all waiters. Later callers of Wait pass immediately until the barrier is set again. Lift does
 // nothing if the barrier is not set. It returns the same errors as [Barrier.Set].
 func (b *Barrier) Lift(ctx context.Context) error {
-	v, err := b.state.Get(ctx)
+	v, err := asRegister(b.state).Get(ctx)
 	if err != nil || v.Version == 0 {
 		return err
 	}
-	err = b.state.Delete(ctx, v.Version)
+	err = asRegister(b.state).Delete(ctx, v.Version)
 	if errors.Is(err, ErrConflict) { // lifted by another client
 		return nil
 	}
@@ -55,7 +55,7 @@ func (b *Barrier) Lift(ctx context.Context) error {
 
 // IsSet reports whether the barrier is set. It returns the errors of [Register.Get].
 func (b *Barrier) IsSet(ctx context.Context) (bool, error) {
-	v, err := b.state.Get(ctx)
+	v, err := asRegister(b.state).Get(ctx)
 	return v.Version != 0, err
 }
 
@@ -65,10 +65,10 @@ func (b *Barrier) IsSet(ctx context.Context) (bool, error) {
 // It returns the context's error if ctx is done first. Other errors are [ErrDenied] and [ErrClosed].
 func (b *Barrier) Wait(ctx context.Context) error {
 	var first uint64
-	for v, err := range b.state.Watch(ctx) {
+	for v, err := range asRegister(b.state).Watch(ctx) {
 		switch {
 		case err != nil:
-			return withPrefix(b.state.describe(), err)
+			return withPrefix(asRegister(b.state).describe(), err)
 		case v.Version == 0, first != 0 && v.Version != first:
 			return nil
 		}

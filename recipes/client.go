@@ -127,7 +127,7 @@ type Client struct {
 	wg     sync.WaitGroup // tracks all of the client's goroutines
 	pool   *lifetime.Pool
 
-	onces   *onceRegistry
+	onces   interface{ close(context.Context) error } // see oncesOf
 	updates throttle.UpdateGates
 	freezes *freezeCache
 	shared  sharedReads

@@ -40,7 +40,7 @@ import (
 // Withdrawing costs one write, which wakes the waiting members.
 type DoubleBarrier struct {
 	lockable
-	rounds   *Register[rounds]
+	rounds   *registerRef[rounds]
 	count    int
 	template metaTemplate
 }
@@ -80,7 +80,7 @@ func (c *Client) DoubleBarrier(name string, count int) (*DoubleBarrier, error) {
 		return nil, err
 	}
 	l.queue.Space = driver.SpaceDoubleBarrier
-	state, err := newRegister[rounds](c, driver.SpaceRound, name)
+	state, err := newRegisterRef[rounds](c, driver.SpaceRound, name)
 	return &DoubleBarrier{l, state, count, newTemplate(KindDoubleBarrier, "", l.owner)}, err
 }
 
@@ -143,14 +143,14 @@ func (c *Client) withGracePeriod(ctx context.Context) (context.Context, context.
 // ensureCount stores the member count if there is none, and otherwise checks that the stored count matches.
 func (b *DoubleBarrier) ensureCount(ctx context.Context) error {
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
-		stored, err := b.rounds.Get(ctx)
+		stored, err := asRegister(b.rounds).Get(ctx)
 		if err != nil {
 			return err
 		}
 		if stored.Version != 0 {
 			return b.checkCount(stored.Value)
 		}
-		_, err = b.rounds.CompareAndSwap(ctx, 0, rounds{Count: b.count})
+		_, err = asRegister(b.rounds).CompareAndSwap(ctx, 0, rounds{Count: b.count})
 		if !errors.Is(err, ErrConflict) && (!errors.Is(err, errOutcomeUnknown) || ctx.Err() != nil) {
 			return err // no other client wrote first
 		}
@@ -199,7 +199,7 @@ func (w *barrierWaiter) step(ctx context.Context) (bool, error) {
 	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(w.callerCtx, cancel)()
-	old, state, err := b.rounds.read(waitCtx)
+	old, state, err := asRegister(b.rounds).read(waitCtx)
 	if err == nil && state.Version == 0 { // the state was removed in the meantime
 		return false, b.ensureCount(waitCtx)
 	}
@@ -228,7 +228,7 @@ func (w *barrierWaiter) step(ctx context.Context) (bool, error) {
 		err = b.awaitMember(waitCtx, w.entry.session, *groups.member)
 	case len(groups.waiting) >= b.count:
 		next := rounds{Count: b.count, Number: state.Value.Number + 1, Members: groups.waiting[:b.count], Quit: groups.withdrawn}
-		if _, _, err = b.rounds.write(waitCtx, old, next); errors.Is(err, ErrConflict) {
+		if _, _, err = asRegister(b.rounds).write(waitCtx, old, next); errors.Is(err, ErrConflict) {
 			err = nil // another member wrote first; reread
 		}
 	default:
@@ -245,7 +245,7 @@ func (w *barrierWaiter) withdraw(ctx context.Context) (bool, error) {
 	b, id := w.barrier, w.id
 	ctx, cancel := context.WithTimeout(ctx, b.client.opts.CloseTimeout)
 	defer cancel()
-	state, err := b.rounds.Update(ctx, func(r rounds) (rounds, error) {
+	state, err := asRegister(b.rounds).Update(ctx, func(r rounds) (rounds, error) {
 		if slices.Contains(r.Members, id) {
 			return r, errNothingToDo
 		}

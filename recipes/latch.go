@@ -20,7 +20,7 @@ import (
 // CountDown costs one read and one commit, plus one more of each for every concurrent CountDown that it
 // conflicts with. Wait costs one watch.
 type Latch struct {
-	state *Register[latchState]
+	state *registerRef[latchState]
 	count int
 }
 
@@ -52,7 +52,7 @@ func (c *Client) Latch(name string, count int) (*Latch, error) {
 	if count < 1 || count > math.MaxInt32 {
 		return nil, &InvalidError{Field: "count", Problem: fmt.Sprintf("must be between 1 and %d, not %d", math.MaxInt32, count)}
 	}
-	state, err := newRegister[latchState](c, driver.SpaceLatch, name)
+	state, err := newRegisterRef[latchState](c, driver.SpaceLatch, name)
 	return &Latch{state, count}, err
 }
 
@@ -65,7 +65,7 @@ func (l *Latch) Name() string { return l.state.name }
 // It returns [ErrConflict] if the stored latch has a different initial count. Other errors are those of
 // [Register.Update]. After [ErrUnavailable], the latch may or may not have been decremented.
 func (l *Latch) CountDown(ctx context.Context) (left int, err error) {
-	v, err := l.state.Update(ctx, func(s latchState) (latchState, error) {
+	v, err := asRegister(l.state).Update(ctx, func(s latchState) (latchState, error) {
 		if s.ID == "" {
 			s = l.initialState()
 		}
@@ -96,7 +96,7 @@ func (l *Latch) conflict(s latchState) error {
 // Left returns the remaining count. It returns [ErrConflict] if the stored latch has a different initial
 // count, and otherwise the errors of [Register.Get].
 func (l *Latch) Left(ctx context.Context) (int, error) {
-	v, err := l.state.Get(ctx)
+	v, err := asRegister(l.state).Get(ctx)
 	switch {
 	case err != nil:
 		return 0, err
@@ -120,11 +120,11 @@ func (l *Latch) Left(ctx context.Context) (int, error) {
 // different initial count. Other errors are [ErrDenied] and [ErrClosed].
 func (l *Latch) Wait(ctx context.Context) error {
 	id := ""
-	for v, err := range l.state.Watch(ctx) {
+	for v, err := range asRegister(l.state).Watch(ctx) {
 		s := v.Value
 		switch {
 		case err != nil:
-			return withPrefix(l.state.describe(), err)
+			return withPrefix(asRegister(l.state).describe(), err)
 		case id != "" && s.ID != id:
 			return nil // the latch was removed, which implies that it had opened
 		case v.Version == 0:
@@ -145,12 +145,12 @@ func (l *Latch) Wait(ctx context.Context) error {
 // Remove returns nil if the latch does not exist and [ErrConflict] if it is still closed. Other errors are
 // those of [Register.Delete].
 func (l *Latch) Remove(ctx context.Context) error {
-	v, err := l.state.Get(ctx)
+	v, err := asRegister(l.state).Get(ctx)
 	if err != nil || v.Version == 0 {
 		return err
 	}
 	if v.Value.Left > 0 {
 		return fmt.Errorf("latch %q: %w: only an open latch can be removed", l.state.name, ErrConflict)
 	}
-	return l.state.Delete(ctx, v.Version)
+	return asRegister(l.state).Delete(ctx, v.Version)
 }

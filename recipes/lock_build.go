@@ -40,7 +40,7 @@ func (e *SupersededError) Error() string {
 // Unwrap returns [ErrSuperseded], for [errors.Is].
 func (e *SupersededError) Unwrap() error { return ErrSuperseded }
 
-func (c *Client) buildRegister(name string) *Register[uint64] {
+func buildRegister(c *Client, name string) *Register[uint64] {
 	return &Register[uint64]{client: c, name: name, queue: driver.Queue{Space: driver.SpaceBuild, Name: name}}
 }
 
@@ -50,7 +50,7 @@ func (c *Client) LatestBuild(ctx context.Context, name string) (Versioned[uint64
 	if err := validateName(name); err != nil {
 		return Versioned[uint64]{}, err
 	}
-	return c.buildRegister(name).Get(ctx)
+	return buildRegister(c, name).Get(ctx)
 }
 
 // ResetBuild deletes the result of [Client.LatestBuild], so that the lock admits any number next. Use it after the
@@ -60,7 +60,7 @@ func (c *Client) ResetBuild(ctx context.Context, name, reason string) error {
 	if err := validateName(name); err != nil {
 		return err
 	}
-	register := c.buildRegister(name)
+	register := buildRegister(c, name)
 	stored, latest, err := register.read(ctx)
 	if stored.ID == "" { // otherwise, delete even a malformed value
 		return err
@@ -83,8 +83,8 @@ func (l *lockable) supersededBy(e driver.Entry) error {
 }
 
 // checkBuild reads the lock's register, and returns a *SupersededError if there is a newer build.
-func (l *lockable) checkBuild(ctx context.Context) (Snapshot[uint64], error) {
-	latest, err := l.client.buildRegister(l.name).Snapshot(ctx)
+func checkBuild(ctx context.Context, l *lockable) (Snapshot[uint64], error) {
+	latest, err := buildRegister(l.client, l.name).Snapshot(ctx)
 	switch {
 	case err != nil:
 		return latest, err
@@ -109,7 +109,7 @@ func (l *lockable) checkBuild(ctx context.Context) (Snapshot[uint64], error) {
 func (a *acquisition) runUnlessSuperseded(ctx context.Context) (*Hold, error) {
 	l := a.lock
 	early, cancel := context.WithTimeout(ctx, l.client.opts.ConnectTimeout)
-	_, err := l.checkBuild(early)
+	_, err := checkBuild(early, l)
 	if cancel(); err != nil && !errors.Is(err, ErrUnavailable) { // the wait handles an outage
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func (qe *queueEntry) admitBuild(ctx context.Context) error {
 func (l *lockable) recordBuild(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, l.client.opts.ConnectTimeout)
 	defer cancel()
-	latest, err := l.checkBuild(ctx)
+	latest, err := checkBuild(ctx, l)
 	if newer := (*SupersededError)(nil); errors.As(err, &newer) && l.rollback != "" {
 		err = l.client.NoteAct(ctx, Act{
 			Do: ActRollback, Kind: cmp.Or(l.kind, KindLock), Name: l.name, Before: buildText(newer.Newer), After: buildText(l.build),

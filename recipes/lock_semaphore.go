@@ -43,7 +43,7 @@ import (
 // A semaphore has at most 10,000 holders and waiters in total, however many permits each of them requests.
 type Semaphore struct {
 	lockable
-	limits    *Register[permitLimit]
+	limits    *registerRef[permitLimit]
 	wantLimit int                    // the limit passed to Client.Semaphore; 0 accepts any
 	lastLimit atomic.Int64           // the last observed limit; 0 before the first use
 	limitID   atomic.Pointer[string] // the register entry in which the limit was last found; see rereadLimit
@@ -84,7 +84,7 @@ func (c *Client) Semaphore(name string, limit int, opts *MutexOptions) (*Semapho
 	if opts != nil && opts.Path != "" {
 		return nil, &InvalidError{Field: "MutexOptions.Path", Problem: "is not supported for semaphores"}
 	}
-	limits, err := newRegister[permitLimit](c, driver.SpaceLimit, name)
+	limits, err := newRegisterRef[permitLimit](c, driver.SpaceLimit, name)
 	return &Semaphore{lockable: l, limits: limits, wantLimit: limit}, err
 }
 
@@ -149,7 +149,7 @@ func (s *Semaphore) Limit(ctx context.Context) (int, error) {
 	}
 	limit, _, err := s.readLimit(ctx)
 	if err != nil {
-		return 0, withPrefix(s.limits.describe(), mapError(err))
+		return 0, withPrefix(asRegister(s.limits).describe(), mapError(err))
 	}
 	return limit, nil
 }
@@ -168,7 +168,7 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int) error {
 	if limit < 1 || limit > math.MaxInt32 {
 		return &InvalidError{Field: "limit", Problem: fmt.Sprintf("must be between 1 and %d, not %d", math.MaxInt32, limit)}
 	}
-	err := s.limits.set(ctx, permitLimit(limit))
+	err := asRegister(s.limits).set(ctx, permitLimit(limit))
 	if err == nil {
 		s.lastLimit.Store(int64(limit))
 	}
@@ -179,14 +179,14 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int) error {
 // does nothing once it has succeeded.
 func (s *Semaphore) ensureLimit(ctx context.Context) error {
 	for backoff, start := (retry.Backoff{}), time.Now(); s.lastLimit.Load() == 0; {
-		entry, stored, err := s.limits.read(ctx)
+		entry, stored, err := asRegister(s.limits).read(ctx)
 		switch {
 		case err != nil:
 			return err
 		case stored.Version == 0 && s.wantLimit == 0:
 			return fmt.Errorf("semaphore %q: %w: %w", s.name, ErrConflict, errdetail.ErrNoLimit)
 		case stored.Version == 0:
-			stored, err = s.limits.CompareAndSwap(ctx, 0, permitLimit(s.wantLimit))
+			stored, err = asRegister(s.limits).CompareAndSwap(ctx, 0, permitLimit(s.wantLimit))
 			if errors.Is(err, ErrConflict) { // another client wrote first
 				continue
 			}
@@ -238,7 +238,7 @@ func (s *Semaphore) rereadLimit(ctx context.Context, session *session) (int, dri
 }
 
 func (s *Semaphore) decodeLimit(entry driver.Entry) (int, driver.Entry, error) {
-	_, stored, err := s.limits.decode(entry)
+	_, stored, err := asRegister(s.limits).decode(entry)
 	if err != nil {
 		return 0, entry, err
 	}

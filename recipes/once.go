@@ -82,7 +82,7 @@ func NewOnce[T any](c *Client, name string, opts *OnceOptions) (*Once[T], error)
 	if err != nil {
 		return nil, err
 	}
-	return &Once[T]{c.onces.ledger(c, config)}, nil
+	return &Once[T]{oncesOf(c).ledger(c, config)}, nil
 }
 
 // Name returns the name of the Once.

@@ -23,6 +23,10 @@ type onceRegistry struct {
 	closing bool
 }
 
+// oncesOf returns the client's registry. The field has an interface type so that Client does not reach the ledger's
+// registers; see registerRef.
+func oncesOf(c *Client) *onceRegistry { return c.onces.(*onceRegistry) }
+
 // ledger returns the ledger for a name and options, and creates it if there is none.
 func (r *onceRegistry) ledger(c *Client, config onceConfig) *onceLedger {
 	r.mu.Lock()

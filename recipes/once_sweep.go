@@ -152,7 +152,7 @@ func (s *onceSweeper) flushTimeline(ctx context.Context) {
 // warn reports err unless any of the client's sweepers has just reported one, because an outage affects them all.
 func (s *onceSweeper) warn(err error) (reported bool) {
 	client := s.state.client
-	if reported = client.onces.sweepWarnings.Allow(time.Minute); reported {
+	if reported = oncesOf(client).sweepWarnings.Allow(time.Minute); reported {
 		client.Warn(client.ctx, err)
 	}
 	return reported

@@ -31,7 +31,7 @@ type recentHolds struct {
 	Millis []int64   `json:"ms"` // oldest first
 }
 
-func (c *Client) holdTimeRegister(name string) *Register[[]recentHolds] {
+func holdTimeRegister(c *Client, name string) *Register[[]recentHolds] {
 	key := driver.Queue{Space: driver.SpaceHoldTime, Name: strconv.Itoa(int(crc32.ChecksumIEEE([]byte(name)) % holdTimeRegisters))}
 	return &Register[[]recentHolds]{client: c, name: key.Name, queue: key}
 }
@@ -49,7 +49,7 @@ func (c *Client) NoteHoldTime(ctx context.Context, name string, held time.Durati
 	if held <= 0 {
 		return &InvalidError{Field: "held", Problem: "must be positive"}
 	}
-	register := c.holdTimeRegister(name)
+	register := holdTimeRegister(c, name)
 	old, err := c.readValue(ctx, register.queue)
 	if err == nil {
 		all, _, _ := readStored[[]recentHolds](old) // a malformed value is overwritten
@@ -71,7 +71,7 @@ func lastN[T any](s []T, n int) []T { return s[max(0, len(s)-n):] }
 
 // holdTimes returns the recent hold times of a lock.
 func (c *Client) holdTimes(ctx context.Context, name string) (times []time.Duration, err error) {
-	all, err := c.holdTimeRegister(name).Get(ctx)
+	all, err := holdTimeRegister(c, name).Get(ctx)
 	for _, r := range all.Value {
 		if r.Name != name || time.Since(r.At) > holdTimeMaxAge {
 			continue
