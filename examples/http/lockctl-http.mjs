@@ -23,6 +23,11 @@ export class LockError extends Error {
   }
 }
 
+/** @param {unknown} error */
+const isTemporary = (error) => error instanceof LockError && error.temporary;
+/** @param {unknown} error */
+const messageOf = (error) => (error instanceof Error ? error.message : String(error));
+
 /**
  * Returns a function that returns the time since this call. It reads both clocks, because the monotonic clock stops while
  * the machine is suspended.
@@ -60,6 +65,8 @@ function checked(options, types) {
 class Hold {
   #lost = new AbortController();
   signal = this.#lost.signal;
+  /** Returns the time until the work must stop. */
+  left = () => 0;
 
   /** @param {any} response @param {() => number} sinceSent @param {number} ttl */
   constructor(response, sinceSent, ttl) {
@@ -130,7 +137,7 @@ export class Client {
       result = await work(hold);
       hold.check();
     } catch (error) {
-      throw error?.name === "AbortError" && hold.signal.aborted ? hold.signal.reason : error;
+      throw /** @type {Error | undefined} */ (error)?.name === "AbortError" && hold.signal.aborted ? hold.signal.reason : error;
     } finally {
       done.abort();
       await background;
@@ -150,7 +157,7 @@ export class Client {
       await this.#post("take", { name, key, tokens }, RETRY_FOR);
       return 0;
     } catch (error) {
-      if (error.retryAfter === undefined) throw error;
+      if (!(error instanceof LockError) || error.retryAfter === undefined) throw error;
       return error.retryAfter;
     }
   }
@@ -167,6 +174,7 @@ export class Client {
         if (hold.left() > ttl / 2) return hold;
         throw new LockError("unavailable", "The responses are too slow for this TTL."); // the retry renews the hold
       } catch (error) {
+        if (!(error instanceof LockError)) throw error;
         const goesOn = (error.code === "held" || error.code === "frozen") && left > part;
         if (!goesOn && (!error.temporary || waited() > wait + RETRY_FOR)) throw error;
       }
@@ -183,7 +191,7 @@ export class Client {
         hold.check(); // a late success must not undo a loss
         hold.extend(response, sinceSent);
       } catch (error) {
-        if (!error.temporary) hold.lose(error.message);
+        if (!isTemporary(error)) hold.lose(messageOf(error));
       }
     }
   }
@@ -194,8 +202,8 @@ export class Client {
       try {
         return (await this.#post("release", { key: hold.key }, RETRY_FOR)).released || retried;
       } catch (error) {
-        if (error.temporary && elapsed() < Math.min(hold.ttl, RETRY_FOR)) continue;
-        process.emitWarning(`Lock "${hold.name}" may stay held until it expires: ${error.message}`);
+        if (isTemporary(error) && elapsed() < Math.min(hold.ttl, RETRY_FOR)) continue;
+        process.emitWarning(`Lock "${hold.name}" may stay held until it expires: ${messageOf(error)}`);
         return true;
       }
     }
@@ -221,8 +229,9 @@ export class Client {
       problem = type === "application/problem+json" ? JSON.parse(data) : {};
       hint = type === "text/plain" ? data.slice(0, 300).trim() : "It is not from the lock API.";
     } catch (error) {
-      if (/CERT|UNABLE_TO_VERIFY/.test(error.code)) throw new LockError("invalid", `The certificate of ${url.host} is not trusted: ${error.message}`);
-      throw new LockError("unavailable", `No response from ${url.host}: ${error.message || error.code}`);
+      const { code = "", message } = /** @type {Error & {code?: string}} */ (error);
+      if (/CERT|UNABLE_TO_VERIFY/.test(code)) throw new LockError("invalid", `The certificate of ${url.host} is not trusted: ${message}`);
+      throw new LockError("unavailable", `No response from ${url.host}: ${message || code}`);
     }
     if (problem.code) throw new LockError(problem.code, problem.detail, problem.retry_after);
     const code = status >= 500 || status === 408 || status === 429 ? "unavailable" : status === 401 || status === 403 ? "denied" : "invalid";

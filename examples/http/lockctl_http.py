@@ -13,7 +13,7 @@ import threading
 import time
 import urllib.parse
 import uuid
-from typing import Any, ContextManager, Iterator
+from typing import Any, ContextManager, Iterator, cast
 
 _RETRY_FOR = 15.0  # seconds for which acquire and release retry through an outage, in addition to any wait
 _MAX_WAIT = 3600.0  # the server's limit for one request
@@ -190,7 +190,7 @@ class Client:
                 response = connection.getresponse()
                 status, kind, data = response.status, response.headers.get_content_type(), response.read()
             if status == 200 and kind == "application/json":
-                return json.loads(data)
+                return cast("dict[str, Any]", json.loads(data))
             problem = json.loads(data) if kind == "application/problem+json" else {}
         except ssl.SSLCertVerificationError as error:
             raise LockError("invalid", f"The certificate of {self._url.netloc} is not trusted: {error}") from error
