@@ -1,5 +1,5 @@
 // Stages runs make targets one after another, also after one has failed, and ends with a summary: the slowest tests, the
-// tests that could not run, the faults that were not injected, the time of each target, and every failure.
+// tests that could not run, the faults that were not injected, the elapsed and CPU time of each target, and every failure.
 //
 // Run it in the tools directory:
 //
@@ -33,6 +33,7 @@ func main() {
 type stage struct {
 	target string
 	took   time.Duration
+	cpu    time.Duration // user and system time of make and the descendants that it waited for
 	err    error
 }
 
@@ -79,5 +80,9 @@ func runStage(root, eventsDir, target string, out io.Writer) stage {
 	cmd.Env = append(cmd.Environ(), eventsEnv+"="+filepath.Join(eventsDir, target))
 	start := time.Now()
 	err := cmd.Run()
-	return stage{target, time.Since(start), err}
+	s := stage{target: target, took: time.Since(start), err: err}
+	if state := cmd.ProcessState; state != nil {
+		s.cpu = state.UserTime() + state.SystemTime()
+	}
+	return s
 }

@@ -44,10 +44,16 @@ func newProject(t *testing.T) string {
 		t.Fatal(err)
 	}
 	root := t.TempDir()
-	for name, text := range map[string]string{
+	writeFiles(t, root, map[string]string{
 		"Makefile": makefile, "go.mod": "module github.com/lockctl/lockctl\ngo 1.26\n", "tier/tier.go": string(tier),
 		"store/store_test.go": tests, "typo/typo_test.go": "package typo\nvar _ = undefined\n",
-	} {
+	})
+	return root
+}
+
+func writeFiles(t *testing.T, root string, files map[string]string) {
+	t.Helper()
+	for name, text := range files {
 		path := filepath.Join(root, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			t.Fatal(err)
@@ -56,7 +62,6 @@ func newProject(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
-	return root
 }
 
 func TestRunReportsEveryFailure(t *testing.T) {
@@ -68,6 +73,7 @@ func TestRunReportsEveryFailure(t *testing.T) {
 	for _, want := range []string{
 		`the last target ran`,
 		`broken +FAILED.*\n.*tests +FAILED.*\n.*last +ok\n`,
+		`([1-9]\d*\.\d|0\.[1-9]) CPU-seconds  tests `,
 		`Skipped on this machine:\n  no server \(2 in store\)\n\n`,
 		`not injected:\n  no request \(1 in store\)\n\n`,
 		`Failed:\n(  (store TestParent/bad|typo)\n){2}$`,

@@ -40,16 +40,21 @@ func slowest(results []*result, n int) (lines []string) {
 }
 
 func timings(stages []stage) (lines []string) {
-	var total time.Duration
+	var total, cpu time.Duration
 	for _, s := range stages {
 		outcome := "ok"
 		if s.err != nil {
 			outcome = "FAILED (" + s.err.Error() + ")"
 		}
 		total += s.took
-		lines = append(lines, fmt.Sprintf("%6v  %-16s %s", s.took.Round(time.Second), s.target, outcome))
+		cpu += s.cpu
+		lines = append(lines, fmt.Sprintf("%s  %-16s %s", formatTimes(s.took, s.cpu), s.target, outcome))
 	}
-	return append(lines, fmt.Sprintf("%6v  total", total.Round(time.Second)))
+	return append(lines, formatTimes(total, cpu)+"  total")
+}
+
+func formatTimes(elapsed, cpu time.Duration) string {
+	return fmt.Sprintf("%6v  %6.1f CPU-seconds", elapsed.Round(time.Second), cpu.Seconds())
 }
 
 // skips returns one line for each reason that follows marker.
