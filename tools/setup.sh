@@ -2,15 +2,17 @@
 # Installs the test dependencies that are missing.
 #
 #   setup.sh essential   what "make test" needs: ZooKeeper's jars, Java, PostgreSQL, Redis and a headless browser
-#   setup.sh             also the other servers, the programs that lockctl integrates with, and other lock clients
+#   setup.sh linters     what "make check" needs: the linters and type checkers for scripts
+#   setup.sh             what the tests need: also the other servers, the programs that lockctl integrates with, and other
+#                        lock clients
 #
 # Debian packages require root. For other users, the script only lists them. Everything else goes into the user's cache
 # directory. The tests start their own servers, so the script neither starts a server nor leaves one enabled at boot.
 set -eu
 
 case $* in
-"" | essential) ;;
-*) echo "usage: setup.sh [essential]" >&2 && exit 2 ;;
+"" | essential | linters) ;;
+*) echo "usage: setup.sh [essential | linters]" >&2 && exit 2 ;;
 esac
 
 missing=
@@ -53,6 +55,14 @@ need_rest() {
 	need krb5-kdc test -x /usr/sbin/krb5kdc
 	need krb5-admin-server test -x /usr/sbin/kadmin.local
 	need krb5-user command -v kinit
+}
+
+need_linters() {
+	need shellcheck command -v shellcheck
+	need flake8 command -v flake8
+	need mypy command -v mypy
+	need nodejs command -v node
+	need npm command -v npm
 }
 
 # The services that Debian enables with those packages and their dependencies.
@@ -103,13 +113,24 @@ npm_dir="${XDG_CACHE_HOME:-$HOME/.cache}/lockctl/npm" # where the tests find the
 npm_package() { # npm_package NAME VERSION
 	! grep -qs "\"version\": \"$2\"" "$npm_dir/node_modules/$1/package.json" || return 0
 	if ! command -v npm >/dev/null; then
-		echo "cannot install $1 without npm, so the tests that need it will be skipped" >&2
+		echo "cannot install $1 without npm, so the checks that need it cannot run" >&2
 		return 0
 	fi
 	echo "installing: $1 $2" >&2
 	mkdir -p "$npm_dir"
 	npm install --prefix "$npm_dir" --save-exact --no-audit --no-fund --loglevel error "$1@$2" >/dev/null
 }
+
+if [ "$*" = linters ]; then
+	need_linters
+	debian
+	npm_package eslint 9.39.5
+	npm_package @eslint/js 9.39.5
+	npm_package globals 17.16.0
+	npm_package typescript 5.9.3
+	npm_package @types/node 20.19.43
+	exit 0
+fi
 
 need_essential
 [ "$*" = essential ] || need_rest
