@@ -14,7 +14,7 @@ TIMEOUT ?= 15m
 PARALLEL ?= 8
 TESTS    = ./tools/tests.sh -modfile=$(MODFILE) -timeout $(TIMEOUT) -parallel $(PARALLEL)
 # Tests have small heaps, so the default would spend about 15% more CPU time on garbage collection.
-test-unit test-essential test-stores test-race sim: export GOGC ?= 400
+test-unit test-essential test-support test-core test-stores test-race sim: export GOGC ?= 400
 # Runs the given targets in order, also after a failure, and prints a summary.
 STAGES   = $(GO) -C tools run ./stages
 # The race detector skips go-zookeeper, which has a data race on lastZxid when it reconnects, and the SQLite engine,
@@ -24,6 +24,11 @@ RACE     = -race -gcflags=github.com/go-zookeeper/zk=-race=false -gcflags=modern
 # concurrency tests. "make soak" uses it everywhere.
 RECIPES  = ./recipes/... ./election/... ./job/...
 RACY     = ^TestConformance$$/^shared$$/^(Exclusion|Local|Watch|QueueWorkers|CutWhileWaiting|ExpireWhileWaiting|Close)$$
+# The packages whose short tests run in "make test-support" instead of "make test". None of them is part of the product,
+# and they take long to compile.
+SUPPORT  = ./bench/... ./chaos ./chaos/internal/process ./cmd/internal/proxytest ./compose ./deploy ./examples/... ./internal/testing/...
+# The packages for "make test-core", slowest first.
+CORE     = ./zk/... ./etcd $(RECIPES)
 # The packages for "make test-stores", slowest first.
 DRIVERS  = ./cmd/internal/cli ./zk ./etcd ./sqldb/... ./redis/... ./k8s/... ./dynamodb/...
 # Small packages that rely on the behavior of a dependency.
@@ -58,8 +63,8 @@ SOAK_SEED ?= 7
 # The vulnerability database for "make vuln".
 VULNDB   ?= https://vuln.go.dev
 
-.PHONY: test test-unit test-essential test-stores test-system test-race test-current check
-.PHONY: all build release sim soak versions fuzz setup setup-essential kubernetes oauth2-proxy vet lint api generate generated
+.PHONY: test test-all test-unit test-essential test-support test-core test-stores test-system test-race test-current check
+.PHONY: all build release sim soak versions fuzz setup setup-essential kubernetes oauth2-proxy vet lint lint-scripts api generate generated
 .PHONY: modules tidy update vuln bench figures chaos cluster-up cluster-down cluster-test clean
 
 all: build test
@@ -73,14 +78,23 @@ release: ## build archives, packages and the image into dist/; VERSION defaults 
 test: ## run the unit tests and simulations, and then the essential tests on real servers
 	@$(STAGES) test-unit setup-essential test-essential
 
-test-unit: ## run the tests that need nothing but Go
-	$(TESTS) -short ./...
+test-all: ## run every check and test except the soak tests, on every store and with both modfiles
+	@$(STAGES) test check test-stores test-system test-race test-current
+
+test-unit: ## run the product's tests that need nothing but Go
+	$(TESTS) -short $$($(GO) list ./... | grep -vxF "$$($(GO) list $(SUPPORT))")
 
 test-essential: ## run the tests that tools/essential.sh lists
 	./tools/essential.sh $(TESTS)
 
-check: lint generated modules api ## run the static checks, and test the tools
-	$(GO) -C tools test ./stages ./versions ./jsondoc
+test-support: ## run the short tests of the examples, deployment files, benchmarks and test harnesses
+	$(TESTS) -short $(SUPPORT)
+
+test-core: setup ## run the tests of the recipes, etcd and ZooKeeper that "make test" omits, except the delivery tests
+	SKIP="^TestDelivery\$$|$$(./tools/essential.sh --pattern)" $(TESTS) -exec "'$(CURDIR)/tools/remaining.sh'" $(CORE)
+
+check: lint lint-scripts generated modules api ## run the static checks, and test the tools
+	$(GO) -C tools test ./stages ./versions ./jsondoc ./scripts
 
 test-stores: setup ## run every test of the drivers and the CLI
 	$(TESTS) $(DRIVERS)
@@ -138,6 +152,10 @@ vet: # the libraries must also compile on 32-bit platforms
 lint:
 	lint=$$($(TOOL) -n golangci-lint) || exit; failed=0; \
 	for module in . tools tools/release; do (cd $$module && "$$lint" run ./...) || failed=1; done; exit $$failed
+
+lint-scripts: ## lint and type-check the Python, JavaScript and shell scripts
+	./tools/setup.sh linters
+	./tools/scripts/lint.sh
 
 api: ## fail if the exported Go API is incompatible with a released commit; see tools/apigate/releases.txt
 	$(GO) -C tools test ./apigate

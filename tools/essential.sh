@@ -2,6 +2,7 @@
 # Runs the essential tests: the main guarantees of each recipe and command on etcd, ZooKeeper, PostgreSQL, SQLite and Redis.
 #
 #   essential.sh tools/tests.sh [FLAG...] [ADDITIONAL PACKAGE...]
+#   essential.sh --pattern     only prints the pattern for "go test -run" or "-skip"
 #
 # A test belongs here if it covers a part of a driver that the others don't, takes a few seconds at most, and passes on
 # a busy machine.
@@ -33,11 +34,16 @@ tests=(
 	TestBrowserFollowsALock
 )
 
+pattern=$(printf '^%s$\n' "${tests[@]}" | sed 's:/:$/^:g' | paste -s -d '|' -)
+if [[ $* == --pattern ]]; then
+	echo "$pattern"
+	exit
+fi
+
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 export TEST_EVENTS=${TEST_EVENTS:-$work/events}.essential
 
-pattern=$(printf '^%s$\n' "${tests[@]}" | sed 's:/:$/^:g' | paste -s -d '|' -)
 "$@" "${packages[@]}" -run "$pattern"
 
 # "go test" ignores a pattern that matches nothing, so check that each test passed, or was skipped, possibly with a parent.

@@ -4,52 +4,77 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  test:
-    name: ${{ matrix.target }} (${{ matrix.modfile }})
+  gate:
+    if: github.event_name == 'push' || github.event_name == 'pull_request'
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     # The targets install Debian's servers. Some tests create namespaces and mounts, and wait for orphans to be reaped.
-    container:
+    container: &container
       image: golang:1.26-bookworm
       options: --privileged --init --shm-size 10g
+    steps:
+      - &checkout
+        uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the API gate and the compatibility tests need the released commits
+          persist-credentials: false
+      - &trust
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - &node
+        uses: actions/setup-node@v5 # the DynamoDB emulator requires a newer version than Debian's
+        with:
+          node-version: 22
+      - uses: actions/cache@v4
+        with:
+          path: &caches |
+            /go/pkg/mod
+            ~/.cache
+          key: gate-${{ hashFiles('**/*.sum') }}
+      - run: .ci/run
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: gate
+          path: bin/test
+          if-no-files-found: ignore
+
+  nightly:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    name: ${{ matrix.target }} (${{ matrix.modfile }})
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container: *container
     strategy:
       fail-fast: false
       matrix:
-        # The targets of .ci/run. Jobs run in parallel, so there is also time for the full suites with current.mod.
-        target: [test, check, test-stores, test-system, test-race]
-        modfile: [go.mod]
+        # Jobs run in parallel, so there is also time for the full suites with current.mod.
         include:
-          - {target: test-current, modfile: current.mod}
+          - {target: test-all, modfile: go.mod}
           - {target: test-stores, modfile: current.mod}
           - {target: test-system, modfile: current.mod}
     env:
       MODFILE: ${{ matrix.modfile }}
     steps:
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0 # the API gate and the compatibility tests need the released commits
-          persist-credentials: false
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/setup-node@v5 # the DynamoDB emulator requires a newer version than Debian's
-        with:
-          node-version: 22
+      - *checkout
+      - *trust
+      - *node
       - uses: actions/cache@v4
         with:
-          path: |
-            /go/pkg/mod
-            ~/.cache
+          path: *caches
           key: ${{ matrix.target }}-${{ matrix.modfile }}-${{ hashFiles('**/*.sum') }}
       - name: Build the servers that Debian does not package
-        if: contains(fromJSON('["test-stores", "test-system", "test-current"]'), matrix.target)
         run: make kubernetes oauth2-proxy
       - name: make ${{ matrix.target }}
         run: go -C tools run ./stages ${{ matrix.target }}
@@ -61,6 +86,7 @@ jobs:
           if-no-files-found: ignore
 
   cluster-test:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 40
     steps:

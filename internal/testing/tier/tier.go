@@ -14,7 +14,7 @@ import (
 func Long(t testing.TB) {
 	t.Helper()
 	if testing.Testing() && testing.Short() { // the benchmark command starts servers too, and has no test flags
-		t.Skip("long test: run it without -short")
+		t.Skip("long test: run it without -short") // tools/remaining.sh recognizes the prefix
 	}
 }
 
