@@ -94,7 +94,7 @@ test-core: setup ## run the tests of the recipes, etcd and ZooKeeper that "make 
 	SKIP="^TestDelivery\$$|$$(./tools/essential.sh --pattern)" $(TESTS) -exec "'$(CURDIR)/tools/remaining.sh'" $(CORE)
 
 check: lint lint-scripts generated modules api ## run the static checks, and test the tools
-	$(GO) -C tools test ./stages ./versions ./jsondoc ./scripts
+	$(GO) -C tools test -count 1 ./stages ./versions ./jsondoc ./scripts
 
 test-stores: setup ## run every test of the drivers and the CLI
 	$(TESTS) $(DRIVERS)
