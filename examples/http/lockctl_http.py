@@ -182,6 +182,7 @@ class Client:
             time.sleep(random.uniform(0.05, 0.5))
 
     def _post(self, operation: str, fields: dict[str, Any], timeout: float) -> dict[str, Any]:
+        connect: type[http.client.HTTPConnection]
         connect = http.client.HTTPSConnection if self._url.scheme == "https" else http.client.HTTPConnection
         path, body = f"{self._url.path.rstrip('/')}/api/v1/{operation}", json.dumps({**fields, "backend": self._backend})
         try:

@@ -2,10 +2,11 @@
 const js = require("@eslint/js");
 const globals = require("globals");
 
-const browserScripts = ["**/assets/**/*.js"];
+const browserScripts = ["**/assets/**/*.{js,mjs}"];
 
 module.exports = [
   js.configs.recommended,
   { ignores: browserScripts, languageOptions: { globals: globals.node } },
-  { files: browserScripts, languageOptions: { globals: globals.browser, sourceType: "script" } },
+  { files: browserScripts, languageOptions: { globals: globals.browser } },
+  { files: ["**/assets/**/*.js"], languageOptions: { sourceType: "script" } },
 ];
