@@ -82,12 +82,12 @@ test-all: ## run every check and test except the soak tests, on every store and 
 	@$(STAGES) test check test-stores test-system test-race test-current
 
 test-unit: ## run the product's tests that need nothing but Go
-	$(TESTS) -short $$($(GO) list ./... | grep -vxF "$$($(GO) list $(SUPPORT))")
+	$(TESTS) -short $$($(GO) list -e ./... | grep -vxF "$$($(GO) list -e $(SUPPORT))")
 
 test-essential: ## run the tests that tools/essential.sh lists
 	./tools/essential.sh $(TESTS)
 
-test-support: ## run the short tests of the examples, deployment files, benchmarks and test harnesses
+test-support: ## run the short tests of the documentation, examples, deployment files, benchmarks and test harnesses
 	$(TESTS) -short $(SUPPORT)
 
 test-core: setup ## run the tests of the recipes, etcd and ZooKeeper that "make test" omits, except the delivery tests
@@ -100,7 +100,7 @@ test-stores: setup ## run every test of the drivers and the CLI
 	$(TESTS) $(DRIVERS)
 
 test-system: setup ## run every test of the other packages: the console, documentation, compatibility and chaos smoke tests
-	$(TESTS) $$($(GO) list ./console ./internal/testing/... ./... | grep -vxF "$$($(GO) list $(DRIVERS) $(RECIPES))")
+	$(TESTS) $$($(GO) list -e ./console ./internal/testing/... ./... | grep -vxF "$$($(GO) list -e $(DRIVERS) $(RECIPES))")
 
 test-race: setup-essential ## run the recipes' tests and the drivers' concurrency tests with the race detector
 	failed=0; \

@@ -10,7 +10,7 @@ import (
 
 const remainingMakefile = `
 test-unit:
-	@GOFLAGS= go test -json -vet=off -count 1 -short ./a ./b >"$$TEST_EVENTS.1.json"
+	-@GOFLAGS= go test -json -vet=off -count 1 -short ./a ./b >"$$TEST_EVENTS.1.json"
 remaining:
 	@GOFLAGS= SKIP='^TestExcluded$$' go test -json -vet=off -count 1 -exec "$$REMAINING" ./a ./b >"$$TEST_EVENTS.1.json"
 `
@@ -26,6 +26,7 @@ import (
 func TestShort(t *testing.T)       { t.Run("subtest", func(*testing.T) {}); t.Run("by design", (*testing.T).SkipNow) }
 func TestShortPrefix(t *testing.T) { tier.Long(t) }
 func TestExcluded(t *testing.T)    { tier.Long(t) }
+func TestFlaky(t *testing.T)       { if testing.Short() { t.Fail() } }
 func TestMixed(t *testing.T)       { t.Run("long", func(t *testing.T) { tier.Long(t) }) }
 `
 
@@ -50,7 +51,7 @@ func TestRemainingSkipsOnlyCompleteTests(t *testing.T) {
 	writeFiles(t, root, map[string]string{"Makefile": remainingMakefile, "a/a_test.go": testsOfA, "b/b_test.go": testsOfB})
 	for targets, want := range map[string][]string{
 		"test-unit remaining": {"a TestMixed", "a TestMixed/long", "a TestShortPrefix", "b TestShort"},
-		"remaining":           {"a TestMixed", "a TestMixed/long", "a TestShort", "a TestShort/subtest", "a TestShortPrefix", "b TestShort"},
+		"remaining":           {"a TestFlaky", "a TestMixed", "a TestMixed/long", "a TestShort", "a TestShort/subtest", "a TestShortPrefix", "b TestShort"},
 	} {
 		if err := run(root, strings.Fields(targets), t.Output()); err != nil {
 			t.Fatal(err)
