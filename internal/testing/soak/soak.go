@@ -1,5 +1,5 @@
-// Package soak selects between two levels of tests. CI checks each behavior once. "make soak" repeats
-// the checks in configurations that rarely differ: on clusters, with more clients and under faults.
+// Package soak selects between two levels of tests. "make test-all" checks each behavior once. "make soak"
+// repeats the checks in configurations that rarely differ: on clusters, with more clients and under faults.
 package soak
 
 import (
