@@ -28,11 +28,15 @@ func (e *Env) Attended() bool {
 // ReportLongWait logs what an attended command is waiting for, unless stop is called within two seconds. Waits for locks
 // have more detailed reports.
 func (e *Env) ReportLongWait(what string) (stop func()) {
-	timer := time.AfterFunc(longWait, func() {
-		if e.Attended() {
-			e.Logf("waiting for %s", what)
-		}
-	})
+	if !e.Attended() {
+		return func() {}
+	}
+	return e.LogLongWait(what)
+}
+
+// LogLongWait is like ReportLongWait, but also logs if the command is unattended.
+func (e *Env) LogLongWait(what string) (stop func()) {
+	timer := time.AfterFunc(longWait, func() { e.Logf("waiting for %s", what) })
 	return func() { timer.Stop() }
 }
 

@@ -17,12 +17,12 @@ const reportInterval = time.Minute
 // a hang. Under cron, any output would be mailed.
 func (r *Runner) ReportsWaits() bool { return r.Verbose || !r.Quiet && r.Env.Attended() }
 
-// ReportLongWait is like Env.ReportLongWait, and honors --quiet.
+// ReportLongWait is like Env.ReportLongWait, and honors --quiet and --verbose.
 func (r *Runner) ReportLongWait(what string) (stop func()) {
-	if r.Quiet {
+	if !r.ReportsWaits() {
 		return func() {}
 	}
-	return r.Env.ReportLongWait(what)
+	return r.Env.LogLongWait(what)
 }
 
 // A waitReporter logs what blocks a command, and again when that changes. A command waits for one lock at a time,
