@@ -245,6 +245,7 @@ func testCanceledWaitsShareWatch(t *testing.T, s *zkserver.Server) {
 		cancel()
 	}
 	count := func() int { return len(watchedPaths(t, s, waiter.ID())) }
+	eventually(t, "the request that the canceled waits left in flight", func() bool { return count() >= 2 })
 	require.Equal(t, 2, count(), "one watch on the entry, and the expiry watch")
 	require.NoError(t, holder.Leave(testCtx(t), own))
 	require.NoError(t, waiter.Await(testCtx(t), own), "the entry is gone")
