@@ -161,6 +161,29 @@ func TestSideBySide(t *testing.T) {
 	})
 }
 
+// forEachFullStore runs test in parallel on each store, with a factory for backends that have every recipe.
+func forEachFullStore(t *testing.T, test func(t *testing.T, backend backendFactory)) {
+	for name, start := range stores() {
+		if name != "etcd" && name != "ZooKeeper" && !slices.Contains(databaseStores, name) {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			backend := start(t)
+			if slices.Contains(databaseStores, name) {
+				backend = withRecipes(backend)
+			}
+			test(t, backend)
+		})
+	}
+}
+
+// eachOrder runs test twice, so that each version is the first to use a backend and creates its schema.
+func (p programs) eachOrder(t *testing.T, test func(t *testing.T, first, second string)) {
+	t.Run("OldFirst", func(t *testing.T) { test(t, p.old, p.current) })
+	t.Run("NewFirst", func(t *testing.T) { test(t, p.current, p.old) })
+}
+
 func checkSideBySide(t *testing.T, backend backendFactory, commit string, p programs) {
 	url := backend(t)
 	var more func(t *testing.T, url string)

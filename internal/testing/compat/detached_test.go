@@ -1,6 +1,7 @@
 package compat_test
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -28,6 +29,44 @@ func TestKeysPassBetweenVersions(t *testing.T) {
 	}
 }
 
+// TestVersionsShareDetachedHolds checks that each version recognizes the other's IDs and build numbers, and enforces the
+// expiry of its holds.
+func TestVersionsShareDetachedHolds(t *testing.T) {
+	p := programs{buildCLI(t, fourthRelease), buildCLI(t, workingTree)}
+	t.Parallel()
+	forEachFullStore(t, func(t *testing.T, backend backendFactory) {
+		p.eachOrder(t, func(t *testing.T, first, second string) {
+			url := strings.TrimPrefix(backend(t), recipesPrefix)
+			lockctl := func(program, args string) string {
+				return command(t, ".", program, append([]string{"--backend", url}, strings.Fields(args)...)...)
+			}
+			key := lockctl(first, "acquire deploy --for 1h --id 7 --build 7")
+			require.Equal(t, key, lockctl(second, "acquire deploy --for 1h --id 7 --build 7 --try"), "a retry gets the same hold")
+			requireExitCode(t, 75, second, "--backend", url, "acquire", "deploy", "--for", "1h", "--id", "8", "--try")
+			lockctl(second, "renew --for 2h "+key)
+			lockctl(second, "hold deploy --id 7 -- true")
+			lockctl(first, "hold --key "+key+" -- true")
+			require.Contains(t, lockctl(second, "release deploy --id 7 -o json"), `"released":true`)
+			require.Contains(t, lockctl(first, "release -o json "+key), `"released":false`)
+			requireExitCode(t, 79, second, "--backend", url, "acquire", "deploy", "--for", "1h", "--build", "6")
+
+			expiring := lockctl(first, "acquire deploy --for 1s")
+			next := lockctl(second, "acquire deploy --for 1h --timeout 2m")
+			require.Greater(t, tokenOfKey(t, next), tokenOfKey(t, expiring))
+			require.Contains(t, lockctl(first, "release -o json "+expiring), `"released":false`)
+			require.Contains(t, lockctl(first, "release -o json "+next), `"released":true`)
+		})
+	})
+}
+
+func tokenOfKey(t *testing.T, key string) uint64 {
+	t.Helper()
+	digits, _, _ := strings.Cut(key, ".")
+	token, err := strconv.ParseUint(digits, 10, 64)
+	require.NoError(t, err)
+	return token
+}
+
 func TestDetachedHoldOnZooKeeperExcludesOldVersion(t *testing.T) {
 	old, current := holder{buildCLI(t, thirdRelease), "hold NAME"}, buildCLI(t, workingTree)
 	t.Parallel()
@@ -35,7 +74,7 @@ func TestDetachedHoldOnZooKeeperExcludesOldVersion(t *testing.T) {
 	key := command(t, ".", current, "acquire", "deploy", "--for", "1h", "--backend", url)
 	waiter := old.start(t, url, "deploy")
 	command(t, ".", current, "renew", key, "--for", "2h", "--backend", url)
-	requireExcluded(t.Context(), t, holder{old.program, "hold NAME --shared"}, url, "deploy")
+	requireExcluded(t, holder{old.program, "hold NAME --shared"}, url, "deploy")
 	require.NotContains(t, waiter.output(), "\nholding\n")
 	command(t, ".", old.program, "break", "deploy", "--reason", "stuck", "--yes", "--backend", url)
 	waiter.waitForLine(t, "holding")

@@ -31,7 +31,7 @@ func TestFrozenWaitersOfTwoVersions(t *testing.T) {
 		})
 	}
 	for _, f := range freezes {
-		requireExcluded(ctx, t, old, url, "deploy")
+		requireExcluded(t, old, url, "deploy")
 		for _, p := range waiters {
 			require.NotContains(t, p.output(), "holding\n")
 		}

@@ -1,7 +1,6 @@
 package compat_test
 
 import (
-	"context"
 	"errors"
 	"os/exec"
 	"regexp"
@@ -49,12 +48,17 @@ func (p *process) terminate(t *testing.T) {
 }
 
 // requireExcluded checks that a holder times out.
-func requireExcluded(ctx context.Context, t *testing.T, h holder, url, name string) {
+func requireExcluded(t *testing.T, h holder, url, name string) {
 	t.Helper()
-	out, err := exec.CommandContext(ctx, h.program, h.commandLine(url, name, "--timeout", "1500ms", "--", "true")...).CombinedOutput()
+	requireExitCode(t, 75, h.program, h.commandLine(url, name, "--timeout", "1500ms", "--", "true")...)
+}
+
+func requireExitCode(t *testing.T, code int, program string, args ...string) {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), program, args...).CombinedOutput()
 	exit, _ := errors.AsType[*exec.ExitError](err)
-	require.NotNil(t, exit, "%s acquired the lock: %s", h.args, out)
-	require.Equal(t, 75, exit.ExitCode(), string(out))
+	require.NotNil(t, exit, "%v succeeded: %s", args, out)
+	require.Equal(t, code, exit.ExitCode(), string(out))
 }
 
 // TestReleasedHoldSharesLocksWithRecipes passes a lock back and forth between the released "lockctl hold", which knows
@@ -95,14 +99,14 @@ func checkHandoffs(t *testing.T, url, name string, old, current holder) {
 	first := old.start(t, url, name)
 	last := first.token(t)
 	second := current.start(t, url, name)
-	requireExcluded(t.Context(), t, holder{current.program, "hold NAME --shared"}, url, name) // gives second time to run
+	requireExcluded(t, holder{current.program, "hold NAME --shared"}, url, name) // gives second time to run
 	require.NotContains(t, second.output(), "\nholding\n", "the old hold must exclude the new holder")
 	first.terminate(t)
 	require.Greater(t, second.token(t), last)
 	last = second.token(t)
 
 	third := old.start(t, url, name)
-	requireExcluded(t.Context(), t, old, url, name)
+	requireExcluded(t, old, url, name)
 	require.NotContains(t, third.output(), "\nholding\n", "the new holder must exclude the old hold")
 	second.terminate(t)
 	require.Greater(t, third.token(t), last)
@@ -111,6 +115,6 @@ func checkHandoffs(t *testing.T, url, name string, old, current holder) {
 
 	fourth := current.start(t, url, name) // finds the lock free
 	require.Greater(t, fourth.token(t), last)
-	requireExcluded(t.Context(), t, old, url, name)
+	requireExcluded(t, old, url, name)
 	fourth.terminate(t)
 }

@@ -3,6 +3,7 @@ package compat_test
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -56,4 +57,28 @@ func TestOldVersionFindsJournaledResults(t *testing.T) {
 			peer.stop(t)
 		})
 	}
+}
+
+// TestVersionsShareOnceRecords has one version record results by age. Both versions then repeat those keys, and race for
+// new ones.
+func TestVersionsShareOnceRecords(t *testing.T) {
+	p := programs{buildPeer(t, fourthRelease), buildPeer(t, workingTree)}
+	t.Parallel()
+	const recorded, total = 100, 200
+	results := func(t *testing.T, peer *process) []string {
+		peer.waitForLine(t, "done")
+		return regexp.MustCompile(`(?m)^result .*`).FindAllString(peer.output(), -1)
+	}
+	forEachFullStore(t, func(t *testing.T, backend backendFactory) {
+		p.eachOrder(t, func(t *testing.T, first, second string) {
+			url := backend(t)
+			original := results(t, run(t, first, "records", url, "creator", fmt.Sprint(recorded)))
+			require.Len(t, original, recorded)
+
+			a, b := run(t, second, "records", url, "a", fmt.Sprint(total)), run(t, first, "records", url, "b", fmt.Sprint(total))
+			require.Equal(t, results(t, a), results(t, b))
+			require.Equal(t, original, results(t, a)[:recorded])
+			require.Equal(t, total-recorded, strings.Count(a.output()+b.output(), "\nran "), "each new key runs once")
+		})
+	})
 }

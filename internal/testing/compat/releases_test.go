@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,17 +21,33 @@ const (
 	firstRelease  = "33a9585"  // v0.0.1
 	secondRelease = "292d0c5"  // v0.0.2, the first with a history database
 	thirdRelease  = "1f72a4b6" // v0.0.3, the first with recipes on SQL databases and Redis
+	fourthRelease = "28c0d92a" // v0.1.0, the first with schema 2, Once records and detached holds on ZooKeeper
 )
 
-var releases = []string{firstRelease, secondRelease, thirdRelease}
+var releases = []string{firstRelease, secondRelease, thirdRelease, fourthRelease}
 
 // peerTags has the build tags that exclude the parts of the peer for which a release has no API.
-var peerTags = map[string]string{firstRelease: "firstrelease", secondRelease: "secondrelease"}
+var peerTags = map[string]string{firstRelease: "firstrelease", secondRelease: "secondrelease", thirdRelease: "thirdrelease"}
 
 // workingTree stands for the code in checkout, in place of a released commit.
 const workingTree = "now"
 
 const checkout = "../../.."
+
+func TestEveryReleaseIsListedEverywhere(t *testing.T) {
+	for file, pattern := range map[string]string{
+		"tools/apigate/releases.txt":      `(?m)^release (\w+)$`,
+		"docs/reference/compatibility.md": "(?m)^\\| \\[?v\\d.*? \\| `(\\w+)` \\|",
+	} {
+		text, err := os.ReadFile(filepath.Join(checkout, file))
+		require.NoError(t, err)
+		var listed []string
+		for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(text), -1) {
+			listed = append(listed, match[1])
+		}
+		require.ElementsMatch(t, releases, listed, file)
+	}
+}
 
 // TestReleasedExamplesStillPass runs the examples of the released commits, which users may have copied, against the
 // current packages. It skips packages whose examples are unchanged, because their own tests run them. It is not

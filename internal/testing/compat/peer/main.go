@@ -1,6 +1,7 @@
 // Command peer uses the packages as a user's program would. It is compiled against each released commit and against
-// the working tree, so it may use only the API of v0.0.1, in later.go that of v0.0.2, and in recipes.go that of
-// v0.0.3. The prefix "recipes+" in a database's URL selects the full client instead of the lease client.
+// the working tree, so it may use only the API of v0.0.1, in later.go that of v0.0.2, in recipes.go that of v0.0.3,
+// and in records.go that of v0.1.0. The prefix "recipes+" in a database's URL selects the full client instead of the
+// lease client.
 //
 //	peer store URL                  stores one object of each kind, and holds it until stdin is closed
 //	peer check URL                  verifies what store has stored
@@ -15,6 +16,10 @@
 //	peer record URL HISTORY NAME    records the history until stdin is closed
 //	peer history URL HISTORY        prints the history
 //	peer share URL DIR              shares a semaphore and an RWMutex with other peers until stdin is closed
+//
+// This command needs v0.1.0:
+//
+//	peer records URL NAME COUNT     calls a Once with COUNT keys, and prints the NAME of the peer that ran each
 package main
 
 import (
@@ -57,6 +62,8 @@ func main() {
 		err = b.overload(ctx, os.Args[3])
 	case "once":
 		err = b.repeatKeys(ctx)
+	case "records":
+		err = b.recordKeys(context.Background(), os.Args[3], os.Args[4])
 	default:
 		err = b.later(ctx, os.Args[1], os.Args[3:])
 	}
