@@ -20,6 +20,7 @@ const (
 	Published   EventType = "published"   // a Publish that started at Since returned; Err is set if it failed
 	Extended    EventType = "extended"    // a renewal that started at Since extended a detached hold to Until
 	Attached    EventType = "attached"    // the context of a hold attached at Since for TTL has ended; Until is its deadline, and Err a loss
+	Abandoned   EventType = "abandoned"   // a detached hold was left to expire
 	Release     EventType = "release"     // the hold is about to be released
 	Released    EventType = "released"    // the release returned; Err is set if its outcome is uncertain
 )

@@ -54,6 +54,8 @@ func (d *database) expire(session string) error {
 	return err
 }
 
+func (*database) close() {}
+
 func (d *database) leftovers(sessions bool) (left []string, err error) {
 	all := driver.Scope{Prefix: true}
 	snapshot, readErr := d.Ops.Read(context.Background(), all)
@@ -95,6 +97,7 @@ func (c linkedCombiner) Combine(ctx context.Context, calls []txstore.Call) ([]tx
 	if slices.ContainsFunc(calls, func(c txstore.Call) bool { return c.Op == txstore.OpSwap }) {
 		op = "Swap" // never resent
 	}
+	c.link.ran("Combine")
 	return write(ctx, c.link, op, func(ctx context.Context) ([]txstore.Result, error) {
 		results := make([]txstore.Result, len(calls))
 		for i, call := range slices.Backward(calls) {

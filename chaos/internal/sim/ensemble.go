@@ -3,61 +3,163 @@ package sim
 import (
 	"context"
 	"errors"
+	"maps"
+	"sync"
+	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
-	"github.com/lockctl/lockctl/internal/testing/stopwatch"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-// An ensemble is the backend that stands for etcd and ZooKeeper.
+// forever outlasts any run.
+const forever = 365 * 24 * time.Hour
+
+// memoryStore and memorySession list the interfaces of package memory. Their methods fail only as the server decides, and only
+// those that wait for a change block.
+type (
+	memoryStore interface {
+		driver.Store
+		driver.AdaptiveStore
+		driver.BatchDeleter
+		driver.Counter
+		driver.Detacher
+	}
+	memorySession interface {
+		driver.Session
+		driver.Surveyor
+		driver.Claimer
+		driver.DetachableEnterer
+	}
+)
+
+// An ensemble is the backend for stores with sessions. It is a server of package memory, which behaves as its profile specifies.
 type ensemble struct {
-	server    *memory.Server
-	stopwatch driver.Stopwatch // nil to use the server's clock
+	profile
+	server *memory.Server
+	store  memoryStore
+	admin  memorySession // never expires
+
+	mu       sync.Mutex // makes a request of several steps atomic, and guards the profile's state
+	sessions map[string]driver.Session
 }
 
-func newEnsemble(s Scenario) ensemble {
-	e := ensemble{server: memory.NewServer()}
-	if s.stopwatch {
-		e.stopwatch = &stopwatch.Stopwatch{Server: e.server, Term: history.OnceRetention * 3 / 2}
+// A profile is what distinguishes one store and its driver. The caller of extend, remove, timeLeft and restartExpiries must hold
+// ensemble.mu.
+type profile interface {
+	// wrapStore and wrapSession add the driver's optional interfaces.
+	wrapStore(linkedStore) driver.Store
+	wrapSession(*linkedSession) driver.Session
+	// present returns a stored entry as the driver reports it.
+	present(driver.Entry) driver.Entry
+
+	// extend and remove apply the requests of a driver.Detacher.
+	extend(current driver.Entry, value []byte, ttl time.Duration) error
+	remove(driver.Entry) error
+	// timeLeft returns how long a driver.Reaper must spare a detachable entry.
+	timeLeft(driver.Entry) time.Duration
+	// restartExpiries does to detached holds what a leader election does.
+	restartExpiries()
+}
+
+func newEnsemble(s Scenario) *ensemble {
+	e := &ensemble{server: memory.NewServer(), sessions: map[string]driver.Session{}}
+	e.store = must(memory.NewStore(e.server, &memory.Options{TTL: forever})).(memoryStore)
+	e.admin = must(e.store.Connect(context.Background())).(memorySession)
+	switch s.store {
+	case etcd:
+		e.profile = newEtcdProfile(e)
+	case zooKeeper:
+		e.profile = &zkProfile{ensemble: e}
+	default:
+		e.profile = bareProfile{e}
 	}
 	return e
 }
 
-func (e ensemble) open(l *link, o recipes.LeaseOptions) (*recipes.Client, error) {
-	store, err := memory.NewStore(e.server, &memory.Options{TTL: o.TTL, MaxTTL: o.MaxTTL})
+// must returns the result of a call to package memory that cannot fail.
+func must[T any](result T, err error) T {
 	if err != nil {
-		return nil, err
+		panic(err)
 	}
-	linked := linkedStore{store.(memoryStore), l}
-	if e.stopwatch != nil {
-		return recipes.NewClient(linkedStopwatch{linked, e.stopwatch}, &o.Client)
-	}
-	return recipes.NewClient(linked, &o.Client)
+	return result
 }
 
-func (ensemble) openLeases(*link, recipes.LeaseOptions) (*recipes.LeaseClient, error) {
+func (e *ensemble) open(l *link, o recipes.LeaseOptions) (*recipes.Client, error) {
+	return recipes.NewClient(e.wrapStore(linkedStore{e, l, o}), &o.Client)
+}
+
+func (*ensemble) openLeases(*link, recipes.LeaseOptions) (*recipes.LeaseClient, error) {
 	return nil, errors.ErrUnsupported
 }
 
-func (e ensemble) expire(session string) error {
+func (e *ensemble) expire(session string) error {
 	e.server.Expire(session)
 	return nil
 }
 
-func (e ensemble) leftovers(sessions bool) (left []string, err error) {
-	store, err := memory.NewStore(e.server, nil)
+func (e *ensemble) close() { _ = e.admin.Close(context.Background()) } // cannot fail
+
+func (e *ensemble) connect(ttl time.Duration) memorySession {
+	session := must(e.store.ConnectFor(context.Background(), ttl))
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.sessions[session.ID()] = session
+	return session.(memorySession)
+}
+
+// electLeader aborts all waits, and restarts every session with its full TTL.
+func (e *ensemble) electLeader() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.server.Restart()
+	maps.DeleteFunc(e.sessions, func(_ string, s driver.Session) bool { return s.Renew(context.Background()) != nil })
+	e.restartExpiries()
+}
+
+func (e *ensemble) list(scope driver.Scope) []driver.Entry {
+	entries := must(e.store.List(context.Background(), scope))
+	for i := range entries {
+		entries[i] = e.present(entries[i])
+	}
+	return entries
+}
+
+// withCurrent calls f with the current state of an entry, and holds e.mu meanwhile. It returns driver.ErrGone if there is none.
+func (e *ensemble) withCurrent(entry driver.Entry, f func(current driver.Entry) error) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	current, err := e.admin.Read(context.Background(), entry.Queue, entry.ID)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	entries, err := store.List(context.Background(), driver.Scope{Prefix: true})
+	return f(current)
+}
+
+// ifUnchanged is like withCurrent, but returns driver.ErrConflict if the entry has another version.
+func (e *ensemble) ifUnchanged(entry driver.Entry, f func(current driver.Entry) error) error {
+	return e.withCurrent(entry, func(current driver.Entry) error {
+		if current.Version != entry.Version {
+			return driver.ErrConflict
+		}
+		return f(current)
+	})
+}
+
+// leftovers omits the entries that the next client would reap.
+func (e *ensemble) leftovers(sessions bool) (left []string, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	entries := e.list(driver.Scope{Prefix: true})
 	for _, entry := range entries {
-		left = appendLeftover(left, entry.Queue, entry.Value)
+		if !isDetachable(entry) || e.timeLeft(entry) > 0 {
+			left = appendLeftover(left, entry.Queue, entry.Value)
+		}
 	}
-	records, recordsErr := store.List(context.Background(), driver.Scope{Space: driver.SpaceRecord, Name: history.AgedOnce + driver.PartSeparator, Prefix: true})
-	if sessions && len(e.server.Left("")) > len(entries)+len(records) {
+	records := e.list(driver.Scope{Space: driver.SpaceRecord, Name: history.AgedOnce + driver.PartSeparator, Prefix: true})
+	if sessions && len(e.server.Left("")) > len(entries)+len(records)+1 { // 1 is e.admin
 		left = append(left, "a session")
 	}
-	return left, errors.Join(err, recordsErr)
+	return left, nil
 }

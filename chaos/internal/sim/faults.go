@@ -14,10 +14,11 @@ import (
 // The faults other than those of a link.
 const (
 	crash       = "crash"
-	closeClient = "close"      // Close is called while the loops hold and wait for locks
-	shutDown    = "shut-down"  // the loops' context is canceled first
-	changeTTL   = "change-ttl" // an adaptive TTL gets a new target
-	outage      = "outage"     // every process is disconnected
+	closeClient = "close"        // Close is called while the loops hold and wait for locks
+	shutDown    = "shut-down"    // the loops' context is canceled first
+	changeTTL   = "change-ttl"   // an adaptive TTL gets a new target
+	outage      = "outage"       // every process is disconnected
+	electLeader = "elect-leader" // etcd or ZooKeeper restarts its expiries
 )
 
 // Disconnects are the most common fault in practice.
@@ -28,13 +29,7 @@ var (
 
 // Faults returns the names of all faults.
 func Faults() []string {
-	return slices.Compact(slices.Concat(linkFaults, processFaults, []string{outage, decline}))
-}
-
-// triggers are the events at which a fault can begin. Each starts a protocol that lasts for only a few milliseconds, which a
-// fault at a random time would rarely hit.
-var triggers = []history.EventType{
-	history.Called, history.Granted, history.Release, history.Downgrading, history.Asking, history.Breaking, history.Unfreezing,
+	return slices.Compact(slices.Concat(linkFaults, processFaults, []string{outage, electLeader, decline}))
 }
 
 // injectFaults injects faults for about the given time, and returns when all of them have ended. Some workers are spared, so
@@ -53,34 +48,20 @@ func (r *run) injectFaults(random *rand.Rand, d time.Duration) {
 		})
 	}
 	repeat(2*d, r.injectOutage)
+	if r.store == etcd || r.store == zooKeeper {
+		repeat(6*r.ttl, r.injectElection)
+	}
 	for i := range r.processes {
 		if random.IntN(8) == 0 {
 			continue
 		}
-		for _, trigger := range triggers { // each has its own injector, so that rare events get their share of faults
-			repeat(12*r.ttl, func(random *rand.Rand) {
-				if p := r.awaitTrigger(ctx, random, trigger, i); p != nil {
-					p.disrupt(pick(random, linkFaults...), r.faultDuration(random))
+		for _, f := range r.triggeredFaults() {
+			repeat(f.maxGap, func(random *rand.Rand) {
+				if p := r.awaitTrigger(ctx, random, pick(random, f.types...), f.kind, i); p != nil {
+					f.inject(random, p)
 				}
 			})
 		}
-		repeat(12*r.ttl, func(random *rand.Rand) {
-			if p := r.awaitTrigger(ctx, random, pick(random, triggers...), i); p != nil {
-				r.injectProcessFault(random, p)
-			}
-		})
-	}
-}
-
-// awaitTrigger waits for an event that involves the i-th worker, and then for up to a few round trips. It returns the worker's
-// process, or nil if ctx is done first.
-func (r *run) awaitTrigger(ctx context.Context, random *rand.Rand, trigger history.EventType, i int) *process {
-	select {
-	case <-r.log.next(trigger, workerOf(r.processes[i].Load().name)):
-		time.Sleep(upTo(random, 4*r.latency))
-		return r.processes[i].Load()
-	case <-ctx.Done():
-		return nil
 	}
 }
 
@@ -97,6 +78,13 @@ func (r *run) injectOutage(random *rand.Rand) {
 		defer r.processes[i].Load().link.inject(disconnect)()
 	}
 	time.Sleep(r.faultDuration(random))
+}
+
+// injectElection records no FaultBegin event, because an election excuses nothing.
+func (r *run) injectElection(*rand.Rand) {
+	r.log.fire(electLeader)
+	r.log.Add(history.Event{Type: history.Note, Err: "the servers elect a leader"})
+	r.backend.(*ensemble).electLeader()
 }
 
 // disrupt applies a fault to the process's link for the given time.

@@ -90,6 +90,9 @@ func (l *link) declines() bool {
 	return hit
 }
 
+// ran records that a process has run one of the store's paths; see Paths.
+func (l *link) ran(path string) { l.run.log.fire(l.run.store.path(path)) }
+
 func (l *link) state() (conn context.Context, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

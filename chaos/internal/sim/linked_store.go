@@ -6,21 +6,16 @@ import (
 	"errors"
 	"time"
 
+	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// memoryStore lists the interfaces of package memory's store that the simulation uses.
-type memoryStore interface {
-	driver.Store
-	driver.AdaptiveStore
-	driver.BatchDeleter
-	driver.Detacher
-}
-
-// A linkedStore sends a store's requests over a link. It hides a fault only where package driver requires that.
+// A linkedStore sends a store's requests over a link. It hides a fault only where package driver requires that. Profiles add the
+// optional interfaces.
 type linkedStore struct {
-	memoryStore
-	link *link
+	ensemble *ensemble
+	link     *link
+	options  recipes.LeaseOptions
 }
 
 // write sends a request that may arrive late or twice.
@@ -42,21 +37,23 @@ func read[T any](ctx context.Context, l *link, request func(context.Context) (T,
 	return result, err
 }
 
+func (linkedStore) Engine() string { return "memory" }
+func (linkedStore) Close() error   { return nil }
+
 func (s linkedStore) Connect(ctx context.Context) (driver.Session, error) {
-	ttl, _ := s.TTLRange()
-	return s.ConnectFor(ctx, ttl)
+	return s.connect(ctx, s.options.TTL)
 }
 
-func (s linkedStore) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Session, error) {
-	session, err := write(ctx, s.link, "Connect", func(ctx context.Context) (driver.Session, error) { return s.memoryStore.ConnectFor(ctx, ttl) })
+func (s linkedStore) connect(ctx context.Context, ttl time.Duration) (driver.Session, error) {
+	session, err := write(ctx, s.link, "Connect", func(context.Context) (memorySession, error) { return s.ensemble.connect(ttl), nil })
 	if err != nil {
 		return nil, err
 	}
-	return newLinkedSession(session.(memorySession), s.link), nil
+	return s.ensemble.wrapSession(newLinkedSession(session, s.ensemble, s.link)), nil
 }
 
 func (s linkedStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
-	return read(ctx, s.link, func(ctx context.Context) ([]driver.Entry, error) { return s.memoryStore.List(ctx, scope) })
+	return read(ctx, s.link, func(context.Context) ([]driver.Entry, error) { return s.ensemble.list(scope), nil })
 }
 
 func (s linkedStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
@@ -64,10 +61,11 @@ func (s linkedStore) Watch(ctx context.Context, scope driver.Scope, sink func(dr
 		err := s.link.stream(ctx, func(ctx context.Context, receive func() bool) error {
 			ctx, skip := context.WithCancelCause(ctx)
 			defer skip(nil)
-			err := s.memoryStore.Watch(ctx, scope, func(e driver.Event) {
+			err := s.ensemble.store.Watch(ctx, scope, func(e driver.Event) {
 				if sent := time.Now(); !receive() || time.Since(sent) > s.link.run.ttl/8 {
 					skip(errReset) // as on ZooKeeper, a watcher that has fallen behind sees only the latest state
 				} else if ctx.Err() == nil {
+					e.Entry = s.ensemble.present(e.Entry)
 					sink(e)
 				}
 			})
@@ -81,31 +79,21 @@ func (s linkedStore) Watch(ctx context.Context, scope driver.Scope, sink func(dr
 }
 
 func (s linkedStore) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
-	return write(ctx, s.link, "Swap", func(ctx context.Context) (driver.Entry, error) { return s.memoryStore.Swap(ctx, old, value) })
+	e, err := write(ctx, s.link, "Swap", func(ctx context.Context) (driver.Entry, error) { return s.ensemble.store.Swap(ctx, old, value) })
+	return s.ensemble.present(e), err
 }
 
-func (s linkedStore) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool, error) {
-	deleted, err := write(ctx, s.link, "DeleteBatch", func(ctx context.Context) ([]bool, error) { return s.memoryStore.DeleteBatch(ctx, old) })
-	if err != nil {
-		return make([]bool, len(old)), err
+// Extend compares the entry's version, so it needs no sequence. Like the drivers, it takes two round trips.
+func (s linkedStore) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, _ uint64) error {
+	s.link.ran("Extend")
+	if _, err := read(ctx, s.link, func(ctx context.Context) (driver.Entry, error) { return s.ensemble.admin.Read(ctx, e.Queue, e.ID) }); err != nil {
+		return err
 	}
-	return deleted, nil
-}
-
-func (s linkedStore) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, sequence uint64) error {
-	return exec(ctx, s.link, "Extend", func(ctx context.Context) error { return s.memoryStore.Extend(ctx, e, value, ttl, sequence) })
+	return exec(ctx, s.link, "Extend", func(context.Context) error {
+		return s.ensemble.ifUnchanged(e, func(current driver.Entry) error { return s.ensemble.extend(current, value, ttl) })
+	})
 }
 
 func (s linkedStore) Remove(ctx context.Context, e driver.Entry) error {
-	return exec(ctx, s.link, "Remove", func(ctx context.Context) error { return s.memoryStore.Remove(ctx, e) })
-}
-
-// A linkedStopwatch is a linkedStore that measures time as etcd does.
-type linkedStopwatch struct {
-	linkedStore
-	stopwatch driver.Stopwatch
-}
-
-func (s linkedStopwatch) ReadStopwatch(ctx context.Context) (driver.Reading, error) {
-	return read(ctx, s.link, s.stopwatch.ReadStopwatch)
+	return exec(ctx, s.link, "Remove", func(context.Context) error { return s.ensemble.withCurrent(e, s.ensemble.remove) })
 }

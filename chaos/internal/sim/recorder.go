@@ -58,18 +58,22 @@ func (r *recorder) Add(e history.Event) {
 	case history.Granted:
 		r.lastGrant[key] = e.T
 	}
-	t := trigger{e.Type, workerOf(e.Proc)}
+	worker := workerOf(e.Proc)
 	if e.Type == history.Breaking && e.Op%4 != 0 { // usually the entry's owner, and sometimes the operator
-		t.worker = workerOf(e.ID)
+		worker = workerOf(e.ID)
 	}
-	if c := r.awaited[t]; c != nil {
-		close(c)
-		delete(r.awaited, t)
+	for _, t := range []trigger{{e.Type, "", worker}, {e.Type, e.Kind, worker}} {
+		if c := r.awaited[t]; c != nil {
+			close(c)
+			delete(r.awaited, t)
+		}
 	}
 }
 
+// A trigger selects the events that involve a worker.
 type trigger struct {
 	typ    history.EventType
+	kind   string // "" for any
 	worker string
 }
 
@@ -79,11 +83,10 @@ func workerOf(proc string) string {
 	return worker
 }
 
-// next returns a channel that is closed at the next event of a type that involves a worker.
-func (r *recorder) next(typ history.EventType, worker string) <-chan struct{} {
+// next returns a channel that is closed at the next event that t selects.
+func (r *recorder) next(t trigger) <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	t := trigger{typ, worker}
 	if r.awaited[t] == nil {
 		r.awaited[t] = make(chan struct{})
 	}

@@ -35,7 +35,7 @@ const (
 type Outcome struct {
 	check.Result
 	History []history.Event // sorted by time
-	Fired   map[string]int  // the number of messages or processes that each fault affected
+	Fired   map[string]int  // the number of messages or processes that each fault affected, and of the calls of each of Paths
 }
 
 // Run simulates a scenario and checks its history. It does not fail t if the checks find violations.
@@ -45,7 +45,7 @@ func Run(t *testing.T, s Scenario) Outcome {
 		r.log.Add(history.Event{T: r.log.last, Type: history.Violation, Name: "goroutines", Err: "goroutines remain after the run:\n" + leaked})
 	}
 	opts := worker.CheckOptions()
-	opts.TTL, opts.JointTokens, opts.Simulated = s.maxTTL(), s.database, true
+	opts.TTL, opts.JointTokens, opts.Simulated = s.maxTTL(), s.store == txStore, true
 	return Outcome{check.Run(r.log.events, opts), r.log.events, r.log.fired}
 }
 
@@ -56,6 +56,7 @@ type backend interface {
 	expire(session string) error
 	// leftovers describes the queue entries, items and leases, and optionally the sessions.
 	leftovers(sessions bool) ([]string, error)
+	close()
 }
 
 // appendLeftover describes stored data, unless it is meant to outlast its clients.
@@ -78,9 +79,13 @@ type run struct {
 }
 
 func (r *run) execute() {
-	if r.log, r.backend = newRecorder(), newEnsemble(r.Scenario); r.database {
+	r.log = newRecorder()
+	if r.store == txStore {
 		r.backend = newDatabase(r.Scenario)
+	} else {
+		r.backend = newEnsemble(r.Scenario)
 	}
+	defer r.backend.close()
 	random := rand.New(rand.NewPCG(r.seed, 1<<32))
 	r.phase(random, slices.Concat(r.combined, r.others), 1, firstPhaseTime)
 	r.phase(random, r.combined, rounds, roundTime)

@@ -12,7 +12,7 @@ import (
 
 const workers = 4
 
-// Cycle is the number of consecutive seeds that together run every workload on both stores.
+// Cycle is the number of consecutive seeds that together run every profile, and every workload on both kinds of backend.
 const Cycle = 2 * workloadGroups
 
 // workloadGroups is the number of parts into which the chaos tests' default workloads are split. Each has its own names, so
@@ -26,11 +26,10 @@ var combinedNames = []string{history.FrozenPrefix + "a", history.FrozenPrefix + 
 // A Scenario is the configuration of one run.
 type Scenario struct {
 	seed       uint64
-	database   bool // package txstore instead of package memory
+	store      store
 	hints      bool // the database sends notifications
 	watchInbox bool // see txstore.Backend
 	batches    bool // the database is a txstore.Combiner
-	stopwatch  bool // the ensemble is a driver.Stopwatch
 	ttl        time.Duration
 	breakGrace time.Duration
 	latency    time.Duration // the longest one-way delay of a healthy link
@@ -41,11 +40,11 @@ type Scenario struct {
 	mutate func(*database) // plants a bug, to test the checks; may be nil
 }
 
-// NewScenario returns the scenario of a seed. Odd seeds run on package memory, and even seeds on package txstore.
+// NewScenario returns the scenario of a seed.
 func NewScenario(seed uint64) Scenario {
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := Scenario{
-		seed: seed, database: seed%2 == 0, hints: pick(r, true, true, false), watchInbox: pick(r, true, false),
+		seed: seed, store: storeOf(seed), hints: pick(r, true, true, false), watchInbox: pick(r, true, false),
 		ttl: pick(r, 2*time.Second, 3*time.Second, 5*time.Second), breakGrace: pick(r, 100*time.Millisecond, 400*time.Millisecond, 2*time.Second),
 		latency: pick(r, time.Millisecond, 5*time.Millisecond, 15*time.Millisecond), long: pick(r, 4, 15, 60),
 		combined: []worker.Loop{{Kind: history.Freezer, Name: history.FrozenPrefix}},
@@ -55,13 +54,13 @@ func NewScenario(seed uint64) Scenario {
 	for i, p := range r.Perm(len(pauses)) {
 		s.combined = append(s.combined, worker.Loop{
 			Kind: history.Combined, Name: combinedNames[i], Partner: combinedNames[(i+1)%len(combinedNames)], Times: 2, Seed: r.Uint64(),
-			Pause: pauses[p], Retain: pauses[p], Linger: 3 * s.maxTTL(), Leases: s.database && pick(r, true, true, false),
+			Pause: pauses[p], Retain: pauses[p], Linger: 3 * s.maxTTL(), Leases: s.store == txStore && pick(r, true, true, false),
 		})
 	}
 	for _, name := range combinedNames[:len(combinedNames)-1] {
 		s.combined = append(s.combined, worker.Loop{Kind: history.Operator, Name: name, Redial: pick(r, true, true, true, false), Pause: pick(r, 5*time.Second, 15*time.Second)})
 	}
-	s.batches, s.stopwatch = pick(r, true, true, false), pick(r, true, false)
+	s.batches = pick(r, true, true, false)
 	return s
 }
 
@@ -83,9 +82,9 @@ func workloadGroup(group int) (loops []worker.Loop) {
 func (s Scenario) maxTTL() time.Duration { return 2 * s.ttl }
 
 func (s Scenario) String() string {
-	store := fmt.Sprintf("memory, stopwatch %t", s.stopwatch)
-	if s.database {
-		store = fmt.Sprintf("txstore, notifications %t, inbox watch %t, combined requests %t", s.hints, s.watchInbox, s.batches)
+	store := string(s.store)
+	if s.store == txStore {
+		store += fmt.Sprintf(", notifications %t, inbox watch %t, combined requests %t", s.hints, s.watchInbox, s.batches)
 	}
 	return fmt.Sprintf("seed %d (%s, TTL %v to %v, break grace %v, latency up to %v)", s.seed, store, s.ttl, s.maxTTL(), s.breakGrace, s.latency)
 }

@@ -98,7 +98,7 @@ func TestSeeds(t *testing.T) {
 		t.Fatal("interrupted")
 	}
 	if set.first == 1 && set.seeds >= Cycle && total.runs >= Cycle && !t.Failed() {
-		require.Empty(t, total.neverSeen(), "the seeds must exercise every fault, check and way to acquire")
+		require.Empty(t, total.neverSeen(), "the seeds must exercise every fault, path, check and way to acquire")
 	}
 }
 

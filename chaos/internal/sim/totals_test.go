@@ -18,7 +18,7 @@ type totals struct {
 	mu                       sync.Mutex
 	runs, failed, operations int
 	simulated                time.Duration
-	seen                     map[string]int // how often each fault fired, each check had a case, and each way to acquire succeeded
+	seen                     map[string]int // how often each fault fired, each path ran, each check had a case, and each way to acquire succeeded
 }
 
 // outcomes recognizes the results that must occur, other than a grant for each way to acquire.
@@ -51,6 +51,9 @@ func (total *totals) add(out Outcome) int {
 	total.simulated += out.History[len(out.History)-1].T
 	for _, name := range Faults() {
 		total.seen["fault "+name] += out.Fired[name]
+	}
+	for _, name := range Paths() {
+		total.seen[name] += out.Fired[name]
 	}
 	for _, name := range append([]string{"cause", "cancel", "overlap", "fence", "builds", "rollback", "superseded", "id", "retry", "canceled", "attach"}, check.Checks...) {
 		total.seen["check "+name] += out.Counts.Cases[name]

@@ -49,7 +49,11 @@ func (c *combined) holdDetached(ctx context.Context, l *loop, client detacher, e
 	again = e.ID != "" && l.oneIn(4)
 	e, waitCtx, cancel := l.begin(ctx, e)
 	defer cancel()
-	hold, err := client.AcquireAnyDetached(waitCtx, e.IDs, c.duration(l), &recipes.DetachedOptions{Try: l.oneIn(4), ID: e.ID, Build: e.Build})
+	d, overruns := c.duration(l), l.oneIn(12) && !l.calm.Load()
+	if overruns { // a longer hold would block the lock for much of the run
+		d = recipes.MinDetachedDuration
+	}
+	hold, err := client.AcquireAnyDetached(waitCtx, e.IDs, d, &recipes.DetachedOptions{Try: l.oneIn(4), ID: e.ID, Build: e.Build})
 	if err != nil {
 		l.recordFailure(ctx, e, err)
 		return again
@@ -65,9 +69,16 @@ func (c *combined) holdDetached(ctx context.Context, l *loop, client detacher, e
 			l.errorText(err)
 		}
 	}
-	if l.oneIn(3) {
+	switch {
+	case overruns && l.oneIn(2):
+		e.Type = history.Abandoned
+		l.log.Add(e)
+		return false
+	case overruns:
+		handle(l.extendLate(ctx, client, hold, e))
+	case l.oneIn(3):
 		handle(c.useAttached(ctx, l, client, hold.Key, e))
-	} else {
+	default:
 		c.use(ctx, held, l, nil, func() {
 			if l.fencedWrite(held, e); l.oneIn(4) { // so the hold sometimes expires
 				handle(l.extend(ctx, client, hold.Key, c.duration(l), e))
@@ -122,6 +133,17 @@ func (c *combined) useAttached(ctx context.Context, l *loop, client detacher, ke
 	}
 	<-recorded
 	return nil
+}
+
+// extendLate renews a hold within a few round trips of its expiry, and then relies on it for as long as a takeover would need.
+func (l *loop) extendLate(ctx context.Context, client detacher, hold recipes.DetachedHold, e history.Event) error {
+	const window = 128 * time.Millisecond
+	retry.Sleep(ctx, time.Until(hold.Expires)-time.Duration(l.rand.Int64N(int64(window)>>l.rand.IntN(7))))
+	err := l.extend(ctx, client, hold.Key, recipes.MinDetachedDuration, e)
+	if err == nil {
+		retry.Sleep(ctx, window)
+	}
+	return err
 }
 
 // extend renews a detached hold, and records a success.
