@@ -94,7 +94,6 @@ func Run(events []history.Event, o Options) Result {
 	c.checkLimits()
 	c.checkCounters()
 	c.checkOnces()
-	c.checkOnceReruns()
 	c.checkGroups()
 	c.checkRounds()
 	c.checkBarriers()

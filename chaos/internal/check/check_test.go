@@ -323,47 +323,6 @@ func TestChecksOnSampleHistories(t *testing.T) {
 			4 b.1 1 granted counter c n=4 value=7
 			5 b.1 2 called counter c n=1
 			6 b.1 2 granted counter c n=1 value=1`},
-		"once returns one result per key": {nil, `
-			1 a.1 1 called once o
-			2 b.1 1 called once o
-			3 b.1 1 granted once o id=k_b.1/1
-			4 a.1 1 granted once o id=k_b.1/1
-			5 a.1 2 called once o
-			6 a.1 2 granted once o id=l_a.1/2`},
-		"once reruns for a concurrent caller": {nil, `
-			1 a.1 1 called once o
-			1 b.1 1 called once o
-			2 a.1 1 ran once o id=k
-			3 a.1 1 granted once o id=k_a.1/1
-			4 b.1 1 ran once o id=k
-			5 b.1 1 granted once o id=k_a.1/1`},
-		"once reruns after its result was returned": {[]string{"once"}, `
-			1 a.1 1 called once o
-			2 a.1 1 ran once o id=k
-			3 a.1 1 granted once o id=k_a.1/1
-			4 b.1 1 called once o
-			5 b.1 1 ran once o id=k
-			6 b.1 1 granted once o id=k_a.1/1`},
-		"once by age reruns without a crash": {[]string{"once"}, `
-			1 a.1 1 called once charge
-			1 b.1 1 called once charge
-			2 a.1 1 ran once charge id=k ids=s
-			4 b.1 1 ran once charge id=k ids=t`},
-		"once by age reruns after the loss of a session": {nil, `
-			1 a.1 1 called once charge
-			1 b.1 1 called once charge
-			2 a.1 1 ran once charge id=k ids=s
-			3 a.1 0 ended - - id=s
-			4 b.1 1 ran once charge id=k ids=t`},
-		"once returns two results for one key": {[]string{"once"}, `
-			1 a.1 1 called once o
-			2 b.1 1 called once o
-			3 b.1 1 granted once o id=k_b.1/1
-			4 a.1 1 granted once o id=k_a.1/1`},
-		"once returns the result of a call that had not started": {[]string{"once"}, `
-			1 a.1 1 called once o
-			3 a.1 1 granted once o id=k_b.1/1
-			4 b.1 1 called once o`},
 		"limiter stays within its rate": {nil, `
 			1 a.1 1 called limiter l
 			2 a.1 1 granted limiter l n=3

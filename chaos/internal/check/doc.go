@@ -22,8 +22,8 @@
 //   - items: every accepted item is processed at least once, by one worker at a time, and is acknowledged once.
 //   - limits: limiters admit at most burst + rate × window.
 //   - counter, ticks: an increment is applied, and a tick starts, at most once.
-//   - once: all callers receive the same result. With retention by age, a key runs again only if the caller crashed or
-//     lost its session before it recorded the result.
+//   - once: all callers receive the same result until it expires, and later callers never receive a replaced one. With
+//     retention by age, a key runs again only if the caller crashed or lost its session before it recorded the result.
 //   - group, round: every live member appears in its group, and every double-barrier round has the required size.
 //   - barrier, latch: no process passes a closed barrier or latch.
 //   - expiry, seized, asked, broken: holders detect an expired session or a break within one TTL, with the correct cause.

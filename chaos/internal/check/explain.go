@@ -110,7 +110,7 @@ func (o *op) concerns(e history.Event, by time.Duration) bool {
 		return o.hasID() && e.ID == o.id
 	case history.Frozen, history.Unfreezing:
 		return strings.HasPrefix(o.name, strings.TrimSuffix(e.Name, "*"))
-	case history.FaultBegin, history.FaultEnd, history.Killed, history.Paused, history.Stalled, history.Expired:
+	case history.FaultBegin, history.FaultEnd, history.Killed, history.Paused, history.Stalled, history.Expired, history.ClockStepped:
 		return e.Proc == "" || e.Proc == o.key.proc
 	}
 	return false

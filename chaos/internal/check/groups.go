@@ -21,14 +21,12 @@ func (c *checker) checkGroups() {
 			}
 		}
 		for _, read := range c.grants(name, history.GroupRead) {
-			if c.mayBeStale(read) {
-				continue
-			}
-			c.checkListedMembers(read, members)
+			since := c.staleSince(read)
+			c.checkListedMembers(read, since, members)
 			c.countCase("group")
 			for _, o := range joined {
-				if o.granted < read.called && o.observedEnd() > read.granted && !slices.Contains(read.ids, o.key.String()) &&
-					c.holdEnd(o) > read.granted && c.ranThroughout(o, read.called, read.granted) {
+				if o.granted < since && o.observedEnd() > read.granted && !slices.Contains(read.ids, o.key.String()) &&
+					c.holdEnd(o) > read.granted && c.ranThroughout(o, since, read.granted) {
 					c.violation("group", read.granted, "%v did not list %v, which was a member throughout the read", read, o)
 				}
 			}
@@ -37,17 +35,28 @@ func (c *checker) checkGroups() {
 }
 
 // mayBeStale reports whether o was permitted to read stale data, because of a recent partition.
-func (c *checker) mayBeStale(o *op) bool {
-	return c.opts.StaleReads && slices.ContainsFunc(c.partitions, func(s span) bool { return s.overlaps(o.called-c.ttl, o.granted) })
+func (c *checker) mayBeStale(o *op) bool { return c.staleSince(o) < o.called }
+
+// staleSince returns the time of the oldest state that o was permitted to read. A partitioned leader has the writes that were
+// confirmed before the partition, except those that were still on their way.
+func (c *checker) staleSince(o *op) time.Duration {
+	since := o.called
+	for _, s := range c.partitions {
+		if c.opts.StaleReads && s.overlaps(o.called-c.ttl, o.granted) {
+			since = min(since, min(s.from, o.called)-replyTime)
+		}
+	}
+	return since
 }
 
-// checkListedMembers checks that a read lists no duplicates, and only members that could have been in the group.
-func (c *checker) checkListedMembers(read *op, members map[string]*op) {
+// checkListedMembers checks that a read lists no duplicates, and only members that could have been in the group at some time
+// after since.
+func (c *checker) checkListedMembers(read *op, since time.Duration, members map[string]*op) {
 	for i, id := range read.ids {
 		switch o := members[id]; {
 		case o == nil || o.called > read.granted:
 			c.violation("group", read.granted, "%v listed member %s, which had not joined", read, id)
-		case o.releaseErr == "" && o.released < read.called:
+		case o.releaseErr == "" && o.released < since:
 			c.violation("group", read.granted, "%v listed %v, which had already left", read, o)
 		case slices.Contains(read.ids[:i], id):
 			c.violation("group", read.granted, "%v listed %v twice", read, o)

@@ -147,3 +147,25 @@ func TestStaleReadsArePermittedOnlyDuringPartitions(t *testing.T) {
 		require.Len(t, check.Run(parseHistory(t, staleRead+fault), check.Options{Limit: 1, TTL: time.Second}).Violations, 1)
 	}
 }
+
+func TestStaleReadsAreNoOlderThanThePartition(t *testing.T) {
+	t.Parallel()
+	const read = `
+		1000 n 0 begin fault isolate-leader
+		2000 b.1 2 called view g
+		3000 n 0 end fault isolate-leader
+		`
+	for name, c := range map[string]historyTest{
+		"lists a member that left during the partition": {[]string{}, `2001 b.1 2 granted view g ids=a.1/1
+			1500 a.1 1 release group g
+			1501 a.1 1 released group g`},
+		"lists a member that left earlier": {[]string{"group"}, `2001 b.1 2 granted view g ids=a.1/1
+			500 a.1 1 release group g
+			501 a.1 1 released group g`},
+		"omits a member that joined earlier": {[]string{"group"}, `2001 b.1 2 granted view g`},
+		"lists a member twice":               {[]string{"group"}, `2001 b.1 2 granted view g ids=a.1/1,a.1/1`},
+	} {
+		const join = "1 a.1 1 called group g\n2 a.1 1 granted group g"
+		require.Equal(t, c.want, failedChecksWith(t, check.Options{StaleReads: true}, join+read+c.history), name)
+	}
+}

@@ -38,6 +38,8 @@ func parseHistory(t *testing.T, text string) []history.Event {
 				e.Reused = value == "true"
 			case name == "ttl":
 				e.TTL = parseMillis(t, value)
+			case name == "step":
+				e.Step = parseMillis(t, value)
 			case name == "n":
 				e.N = parseNumber(t, value)
 			case name == "value":

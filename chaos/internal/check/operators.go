@@ -141,11 +141,21 @@ func (c *checker) checkReleaseRequests() {
 		}
 		c.countCase("asked")
 		for _, o := range holds[e.Name] {
-			if o.granted < e.T && o.observedEnd() > operator.granted && c.holdEnd(o) > operator.granted && c.ranThroughout(o, e.T, operator.granted) {
+			if o.granted < e.T && o.observedEnd() > operator.granted && c.holdEnd(o) > operator.granted && c.ranThroughout(o, e.T, operator.granted) &&
+				!c.mayHaveLapsed(o, e.T, operator.granted) {
 				c.violation("asked", operator.granted, "%v was held throughout the release request of %v, but the request reported success", o, operator)
 			}
 		}
 	}
+}
+
+// mayHaveLapsed reports whether o's lease may have been expired at some time in the period. A renewal revives an expired lease that
+// no other owner has acquired, so the lock can appear free without the holder losing it.
+func (c *checker) mayHaveLapsed(o *op, from, to time.Duration) bool {
+	if o.via == history.ViaDetachedLease {
+		return c.earliestExpiry(o.called, o.firstExpiry) <= to
+	}
+	return o.isLease() && slices.ContainsFunc(c.steps, func(s clockStep) bool { return from-c.ttlOf(o) <= s.at && s.at <= to })
 }
 
 // ranThroughout reports whether o's process was running for the entire period.

@@ -120,3 +120,24 @@ func TestBreakAndReleaseRequestChecks(t *testing.T) {
 			12 a.1 1 released seized m`},
 	})
 }
+
+func TestOnlyAnExpiredLeaseMayAppearFree(t *testing.T) {
+	t.Parallel()
+	const ask = `
+		2000 c.1 1 called operator m
+		2001 c.1 1 asking operator m
+		2002 c.1 1 granted operator m
+		`
+	const renewed = ask + `2500 a.1 1 extended detached m since=900 until=4000
+		1 a.1 1 called detached m `
+	const lease = ask + `1 a.1 1 called lease m
+		2 a.1 1 granted lease m token=5
+		9000 a.1 1 release lease m`
+	runHistoryTests(t, map[string]historyTest{
+		"renewed after its expiry":  {nil, renewed + "via=LeaseClient.AcquireDetached\n2 a.1 1 granted detached m token=5 until=1000"},
+		"not yet expired":           {[]string{"asked"}, renewed + "via=LeaseClient.AcquireDetached\n2 a.1 1 granted detached m token=5 until=3000"},
+		"queue entry":               {[]string{"asked"}, renewed + "\n2 a.1 1 granted detached m token=4096 until=1000"},
+		"expired by a clock step":   {nil, lease + "\n1900 n 0 stepped step=3000"},
+		"held without a clock step": {[]string{"asked"}, lease},
+	})
+}

@@ -23,7 +23,7 @@ func (c *checker) checkCauses() {
 		c.countCase("cause")
 		expected := reportsBreak(err) || len(o.breaks) > 0 || strings.Contains(err, recipes.LostMaxHold.String()) // see also checkSelfReported
 		terminated := slices.ContainsFunc(c.expireSent[o.key.proc], func(sent time.Duration) bool { return at-c.ttl <= sent && sent <= at })
-		if !expected && !terminated && c.faultFree(o.key.proc, o.called, at) {
+		if !expected && !terminated && c.steppedOut(o, at) == never && c.faultFree(o.key.proc, o.called, at) {
 			c.violation("cause", at, "%v was interrupted although no fault affected its process: %s", o, err)
 		}
 	}

@@ -51,6 +51,7 @@ type op struct {
 
 	maybeWriter  bool            // the hold was exclusive, and no downgrade has succeeded since
 	expires      time.Duration   // the end of a detached hold
+	firstExpiry  time.Duration   // expires, before any renewal
 	extended     time.Duration   // when a detached hold's last successful renewal started, or 0
 	reused       bool            // another call acquired the detached hold
 	revoked      time.Duration   // when a release of the detached hold or a cancellation of its ID first started
@@ -92,6 +93,7 @@ type timeline struct {
 	twins                                      map[string][]*op           // the calls for detached holds, by ID
 	cancels                                    map[string][]span          // by ID; one that did not succeed never ends
 	resets                                     map[string][]time.Duration // times of Resetting events, by job
+	steps                                      []clockStep
 	ttl                                        time.Duration
 	ttls                                       map[string]time.Duration // by process; see ttlOf
 	jointTokens                                bool                     // see Options.JointTokens
@@ -131,6 +133,10 @@ func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *t
 				t.addFault(begin, e.T)
 				delete(begun, faultKey(e))
 			}
+		case history.ClockStepped:
+			if e.Step > 0 {
+				t.steps = append(t.steps, clockStep{e.T, e.Step})
+			}
 		case history.Resetting:
 			t.resets[e.Name] = append(t.resets[e.Name], e.T)
 		case history.ServerResumed:
@@ -155,6 +161,7 @@ func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *t
 	t.markHandoffs()
 	t.indexBreaks()
 	t.indexIDs()
+	t.shortenDetachedHolds()
 	return t
 }
 
@@ -188,6 +195,7 @@ func (o *op) apply(e history.Event) {
 	case history.Granted:
 		o.granted, o.token, o.id, o.ids, o.n, o.value = e.T, e.Token, e.ID, e.IDs, e.N, e.Value
 		o.expires, o.maybeWriter = cmp.Or(e.Until, never), o.kind == history.Writer
+		o.firstExpiry = o.expires
 		if o.reused = e.Reused; slices.Contains(e.IDs, e.Name) { // the member that a pool chose
 			o.name = e.Name
 		}
@@ -242,10 +250,11 @@ func (t *timeline) releasedCleanly(o *op) bool {
 	return o.released != never && o.releaseErr == "" && t.holdEnd(o) == o.release
 }
 
-// holdEnd returns the end of the period in which o's process rightly considered itself the holder. A terminated session
-// or a break ends a hold before the process can detect it.
+// holdEnd returns the end of the period in which o's process rightly considered itself the holder. A terminated session,
+// a step of a database's clock or a break ends a hold before the process can detect it.
 func (t *timeline) holdEnd(o *op) time.Duration {
 	end := t.reliedOnUntil(o)
+	end = min(end, t.steppedOut(o, end))
 	for _, at := range t.expireSent[o.sessionOwner()] {
 		if at >= o.granted {
 			end = min(end, at)
@@ -286,7 +295,7 @@ func (t *timeline) grantedAfterExpiry(o *op) bool {
 			return true
 		}
 	}
-	return false
+	return t.grantedAfterStep(o)
 }
 
 // faultFree reports whether replies should have been prompt between from and to. That requires no fault other than a

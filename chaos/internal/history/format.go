@@ -46,6 +46,7 @@ func (e Event) Format(start time.Duration) string {
 	add(e.Reused, " reused=%t", e.Reused)
 	add(e.N != 0, " n=%d", e.N)
 	add(e.Value != 0, " value=%d", e.Value)
+	add(e.Step != 0, " by %v", e.Step)
 	add(e.Since != 0, " started=%.3fs", (e.Since - start).Seconds())
 	add(e.Until != 0, " until=%.3fs", (e.Until - start).Seconds())
 	add(e.Err != "", ": %s", e.Err)

@@ -55,7 +55,7 @@ const (
 	Ended    EventType = "ended"   // the process considers session ID over
 	Stalled  EventType = "stalled" // the process was not running from Since until T
 	Ran      EventType = "ran"     // the function of a Once is running for key ID, in the session IDs[0]
-	LongHold EventType = "keeping" // the process started a long hold, as the harness requested
+	LongHold EventType = "keeping" // the process started a long hold, which a fault can target
 	Stopped  EventType = "stopped" // the process is exiting; Err and Leaked report errors and leaked goroutines
 
 	Interrupted EventType = "interrupted" // a lockctl command exited before it was stopped; Err is its exit status
@@ -68,6 +68,7 @@ const (
 	Expired       EventType = "expired" // the backend confirmed the termination before T
 	ServerResumed EventType = "woken"   // a paused server resumed between Since and T; see pauseMember
 	Resynced      EventType = "renewed" // a server that had lost data was resynchronized; Err describes the difference
+	ClockStepped  EventType = "stepped" // the store's wall clock is about to move by Step
 	Healed        EventType = "healed"  // all faults have ended, and a majority of the servers is ready
 	Recovered     EventType = "served"  // every loop has made progress since Healed
 	Note          EventType = "note"    // a free-form note for the report
@@ -163,6 +164,7 @@ type Event struct {
 	Since     time.Duration `json:"since,omitempty"`
 	Until     time.Duration `json:"until,omitempty"`
 	TTL       time.Duration `json:"ttl,omitempty"` // for Started: the process's longest TTL, if the processes differ
+	Step      time.Duration `json:"step,omitempty"`
 	PID       int           `json:"pid,omitempty"`
 	Err       string        `json:"err,omitempty"`
 	Abandoned bool          `json:"abandoned,omitempty"` // the caller's own context had ended when the operation failed
