@@ -52,7 +52,7 @@ func (db *DB) items(queue string, now time.Time) map[dispatch.State][]item {
 func (db *DB) isAwaited(w txstore.Write) bool {
 	queue := txstore.Topic(w.Register.Name)
 	return w.Register.Space == driver.SpaceItem && w.Old == 0 && db.queues[driver.Queue{Space: driver.SpaceTurn, Name: queue}] != nil &&
-		db.items(queue, time.Now())[dispatch.Ready] == nil
+		db.items(queue, db.now())[dispatch.Ready] == nil
 }
 
 // TakeItems implements txstore.ItemOps.
@@ -104,7 +104,7 @@ func (db *DB) PeekItems(ctx context.Context, queue string, now time.Time) (txsto
 			p.Due = delayed[0].Due
 		}
 		if p.Pause.Version != 0 {
-			p.PauseAge = time.Since(p.Pause.Created)
+			p.PauseAge = db.now().Sub(p.Pause.Created)
 		}
 		return p, nil
 	})

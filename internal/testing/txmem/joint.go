@@ -42,7 +42,7 @@ func (db *DB) join(e *entry) {
 			}
 		}
 		l.ID = fmt.Sprintf("%s%s-%d", driver.JointLeasePrefix, e.ID, db.nextRevision())
-		l.Value, l.Created = queue[0].Value, time.Now()
+		l.Value, l.Created = queue[0].Value, db.now()
 	}
 	e.Lease, l.Token = l.ID, max(l.Token, e.Token+driver.JointTokens-1)
 	l.extend(db.sessions[e.Session].expires)
@@ -57,7 +57,7 @@ func (db *DB) leaveLease(removed *entry) {
 		return
 	}
 	if members[0].Revision > removed.Revision {
-		l.Token, l.Value, l.Created = l.Token+1, members[0].Value, time.Now()
+		l.Token, l.Value, l.Created = l.Token+1, members[0].Value, db.now()
 	}
 	l.expires = time.Time{}
 	for _, e := range members {

@@ -11,30 +11,31 @@ import (
 type lease struct {
 	driver.Lease // ID is "" after a release
 	expires      time.Time
+	db           *DB
 }
 
 // lease returns a lock's record, and creates it if necessary.
 func (db *DB) lease(name string) *lease {
 	if db.leases[name] == nil {
-		db.leases[name] = &lease{Lease: driver.Lease{Name: name}}
+		db.leases[name] = &lease{Lease: driver.Lease{Name: name}, db: db}
 	}
 	return db.leases[name]
 }
 
-func (l *lease) held() bool             { return l.expires.After(time.Now()) }
-func (l *lease) nextToken() uint64      { return max(uint64(time.Now().UnixMicro()), l.Token+1) }
+func (l *lease) held() bool             { return l.expires.After(l.db.now()) }
+func (l *lease) nextToken() uint64      { return max(uint64(l.db.now().UnixMicro()), l.Token+1) }
 func (l *lease) extend(until time.Time) { l.expires = later(l.expires, until) }
 func (l *lease) release()               { l.ID, l.Value, l.expires = "", nil, time.Time{} }
 
 func (l *lease) renew(value []byte, ttl time.Duration) {
-	if l.extend(time.Now().Add(ttl)); !driver.Supersedes(l.Value, value) {
+	if l.extend(l.db.now().Add(ttl)); !driver.Supersedes(l.Value, value) {
 		l.Value = value
 	}
 }
 
 func (l *lease) snapshot() driver.Lease {
 	snapshot := l.Lease
-	snapshot.Left = time.Until(l.expires)
+	snapshot.Left = l.expires.Sub(l.db.now())
 	return snapshot
 }
 
@@ -54,7 +55,7 @@ func (s leaser) Acquire(ctx context.Context, want driver.Lease, ttl time.Duratio
 			if l.held() {
 				return l.snapshot(), driver.ErrTaken
 			}
-			l.ID, l.Token, l.Value, l.Created = want.ID, l.nextToken(), nil, time.Now()
+			l.ID, l.Token, l.Value, l.Created = want.ID, l.nextToken(), nil, l.db.now()
 		}
 		l.renew(want.Value, ttl)
 		return l.snapshot(), nil

@@ -19,7 +19,7 @@ type loggedChange struct {
 
 // record logs a change, and announces it unless the request is quiet.
 func (db *DB) record(change txstore.Change, hint txstore.Hint, quiet bool) {
-	db.log = append(db.log, loggedChange{change, time.Now()})
+	db.log = append(db.log, loggedChange{change, db.now()})
 	if !quiet {
 		db.announce(change.Queue.Name, hint)
 	}
@@ -47,7 +47,7 @@ func (db *DB) Changes(ctx context.Context, scope driver.Scope, cursor string) (t
 		batch := txstore.Batch{Expiries: db.expiries(), Cursor: db.cursor()}
 		for _, c := range db.log[seen:] {
 			if scope.Has(c.Queue) {
-				c.Age = time.Since(c.at)
+				c.Age = db.now().Sub(c.at)
 				batch.Changes = append(batch.Changes, c.Change)
 			}
 		}
@@ -70,7 +70,7 @@ func (db *DB) Evicted(ctx context.Context) ([]txstore.Key, error) {
 // Prune implements txstore.Ops.
 func (db *DB) Prune(ctx context.Context) error {
 	return db.exec(ctx, func() error {
-		for len(db.log) > 0 && time.Since(db.log[0].at) > logRetention {
+		for len(db.log) > 0 && db.now().Sub(db.log[0].at) > logRetention {
 			db.log, db.pruned = db.log[1:], db.pruned+1
 		}
 		return nil

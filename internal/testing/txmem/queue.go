@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -65,7 +64,7 @@ func (db *DB) enter(s *session, request txstore.Enter) *entry {
 	q, revision := request.Queue, db.nextRevision()
 	e := &entry{Row: txstore.Row{
 		Key:     txstore.Key{Queue: q, Revision: revision, ID: request.ID},
-		Version: revision, Session: request.Session, Value: slices.Clone(request.Value), Created: time.Now(),
+		Version: revision, Session: request.Session, Value: slices.Clone(request.Value), Created: db.now(),
 	}}
 	ahead := db.queues[q]
 	db.queues[q], s.entries = append(ahead, e), append(s.entries, e)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"strconv"
-	"time"
 
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -14,7 +13,7 @@ func (db *DB) matches(w txstore.Write) bool { return db.registers[w.Register].Ve
 
 // store applies a write that matches its register, and returns the new row.
 func (db *DB) store(w txstore.Write, version uint64) txstore.Row {
-	row := txstore.Row{Key: txstore.Key{Queue: w.Register}, Version: version, Value: slices.Clone(w.Value), Created: time.Now()}
+	row := txstore.Row{Key: txstore.Key{Queue: w.Register}, Version: version, Value: slices.Clone(w.Value), Created: db.now()}
 	change, hint := txstore.Change{Kind: txstore.Put, Row: row, Replaces: w.Old}, txstore.Added
 	if w.Old != 0 {
 		hint = txstore.Removed + txstore.Hint(strconv.FormatUint(w.Old, 10))

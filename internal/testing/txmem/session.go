@@ -18,7 +18,7 @@ type session struct {
 
 // liveSession returns a session, or driver.ErrSessionOver.
 func (db *DB) liveSession(id string) (*session, error) {
-	if s := db.sessions[id]; s != nil && s.expires.After(time.Now()) {
+	if s := db.sessions[id]; s != nil && s.expires.After(db.now()) {
 		return s, nil
 	}
 	return nil, driver.ErrSessionOver
@@ -26,7 +26,7 @@ func (db *DB) liveSession(id string) (*session, error) {
 
 func (db *DB) expiries() (e txstore.Expiries) {
 	for id, s := range db.sessions {
-		if left := time.Until(s.expires); left > 0 {
+		if left := s.expires.Sub(db.now()); left > 0 {
 			e.Next = min(cmp.Or(e.Next, left), left)
 		} else {
 			e.Expired = append(e.Expired, id)
@@ -39,7 +39,7 @@ func (db *DB) expiries() (e txstore.Expiries) {
 func (db *DB) OpenSession(ctx context.Context, id string, ttl time.Duration) error {
 	return db.exec(ctx, func() error {
 		if db.sessions[id] == nil {
-			db.sessions[id] = &session{expires: time.Now().Add(ttl)}
+			db.sessions[id] = &session{expires: db.now().Add(ttl)}
 		}
 		return nil
 	})
@@ -52,7 +52,7 @@ func (db *DB) Renew(ctx context.Context, id string, ttl time.Duration) (txstore.
 		if err != nil {
 			return r, err
 		}
-		s.expires = later(s.expires, time.Now().Add(ttl))
+		s.expires = later(s.expires, db.now().Add(ttl))
 		for _, e := range s.entries {
 			r.Entries = append(r.Entries, e.Key)
 			if db.isMember(e) {
@@ -70,7 +70,7 @@ func (db *DB) Renew(ctx context.Context, id string, ttl time.Duration) (txstore.
 func (db *DB) EndSession(ctx context.Context, id string, ifExpired bool) (removed int, done bool, err error) {
 	err = db.exec(ctx, func() error {
 		s := db.sessions[id]
-		if s == nil || ifExpired && s.expires.After(time.Now()) {
+		if s == nil || ifExpired && s.expires.After(db.now()) {
 			return nil
 		}
 		removed = len(s.entries)

@@ -14,6 +14,7 @@ import (
 // A DB is one namespace of a database. It implements [txstore.Ops] and [txstore.Notifier], and is safe for concurrent use.
 type DB struct {
 	mu        sync.Mutex
+	offset    time.Duration // of the wall clock
 	revision  uint64
 	sessions  map[string]*session
 	queues    map[driver.Queue][]*entry // ordered by revision, and never empty
@@ -38,6 +39,15 @@ func (db *DB) Backend() txstore.Backend {
 	return txstore.Backend{Ops: db, Leaser: leaser{db}, Notifier: db, Poll: txstore.DefaultPoll, WatchInbox: true}
 }
 
+// StepClock moves the database's wall clock forward, or back if d is negative.
+func (db *DB) StepClock(d time.Duration) {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	db.offset += d
+}
+
+func (db *DB) now() time.Time { return time.Now().Add(db.offset) }
+
 // query runs an operation atomically. The unexported methods of DB may be called only within an operation.
 func query[T any](ctx context.Context, db *DB, operation func() (T, error)) (result T, err error) {
 	err = db.exec(ctx, func() (err error) {
@@ -58,7 +68,7 @@ func (db *DB) exec(ctx context.Context, operation func() error) error {
 }
 
 func (db *DB) nextRevision() uint64 {
-	db.revision = max(db.revision, uint64(time.Now().UnixMicro()/10)) + 1
+	db.revision = max(db.revision, uint64(db.now().UnixMicro()/10)) + 1
 	return db.revision
 }
 
