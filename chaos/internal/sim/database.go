@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/lockctl/lockctl/internal/testing/txmem"
 	"github.com/lockctl/lockctl/internal/testing/txtest"
@@ -16,11 +17,13 @@ import (
 // A database is the backend that stands for the SQL databases and Redis.
 type database struct {
 	txstore.Backend
+	db      *txmem.DB
 	batches bool
 }
 
 func newDatabase(s Scenario) *database {
-	d := &database{txmem.New().Backend(), s.batches}
+	db := txmem.New()
+	d := &database{db.Backend(), db, s.batches}
 	if d.WatchInbox = s.watchInbox; !s.hints {
 		d.Notifier = nil
 	}
@@ -53,6 +56,8 @@ func (d *database) expire(session string) error {
 	_, _, err := d.Ops.EndSession(context.Background(), session, false)
 	return err
 }
+
+func (d *database) stepClock(step time.Duration) { d.db.StepClock(step) }
 
 func (*database) close() {}
 

@@ -1,8 +1,11 @@
 // Package sim runs the workloads and checks of the chaos tests in one process, in simulated time, on in-memory stores. See
 // docs/design/testing.md.
 //
-//	worker.Process -> recipes -> link (network faults) -> recipes/memory
+//	worker.Process -> recipes -> a profile's driver -> link (network faults) -> the profile's server -> recipes/memory
 //	worker.Process -> recipes -> internal/txstore -> link -> txmem
+//
+// A profile imitates etcd, ZooKeeper or a store without optional interfaces; see the profile_*.go files. When a driver gains an
+// optional interface, add it to its profile and to [Paths].
 //
 // A seed determines the [Scenario] and the choice of faults. It does not determine goroutine scheduling or the jitter of
 // retries, so two runs of one seed differ in their details.

@@ -40,6 +40,7 @@ type ensemble struct {
 	server *memory.Server
 	store  memoryStore
 	admin  memorySession // never expires
+	clock  wallClock     // only zkProfile reads it
 
 	mu       sync.Mutex // makes a request of several steps atomic, and guards the profile's state
 	sessions map[string]driver.Session
@@ -98,6 +99,8 @@ func (e *ensemble) expire(session string) error {
 	e.server.Expire(session)
 	return nil
 }
+
+func (e *ensemble) stepClock(step time.Duration) { e.clock.step(step) }
 
 func (e *ensemble) close() { _ = e.admin.Close(context.Background()) } // cannot fail
 

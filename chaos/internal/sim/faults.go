@@ -13,23 +13,26 @@ import (
 
 // The faults other than those of a link.
 const (
-	crash       = "crash"
-	closeClient = "close"        // Close is called while the loops hold and wait for locks
-	shutDown    = "shut-down"    // the loops' context is canceled first
-	changeTTL   = "change-ttl"   // an adaptive TTL gets a new target
-	outage      = "outage"       // every process is disconnected
-	electLeader = "elect-leader" // etcd or ZooKeeper restarts its expiries
+	crash        = "crash"
+	closeClient  = "close"         // Close is called while the loops hold and wait for locks
+	shutDown     = "shut-down"     // the loops' context is canceled first
+	changeTTL    = "change-ttl"    // an adaptive TTL gets a new target
+	outage       = "outage"        // every process is disconnected
+	electLeader  = "elect-leader"  // etcd or ZooKeeper restarts its expiries
+	lateRenewal  = "late-renewal"  // a renewal's reply is late by more than the margin, and then the link is cut
+	clockForward = "clock-forward" // the wall clock of ZooKeeper or a database is stepped
+	clockBack    = "clock-back"
 )
 
 // Disconnects are the most common fault in practice.
 var (
-	linkFaults    = []string{disconnect, disconnect, disconnect, stallRequests, stallReplies, slow, loseRequests, loseReplies, lateRequests, duplicates, pause}
+	linkFaults    = []string{disconnect, disconnect, disconnect, stallRequests, stallReplies, slow, loseRequests, loseReplies, lateRequests, lateReplies, duplicates, pause}
 	processFaults = []string{crash, closeClient, shutDown, changeTTL, history.ExpireSession}
 )
 
 // Faults returns the names of all faults.
 func Faults() []string {
-	return slices.Compact(slices.Concat(linkFaults, processFaults, []string{outage, electLeader, decline}))
+	return slices.Compact(slices.Concat(linkFaults, processFaults, []string{outage, electLeader, lateRenewal, clockForward, clockBack, decline}))
 }
 
 // injectFaults injects faults for about the given time, and returns when all of them have ended. Some workers are spared, so
@@ -50,6 +53,9 @@ func (r *run) injectFaults(random *rand.Rand, d time.Duration) {
 	repeat(2*d, r.injectOutage)
 	if r.store == etcd || r.store == zooKeeper {
 		repeat(6*r.ttl, r.injectElection)
+	}
+	if r.store == zooKeeper || r.store == txStore {
+		repeat(d/2, r.injectClockStep)
 	}
 	for i := range r.processes {
 		if random.IntN(8) == 0 {
@@ -85,6 +91,32 @@ func (r *run) injectElection(*rand.Rand) {
 	r.log.fire(electLeader)
 	r.log.Add(history.Event{Type: history.Note, Err: "the servers elect a leader"})
 	r.backend.(*ensemble).electLeader()
+}
+
+// injectClockStep records no FaultBegin event either. The checks permit only the effects that a step is documented to have.
+func (r *run) injectClockStep(random *rand.Rand) {
+	fault, step := pick(random, clockForward, clockBack), r.faultDuration(random)
+	if fault == clockBack {
+		step = -step
+	}
+	r.log.fire(fault)
+	r.log.Add(history.Event{Type: history.ClockStepped, Name: fault, Step: step})
+	r.backend.stepClock(step)
+}
+
+// injectLateRenewal ends a long hold. A deadline that counted from the reply would pass only after the store has expired the session.
+func (r *run) injectLateRenewal(random *rand.Rand, p *process) {
+	time.Sleep(r.ttl / 2) // the first renewal of a hold also waits for its verification
+	select {
+	case <-p.link.renewed:
+	case <-time.After(r.maxTTL()): // the process has exited, or has another fault
+		return
+	}
+	p.fire(lateRenewal)
+	ttl := pick(random, r.ttl, max(r.ttl, p.options.MaxTTL))
+	p.disrupt(stallReplies, ttl*9/40) // between the margin of ⅛ and the timeout of ¼
+	time.Sleep(minLatency / 2)        // the reply gets through, but no new request does
+	p.disrupt(disconnect, ttl)
 }
 
 // disrupt applies a fault to the process's link for the given time.

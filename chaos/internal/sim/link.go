@@ -20,6 +20,7 @@ const (
 	loseRequests  = "lose-requests"
 	loseReplies   = "lose-replies"
 	lateRequests  = "late-requests" // a call fails, and its request arrives after the retries
+	lateReplies   = "late-replies"  // a request is applied at once, and later replies overtake its reply
 	duplicates    = "duplicates"    // a call succeeds, and a copy of its request arrives later
 	pause         = "pause"         // no call starts or returns, even if its context is done
 )
@@ -37,10 +38,12 @@ type link struct {
 	changed chan struct{}   // closed and replaced when a fault begins or ends
 	conn    context.Context // canceled while the link is disconnected
 	hangUp  context.CancelFunc
+
+	renewed chan struct{} // see signalRenewal
 }
 
 func newLink(r *run, seed uint64) *link {
-	l := &link{run: r, rand: rand.New(rand.NewPCG(seed, 0)), active: map[string]int{}, changed: make(chan struct{})}
+	l := &link{run: r, rand: rand.New(rand.NewPCG(seed, 0)), active: map[string]int{}, changed: make(chan struct{}), renewed: make(chan struct{})}
 	l.conn, l.hangUp = context.WithCancel(context.Background())
 	return l
 }
@@ -68,7 +71,7 @@ func (l *link) hits(fault string) bool {
 	defer l.mu.Unlock()
 	hit := l.active[fault] > 0
 	switch fault {
-	case loseRequests, loseReplies, lateRequests, duplicates:
+	case loseRequests, loseReplies, lateRequests, lateReplies, duplicates:
 		hit = hit && l.rand.IntN(3) == 0
 	}
 	if hit {
@@ -175,10 +178,24 @@ func (l *link) roundTrip(op string, write bool, request func(context.Context) (a
 	if write && op != "Swap" && op != "CreateItems" && l.hits(duplicates) {
 		deliverLate()
 	}
+	if op == "Renew" && err == nil {
+		l.signalRenewal()
+	}
+	if l.hits(lateReplies) {
+		retry.Sleep(conn, l.delay(l.run.ttl, 4))
+	}
 	if !l.travel(conn, stallReplies) || l.hits(loseReplies) {
 		return nil, errReset
 	}
 	return reply, err
+}
+
+// signalRenewal wakes a fault that waits for the store to apply a renewal. The reply has not left yet.
+func (l *link) signalRenewal() {
+	select {
+	case l.renewed <- struct{}{}:
+	default:
+	}
 }
 
 // stream calls serve with a context that a disconnect also cancels, and then returns errReset. serve must call receive before

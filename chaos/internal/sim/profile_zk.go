@@ -10,7 +10,7 @@ import (
 )
 
 // zkProfile follows package zk. A detachable entry is a persistent node, which only clients remove: once it has expired by the
-// server's wall clock, or if its session ends before the first extension.
+// server's wall clock, or if its session ends before the first extension. Sessions do not depend on that clock.
 type zkProfile struct {
 	ensemble *ensemble
 }
@@ -34,12 +34,13 @@ func (p *zkProfile) present(e driver.Entry) driver.Entry {
 	if isDetachable(e) {
 		e.Session = ownerOf(e)
 	}
+	e.Created = p.ensemble.clock.at(e.Created)
 	return e
 }
 
 func (p *zkProfile) extend(current driver.Entry, value []byte, ttl time.Duration) error {
 	x := readExpiry(current.Value)
-	x.extendTo(time.Now().Add(ttl))
+	x.extendTo(p.ensemble.clock.now().Add(ttl))
 	_, err := p.ensemble.admin.Update(context.Background(), current, x.addTo(value))
 	return err
 }
@@ -50,7 +51,7 @@ func (p *zkProfile) remove(e driver.Entry) error {
 
 func (p *zkProfile) timeLeft(e driver.Entry) time.Duration {
 	if x := readExpiry(e.Value); !x.Until.IsZero() {
-		return time.Until(x.Until)
+		return x.Until.Sub(p.ensemble.clock.now())
 	}
 	if len(p.ensemble.list(driver.Scope{Raw: presencePath(ownerOf(e)), First: true})) > 0 {
 		return presenceInterval

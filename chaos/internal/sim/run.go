@@ -56,6 +56,8 @@ type backend interface {
 	expire(session string) error
 	// leftovers describes the queue entries, items and leases, and optionally the sessions.
 	leftovers(sessions bool) ([]string, error)
+	// stepClock moves the wall clock of a store that has one.
+	stepClock(step time.Duration)
 	close()
 }
 

@@ -31,6 +31,7 @@ func (r *run) triggeredFaults() (faults []triggeredFault) {
 	for _, typ := range triggers {
 		add(typ, "", 12*r.ttl, func(random *rand.Rand, p *process) { p.disrupt(pick(random, linkFaults...), r.faultDuration(random)) })
 	}
+	add(history.LongHold, "", 6*r.ttl, r.injectLateRenewal)
 	switch r.store { // random faults rarely leave an entry to reap
 	case etcd:
 		add(history.Abandoned, "", r.latency, func(random *rand.Rand, _ *process) {

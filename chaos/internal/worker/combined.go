@@ -106,6 +106,9 @@ func (c *combined) use(ctx, held context.Context, l *loop, asked <-chan recipes.
 	if l.oneIn(l.config.Long) {
 		end = end.Add(time.Duration(l.rand.Int64N(int64(c.Linger))))
 	}
+	if time.Until(end) > c.Linger/3 {
+		l.log.Add(history.Event{Type: history.LongHold, Name: c.Name})
+	}
 	honors := l.oneIn(2)
 	for step(); ctx.Err() == nil && held.Err() == nil && (!honors || len(asked) == 0); step() {
 		if time.Now().Before(end) && !l.calm.Load() {
