@@ -9,6 +9,11 @@ if [ -z "${TMPDIR:-}" ] && findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | awk
 fi
 if [ -n "${TEST_EVENTS:-}" ]; then
 	export GOTESTSUM_JSONFILE="$TEST_EVENTS.$$.json"
+	# tools/stages runs the tests that call tier.RealTime last, with the same flags.
+	if [ "${TEST_REALTIME:-}" = last ]; then
+		printf '%s\0' "$@" >"$TEST_EVENTS.$$.args"
+		export TEST_REALTIME=defer
+	fi
 fi
 gotestsum=$(go -C "$(dirname "$0")" tool -n gotestsum)
 # The linter runs vet.

@@ -5,7 +5,10 @@
 //
 //	go run ./stages TARGET...
 //
-// The events of "go test -json" remain in bin/test. If a target runs stages itself, only the outer run prints a summary.
+// The targets defer the tests that call tier.RealTime, and a last stage runs them, one package at a time.
+//
+// The events of "go test -json" remain in bin/test. If a target runs stages itself, only the outer run has that last stage
+// and prints a summary.
 package main
 
 import (
@@ -29,7 +32,7 @@ func main() {
 	}
 }
 
-// A stage is the result of one make target.
+// A stage is the result of one make target, or of the real-time tests.
 type stage struct {
 	target string
 	took   time.Duration
@@ -61,7 +64,17 @@ func run(root string, targets []string, out io.Writer) error {
 		}
 	}
 	if !nested {
-		results, err := readResults(dir)
+		if s, ran := runRealTime(root, dir, out); ran {
+			stages = append(stages, s)
+			if s.err != nil {
+				failed = append(failed, "the real-time tests")
+			}
+		}
+		files, err := eventFiles(dir, "")
+		if err != nil {
+			return err
+		}
+		results, err := readResults(files...)
 		if err != nil {
 			return err
 		}
@@ -77,12 +90,19 @@ func runStage(root, eventsDir, target string, out io.Writer) stage {
 	fmt.Fprintf(out, "\n=== make %s\n", target)
 	cmd := exec.Command("make", "--no-print-directory", "--keep-going", "--jobs=1", target)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = root, out, out
-	cmd.Env = append(cmd.Environ(), eventsEnv+"="+filepath.Join(eventsDir, target))
+	cmd.Env = append(cmd.Environ(), eventsEnv+"="+filepath.Join(eventsDir, target), realTimeEnv+"=last")
+	s := stage{target: target}
+	s.err = s.run(cmd)
+	return s
+}
+
+// run runs cmd, and adds its elapsed and CPU time to the stage.
+func (s *stage) run(cmd *exec.Cmd) error {
 	start := time.Now()
 	err := cmd.Run()
-	s := stage{target: target, took: time.Since(start), err: err}
+	s.took += time.Since(start)
 	if state := cmd.ProcessState; state != nil {
-		s.cpu = state.UserTime() + state.SystemTime()
+		s.cpu += state.UserTime() + state.SystemTime()
 	}
-	return s
+	return err
 }

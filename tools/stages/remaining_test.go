@@ -20,7 +20,7 @@ const testsOfA = `package a
 import (
 	"testing"
 
-	"github.com/lockctl/lockctl/tier"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 func TestShort(t *testing.T)       { t.Run("subtest", func(*testing.T) {}); t.Run("by design", (*testing.T).SkipNow) }
@@ -35,7 +35,7 @@ const testsOfB = `package b
 import (
 	"testing"
 
-	"github.com/lockctl/lockctl/tier"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 func TestShort(t *testing.T) { tier.Long(t) }

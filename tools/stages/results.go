@@ -34,15 +34,22 @@ func (r *result) skipReason(marker string) (string, bool) {
 	return "", false
 }
 
-// readResults reads every file of events in dir.
-func readResults(dir string) ([]*result, error) {
+// eventFiles returns the paths of the files of events in dir whose names start with prefix.
+func eventFiles(dir, prefix string) (paths []string, err error) {
 	files, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, err
+	for _, file := range files {
+		if name := file.Name(); strings.HasPrefix(name, prefix) && strings.HasSuffix(name, ".json") {
+			paths = append(paths, filepath.Join(dir, name))
+		}
 	}
+	return paths, err
+}
+
+// readResults reads files of events.
+func readResults(files ...string) ([]*result, error) {
 	var all []*result
 	for _, file := range files {
-		events, err := os.ReadFile(filepath.Join(dir, file.Name()))
+		events, err := os.ReadFile(file)
 		if err != nil {
 			return nil, err
 		}

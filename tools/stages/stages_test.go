@@ -23,7 +23,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/lockctl/lockctl/tier"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 func TestA(t *testing.T)        { tier.Missing(t, errors.New("no server")) }
@@ -39,13 +39,14 @@ func TestParent(t *testing.T) {
 // newProject copies the real package tier, so that the test fails if its markers change.
 func newProject(t *testing.T) string {
 	t.Helper()
-	tier, err := os.ReadFile("../../internal/testing/tier/tier.go")
-	if err != nil {
-		t.Fatal(err)
-	}
 	root := t.TempDir()
+	for _, dir := range []string{"internal/testing/tier", "internal/testing/simtime"} {
+		if err := os.CopyFS(filepath.Join(root, dir), os.DirFS(filepath.Join("../..", dir))); err != nil {
+			t.Fatal(err)
+		}
+	}
 	writeFiles(t, root, map[string]string{
-		"Makefile": makefile, "go.mod": "module github.com/lockctl/lockctl\ngo 1.26\n", "tier/tier.go": string(tier),
+		"Makefile": makefile, "go.mod": "module github.com/lockctl/lockctl\ngo 1.26\n",
 		"store/store_test.go": tests, "typo/typo_test.go": "package typo\nvar _ = undefined\n",
 	})
 	return root

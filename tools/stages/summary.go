@@ -14,6 +14,7 @@ import (
 const (
 	unavailable = "cannot run here: "
 	notInjected = "fault not injected: "
+	deferred    = "real-time test: "
 )
 
 func printSummary(out io.Writer, stages []stage, results []*result) {

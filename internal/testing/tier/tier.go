@@ -1,7 +1,8 @@
 // Package tier keeps a test out of the runs that cannot afford it.
 //
 // "go test -short" runs the unit tests and the simulations, which need nothing but Go. Plain "go test" adds the tests
-// that need a server or another program, or that take long. Package soak adds a third tier.
+// that need a server or another program, or that take long. Package soak adds a third tier. The make targets run
+// the tests that call [RealTime] last.
 package tier
 
 import (
@@ -47,4 +48,5 @@ func NotInjected(t testing.TB, reason string) {
 const (
 	unavailable = "cannot run here: "
 	notInjected = "fault not injected: "
+	deferred    = "real-time test: "
 )
