@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -79,6 +80,11 @@ func TestPartitionMemberLimit(t *testing.T) {
 func TestSessionEntryLimit(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
+	synctest.Test(t, testSessionEntryLimit)
+}
+
+// testSessionEntryLimit needs simulated time, in which a slow machine cannot expire the session.
+func testSessionEntryLimit(t *testing.T) {
 	c := openPadded(t, 0)
 	lock := func(i int) (*recipes.Hold, error) {
 		mutex, err := c.Mutex(fmt.Sprint("orders/", i), nil)
