@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -47,6 +48,7 @@ func fencedWriters(t *testing.T, client *awsdb.Client) map[string]func(h *recipe
 // testFenceRejectsFormerHolder lets a partitioned holder write after the next holder has written. Only that write must
 // be rejected.
 func testFenceRejectsFormerHolder(t *testing.T, server *dynaserver.Server) {
+	tier.RealTime(t)
 	client := awsClient(t, server.Addr())
 	link := newLink(t, server.Addr())
 	c, other := dial(t, url(link.Addr())+"&ttl=4s"), dial(t, url(server.Addr())+"&poll=20ms")

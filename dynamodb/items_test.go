@@ -25,7 +25,9 @@ import (
 	"github.com/lockctl/lockctl/internal/server/freeport"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -44,7 +46,8 @@ func awsClient(t testing.TB, addr string) *awsdb.Client {
 func dial(t testing.TB, url string) *recipes.LeaseClient {
 	t.Helper()
 	o := &dynamodb.Options{}
-	o.Lease.Client.ConnectTimeout, o.Lease.Client.CloseTimeout = waitTimeout, waitTimeout
+	o.Lease.TTL = quiet.DialTTL(t, url, 0)
+	o.Lease.Client.ConnectTimeout, o.Lease.Client.CloseTimeout = quiet.Timeout, quiet.Timeout
 	c, err := dynamodb.Dial(t.Context(), url, o)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
@@ -89,11 +92,11 @@ func foreignLock(name, version string, more attributes) attributes {
 
 // testStoredAttributes checks the item of a held lock and of a released one.
 func testStoredAttributes(t *testing.T, server *dynaserver.Server) {
-	c, client := dial(t, url(server.Addr())+"&ttl=7s"), awsClient(t, server.Addr())
+	c, client := dial(t, url(server.Addr())+"&ttl=7m"), awsClient(t, server.Addr())
 	h := lock(t, c, "item")
 	item := get(t, client, "item")
 	require.Equal(t, text(h.SessionID()), item["ownerName"])
-	require.Equal(t, text("7000"), item["leaseDuration"])
+	require.Equal(t, text("420000"), item["leaseDuration"])
 	require.IsType(t, &types.AttributeValueMemberS{}, item["recordVersionNumber"])
 	require.IsType(t, &types.AttributeValueMemberB{}, item["data"])
 	require.NotContains(t, item, "isReleased")
@@ -109,6 +112,7 @@ func testStoredAttributes(t *testing.T, server *dynaserver.Server) {
 // testForeignHolderKeepsLockByRenewing checks that another library's lock is taken over only after its version has been
 // unchanged for the holder's lease duration.
 func testForeignHolderKeepsLockByRenewing(t *testing.T, server *dynaserver.Server) {
+	tier.RealTime(t)
 	c, client := dial(t, url(server.Addr())+"&poll=20ms"), awsClient(t, server.Addr())
 	const lease = 3 * time.Second
 	length := attributes{"leaseDuration": text(fmt.Sprint(lease.Milliseconds()))}
@@ -156,6 +160,7 @@ func testTokensIncreaseAfterForeignWrite(t *testing.T, server *dynaserver.Server
 // testForeignTakeoverLosesHold checks that another library's conditional takeover fails after a renewal, and that the
 // holder detects a takeover that succeeds.
 func testForeignTakeoverLosesHold(t *testing.T, server *dynaserver.Server) {
+	tier.RealTime(t)
 	c, client := dial(t, url(server.Addr())+"&ttl=4s"), awsClient(t, server.Addr())
 	h := lock(t, c, "takeover")
 	takeOver := func(version types.AttributeValue) error {
@@ -199,6 +204,7 @@ func TestLeaseDurationWithUnitExpires(t *testing.T) {
 
 // testTryLockTakesOverExpiredLock checks that repeated TryLock calls are enough to detect a dead holder.
 func testTryLockTakesOverExpiredLock(t *testing.T, server *dynaserver.Server) {
+	tier.RealTime(t)
 	c, client := dial(t, url(server.Addr())), awsClient(t, server.Addr())
 	start := time.Now()
 	put(t, client, foreignLock("dead", "1", nil))

@@ -19,7 +19,9 @@ import (
 	"github.com/lockctl/lockctl/dynamodb"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 )
@@ -42,7 +44,7 @@ func openRejecting(t *testing.T, server *dynaserver.Server, ttl time.Duration, c
 		return aws.Credentials{AccessKeyID: fmt.Sprint("KEY", keys.Add(1)), SecretAccessKey: "secret"}, nil
 	}))
 	client, err := dynamodb.Open(awsdb.New(awsdb.Options{Region: "us-east-1", BaseEndpoint: &proxy.URL, Credentials: credentials}),
-		&dynamodb.Options{Table: "locks", Lease: leasetest.Options{TTL: ttl, Poll: 20 * time.Millisecond}.Lease()})
+		&dynamodb.Options{Table: "locks", Lease: leasetest.Options{TTL: quiet.SessionTTL(t, ttl), Poll: 20 * time.Millisecond}.Lease()})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close() }) // the proxy may reject the releases
 	return client
@@ -77,6 +79,7 @@ func TestOutages(t *testing.T) {
 		expired:                                  "credentials have expired",
 	} {
 		t.Run("Holder"+code, func(t *testing.T) {
+			tier.RealTime(t)
 			t.Parallel()
 			lockThenReject := func(name string, requests int64) (*recipes.Hold, *atomic.Int64) {
 				const ttl = 10 * time.Second // leaves more than 3 s after five rejections

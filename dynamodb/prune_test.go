@@ -10,10 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // testPrune checks which items are deleted, and that tokens keep increasing.
 func testPrune(t *testing.T, server *dynaserver.Server) {
+	tier.RealTime(t)
 	const table = "pruned"
 	c, client := dial(t, "dynamodb://us-east-1/"+table+"?endpoint=http://"+server.Addr()), awsClient(t, server.Addr())
 	past := time.Now().Add(-48 * time.Hour)

@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -165,6 +166,7 @@ func TestDialWithPasswordRequiresAuth(t *testing.T) {
 // TestLocksWorkAfterAuthTokenExpires waits until the tokens that the client's streams were opened with have expired.
 // "make soak" also runs it on etcd 3.4.16, which reports an expired token on a watch as "permission denied".
 func TestLocksWorkAfterAuthTokenExpires(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	t.Run("default", func(t *testing.T) {
 		t.Parallel()
@@ -213,6 +215,7 @@ func testTokensExpire(t *testing.T, addr string) {
 
 // TestRenewalsDoNotReauthenticate matters because each authentication costs a raft entry and a slow hash.
 func TestRenewalsDoNotReauthenticate(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := startAuthServer(t, 0)
 	opts := teamOptions()
@@ -231,6 +234,7 @@ func TestRenewalsDoNotReauthenticate(t *testing.T) {
 }
 
 func TestRevokedPermissionLosesHold(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := startAuthServer(t, 0)
 	url := "etcd://" + server.Addr()
@@ -299,6 +303,7 @@ func TestDocumentedPermissionsSuffice(t *testing.T) {
 
 // TestRotatedCertificatesAreReloaded replaces all certificate files while a lock is held.
 func TestRotatedCertificatesAreReloaded(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	front := tlsfront.Start(t, etcdtest.Start(t).Addr())
 	c := dial(t, "etcd://"+front.Addr()+"?ttl=8s&cacert="+front.CA+"&cert="+front.Cert+"&key="+front.Key, nil)
@@ -308,6 +313,7 @@ func TestRotatedCertificatesAreReloaded(t *testing.T) {
 }
 
 func TestRotatedPasswordIsReloaded(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := startAuthServer(t, time.Hour)
 	file := filepath.Join(t.TempDir(), "password")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -21,7 +22,7 @@ import (
 // connect opens a driver session that is closed when the test ends.
 func connect(t testing.TB, client *clientv3.Client) driver.Session {
 	t.Helper()
-	return connectStore(t, etcd.NewStore(client, "/test", waitTimeout, waitTimeout))
+	return connectStore(t, etcd.NewStore(client, "/test", quiet.TTL, quiet.Timeout))
 }
 
 // connectStore is like connect, for a store with other settings.
@@ -30,6 +31,7 @@ func connectStore(t testing.TB, store driver.Store) driver.Session {
 	sess, err := store.Connect(context.Background())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, sess.Close(context.Background())) })
+	quiet.CheckTTL(t, sess.TTL())
 	return sess
 }
 
@@ -136,7 +138,7 @@ func TestAwaitReturnsWhenSessionCloses(t *testing.T) {
 	server := etcdtest.Start(t)
 	client := server.Client(t)
 	a := connect(t, client)
-	b, err := etcd.NewStore(client, "/test", waitTimeout, waitTimeout).Connect(context.Background())
+	b, err := etcd.NewStore(client, "/test", quiet.TTL, quiet.Timeout).Connect(context.Background())
 	require.NoError(t, err)
 	enter(t, a)
 	_, ahead := enter(t, b)

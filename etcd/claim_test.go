@@ -3,13 +3,13 @@ package etcd_test
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -25,7 +25,7 @@ func TestLateCopyOfFailedClaimHasNoEffect(t *testing.T) {
 		return invoke(ctx, method, req, reply, conn, opts...)
 	}
 	client := newEtcdClient(t, server.Addr(), record)
-	store := etcd.NewStore(client, "/test", 5*time.Minute, waitTimeout)
+	store := etcd.NewStore(client, "/test", quiet.TTL, quiet.Timeout)
 	session, err := store.Connect(ctx)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, session.Close(ctx)) }()

@@ -17,8 +17,10 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -29,6 +31,7 @@ func clusterURL(cluster *etcdtest.Cluster) string {
 
 // TestClusterHandoffSurvivesMemberStop stops each member in turn, starting with the leader.
 func TestClusterHandoffSurvivesMemberStop(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	opts := &etcd.Options{TTL: time.Minute}
@@ -57,6 +60,7 @@ func TestClusterHandoffSurvivesMemberStop(t *testing.T) {
 
 // TestClusterHandoffSurvivesPartition partitions the member that serves the waiter's watch.
 func TestClusterHandoffSurvivesPartition(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	opts := &etcd.Options{TTL: time.Minute}
@@ -125,7 +129,7 @@ func newLaggingReads(t *testing.T) *laggingReads {
 		}
 		return err
 	})
-	f.store = etcd.NewStore(f.client, "/test", time.Minute, time.Minute)
+	f.store = etcd.NewStore(f.client, "/test", quiet.TTL, quiet.Timeout)
 	f.session = connectStore(t, f.store)
 	return f
 }
@@ -219,6 +223,7 @@ func watchCounts(cluster *etcdtest.Cluster) []int {
 // TestClusterClientsOfPartitionedMemberLoseLocks uses clients that know only that member. They must lose their locks
 // and queue entries in time, and not flood the member with requests.
 func TestClusterClientsOfPartitionedMemberLoseLocks(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	cluster.Leader(t)
@@ -252,6 +257,7 @@ func TestClusterClientsOfPartitionedMemberLoseLocks(t *testing.T) {
 
 // TestClusterFailsOverFromUnresponsiveMember stalls the connection to each member in turn.
 func TestClusterFailsOverFromUnresponsiveMember(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	for i := range cluster.Members {
@@ -279,6 +285,7 @@ func TestClusterFailsOverFromUnresponsiveMember(t *testing.T) {
 // TestFailoverBehindLoadBalancer gives the client one address for a whole cluster. The load balancer routes new
 // connections to a second member, and then the first member fails.
 func TestFailoverBehindLoadBalancer(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	for name, fail := range map[string]func(*etcdtest.Cluster, *faultlink.Link){
 		"partitioned member":  func(c *etcdtest.Cluster, _ *faultlink.Link) { partitionMember(t, c, c.Members[0]) },

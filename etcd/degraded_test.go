@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/testcert"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -38,6 +39,7 @@ func startIntercepted(t *testing.T, before func(ctx context.Context, req any) er
 
 // TestClientLeavesDegradedMember covers members that keep their connection alive, but stop completing requests.
 func TestClientLeavesDegradedMember(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	hang := func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }
 	reject := func(context.Context) error { return rpctypes.ErrGRPCRequestTooManyRequests }
@@ -85,6 +87,7 @@ func TestClientLeavesDegradedMember(t *testing.T) {
 
 // TestLargeReplyKeepsConnection reads a page that outlasts the caller's timeout, and delays the checks behind it.
 func TestLargeReplyKeepsConnection(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := startFronted(t, etcdtest.Start(t))
 	putItems(t, f.Client(t), "/lockctl", "work", 8, 128<<10)
@@ -109,6 +112,7 @@ func TestLargeReplyKeepsConnection(t *testing.T) {
 // TestSwapAfterElectionIsNotAborted rejects a write until the driver has seen the new term. No copy was lost in the
 // election, so the outcome must not be reported as unknown.
 func TestSwapAfterElectionIsNotAborted(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	leader := cluster.Leader(t)
@@ -154,6 +158,7 @@ func TestSwapAfterElectionIsNotAborted(t *testing.T) {
 
 // TestSlowLoginCompletes uses a server that needs longer for a password than the timeout of a request.
 func TestSlowLoginCompletes(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := startIntercepted(t, func(ctx context.Context, req any) error {
 		if _, login := req.(*pb.AuthenticateRequest); login {
@@ -171,6 +176,7 @@ func TestSlowLoginCompletes(t *testing.T) {
 // TestAbandonedHandshakeIsNotReported uses a network so slow that gRPC tries a second member, and then cancels that
 // attempt. The members have different names.
 func TestAbandonedHandshakeIsNotReported(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	ca := testcert.NewAuthority(t, "ca")
 	f := startFronted(t, startTLSServer(t, ca, "tls-a.test", "tls-b.test", "tls-c.test"))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/detachtest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -43,6 +44,7 @@ func TestDetachedHoldLeavesNoLeases(t *testing.T) {
 
 // TestRestartDoesNotExtendDetachedHold backdates an expiry, which stands for both a wrong clock and the passage of time.
 func TestRestartDoesNotExtendDetachedHold(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server, c := startAndDial(t)
 	ctx, kv := testwait.Context(t), server.Client(t)

@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tier"
@@ -46,6 +47,7 @@ func withAndWithoutPassword() []*etcd.Options {
 }
 
 func TestDialUnreachableServerTimesOut(t *testing.T) {
+	tier.RealTime(t)
 	for name, start := range unreachableServers(t) {
 		t.Run(name, func(t *testing.T) {
 			addr, wantErr := start()
@@ -97,6 +99,7 @@ func TestDialHonorsContext(t *testing.T) {
 }
 
 func TestDialSkipsUnreachableEndpoints(t *testing.T) {
+	tier.RealTime(t)
 	urls := "etcd://"
 	for _, start := range unreachableServers(t) {
 		addr, _ := start()
@@ -117,6 +120,7 @@ func TestClientOutlivesDialContext(t *testing.T) {
 }
 
 func TestCloseTimesOutWhileServerIsUnreachable(t *testing.T) {
+	tier.RealTime(t)
 	link := newLink(t, etcdtest.Start(t).Addr())
 	opts := &etcd.Options{TTL: time.Hour}
 	opts.Client.CloseTimeout = 500 * time.Millisecond
@@ -133,7 +137,7 @@ func TestCloseTimesOutWhileServerIsUnreachable(t *testing.T) {
 
 func openWithClient(t *testing.T, client *clientv3.Client, ttl time.Duration) *recipes.Client {
 	t.Helper()
-	c, err := etcd.Open(context.Background(), client, &etcd.Options{TTL: ttl})
+	c, err := etcd.Open(context.Background(), client, &etcd.Options{TTL: quiet.SessionTTL(t, ttl)})
 	require.NoError(t, err)
 	return c
 }
@@ -145,7 +149,7 @@ func TestCloseLeavesUserClientOpen(t *testing.T) {
 	user := server.Client(t)
 	ctx := context.Background()
 	for range 2 {
-		c := openWithClient(t, user, 20*time.Second)
+		c := openWithClient(t, user, quiet.TTL)
 		lock(t, c, "job")
 		waiting, cancel := context.WithCancel(ctx)
 		waiter := lockAsync(waiting, mutex(t, c, "job"))
@@ -165,6 +169,7 @@ func TestCloseLeavesUserClientOpen(t *testing.T) {
 }
 
 func TestCloseReportsUnconfirmedRevoke(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 1)
 	server := cluster.Leader(t)
@@ -210,6 +215,7 @@ func TestOpenFailsForUnreachableOrClosedClient(t *testing.T) {
 
 // TestClosingUserClientEndsAllOperations closes the etcd client while a holder, a waiter and a watch use it.
 func TestClosingUserClientEndsAllOperations(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := etcdtest.Start(t)
 	user, err := clientv3.New(clientv3.Config{Endpoints: []string{server.Addr()}, Logger: zap.NewNop()})
@@ -272,6 +278,7 @@ func TestCloseRemovesSession(t *testing.T) {
 
 // TestReadsFailWhileServerIsDown uses a context without a deadline.
 func TestReadsFailWhileServerIsDown(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	ctx := context.Background()
 	server := etcdtest.Start(t)
@@ -293,7 +300,7 @@ func TestReadsFailWhileServerIsDown(t *testing.T) {
 func TestCloseCancelsPendingReads(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	c, err := etcd.Open(context.Background(), server.Client(t), nil)
+	c, err := etcd.Open(context.Background(), server.Client(t), &etcd.Options{TTL: quiet.TTL})
 	require.NoError(t, err)
 	server.Stop()
 	requests := make(chan error, 1)

@@ -7,6 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -25,8 +26,8 @@ func DialPatiently(ctx context.Context, url string, opts *Options) (*recipes.Cli
 		return nil, err
 	}
 	s := newStore(o)
-	s.requestTimeout = time.Minute
-	return open(ctx, s, o, reach.Service{Servers: u.Servers})
+	s.requestTimeout = quiet.Timeout
+	return open(ctx, s, o, reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"})
 }
 
 // SetMaxReplay overrides maxReplay for a store from NewStore.

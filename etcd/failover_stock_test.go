@@ -23,6 +23,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -30,6 +31,7 @@ import (
 // -v to see the longest pause of each type of client.
 func TestStockFailover(t *testing.T) {
 	soak.Only(t)
+	tier.RealTime(t)
 	faults := map[string]func(*testing.T, *etcdtest.StockMember){
 		"killed": func(t *testing.T, m *etcdtest.StockMember) { m.Server.Stop(t) },
 		"paused": func(t *testing.T, m *etcdtest.StockMember) {

@@ -21,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
@@ -56,6 +57,7 @@ func (f *frontedServer) url() string { return "etcd://" + strings.Join(f.addrs, 
 
 // TestWaiterLeavesSilentMember checks that a renewal also rescues the watch, which sends nothing.
 func TestWaiterLeavesSilentMember(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := startFronted(t, etcdtest.Start(t))
 	holder := dial(t, "etcd://"+f.Addr(), nil)
@@ -68,6 +70,7 @@ func TestWaiterLeavesSilentMember(t *testing.T) {
 
 // TestShortRequestsLeaveSilentMember uses timeouts like those of a rate limiter, which end before a request is stalled.
 func TestShortRequestsLeaveSilentMember(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := startFronted(t, etcdtest.Start(t))
 	c := dial(t, f.url(), etcd.WithoutKeepalive(etcd.Options{}))
@@ -82,6 +85,7 @@ func TestShortRequestsLeaveSilentMember(t *testing.T) {
 
 // TestClientLeavesUnusableMember covers members that respond, but cannot serve the client.
 func TestClientLeavesUnusableMember(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	for name, fail := range map[string]func(ctx context.Context, local bool) error{
 		"no leader":        func(context.Context, bool) error { return rpctypes.ErrGRPCNoLeader },
@@ -122,6 +126,7 @@ func TestClientLeavesUnusableMember(t *testing.T) {
 
 // TestSlowClusterKeepsConnection uses round trips that are long enough to start the checks.
 func TestSlowClusterKeepsConnection(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := startFronted(t, etcdtest.Start(t))
 	for _, link := range f.links {
@@ -138,6 +143,7 @@ func TestSlowClusterKeepsConnection(t *testing.T) {
 // TestLostWriteIsResentAfterElection drops a write, as a member does that has forwarded it to a dead leader. The
 // request timeout is too long to help.
 func TestLostWriteIsResentAfterElection(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	leader := cluster.Leader(t)
@@ -182,6 +188,7 @@ func TestLostWriteIsResentAfterElection(t *testing.T) {
 
 // TestUserClientMovesWatchFromSilentMember uses a client without keepalive, so only the driver can rescue the watch.
 func TestUserClientMovesWatchFromSilentMember(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := startFronted(t, etcdtest.Start(t))
 	user := f.ClientAt(t, f.addrs[0])
@@ -214,7 +221,7 @@ func TestSwapWaitsForLeader(t *testing.T) {
 		}
 		return invoke(ctx, method, req, reply, conn, opts...)
 	})
-	store := etcd.NewStore(client, "/test", time.Minute, time.Minute)
+	store := etcd.NewStore(client, "/test", quiet.TTL, quiet.Timeout)
 	_, err := store.Swap(t.Context(), driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: "r"}}, []byte("{}"))
 	require.NoError(t, err)
 	require.EqualValues(t, 3, writes.Load())
@@ -222,6 +229,7 @@ func TestSwapWaitsForLeader(t *testing.T) {
 
 // TestDialErrorCoversAllServers uses a cluster without a quorum whose servers fail in different ways.
 func TestDialErrorCoversAllServers(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	survivor, refused, silent := cluster.Members[0], cluster.Members[1], newLink(t, cluster.Members[0].Addr())
@@ -248,6 +256,7 @@ func TestDialErrorCoversAllServers(t *testing.T) {
 // TestClientFollowsNameToNewAddress moves a server while a lock is held. Its old connection goes silent, and a host
 // that never responds takes over its old address.
 func TestClientFollowsNameToNewAddress(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	for name, others := range map[string]string{"alone": "", "listed": ",gone.test:2379"} {
 		t.Run(name, func(t *testing.T) {
@@ -290,6 +299,7 @@ func serveAt(t *testing.T, addr, target string) {
 
 // TestSessionUsesGrantedTTL asks for less than the minimum of a server with default timings.
 func TestSessionUsesGrantedTTL(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	o := etcdtest.Options()
 	o.Tick = 0

@@ -10,7 +10,9 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/recipetest"
@@ -104,6 +106,7 @@ func TestFollowSurvivesRestart(t *testing.T) {
 // TestFollowWithSlowConsumer checks that a consumer that stalls still receives every hold, and that holds reported late
 // have inexact times.
 func TestFollowWithSlowConsumer(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	_, c := startAndDial(t)
 	var held []uint64
@@ -169,7 +172,7 @@ func TestFollowDetectsReplacedCluster(t *testing.T) {
 func TestFollowLimitsReplay(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	store := etcd.NewStore(server.Client(t), "/lockctl", time.Minute, waitTimeout)
+	store := etcd.NewStore(server.Client(t), "/lockctl", quiet.TTL, quiet.Timeout)
 	etcd.SetMaxReplay(store, 20) // each hold takes two revisions
 	c := newClient(t, store, nil)
 	held := lockCycles(t, c, 40)

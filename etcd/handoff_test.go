@@ -16,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/recipes"
@@ -50,7 +51,7 @@ func newRing(t *testing.T, server *etcdtest.Server, sessions int) *ring {
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	r := &ring{t: t, ctx: ctx}
 	for range sessions {
-		store := etcd.NewStore(server.Client(t), "/test", waitTimeout, waitTimeout)
+		store := etcd.NewStore(server.Client(t), "/test", quiet.TTL, quiet.Timeout)
 		etcd.SetContentionWindow(store, time.Minute)
 		etcd.SetNotifyDelay(store, 200*time.Millisecond)
 		r.join(store)
@@ -162,7 +163,7 @@ func TestLateNotificationDoesNotGrantRemovedEntry(t *testing.T) {
 	server := etcdtest.Start(t)
 	client := server.Client(t)
 	r := newRing(t, server, 20)
-	store := etcd.NewStore(client, "/test", waitTimeout, waitTimeout)
+	store := etcd.NewStore(client, "/test", quiet.TTL, quiet.Timeout)
 	etcd.SetContentionWindow(store, 0)
 	etcd.SetNotifyDelay(store, waitTimeout)
 	r.join(store)
@@ -197,7 +198,7 @@ func TestCrowdedQueueDrainsWithoutSpace(t *testing.T) {
 
 // newClientWithWindow returns a client with the given contention window.
 func newClientWithWindow(t *testing.T, etcdClient *clientv3.Client, window time.Duration) *recipes.Client {
-	store := etcd.NewStore(etcdClient, "/test", waitTimeout, waitTimeout)
+	store := etcd.NewStore(etcdClient, "/test", quiet.TTL, quiet.Timeout)
 	etcd.SetContentionWindow(store, window)
 	return newClient(t, store, &recipes.ClientOptions{ConnectTimeout: waitTimeout, CloseTimeout: waitTimeout})
 }

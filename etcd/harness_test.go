@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -15,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/recipetest"
@@ -22,6 +22,7 @@ import (
 
 // harness implements recipetest.Server on a real etcd of one or more members.
 type harness struct {
+	quiet.Notifier
 	members []*etcdtest.Server
 	restart func(testing.TB)
 	client  *clientv3.Client
@@ -50,16 +51,7 @@ func (h *harness) Open(t testing.TB, o recipetest.Options) *recipes.Client {
 	options := &etcd.Options{Root: o.Root, TTL: o.TTL}
 	options.Client.Owner.Label = o.Label
 	options.Client.Trace = o.Trace
-	options.Client.ConnectTimeout = time.Minute // tolerate a slow machine
-	options.Client.CloseTimeout = time.Minute
-	dial := etcd.Dial
-	if strings.Contains(t.Name(), "/Cost") {
-		// Retries would add to the counts. A repeated lease grant even does so one TTL later, when the spare lease expires.
-		dial = etcd.DialPatiently
-	}
-	c, err := dial(context.Background(), "etcd://"+strings.Join(addrs, ","), options)
-	require.NoError(t, err)
-	return c
+	return dialUnclosed(t, "etcd://"+strings.Join(addrs, ","), options)
 }
 
 // link implements recipetest.Link.

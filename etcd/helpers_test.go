@@ -1,11 +1,11 @@
 package etcd_test
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -17,8 +17,10 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -30,23 +32,30 @@ var eventually = testwait.Eventually
 // dial returns a client that is closed when the test ends.
 func dial(t testing.TB, url string, opts *etcd.Options) *recipes.Client {
 	t.Helper()
-	var o etcd.Options
-	if opts != nil {
-		o = *opts
-	}
-	if o.Client.ConnectTimeout == 0 {
-		o.Client.ConnectTimeout = time.Minute // tolerate a slow machine
-	}
-	if o.Client.CloseTimeout == 0 {
-		o.Client.CloseTimeout = time.Minute
-	}
-	c, err := etcd.Dial(context.Background(), url, &o)
-	require.NoError(t, err)
+	c := dialUnclosed(t, url, opts)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
 }
 
-// startAndDial starts a server and returns it with a client that has the default options.
+// dialUnclosed returns a client that the caller must close. Only a real-time test gets the driver's default TTL and
+// request timeout.
+func dialUnclosed(t testing.TB, url string, opts *etcd.Options) *recipes.Client {
+	t.Helper()
+	o := *cmp.Or(opts, &etcd.Options{})
+	o.TTL = quiet.DialTTL(t, url, o.TTL)
+	o.Client.ConnectTimeout = cmp.Or(o.Client.ConnectTimeout, quiet.Timeout)
+	o.Client.CloseTimeout = cmp.Or(o.Client.CloseTimeout, quiet.Timeout)
+	dial := etcd.DialPatiently
+	// Retries would add to the counts. A repeated lease grant even does so one TTL later, when the spare lease expires.
+	if tier.IsRealTime(t) && !strings.Contains(t.Name(), "/Cost") {
+		dial = etcd.Dial
+	}
+	c, err := dial(context.Background(), url, &o)
+	require.NoError(t, err)
+	return c
+}
+
+// startAndDial starts a server and returns it with a client.
 func startAndDial(t testing.TB) (*etcdtest.Server, *recipes.Client) {
 	t.Helper()
 	server := etcdtest.Start(t)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -55,7 +56,7 @@ func TestInteropExcludesConcurrencyMutex(t *testing.T) {
 				}
 			}
 		})
-		session, err := concurrency.NewSession(server.Client(t), concurrency.WithTTL(60))
+		session, err := concurrency.NewSession(server.Client(t), concurrency.WithTTL(int(quiet.TTL.Seconds())))
 		require.NoError(t, err)
 		foreign := concurrency.NewMutex(session, "/shared/path")
 		wg.Go(func() {

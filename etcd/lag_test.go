@@ -16,6 +16,8 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -23,6 +25,7 @@ import (
 // TestHolderNoticesDeletionDespiteStuckMember uses a follower that forwards renewals, but delivers no events.
 // If the client can fail over, it loses only the deleted lock. Otherwise, the hold ends at its deadline.
 func TestHolderNoticesDeletionDespiteStuckMember(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	const ttl = 12 * time.Second
 	for _, kind := range []string{"Dial", "Open", "Dial alone", "Open alone"} {
@@ -71,7 +74,7 @@ func TestLagCheckCost(t *testing.T) {
 	t.Parallel()
 	const renewals = 5
 	server := etcdtest.Start(t)
-	session := connectStore(t, etcd.NewStore(server.Client(t), "/test", time.Minute, time.Minute))
+	session := connectStore(t, etcd.NewStore(server.Client(t), "/test", quiet.TTL, quiet.Timeout))
 	checks := func() int {
 		before := server.Calls()[etcdtest.LagCheck]
 		for range renewals {
@@ -100,6 +103,7 @@ func TestLagCheckCost(t *testing.T) {
 // TestIdleHolderOutlivesAuthToken uses the installed etcd, 3.4 on Debian 12, where a caller-supplied client that tries
 // to replace its token repeats the login until it times out.
 func TestIdleHolderOutlivesAuthToken(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	addr := etcdtest.StartInstalled(t, "--bcrypt-cost=4")
 	var logins atomic.Int64

@@ -14,6 +14,8 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -37,7 +39,7 @@ func newDelayFixture(t *testing.T) *delayFixture {
 	}
 	f.client = newEtcdClient(t, f.slow.Addr())
 	var err error
-	f.session, err = etcd.NewStore(f.client, "/test", 5*time.Minute, delayTimeout).Connect(context.Background())
+	f.session, err = etcd.NewStore(f.client, "/test", quiet.TTL, delayTimeout).Connect(context.Background())
 	require.NoError(t, err)
 	return f
 }
@@ -106,6 +108,7 @@ func (f *delayFixture) deliver(t *testing.T) {
 // TestLateEnterDoesNotRecreateReleasedEntry delivers an Enter after a retry has created the entry and the session has
 // removed it.
 func TestLateEnterDoesNotRecreateReleasedEntry(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := newDelayFixture(t)
 	var own driver.Entry
@@ -128,6 +131,7 @@ func TestLateEnterDoesNotRecreateReleasedEntry(t *testing.T) {
 // TestLateEnterDoesNotRecreateBrokenEntry delivers an Enter after another client has removed the entry without the
 // owner's knowledge.
 func TestLateEnterDoesNotRecreateBrokenEntry(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := newDelayFixture(t)
 	var own driver.Entry
@@ -142,6 +146,7 @@ func TestLateEnterDoesNotRecreateBrokenEntry(t *testing.T) {
 
 // TestLateEnterIsRejectedWithoutSpace also checks that Leave works while etcd is out of space.
 func TestLateEnterIsRejectedWithoutSpace(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := newDelayFixture(t)
 	var own driver.Entry
@@ -156,6 +161,7 @@ func TestLateEnterIsRejectedWithoutSpace(t *testing.T) {
 }
 
 func TestLateEnterIsRejectedAfterSessionEnds(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := newDelayFixture(t)
 	f.delayRequest(t, func() { f.enter(t) })
@@ -166,6 +172,7 @@ func TestLateEnterIsRejectedAfterSessionEnds(t *testing.T) {
 }
 
 func TestEnterRetryAfterLateReplyCreatesOneEntry(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := newDelayFixture(t)
 	first := f.enter(t)
@@ -195,6 +202,7 @@ func TestEnterRetryAfterLateReplyCreatesOneEntry(t *testing.T) {
 
 // TestLateLeaveDoesNotRemoveNewEntry delivers a Leave after the same session has entered the queue again.
 func TestLateLeaveDoesNotRemoveNewEntry(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := newDelayFixture(t)
 	own := f.enter(t)
@@ -208,6 +216,7 @@ func TestLateLeaveDoesNotRemoveNewEntry(t *testing.T) {
 }
 
 func TestLateUpdateDoesNotOverwriteNewerValue(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	ctx := context.Background()
 	f := newDelayFixture(t)

@@ -18,7 +18,9 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -109,7 +111,7 @@ func TestListingIsPaged(t *testing.T) {
 				assert.LessOrEqual(t, size, 4<<20, "bytes in one reply")
 				assert.Equal(t, pb.RangeRequest_NONE, req.SortOrder)
 			}))
-			entries, err := read(testwait.Context(t), etcd.NewStore(client, "/test", time.Minute, time.Minute), driver.Scope{Prefix: true})
+			entries, err := read(testwait.Context(t), etcd.NewStore(client, "/test", quiet.TTL, quiet.Timeout), driver.Scope{Prefix: true})
 			require.NoError(t, err)
 			require.Equal(t, small+large+waiters, len(entries))
 			require.Less(t, requests, 70)
@@ -146,7 +148,7 @@ func TestPagedListingIsASnapshot(t *testing.T) {
 						}
 					})
 				}))
-				entries, err := read(ctx, etcd.NewStore(client, root, time.Minute, time.Minute), driver.Scope{Space: driver.SpaceItem, Prefix: true})
+				entries, err := read(ctx, etcd.NewStore(client, root, quiet.TTL, quiet.Timeout), driver.Scope{Space: driver.SpaceItem, Prefix: true})
 				require.NoError(t, err)
 				require.Len(t, entries, items)
 				require.Equal(t, compacted, entries[items-1].Queue.Name == "a\x00last")
@@ -166,7 +168,7 @@ func TestListIDsOnly(t *testing.T) {
 		if !req.KeysOnly {
 			values.Add(1)
 		}
-	})), "/test", time.Minute, time.Minute)
+	})), "/test", quiet.TTL, quiet.Timeout)
 	list := func() (ids []string) {
 		entries, err := store.List(ctx, driver.Scope{Space: driver.SpaceLock, Name: "job", IDsOnly: true})
 		require.NoError(t, err)
@@ -188,6 +190,7 @@ func TestListIDsOnly(t *testing.T) {
 
 // TestHoldSurvivesBulkReads reads a queue twice at once, over a link that needs longer than the TTL for one read.
 func TestHoldSurvivesBulkReads(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	const ttl, items, size = 4 * time.Second, 600, 8 << 10
 	server := etcdtest.Start(t)
@@ -223,7 +226,7 @@ func TestListingSkipsRecords(t *testing.T) {
 		for _, kv := range resp.Kvs {
 			assert.NotContains(t, string(kv.Key), driver.SpaceRecord)
 		}
-	})), "/test", time.Minute, time.Minute)
+	})), "/test", quiet.TTL, quiet.Timeout)
 	for name, read := range snapshotReaders {
 		entries, err := read(testwait.Context(t), store, driver.Scope{Prefix: true})
 		require.NoError(t, err, name)

@@ -19,6 +19,7 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -51,7 +52,7 @@ func TestNoSpaceReleaseDropsTail(t *testing.T) {
 	t.Parallel()
 	server := startSmallServer(t)
 	client, ctx := server.Client(t), testwait.Context(t)
-	session := connectStore(t, etcd.NewStore(client, "/test", time.Minute, time.Minute))
+	session := connectStore(t, etcd.NewStore(client, "/test", quiet.TTL, quiet.Timeout))
 	put(t, client, "/test/tail/lock/job", "1-1")
 	own, _, err := session.Enter(ctx, driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
 	require.NoError(t, err)
@@ -85,7 +86,7 @@ func TestNoSpaceEnterResultMatchesStore(t *testing.T) {
 	t.Parallel()
 	server := startSmallServer(t)
 	ctx := testwait.Context(t)
-	session := connectStore(t, etcd.NewStore(server.Client(t), "/test", time.Minute, 20*time.Second))
+	session := connectStore(t, etcd.NewStore(server.Client(t), "/test", quiet.TTL, quiet.Timeout))
 	var mu sync.Mutex
 	entered := map[string]bool{} // by key
 	var wg sync.WaitGroup
@@ -140,7 +141,7 @@ func TestEnterSucceedsIfAppliedDespiteNoSpace(t *testing.T) {
 	server := etcdtest.Start(t)
 	client, injected := newMisreportingClient(t, server)
 	ctx := context.Background()
-	session := connectStore(t, etcd.NewStore(client, "/test", time.Minute, time.Minute))
+	session := connectStore(t, etcd.NewStore(client, "/test", quiet.TTL, quiet.Timeout))
 	full := rpctypes.ErrGRPCNoSpace
 	injected.Store(&full)
 	own, _, err := session.Enter(ctx, driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
@@ -157,7 +158,7 @@ func TestNoSpaceUpdateResultMatchesStore(t *testing.T) {
 	server := startSmallServer(t)
 	client, injected := newMisreportingClient(t, server)
 	ctx := context.Background()
-	session := connectStore(t, etcd.NewStore(client, "/test", time.Minute, time.Minute))
+	session := connectStore(t, etcd.NewStore(client, "/test", quiet.TTL, quiet.Timeout))
 	own, _, err := session.Enter(ctx, driver.Queue{Space: driver.SpaceLock, Name: "job"}, nil)
 	require.NoError(t, err)
 	value := func() string {
@@ -194,7 +195,7 @@ func TestNoSpaceWriteResultMatchesStore(t *testing.T) {
 	server := startSmallServer(t)
 	client, injected := newMisreportingClient(t, server)
 	ctx := context.Background()
-	c, err := etcd.Open(ctx, client, nil)
+	c, err := etcd.Open(ctx, client, &etcd.Options{TTL: quiet.TTL})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	counter, err := c.Counter("hits")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -77,13 +78,13 @@ func TestOpenRejectsNilClient(t *testing.T) {
 func TestOptionsOverrideURL(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	url := "etcd://" + server.Addr() + "/from-url?ttl=30s"
+	url := "etcd://" + server.Addr() + "/from-url?ttl=30m"
 	start := time.Now()
-	c := dial(t, url, &etcd.Options{Root: "/from-options", TTL: 15500 * time.Millisecond})
+	c := dial(t, url, &etcd.Options{Root: "/from-options", TTL: quiet.TTL - 500*time.Millisecond})
 	hold := lock(t, c, "job")
 	require.NotEmpty(t, keys(t, server, "/from-options/lock/job/"))
 	require.Empty(t, keys(t, server, "/from-url/"))
-	const lifetime = 16 * time.Second * 7 / 8 // the TTL is rounded up to a second
+	const lifetime = quiet.TTL * 7 / 8 // the TTL is rounded up to a second
 	require.WithinRange(t, hold.Deadline(), start.Add(lifetime), time.Now().Add(lifetime))
 	unlock(t, hold)
 
@@ -91,7 +92,7 @@ func TestOptionsOverrideURL(t *testing.T) {
 	byURL := dial(t, url, nil)
 	hold = lock(t, byURL, "job")
 	require.NotEmpty(t, keys(t, server, "/from-url/lock/job/"))
-	require.Greater(t, hold.Deadline().Sub(start), 20*time.Second)
+	require.Greater(t, hold.Deadline().Sub(start), 20*time.Minute)
 	unlock(t, hold)
 
 	_, err := etcd.Dial(context.Background(), "etcd://"+server.DirectAddr(), &etcd.Options{

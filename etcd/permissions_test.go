@@ -29,7 +29,8 @@ func TestUserWithPrefixPermissions(t *testing.T) {
 	o.Root, o.Client.Trace = "/narrow", &recipes.Trace{Warned: func(_ context.Context, err error) { warning = err }}
 	o.Client.BreakGrace = waitTimeout
 	c := dial(t, "etcd://"+server.Addr(), o)
-	lock(t, c, "job")
+	hold := lock(t, c, "job")
+	context.AfterFunc(hold.Context(), func() { _ = hold.Unlock(ctx) }) // Break would otherwise wait for a timer
 	state, err := c.Inspect(ctx, "job")
 	require.NoError(t, err)
 	require.NoError(t, c.Break(ctx, "job", state.Entries[0], "stuck"))

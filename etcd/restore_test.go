@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -144,6 +145,7 @@ func TestReconnectKeepsSession(t *testing.T) {
 // TestRestoreReplacesAuthToken uses an auth token that is newer than the backup. etcd blocks such calls instead of
 // rejecting them.
 func TestRestoreReplacesAuthToken(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := startAuthServer(t, 0)
 	restore := server.Backup(t)

@@ -16,7 +16,9 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -82,6 +84,7 @@ func (r *routedSession) watches(own driver.Entry) bool {
 }
 
 func TestIdleHolderNoticesDeletionDespiteSilentMember(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	r := startRouted(t)
 	own := r.enterVerified(t)
@@ -97,6 +100,7 @@ func TestIdleHolderNoticesDeletionDespiteSilentMember(t *testing.T) {
 
 // TestLazyWatchLeavesSilentMember covers the watch that delivers breaks and release requests.
 func TestLazyWatchLeavesSilentMember(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	r := startRouted(t)
 	ctx, cancel := context.WithCancel(testwait.Context(t))
@@ -109,7 +113,7 @@ func TestLazyWatchLeavesSilentMember(t *testing.T) {
 	}()
 	eventually(t, "the watch", func() bool { return r.Calls()["Watch"] >= 1 })
 	r.silenceFirst(t)
-	direct := etcd.NewStore(r.Client(t), "/test", time.Minute, time.Minute)
+	direct := etcd.NewStore(r.Client(t), "/test", quiet.TTL, quiet.Timeout)
 	_, err := direct.Swap(ctx, driver.Entry{Queue: driver.Queue{Space: driver.SpaceRegister, Name: "r"}}, []byte("{}"))
 	require.NoError(t, err)
 
@@ -119,6 +123,7 @@ func TestLazyWatchLeavesSilentMember(t *testing.T) {
 }
 
 func TestRequestsAvoidSilentMember(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	for name, leave := range map[string]int{"until it responds": 3, "unless it is the last one": 1} {
 		t.Run(name, func(t *testing.T) {

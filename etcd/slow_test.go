@@ -17,10 +17,12 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // TestSuddenDelayKeepsConnection makes every address slower than the silence limit while a lock is held.
 func TestSuddenDelayKeepsConnection(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		addrs int
@@ -66,6 +68,7 @@ func TestSuddenDelayKeepsConnection(t *testing.T) {
 
 // TestFailoverKeepsAuthToken counts logins. Each costs the server a slow hash, when it can least afford one.
 func TestFailoverKeepsAuthToken(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	for name, fail := range map[string]func(*faultlink.Link){
 		"killed": (*faultlink.Link).Refuse,
@@ -97,6 +100,7 @@ func TestFailoverKeepsAuthToken(t *testing.T) {
 
 // TestImpatientCallsShareLogin lets a token expire on a server that needs longer for a login than any caller waits.
 func TestImpatientCallsShareLogin(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	var expired atomic.Bool
 	var logins atomic.Int64
@@ -126,6 +130,7 @@ func TestImpatientCallsShareLogin(t *testing.T) {
 
 // A busy machine can make a few requests slow enough to cause a check.
 func TestPromptMemberIsNotChecked(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	const cycles = 200
 	server := etcdtest.Start(t)

@@ -13,12 +13,15 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 func TestOnceRetentionIgnoresClientClocks(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	const retention = 2 * time.Second
 	server, ctx := startAuthServer(t, 0), testwait.Context(t)
@@ -57,7 +60,7 @@ func TestStopwatchIgnoresOtherLeaders(t *testing.T) {
 			}
 			return err
 		})
-	store := etcd.NewStore(client, "/lockctl", time.Minute, waitTimeout)
+	store := etcd.NewStore(client, "/lockctl", quiet.TTL, quiet.Timeout)
 	t.Cleanup(func() { require.NoError(t, store.Close()) })
 	read := func() (r driver.Reading) {
 		eventually(t, "a reading", func() bool {

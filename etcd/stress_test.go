@@ -16,6 +16,7 @@ import (
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/stress"
 	"github.com/lockctl/lockctl/recipes"
@@ -44,7 +45,7 @@ func startStressStore(t *testing.T) (stress.Store, *successorAudit) {
 	return stress.Store{
 		Addrs: cluster.Addrs(),
 		Open: func(t *testing.T, i int, addr string) *recipes.Client {
-			store := etcd.NewStore(cluster.Members[0].ClientAt(t, addr), "/test", waitTimeout, 3*time.Second)
+			store := etcd.NewStore(cluster.Members[0].ClientAt(t, addr), "/test", quiet.TTL, 3*time.Second)
 			switch {
 			case i%16 == 0:
 				etcd.SetContentionWindow(store, 0) // never notifies a successor, like older lockctl versions

@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/testcert"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -48,6 +49,7 @@ func TestLocksWorkOverMutualTLS(t *testing.T) {
 }
 
 func TestDialReportsTLSFailures(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	ca, other := testcert.NewAuthority(t, "ca"), testcert.NewAuthority(t, "other")
 	server := startTLSServer(t, ca)
@@ -78,6 +80,7 @@ func TestDialReportsTLSFailures(t *testing.T) {
 }
 
 func TestTLSServerNameOverridesAddress(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	ca := testcert.NewAuthority(t, "ca")
 	server := startTLSServer(t, ca, "etcd.example")

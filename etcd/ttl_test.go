@@ -15,12 +15,12 @@ import (
 
 func TestAdaptiveTTL(t *testing.T) {
 	t.Parallel()
-	url := "etcd://" + etcdtest.Start(t).Addr() + "?ttl=30s..1h"
+	url := "etcd://" + etcdtest.Start(t).Addr() + "?ttl=10m..1h"
 	c, err := etcd.Dial(t.Context(), url, &etcd.Options{Client: recipes.ClientOptions{ConnectTimeout: testwait.Timeout, CloseTimeout: testwait.Timeout}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	locktest.RequireRotation(t, c, time.Hour)
 
 	_, err = etcd.Dial(t.Context(), url, &etcd.Options{MaxTTL: time.Second})
-	require.ErrorContains(t, err, "Options.MaxTTL must be between the TTL (30s) and 24h")
+	require.ErrorContains(t, err, "Options.MaxTTL must be between the TTL (10m0s) and 24h")
 }

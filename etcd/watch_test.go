@@ -17,6 +17,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -76,6 +77,7 @@ func (v *viewer) until(t testing.TB, what string, condition func() bool) {
 }
 
 func TestWatchReportsOutage(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := etcdtest.Start(t)
 	c := dial(t, "etcd://"+server.Addr(), etcd.WithoutKeepalive(etcd.Options{TTL: time.Hour})) // only the watch can detect the outage
@@ -92,6 +94,7 @@ func TestWatchReportsOutage(t *testing.T) {
 }
 
 func TestWatchReportsStalledConnection(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := etcdtest.Start(t)
 	link := newLink(t, server.Addr())
@@ -173,6 +176,7 @@ func TestWatchResyncsAfterCompaction(t *testing.T) {
 
 // TestIdleWatchDoesNotTimeOut watches for longer than watchTimeout while nothing is written.
 func TestIdleWatchDoesNotTimeOut(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server, client := startAndDial(t)
 	v := startViewer(t, client)
@@ -184,6 +188,7 @@ func TestIdleWatchDoesNotTimeOut(t *testing.T) {
 }
 
 func TestListRetriesUnansweredRequest(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	var requests atomic.Int32
 	o := etcdtest.Options()
@@ -206,6 +211,7 @@ func TestListRetriesUnansweredRequest(t *testing.T) {
 // TestWatchExtendsTimeoutForSlowListing makes the listing take longer than watchTimeout. The watch must report the
 // failure, and allow more time for the next attempt.
 func TestWatchExtendsTimeoutForSlowListing(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	o := etcdtest.Options()
 	o.GRPC = []grpc.ServerOption{grpc.ChainUnaryInterceptor(func(

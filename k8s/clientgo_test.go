@@ -26,6 +26,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/kubeserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -39,6 +40,7 @@ const (
 // testElectionSharedWithClientGo runs two candidates of each library in one election, and stops each leader in several
 // ways. With -v, it prints how long there was no leader.
 func testElectionSharedWithClientGo(t *testing.T, c *cluster) {
+	tier.RealTime(t)
 	log := filepath.Join(t.TempDir(), "log")
 	require.NoError(t, os.WriteFile(log, nil, 0o600))
 	var all []*candidate

@@ -21,6 +21,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
@@ -140,6 +141,7 @@ func reject(config *rest.Config, remaining *atomic.Int64, code int, retryAfter s
 }
 
 func testThrottling(t *testing.T, c *cluster) {
+	tier.RealTime(t)
 	const many = 1 << 30
 	t.Run("OneRejectionIsRetried", func(t *testing.T) {
 		client, remaining := c.rejecting(t, time.Hour, http.StatusTooManyRequests, "1")

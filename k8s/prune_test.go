@@ -9,10 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 	coordination "k8s.io/api/coordination/v1"
+
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // testPrune checks that only the Leases of lockctl's own crashed holders are deleted, and only after one TTL.
 func testPrune(t *testing.T, c *cluster) {
+	tier.RealTime(t)
 	const longAgo = `renewTime: "2001-01-01T00:00:00.000000Z", leaseDurationSeconds: 1`
 	own := func(name, more string) string {
 		return fmt.Sprintf("name: %s, annotations: {lockctl/name: %[1]s, lockctl/id: id}%s", name, more)

@@ -24,7 +24,9 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/kubeserver"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
@@ -39,6 +41,7 @@ func (c *cluster) admin() *rest.Config { return c.Config(c.Addr, kubeserver.Admi
 
 func (c *cluster) client(t *testing.T, config *rest.Config, o leasetest.Options) *recipes.LeaseClient {
 	t.Helper()
+	o.TTL = quiet.DialTTL(t, "", o.TTL)
 	client, err := k8s.Open(config, &k8s.Options{Namespace: c.namespace, Lease: o.Lease()})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
@@ -208,6 +211,7 @@ func testWatchWakesWaiter(t *testing.T, c *cluster) {
 
 // testExpiryIgnoresHolderClock uses holders whose clocks are off by years.
 func testExpiryIgnoresHolderClock(t *testing.T, c *cluster) {
+	tier.RealTime(t)
 	client := c.client(t, c.admin(), noTimers)
 	c.createLease(t, "name: ahead", `holderIdentity: a, leaseDurationSeconds: 1, renewTime: "2100-01-01T00:00:00.000000Z"`)
 	lock(t, client, "ahead")
@@ -247,6 +251,7 @@ func testClientGoSeesRenewals(t *testing.T, c *cluster) {
 
 // testDeadConnectionIsReplaced stalls the server behind a load balancer, while new connections reach another.
 func testDeadConnectionIsReplaced(t *testing.T, c *cluster) {
+	tier.RealTime(t)
 	const ttl = 12 * time.Second // leaves about 4 s after the first renewal has timed out
 	machine := newLink(t, c.Addr)
 	balancer := newLink(t, machine.Addr())
@@ -262,6 +267,7 @@ func testDeadConnectionIsReplaced(t *testing.T, c *cluster) {
 
 // testWaiterReplacesDeadConnection is like testDeadConnectionIsReplaced, for a client that has nothing to renew.
 func testWaiterReplacesDeadConnection(t *testing.T, c *cluster) {
+	tier.RealTime(t)
 	machine := newLink(t, c.Addr)
 	balancer := newLink(t, machine.Addr())
 	var dials, failed atomic.Int64

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -280,6 +281,7 @@ func TestClosedIdleConnectionIsReplaced(t *testing.T) {
 }
 
 func TestFlushAllLosesHoldAndKeepsTokensIncreasing(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := redisserver.StartEphemeral(t)
 	c := dial(t, "redis://"+server.Addr()+"?ttl=4s", nil)

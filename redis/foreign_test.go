@@ -9,6 +9,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -67,7 +68,7 @@ func TestRedlockBreakRefusesApplicationData(t *testing.T) {
 	for _, s := range n.servers {
 		require.NoError(t, s.Client(t).Set(testContext(t), "cart:17", "secret", 0).Err())
 	}
-	c := n.dial(t, nil, longTTL)
+	c := n.dial(t, nil, quiet.TTL)
 	require.ErrorIs(t, tryUnfenced(t, c, "cart:17"), recipes.ErrHeld)
 	err := c.Break(testContext(t), "cart:17", soleHolder(t, c, "cart:17"))
 	require.ErrorIs(t, err, recipes.ErrInvalid)

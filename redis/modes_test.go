@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/redis"
@@ -147,6 +148,7 @@ func TestSentinelAndServerPasswordsAreBothRequired(t *testing.T) {
 
 // TestDataLossLosesHoldAndKeepsTokensIncreasing restarts the server without its data, which a failover can also lose.
 func TestDataLossLosesHoldAndKeepsTokensIncreasing(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := redisserver.StartEphemeral(t)
 	c, other := dial(t, "redis://"+server.Addr()+"?ttl=2s", nil), dial(t, "redis://"+server.Addr(), nil)

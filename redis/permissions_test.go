@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
@@ -118,6 +119,7 @@ func TestWrongPasswordIsDenied(t *testing.T) {
 
 // TestRotatedCertificatesAreReloaded replaces all certificate files while a lock is held.
 func TestRotatedCertificatesAreReloaded(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	front := tlsfront.Start(t, redisserver.Start(t).Addr())
 	files := "&cacert=" + front.CA + "&cert=" + front.Cert + "&key=" + front.Key

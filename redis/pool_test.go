@@ -11,9 +11,11 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
 )
@@ -23,7 +25,7 @@ func openWithOneConn(t *testing.T, ttl time.Duration) (*goredis.Client, *recipes
 	t.Helper()
 	own := goredis.NewClient(&goredis.Options{Addr: redisserver.Start(t).Addr(), PoolSize: 1, ContextTimeoutEnabled: true})
 	t.Cleanup(func() { require.NoError(t, own.Close()) })
-	c, err := redis.Open(own, &redis.Options{Lease: recipes.LeaseOptions{TTL: ttl}})
+	c, err := redis.Open(own, &redis.Options{Lease: recipes.LeaseOptions{TTL: quiet.SessionTTL(t, ttl)}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return own, c
@@ -32,6 +34,7 @@ func openWithOneConn(t *testing.T, ttl time.Duration) (*goredis.Client, *recipes
 // TestOneConnectionServesManyLocks shares one connection among holders, waiters and the user's own commands for longer
 // than the TTL.
 func TestOneConnectionServesManyLocks(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	const ttl = 2 * shortTTL
 	holders, waiters := soak.Or(20, 50), soak.Or(10, 20)
@@ -64,6 +67,7 @@ func TestOneConnectionServesManyLocks(t *testing.T) {
 // TestExhaustedPoolExpiresHolds occupies the only connection. Holds must end at their deadlines and calls when their
 // contexts expire. The client must recover once the connection is free.
 func TestExhaustedPoolExpiresHolds(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	own, c := openWithOneConn(t, shortTTL)
 	h := fencedLock(t, c, "taken")

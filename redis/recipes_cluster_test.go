@@ -7,11 +7,13 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
 )
 
 func TestRecipesOnCluster(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	servers := redisserver.StartCluster(t)
 	url := "redis://" + servers[2].Addr() + "?cluster=true&prefix="
@@ -33,6 +35,7 @@ func TestRecipesOnCluster(t *testing.T) {
 
 // TestRecipesBehindClusterProxy uses a server that enforces hash slots, but has no CLUSTER command.
 func TestRecipesBehindClusterProxy(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := redisserver.StartHiddenCluster(t)
 	url := "redis://" + server.Addr()

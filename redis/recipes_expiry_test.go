@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -16,6 +17,7 @@ import (
 
 // TestIdleLimiterKeysExpire checks that nothing is left of a limiter's keys, although no client is running.
 func TestIdleLimiterKeysExpire(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := redisserver.Start(t)
 	ctx, admin, c := t.Context(), server.Client(t), dialRecipes(t, "redis://"+server.Addr(), nil)
@@ -45,6 +47,7 @@ func TestIdleLimiterKeysExpire(t *testing.T) {
 
 // TestExpiryIsReported checks that watches see each expiry once and in order, and that Prune then cleans up the index.
 func TestExpiryIsReported(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	const keys = 600 // several pages
 	server := redisserver.Start(t)

@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -78,6 +79,7 @@ func TestRecipesInteropWithOtherLibraries(t *testing.T) {
 }
 
 func TestRecipesRespectForeignKeys(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := redisserver.Start(t)
 	ctx, admin, c := testContext(t), server.Client(t), dialRecipes(t, "redis://"+server.Addr()+"?ttl=4s", nil)

@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -65,6 +66,7 @@ func TestRecipesSurviveSentinelFailover(t *testing.T) {
 }
 
 func TestRecipesWarnAboutSlowFailover(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	f := redisserver.StartFailoverWith(t, nil)
 	warnings := make(chan string, 10)
@@ -75,6 +77,7 @@ func TestRecipesWarnAboutSlowFailover(t *testing.T) {
 }
 
 func TestRecipesAfterFlushAll(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := redisserver.Start(t)
 	url := "redis://" + server.Addr() + "?ttl=8s"
@@ -156,6 +159,7 @@ func TestCursorAfterLostWrites(t *testing.T) {
 }
 
 func TestLogIsTrimmed(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := redisserver.Start(t)
 	ctx, ops, admin := t.Context(), opsOf(t, server), server.Client(t)
@@ -284,6 +288,7 @@ func TestOperatorAtMaxmemory(t *testing.T) {
 }
 
 func TestRecipesAtMaxmemory(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := redisserver.Start(t)
 	ctx, admin, url := testContext(t), server.Client(t), "redis://"+server.Addr()+"?ttl=8s"

@@ -14,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/suite"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
@@ -22,7 +23,7 @@ import (
 // dialRecipes returns a client that a cleanup closes.
 func dialRecipes(t testing.TB, url string, o *redis.Options) *recipes.Client {
 	t.Helper()
-	c, err := redis.DialRecipes(testContext(t), url, o)
+	c, err := redis.DialRecipes(testContext(t), url, quietly(t, url, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -140,6 +141,7 @@ func TestRecipesKeepToTheirPrefix(t *testing.T) {
 }
 
 func TestRecipesPermissions(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server, rules := redisserver.Start(t), documentedACL(t, "doc.go")
 	leaseRules, recipeRules := strings.Join(rules[:2], " "), strings.Join(rules[3:], " ")
@@ -242,6 +244,7 @@ func TestRecipesWarnAboutEviction(t *testing.T) {
 }
 
 func TestOnceMakesRoomOnAFullServer(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	ctx, addr := t.Context(), redisserver.Start(t).Addr()
 	admin := goredis.NewClient(&goredis.Options{Addr: addr})

@@ -1,6 +1,7 @@
 package redis_test
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/server/freeport"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
@@ -125,10 +127,18 @@ var (
 	eventually  = testwait.Eventually
 )
 
+// quietly returns a copy of o with the timers of package quiet.
+func quietly(t testing.TB, url string, o *redis.Options) *redis.Options {
+	t.Helper()
+	copied := *cmp.Or(o, &redis.Options{})
+	copied.Lease = quiet.Lease(t, url, copied.Lease)
+	return &copied
+}
+
 // dial returns a client that is closed when the test ends.
 func dial(t testing.TB, url string, o *redis.Options) *recipes.LeaseClient {
 	t.Helper()
-	c, err := redis.Dial(t.Context(), url, o)
+	c, err := redis.Dial(t.Context(), url, quietly(t, url, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c

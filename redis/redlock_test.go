@@ -13,8 +13,10 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/redis"
@@ -99,7 +101,7 @@ func newRedlockFixture(t testing.TB) *redlockFixture {
 func (n *redlockFixture) dial(t testing.TB, via *link, ttl time.Duration) *recipes.UnfencedClient {
 	t.Helper()
 	c, err := redis.DialRedlock(t.Context(), n.url(via), &redis.RedlockOptions{
-		Options:     redis.Options{Lease: recipes.LeaseOptions{TTL: ttl, Poll: 50 * time.Millisecond}},
+		Options:     redis.Options{Lease: quiet.Lease(t, "", recipes.LeaseOptions{TTL: ttl, Poll: 50 * time.Millisecond})},
 		NodeTimeout: ttl / 4, // tolerate a slow machine
 	})
 	require.NoError(t, err)
@@ -130,7 +132,7 @@ func (n *redlockFixture) holders(t testing.TB, name string) []string {
 func (n *redlockFixture) occupyMajority(t testing.TB, name string) {
 	t.Helper()
 	for _, s := range n.servers[:3] {
-		set, err := s.Client(t).SetNX(testContext(t), name, "another", outlastingTTL).Result()
+		set, err := s.Client(t).SetNX(testContext(t), name, "another", quiet.TTL).Result()
 		require.NoError(t, err)
 		require.True(t, set, "the key already exists on %s", s.Addr())
 	}
@@ -178,20 +180,17 @@ func awaitRenewal(t testing.TB, h *recipes.UnfencedHold) {
 	require.NoError(t, context.Cause(h.Context()))
 }
 
-const (
-	longTTL  = 20 * time.Second
-	shortTTL = 4 * time.Second
-	// outlastingTTL is longer than any wait, so that a test cannot mistake a key's expiry for its removal.
-	outlastingTTL = 5 * waitTimeout
-)
+// shortTTL is for real-time tests that wait for a renewal or an expiry.
+const shortTTL = 4 * time.Second
 
-// TestRedlockToleratesMinorityDown checks that locks work with one or two of five nodes down, but not with three.
+// TestRedlockToleratesMinorityDown checks that locks work with one or two of five nodes down.
 func TestRedlockToleratesMinorityDown(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	n := newRedlockFixture(t)
 	for _, down := range []int{1, 2} {
 		via := newLink(t, n.servers...)
-		c, other := n.dial(t, via, shortTTL), n.dial(t, via, longTTL)
+		c, other := n.dial(t, via, shortTTL), n.dial(t, via, quiet.TTL)
 		for _, l := range via.links[:down] {
 			l.Close() // connections are refused
 		}
@@ -201,22 +200,30 @@ func TestRedlockToleratesMinorityDown(t *testing.T) {
 		require.NoError(t, h.Unlock(testContext(t)))
 		require.NoError(t, tryUnfenced(t, other, "down"))
 	}
-	c := n.dial(t, n.link, shortTTL)
+}
+
+// TestRedlockFailsWithMajorityDown checks that an attempt fails with three of five nodes down, and releases the other two.
+func TestRedlockFailsWithMajorityDown(t *testing.T) {
+	t.Parallel()
+	n := newRedlockFixture(t)
+	awaitFourth, awaitFifth := watchRelease(t, n.servers[3]), watchRelease(t, n.servers[4])
+	c := n.dial(t, n.link, quiet.TTL)
 	for _, l := range n.link.links[:3] {
 		l.Close()
 	}
 	require.ErrorIs(t, tryUnfenced(t, c, "down"), recipes.ErrUnavailable)
-	eventually(t, "the minority's keys to be removed", func() bool {
-		return strings.Join(n.holders(t, "down"), "") == ""
-	})
+	awaitFourth()
+	awaitFifth()
+	eventually(t, "the minority's keys to be removed", func() bool { return strings.Join(n.holders(t, "down"), "") == "" })
 }
 
 // TestRedlockHolderNeedsMajority partitions a holder from a minority of the nodes, which has no effect, and then from a
 // majority. It must lose the lock before another client acquires it.
 func TestRedlockHolderNeedsMajority(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	n := newRedlockFixture(t)
-	c, other := n.dial(t, n.link, shortTTL), n.dial(t, nil, longTTL)
+	c, other := n.dial(t, n.link, shortTTL), n.dial(t, nil, quiet.TTL)
 	h := unfencedLock(t, c, "cut")
 	for _, l := range n.link.links[:2] {
 		l.Stall(faultlink.Both)
@@ -233,9 +240,10 @@ func TestRedlockHolderNeedsMajority(t *testing.T) {
 // TestRedlockNodeDataLoss restarts one node without its data. The others must keep the lock exclusive, and renewals
 // must not recreate the key. Once a majority has lost the key, the next renewal ends the hold.
 func TestRedlockNodeDataLoss(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	n := newRedlockFixture(t)
-	c, other := n.dial(t, nil, shortTTL), n.dial(t, nil, longTTL)
+	c, other := n.dial(t, nil, shortTTL), n.dial(t, nil, quiet.TTL)
 	h := unfencedLock(t, c, "empty")
 	eventually(t, "all nodes to have the key", func() bool {
 		return slices.Equal(n.holders(t, "empty"), slices.Repeat([]string{h.SessionID()}, len(n.servers)))
@@ -259,7 +267,7 @@ func TestRedlockRollsBackMinority(t *testing.T) {
 	n := newRedlockFixture(t)
 	n.occupyMajority(t, "partial")
 	awaitFourth, awaitFifth := watchRelease(t, n.servers[3]), watchRelease(t, n.servers[4])
-	c := n.dial(t, nil, outlastingTTL)
+	c := n.dial(t, nil, quiet.TTL)
 	require.ErrorIs(t, tryUnfenced(t, c, "partial"), recipes.ErrHeld)
 	awaitFourth()
 	awaitFifth()
@@ -277,7 +285,7 @@ func TestRedlockRollsBackLateVote(t *testing.T) {
 	n := newRedlockFixture(t)
 	n.occupyMajority(t, "late")
 	awaitPrompt, awaitLate := watchRelease(t, n.servers[3]), watchRelease(t, n.servers[4])
-	c := n.dial(t, n.link, outlastingTTL)
+	c := n.dial(t, n.link, quiet.TTL)
 	n.link.links[4].Stall(faultlink.Requests)
 	require.ErrorIs(t, tryUnfenced(t, c, "late"), recipes.ErrHeld)
 	awaitPrompt()
@@ -290,25 +298,27 @@ func TestRedlockRollsBackLateVote(t *testing.T) {
 func TestRedlockEarlyReleaseLeavesNoKeys(t *testing.T) {
 	t.Parallel()
 	n := newRedlockFixture(t)
-	c := n.dial(t, nil, waitTimeout)
+	c := n.dial(t, nil, quiet.TTL)
 	for i := range 300 {
 		require.NoError(t, tryUnfenced(t, c, fmt.Sprint("name ", i)))
 	}
-	deadline := time.Now().Add(waitTimeout / 3) // before anything expires
 	for _, s := range n.servers {
 		admin := s.Client(t)
 		eventually(t, "the node to be empty", func() bool {
-			require.True(t, time.Now().Before(deadline), "keys were left: %v", admin.Keys(testContext(t), "*").Val())
-			return admin.DBSize(testContext(t)).Val() == 0
+			keys, err := admin.DBSize(testContext(t)).Result()
+			require.NoError(t, err)
+			return keys == 0
 		})
 	}
 }
 
 // TestRedlockRenewalDoesNotRecreateKeys simulates a lease that has expired on a majority of the nodes.
 func TestRedlockRenewalDoesNotRecreateKeys(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	n := newRedlockFixture(t)
-	c := n.dial(t, n.link, shortTTL)
+	awaitFourth, awaitFifth := watchRelease(t, n.servers[3]), watchRelease(t, n.servers[4])
+	c := n.dial(t, n.link, 2*shortTTL)
 	h := unfencedLock(t, c, "lapsed")
 	eventually(t, "all nodes to have the key", func() bool { return !slices.Contains(n.holders(t, "lapsed"), "") })
 	for _, s := range n.servers[:3] {
@@ -316,7 +326,9 @@ func TestRedlockRenewalDoesNotRecreateKeys(t *testing.T) {
 	}
 	testwait.Await(t, h.Context().Done(), "the holder to lose the lock")
 	require.ErrorIs(t, h.Unlock(testContext(t)), recipes.ErrLost)
-	eventually(t, "the remaining keys to be removed", func() bool { return strings.Join(n.holders(t, "lapsed"), "") == "" })
+	awaitFourth() // the keys would also expire soon, but that publishes nothing
+	awaitFifth()
+	require.Equal(t, make([]string, 5), n.holders(t, "lapsed"))
 }
 
 func TestRedlockInvalidInputIsRejected(t *testing.T) {

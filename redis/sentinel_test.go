@@ -9,11 +9,13 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/redis"
 )
 
 func TestSlowFailoverWarning(t *testing.T) {
 	soak.Only(t)
+	tier.RealTime(t)
 	t.Parallel()
 	f := redisserver.StartFailoverWith(t, map[string]int{"down-after-milliseconds": 2000})
 	f.SetPasswords(t, "server secret", "sentinel secret")

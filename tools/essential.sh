@@ -5,7 +5,7 @@
 #   essential.sh --pattern     only prints the pattern for "go test -run" or "-skip"
 #
 # A test belongs here if it covers a part of a driver that the others don't, takes a few seconds at most, and passes on
-# a busy machine.
+# a busy machine. Under tools/stages, those that call tier.RealTime run in the last stage.
 set -euo pipefail
 
 packages=(./cmd/internal/cli ./zk ./etcd ./sqldb/postgres ./sqldb/sqlite ./redis ./console)
@@ -25,6 +25,9 @@ tests=(
 
 	# The lease clients of Redis, PostgreSQL and SQLite.
 	TestConformance/{dialed,listening/shared/leases,shared/leases}/shared/{Exclusion,TryLock,Tokens,Wakes,BreakTouchesNoOther}
+
+	# SQLite holders that lose their database. They wait for a renewal, so "go test -short" skips them.
+	Test{FileLostWhileHeld,FileLostDuringSession,DroppedTablesEndSession,RollbackJournalLost,SymlinkRetargeted}
 
 	# CLI scripts.
 	TestEtcd/{hold,break,elect,job,limit,queue,kinds,pipelines}

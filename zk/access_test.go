@@ -7,13 +7,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testcert"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
@@ -112,13 +113,15 @@ func testUnreadableObjectsAreOmitted(t *testing.T, s *zkserver.Server) {
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	_, err = c.Inspect(testCtx(t), "theirs")
 	require.ErrorIs(t, err, recipes.ErrDenied)
-	for change, err := range c.Watch(testCtx(t), recipes.Filter{}) {
+	ctx := testCtx(t)
+	for change, err := range c.Watch(ctx, recipes.Filter{}) {
 		require.NoError(t, err)
 		if change.Kind == recipes.WatchSynced {
 			break
 		}
 		require.Equal(t, "ours", change.Object.Name)
 	}
+	require.NoError(t, ctx.Err(), "the watch never synced")
 	require.NoError(t, ours.Unlock(testCtx(t)))
 	require.NoError(t, theirs.Unlock(testCtx(t)))
 	require.NoError(t, member.Leave(testCtx(t)))
@@ -175,7 +178,7 @@ func testLockWithUnreadableSlash(t *testing.T, s *zkserver.Server) {
 	_, err := admin.SetACL("/", gozk.WorldACL(gozk.PermAll&^gozk.PermRead), -1)
 	require.NoError(t, err)
 	proxy := startStrictACLProxy(t, s.Addrs()[0], "/")
-	strict := connect(t, []string{proxy}, 20*time.Second)
+	strict := connect(t, []string{proxy}, quiet.TTL)
 	_, _, err = strict.Exists("/")
 	require.ErrorIs(t, err, gozk.ErrNoAuth)
 
@@ -196,6 +199,7 @@ func startStrictACLProxy(t *testing.T, server, node string) (address string) {
 
 // testHoldSurvivesCertificateRotation replaces all certificate files while a lock is held.
 func testHoldSurvivesCertificateRotation(t *testing.T, s *zkserver.Server) {
+	tier.RealTime(t)
 	front := tlsfront.Start(t, s.Addrs()[0])
 	c := dial(t, "zk://"+front.Addr()+rootFor(t)+"?ttl=8s&cacert="+front.CA+"&cert="+front.Cert+"&key="+front.Key, nil)
 	front.RequireSurvivesRotation(t, lock(t, c, "job"))

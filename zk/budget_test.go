@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/assert"
@@ -17,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
@@ -220,7 +220,7 @@ func testBudgetResetsWithSession(t *testing.T, s *zkserver.Server) {
 // testBudgetIsSharedPerConnection opens two clients on one connection, which has one session for both.
 func testBudgetIsSharedPerConnection(t *testing.T, s *zkserver.Server) {
 	root, conn := rootFor(t), connectTo(t, s)
-	opts := withLongTimeouts(&Options{Root: root, TTL: 20 * time.Second, MaxSessionBytes: 3 * entrySize(root, "job")})
+	opts := withLongTimeouts(&Options{Root: root, TTL: quiet.TTL, MaxSessionBytes: 3 * entrySize(root, "job")})
 	a, err := Open(testCtx(t), conn, opts)
 	require.NoError(t, err)
 	b, err := Open(testCtx(t), conn, opts)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -172,6 +173,7 @@ func TestCatchUpWaitsForLaggingServer(t *testing.T) {
 // testHoldSurvivesBulkReads lists and watches a queue that takes longer than the session timeout to download. The
 // link is too slow for a renewal to wait for maxWindowBytes.
 func testHoldSurvivesBulkReads(t *testing.T, s *zkserver.Server) {
+	tier.RealTime(t)
 	const items, itemBytes, bytesPerSecond, ttl = 100, 12 << 10, 112 << 10, 10 * time.Second
 	root := rootFor(t)
 	fillItems(t, s, root, "q", items, make([]byte, itemBytes))

@@ -6,6 +6,7 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
@@ -23,6 +24,7 @@ type claimFixture struct {
 func newClaimFixture(t *testing.T, s *zkserver.Server, opts *Options) *claimFixture {
 	f := &claimFixture{root: opts.Root, admin: connectTo(t, s)}
 	var err error
+	opts.TTL = quiet.SessionTTL(t, opts.TTL)
 	f.client, err = Dial(testCtx(t), "zk://"+s.Addrs()[0], withLongTimeouts(opts))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, f.client.Close()) })

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
@@ -97,7 +96,7 @@ func startStressStore(t *testing.T) stress.Store {
 	return stress.Store{
 		Addrs: zkserver.Start(t, soak.Or(1, 3)).Addrs(),
 		Open: func(t *testing.T, _ int, addr string) *recipes.Client {
-			return dial(t, "zk://"+addr+root, &Options{TTL: 40 * time.Second, Client: recipes.ClientOptions{BreakGrace: waitTimeout}})
+			return dial(t, "zk://"+addr+root, &Options{Client: recipes.ClientOptions{BreakGrace: waitTimeout}})
 		},
 	}
 }

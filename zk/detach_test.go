@@ -10,7 +10,9 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/detachtest"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -18,6 +20,7 @@ import (
 
 // testEveryCallerReaps puts the entries of two dead waiters behind a hold that expires.
 func testEveryCallerReaps(t *testing.T, s *zkserver.Server) {
+	tier.RealTime(t)
 	root, admin := rootFor(t), connectTo(t, s)
 	c := dial(t, urlFor(s, root), nil)
 	rw, err := c.RWMutex("reader", nil)
@@ -47,7 +50,7 @@ func testEveryCallerReaps(t *testing.T, s *zkserver.Server) {
 // testCloseRemovesOnlyWaitingEntries reads the nodes directly, as a client that does not reap them would.
 func testCloseRemovesOnlyWaitingEntries(t *testing.T, s *zkserver.Server) {
 	root, admin := rootFor(t), connectTo(t, s)
-	opened, err := Open(testCtx(t), connectTo(t, s), &Options{Root: root})
+	opened, err := Open(testCtx(t), connectTo(t, s), &Options{Root: root, TTL: quiet.TTL})
 	require.NoError(t, err)
 	for name, c := range map[string]*recipes.Client{"dialed": dial(t, urlFor(s, root), nil), "opened": opened} {
 		nodes := func() int {
@@ -68,6 +71,7 @@ func testCloseRemovesOnlyWaitingEntries(t *testing.T, s *zkserver.Server) {
 
 // testDetachedHoldExcludesCurator also checks that an observer frees the lock for a client that knows nothing of expiries.
 func testDetachedHoldExcludesCurator(t *testing.T, s *zkserver.Server) {
+	tier.RealTime(t)
 	root, curator := rootFor(t), curatorPeer(t, s)
 	c := dial(t, urlFor(s, root), nil)
 	first := lock(t, c, "deploy")

@@ -3,11 +3,12 @@ package zk
 import (
 	"fmt"
 	"testing"
-	"time"
 
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -36,7 +37,7 @@ func TestExceededQuotaIsNotRetried(t *testing.T) {
 	t.Parallel()
 	s := zkserver.Start(t, 1, "enforceQuota=true")
 	root := rootFor(t)
-	sess := newSession(t, s, root, 20*time.Second)
+	sess := newSession(t, s, root, quiet.TTL)
 	existing := lockQueue("there")
 	own := enter(t, sess, existing, nil)
 
@@ -73,6 +74,7 @@ func TestExceededQuotaIsNotRetried(t *testing.T) {
 
 // TestErrorsNameServerSetting uses server configurations that make locking impossible.
 func TestErrorsNameServerSetting(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	t.Run("localSessionsUpgradingEnabled", func(t *testing.T) {
 		t.Parallel()

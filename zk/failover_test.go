@@ -30,6 +30,7 @@ import (
 // slow the election down.
 func TestDefaultsSurviveLossOfOneServer(t *testing.T) {
 	soak.Only(t)
+	tier.RealTime(t)
 	for _, c := range []struct {
 		name   string
 		offset int // from the leader
@@ -166,6 +167,7 @@ func startRoles(t *testing.T, s *zkserver.Server, first int) (check func()) {
 // TestDialWaitsOnlyForLiveEnsemble checks that the default timeout, which outlasts a failover, does not apply to an
 // address at which nothing responds.
 func TestDialWaitsOnlyForLiveEnsemble(t *testing.T) {
+	tier.RealTime(t)
 	tier.Long(t)
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
@@ -183,6 +185,7 @@ func TestDialWaitsOnlyForLiveEnsemble(t *testing.T) {
 
 // TestReaderLeavesSilentServer uses a client without a session of its own, which sends no renewals.
 func TestReaderLeavesSilentServer(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	s := zkserver.Start(t, 1)
 	links := []*faultlink.Link{linkTo(t, s.Addrs()[0]), linkTo(t, s.Addrs()[0])}
@@ -202,6 +205,7 @@ func TestReaderLeavesSilentServer(t *testing.T) {
 }
 
 func TestShortenedTimeoutWarnsOnce(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	s := zkserver.Start(t, 1, "maxSessionTimeout=10000")
 	for ttl, want := range map[time.Duration]int{0: 1, 10 * time.Second: 0} {
@@ -224,6 +228,7 @@ func TestShortenedTimeoutWarnsOnce(t *testing.T) {
 // TestCloseNeedsQuorum uses a leader that is cut off from its followers, but has not noticed yet. It rejects the session
 // after the first request to close it, although that request is not committed.
 func TestCloseNeedsQuorum(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	s := zkserver.Start(t, 3, "syncLimit=300")
 	leader := s.Leader(t)
@@ -243,6 +248,7 @@ func TestCloseNeedsQuorum(t *testing.T) {
 }
 
 func TestErrorWithoutQuorumNamesEveryServer(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	s := zkserver.Start(t, 3)
 	c := dial(t, urlFor(s, "/quorum"), nil)

@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -19,6 +21,7 @@ import (
 
 // TestPausedServerTimesOut uses a server that accepts connections but never replies.
 func TestPausedServerTimesOut(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	s := zkserver.Start(t, 1)
 	url := urlFor(s, "/paused")
@@ -72,6 +75,7 @@ func TestOutageKeepsNoRequests(t *testing.T) {
 }
 
 func TestCloseTimesOutOnPausedServer(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	s := zkserver.Start(t, 1)
 	c, err := Dial(testCtx(t), urlFor(s, "/stalled"), &Options{Client: recipes.ClientOptions{CloseTimeout: 500 * time.Millisecond}})
@@ -86,6 +90,7 @@ func TestCloseTimesOutOnPausedServer(t *testing.T) {
 // TestSessionSurvivesServerFailures pauses the session's server and then kills the leader. Each time, the session must
 // move to another server within its TTL.
 func TestSessionSurvivesServerFailures(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	s := zkserver.Start(t, 3)
 	sess := newSession(t, s, "/members", 6*time.Second)
@@ -130,6 +135,7 @@ func TestSessionSurvivesServerFailures(t *testing.T) {
 // crashes before it reports the renewal to the leader. The session must still last for a whole TTL.
 // The bound is in real time, because ZooKeeper's elections and session expiry cannot be simulated.
 func TestRenewalAfterPauseReachesLeader(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	s := zkserver.Start(t, 3, "tickTime=2000") // followers report to the leader once per second
 	follower := (s.Leader(t) + 1) % 3
@@ -137,7 +143,7 @@ func TestRenewalAfterPauseReachesLeader(t *testing.T) {
 	const timeout = 6 * time.Second
 	sess := newSessionAt(t, []string{link.Addr()}, "/paused", timeout)
 	enter(t, sess, lockQueue("held"), nil)
-	other := connect(t, []string{s.Addrs()[s.Leader(t)]}, 20*time.Second)
+	other := connect(t, []string{s.Addrs()[s.Leader(t)]}, quiet.TTL)
 	children, _, gone, err := other.ChildrenW("/paused/lock/held")
 	require.NoError(t, err)
 	require.Len(t, children, 1)
@@ -238,7 +244,7 @@ func testSwapSurvivesSessionLoss(t *testing.T, s *zkserver.Server) {
 	require.NoError(t, err)
 	first, err := zero.Swap(testCtx(t), "first")
 	require.NoError(t, err)
-	admin := newSession(t, s, root, 20*time.Second)
+	admin := newSession(t, s, root, quiet.TTL)
 	link.Stall(faultlink.Replies)
 	outcome := make(chan error, 1)
 	var second recipes.Snapshot[string]
@@ -290,12 +296,12 @@ func testWatchResyncsAfterReconnect(t *testing.T, s *zkserver.Server) {
 func testAwaitRecoversFromMissedEvent(t *testing.T, s *zkserver.Server) {
 	link := linkTo(t, s.Addrs()[0])
 	root := rootFor(t)
-	holder := newSession(t, s, root, 20*time.Second)
+	holder := newSession(t, s, root, quiet.TTL)
 	entered := enter(t, holder, lockQueue("watched"), []byte("old"))
 	updated, err := holder.Update(testCtx(t), entered, []byte("new"))
 	require.NoError(t, err)
 
-	waiter := newSessionAt(t, []string{link.Addr()}, root, 20*time.Second)
+	waiter := newSessionAt(t, []string{link.Addr()}, root, quiet.TTL)
 	key := watchKey{watchData, queueDir(root, "watched") + "/" + entered.ID}
 	setDeadWatch := func(version uint64) {
 		w := newWatch(key)
@@ -322,12 +328,13 @@ func testAwaitRecoversFromMissedEvent(t *testing.T, s *zkserver.Server) {
 // TestEnterLeavesDivergedServer enters queues through a server that has lost transactions, so it either omits the new
 // node from listings or never replies. The session must switch servers without leaving a stray node.
 func TestEnterLeavesDivergedServer(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	s := zkserver.Start(t, 3)
 	root := rootFor(t)
 	leader := s.Leader(t)
 	victim := (leader + 1) % 3
-	healthy := newSession(t, s, root, 20*time.Second)
+	healthy := newSession(t, s, root, quiet.TTL)
 	s.Kill(t, victim)
 	q := lockQueue("hot")
 	own := enter(t, healthy, q, nil)
@@ -341,7 +348,7 @@ func TestEnterLeavesDivergedServer(t *testing.T) {
 
 func checkEnterOnDivergedServer(t *testing.T, s *zkserver.Server, healthy *store, victim, leader int, q driver.Queue) {
 	root := healthy.opts.Root
-	o, err := (&Options{Root: root, TTL: 20 * time.Second}).withDefaults(DefaultDialTTL)
+	o, err := (&Options{Root: root, TTL: quiet.RealTimeTTL}).withDefaults(DefaultDialTTL)
 	require.NoError(t, err)
 	st := newStore(nil, []string{s.Addrs()[victim], s.Addrs()[leader]}, o)
 	st.orderServers = slices.Clone

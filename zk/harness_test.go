@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -28,6 +29,7 @@ import (
 // session passwords.
 type harness struct {
 	*zkserver.Server
+	quiet.Notifier
 	useOpen bool // create clients with Open instead of Dial
 	admin   *gozk.Conn
 	next    atomic.Int64
@@ -53,6 +55,7 @@ func newHarness(t testing.TB, n int) *harness {
 // connect returns a go-zookeeper connection that is closed when the test ends.
 func connect(t testing.TB, addrs []string, timeout time.Duration) *gozk.Conn {
 	t.Helper()
+	quiet.CheckTTL(t, timeout)
 	conn, events, err := gozk.Connect(addrs, timeout, gozk.WithLogger(log.New(io.Discard, "", 0)), gozk.WithDialer(Dialer(timeout)))
 	require.NoError(t, err)
 	t.Cleanup(func() {
@@ -66,7 +69,7 @@ func connect(t testing.TB, addrs []string, timeout time.Duration) *gozk.Conn {
 
 func connectTo(t testing.TB, s *zkserver.Server) *gozk.Conn {
 	t.Helper()
-	return connect(t, s.Addrs(), 20*time.Second)
+	return connect(t, s.Addrs(), quiet.SessionTTL(t, 0))
 }
 
 func (h *harness) link(t testing.TB, addr string) *faultlink.Link {
@@ -125,11 +128,11 @@ func (h *harness) Open(t testing.TB, o recipetest.Options) *recipes.Client {
 	if o.Link != nil {
 		addrs = []string{o.Link.(suiteLink).Addr()}
 	}
-	opts := withLongTimeouts(&Options{Root: o.Root, TTL: o.TTL})
+	opts := withLongTimeouts(&Options{Root: o.Root, TTL: quiet.SessionTTL(t, o.TTL)})
 	opts.Client.Owner.Label = o.Label
 	opts.Client.Trace = o.Trace
 	if h.useOpen {
-		c, err := Open(testCtx(t), connect(t, addrs, o.TTL), opts)
+		c, err := Open(testCtx(t), connect(t, addrs, opts.TTL), opts)
 		require.NoError(t, err)
 		return c
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/kdcserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -82,6 +83,7 @@ func (r realm) testKDCOutage(t *testing.T) {
 
 // testExpiry restarts the server after the tickets from a keytab and from a credential cache have expired.
 func (r realm) testExpiry(t *testing.T) {
+	tier.RealTime(t)
 	var c *recipes.Client
 	var hold *recipes.Hold
 	cache, warnings := tempFile(t, ""), make(chan string, 1)

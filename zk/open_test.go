@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
@@ -32,7 +33,7 @@ func awaitChildren(t *testing.T, conn *gozk.Conn, path string, want int) {
 func testOpenCloseKeepsUserSession(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	conn := connectTo(t, s)
-	c, err := Open(testCtx(t), conn, &Options{Root: root, TTL: 20 * time.Second})
+	c, err := Open(testCtx(t), conn, &Options{Root: root, TTL: quiet.TTL})
 	require.NoError(t, err)
 	mine := create(t, conn, root+"-mine", nil, gozk.FlagEphemeral, gozk.WorldACL(gozk.PermAll))
 
@@ -53,7 +54,7 @@ func testOpenCloseKeepsUserSession(t *testing.T, s *zkserver.Server) {
 	require.NoError(t, err)
 	require.Empty(t, children)
 
-	c, err = Open(testCtx(t), conn, &Options{Root: root, TTL: 20 * time.Second}) // the connection is reusable
+	c, err = Open(testCtx(t), conn, &Options{Root: root, TTL: quiet.TTL}) // the connection is reusable
 	require.NoError(t, err)
 	require.NoError(t, lock(t, c, "held").Unlock(testCtx(t)))
 	require.NoError(t, c.Close())
@@ -62,7 +63,7 @@ func testOpenCloseKeepsUserSession(t *testing.T, s *zkserver.Server) {
 // testOpenFailsAfterConnCloses closes the user's connection before the client.
 func testOpenFailsAfterConnCloses(t *testing.T, s *zkserver.Server) {
 	conn := connectTo(t, s)
-	c, err := Open(testCtx(t), conn, withLongTimeouts(&Options{Root: rootFor(t)}))
+	c, err := Open(testCtx(t), conn, withLongTimeouts(&Options{Root: rootFor(t), TTL: quiet.TTL}))
 	require.NoError(t, err)
 	hold := lock(t, c, "held")
 	conn.Close()
@@ -96,8 +97,8 @@ func openViaLink(t *testing.T, s *zkserver.Server, root string) (*faultlink.Link
 			handshakes <- body
 		}
 	})
-	conn := connect(t, []string{link.Addr()}, 20*time.Second)
-	c, err := Open(testCtx(t), conn, &Options{Root: root, TTL: 20 * time.Second})
+	conn := connect(t, []string{link.Addr()}, quiet.TTL)
+	c, err := Open(testCtx(t), conn, &Options{Root: root, TTL: quiet.TTL})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return link, conn, c, handshakes
@@ -106,7 +107,7 @@ func openViaLink(t *testing.T, s *zkserver.Server, root string) (*faultlink.Link
 // openStore returns a store on a user's connection.
 func openStore(t *testing.T, user *gozk.Conn, root string) *store {
 	t.Helper()
-	o, err := (&Options{Root: root, TTL: 20 * time.Second}).withDefaults(DefaultOpenTTL)
+	o, err := (&Options{Root: root, TTL: quiet.TTL}).withDefaults(DefaultOpenTTL)
 	require.NoError(t, err)
 	st := newStore(&conn{lib: user}, nil, o)
 	t.Cleanup(func() { require.NoError(t, st.Close()) })
@@ -207,11 +208,12 @@ func testDisconnectIsLoss(t *testing.T, s *zkserver.Server) {
 
 // testOpenRechecksMissedWatch waits with a watch that misses a deletion, as can happen during a brief disconnect.
 func testOpenRechecksMissedWatch(t *testing.T, s *zkserver.Server) {
+	tier.RealTime(t)
 	root := rootFor(t)
-	st := openStore(t, connectTo(t, s), root)
+	st := openStore(t, connect(t, s.Addrs(), quiet.TTL), root)
 	opened, err := st.Connect(testCtx(t))
 	require.NoError(t, err)
-	waiter, holder := opened.(*session), newSession(t, s, root, 20*time.Second)
+	waiter, holder := opened.(*session), newSession(t, s, root, quiet.TTL)
 	entered := enter(t, holder, lockQueue("held"), nil)
 	dead := newWatch(watchKey{watchData, queueDir(root, "held") + "/" + entered.ID})
 	dead.stat = &gozk.Stat{Mzxid: int64(entered.Version)}
@@ -225,6 +227,7 @@ func testOpenRechecksMissedWatch(t *testing.T, s *zkserver.Server) {
 }
 
 func TestDialerAbandonsUnresponsiveServer(t *testing.T) {
+	tier.RealTime(t)
 	tier.Long(t)
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")

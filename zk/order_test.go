@@ -21,6 +21,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
@@ -48,7 +49,7 @@ func eachConnection(t *testing.T, test func(t *testing.T, open func(addr string,
 	t.Run("Open", func(t *testing.T) {
 		t.Parallel()
 		test(t, func(addr string, o Options) *recipes.Client {
-			o.TTL = 20 * time.Second
+			o.TTL = quiet.TTL
 			c, err := Open(testCtx(t), connect(t, []string{addr}, o.TTL), withLongTimeouts(&o))
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, c.Close()) })
@@ -195,7 +196,7 @@ func testListBusyQueue(t *testing.T, s *zkserver.Server) {
 					assert.NoError(t, admin.Delete(path, anyVersion))
 				}
 			})
-			st := newSessionAt(t, []string{proxy}, root, waitTimeout).store
+			st := newSessionAt(t, []string{proxy}, root, quiet.TTL).store
 			entries, err := st.List(testCtx(t), driver.Scope{Space: driver.SpaceLock, Name: "job"})
 			require.NoError(t, err)
 			require.Len(t, entries, 1)
@@ -268,7 +269,7 @@ func testTokenAfterLostCreateReply(t *testing.T, s *zkserver.Server) {
 // testUpdateAfterUnknownWrite updates an entry whose version was changed by a write whose reply was lost.
 func testUpdateAfterUnknownWrite(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	sess, admin := newSession(t, s, root, waitTimeout), connectTo(t, s)
+	sess, admin := newSession(t, s, root, quiet.TTL), connectTo(t, s)
 	own := enter(t, sess, lockQueue("job"), []byte("old"))
 	path := queueDir(root, "job") + "/" + own.ID
 	for _, value := range []string{"same", "other"} {
@@ -316,7 +317,7 @@ func testNameNotReused(t *testing.T, s *zkserver.Server) {
 		}
 	})
 	link := linkTo(t, proxy)
-	sess := newSessionAt(t, []string{link.Addr()}, root, waitTimeout)
+	sess := newSessionAt(t, []string{link.Addr()}, root, quiet.TTL)
 	link.LoseReply()
 	own := enter(t, sess, lockQueue("job"), nil)
 	require.Len(t, removed, 1)
@@ -330,7 +331,7 @@ func testRevisionIsCzxid(t *testing.T, s *zkserver.Server) {
 	q := lockQueue("job")
 	var all errgroup.Group
 	for range 8 {
-		sess := newSession(t, s, root, 20*time.Second)
+		sess := newSession(t, s, root, quiet.TTL)
 		all.Go(func() error {
 			for range 20 {
 				own, _, err := sess.Enter(testCtx(t), q, nil)
@@ -355,7 +356,7 @@ func testRevisionIsCzxid(t *testing.T, s *zkserver.Server) {
 // the front only if its node still exists, even if a reconnect has ended the watch on that node.
 func testFastHandoffChecksOwnNode(t *testing.T, s *zkserver.Server) {
 	root, q := rootFor(t), lockQueue("job")
-	holder, waiter := newSession(t, s, root, 20*time.Second), newSession(t, s, root, 20*time.Second)
+	holder, waiter := newSession(t, s, root, quiet.TTL), newSession(t, s, root, quiet.TTL)
 	dir, err := waiter.store.dir(q)
 	require.NoError(t, err)
 	waiter.zk.handoffs.acquired = map[string]time.Time{}

@@ -16,7 +16,7 @@ import (
 func TestRegisterContainers(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t, 1)
-	c := dial(t, "zk://"+h.links[0].Addr(), &Options{Root: "/containers", TTL: waitTimeout})
+	c := dial(t, "zk://"+h.links[0].Addr(), &Options{Root: "/containers"})
 	const space = "/containers/register"
 	store := func(t *testing.T, name string) recipes.Snapshot[int] {
 		r, err := recipes.NewRegister[int](c, name)
@@ -45,7 +45,7 @@ func TestRegisterContainers(t *testing.T) {
 		require.Empty(t, children(t, space))
 	})
 	t.Run("Once", func(t *testing.T) {
-		c := dial(t, "zk://"+h.links[0].Addr(), &Options{Root: "/keys", TTL: waitTimeout})
+		c := dial(t, "zk://"+h.links[0].Addr(), &Options{Root: "/keys"})
 		once, err := recipes.NewOnce[int](c, "pay", &recipes.OnceOptions{Retention: time.Hour})
 		require.NoError(t, err)
 		_, err = once.Do(testCtx(t), "key", func(context.Context, *recipes.Hold) (int, error) { return 1, nil })

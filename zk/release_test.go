@@ -13,6 +13,8 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/recipetest"
@@ -50,7 +52,7 @@ func TestHistoryEndings(t *testing.T) {
 	operator := dial(t, url, nil)
 	past, _ := recipetest.Follow(t, operator, recipes.Position{})
 	open := func(t *testing.T) *recipes.Client {
-		c, err := Open(testCtx(t), connectTo(t, h.Server), withLongTimeouts(&Options{Root: root, TTL: 20 * time.Second}))
+		c, err := Open(testCtx(t), connectTo(t, h.Server), withLongTimeouts(&Options{Root: root, TTL: quiet.TTL}))
 		require.NoError(t, err)
 		t.Cleanup(func() { c.Close() })
 		return c
@@ -82,7 +84,7 @@ func TestHistoryEndings(t *testing.T) {
 		})
 	}
 	run("UpdatedThenLost", recipes.EndSession, func(t *testing.T, name string) func() error {
-		sess := newSession(t, h.Server, root, 20*time.Second)
+		sess := newSession(t, h.Server, root, quiet.TTL)
 		own := enter(t, sess, lockQueue(name), nil)
 		return func() error {
 			_, err := sess.Update(testCtx(t), own, []byte("{}"))
@@ -114,6 +116,7 @@ func TestHistoryEndings(t *testing.T) {
 		}
 	})
 	run("DetachedExpired", recipes.EndSession, func(t *testing.T, name string) func() error {
+		tier.RealTime(t)
 		_, err := dial(t, url, nil).AcquireDetached(testCtx(t), name, 2*time.Second, nil)
 		require.NoError(t, err)
 		return func() error { return lock(t, operator, name).Unlock(testCtx(t)) }

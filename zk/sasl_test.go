@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -46,7 +48,7 @@ func requireAllConnectionsAuthenticate(t *testing.T, s *zkserver.Server, query s
 	link.Observe(func(_ int, _ faultlink.Direction, data []byte) {
 		leaked.CompareAndSwap(false, bytes.Contains(data, []byte("hunter2")))
 	})
-	u, o, err := resolveURL("zk://"+link.Addr()+root+query+"&ttl=10m", nil)
+	u, o, err := resolveURL("zk://"+link.Addr()+root+query+"&ttl="+quiet.TTL.String(), nil)
 	require.NoError(t, err)
 	st := newTestStore(t, u.Servers, o)
 	sess, err := st.Connect(testCtx(t))
@@ -73,7 +75,7 @@ func requireAllConnectionsAuthenticate(t *testing.T, s *zkserver.Server, query s
 // requireHoldSurvives checks that a hold and a waiter's watch outlast a disruption.
 func requireHoldSurvives(t *testing.T, url string, disrupt func()) {
 	t.Helper()
-	holder, waiter := dial(t, url+"&ttl=2m", nil), dial(t, url+"&ttl=2m", nil)
+	holder, waiter := dial(t, url, nil), dial(t, url, nil)
 	hold := lock(t, holder, "job")
 	acquired, m := make(chan error, 1), mutexOf(t, waiter, "job")
 	go func() {
@@ -112,6 +114,7 @@ func TestSASLDigest(t *testing.T) {
 		requireDialError(t, url+as("cy", "пароль"), recipes.ErrDenied, "ACL")
 	})
 	t.Run("LostRepliesLetTheSessionExpire", func(t *testing.T) {
+		tier.RealTime(t)
 		link, root := linkTo(t, addr), rootFor(t)
 		u, o, err := resolveURL("zk://"+link.Addr()+root+ann+"&ttl=3s", nil)
 		require.NoError(t, err)

@@ -1,6 +1,7 @@
 package zk
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -11,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -120,17 +123,16 @@ func withLongTimeouts(opts *Options) *Options {
 	if opts != nil {
 		o = *opts
 	}
-	o.Client.ConnectTimeout = waitTimeout
-	if o.Client.CloseTimeout == 0 {
-		o.Client.CloseTimeout = waitTimeout
-	}
+	o.Client.ConnectTimeout, o.Client.CloseTimeout = quiet.Timeout, cmp.Or(o.Client.CloseTimeout, quiet.Timeout)
 	return &o
 }
 
 // dial returns a client that is closed when the test ends.
 func dial(t testing.TB, url string, opts *Options) *recipes.Client {
 	t.Helper()
-	c, err := Dial(testCtx(t), url, withLongTimeouts(opts))
+	opts = withLongTimeouts(opts)
+	opts.TTL = quiet.DialTTL(t, url, opts.TTL)
+	c, err := Dial(testCtx(t), url, opts)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -174,6 +176,7 @@ func newSessionAt(t testing.TB, servers []string, root string, ttl time.Duration
 // newTestStore returns a store as Dial creates it, which is closed when the test ends.
 func newTestStore(t testing.TB, servers []string, opts Options) *store {
 	t.Helper()
+	opts.TTL = quiet.DialTTL(t, "", opts.TTL)
 	o, err := opts.withDefaults(DefaultDialTTL)
 	require.NoError(t, err)
 	st := newStore(nil, servers, o)
@@ -182,6 +185,7 @@ func newTestStore(t testing.TB, servers []string, opts Options) *store {
 }
 
 func testTTLFollowsGrantedTimeout(t *testing.T, s *zkserver.Server) {
+	tier.RealTime(t)
 	sess := newSession(t, s, rootFor(t), 100*time.Millisecond)
 	require.Equal(t, 2*zkserver.Tick*3/4, sess.TTL(), "the server raises a short timeout")
 	sess = newSession(t, s, rootFor(t), time.Hour)
@@ -190,12 +194,12 @@ func testTTLFollowsGrantedTimeout(t *testing.T, s *zkserver.Server) {
 
 // testDeadlineCountsFromFirstLock takes the first lock on a connection that was opened earlier.
 func testDeadlineCountsFromFirstLock(t *testing.T, s *zkserver.Server) {
-	c := dial(t, urlFor(s, rootFor(t))+"?ttl=20s", nil)
+	c := dial(t, urlFor(s, rootFor(t)), nil)
 	_, err := c.Objects(testCtx(t), recipes.Filter{}) // opens the connection
 	require.NoError(t, err)
 	start := time.Now()
 	hold := lock(t, c, "late")
-	lifetime := effectiveTTL(20*time.Second) * 7 / 8
+	lifetime := effectiveTTL(quiet.TTL) * 7 / 8
 	require.WithinRange(t, hold.Deadline(), start.Add(lifetime), time.Now().Add(lifetime))
 	require.NoError(t, hold.Unlock(testCtx(t)))
 }
@@ -203,7 +207,7 @@ func testDeadlineCountsFromFirstLock(t *testing.T, s *zkserver.Server) {
 // testEqualSequencesOrderedByCzxid gives three nodes the same sequence number, as a server with a full counter does.
 func testEqualSequencesOrderedByCzxid(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	sess := newSession(t, s, root, 10*time.Second)
+	sess := newSession(t, s, root, quiet.TTL)
 	q := lockQueue("same")
 	dir, err := sess.store.dir(q)
 	require.NoError(t, err)
@@ -236,7 +240,7 @@ func testEqualSequencesOrderedByCzxid(t *testing.T, s *zkserver.Server) {
 
 func testCanceledWaitsShareWatch(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	holder, waiter := newSession(t, s, root, 10*time.Second), newSession(t, s, root, 10*time.Second)
+	holder, waiter := newSession(t, s, root, quiet.TTL), newSession(t, s, root, quiet.TTL)
 	q := lockQueue("watched")
 	own := enter(t, holder, q, nil)
 	for range 20 {

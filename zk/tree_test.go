@@ -17,6 +17,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -40,12 +41,14 @@ func testTreeFallsBackOnOldServer(t *testing.T, s *zkserver.Server) {
 
 // testTreeReportsUnreadableEntry creates an unreadable entry while a watch is running.
 func testTreeReportsUnreadableEntry(t *testing.T, s *zkserver.Server) {
+	tier.RealTime(t)
 	root := rootFor(t)
 	c := dial(t, urlFor(s, root), nil)
 	hold := lock(t, c, "job")
 	admin := connectTo(t, s)
 	path := root + "/lock/job/closed-lock-0000000009"
-	for change, err := range c.Watch(testCtx(t), recipes.Filter{}) {
+	ctx := testCtx(t)
+	for change, err := range c.Watch(ctx, recipes.Filter{}) {
 		require.NoError(t, err)
 		require.NotEqual(t, recipes.WatchLost, change.Kind, "%v", change.Err)
 		if change.Kind == recipes.WatchSynced {
@@ -58,6 +61,7 @@ func testTreeReportsUnreadableEntry(t *testing.T, s *zkserver.Server) {
 			break
 		}
 	}
+	require.NoError(t, ctx.Err(), "the watch did not report the entry")
 	require.NoError(t, hold.Unlock(testCtx(t)))
 	require.NoError(t, admin.Delete(path, -1))
 }
@@ -186,7 +190,7 @@ func testTreeConvergesUnderChurn(t *testing.T, s *zkserver.Server) {
 func TestTreeResumesAfterExpiry(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t, 1)
-	c := h.Open(t, recipetest.Options{Root: rootFor(t), TTL: waitTimeout})
+	c := h.Open(t, recipetest.Options{Root: rootFor(t)})
 	defer c.Close()
 	lost := false
 	for change, err := range c.Watch(testCtx(t), recipes.Filter{}) {
@@ -202,11 +206,12 @@ func TestTreeResumesAfterExpiry(t *testing.T) {
 		case change.Kind == recipes.WatchLost:
 			lost = true
 		case change.Kind == recipes.WatchSynced:
-			require.NoError(t, lock(t, c, "job").Unlock(testCtx(t)))
+			lock(t, c, "job") // stays held, because a watch need not report a hold that has already ended
 		case change.Object.Name == "job":
 			return
 		}
 	}
+	t.Fatal("the watch did not report the lock after the expiry")
 }
 
 // testTreeSyncsOverSlowLink starts a watch while a lock's entries are replaced faster than the watch can read them.

@@ -12,8 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -130,6 +132,7 @@ func testResign(t *testing.T, env *suite.Env) {
 }
 
 func testExpiredLeader(t *testing.T, env *suite.Env) {
+	quiet.AwaitsNotice(t, env.Server)
 	var events recipetest.Heard
 	ca := env.Client(t, recipetest.Options{Label: "a", Trace: events.Trace()})
 	a := newElection(t, ca, nil)
@@ -157,6 +160,7 @@ func testExpiredLeader(t *testing.T, env *suite.Env) {
 
 // testLossPrecedesTakeover stalls the leader's link. The leader must detect the loss before the next one is elected.
 func testLossPrecedesTakeover(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	link := env.Server.Link(t)
 	a := newElection(t, env.Client(t, recipetest.Options{TTL: suite.ShortTTL, Link: link}), nil)
 	cb, b := newCandidate(t, env, "b")
@@ -173,6 +177,7 @@ func testLossPrecedesTakeover(t *testing.T, env *suite.Env) {
 }
 
 func testExpiredCandidate(t *testing.T, env *suite.Env) {
+	quiet.AwaitsNotice(t, env.Server)
 	ca, a := newCandidate(t, env, "a")
 	cb, b := newCandidate(t, env, "b")
 	lead := elect(t, a, "")

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -53,6 +54,7 @@ func testRun(t *testing.T, env *suite.Env) {
 
 // testRunAgain checks that Run campaigns again after losing leadership and after the work returns nil.
 func testRunAgain(t *testing.T, env *suite.Env) {
+	quiet.AwaitsNotice(t, env.Server)
 	ca, a := newCandidate(t, env, "a")
 	ctx, cancel := context.WithCancel(testwait.Context(t))
 	var terms []uint64
@@ -119,6 +121,7 @@ func testRunDrains(t *testing.T, env *suite.Env) {
 }
 
 func testRunLost(t *testing.T, env *suite.Env) {
+	quiet.AwaitsNotice(t, env.Server)
 	ca, a := newCandidate(t, env, "a")
 	err := election.Run(testwait.Context(t), a, func(ctx context.Context, _ *election.Lead) error {
 		env.Server.Expire(t, ca.SessionID())

@@ -11,19 +11,19 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// operatorTTL makes a holder notice a probe quickly on stores that deliver it with a renewal.
-const operatorTTL = 3 * suite.ShortTTL
-
+// startOperable starts a process that notices a probe quickly, even on stores that deliver it with a renewal.
 func (f *fleet) startOperable(label string, o job.Options, work workFunc) *process {
 	f.t.Helper()
-	return f.startWith(f.env.Client(f.t, recipetest.Options{Label: label, TTL: operatorTTL}), label, 0, o, work)
+	return f.startWith(f.env.Client(f.t, recipetest.Options{Label: label, TTL: quiet.PromptTTL(f.t, f.env.Server)}), label, 0, o, work)
 }
 
 // runNow requests a manual run and waits for its outcome.
@@ -205,6 +205,7 @@ func testRunNowInterrupted(t *testing.T, env *suite.Env) {
 
 // testRunNowAbandoned checks that a request whose requester is gone neither blocks another request nor runs.
 func testRunNowAbandoned(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f, finish := newFleet(t, env), make(chan struct{})
 	a := f.startOperable("a", job.Options{}, func(ctx context.Context, _ *job.Run) error {
 		select {

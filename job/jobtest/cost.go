@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -20,6 +21,7 @@ const costTTL = 6 * suite.ShortTTL
 // testCost checks that a fleet sends only keep-alives between ticks, and that the cost of a tick does not depend on the
 // number of processes.
 func testCost(t *testing.T, env *suite.Env, limits Limits) {
+	tier.RealTime(t)
 	const processes, ticks = 6, 20
 	f := newFleet(t, env)
 	var first *process

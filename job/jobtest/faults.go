@@ -11,8 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/job"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -43,6 +45,7 @@ func sendCause(cause chan<- error) workFunc {
 }
 
 func testAtMostOnceCrash(t *testing.T, env *suite.Env) {
+	quiet.AwaitsNotice(t, env.Server)
 	f := newFleet(t, env)
 	a := f.start("a", job.Options{}, untilCanceled).waitHolding(1)
 	b := f.start("b", job.Options{}, nil).waitQueued(2)
@@ -115,6 +118,7 @@ func testPanic(t *testing.T, env *suite.Env) {
 // testLossPrecedesTakeover stalls the holder's link during a run. The run's context must be canceled before another
 // process starts the tick.
 func testLossPrecedesTakeover(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f := newFleet(t, env)
 	link := env.Server.Link(t)
 	o := job.Options{Delivery: job.AtLeastOnce}
@@ -141,6 +145,7 @@ func testLossPrecedesTakeover(t *testing.T, env *suite.Env) {
 // testLateRecord loses the lock after a run has completed but before its outcome is recorded. The process must record
 // the outcome later, and must not run the tick again.
 func testLateRecord(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f := newFleet(t, env)
 	link := env.Server.Link(t)
 	c := env.Client(t, recipetest.Options{Label: "a", TTL: suite.ShortTTL, Link: link})
@@ -190,6 +195,7 @@ func testLostReplies(t *testing.T, env *suite.Env) {
 
 // testWaiterExpires checks that a waiter whose session expires rejoins the wait queue, and does not act as the holder.
 func testWaiterExpires(t *testing.T, env *suite.Env) {
+	quiet.AwaitsNotice(t, env.Server)
 	f := newFleet(t, env)
 	a := f.start("a", job.Options{}, nil).waitHolding(1)
 	b := f.start("b", job.Options{}, nil).waitQueued(2)
@@ -315,6 +321,7 @@ func testReleaseRequest(t *testing.T, env *suite.Env) {
 
 // testShutdown cancels Run during a run. The process must keep the lock until the work function returns.
 func testShutdown(t *testing.T, env *suite.Env) {
+	quiet.AwaitsNotice(t, env.Server)
 	f := newFleet(t, env)
 	canceled, proceed := make(chan struct{}), make(chan struct{})
 	a := f.start("a", job.Options{Delivery: job.AtLeastOnce}, func(ctx context.Context, _ *job.Run) error {

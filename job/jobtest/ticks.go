@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/job"
@@ -18,6 +19,7 @@ import (
 
 // testOncePerTick checks that each tick runs exactly once while processes with skewed clocks start, stop and crash.
 func testOncePerTick(t *testing.T, env *suite.Env) {
+	quiet.AwaitsNotice(t, env.Server)
 	f := newFleet(t, env)
 	var procs []*process
 	for i, skew := range []time.Duration{0, 12 * time.Second, -7 * time.Second, 3 * time.Second} {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -53,6 +54,7 @@ func testHoardThenBurst(t *testing.T, env *suite.Env) {
 // testCrashLosesTokens checks that no other process spends a crashed process's tokens, and that those tokens don't
 // block the refill forever.
 func testCrashLosesTokens(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	const burst = 100
 	rate := ratelimit.PerSecond(100)
 	f := newFleet(t, env)
@@ -68,6 +70,7 @@ func testCrashLosesTokens(t *testing.T, env *suite.Env) {
 
 // testPartition checks the upper bound while a partitioned process spends its lease until it expires.
 func testPartition(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	const burst = 300
 	rate := ratelimit.PerSecond(300)
 	f := newFleet(t, env)
@@ -205,6 +208,7 @@ func (f *fleet) spendInBackground(limiters []*ratelimit.Limiter, n int64) (stop 
 
 // testQuietIsNotStarved checks that a process with low demand gets its tokens while others overload the limiter.
 func testQuietIsNotStarved(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f := newFleet(t, env)
 	rate := ratelimit.PerSecond(300)
 	stop := f.spendInBackground(f.joinN(3, options(rate, 300)), 1000)

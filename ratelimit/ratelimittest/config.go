@@ -14,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
@@ -35,6 +36,7 @@ func take(t testing.TB, client *recipes.Client, key string, n int64) ratelimit.D
 // testRateChanges lowers and raises the limit under load. Processes must apply the new limit, and must not spend the
 // tokens that they leased under the old one.
 func testRateChanges(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f := newFleet(t, env)
 	client := env.Client(t, recipetest.Options{})
 	a, b := f.join(options(ratelimit.PerSecond(100_000), 100_000)), f.join(options(ratelimit.PerSecond(100_000), 100_000))

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -15,6 +16,7 @@ import (
 // testCostLeased checks that the number of commits under load depends on the number of processes and periods, and not
 // on the rate.
 func testCostLeased(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	const processes = 4
 	f := newFleet(t, env)
 	o := &ratelimit.Options{

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
@@ -18,6 +19,7 @@ import (
 
 // testConcurrentClose checks that all calls to Close return the same error when tokens can't be returned.
 func testConcurrentClose(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f := newFleet(t, env)
 	o := options(noRefill, 5)
 	o.Timeout = 500 * time.Millisecond

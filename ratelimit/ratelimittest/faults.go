@@ -10,6 +10,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -92,6 +93,7 @@ func outageOptions(policy ratelimit.Unavailable) *ratelimit.Options {
 }
 
 func testOutageClosed(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f := newFleet(t, env)
 	l, link := f.joinWithLink(outageOptions(ratelimit.FailClosed))
 	startOutage(t, f, l, link)
@@ -105,6 +107,7 @@ func testOutageClosed(t *testing.T, env *suite.Env) {
 }
 
 func testOutageOpen(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f := newFleet(t, env)
 	l, link := f.joinWithLink(outageOptions(ratelimit.FailOpen))
 	startOutage(t, f, l, link)
@@ -120,6 +123,7 @@ func testOutageOpen(t *testing.T, env *suite.Env) {
 }
 
 func testOutageDecay(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f := newFleet(t, env)
 	l, link := f.joinWithLink(outageOptions(ratelimit.Decay))
 	startOutage(t, f, l, link)

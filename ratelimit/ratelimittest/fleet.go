@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/ratelimit"
@@ -72,7 +73,7 @@ func (f *fleet) joinWithClient(client *recipes.Client, o *ratelimit.Options) *ra
 func (f *fleet) joinWithLink(o *ratelimit.Options) (*ratelimit.Limiter, recipetest.Link) {
 	f.t.Helper()
 	link := f.env.Server.Link(f.t)
-	client := f.env.Client(f.t, recipetest.Options{Link: link, TTL: suite.LongTTL})
+	client := f.env.Client(f.t, recipetest.Options{Link: link, TTL: quiet.TTL})
 	return f.joinWithClient(client, o), link
 }
 

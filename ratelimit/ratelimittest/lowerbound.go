@@ -15,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
@@ -42,6 +43,7 @@ func testPageLoad(t *testing.T, env *suite.Env) {
 
 // testRoundRobinRefills spreads a slow client over several processes, for several times the burst.
 func testRoundRobinRefills(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	for _, mode := range modes {
 		f := newFleet(t, env)
 		o := options(ratelimit.PerSecond(100), 4)
@@ -58,6 +60,7 @@ func testRoundRobinRefills(t *testing.T, env *suite.Env) {
 
 // testRetryAfter checks that a refused client that waits for RetryAfter is admitted by another process.
 func testRetryAfter(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f := newFleet(t, env)
 	o := options(ratelimit.PerSecond(2), 2)
 	limiters := f.joinN(2, o)
@@ -74,6 +77,7 @@ func testRetryAfter(t *testing.T, env *suite.Env) {
 
 // testGeneratedTraces compares the limiter with an ideal one.
 func testGeneratedTraces(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	configs := []ratelimit.Config{
 		{Rate: ratelimit.PerSecond(100), Burst: 100},
 		{Rate: ratelimit.PerSecond(20), Burst: 20},

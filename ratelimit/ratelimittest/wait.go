@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -162,6 +163,7 @@ func testReserveAndCancel(t *testing.T, env *suite.Env) {
 
 // testOutageWait checks that Wait blocks during an outage and succeeds once the store is reachable.
 func testOutageWait(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	f := newFleet(t, env)
 	o := options(ratelimit.PerSecond(1000), 10)
 	o.Timeout = 100 * time.Millisecond
@@ -184,6 +186,7 @@ func testOutageWait(t *testing.T, env *suite.Env) {
 
 // testSlowStore checks that waiters get their tokens from a store that is slower than Options.Timeout.
 func testSlowStore(t *testing.T, env *suite.Env) {
+	tier.RealTime(t)
 	client := env.Client(t, recipetest.Options{})
 	for _, mode := range modes {
 		o := options(ratelimit.PerSecond(1000), 10)

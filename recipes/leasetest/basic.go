@@ -13,8 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -59,7 +61,7 @@ func testContenders(t *testing.T, env *testEnv) {
 	contenders, each := soak.Or(20, 100), soak.Or(3, 10)
 	locks := make([]Mutex, contenders)
 	for i := range clients {
-		c := env.client(t, Options{TTL: waitTimeout, Poll: 50 * time.Millisecond})
+		c := env.client(t, Options{Poll: 50 * time.Millisecond})
 		for j := i; j < contenders; j += clients {
 			locks[j] = env.mutex(t, c, "counter")
 		}
@@ -135,7 +137,7 @@ func testWakes(t *testing.T, env *testEnv) {
 func testTokens(t *testing.T, env *testEnv) {
 	last := uint64(0)
 	for range 3 {
-		c := env.server.Open(t, Options{TTL: longTTL})
+		c := env.server.Open(t, Options{TTL: quiet.TTL})
 		m := env.mutex(t, c, "tokens")
 		for range 3 {
 			h := lock(t, m)
@@ -262,7 +264,8 @@ func testUnlockTwice(t *testing.T, env *testEnv) {
 }
 
 func testHoldTimes(t *testing.T, env *testEnv) {
-	c := env.client(t, Options{})
+	tier.RealTime(t)
+	c := env.client(t, Options{TTL: quiet.TTL})
 	withMin, err := c.Mutex(env.prefix+"min-hold", &recipes.LeaseMutexOptions{MinHold: 300 * time.Millisecond})
 	require.NoError(t, err)
 	start := time.Now()
@@ -278,6 +281,7 @@ func testHoldTimes(t *testing.T, env *testEnv) {
 }
 
 func testPublish(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	c := env.client(t, Options{TTL: keptTTL})
 	published := func() string {
 		entries := env.object(t, c, "published").Entries
@@ -355,7 +359,7 @@ func testObjects(t *testing.T, env *testEnv) {
 }
 
 func testClose(t *testing.T, env *testEnv) {
-	c := env.server.Open(t, Options{TTL: longTTL})
+	c := env.server.Open(t, Options{TTL: quiet.TTL})
 	other := env.client(t, Options{})
 	h := lock(t, env.mutex(t, c, "mine"))
 	foreign := lock(t, env.mutex(t, other, "theirs"))
@@ -375,6 +379,7 @@ func testClose(t *testing.T, env *testEnv) {
 
 // testHeldSinceExcludesWait checks that a listing counts a hold from the acquisition, not from the start of the wait.
 func testHeldSinceExcludesWait(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	c := env.client(t, Options{})
 	h := lock(t, env.mutex(t, c, "since"))
 	waiter := lockAsync(testwait.Context(t), env.mutex(t, env.client(t, Options{}), "since"))

@@ -4,11 +4,12 @@ import (
 	"testing"
 
 	"github.com/lockctl/lockctl/internal/testing/detachtest"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // detachingClient opens a client, or skips the test if it does not come from [Fenced] or [Unfenced].
-func (env *testEnv) detachingClient(t *testing.T, link Link) detachtest.Client {
-	c, ok := env.client(t, Options{TTL: detachtest.TTL, Link: link}).(detachtest.Client)
+func (env *testEnv) detachingClient(t *testing.T, o Options) detachtest.Client {
+	c, ok := env.client(t, o).(detachtest.Client)
 	if !ok {
 		t.Skip("the client lacks the methods for detached holds")
 	}
@@ -16,18 +17,19 @@ func (env *testEnv) detachingClient(t *testing.T, link Link) detachtest.Client {
 }
 
 func testDetached(t *testing.T, env *testEnv) {
-	detachtest.Lifecycle(t, env.prefix+"deploy", func() detachtest.Client { return env.detachingClient(t, nil) })
+	detachtest.Lifecycle(t, env.prefix+"deploy", func() detachtest.Client { return env.detachingClient(t, Options{}) })
 }
 
 func testDetachedExpiry(t *testing.T, env *testEnv) {
-	detachtest.Expiry(t, env.prefix, func() detachtest.Client { return env.detachingClient(t, nil) })
+	tier.RealTime(t)
+	detachtest.Expiry(t, env.prefix, func() detachtest.Client { return env.detachingClient(t, Options{TTL: detachtest.TTL}) })
 }
 
 func testDetachedLostReplies(t *testing.T, env *testEnv) {
 	link := env.link(t)
-	detachtest.LostReplies(t, env.prefix+"deploy", env.detachingClient(t, link), link.LoseReply)
+	detachtest.LostReplies(t, env.prefix+"deploy", env.detachingClient(t, Options{Link: link}), link.LoseReply)
 }
 
 func testDetachedIDs(t *testing.T, env *testEnv) {
-	detachtest.IDs(t, env.prefix, func() detachtest.Client { return env.detachingClient(t, nil) })
+	detachtest.IDs(t, env.prefix, func() detachtest.Client { return env.detachingClient(t, Options{}) })
 }

@@ -10,8 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -20,6 +22,7 @@ const keptTTL = 8 * time.Second
 
 // testRenewalKeeps checks that renewals keep a lock held for longer than its TTL.
 func testRenewalKeeps(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	h := lock(t, env.mutex(t, env.client(t, Options{TTL: keptTTL}), "kept"))
 	waiter := lockAsync(testwait.Context(t), env.mutex(t, env.client(t, Options{Poll: 50 * time.Millisecond}), "kept"))
 	select {
@@ -34,6 +37,7 @@ func testRenewalKeeps(t *testing.T, env *testEnv) {
 
 // testBroken checks that a broken lease is not renewed after another client has acquired the lock.
 func testBroken(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	c, other := env.client(t, Options{TTL: keptTTL}), env.client(t, Options{})
 	h := lock(t, env.mutex(t, c, "broken"))
 	entry := env.object(t, other, "broken").Entries[0]
@@ -67,6 +71,7 @@ func testBreakTouchesNoOther(t *testing.T, env *testEnv) {
 
 // testLossComesFirst checks that a stalled holder's context is canceled before another client acquires the lock.
 func testLossComesFirst(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	for name, stall := range map[string]func(Link){
 		"requests": Link.StallRequests, "replies": Link.StallReplies, "both": Link.StallBoth,
 	} {
@@ -91,12 +96,13 @@ func testLossComesFirst(t *testing.T, env *testEnv) {
 // testTryLockAfterDeath checks that a dead holder's lock can be taken over by clients that each try only once, as
 // cron jobs do.
 func testTryLockAfterDeath(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.link(t)
 	dead := lock(t, env.mutex(t, env.client(t, Options{TTL: shortTTL, Link: link}), "dead"))
 	link.StallBoth()
 	testwait.Await(t, dead.Context().Done(), "the loss")
 	testwait.Eventually(t, "a new client to get the lock", func() bool {
-		c := env.server.Open(t, Options{TTL: longTTL})
+		c := env.server.Open(t, Options{TTL: quiet.RealTimeTTL})
 		defer func() { require.NoError(t, c.Close()) }()
 		_, err := tryLock(t, env.mutex(t, c, "dead"))
 		return err == nil
@@ -105,6 +111,7 @@ func testTryLockAfterDeath(t *testing.T, env *testEnv) {
 
 // testShortStall checks that a hold survives a stall that delays a renewal but is shorter than the TTL.
 func testShortStall(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.link(t)
 	h := lock(t, env.mutex(t, env.client(t, Options{TTL: keptTTL, Link: link}), "stalled"))
 	before := h.Deadline()
@@ -153,7 +160,7 @@ func testLostReplyThenCancel(t *testing.T, env *testEnv) {
 func testLostReplyThenClose(t *testing.T, env *testEnv) {
 	for name, cancelFirst := range map[string]bool{"given up": true, "waiting": false} {
 		link := env.link(t)
-		c := env.client(t, Options{TTL: time.Hour, Link: link})
+		c := env.client(t, Options{Link: link})
 		m := env.mutex(t, c, name)
 		unlock(t, lock(t, m))
 		link.StallReplies()
@@ -224,6 +231,7 @@ func testLostReplyToUnlock(t *testing.T, env *testEnv) {
 
 // testLostReplyToRenewal checks that a hold survives a lost reply to a renewal.
 func testLostReplyToRenewal(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.link(t)
 	h := lock(t, env.mutex(t, env.client(t, Options{TTL: keptTTL, Link: link}), "renewal"))
 	for range 2 {
@@ -243,6 +251,7 @@ func waitForRenewal(t *testing.T, h Hold, before time.Time) {
 
 // testUnlockAfterLoss checks that unlocking an expired hold does not affect the next holder.
 func testUnlockAfterLoss(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.link(t)
 	h := lock(t, env.mutex(t, env.client(t, Options{TTL: shortTTL, Link: link}), "late"))
 	link.StallRequests()
@@ -261,6 +270,7 @@ func testUnlockAfterLoss(t *testing.T, env *testEnv) {
 // testRestart restarts the server under a holder and a waiter. The lease either survives or expires, and the waiter
 // must acquire the lock in both cases.
 func testRestart(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	c := env.client(t, Options{TTL: shortTTL})
 	h := lock(t, env.mutex(t, c, "restart"))
 	waiter := lockAsync(testwait.Context(t), env.mutex(t, env.client(t, Options{}), "restart"))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/testing/detachtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -48,7 +49,7 @@ func (o Options) Lease() recipes.LeaseOptions {
 	lease.Client.Owner.Label = o.Label
 	lease.Client.Trace = o.Trace
 	if o.Link == nil {
-		lease.Client.ConnectTimeout, lease.Client.CloseTimeout = waitTimeout, waitTimeout
+		lease.Client.ConnectTimeout, lease.Client.CloseTimeout = quiet.Timeout, quiet.Timeout
 	}
 	return lease
 }

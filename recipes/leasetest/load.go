@@ -7,11 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 // testOwnLoad checks that a client keeps its locks while its own waiters and listings saturate its connections.
 func testOwnLoad(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	const ttl = keptTTL
 	waiters := 100
 	if limited, ok := env.server.(interface{ MaxWaiters() int }); ok { // the load must not saturate the server itself

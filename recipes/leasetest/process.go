@@ -17,9 +17,11 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/wallclock"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -233,6 +235,7 @@ func (c *child) call(t testing.TB, req request) response {
 
 // testClocks checks that waiting, acquiring and renewing work in processes whose wall clocks are off by an hour.
 func testClocks(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	if !wallclock.Supported() {
 		t.Skip(wallclock.ErrUnsupported)
 	}
@@ -281,7 +284,7 @@ func testProcesses(t *testing.T, env *testEnv) {
 	require.NoError(t, os.WriteFile(file, []byte("0 0\n"), 0o600))
 	var children []*child
 	for range processes {
-		children = append(children, env.startChild(t, request{TTL: waitTimeout, Poll: 20 * time.Millisecond}))
+		children = append(children, env.startChild(t, request{TTL: quiet.TTL, Poll: 20 * time.Millisecond}))
 	}
 	for _, c := range children {
 		c.send(t, request{Command: "count", Name: env.prefix + "processes", File: file, Times: each})

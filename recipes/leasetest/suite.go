@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
@@ -19,7 +20,6 @@ import (
 )
 
 const (
-	longTTL     = suite.LongTTL
 	shortTTL    = 2 * suite.ShortTTL // leaves room for a busy machine to delay a renewal
 	expiringTTL = suite.ShortTTL     // for leases that should expire quickly
 	waitTimeout = testwait.Timeout
@@ -148,9 +148,7 @@ func newTestEnv(s Server, name string) *testEnv {
 // client opens a client. A cleanup closes it, and fails the test if Close returns an error.
 func (env *testEnv) client(t testing.TB, o Options) Client {
 	t.Helper()
-	if o.TTL == 0 {
-		o.TTL = longTTL
-	}
+	o.TTL = quiet.SessionTTL(t, o.TTL)
 	c := env.server.Open(t, o)
 	t.Cleanup(func() {
 		if o.Link != nil {

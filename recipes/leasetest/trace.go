@@ -7,11 +7,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
 func testTrace(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	var events recipetest.Heard
 	c, other := env.client(t, Options{Trace: events.Trace(), TTL: shortTTL}), env.client(t, Options{})
 	if p, ok := c.(interface {

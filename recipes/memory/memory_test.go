@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -53,6 +54,7 @@ func TestInvalidOptions(t *testing.T) {
 // harness implements recipetest.Server.
 type harness struct {
 	simtime.InProcess
+	quiet.Notifier
 	server *memory.Server
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -229,6 +230,7 @@ func testStaleHold(t *testing.T, env *testEnv) {
 }
 
 func testHoldOutlivesWaitingContext(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	c := env.client(t, Options{TTL: shortTTL})
 	type key struct{}
 	ctx, cancel := context.WithCancel(context.WithValue(context.Background(), key{}, "value"))

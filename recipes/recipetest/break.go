@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -32,7 +34,7 @@ func requireBrokenBy(t testing.TB, err error, name, label, why string) {
 }
 
 func testBreak(t *testing.T, env *testEnv) {
-	holder, next := env.client(t, Options{TTL: mediumTTL}), env.client(t, Options{})
+	holder, next := env.client(t, Options{TTL: quiet.PromptTTL(t, env.server)}), env.client(t, Options{})
 	operator := env.client(t, Options{Label: "operator"})
 	other := lock(t, mutex(t, holder, "break/other"))
 	hold := lock(t, mutex(t, holder, "break"))
@@ -98,6 +100,7 @@ func testBreakUnreachable(t *testing.T, env *testEnv) {
 // testHolderNoticesMissedBreak breaks a lock with a client that is gone, along with its notice, before the holder
 // reconnects.
 func testHolderNoticesMissedBreak(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.server.Link(t)
 	holder, operator := env.client(t, Options{Link: link}), env.open(t)
 	hold := lock(t, mutex(t, holder, "break"))
@@ -114,6 +117,7 @@ func testHolderNoticesMissedBreak(t *testing.T, env *testEnv) {
 // testHolderNoticesRemoval removes entries without a notice. By the time of the second removal, the client has verified
 // its holds, and there are enough of them for a driver to rely on a watch.
 func testHolderNoticesRemoval(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	c := env.client(t, Options{TTL: 2 * mediumTTL})
 	holds := make([]*recipes.Hold, driver.MaxBatch+10)
 	for i := range holds {

@@ -10,16 +10,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// costTTL is for tests that count requests. A client verifies each hold that is older than an eighth of its TTL, which
-// would add to the counts. That eighth must therefore outlast a whole test on a busy machine.
-const costTTL = 10 * time.Minute
-
 func testCostOfCycle(t *testing.T, env *testEnv) {
 	const cycles = 30
-	m := mutex(t, env.client(t, Options{TTL: costTTL}), "cost")
+	m := mutex(t, env.client(t, Options{}), "cost")
 	unlock(t, lock(t, m)) // opens the session and creates any persistent nodes
 	env.waitForIdle(t)
 	before, start := env.server.Cost(t), time.Now()
@@ -56,12 +54,12 @@ func (env *testEnv) waitForIdle(t *testing.T) {
 	})
 }
 
-// waitForVerification is like waitForIdle, but first lets clients with the default TTL verify their holds, which they do
-// once. A driver that polls does that as part of each renewal.
+// waitForVerification is like waitForIdle, but first lets the clients of a real-time test verify their holds, which they
+// do once. A driver that polls does that as part of each renewal.
 func (env *testEnv) waitForVerification(t *testing.T) {
 	t.Helper()
 	if env.limits.PollInterval == 0 {
-		time.Sleep(longTTL / 2) // the age of a hold is what triggers it
+		time.Sleep(quiet.RealTimeTTL / 2) // the age of a hold is what triggers it
 	}
 	env.waitForIdle(t)
 }
@@ -88,8 +86,8 @@ func (env *testEnv) waitForCommits(t *testing.T, before Cost, commits int) {
 func testCostOfWakeUp(t *testing.T, env *testEnv) {
 	const waiters, writes = 100, 2
 	const recheckReads, recheckWatches = 5, 3 // for a waiter to find that it is still blocked, and resume waiting
-	first := env.client(t, Options{TTL: costTTL})
-	clients := []*recipes.Client{first, env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})}
+	first := env.client(t, Options{})
+	clients := []*recipes.Client{first, env.client(t, Options{}), env.client(t, Options{})}
 	hold := lock(t, mutex(t, first, "wake"))
 	ctx, cancel := context.WithCancel(context.Background())
 	granted := make(chan *recipes.Hold, waiters)
@@ -136,6 +134,7 @@ func testCostOfWakeUp(t *testing.T, env *testEnv) {
 }
 
 func testCostOfIdling(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "idle"))
 	waiter := lockAsync(context.Background(), mutex(t, b, "idle"))

@@ -9,29 +9,32 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/detachtest"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
-func (env *testEnv) detachingClients(t *testing.T) func() detachtest.Client {
-	return func() detachtest.Client { return env.client(t, Options{TTL: detachtest.TTL}) }
+func (env *testEnv) detachingClients(t *testing.T, o Options) func() detachtest.Client {
+	return func() detachtest.Client { return env.client(t, o) }
 }
 
 func testDetached(t *testing.T, env *testEnv) {
-	detachtest.Lifecycle(t, "deploy", env.detachingClients(t))
+	detachtest.Lifecycle(t, "deploy", env.detachingClients(t, Options{}))
 }
 
 func testDetachedExpiry(t *testing.T, env *testEnv) {
-	detachtest.Expiry(t, "deploy/", env.detachingClients(t))
+	tier.RealTime(t)
+	detachtest.Expiry(t, "deploy/", env.detachingClients(t, Options{TTL: detachtest.TTL}))
 }
 
 func testDetachedLostReplies(t *testing.T, env *testEnv) {
 	link := env.server.Link(t)
-	detachtest.LostReplies(t, "deploy", env.client(t, Options{Link: link, TTL: detachtest.TTL}), link.LoseReply)
+	detachtest.LostReplies(t, "deploy", env.client(t, Options{Link: link}), link.LoseReply)
 }
 
 // testDetachedAmongOthers checks that detached and ordinary holds share one queue and one history, and that detaching does
 // not affect the client's other holds.
 func testDetachedAmongOthers(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	ctx := testContext(t)
 	a, operator := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "operator"})
 	other := lock(t, mutex(t, a, "other"))
@@ -73,7 +76,7 @@ func testDetachedAmongOthers(t *testing.T, env *testEnv) {
 }
 
 func testDetachedIDs(t *testing.T, env *testEnv) {
-	detachtest.IDs(t, "", func() detachtest.Client { return env.client(t, Options{}) })
+	detachtest.IDs(t, "", env.detachingClients(t, Options{}))
 }
 
 // testDetachedCancel checks that a cleanup step evicts its run's waiter from a wait queue and from among the parked waiters.

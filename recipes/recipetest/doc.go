@@ -7,5 +7,6 @@
 //	}
 //
 // Most tests share one server and run in parallel, each under its own root. Tests that restart the server or
-// measure costs start their own.
+// measure costs start their own. Sessions have a TTL of 10 minutes, except in the tests that wait for a renewal or
+// an expiry, which "go test -short" skips.
 package recipetest

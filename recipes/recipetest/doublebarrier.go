@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -141,6 +142,7 @@ func testDoubleBarrierGiveUp(t *testing.T, env *testEnv) {
 
 // testDoubleBarrierDeath expires a participant's session, first while it waits and then after it has entered.
 func testDoubleBarrierDeath(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	ctx := context.Background()
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	ba, bb := doubleBarrier(t, a, "death", 2), doubleBarrier(t, b, "death", 2)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -104,7 +105,7 @@ func testCutWhileWaiting(t *testing.T, env *testEnv) {
 }
 
 func testRestartWhileWaiting(t *testing.T, env *testEnv) {
-	a, b := env.client(t, Options{TTL: restartTTL}), env.client(t, Options{TTL: restartTTL})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "restart"))
 	waiter := lockAsync(context.Background(), mutex(t, b, "restart"))
 	env.waitForEntries(t, a, "restart", 2)
@@ -192,8 +193,8 @@ func testRemovedByHand(t *testing.T, env *testEnv) {
 func testNothingLeft(t *testing.T, env *testEnv) {
 	link := env.server.Link(t)
 	clients := []*recipes.Client{
-		env.server.Open(t, Options{Root: env.root, TTL: longTTL}),
-		env.server.Open(t, Options{Root: env.root, TTL: longTTL, Link: link}),
+		env.server.Open(t, Options{Root: env.root, TTL: quiet.SessionTTL(t, 0)}),
+		env.server.Open(t, Options{Root: env.root, TTL: quiet.SessionTTL(t, 0), Link: link}),
 	}
 	for i, c := range clients {
 		for j := range 5 {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -149,6 +150,7 @@ func (env *testEnv) hasJournal(p *Past) bool { return env.limits.Journal || p.Po
 func (env *testEnv) reportsEndings(p *Past) bool { return env.limits.Endings || env.hasJournal(p) }
 
 func testFollow(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	ctx := testContext(t)
 	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
 	operator := env.client(t, Options{Label: "operator"})

@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -148,7 +150,7 @@ func testFreezeRaces(t *testing.T, env *testEnv) {
 // testFreezeUnreachable checks that a freeze does not wait for a client that is cut off, and binds it all the same.
 func testFreezeUnreachable(t *testing.T, env *testEnv) {
 	link := env.server.Link(t)
-	cutOff, operator := env.client(t, Options{Link: link, TTL: restartTTL}), env.client(t, Options{})
+	cutOff, operator := env.client(t, Options{Link: link}), env.client(t, Options{})
 	m := mutexWith(t, cutOff, "kept", &recipes.MutexOptions{Retain: time.Hour})
 	unlock(t, lock(t, m))
 	link.StallBoth()
@@ -166,6 +168,7 @@ func testFreezeUnreachable(t *testing.T, env *testEnv) {
 
 // testFreezeExpires checks that a freeze outlives its client and ends by itself, for every kind of waiter.
 func testFreezeExpires(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	operator, c := env.open(t), env.client(t, Options{})
 	until := time.Now().Add(8 * time.Second)
 	freeze(t, operator, "ice", &recipes.FreezeOptions{Until: until})
@@ -194,6 +197,7 @@ func testFreezeExpires(t *testing.T, env *testEnv) {
 
 // testFreezeEndsWaits checks how a parked waiter's call can end, and that it leaves nothing behind.
 func testFreezeEndsWaits(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	operator, c := env.client(t, Options{}), env.client(t, Options{})
 	freeze(t, operator, "x", &recipes.FreezeOptions{Reason: "why"})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -214,7 +218,7 @@ func testFreezeEndsWaits(t *testing.T, env *testEnv) {
 	}
 	eventually(t, "the wait to be gone", func() bool { return len(listObjects(t, operator, recipes.Filter{Name: "x"})) == 0 })
 
-	expiring := env.client(t, Options{TTL: mediumTTL})
+	expiring := env.client(t, Options{TTL: quiet.PromptTTL(t, env.server)})
 	waiter := lockAsync(t.Context(), mutex(t, expiring, "x"))
 	waitForParked(t, operator, "x", 1)
 	env.flushRequests(t, expiring)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -141,6 +142,7 @@ func testGroupWatch(t *testing.T, env *testEnv) {
 }
 
 func testGroupLoss(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	ctx := context.Background()
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	ga, gb := group(t, a, "loss"), group(t, b, "loss")

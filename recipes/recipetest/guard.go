@@ -115,7 +115,7 @@ func testGuardTurns(t *testing.T, env *testEnv) {
 // testCostOfGuard checks that a guard adds no requests to a write.
 func testCostOfGuard(t *testing.T, env *testEnv) {
 	g := env.guarder(t)
-	hold := lock(t, mutex(t, env.client(t, Options{TTL: costTTL}), "guard"))
+	hold := lock(t, mutex(t, env.client(t, Options{}), "guard"))
 	require.True(t, g.GuardedWrite(t, "first", hold)) // creates any persistent nodes
 	env.waitForIdle(t)
 	cost := func(written bool) Cost {

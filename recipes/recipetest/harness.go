@@ -56,7 +56,7 @@ type Guarder interface {
 // Options describes a client that the suite needs.
 type Options struct {
 	Root  string         // the client's root; each test has its own
-	TTL   time.Duration  // the session TTL; tests that count requests ask for 10 minutes
+	TTL   time.Duration  // the session TTL; 10 minutes, unless the test needs a renewal or an expiry
 	Label string         // the owner's label
 	Link  Link           // the link to connect through, or nil to connect directly
 	Trace *recipes.Trace // for ClientOptions.Trace; the trace tests are skipped if Open ignores it

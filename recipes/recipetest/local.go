@@ -14,7 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -168,7 +170,7 @@ func testLocalBrokenHeir(t *testing.T, env *testEnv) {
 
 // testLocalLoss expires the holder's session. A local waiter must then acquire the lock with a new entry.
 func testLocalLoss(t *testing.T, env *testEnv) {
-	c := env.client(t, Options{TTL: shortTTL})
+	c := env.client(t, Options{TTL: quiet.PromptTTL(t, env.server)})
 	m := mutex(t, c, "loss")
 	hold := lock(t, m)
 	waiter := lockAsync(context.Background(), m)
@@ -239,7 +241,7 @@ func testCostOfRetain(t *testing.T, env *testEnv) {
 	if holds := env.limits.EntryHolds; holds > 0 {
 		cycles = min(cycles, holds-2) // the last hold of an entry removes it
 	}
-	a, b := env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	m := retainingMutex(t, a, "kept", time.Hour)
 	unlock(t, lock(t, m))
 	env.waitForIdle(t)
@@ -284,6 +286,7 @@ func testRetainTokens(t *testing.T, env *testEnv) {
 // testRetainEnds checks every way in which retention can end: a timeout, a release request, a break, removal of the
 // entry, session expiry and Close.
 func testRetainEnds(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	c, operator := env.client(t, Options{TTL: shortTTL}), env.client(t, Options{})
 	unlock(t, lock(t, retainingMutex(t, c, "time", 50*time.Millisecond)))
 	env.waitForEntries(t, operator, "time", 0)
@@ -346,7 +349,7 @@ func testRetainEnds(t *testing.T, env *testEnv) {
 // testCostOfTurns checks the cost per hold when two clients alternate.
 func testCostOfTurns(t *testing.T, env *testEnv) {
 	const turns = 100
-	clients := []*recipes.Client{env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})}
+	clients := []*recipes.Client{env.client(t, Options{}), env.client(t, Options{})}
 	var grants atomic.Int64
 	alternate := func(n int64) {
 		var wg sync.WaitGroup

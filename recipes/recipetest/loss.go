@@ -12,11 +12,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 func testExpireWhileHolding(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	m := mutex(t, a, "expire")
 	hold := lock(t, m)
@@ -39,6 +42,7 @@ func testExpireWhileHolding(t *testing.T, env *testEnv) {
 }
 
 func testExpireWhileWaiting(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "expire"))
 	waiter := lockAsync(context.Background(), mutex(t, b, "expire"))
@@ -73,6 +77,7 @@ func testExpireBeforeGrant(t *testing.T, env *testEnv) {
 }
 
 func testUnlockAfterLoss(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	hold := lock(t, mutex(t, a, "lost"))
 	next := lockAsync(context.Background(), mutex(t, b, "lost"))
@@ -94,6 +99,7 @@ func testUnlockAfterLoss(t *testing.T, env *testEnv) {
 }
 
 func testRenewalKeeps(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	const ttl = 8 * time.Second // a busy machine can delay a renewal by several seconds without losing the lock
 	hold := lock(t, mutex(t, env.client(t, Options{TTL: ttl}), "renew"))
 	select {
@@ -105,6 +111,7 @@ func testRenewalKeeps(t *testing.T, env *testEnv) {
 
 // testShortStall checks that a hold survives a stall that is shorter than the TTL.
 func testShortStall(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.server.Link(t)
 	c := env.client(t, Options{TTL: 3 * shortTTL, Link: link})
 	hold := lock(t, mutex(t, c, "stall"))
@@ -120,6 +127,7 @@ func testShortStall(t *testing.T, env *testEnv) {
 
 // testSlowConnect checks that Lock succeeds even if opening the session takes longer than the TTL.
 func testSlowConnect(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.server.Link(t)
 	c := env.client(t, Options{TTL: shortTTL, Link: link})
 	link.StallBoth()
@@ -133,6 +141,7 @@ func testSlowConnect(t *testing.T, env *testEnv) {
 // testLossComesFirst checks that a stalled holder's context is canceled before the next waiter acquires the lock. It
 // tries each kind of stall 50 times.
 func testLossComesFirst(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	stalls := []struct {
 		name  string
 		stall func(Link)

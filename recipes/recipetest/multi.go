@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -102,6 +103,7 @@ func testMultiAllOrNothing(t *testing.T, env *testEnv) {
 // testMultiLost expires the session of one lock, first while the Multi is held and then while it waits for another
 // lock.
 func testMultiLost(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	ctx := context.Background()
 	a, b, c := env.client(t, Options{}), env.client(t, Options{}), env.client(t, Options{})
 	m := multi(t, lockers{"1": mutex(t, a, "first"), "2": mutex(t, b, "second")})

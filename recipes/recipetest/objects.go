@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -351,7 +352,7 @@ func testObjectsInternal(t *testing.T, env *testEnv) {
 // restart.
 func testObjectsThroughRestart(t *testing.T, env *testEnv) {
 	ctx := context.Background()
-	c := env.client(t, Options{Label: "a", TTL: restartTTL})
+	c := env.client(t, Options{Label: "a"})
 	obs := env.observe(t)
 	q := workQueue[int](t, c, nil)
 	put(t, q, 1, &recipes.PutOptions{ID: "1"})
@@ -371,6 +372,7 @@ func testObjectsThroughRestart(t *testing.T, env *testEnv) {
 // testCostOfView checks that one watch covers all kinds of objects, and that it sends no requests while nothing
 // changes.
 func testCostOfView(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	c, observer := env.client(t, Options{Label: "a"}), env.client(t, Options{})
 	hold := lock(t, mutex(t, c, "held"))
 	q := workQueue[int](t, c, nil)

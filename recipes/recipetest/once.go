@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -94,6 +95,7 @@ func testOnceRetention(t *testing.T, env *testEnv) {
 // testOnceLoss expires a caller's session during the operation. A second caller then runs it, and both must get the
 // second caller's result.
 func testOnceLoss(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	ctx := context.Background()
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	oa, ob := once(t, a, 0), once(t, b, 0)

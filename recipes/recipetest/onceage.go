@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -63,6 +64,7 @@ func testOnceByAge(t *testing.T, env *testEnv) {
 
 // testOnceExpiry checks that a key runs again after its retention, and that expired results make room for new keys.
 func testOnceExpiry(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	o := onceWith(t, env.client(t, Options{}), recipes.OnceOptions{Retention: time.Second, MaxKeys: 1})
 	start := time.Now()
 	resultOf(t, o, "a", "first")

@@ -74,7 +74,7 @@ func testCostOfOnce(t *testing.T, env *testEnv) {
 				swaps.Add(1)
 			}
 		}}
-		c := env.client(t, Options{TTL: costTTL, Trace: trace})
+		c := env.client(t, Options{Trace: trace})
 		skipWithoutTrace(t, c)
 		o, err := recipes.NewOnce[string](c, fmt.Sprint("keep-", keep), &recipes.OnceOptions{Keep: keep}) //nolint:staticcheck // must keep working
 		require.NoError(t, err)
@@ -84,7 +84,7 @@ func testCostOfOnce(t *testing.T, env *testEnv) {
 		})
 
 		versions := map[uint64]bool{}
-		reader, err := recipes.NewRegisterIn[any](env.client(t, Options{TTL: costTTL}), "result", o.Name())
+		reader, err := recipes.NewRegisterIn[any](env.client(t, Options{}), "result", o.Name())
 		require.NoError(t, err)
 		start, before := time.Now(), swaps.Load()
 		for i := range keep {

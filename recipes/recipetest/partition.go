@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -192,6 +194,7 @@ func testPartitionMismatch(t *testing.T, env *testEnv) {
 // testPartitionLoss stalls a member until its session expires. Its work must be canceled before another member takes
 // over, and it must rejoin afterward.
 func testPartitionLoss(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.server.Link(t)
 	f := newFleet(t)
 	f.join(env.client(t, Options{TTL: mediumTTL, Link: link}), "a")
@@ -214,6 +217,7 @@ func testPartitionLoss(t *testing.T, env *testEnv) {
 // testPartitionExpire checks that a member whose session expires rejoins and regains its shards, and that no other
 // shard moves.
 func testPartitionExpire(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	f := newFleet(t)
 	a := f.join(env.client(t, Options{}), "a")
 	f.waitForBalance("a")

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -153,6 +154,7 @@ func testPartitionInvalid(t *testing.T, env *testEnv) {
 
 // testCostOfPartition checks the cost of moving shards, and that idle members send only renewals.
 func testCostOfPartition(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	f := newFleet(t)
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	unlock(t, lock(t, mutex(t, a, "first"))) // opens the sessions
@@ -231,7 +233,7 @@ func testPartitionMany(t *testing.T, env *testEnv) {
 			return count[name] == n && count[""] == 0
 		})
 	}
-	a, b := env.client(t, Options{TTL: restartTTL}), env.client(t, Options{TTL: restartTTL})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	unlock(t, lock(t, mutex(t, a, "first"))) // opens the sessions
 	unlock(t, lock(t, mutex(t, b, "first")))
 	stopA := join(a, "a")

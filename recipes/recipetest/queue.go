@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -175,6 +177,7 @@ func testQueueOrder(t *testing.T, env *testEnv) {
 }
 
 func testQueueDelay(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	const delay = 300 * time.Millisecond
 	q := workQueue[string](t, env.client(t, Options{}), nil)
 	start := time.Now()
@@ -196,6 +199,7 @@ func testQueueDelay(t *testing.T, env *testEnv) {
 }
 
 func testQueueWorkerDies(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	qa, qb := workQueue[string](t, a, nil), workQueue[string](t, b, nil)
 	id := put(t, qa, "hard", nil)
@@ -217,6 +221,7 @@ func testQueueWorkerDies(t *testing.T, env *testEnv) {
 }
 
 func testQueueDeadLetters(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	ctx := context.Background()
 	c, observer := env.client(t, Options{}), env.client(t, Options{})
 	opts := &recipes.QueueOptions{MaxAttempts: 2}
@@ -409,7 +414,7 @@ func testCostOfQueue(t *testing.T, env *testEnv) {
 	ctx, cancel := context.WithCancel(context.Background())
 	got := make(chan *recipes.Item[int], workers)
 	var wg sync.WaitGroup
-	clients := []*recipes.Client{env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})}
+	clients := []*recipes.Client{env.client(t, Options{}), env.client(t, Options{})}
 	producer := workQueue[int](t, clients[0], nil)
 	put(t, producer, 0, nil)
 	ack(t, take(t, producer)) // creates any persistent nodes

@@ -15,7 +15,7 @@ func testCostOfNeighborQueue(t *testing.T, env *testEnv) {
 		t.Skip("the driver has no watch that covers a prefix")
 	}
 	const puts, slack = 20, 4 // slack allows for occasional requests, such as counting the items
-	producer := env.client(t, Options{TTL: costTTL})
+	producer := env.client(t, Options{})
 	neighbor, err := recipes.NewQueue[int](producer, "neighbor", nil)
 	require.NoError(t, err)
 	requestsOfPuts := func() int {
@@ -28,7 +28,7 @@ func testCostOfNeighborQueue(t *testing.T, env *testEnv) {
 	}
 	alone := requestsOfPuts()
 
-	q := workQueue[int](t, env.client(t, Options{TTL: costTTL}), nil)
+	q := workQueue[int](t, env.client(t, Options{}), nil)
 	put(t, q, 0, nil)
 	ack(t, take(t, q)) // starts the watches
 	worker := takeAsync(q)

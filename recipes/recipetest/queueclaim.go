@@ -25,7 +25,7 @@ func testCostOfItem(t *testing.T, env *testEnv) {
 			sent.Add(1)
 		}
 	}}
-	q := workQueue[int](t, env.client(t, Options{TTL: costTTL, Trace: trace}), nil)
+	q := workQueue[int](t, env.client(t, Options{Trace: trace}), nil)
 	length := 0
 	for _, backlog := range []int{2 * samples, 6 * samples} {
 		for ; length < backlog; length++ {

@@ -7,11 +7,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 // testQueueAckAfterLoss checks that Ack fails for a worker that has not yet detected that its item was redelivered.
 func testQueueAckAfterLoss(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.server.Link(t)
 	a, b := env.client(t, Options{Link: link, TTL: mediumTTL}), env.client(t, Options{})
 	qa, qb := workQueue[string](t, a, nil), workQueue[string](t, b, nil)
@@ -36,6 +38,7 @@ func testQueueAckAfterLoss(t *testing.T, env *testEnv) {
 // testQueueAckAfterAnothersAck checks that a worker whose Ack has an unknown outcome does not mistake another
 // worker's Ack for its own.
 func testQueueAckAfterAnothersAck(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.server.Link(t)
 	a, b := env.client(t, Options{Link: link, TTL: mediumTTL}), env.client(t, Options{})
 	qa, qb := workQueue[string](t, a, nil), workQueue[string](t, b, nil)
@@ -90,7 +93,7 @@ func testQueueLostReply(t *testing.T, env *testEnv) {
 // testQueueSettlesInTheBackground checks that Ack and Return take effect even after their caller has timed out.
 func testQueueSettlesInTheBackground(t *testing.T, env *testEnv) {
 	link := env.server.Link(t)
-	q, other := workQueue[int](t, env.client(t, Options{Link: link, TTL: mediumTTL}), nil), workQueue[int](t, env.client(t, Options{}), nil)
+	q, other := workQueue[int](t, env.client(t, Options{Link: link}), nil), workQueue[int](t, env.client(t, Options{}), nil)
 	put(t, other, 1, nil)
 	put(t, other, 2, nil)
 	done, returned := take(t, q), take(t, q)

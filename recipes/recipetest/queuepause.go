@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -69,6 +70,7 @@ func testQueuePause(t *testing.T, env *testEnv) {
 // testQueuePauseEnds checks that a shortened pause expires, both for a worker that started before the pause and for
 // one that started during it.
 func testQueuePauseEnds(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	const duration = 300 * time.Millisecond
 	ctx := context.Background()
 	a, b := env.client(t, Options{}), env.client(t, Options{})

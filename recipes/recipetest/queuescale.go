@@ -85,11 +85,11 @@ func testCostOfBacklog(t *testing.T, env *testEnv) {
 			lists.Add(1)
 		}
 	}}
-	producer := workQueue[int](t, env.client(t, Options{TTL: costTTL, Trace: trace}), nil)
+	producer := workQueue[int](t, env.client(t, Options{Trace: trace}), nil)
 	var requests []int
 	for _, added := range []int{80, 240} {
 		fillQueue(t, producer, added)
-		c := env.client(t, Options{TTL: costTTL})
+		c := env.client(t, Options{})
 		q := workQueue[int](t, c, nil)
 		item := take(t, q)
 		time.Sleep(slowWork)

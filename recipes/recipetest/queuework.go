@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -89,7 +90,7 @@ func testQueueWorkShutdown(t *testing.T, env *testEnv) {
 
 // testQueueWorkOutlivesSession checks that a lost claim cancels the handler, and that the worker continues.
 func testQueueWorkOutlivesSession(t *testing.T, env *testEnv) {
-	c := env.client(t, Options{TTL: mediumTTL})
+	c := env.client(t, Options{TTL: quiet.PromptTTL(t, env.server)})
 	q := workQueue[int](t, c, nil)
 	put(t, q, 1, nil)
 	ctx, started, result := testContext(t), make(chan struct{}), make(chan error, 1)

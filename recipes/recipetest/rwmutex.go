@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -277,6 +278,7 @@ func testReentry(t *testing.T, env *testEnv) {
 }
 
 func testMinHold(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	const minHold = 400 * time.Millisecond
 	a, b := env.client(t, Options{}), env.client(t, Options{})
 	m := mutexWith(t, a, "min", &recipes.MutexOptions{MinHold: minHold})
@@ -291,6 +293,7 @@ func testMinHold(t *testing.T, env *testEnv) {
 }
 
 func testMaxHold(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	const maxHold = 300 * time.Millisecond
 	a, b := env.client(t, Options{TTL: shortTTL}), env.client(t, Options{})
 	m := mutexWith(t, a, "max", &recipes.MutexOptions{MaxHold: maxHold})

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -127,6 +128,7 @@ func testSemaphoreCancelFirst(t *testing.T, env *testEnv) {
 
 // testSemaphoreExpire expires the sessions of a waiter and a holder.
 func testSemaphoreExpire(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	ctx := context.Background()
 	a, b, c := env.client(t, Options{}), env.client(t, Options{}), env.client(t, Options{})
 	sa, sb, sc := semaphore(t, a, "expire", 2), semaphore(t, b, "expire", 2), semaphore(t, c, "expire", 2)
@@ -275,7 +277,7 @@ func testSemaphoreInvalid(t *testing.T, env *testEnv) {
 // waiter that it admits.
 func testCostOfSemaphore(t *testing.T, env *testEnv) {
 	const limit, waiting, cycles = 4, 20, 10
-	a, b := env.client(t, Options{TTL: costTTL}), env.client(t, Options{TTL: costTTL})
+	a, b := env.client(t, Options{}), env.client(t, Options{})
 	sa, sb := semaphore(t, a, "cost", limit), semaphore(t, b, "cost", limit)
 	unlock(t, acquire(t, sa, 1))
 	env.waitForIdle(t)

@@ -11,20 +11,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 const (
-	// longTTL is for tests in which no session should expire.
-	longTTL = 20 * time.Second
-	// shortTTL is for tests that wait for a session to expire.
+	// shortTTL is for real-time tests that wait for a session to expire.
 	shortTTL = 2 * time.Second
 	// mediumTTL is like shortTTL, but leaves time for a few steps before the session expires.
-	mediumTTL = 3 * shortTTL
-	// restartTTL is for tests that restart the server, which can be slow on a busy machine.
-	restartTTL  = 60 * time.Second
+	mediumTTL   = 3 * shortTTL
 	waitTimeout = testwait.Timeout
 )
 
@@ -327,10 +324,7 @@ func newTestEnv(t *testing.T, server Server) *testEnv {
 // client opens a client. A cleanup closes it, and fails the test if Close returns an error.
 func (env *testEnv) client(t testing.TB, o Options) *recipes.Client {
 	t.Helper()
-	o.Root = env.root
-	if o.TTL == 0 {
-		o.TTL = longTTL
-	}
+	o.Root, o.TTL = env.root, quiet.SessionTTL(t, o.TTL)
 	c := env.server.Open(t, o)
 	t.Cleanup(func() {
 		if o.Link != nil {
@@ -344,7 +338,7 @@ func (env *testEnv) client(t testing.TB, o Options) *recipes.Client {
 // open opens a client that the caller must close.
 func (env *testEnv) open(t testing.TB) *recipes.Client {
 	t.Helper()
-	return env.server.Open(t, Options{Root: env.root, TTL: longTTL})
+	return env.server.Open(t, Options{Root: env.root, TTL: quiet.SessionTTL(t, 0)})
 }
 
 func mutex(t testing.TB, c *recipes.Client, name string) *recipes.Mutex {

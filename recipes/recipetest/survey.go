@@ -32,8 +32,8 @@ func RunSurveyor(t *testing.T, server Server) {
 
 // fillSemaphore has one client acquire n permits one by one, and returns the last hold and another client's semaphore.
 func fillSemaphore(t *testing.T, env *testEnv, limit, n int) (last *recipes.Hold, other *recipes.Semaphore) {
-	s := semaphore(t, env.client(t, Options{TTL: costTTL}), "pool", limit)
-	other = semaphore(t, env.client(t, Options{TTL: costTTL}), "pool", limit)
+	s := semaphore(t, env.client(t, Options{}), "pool", limit)
+	other = semaphore(t, env.client(t, Options{}), "pool", limit)
 	unlock(t, acquire(t, other, 1))
 	for range n {
 		last = acquire(t, s, 1)
@@ -67,7 +67,7 @@ func costOfPermitHandoff(t *testing.T, env *testEnv, holders int) Cost {
 
 // costOfReader measures joining the readers of a lock in each way.
 func costOfReader(t *testing.T, env *testEnv, readers int) Cost {
-	m := rwmutex(t, env.client(t, Options{TTL: costTTL}), "shared")
+	m := rwmutex(t, env.client(t, Options{}), "shared")
 	for range readers {
 		rlock(t, m)
 	}
@@ -79,7 +79,7 @@ func costOfReader(t *testing.T, env *testEnv, readers int) Cost {
 
 // costOfBarrierMember measures the start of a round, and returns its reads per member.
 func costOfBarrierMember(t *testing.T, env *testEnv, members int) Cost {
-	b := doubleBarrier(t, env.client(t, Options{TTL: costTTL}), "round", members)
+	b := doubleBarrier(t, env.client(t, Options{}), "round", members)
 	before := env.server.Cost(t)
 	var entering []*enterAttempt
 	for range members {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -134,6 +135,7 @@ func skipWithoutTrace(t *testing.T, c *recipes.Client) {
 }
 
 func testTrace(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	var events Heard
 	c, other := env.client(t, Options{Trace: events.Trace(), TTL: mediumTTL}), env.client(t, Options{})
 	skipWithoutTrace(t, c)

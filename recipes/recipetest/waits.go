@@ -8,10 +8,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 func testWaitReports(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	var latest atomic.Pointer[recipes.WaitInfo]
 	trace := &recipes.Trace{Blocked: func(_ context.Context, w recipes.WaitInfo) { latest.Store(&w) }}
 	c, other := env.client(t, Options{Trace: trace}), env.client(t, Options{Label: "other"})
@@ -43,7 +45,7 @@ func testWaitReports(t *testing.T, env *testEnv) {
 
 func testProbe(t *testing.T, env *testEnv) {
 	link := env.server.Link(t)
-	c, holder := env.client(t, Options{}), env.client(t, Options{Link: link, TTL: restartTTL})
+	c, holder := env.client(t, Options{}), env.client(t, Options{Link: link})
 	hold := lock(t, mutex(t, holder, "probed"))
 	entry := env.entries(t, c, "probed")[0]
 	probe := func() bool {

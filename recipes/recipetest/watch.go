@@ -168,7 +168,7 @@ func testWatchPrefix(t *testing.T, env *testEnv) {
 // testWatchThroughRestart checks that a watch converges on the final state of locks that change around a server
 // restart.
 func testWatchThroughRestart(t *testing.T, env *testEnv) {
-	a := env.client(t, Options{Label: "A", TTL: restartTTL})
+	a := env.client(t, Options{Label: "A"})
 	w := env.watchPrefix(t, env.client(t, Options{}), "")
 	gone := lock(t, mutex(t, a, "gone"))
 	stays := lock(t, mutex(t, a, "stays"))

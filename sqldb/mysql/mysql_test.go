@@ -1,6 +1,7 @@
 package mysql_test
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -10,12 +11,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/mysql"
@@ -41,9 +46,17 @@ func exec(t testing.TB, db *sql.DB, statements ...string) {
 	}
 }
 
+// quietly returns a copy of o with the timers of package quiet.
+func quietly(t testing.TB, url string, o *sqldb.Options) *sqldb.Options {
+	t.Helper()
+	copied := *cmp.Or(o, &sqldb.Options{})
+	copied.Lease = quiet.Lease(t, url, copied.Lease)
+	return &copied
+}
+
 func dial(t testing.TB, url string) *recipes.LeaseClient {
 	t.Helper()
-	c, err := mysql.Dial(testwait.Context(t), url, nil)
+	c, err := mysql.Dial(testwait.Context(t), url, quietly(t, url, nil))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -250,11 +263,11 @@ func startCluster(t *testing.T) *cluster {
 }
 
 // withClients returns a copy of the cluster with a new client on each node.
-func (c cluster) withClients(t *testing.T, ttl string) *cluster {
+func (c cluster) withClients(t *testing.T, ttl time.Duration) *cluster {
 	t.Helper()
 	c.clients = nil
 	for _, url := range c.urls {
-		client, err := mysql.Dial(testwait.Context(t), url+"?ttl="+ttl, nil)
+		client, err := mysql.Dial(testwait.Context(t), url+"?ttl="+quiet.SessionTTL(t, ttl).String(), nil)
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = client.Close() }) // fails for a client that is blocked
 		c.clients = append(c.clients, client)
@@ -281,14 +294,17 @@ func (c *cluster) beginWrite(t *testing.T, node, value int) *sql.Tx {
 func TestMultiPrimaryCluster(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
-	t.Run("takeover aborts guarded transaction", func(t *testing.T) { testTakeoverAbortsGuardedTx(t, c.withClients(t, "2s")) })
-	t.Run("guard on lagging node", func(t *testing.T) { testGuardOnLaggingNode(t, c.withClients(t, "10m")) })
+	t.Run("takeover aborts guarded transaction", func(t *testing.T) {
+		tier.RealTime(t)
+		testTakeoverAbortsGuardedTx(t, c.withClients(t, suite.ShortTTL))
+	})
+	t.Run("guard on lagging node", func(t *testing.T) { testGuardOnLaggingNode(t, c.withClients(t, quiet.TTL)) })
 	t.Run("recipes are refused", func(t *testing.T) { requireOnlyLeases(t, c.urls[0], c.dbs[0], "Galera") })
 	t.Run("conflicts", func(t *testing.T) {
 		var clients []*recipes.LeaseClient
 		sqldbtest.Conflicts(t, func(testing.TB) *recipes.LeaseClient {
 			if len(clients) == 0 {
-				clients = c.withClients(t, "1m").clients // one on each node
+				clients = c.withClients(t, quiet.TTL).clients // one on each node
 			}
 			next := clients[0]
 			clients = clients[1:]

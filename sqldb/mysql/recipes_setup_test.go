@@ -79,7 +79,7 @@ func patient(o *sqldb.Options) *sqldb.Options {
 
 func dialRecipes(t *testing.T, url string, o *sqldb.Options) *recipes.Client {
 	t.Helper()
-	c, err := mysql.DialRecipes(t.Context(), url, patient(o))
+	c, err := mysql.DialRecipes(t.Context(), url, quietly(t, url, patient(o)))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c

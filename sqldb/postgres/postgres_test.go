@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/delivery"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
@@ -142,9 +143,17 @@ func exec(t testing.TB, db *sql.DB, statements ...string) {
 	}
 }
 
+// quietly returns a copy of o with the timers of package quiet.
+func quietly(t testing.TB, url string, o *postgres.Options) *postgres.Options {
+	t.Helper()
+	copied := *cmp.Or(o, &postgres.Options{})
+	copied.Lease = quiet.Lease(t, url, copied.Lease)
+	return &copied
+}
+
 func dial(t *testing.T, url string) *recipes.LeaseClient {
 	t.Helper()
-	c, err := postgres.Dial(testwait.Context(t), url, nil)
+	c, err := postgres.Dial(testwait.Context(t), url, quietly(t, url, nil))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c

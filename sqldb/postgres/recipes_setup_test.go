@@ -23,7 +23,7 @@ var existing = &postgres.Options{Options: sqldb.Options{Existing: true}}
 
 func dialRecipes(t *testing.T, url string, o *postgres.Options) *recipes.Client {
 	t.Helper()
-	c, err := postgres.DialRecipes(t.Context(), url, o)
+	c, err := postgres.DialRecipes(t.Context(), url, quietly(t, url, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 )
 
@@ -31,6 +32,7 @@ func TestRotatedCredentialsAreUsed(t *testing.T) {
 	u, err := url.Parse(direct)
 	require.NoError(t, err)
 	t.Run("certificates", func(t *testing.T) {
+		tier.RealTime(t)
 		t.Parallel()
 		front := tlsfront.Start(t, server.Addr())
 		through := *u

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 )
@@ -15,6 +16,7 @@ import (
 // testDataLoss removes a held lock from the table in several ways. The holder must learn of the loss at a
 // renewal, and the next holder must get a larger token.
 func testDataLoss(t *testing.T, d Database) {
+	tier.RealTime(t)
 	for table, statements := range map[string][]string{
 		"emptied":  {"DELETE FROM emptied"},
 		"removed":  {"DROP TABLE removed"},

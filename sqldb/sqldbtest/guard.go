@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 )
@@ -114,6 +115,7 @@ func requireGuardBlocksTakeover(t *testing.T, d Database, hold *recipes.Hold, o 
 // testGuardAllowsRenewals checks at each isolation level that a long transaction does not block renewals, before or
 // after it calls Guard.
 func testGuardAllowsRenewals(t *testing.T, d Database) {
+	tier.RealTime(t)
 	if d.Unindex == "" {
 		t.Skip("the database has no row locks")
 	}
@@ -158,6 +160,7 @@ func requireGuardAllowsRenewals(t *testing.T, d Database, level sql.IsolationLev
 
 // testGuardOldTable checks that Guard works on a table without the index, and no longer blocks renewals after Migrate.
 func testGuardOldTable(t *testing.T, d Database) {
+	tier.RealTime(t)
 	if d.Unindex == "" || d.Migrate == nil {
 		t.Skip("the driver has no index to add")
 	}

@@ -10,9 +10,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 )
@@ -23,7 +25,7 @@ func openSingleConn(t *testing.T, d Database, ttl time.Duration) (*sql.DB, *reci
 	require.NoError(t, dial(t, d, nil).Close()) // creates the table
 	db := d.Open(t)
 	db.SetMaxOpenConns(1)
-	c, err := d.Client(db, &sqldb.Options{Lease: recipes.LeaseOptions{TTL: ttl}})
+	c, err := d.Client(db, &sqldb.Options{Lease: recipes.LeaseOptions{TTL: quiet.SessionTTL(t, ttl)}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return db, c
@@ -39,6 +41,7 @@ func mutex(t *testing.T, c *recipes.LeaseClient, name string) *recipes.LeaseMute
 // testSmallPool checks that one connection can serve many holders, many waiters and the application's own queries for
 // longer than the TTL.
 func testSmallPool(t *testing.T, d Database) {
+	tier.RealTime(t)
 	const ttl = 6 * suite.ShortTTL // leaves a busy machine time for that many renewals
 	holders, waiters := soak.Or(20, 50), soak.Or(10, 20)
 	db, c := openSingleConn(t, d, ttl)
@@ -73,6 +76,7 @@ func testSmallPool(t *testing.T, d Database) {
 // testPoolExhausted occupies the pool's only connection. Holds must end at their deadline, and calls must honor their
 // contexts. The client must recover once the connection is free.
 func testPoolExhausted(t *testing.T, d Database) {
+	tier.RealTime(t)
 	db, c := openSingleConn(t, d, suite.ShortTTL)
 	h, err := mutex(t, c, "taken").Lock(testwait.Context(t))
 	require.NoError(t, err)

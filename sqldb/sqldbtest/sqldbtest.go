@@ -3,6 +3,7 @@
 package sqldbtest
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 	"github.com/lockctl/lockctl/sqldb"
@@ -169,7 +171,9 @@ func (l *link) StallBoth()     { l.Stall(faultlink.Both) }
 
 func dial(t *testing.T, d Database, o *sqldb.Options) *recipes.LeaseClient {
 	t.Helper()
-	c, err := d.Dial(t.Context(), d.Addr, o)
+	options := *cmp.Or(o, &sqldb.Options{})
+	options.Lease = quiet.Lease(t, "", options.Lease)
+	c, err := d.Dial(t.Context(), d.Addr, &options)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c

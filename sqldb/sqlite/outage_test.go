@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/outagetest"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/sqlite"
@@ -19,6 +20,7 @@ import (
 // TestHoldSurvivesLockedFile tests SQLite's equivalent of an outage, which is another connection's long write transaction.
 func TestHoldSurvivesLockedFile(t *testing.T) {
 	soak.Only(t)
+	tier.RealTime(t)
 	t.Parallel()
 	file := escape(filepath.Join(t.TempDir(), "locks.db"))
 	c, err := sqlite.Dial(t.Context(), "sqlite:"+file, &sqldb.Options{Lease: recipes.LeaseOptions{TTL: outagetest.TTL}})

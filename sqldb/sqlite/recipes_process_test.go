@@ -170,7 +170,7 @@ func holdAndClaim(ctx context.Context, file string) error {
 }
 
 func TestKilledProcess(t *testing.T) {
-	tier.Long(t)
+	tier.RealTime(t)
 	t.Parallel()
 	file := newFile(t)
 	holder := startProcess(t, "hold", file)
@@ -211,7 +211,7 @@ func flood(ctx context.Context, file string) error {
 
 // TestBusyProcessesLetOthersRenew includes a lease client, which waits only in SQLite's busy handler.
 func TestBusyProcessesLetOthersRenew(t *testing.T) {
-	tier.Long(t)
+	tier.RealTime(t)
 	soak.Heavy(t)
 	ttl := soak.Or(12*time.Second, 5*time.Second) // on a busy machine, a flooding process can be descheduled while it has the lock
 	file := newFile(t)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -16,6 +17,7 @@ import (
 )
 
 func TestFileLostDuringSession(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	for name, client := range map[string]func(t *testing.T, file string, o *sqldb.Options) *recipes.Client{
 		"DialRecipes": dialRecipes,
@@ -31,7 +33,7 @@ func TestFileLostDuringSession(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			forEachFault(t, func(t *testing.T, file string, inject func()) {
-				hold := locktest.Lock(t, queued(t, client(t, file, withTTL(renewingTTL)), "job").Lock)
+				hold := locktest.Lock(t, queued(t, client(t, file, renewingOften()), "job").Lock)
 				// A slow Lock records its time in the background. Only a renewal reports why the session has ended.
 				deadline := hold.Deadline()
 				testwait.Eventually(t, "a renewal", func() bool { return hold.Deadline().After(deadline) })
@@ -125,9 +127,10 @@ func TestWatchMovesToNewFile(t *testing.T) {
 }
 
 func TestDroppedTablesEndSession(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	file := newFile(t)
-	c := dialRecipes(t, file, withTTL(renewingTTL))
+	c := dialRecipes(t, file, renewingOften())
 	hold := locktest.Lock(t, queued(t, c, "job").Lock)
 	execute(t, openPool(t, file, "WAL"), "DROP TABLE distributed_locks_sessions")
 	testwait.Await(t, hold.Context().Done(), "the session to end")

@@ -27,7 +27,7 @@ func newFile(t *testing.T) string { return filepath.Join(t.TempDir(), "locks.db"
 
 func dialRecipes(t *testing.T, file string, o *sqldb.Options) *recipes.Client {
 	t.Helper()
-	c, err := sqlite.DialRecipes(testwait.Context(t), "sqlite:"+escape(file), o)
+	c, err := sqlite.DialRecipes(testwait.Context(t), "sqlite:"+escape(file), quietly(t, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -37,7 +37,7 @@ func dialRecipes(t *testing.T, file string, o *sqldb.Options) *recipes.Client {
 func openRecipes(t *testing.T, db *sql.DB, o *sqldb.Options) *recipes.Client {
 	t.Helper()
 	require.NoError(t, sqlite.MigrateRecipes(testwait.Context(t), db, o))
-	c, err := sqlite.OpenRecipes(db, o)
+	c, err := sqlite.OpenRecipes(db, quietly(t, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c

@@ -1,6 +1,7 @@
 package sqlite_test
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"os"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
@@ -52,17 +54,29 @@ func remove(t *testing.T, file string, suffixes ...string) {
 	}
 }
 
-// renewingTTL is for tests that wait for a renewal. A request gets only a quarter of the TTL, which must be enough on a
-// busy machine.
-const renewingTTL = 20 * time.Second
+// renewingOften returns the options for a real-time test that waits for a renewal. It keeps the TTL long, because a
+// request gets only a quarter of the TTL, which must be enough on a busy machine.
+func renewingOften() *sqldb.Options {
+	o := withTTL(quiet.RealTimeTTL)
+	o.Lease.Client.RenewalsPerTTL = 16
+	return o
+}
 
 func withTTL(ttl time.Duration) *sqldb.Options {
 	return &sqldb.Options{Lease: recipes.LeaseOptions{TTL: ttl}}
 }
 
+// quietly returns a copy of o with the timers of package quiet.
+func quietly(t testing.TB, o *sqldb.Options) *sqldb.Options {
+	t.Helper()
+	copied := *cmp.Or(o, &sqldb.Options{})
+	copied.Lease = quiet.Lease(t, "", copied.Lease)
+	return &copied
+}
+
 func dial(t *testing.T, file string, o *sqldb.Options) *recipes.LeaseClient {
 	t.Helper()
-	c, err := sqlite.Dial(testwait.Context(t), "sqlite:"+escape(file), o)
+	c, err := sqlite.Dial(testwait.Context(t), "sqlite:"+escape(file), quietly(t, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -82,7 +96,7 @@ func openPool(t *testing.T, file, journal string) *sql.DB {
 
 func open(t *testing.T, db *sql.DB, o *sqldb.Options) *recipes.LeaseClient {
 	t.Helper()
-	c, err := sqlite.Open(db, o)
+	c, err := sqlite.Open(db, quietly(t, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -121,6 +135,7 @@ func requireLost(t *testing.T, hold *recipes.Hold) {
 }
 
 func TestFileLostWhileHeld(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	clients := map[string]func(t *testing.T, file string, o *sqldb.Options) *recipes.LeaseClient{
 		"Dial": dial,
@@ -137,7 +152,7 @@ func TestFileLostWhileHeld(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			forEachFault(t, func(t *testing.T, file string, inject func()) {
-				hold := mustLock(t, client(t, file, withTTL(renewingTTL)), "job")
+				hold := mustLock(t, client(t, file, renewingOften()), "job")
 				inject()
 				requireLost(t, hold)
 			})
@@ -187,7 +202,7 @@ func TestIdleClientClosesDeletedFile(t *testing.T) {
 	}
 	require.False(t, closed())
 	remove(t, file, "")
-	require.Eventually(t, closed, 20*time.Second, 20*time.Millisecond)
+	testwait.Eventually(t, "the client to close the file", closed)
 	require.NoFileExists(t, file)
 }
 
@@ -228,21 +243,23 @@ func TestGuardOnLostFile(t *testing.T) {
 }
 
 func TestRollbackJournalLost(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locks.db")
 	db := openPool(t, file, "DELETE")
-	hold := mustLock(t, open(t, db, withTTL(renewingTTL)), "job")
+	hold := mustLock(t, open(t, db, renewingOften()), "job")
 	remove(t, file, "")
 	require.ErrorIs(t, guard(t, db, hold), recipes.ErrLost)
 	requireLost(t, hold)
 }
 
 func TestSymlinkRetargeted(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	dir := t.TempDir()
 	link := filepath.Join(dir, "current")
 	require.NoError(t, os.Symlink(t.TempDir(), link))
-	hold := mustLock(t, dial(t, filepath.Join(link, "locks.db"), withTTL(renewingTTL)), "job")
+	hold := mustLock(t, dial(t, filepath.Join(link, "locks.db"), renewingOften()), "job")
 	require.NoError(t, hold.Publish(testwait.Context(t), "renewed"))
 	require.NoError(t, os.Remove(link))
 	require.NoError(t, os.Symlink(t.TempDir(), link))

@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // These tests check the advice in "Outages and failover" in docs/reference/stores.md.
@@ -30,6 +31,7 @@ type failoverSetup func(t *testing.T) (url string, fault func())
 
 func TestHoldThroughFailover(t *testing.T) {
 	soak.Only(t)
+	tier.RealTime(t)
 	const defaultTTL = 15 * time.Second
 	tunedSentinel, tunedCluster := map[string]int{"down-after-milliseconds": 3000}, []string{"--cluster-node-timeout", "5000"}
 	for name, tc := range map[string]struct {

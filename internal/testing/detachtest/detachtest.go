@@ -29,7 +29,7 @@ type Client interface {
 	Close() error
 }
 
-// TTL is the TTL that the clients must have. It leaves a busy machine time to renew a hold of the same duration.
+// TTL is the TTL that the clients of Expiry must have. It leaves a busy machine time to renew a hold of the same duration.
 const TTL = 6 * time.Second
 
 // First acquires a detached hold for an hour, or skips the test if the store does not support that.

@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -38,6 +39,7 @@ func EachKind[L Link](t *testing.T, newLink func(testing.TB) L, run func(t *test
 		soak.Only(t)
 		kinds = append(kinds, "refused", "abandoned")
 	}
+	tier.RealTime(t)
 	for _, kind := range kinds {
 		simtime.Subtest(t, kind, func(t *testing.T) {
 			simtime.Parallel(t)

@@ -10,17 +10,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
-// Session TTLs for tests.
-const (
-	LongTTL  = 20 * time.Second // for tests in which no session should expire
-	ShortTTL = 2 * time.Second  // for tests that wait for a session to expire
-)
+// ShortTTL is for real-time tests that wait for a session to expire.
+const ShortTTL = 2 * time.Second
 
 // A Test is one test of a suite.
 type Test struct {
@@ -83,10 +81,7 @@ func (w *Env) Client(t testing.TB, o recipetest.Options) *recipes.Client {
 // Open opens a client that the caller must close.
 func (w *Env) Open(t testing.TB, o recipetest.Options) *recipes.Client {
 	t.Helper()
-	o.Root = w.Root
-	if o.TTL == 0 {
-		o.TTL = LongTTL
-	}
+	o.Root, o.TTL = w.Root, quiet.SessionTTL(t, o.TTL)
 	return w.Server.Open(t, o)
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -77,6 +78,7 @@ func testWaitForLeaseTimesOut(t *testing.T, e env) {
 
 // testLastReaderReleasesLease also checks that renewals extend the lease after its first member has left.
 func testLastReaderReleasesLease(t *testing.T, e env) {
+	tier.RealTime(t)
 	const ttl = 4 * time.Second
 	plain := e.leaseMutex(t, "plain", 0)
 	first := locktest.Lock(t, lockers(t, e.client(t, "first", ttl))["shared"].Lock)
@@ -191,6 +193,7 @@ func testMixedContention(t *testing.T, e env) {
 
 // testLeaseClientBreaksHold checks that only the broken hold ends, and that a waiter then respects the plain lease.
 func testLeaseClientBreaksHold(t *testing.T, e env) {
+	tier.RealTime(t)
 	c, operator := e.client(t, "holder", 8*time.Second), e.leaseClient(t, "operator", 0)
 	hold := locktest.Lock(t, lockers(t, c)["exclusive"].Lock)
 	otherMutex, err := c.Mutex("other", nil)
@@ -262,7 +265,7 @@ func testHandoffChangesLeaseToken(t *testing.T, e env) {
 // testPausedHolderLearnsOfBreak resumes a holder, whose session is still alive, after the operator has exited.
 func testPausedHolderLearnsOfBreak(t *testing.T, e env) {
 	link := e.Link(t)
-	c := e.Client(t, recipetest.Options{TTL: time.Minute, Link: link})
+	c := e.Client(t, recipetest.Options{Link: link})
 	hold := locktest.Lock(t, lockers(t, c)["exclusive"].Lock)
 	link.StallBoth()
 	operator := e.client(t, "operator", 0)
@@ -287,6 +290,7 @@ func testMaxHolds(t *testing.T, e env) {
 }
 
 func testBreakAndAskPlainLease(t *testing.T, e env) {
+	tier.RealTime(t)
 	c, plain := e.client(t, "", 0), e.leaseMutex(t, "plain", 4*time.Second)
 	lease := locktest.Lock(t, plain.Lock)
 	// The observer polls leases so rarely that it reads the audit entry first.
@@ -313,6 +317,7 @@ func testBreakAndAskPlainLease(t *testing.T, e env) {
 // testJointLeaseExpires checks that lease clients get the lock after a crash, although they never remove sessions. A
 // waiter with a long TTL has left the queue before.
 func testJointLeaseExpires(t *testing.T, e env) {
+	tier.RealTime(t)
 	link := e.Link(t)
 	c, patient := e.Client(t, recipetest.Options{TTL: 4 * time.Second, Link: link}), e.client(t, "", time.Hour)
 	hold := locktest.Lock(t, lockers(t, c)["exclusive"].Lock)
@@ -337,6 +342,7 @@ func testPublishReachesLeaseClients(t *testing.T, e env) {
 // testGuardExcludes checks that an open guarded transaction keeps out both kinds of client, even after the holder's
 // session has expired, and that it does not block the queue's other users.
 func testGuardExcludes(t *testing.T, e env) {
+	tier.RealTime(t)
 	link := e.Link(t)
 	c, next := e.Client(t, recipetest.Options{TTL: 3 * time.Second, Link: link}), e.client(t, "", 0)
 	plain := e.leaseMutex(t, "plain", 0)

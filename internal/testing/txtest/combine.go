@@ -103,7 +103,7 @@ func testCombinedContention(t *testing.T, e env) {
 	var tokens [12]atomic.Uint64
 	var wg sync.WaitGroup
 	for _, stride := range []int{1, 5} {
-		c := e.Client(t, recipetest.Options{TTL: time.Minute})
+		c := e.Client(t, recipetest.Options{})
 		for worker := range 8 {
 			wg.Go(func() {
 				for i := range 6 {

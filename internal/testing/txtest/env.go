@@ -7,8 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -88,6 +90,13 @@ const lockName = "bridged"
 // Client opens a client that a cleanup closes.
 func (e env) Client(t *testing.T, o recipetest.Options) *recipes.Client { return e.suite.Client(t, o) }
 
+// OpenWith is like Server.OpenWith, but checks the TTL.
+func (e env) OpenWith(t *testing.T, o recipetest.Options, change func(*txstore.Backend, *recipes.LeaseOptions)) *recipes.Client {
+	t.Helper()
+	o.TTL = quiet.SessionTTL(t, o.TTL)
+	return e.Server.OpenWith(t, o, change)
+}
+
 func (e env) client(t *testing.T, label string, ttl time.Duration) *recipes.Client {
 	return e.Client(t, recipetest.Options{Label: label, TTL: ttl})
 }
@@ -95,7 +104,7 @@ func (e env) client(t *testing.T, label string, ttl time.Duration) *recipes.Clie
 func (e env) leaseClient(t *testing.T, label string, ttl time.Duration) *recipes.LeaseClient {
 	t.Helper()
 	c, err := recipes.NewLeaseClient(e.Backend(t, e.name, nil).Leaser, &recipes.LeaseOptions{
-		TTL: ttl, Poll: 100 * time.Millisecond, Client: recipes.ClientOptions{Owner: recipes.Owner{Label: label}},
+		TTL: quiet.SessionTTL(t, ttl), Poll: 100 * time.Millisecond, Client: recipes.ClientOptions{Owner: recipes.Owner{Label: label}},
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })

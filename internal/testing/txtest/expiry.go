@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -47,6 +48,7 @@ func testSessionIsNeverShortened(t *testing.T, e env) {
 
 // testAdaptiveTTL checks that a session takes a new TTL while it holds a lock.
 func testAdaptiveTTL(t *testing.T, e env) {
+	tier.RealTime(t)
 	c := e.OpenWith(t, recipetest.Options{Root: e.Root, TTL: 16 * time.Second}, func(_ *txstore.Backend, o *recipes.LeaseOptions) {
 		o.MaxTTL, o.Client.RenewalsPerTTL = time.Hour, 16
 	})

@@ -13,7 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -149,6 +151,7 @@ func testQuietWritesAreSeen(t *testing.T, e env) {
 
 // testUndoneWrites imitates a failover that loses the creation of one entry and the removal of another, but not the session.
 func testUndoneWrites(t *testing.T, e env) {
+	tier.RealTime(t)
 	var loseLeave atomic.Bool
 	c := e.OpenWith(t, recipetest.Options{Root: e.Root, TTL: 8 * time.Second}, func(b *txstore.Backend, _ *recipes.LeaseOptions) {
 		b.Ops = Intercept(b.Ops, func(ctx context.Context, op string, _ bool, send func(context.Context) (any, error)) (any, error) {
@@ -180,6 +183,7 @@ func (e env) crash(t *testing.T, n int) {
 	t.Helper()
 	e.withBackend(t, e.name, func(ctx context.Context, b txstore.Backend) {
 		const session, ttl = "0123456789abcdef", 4 * time.Second
+		quiet.CheckTTL(t, ttl)
 		renewed := time.Now()
 		require.NoError(t, b.Ops.OpenSession(ctx, session, ttl))
 		for i := range n {
@@ -206,6 +210,7 @@ func (e env) crash(t *testing.T, n int) {
 
 // testListingReaps checks that a client without a session removes more entries than one request does.
 func testListingReaps(t *testing.T, e env) {
+	tier.RealTime(t)
 	e.crash(t, 600)
 	objects, err := e.client(t, "", 0).Objects(t.Context(), recipes.Filter{})
 	require.NoError(t, err)
@@ -215,6 +220,7 @@ func testListingReaps(t *testing.T, e env) {
 
 // testReadOnlyClientOmitsExpired checks the views of a client that may not remove expired sessions.
 func testReadOnlyClientOmitsExpired(t *testing.T, e env) {
+	tier.RealTime(t)
 	reader := e.OpenWith(t, recipetest.Options{Root: e.Root}, func(b *txstore.Backend, _ *recipes.LeaseOptions) {
 		b.Ops = Intercept(b.Ops, func(ctx context.Context, _ string, write bool, send func(context.Context) (any, error)) (any, error) {
 			if write {

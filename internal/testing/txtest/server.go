@@ -1,6 +1,7 @@
 package txtest
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -11,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -108,9 +111,12 @@ func (s *Server) OpenWith(t testing.TB, o recipetest.Options, change func(*txsto
 	namespace := s.namespace(t, o.Root)
 	backend := s.Backend(t, namespace, o.Link)
 	backend.Ops = sessionRecorder{intercepted{backend.Ops, s.count}, s, namespace}
-	options := &recipes.LeaseOptions{TTL: o.TTL}
+	options := &recipes.LeaseOptions{TTL: cmp.Or(o.TTL, quiet.SessionTTL(t, 0))}
 	options.Client = recipes.ClientOptions{Owner: recipes.Owner{Label: o.Label}, Trace: o.Trace}
-	options.Client.ConnectTimeout, options.Client.CloseTimeout = 15*time.Second, time.Minute // tolerate a slow machine
+	options.Client.ConnectTimeout, options.Client.CloseTimeout = quiet.Timeout, quiet.Timeout
+	if tier.IsRealTime(t) {
+		options.Client.ConnectTimeout = 15 * time.Second // also limits each request
+	}
 	change(&backend, options)
 	c, err := txstore.NewClient(backend, options)
 	require.NoError(t, err)

@@ -29,7 +29,7 @@ func OldSchema(ctx context.Context, op string, _ bool, send func(context.Context
 
 // worker opens a client with an optional interceptor, and returns it with its queue.
 func (e env) worker(t *testing.T, around Interceptor, trace *recipes.Trace) (*recipes.Client, *recipes.Queue[int]) {
-	c := e.OpenWith(t, recipetest.Options{Root: e.Root, TTL: time.Minute, Trace: trace}, func(b *txstore.Backend, _ *recipes.LeaseOptions) {
+	c := e.OpenWith(t, recipetest.Options{Root: e.Root, Trace: trace}, func(b *txstore.Backend, _ *recipes.LeaseOptions) {
 		if around != nil {
 			b.Ops = Intercept(b.Ops, around)
 		}
