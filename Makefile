@@ -15,7 +15,7 @@ PARALLEL ?= 8
 TESTS    = ./tools/tests.sh -modfile=$(MODFILE) -timeout $(TIMEOUT) -parallel $(PARALLEL)
 # Tests have small heaps, so the default would spend about 15% more CPU time on garbage collection.
 test-unit test-essential test-support test-core test-stores test-race sim: export GOGC ?= 400
-# Runs the given targets in order, also after a failure, and prints a summary.
+# Runs the given targets in order, also after a failure, then the real-time tests that they deferred, and prints a summary.
 STAGES   = $(GO) -C tools run ./stages
 # The race detector skips go-zookeeper, which has a data race on lastZxid when it reconnects, and the SQLite engine,
 # which it slows down so much that sessions expire.
