@@ -2,6 +2,7 @@ package check
 
 import (
 	"slices"
+	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
@@ -99,10 +100,29 @@ func (c *checker) checkIDs() {
 // reuseTime is how long the requests that find and renew a hold may take while no fault is active.
 const reuseTime = 2 * replyTime
 
+// reuseDeadline returns when o must have renewed the hold of its twin. A renewal is a compare-and-swap, so o can have to start
+// over after each one by another twin.
+func (c *checker) reuseDeadline(holder, o *op) time.Duration {
+	var renewals []time.Duration
+	for _, p := range c.twins[holder.id] {
+		if p != o && holder.sharesHold(p) {
+			renewals = append(append(renewals, p.granted), p.renewals...)
+		}
+	}
+	slices.Sort(renewals)
+	deadline := o.called + reuseTime
+	for _, at := range renewals {
+		if at <= deadline {
+			deadline = max(deadline, at+reuseTime)
+		}
+	}
+	return deadline
+}
+
 // checkRetries checks that a call neither waits for the existing hold of its own ID, nor fails because of it.
 func (c *checker) checkRetries() {
 	c.eachTwinPair(func(holder, o *op) {
-		by := min(o.granted, o.failed, o.called+reuseTime)
+		by := min(o.granted, o.failed, c.reuseDeadline(holder, o))
 		if o.called < holder.granted || c.holdEnd(holder) <= by || o.abandoned || !c.faultFree(o.key.proc, o.called, by) {
 			return
 		}

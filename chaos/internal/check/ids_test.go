@@ -69,3 +69,17 @@ func TestAttachCheck(t *testing.T) {
 		"lost to a cancellation":   {nil, attached + "until=8500 err=lost" + canceling},
 	})
 }
+
+func TestReuseMayStartOverAfterAConcurrentRenewal(t *testing.T) {
+	t.Parallel()
+	const slowReuse = `
+		1 a.1 1 called detached m id=x
+		2 a.1 1 granted detached m id=x token=4096 until=9000
+		1000 b.1 1 called detached m id=x
+		1800 b.1 1 granted detached m id=x token=4096 until=9000 reused=true
+		`
+	for renewedAt, want := range map[string][]string{"900": {"retry"}, "1200": {"retry"}, "1400": {}, "1600": {"retry"}} {
+		renewal := renewedAt + " a.1 1 extended detached m since=800 until=9000"
+		require.Equal(t, want, failedChecksWith(t, check.Options{Simulated: true}, slowReuse+renewal), renewedAt)
+	}
+}

@@ -53,6 +53,7 @@ type op struct {
 	expires      time.Duration   // the end of a detached hold
 	firstExpiry  time.Duration   // expires, before any renewal
 	extended     time.Duration   // when a detached hold's last successful renewal started, or 0
+	renewals     []time.Duration // when the recorded renewals of a detached hold returned
 	reused       bool            // another call acquired the detached hold
 	revoked      time.Duration   // when a release of the detached hold or a cancellation of its ID first started
 	breaks       []*breakAttempt // those that target the operation's entry
@@ -201,6 +202,7 @@ func (o *op) apply(e history.Event) {
 		}
 	case history.Extended, history.Attached:
 		o.expires, o.extended = max(o.expires, e.Until), e.Since
+		o.renewals = append(o.renewals, e.T)
 	case history.Failed:
 		o.failed, o.failErr, o.abandoned = e.T, e.Err, e.Abandoned
 	case history.Lost:
