@@ -30,6 +30,10 @@ func TestClockStepPermitsOnlyItsDocumentedEffects(t *testing.T) {
 			1 a.1 1 called detached m
 			2 a.1 1 granted detached m token=4096 until=8000
 			6000 a.1 1 attached detached m since=3 ttl=8000 until=7003 err=lost`
+		taken = `
+			1 a.1 1 called lease m
+			2 a.1 1 granted lease m token=5
+			1500 a.1 1 ended lease m err=the_entry_was_removed_by_someone_else`
 		rerun = firstResult + `
 			8000 b.1 1 called once charge
 			8001 b.1 1 ran once charge id=k ids=t`
@@ -44,6 +48,8 @@ func TestClockStepPermitsOnlyItsDocumentedEffects(t *testing.T) {
 		"holder finds out later":               {true, 3000, missed, "exclusion"},
 		"fault delays the renewal":             {true, 3000, missed + "\n900 n 0 begin fault outage", ""},
 		"step back":                            {true, -3000, noticed, "exclusion"},
+		"expired lease looks broken":           {true, 3000, taken, ""},
+		"lease looks broken after a step back": {true, -3000, taken, "broken"},
 		"session on ZooKeeper":                 {false, 3000, noticed, "exclusion"},
 		"detached hold expires by the step":    {false, 2000, detached, ""},
 		"detached hold expires even earlier":   {false, 1900, detached, "exclusion"},

@@ -91,6 +91,9 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 	if reason == nil && (c.mayBeReopened(o, e.T) || o.revoked <= e.T) {
 		return true
 	}
+	if reason == nil && c.steppedOut(o, e.T) != never { // before the deadline, an expired lease looks like a broken one
+		return true
+	}
 	return slices.ContainsFunc(candidates, func(b *breakAttempt) bool {
 		if reason != nil && reason[1] != (opKey{b.Proc, b.Op}).String() {
 			return false
