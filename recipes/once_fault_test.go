@@ -1,0 +1,267 @@
+package recipes_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/hookstore"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A payments is a Once that counts the runs of its operation.
+type payments struct {
+	*recipes.Once[string]
+	runs atomic.Int32
+}
+
+func newPayments(c *recipes.Client, opts *recipes.OnceOptions) *payments {
+	return &payments{Once: noError(recipes.NewOnce[string](c, "pay", opts))}
+}
+
+func (p *payments) pay(ctx context.Context, key, result string) (string, error) {
+	return p.Do(ctx, key, func(context.Context, *recipes.Hold) (string, error) {
+		p.runs.Add(1)
+		return result, nil
+	})
+}
+
+// startJournal makes the results register large and the client busy.
+func (p *payments) startJournal(name string) {
+	for i := range 3 {
+		noError(p.pay(context.Background(), fmt.Sprint(name, i), strings.Repeat("x", 3<<10)))
+	}
+	p.runs.Store(0)
+}
+
+var byAge = &recipes.OnceOptions{Retention: time.Hour}
+
+// onceSetups returns the Once of the client and that of the other, for each way to store results.
+var onceSetups = map[string]func(faultTest) (own, other *payments){
+	"count": func(f faultTest) (own, other *payments) { return newPayments(f.client, nil), newPayments(f.other, nil) },
+	"age": func(f faultTest) (own, other *payments) {
+		return newPayments(f.client, byAge), newPayments(f.other, byAge)
+	},
+	"journal": func(f faultTest) (own, other *payments) {
+		own, other = newPayments(f.client, nil), newPayments(f.other, nil)
+		other.startJournal("other")
+		own.startJournal("own")
+		return own, other
+	},
+	"migration": func(f faultTest) (own, other *payments) {
+		own, other = newPayments(f.client, byAge), newPayments(f.other, nil)
+		noError(other.pay(f.Context(), "older", "older"))
+		other.runs.Store(0)
+		return own, other
+	},
+}
+
+// TestOnceSurvivesAnyFault checks that no failed request lets a recorded operation run again, or changes its result.
+func TestOnceSurvivesAnyFault(t *testing.T) {
+	t.Parallel()
+	for name, setup := range onceSetups {
+		t.Run(name, func(t *testing.T) {
+			injectEachFault(t, map[string]func(injection){
+				"new key":      func(in injection) { checkNewKey(in, setup) },
+				"recorded key": func(in injection) { checkRecordedKey(in, setup, false) },
+				"late record":  func(in injection) { checkRecordedKey(in, setup, true) },
+			})
+		})
+	}
+}
+
+func checkNewKey(in injection, setup func(faultTest) (own, other *payments)) {
+	own, other := setup(in.faultTest)
+	var result string
+	var err error
+	in.during(func() { result, err = own.pay(in.within(outageTime/2), "key", "first") })
+	if in.name != "no_reply" {
+		in.requireExplained(err)
+	}
+	require.LessOrEqual(in, own.runs.Load(), int32(1))
+	if err == nil {
+		require.Equal(in, "first", result)
+		require.Equal(in, "first", noError(other.pay(in.within(2*outageTime), "key", "second")))
+		require.Zero(in, other.runs.Load())
+	}
+	if in.transient && own.runs.Load() == 1 && in.target.Method == "Swap" {
+		require.NoError(in, err, "the write of a result is retried")
+	}
+	in.settle()
+	noError(other.pay(in.within(time.Minute), "key", "second")) // the key's lock is free
+}
+
+// checkRecordedKey records the key before the call, or just before the caller joins the key's wait queue.
+func checkRecordedKey(in injection, setup func(faultTest) (own, other *payments), late bool) {
+	own, other := setup(in.faultTest)
+	record := func() { noError(other.pay(context.Background(), "key", "first")) }
+	if !late {
+		record()
+	}
+	in.during(func() {
+		result, err := own.pay(in.within(outageTime/2), "key", "second")
+		if in.requireExplained(err, recipes.ErrHeld); err == nil {
+			require.Equal(in, "first", result)
+		}
+	}, func(r hookstore.Request) {
+		if late && r == (hookstore.Request{Method: "Enter", Space: driver.SpaceOnce, N: 1}) {
+			record()
+		}
+	})
+	require.Zero(in, own.runs.Load())
+	in.settle()
+}
+
+// TestOnceHasOneResultAfterAPause pauses a caller at each request until its session has expired, and lets another caller run.
+func TestOnceHasOneResultAfterAPause(t *testing.T) {
+	t.Parallel()
+	for name, setup := range onceSetups {
+		t.Run(name, func(t *testing.T) {
+			interleave(t, func(f faultTest, race func(action, rival func())) {
+				f.pauseKeepalive()
+				own, other := setup(f)
+				var result, rivalResult string
+				var err error
+				var rivalDone atomic.Bool
+				race(func() {
+					result, err = own.Do(f.within(5*time.Minute), "key", func(context.Context, *recipes.Hold) (string, error) {
+						assert.False(f, rivalDone.Load(), "the operation started after another caller had received a result")
+						return "own", nil
+					})
+				}, func() {
+					time.Sleep(ttl + time.Second)
+					rivalResult = noError(other.pay(f.Context(), "key", "rival"))
+					rivalDone.Store(true)
+				})
+				if err == nil && rivalDone.Load() {
+					require.Equal(f, rivalResult, result)
+				}
+				require.True(f, err == nil || errors.Is(err, recipes.ErrLost) || errors.Is(err, recipes.ErrUnavailable), "got %v", err)
+				if rivalDone.Load() {
+					time.Sleep(time.Minute)
+					require.Equal(f, rivalResult, noError(other.pay(f.Context(), "key", "again")))
+				}
+			})
+		})
+	}
+}
+
+func TestOnceIgnoresASharedReadFromBeforeItsLock(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		own, other := onceSetups["count"](f)
+		locktest.Async(f.Context(), func(ctx context.Context) (string, error) {
+			return other.Do(ctx, "key", func(context.Context, *recipes.Hold) (string, error) {
+				time.Sleep(time.Second)
+				return "first", nil
+			})
+		})
+		synctest.Wait()
+		waiter := locktest.Async(f.Context(), func(ctx context.Context) (string, error) { return own.pay(ctx, "key", "second") })
+		synctest.Wait()
+		f.store.Once(f, "List", driver.SpaceResult, hookstore.After(func() { time.Sleep(2 * time.Second) }))
+		noError(own.pay(f.Context(), "unrelated", ""))
+		require.Equal(f, "first", waiter.Granted(f))
+		require.EqualValues(f, 1, own.runs.Load())
+	})
+}
+
+func TestOnceNeverRerunsAKeyWithAMalformedResult(t *testing.T) {
+	for name, tc := range map[string]struct {
+		setup, space, value string
+	}{
+		"record":    {"age", driver.SpaceRecord, `[`},
+		"other_key": {"age", driver.SpaceRecord, `{"value":{"key":"another"}}`},
+		"journal":   {"journal", "pending", `[`},
+		"results":   {"count", driver.SpaceResult, `[`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(f faultTest) {
+				own, other := onceSetups[tc.setup](f)
+				f.store.Always("Swap", map[bool]string{true: driver.SpaceResult}[tc.setup == "journal"], hookstore.Hang) // prevents a fold
+				noError(own.pay(f.Context(), "key", "first"))
+				f.expire()
+				f.overwrite(tc.space, []byte(tc.value))
+				_, err := other.pay(f.Context(), "key", "second")
+				require.ErrorIs(f, err, recipes.ErrConflict)
+				require.Zero(f, other.runs.Load())
+			})
+		})
+	}
+}
+
+// TestMigrationKeepsResultsThatItCannotImport fails the import of the results that an older version has recorded.
+func TestMigrationKeepsResultsThatItCannotImport(t *testing.T) {
+	t.Run("sweep", func(t *testing.T) {
+		simulate(t, func(f faultTest) {
+			own, _ := onceSetups["migration"](f)
+			noError(own.pay(f.Context(), "new", "")) // imports the first result
+			noError(newPayments(f.other, nil).pay(f.Context(), "key", "first"))
+			f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
+				return map[bool]hookstore.Hook{true: hookstore.Fail(driver.ErrDenied)}[r.Method == "List" && r.Space == driver.SpaceRecord]
+			})
+			time.Sleep(byAge.Retention / 2)
+			f.store.Intercept(nil)
+			require.Equal(f, "first", noError(own.pay(f.Context(), "key", "second")))
+		})
+	})
+	t.Run("eviction", func(t *testing.T) {
+		simulate(t, func(f faultTest) {
+			own, other := onceSetups["migration"](f)
+			large := strings.Repeat("x", 60<<10)
+			noError(own.pay(f.Context(), "new", ""))
+			for i := range 3 {
+				noError(other.pay(f.Context(), fmt.Sprint(i), large))
+			}
+			time.Sleep(2 * time.Second)
+			f.store.Intercept(func(r hookstore.Request) hookstore.Hook { // the first write is the caller's own record
+				return map[bool]hookstore.Hook{true: hookstore.Fail(driver.ErrDenied)}[r.Method == "Swap" && r.Space == driver.SpaceRecord && r.N > 1]
+			})
+			_, _ = own.pay(f.Context(), "evicts", large) // may be completed in the background
+			f.store.Intercept(nil)
+			require.Equal(f, large, noError(own.pay(f.Context(), "0", "second")))
+		})
+	})
+}
+
+func TestOnceKeepsARecordWhoseAgeItCannotMeasure(t *testing.T) {
+	for name, hook := range map[string]func(faultTest) hookstore.Hook{
+		"failed": func(faultTest) hookstore.Hook { return hookstore.Fail(driver.ErrDenied) },
+		"lost":   func(f faultTest) hookstore.Hook { return hookstore.Before(f.removeEntries) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(f faultTest) {
+				own, other := onceSetups["age"](f)
+				noError(other.pay(f.Context(), "key", "first"))
+				require.NoError(f, f.other.Close())
+				time.Sleep(2 * byAge.Retention)
+				f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
+					return map[string]hookstore.Hook{driver.SpaceOnce + "List": hook(f), driver.SpaceRecord + "Count": hookstore.Fail(errReset)}[r.Space+r.Method]
+				})
+				_, _ = own.pay(f.Context(), "key", "second") // the old result or an error
+				require.Positive(f, f.store.Sent("List", driver.SpaceOnce))
+				require.Zero(f, own.runs.Load())
+			})
+		})
+	}
+}
+
+func TestOnceComparesFingerprintsAfterALoss(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		own, other := onceSetups["age"](f)
+		_, err := own.DoWithFingerprint(f.Context(), "key", []byte("10 EUR"), func(context.Context, *recipes.Hold) (string, error) {
+			f.expire()
+			return other.DoWithFingerprint(f.Context(), "key", []byte("20 EUR"), yields("paid"))
+		})
+		require.ErrorIs(f, err, recipes.ErrKeyReused)
+	})
+}
