@@ -1,6 +1,8 @@
 package ratelimit
 
 import (
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,4 +47,93 @@ func TestTokensLifecycle(t *testing.T) {
 		require.False(t, lease.spendReserved(2, generation, now()))
 		require.Equal(t, [2]int64{0, 0}, report())
 	})
+}
+
+// leaseOf returns n tokens that expire after the given times by the monotonic clock and by the wall clock.
+func leaseOf(n int64, monotonic, wall time.Duration, charged bool) *tokens {
+	var lease tokens
+	lease.add(n, int64(monotonic), time.Now().Add(wall).UnixNano(), charged)
+	return &lease
+}
+
+// The monotonic clock stops during a suspend, and the wall clock can be set back.
+func TestTokensExpireByEitherClock(t *testing.T) {
+	for name, ttl := range map[string][2]time.Duration{"monotonic": {time.Second, time.Hour}, "wall": {time.Hour, time.Second}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				start, now := time.Now(), int64(time.Second)
+				spent, reserved, canceled := leaseOf(9, ttl[0], ttl[1], false), leaseOf(9, ttl[0], ttl[1], false), leaseOf(9, ttl[0], ttl[1], false)
+				generation, _ := reserved.reserve(2)
+				canceled.reserve(2)
+				time.Sleep(time.Second)
+
+				_, _, ok := spent.spend(1, start)
+				require.False(t, ok)
+				require.False(t, reserved.spendReserved(2, generation, now))
+				canceled.unreserve(2, generation, now)
+				for _, lease := range []*tokens{spent, reserved, canceled} {
+					require.Zero(t, lease.free.Load(), "a new grant would extend these tokens")
+				}
+			})
+		})
+	}
+}
+
+// The record already counts charged tokens as spent, so returning or keeping them would add them to the budget again.
+func TestChargedTokensAreNeverReturned(t *testing.T) {
+	report := func(lease *tokens) [2]int64 {
+		unspent, returned, _ := lease.report(0)
+		return [2]int64{unspent, returned}
+	}
+	lease := leaseOf(5, time.Hour, time.Hour, true)
+	require.Equal(t, [2]int64{0, 0}, report(lease))
+	lease.reserve(3)
+	lease.returnAll()
+	require.Equal(t, [2]int64{0, 0}, report(lease))
+
+	lease = leaseOf(5, time.Hour, time.Hour, true)
+	lease.spend(4, time.Now())
+	require.Equal(t, [2]int64{0, 0}, report(lease), "never negative")
+
+	lease = leaseOf(5, time.Hour, time.Hour, false)
+	lease.trim(0)
+	lease.drop()
+	lease.confirmReturned(5)
+	require.Equal(t, [2]int64{0, 0}, report(lease), "never negative")
+}
+
+// An earlier time would let the bucket refill before the tokens were spent.
+func TestTokensReportWhenTheyWereSpent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, lease := time.Now(), leaseOf(5, time.Hour, time.Hour, false)
+		generation, _ := lease.reserve(1)
+		for _, spend := range []func(now int64){
+			func(int64) { lease.spend(1, start) },
+			func(now int64) { lease.spendReserved(1, generation, now) },
+		} {
+			time.Sleep(time.Second)
+			now := int64(time.Since(start))
+			spend(now)
+			_, _, spentAt := lease.report(now + int64(time.Second))
+			require.Equal(t, now+spentAtResolution, spentAt)
+		}
+	})
+}
+
+func TestConcurrentCallersNeverShareAToken(t *testing.T) {
+	const total = 3_000_000 // enough for the scheduler to preempt callers on one CPU
+	start, lease := time.Now(), leaseOf(total, time.Hour, time.Hour, false)
+	var spent atomic.Int64
+	var wg sync.WaitGroup
+	for range 4 {
+		wg.Go(func() {
+			var n int64
+			for _, _, ok := lease.spend(1, start); ok; _, _, ok = lease.spend(1, start) {
+				n++
+			}
+			spent.Add(n)
+		})
+	}
+	wg.Wait()
+	require.EqualValues(t, total, spent.Load())
 }

@@ -238,3 +238,43 @@ func TestTwinsShareOneMemberOfAPool(t *testing.T) {
 		})
 	}
 }
+
+// TestDetachedHoldTakesNoOtherEntryAlong delays the removal of the waiter's record, which would last as long as the hold.
+func TestDetachedHoldTakesNoOtherEntryAlong(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		time.AfterFunc(time.Second, blockers["known_freeze"].block(f))
+		f.store.Always("Leave", driver.SpaceWait, hookstore.Fail(errReset))
+		_, err := f.client.AcquireDetached(f.within(time.Minute), "x", time.Hour, nil)
+		require.ErrorIs(f, err, recipes.ErrUnavailable)
+		require.Empty(f, f.entries("x"))
+	})
+}
+
+// TestFailedDetachEndsInASharedSession denies both ways to get rid of an entry that would last as long as its client.
+func TestFailedDetachEndsInASharedSession(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		f.store.SharesSession = true
+		c := f.store.Open(f, nil)
+		f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
+			return map[string]hookstore.Hook{"Extend": hookstore.Fail(driver.ErrDenied), "Remove": hookstore.Fail(driver.ErrDenied)}[r.Method]
+		})
+		_, err := c.AcquireDetached(f.Context(), "x", time.Hour, nil)
+		require.ErrorIs(f, err, recipes.ErrDenied)
+		require.Empty(f, f.entries("x"))
+	})
+}
+
+func TestDetachedAcquireChecksItsArguments(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		for _, names := range [][]string{nil, {"x", "x"}, {"x", ""}} {
+			_, err := f.client.AcquireAnyDetached(f.Context(), names, time.Hour, nil)
+			require.ErrorIs(f, err, recipes.ErrInvalid, "%q", names)
+		}
+		acquireX(f, time.Hour, nil)
+		_, _, err := f.client.CancelDetached(f.Context(), "", "x") // would match every hold without an ID
+		require.ErrorIs(f, err, recipes.ErrInvalid)
+		_, err = f.client.FindDetached(f.Context(), "", "x")
+		require.ErrorIs(f, err, recipes.ErrInvalid)
+		require.Len(f, f.entries("x"), 1)
+	})
+}

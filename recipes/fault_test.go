@@ -27,21 +27,21 @@ var errReset = errors.New("connection reset")
 // quietWarnings keeps the warnings about injected faults out of the log.
 var quietWarnings = &recipes.ClientOptions{Trace: &recipes.Trace{Warned: func(context.Context, error) {}}}
 
-// A faultTest has a client whose requests can be intercepted, and a healthy one.
+// A faultTest has the client under test, and another that plays its rivals and operators.
 type faultTest struct {
 	*testing.T
-	server        *memory.Server
-	store         *hookstore.Store
-	client, other *recipes.Client
+	server            *memory.Server
+	store, otherStore *hookstore.Store
+	client, other     *recipes.Client
 }
 
 func simulate(t *testing.T, test func(faultTest)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		server := memory.NewServer()
-		store := hookstore.New(t, server, &memory.Options{TTL: ttl})
-		other := hookstore.New(t, server, &memory.Options{TTL: ttl}).Open(t, quietWarnings)
-		test(faultTest{t, server, store, store.Open(t, quietWarnings), other})
+		store, otherStore := hookstore.New(t, server, &memory.Options{TTL: ttl}), hookstore.New(t, server, &memory.Options{TTL: ttl})
+		other := otherStore.Open(t, quietWarnings) // closed last
+		test(faultTest{t, server, store, otherStore, store.Open(t, quietWarnings), other})
 	})
 }
 

@@ -51,7 +51,7 @@ func TestGrantIgnoresAReadFromBeforeTheFreeze(t *testing.T) {
 		lock(f.T, f.client, "z") // starts the slow read
 		time.Sleep(time.Millisecond)
 		freezeX(f)
-		_, err := newMutex(f, f.client, "x", nil).TryLock(f.Context())
+		_, err := newMutex(f, f.client, "x", nil).Lock(f.within(time.Minute))
 		require.ErrorIs(f, err, recipes.ErrFrozen)
 	})
 }

@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -162,4 +163,23 @@ func (m meetAfterLock) Lock(ctx context.Context) (*recipes.Hold, error) {
 	case <-m.peer:
 	}
 	return hold, err
+}
+
+func TestRetryKeepsTheTTLOfALateAcquire(t *testing.T) {
+	simulateLeases(t, func(l leaseTest) {
+		c := noError(recipes.NewLeaseClient(l.leaser, &recipes.LeaseOptions{TTL: ttl, MaxTTL: 4 * ttl}))
+		defer c.Close()
+		l.leaser.Once(l, "Acquire", "", func(context.Context, func() error) error {
+			c.SetTargetTTL(4 * ttl)
+			return errReset // the request can still arrive, and this store would then shorten the lease
+		})
+		require.Equal(l, ttl*7/8, time.Until(locktest.Lock(l, noError(c.Mutex("a", nil)).Lock).Deadline()))
+	})
+}
+
+func TestDetachedHoldNeedsAStoreThatExpiresIt(t *testing.T) {
+	simulateLeases(t, func(l leaseTest) {
+		_, err := l.client.AcquireDetached(l.Context(), "a", time.Hour, nil)
+		require.ErrorIs(l, err, errors.ErrUnsupported)
+	})
 }

@@ -110,7 +110,7 @@ type lockScenario struct {
 }
 
 func (s lockScenario) run(in injection) {
-	const blockedFor = 3 * time.Second
+	const blockedFor = 5 * time.Second // so that the waiter must read the freezes again
 	acquire := lockKinds[s.kind](in.faultTest)
 	var blockedUntil time.Time
 	block := func() {

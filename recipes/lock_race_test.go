@@ -195,6 +195,18 @@ func TestRetainedLockNeedsItsWatch(t *testing.T) {
 			require.ErrorIs(f, err, recipes.ErrUnavailable)
 		})
 	})
+	t.Run("interrupted_while_held", func(t *testing.T) {
+		simulate(t, func(f faultTest) {
+			link := &memory.Link{}
+			f.client = hookstore.New(f, f.server, &memory.Options{Link: link}).Open(f, nil)
+			defer link.Resume()
+			hold := locktest.Lock(f, retain(f).Lock)
+			link.StallReplies()
+			synctest.Wait()
+			require.ErrorIs(f, hold.Unlock(f.within(time.Second)), context.DeadlineExceeded)
+			require.Empty(f, f.entries("x"))
+		})
+	})
 	for name, early := range map[string]bool{"removed_before": true, "removed_after": false} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(f faultTest) {
@@ -229,6 +241,7 @@ func TestFrozenMemberDoesNotBlockItsPool(t *testing.T) {
 		release, y := holdX(f), lock(f.T, f.other, "y")
 		pool := noError(recipes.NewPool(newMutex(f, f.client, "x", nil), newMutex(f, f.client, "y", nil)))
 		waiter := locktest.Async(f.Context(), pool.Lock)
+		synctest.Wait()
 		freezeX(f)
 		release()
 		synctest.Wait()
@@ -266,4 +279,61 @@ func TestSemaphoreNeedsItsLimit(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestHandoffToACanceledWaiterIsNotDropped(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		m := newMutex(f, f.client, "x", nil)
+		first := locktest.Lock(f, m.Lock)
+		ctx := f.within(time.Millisecond)
+		unlock := sync.OnceFunc(func() { locktest.Unlock(f, first) })
+		hold, err := m.Lock(hookedContext{ctx, func() {
+			if ctx.Err() != nil { // the waiter has just noticed that
+				unlock()
+			}
+		}})
+		if err == nil {
+			locktest.Unlock(f, hold)
+		}
+		locktest.Lock(f, m.Lock)
+	})
+}
+
+func TestWaiterSurvivesFailuresOfBothItsWatchAndItsReads(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		start := time.Now()
+		time.AfterFunc(2*time.Second, holdX(f))
+		f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
+			if (r.Method == "Await" || r.Method == "Ahead") && time.Since(start) < time.Second {
+				return hookstore.Fail(errReset)
+			}
+			return nil
+		})
+		lock(f.T, f.client, "x")
+		require.Equal(f, 2*time.Second, time.Since(start))
+	})
+}
+
+// TestBuildIsRejectedWhereItWouldBeIgnored also covers the other options that a lock cannot honor.
+func TestBuildIsRejectedWhereItWouldBeIgnored(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		for _, opts := range []recipes.MutexOptions{
+			{Build: recipes.MaxBuild + 1}, {Build: 7, Path: "/locks/x"}, {Rollback: "hotfix"}, {Build: 7, Rollback: " "}, {Path: "/a\n"},
+		} {
+			_, err := f.client.Mutex("x", &opts)
+			require.ErrorIs(f, err, recipes.ErrInvalid, "%+v", opts)
+		}
+		_, err := f.client.RWMutex("x", &recipes.MutexOptions{Build: 7})
+		require.ErrorIs(f, err, recipes.ErrInvalid)
+		_, err = f.client.Semaphore("x", 2, &recipes.MutexOptions{Build: 7})
+		require.ErrorIs(f, err, recipes.ErrInvalid)
+		require.ErrorIs(f, noError(f.client.Semaphore("x", 2, nil)).SetLimit(f.Context(), math.MaxInt), recipes.ErrInvalid)
+	})
+}
+
+func TestDeadlineIsNotExtendedByMaxHold(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		hold := locktest.Lock(f, newMutex(f, f.client, "x", &recipes.MutexOptions{MaxHold: time.Hour}).Lock)
+		require.Equal(f, ttl*7/8, time.Until(hold.Deadline()))
+	})
 }

@@ -1,6 +1,7 @@
 package recipes_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -80,6 +81,20 @@ func TestOnceSurvivesAnyFault(t *testing.T) {
 	}
 }
 
+// TestOnceFindsAResultThatIsOnlyInTheJournal ends the session of a caller that has not folded its result yet.
+func TestOnceFindsAResultThatIsOnlyInTheJournal(t *testing.T) {
+	t.Parallel()
+	injectEachFault(t, map[string]func(injection){"crashed": func(in injection) {
+		checkRecordedKey(in, func(f faultTest) (own, other *payments) {
+			own, other = onceSetups["journal"](f)
+			f.otherStore.Always("Swap", driver.SpaceResult, hookstore.Hang)
+			noError(other.pay(f.Context(), "key", "first"))
+			f.server.Expire(f.other.SessionID())
+			return own, nil
+		}, false)
+	}})
+}
+
 func checkNewKey(in injection, setup func(faultTest) (own, other *payments)) {
 	own, other := setup(in.faultTest)
 	var result string
@@ -101,11 +116,12 @@ func checkNewKey(in injection, setup func(faultTest) (own, other *payments)) {
 	noError(other.pay(in.within(time.Minute), "key", "second")) // the key's lock is free
 }
 
-// checkRecordedKey records the key before the call, or just before the caller joins the key's wait queue.
+// checkRecordedKey records the key before the call, or just before the caller joins the key's wait queue. If setup returns no
+// other Once, it has recorded the key itself.
 func checkRecordedKey(in injection, setup func(faultTest) (own, other *payments), late bool) {
 	own, other := setup(in.faultTest)
 	record := func() { noError(other.pay(context.Background(), "key", "first")) }
-	if !late {
+	if !late && other != nil {
 		record()
 	}
 	in.during(func() {
@@ -159,30 +175,69 @@ func TestOnceHasOneResultAfterAPause(t *testing.T) {
 func TestOnceIgnoresASharedReadFromBeforeItsLock(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		own, other := onceSetups["count"](f)
-		locktest.Async(f.Context(), func(ctx context.Context) (string, error) {
-			return other.Do(ctx, "key", func(context.Context, *recipes.Hold) (string, error) {
-				time.Sleep(time.Second)
-				return "first", nil
+		f.store.Once(f, "Enter", driver.SpaceOnce, hookstore.Before(func() {
+			f.store.Once(f, "List", driver.SpaceResult, slowReply)
+			locktest.Async(f.Context(), func(ctx context.Context) (string, error) { return own.pay(ctx, "unrelated", "") })
+			synctest.Wait()
+			noError(other.pay(f.Context(), "key", "first"))
+		}))
+		_, err := own.Do(f.Context(), "key", func(context.Context, *recipes.Hold) (string, error) { return "", errors.New("ran again") })
+		require.NoError(f, err)
+	})
+}
+
+// TestOnceWaitsForAnotherCallersLateWrite lets two callers run the operation. The client records its result in the journal, and
+// its fold is slow. The other caller's direct write was sent first, and arrives before or after the client has checked.
+func TestOnceWaitsForAnotherCallersLateWrite(t *testing.T) {
+	race := func(f faultTest, rivalDelay time.Duration) (pay func(context.Context) (string, error)) {
+		f.otherStore.Once(f, "Swap", driver.SpaceResult, hookstore.Before(func() { time.Sleep(rivalDelay) }))
+		f.store.Always("Swap", driver.SpaceResult, hookstore.Before(func() { time.Sleep(3 * time.Second) }))
+		return func(ctx context.Context) (string, error) { return newPayments(f.other, nil).pay(ctx, "key", "rival") }
+	}
+	for name, delay := range map[string]time.Duration{"before": time.Second / 2, "after": 2 * time.Second} {
+		t.Run("former_holder_"+name, func(t *testing.T) {
+			simulate(t, func(f faultTest) {
+				rival := locktest.Async(f.Context(), race(f, delay))
+				synctest.Wait()
+				f.server.Expire(f.other.SessionID())
+				own := newPayments(f.client, nil)
+				result, err := own.Do(f.Context(), "key", func(context.Context, *recipes.Hold) (string, error) {
+					locktest.Async(f.Context(), func(ctx context.Context) (string, error) { return own.pay(ctx, "key", "waiter") })
+					synctest.Wait() // a waiter rules out a direct write
+					return "own", nil
+				})
+				require.NoError(f, err)
+				require.Equal(f, rival.Granted(f), result)
 			})
 		})
-		synctest.Wait()
-		waiter := locktest.Async(f.Context(), func(ctx context.Context) (string, error) { return own.pay(ctx, "key", "second") })
-		synctest.Wait()
-		f.store.Once(f, "List", driver.SpaceResult, hookstore.After(func() { time.Sleep(2 * time.Second) }))
-		noError(own.pay(f.Context(), "unrelated", ""))
-		require.Equal(f, "first", waiter.Granted(f))
-		require.EqualValues(f, 1, own.runs.Load())
+	}
+	t.Run("next_holder", func(t *testing.T) {
+		simulate(t, func(f faultTest) {
+			own := newPayments(f.client, nil)
+			var rival *locktest.Attempt[string]
+			result, err := own.Do(f.Context(), "key", func(ctx context.Context, _ *recipes.Hold) (string, error) {
+				f.expire()
+				<-ctx.Done()
+				noError(newPayments(f.other, nil).pay(f.Context(), "unrelated", ""))
+				locktest.Async(f.Context(), func(ctx context.Context) (string, error) { return own.pay(ctx, "unrelated", "") }).Granted(f)
+				rival = locktest.Async(f.Context(), race(f, 2*time.Second))
+				synctest.Wait()
+				return "own", nil
+			})
+			require.NoError(f, err)
+			require.Equal(f, rival.Granted(f), result)
+		})
 	})
 }
 
 func TestOnceNeverRerunsAKeyWithAMalformedResult(t *testing.T) {
 	for name, tc := range map[string]struct {
-		setup, space, value string
+		setup, space, old, damaged string
 	}{
-		"record":    {"age", driver.SpaceRecord, `[`},
-		"other_key": {"age", driver.SpaceRecord, `{"value":{"key":"another"}}`},
-		"journal":   {"journal", "pending", `[`},
-		"results":   {"count", driver.SpaceResult, `[`},
+		"record":    {"age", driver.SpaceRecord, "{", "["},
+		"other_key": {"age", driver.SpaceRecord, `:"key"`, `:"another"`},
+		"journal":   {"journal", "pending", "{", "["},
+		"results":   {"count", driver.SpaceResult, "{", "["},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(f faultTest) {
@@ -190,7 +245,8 @@ func TestOnceNeverRerunsAKeyWithAMalformedResult(t *testing.T) {
 				f.store.Always("Swap", map[bool]string{true: driver.SpaceResult}[tc.setup == "journal"], hookstore.Hang) // prevents a fold
 				noError(own.pay(f.Context(), "key", "first"))
 				f.expire()
-				f.overwrite(tc.space, []byte(tc.value))
+				entries := f.list(tc.space)
+				f.overwrite(tc.space, bytes.Replace(entries[len(entries)-1].Value, []byte(tc.old), []byte(tc.damaged), 1))
 				_, err := other.pay(f.Context(), "key", "second")
 				require.ErrorIs(f, err, recipes.ErrConflict)
 				require.Zero(f, other.runs.Load())

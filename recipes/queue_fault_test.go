@@ -1,9 +1,11 @@
 package recipes_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -113,6 +115,9 @@ func TestClaimRechecksTheItemThatItReads(t *testing.T) {
 		"delayed": func(f faultTest, q *recipes.Queue[int], id string) {
 			noError(q.Put(f.Context(), 2, &recipes.PutOptions{ID: id, Replace: true, Delay: time.Hour}))
 		},
+		"dead": func(f faultTest, _ *recipes.Queue[int], _ string) {
+			f.overwrite(driver.SpaceItem, bytes.Replace(f.list(driver.SpaceItem)[0].Value, []byte("{"), []byte(`{"dead":"failed",`), 1))
+		},
 		"paused": func(f faultTest, q *recipes.Queue[int], _ string) {
 			require.NoError(f, q.Pause(f.Context(), nil))
 			time.Sleep(time.Second)
@@ -139,7 +144,13 @@ func TestSettlementAfterALoss(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(faultTest){"expired": faultTest.expire, "removed": faultTest.removeEntries} {
 		t.Run(name, func(t *testing.T) {
-			for _, tc := range []struct{ ack, nextAcks, checkFails bool }{{true, false, false}, {true, true, false}, {false, false, false}, {true, true, true}} {
+			for _, tc := range []struct {
+				ack, nextAcks bool
+				fails         string // a request that fails once
+			}{{true, false, ""}, {true, true, ""}, {false, false, ""}, {true, true, "Ahead"}, {true, true, "Complete"}} {
+				if tc.fails == "Complete" && name == "removed" { // looks like a successful Ack
+					continue
+				}
 				simulate(t, func(f faultTest) {
 					own, other := openQueues(f, false)
 					item := locktest.Lock(f, own.Take)
@@ -148,8 +159,8 @@ func TestSettlementAfterALoss(t *testing.T) {
 					if tc.nextAcks {
 						require.NoError(f, next.Ack(f.Context()))
 					}
-					if tc.checkFails {
-						f.store.Once(f, "Ahead", driver.SpaceClaim, hookstore.Fail(errReset))
+					if tc.fails != "" {
+						f.store.Once(f, tc.fails, driver.SpaceClaim, hookstore.Fail(errReset))
 					}
 					require.ErrorIs(f, settleItem(f.Context(), item, tc.ack), recipes.ErrLost)
 					require.NoError(f, next.Ack(f.Context()))
@@ -179,5 +190,30 @@ func TestAbandonedClaimDoesNotBlockTheItem(t *testing.T) {
 		_, err := own.Take(f.within(time.Second))
 		require.Error(f, err)
 		locktest.Lock(f, other.Take)
+	})
+}
+
+func TestDeniedSettlementKeepsTheClaim(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		own, _ := openQueues(f, false)
+		item := locktest.Lock(f, own.Take)
+		f.store.Once(f, "Swap", driver.SpaceItem, hookstore.Fail(driver.ErrDenied))
+		require.ErrorIs(f, item.Return(f.Context(), time.Hour), recipes.ErrDenied)
+		require.NoError(f, item.Context().Err())
+	})
+}
+
+// TestClaimDoesNotTrustItsReads hides another worker's claim from the watch and from the listing.
+func TestClaimDoesNotTrustItsReads(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		own, other := openQueues(f, false)
+		locktest.Lock(f, other.Take)
+		f.store.Filter = func(space string, ev driver.Event) bool { return space != driver.SpaceClaim || ev.Type != driver.Put }
+		f.store.Always("List", driver.SpaceClaim, hookstore.Fail(nil))
+		_, err := own.Take(f.within(time.Second))
+		require.ErrorIs(f, err, context.DeadlineExceeded)
+		require.Positive(f, f.store.Sent("Enter", driver.SpaceClaim))
+		synctest.Wait()
+		require.Len(f, f.list(driver.SpaceClaim), 1)
 	})
 }

@@ -57,7 +57,9 @@ func (s session) EnterDetachable(ctx context.Context, q driver.Queue, value []by
 
 func (s session) EnterTagged(ctx context.Context, q driver.Queue, value []byte, tag uint32) (own driver.Entry, entries []driver.Surveyed, err error) {
 	own, err = call(ctx, &s.store.Hooks, "Enter", q.Space, func() (own driver.Entry, err error) {
-		own, entries, err = s.memorySession.EnterTagged(ctx, q, value, tag)
+		if own, entries, err = s.memorySession.EnterTagged(ctx, q, value, tag); err == nil && entries == nil {
+			entries, _ = s.memorySession.Survey(ctx, q) // as etcd does; nil is valid too
+		}
 		return own, err
 	})
 	return own, entries, err
