@@ -146,3 +146,52 @@ func TestFloorRecoversOnlyTheRefillOfItsOwnRecord(t *testing.T) {
 	s.raise(level)
 	require.Equal(t, []int64{10, oneSecond, 1}, []int64{s.Level, s.T, int64(s.Base)}, "no other process may refill the same time")
 }
+
+func windowOf(t *testing.T, tokens int64) *record {
+	config, err := Config{Rate: Rate{tokens, time.Minute}, Policy: Window}.withDefaults()
+	require.NoError(t, err)
+	s := newRecord(config, "first")
+	s.Lag, s.Procs = 0, map[string]proc{}
+	return s
+}
+
+func TestExpiredLeaseStaysInTheWindow(t *testing.T) {
+	s := windowOf(t, 100)
+	s.Procs["a"] = proc{Out: 60, Until: oneSecond}
+	var c clock
+	c.reset(s, 0)
+	s.apply(update{id: "b"}, &c, 2*oneSecond)
+	require.EqualValues(t, 40, s.free())
+	require.Equal(t, []slot{{0, 60}}, s.Slots, "older releases read only the slots")
+
+	s.Procs["a"] = proc{Out: 30, Until: 10 * oneSecond}
+	s.configure(bucketAt(t, 0).Config, false)
+	require.EqualValues(t, 10, s.free())
+	s.configure(windowOf(t, 100).Config, false)
+	require.EqualValues(t, 60, s.Slots[0].Spent)
+}
+
+func TestNewRateDiscardsTheFractionOfAToken(t *testing.T) {
+	s := bucketAt(t, 0)
+	s.Rate, s.Part = Rate{1, time.Hour}, int64(time.Hour)/2
+	s.configure(bucketAt(t, 0).Config, false)
+	s.advance(1)
+	require.Zero(t, s.Level)
+}
+
+// A record that expires or is deleted sooner would come back with a full budget.
+func TestRecordLastsUntilItsBudgetIsFull(t *testing.T) {
+	for range 20 { // the order of the leases is random
+		s := bucketAt(t, 0)
+		s.Procs["a"], s.Procs["b"] = proc{Out: 100, Until: 30 * oneSecond}, proc{Until: oneSecond}
+		require.Equal(t, 40*time.Second, s.timeUntilPristine())
+	}
+	s := windowOf(t, 100)
+	s.Slack = 10
+	s.log(5, 0)
+	require.Equal(t, time.Minute, s.timeUntilPristine())
+
+	p := pruner{unused: time.Hour}
+	require.False(t, p.prunable(bucketAt(t, 100), time.Now()))
+	require.True(t, p.prunable(bucketAt(t, 100), time.Now().Add(-time.Hour)))
+}

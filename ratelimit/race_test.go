@@ -44,8 +44,7 @@ func TestWriteThatWasNeverAppliedAdmitsNothing(t *testing.T) {
 	})
 }
 
-// TestRecordThatLostALeaseInvalidatesItsTokens recreates the record with fewer tokens than a process still has.
-func TestRecordThatLostALeaseInvalidatesItsTokens(t *testing.T) {
+func TestWriteSettlesLostAndReturnedTokens(t *testing.T) {
 	withHooks(t, func(t *testing.T, _ *hookstore.Store, own, _ *recipes.Client) {
 		l := mustNew(t, own, &Options{Config: Config{Rate: PerSecond(10), Burst: 100}})
 		defer l.Close(t.Context())
@@ -56,6 +55,17 @@ func TestRecordThatLostALeaseInvalidatesItsTokens(t *testing.T) {
 		s.Procs["a"] = proc{Out: 1}
 		b.syncer.applyWritten(&attempt{update: update{id: "a"}, record: s, grant: grant{lost: true, tokens: 1}, wall: time.Now().UnixNano()})
 		require.EqualValues(t, 1, b.tokens.free.Load())
+
+		b.tokens.trim(0)
+		b.syncer.applyWritten(&attempt{update: update{id: "a", returned: 1}, record: s})
+		require.Zero(t, b.syncer.buildReport().returned, "a token may be returned only once")
+
+		late := &attempt{update: update{id: "a", seq: 7}, record: s, grant: grant{tokens: 5}, blind: true}
+		s.Procs["a"] = proc{Out: 5, Seq: 7}
+		b.syncer.inDoubt, b.syncer.replica.known.Value = late, *s
+		time.Sleep(minPristineTime)
+		b.syncer.resolveLostWrite()
+		require.Zero(t, b.tokens.free.Load(), "the key may have been used up and deleted before the blind write arrived")
 	})
 }
 

@@ -92,6 +92,10 @@ func TestChargedTokensAreNeverReturned(t *testing.T) {
 	require.Equal(t, [2]int64{0, 0}, report(lease))
 
 	lease = leaseOf(5, time.Hour, time.Hour, true)
+	lease.trim(3)
+	require.Equal(t, [2]int64{0, 0}, report(lease))
+
+	lease = leaseOf(5, time.Hour, time.Hour, true)
 	lease.spend(4, time.Now())
 	require.Equal(t, [2]int64{0, 0}, report(lease), "never negative")
 
@@ -123,12 +127,14 @@ func TestTokensReportWhenTheyWereSpent(t *testing.T) {
 func TestConcurrentCallersNeverShareAToken(t *testing.T) {
 	const total = 3_000_000 // enough for the scheduler to preempt callers on one CPU
 	start, lease := time.Now(), leaseOf(total, time.Hour, time.Hour, false)
+	spend := func() bool { _, _, ok := lease.spend(1, start); return ok }
+	reserve := func() bool { _, ok := lease.reserve(1); return ok }
 	var spent atomic.Int64
 	var wg sync.WaitGroup
-	for range 4 {
+	for _, take := range []func() bool{spend, spend, spend, reserve} {
 		wg.Go(func() {
 			var n int64
-			for _, _, ok := lease.spend(1, start); ok; _, _, ok = lease.spend(1, start) {
+			for take() {
 				n++
 			}
 			spent.Add(n)

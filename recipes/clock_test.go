@@ -9,11 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/hookstore"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/wallclock"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
@@ -40,6 +42,7 @@ func TestWallClockJumps(t *testing.T) {
 	clock, err := wallclock.Patch()
 	require.NoError(t, err)
 	t.Run("pause", func(t *testing.T) { testForwardJumpKeepsPause(t, clock) })
+	t.Run("freeze", func(t *testing.T) { testForwardJumpDiscardsFreezes(t, clock) })
 	sessions, leases := memory.NewServer(), &memory.LeaseServer{}
 	for name, connect := range map[string]openFunc{
 		"session": func(t *testing.T, ttl time.Duration, link *memory.Link) mutexFactory {
@@ -187,4 +190,16 @@ func testForwardJumpKeepsPause(t *testing.T, clock *wallclock.Clock) {
 	require.ErrorIs(t, take(50*time.Millisecond), context.DeadlineExceeded)
 	require.NoError(t, q.Resume(ctx))
 	require.NoError(t, take(testTimeout))
+}
+
+// testForwardJumpDiscardsFreezes checks that a client reads the freezes again after a possible suspension, during which a
+// freeze may have taken effect.
+func testForwardJumpDiscardsFreezes(t *testing.T, clock *wallclock.Clock) {
+	store := hookstore.New(t, memory.NewServer(), &memory.Options{TTL: time.Hour})
+	c := store.Open(t, nil)
+	lock(t, c, "before")
+	clock.Shift(time.Minute)
+	defer clock.Shift(0)
+	lock(t, c, "after")
+	require.Equal(t, 2, store.Sent("List", driver.SpaceFreeze))
 }

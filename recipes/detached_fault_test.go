@@ -278,3 +278,27 @@ func TestDetachedAcquireChecksItsArguments(t *testing.T) {
 		require.Len(f, f.entries("x"), 1)
 	})
 }
+
+func TestPoolFailsIfItCannotCheckForATwin(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		f.store.Once(f, "Enter", driver.SpaceLock, hookstore.After(func() {
+			f.store.Once(f, "List", driver.SpaceLock, hookstore.Fail(driver.ErrDenied))
+		}))
+		_, err := f.client.AcquireAnyDetached(f.Context(), []string{"x", "y"}, time.Hour, &recipes.DetachedOptions{ID: "run"})
+		require.ErrorIs(f, err, recipes.ErrDenied)
+	})
+}
+
+func TestCancelEvictsAFrozenWaiter(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		freezeX(f)
+		waiter := locktest.Async(f.Context(), func(ctx context.Context) (recipes.DetachedHold, error) {
+			return f.client.AcquireDetached(ctx, "x", time.Hour, &recipes.DetachedOptions{ID: "run"})
+		})
+		synctest.Wait()
+		_, evicted, err := f.other.CancelDetached(f.Context(), "run", "x")
+		require.NoError(f, err)
+		require.Equal(f, 1, evicted)
+		locktest.RequireLost(f, waiter.Wait(f).Err, recipes.LostBroken)
+	})
+}

@@ -78,7 +78,11 @@ func TestReleaseWaitsForAllAttachedWork(t *testing.T) {
 			simulate(t, func(f faultTest) {
 				key := acquireX(f, time.Minute, nil)
 				first, second := attach(f, f.client, key), attach(f, f.other, key)
+				if unreadable {
+					f.otherStore.Once(f, "List", driver.SpaceInbox, hookstore.Fail(errReset))
+				}
 				release := locktest.Async(f.Context(), func(ctx context.Context) (bool, error) { return f.other.ReleaseDetached(ctx, key) })
+				<-first.Context().Done()
 				synctest.Wait()
 				locktest.RequireLost(f, context.Cause(first.Context()), recipes.LostBroken)
 				if unreadable {

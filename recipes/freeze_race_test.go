@@ -61,8 +61,10 @@ func TestMissingSchemaDoesNotLiftAFreeze(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		freezeX(f)
 		f.store.Always("List", driver.SpaceFreeze, hookstore.Fail(errors.Join(recipes.ErrNoStore, driver.ErrDenied)))
-		_, err := newMutex(f, f.client, "x", nil).TryLock(f.Context())
-		require.ErrorIs(f, err, recipes.ErrNoStore)
+		for _, try := range []bool{false, true} {
+			_, err := lockKinds["mutex"](f)(f.within(time.Minute), try)
+			require.ErrorIs(f, err, recipes.ErrNoStore)
+		}
 	})
 }
 
@@ -99,6 +101,11 @@ func TestFreezeAdmitsOnlyCallersThatAreFinishing(t *testing.T) {
 		"other_backend": {func(f faultTest) context.Context {
 			lock(f.T, f.client, "app/a")
 			return lock(f.T, hookstore.New(f, f.server, &memory.Options{Root: "/other"}).Open(f, nil), "app/a").Context()
+		}, false},
+		"work_item": {func(f faultTest) context.Context {
+			q := noError(recipes.NewQueue[int](f.client, "app/mail", nil))
+			noError(q.Put(f.Context(), 1, nil))
+			return locktest.Lock(f, q.Take).Context()
 		}, false},
 		"same_lock": {func(f faultTest) context.Context {
 			locktest.Lock(f, noError(f.other.RWMutex("app/b", nil)).RLock)

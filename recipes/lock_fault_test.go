@@ -80,6 +80,13 @@ var blockers = map[string]blocker{
 		require.Len(f, f.entries("x"), 2)
 		return release
 	}},
+	"waiting_writer": {block: func(f faultTest) func() {
+		rw := noError(f.other.RWMutex("x", nil))
+		reader, ctx := locktest.Lock(f, rw.RLock), f.Context()
+		go recipes.Do(ctx, rw, func(context.Context, *recipes.Hold) error { return nil }) //nolint:errcheck // only its entry matters
+		require.Len(f, f.entries("x"), 2)
+		return func() { _ = reader.Unlock(ctx) }
+	}},
 	"known_freeze": {freeze: true, block: func(f faultTest) func() {
 		defer func() { locktest.Unlock(f, lock(f.T, f.client, "unrelated")) }()
 		return freezeX(f)

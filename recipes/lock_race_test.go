@@ -337,3 +337,43 @@ func TestDeadlineIsNotExtendedByMaxHold(t *testing.T) {
 		require.Equal(f, ttl*7/8, time.Until(hold.Deadline()))
 	})
 }
+
+// TestRemovedWaiterIsNotGranted removes a waiter's entry between its survey and its read of the entry ahead. That entry is
+// released too, and the next owner arrives.
+func TestRemovedWaiterIsNotGranted(t *testing.T) {
+	for _, kind := range []string{"reader", "permits"} {
+		t.Run(kind, func(t *testing.T) {
+			simulate(t, func(f faultTest) {
+				release := holdX(f)
+				f.store.Once(f, "Read", driver.SpaceLock, hookstore.Before(func() {
+					f.removeEntries()
+					release()
+					holdX(f)
+				}))
+				_, err := lockKinds[kind](f)(f.within(time.Minute), false)
+				require.ErrorIs(f, err, recipes.ErrLost)
+			})
+		})
+	}
+}
+
+func TestLostHolderDoesNotBlockItsProcess(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		m := newMutex(f, f.client, "x", nil)
+		locktest.Lock(f, m.Lock)
+		f.expire()
+		locktest.Lock(f, m.Lock)
+	})
+}
+
+func TestHandoffsYieldToOtherProcesses(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		m := newMutex(f, f.client, "x", nil)
+		first := locktest.Lock(f, m.Lock)
+		remote, local := locktest.Async(f.Context(), newMutex(f, f.other, "x", nil).Lock), locktest.Async(f.Context(), m.Lock)
+		time.Sleep(time.Second)
+		locktest.Unlock(f, first)
+		remote.Granted(f)
+		require.True(f, local.Waiting())
+	})
+}

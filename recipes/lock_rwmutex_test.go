@@ -73,14 +73,6 @@ func TestUpgradeRacesWithRival(t *testing.T) {
 			require.ErrorIs(f, rivalErr, recipes.ErrHeld)
 		})
 	})
-	t.Run("after_a_failed_write", func(t *testing.T) { // no reader may arrive between the listing and the first successful write
-		simulate(t, func(f faultTest) {
-			rw := noError(f.client.RWMutex("x", nil))
-			hold := locktest.Lock(f, rw.RLock)
-			f.store.Once(f, "Update", driver.SpaceLock, hookstore.Fail(driver.ErrDenied))
-			require.ErrorIs(f, rw.Upgrade(f.Context(), hold), recipes.ErrDenied)
-		})
-	})
 	t.Run("freeze", func(t *testing.T) {
 		simulate(t, func(f faultTest) {
 			rw := noError(f.client.RWMutex("x", nil))
@@ -89,6 +81,18 @@ func TestUpgradeRacesWithRival(t *testing.T) {
 			require.ErrorIs(f, rw.Upgrade(f.Context(), hold), recipes.ErrFrozen)
 		})
 	})
+}
+
+// TestUpgradeSkipsNoStep fails the first write or read. The later ones alone would not exclude a concurrent reader.
+func TestUpgradeSkipsNoStep(t *testing.T) {
+	for _, method := range []string{"Update", "List"} {
+		simulate(t, func(f faultTest) {
+			rw := noError(f.client.RWMutex("x", nil))
+			hold := locktest.Lock(f, rw.RLock)
+			f.store.Once(f, method, driver.SpaceLock, hookstore.Fail(driver.ErrDenied))
+			require.ErrorIs(f, rw.Upgrade(f.Context(), hold), recipes.ErrDenied)
+		})
+	}
 }
 
 func TestUnconfirmedDowngradeEndsTheWriteHold(t *testing.T) {

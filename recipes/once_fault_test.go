@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/memory"
 )
 
 // A payments is a Once that counts the runs of its operation.
@@ -320,4 +321,54 @@ func TestOnceComparesFingerprintsAfterALoss(t *testing.T) {
 		})
 		require.ErrorIs(f, err, recipes.ErrKeyReused)
 	})
+}
+
+func TestOnceReplacesAnExpiredRecordAfterAFailedWrite(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		own, other := onceSetups["age"](f)
+		noError(other.pay(f.Context(), "key", "first"))
+		require.NoError(f, f.other.Close())
+		time.Sleep(2 * byAge.Retention)
+		failUntil := time.Now().Add(time.Second)
+		f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
+			if r.Space == driver.SpaceRecord && (r.Method == "Count" || r.Method == "Swap" && time.Now().Before(failUntil)) { // also stops the sweep
+				return hookstore.Fail(errReset)
+			}
+			return nil
+		})
+		require.Equal(f, "second", noError(own.pay(f.Context(), "key", "second")))
+		require.Equal(f, "second", noError(own.pay(f.Context(), "key", "third")))
+	})
+}
+
+// TestOncePrefersTheResultsToTheJournal changes the state after a caller has first read the results. A caller that has lost its
+// lock then writes a journal entry, which is not final.
+func TestOncePrefersTheResultsToTheJournal(t *testing.T) {
+	for name, key := range map[string]string{"folded": "key", "journal_off": "unrelated"} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(f faultTest) {
+				own, other := onceSetups["journal"](f)
+				store := noError(memory.NewStore(f.server, nil))
+				session := noError(store.Connect(f.Context()))
+				defer session.Close(f.Context())
+				f.store.Once(f, "List", "pending", hookstore.Before(func() {
+					if key != "key" {
+						time.Sleep(2 * time.Second) // the other client is no longer busy
+					}
+					noError(other.pay(f.Context(), key, "winner"))
+					time.Sleep(2 * time.Second)
+					part := "pay" + driver.PartSeparator + "key"
+					noError(store.Swap(f.Context(), driver.Entry{Queue: driver.Queue{Space: "pending", Name: part}}, []byte(`{"value":"loser"}`)))
+					_, _, err := session.Enter(f.Context(), driver.Queue{Space: driver.SpaceOnce, Name: part}, []byte(`{}`))
+					require.NoError(f, err)
+				}))
+				result, err := own.pay(f.within(10*time.Second), "key", "own")
+				if key == "key" {
+					require.Equal(f, "winner", result)
+				} else {
+					require.ErrorIs(f, err, recipes.ErrHeld)
+				}
+			})
+		})
+	}
 }

@@ -118,6 +118,7 @@ func TestClaimRechecksTheItemThatItReads(t *testing.T) {
 		"dead": func(f faultTest, _ *recipes.Queue[int], _ string) {
 			f.overwrite(driver.SpaceItem, bytes.Replace(f.list(driver.SpaceItem)[0].Value, []byte("{"), []byte(`{"dead":"failed",`), 1))
 		},
+		"removed": func(f faultTest, _ *recipes.Queue[int], _ string) { f.overwrite(driver.SpaceItem, nil) },
 		"paused": func(f faultTest, q *recipes.Queue[int], _ string) {
 			require.NoError(f, q.Pause(f.Context(), nil))
 			time.Sleep(time.Second)
@@ -133,7 +134,7 @@ func TestClaimRechecksTheItemThatItReads(t *testing.T) {
 				})
 				_, err := own.Take(f.within(time.Minute))
 				require.ErrorIs(f, err, context.DeadlineExceeded)
-				require.Zero(f, f.store.Sent("Claim", driver.SpaceClaim))
+				require.Zero(f, f.store.Sent("Claim", driver.SpaceClaim)+f.store.Sent("Enter", driver.SpaceClaim))
 			})
 		})
 	}
@@ -215,5 +216,16 @@ func TestClaimDoesNotTrustItsReads(t *testing.T) {
 		require.Positive(f, f.store.Sent("Enter", driver.SpaceClaim))
 		synctest.Wait()
 		require.Len(f, f.list(driver.SpaceClaim), 1)
+	})
+}
+
+func TestRetryDeliversOnlyWhatItHasWritten(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		own, other := openQueues(f, true)
+		id := noError(other.List(f.Context()))[0].ID
+		f.store.Once(f, "Swap", driver.SpaceItem, hookstore.Before(func() {
+			noError(other.Put(f.Context(), 2, &recipes.PutOptions{ID: id, Replace: true}))
+		}))
+		require.Equal(f, 2, locktest.Lock(f, own.Take).Value)
 	})
 }
