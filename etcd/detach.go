@@ -119,20 +119,27 @@ func (s *store) leaseFor(ctx context.Context, e driver.Entry, ttl time.Duration)
 	return granted.ID, x, nil
 }
 
-// Remove implements driver.Detacher.
+// Remove implements driver.Detacher. It retries by itself, because after a lost reply the caller would find no entry, and the
+// lease would keep the session's key until the hold would have expired.
 func (s *store) Remove(ctx context.Context, e driver.Entry) error {
-	ctx, cancel := s.attemptContext(ctx)
-	defer cancel()
-	h := e.Handle.(*handle)
-	resp, err := s.api().Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created)).
-		Then(clientv3.OpGet(h.key), clientv3.OpDelete(h.key)).Commit()
-	switch {
-	case err != nil:
-		return s.mapError(err)
-	case !resp.Succeeded:
+	h, attempts := e.Handle.(*handle), 0
+	var resp *clientv3.TxnResponse
+	if err := s.retryFrom(ctx, s.requestTimeout, func(ctx context.Context) (err error) {
+		attempts++
+		resp, err = s.api().Txn(noDeadline{ctx}).If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created)).
+			Then(clientv3.OpGet(h.key), clientv3.OpDelete(h.key)).Else(clientv3.OpGet(s.sessionKey(e.Session))).Commit()
+		return err
+	}); err != nil {
+		return err
+	}
+	if !resp.Succeeded && attempts == 1 {
 		return driver.ErrGone
 	}
-	s.revokeUnused(ctx, clientv3.LeaseID(resp.Responses[0].GetResponseRange().Kvs[0].Lease)) // a renewal may have replaced h.lease
+	ctx, cancel := s.attemptContext(ctx)
+	defer cancel()
+	for _, kv := range resp.Responses[0].GetResponseRange().Kvs { // a renewal may have replaced h.lease
+		s.revokeUnused(ctx, clientv3.LeaseID(kv.Lease))
+	}
 	return nil
 }
 
