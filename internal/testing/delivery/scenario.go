@@ -95,6 +95,11 @@ var scenarios = []scenario{
 		grants: "A B C D E F G H",
 	},
 	{
+		name:   "detached hold",
+		script: "S detach; S extend; A trylock; S unlock; A lock; S detach; A unlock; A trylock; S unlock",
+		grants: "S A S",
+	},
+	{
 		name:   "semaphore",
 		script: "S acquire; A acquire; B acquire; S unlock; S acquire; C acquire; A unlock; A tryacquire; B unlock; S unlock",
 		grants: "S A B S C",
@@ -146,6 +151,19 @@ var scenarios = []scenario{
 		script: "A set; S delete; A delete; A set",
 	},
 }
+
+// reaperScenario is for the stores whose clients enforce the expiry of a detached hold. On ZooKeeper, S reads the hold before
+// its renewal, and the server's clock after its former expiry.
+var reaperScenario = scenario{
+	name:       "renew beside the reaper",
+	script:     "A detach 3s; S trylock; A extend; A overrun; A unlock; S lock; S unlock",
+	grants:     "A S",
+	delayReads: true,
+	faultStep:  2,
+}
+
+// waitsForTimer reports whether the script needs a renewal or an expiry.
+func (sc scenario) waitsForTimer() bool { return sc.ttl != 0 || strings.Contains(sc.script, "overrun") }
 
 // forRecording returns the scenario for the run without a fault. Its grants must match the script, so its TTL lets a busy
 // machine delay a renewal. An adaptive subject loses its lock in any case.

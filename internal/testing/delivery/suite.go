@@ -44,7 +44,7 @@ type Store interface {
 }
 
 // Run tests a coordination store.
-func Run(t *testing.T, store Store) { runStore(t, store, scenarios) }
+func Run(t *testing.T, store Store) { runStore(t, store, append(slices.Clip(scenarios), reaperScenario)) }
 
 // RunVariable is like Run, for a store whose sessions can take a new TTL with each renewal.
 func RunVariable(t *testing.T, store Store) {
@@ -120,6 +120,9 @@ type suite struct {
 
 // runScenario records the subject's requests in a run without a fault, and then tries each plan.
 func (s *suite) runScenario(t *testing.T, sc scenario) {
+	if sc.waitsForTimer() && !s.target.simulated {
+		tier.RealTime(t)
+	}
 	var requests []seenRequest
 	passed := s.try(t, "no fault", sc.forRecording(), plan{}, func(t *testing.T, r *run) {
 		require.Equal(t, sc.grants, strings.Join(r.oracle.grants(), " "), "the order of grants")
