@@ -22,6 +22,7 @@ const (
 	opGetData      = 4
 	opSetData      = 5
 	opSync         = 9
+	opPing         = 11
 	opGetChildren2 = 12
 	opAddWatch     = 106
 )

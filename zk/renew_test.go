@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
@@ -135,4 +137,23 @@ func TestRenewalsAfterGap(t *testing.T) {
 			})
 		})
 	}
+}
+
+// testRenewConfirmsAfterSuspension renews a session whose machine has just been suspended for a whole TTL.
+func testRenewConfirmsAfterSuspension(t *testing.T, s *zkserver.Server) {
+	renewAfterSuspension := func(sess *session) error {
+		require.NoError(t, sess.Renew(testCtx(t)))
+		now := time.Now()
+		sess.zk.activity.unreported = []gap{{begin: now, end: now, reportedBy: now.Add(sess.TTL()), suspended: sess.TTL()}}
+		return sess.Renew(testCtx(t))
+	}
+	dialed := newSession(t, s, rootFor(t), quiet.TTL)
+	dials := dialed.zk.dials()
+	require.NoError(t, renewAfterSuspension(dialed))
+	require.Greater(t, dialed.zk.dials(), dials, "the session must attach again, which the leader confirms")
+
+	opened, err := openStore(t, connectTo(t, s), rootFor(t)).Connect(testCtx(t))
+	require.NoError(t, err)
+	require.ErrorIs(t, renewAfterSuspension(opened.(*session)), errUnconfirmed)
+	require.NoError(t, opened.Close(testCtx(t)))
 }

@@ -27,6 +27,7 @@ func TestServer(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *zkserver.Server){
 		"TTLFollowsGrantedTimeout":        testTTLFollowsGrantedTimeout,
 		"DeadlineCountsFromFirstLock":     testDeadlineCountsFromFirstLock,
+		"RenewConfirmsAfterSuspension":    testRenewConfirmsAfterSuspension,
 		"EqualSequencesOrderedByCzxid":    testEqualSequencesOrderedByCzxid,
 		"RevisionIsCzxid":                 testRevisionIsCzxid,
 		"FastHandoffChecksOwnNode":        testFastHandoffChecksOwnNode,
