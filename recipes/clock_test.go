@@ -28,7 +28,7 @@ const testTimeout = testwait.Timeout
 // suspended machine and triggers an immediate renewal: the hold survives if the store replies, and is lost early if
 // not. A backward jump must not extend a hold past its deadline.
 func TestWallClockJumps(t *testing.T) {
-	tier.Long(t)
+	tier.RealTime(t)
 	if os.Getenv(clockEnv) == "" {
 		if !wallclock.Supported() {
 			t.Skip(wallclock.ErrUnsupported)
@@ -42,7 +42,7 @@ func TestWallClockJumps(t *testing.T) {
 	clock, err := wallclock.Patch()
 	require.NoError(t, err)
 	t.Run("pause", func(t *testing.T) { testForwardJumpKeepsPause(t, clock) })
-	t.Run("freeze", func(t *testing.T) { testForwardJumpDiscardsFreezes(t, clock) })
+	t.Run("freeze", func(t *testing.T) { testJumpsDiscardFreezes(t, clock) })
 	sessions, leases := memory.NewServer(), &memory.LeaseServer{}
 	for name, connect := range map[string]openFunc{
 		"session": func(t *testing.T, ttl time.Duration, link *memory.Link) mutexFactory {
@@ -192,9 +192,9 @@ func testForwardJumpKeepsPause(t *testing.T, clock *wallclock.Clock) {
 	require.NoError(t, take(testTimeout))
 }
 
-// testForwardJumpDiscardsFreezes checks that a client reads the freezes again after a possible suspension, during which a
+// testJumpsDiscardFreezes checks that a client reads the freezes again after a possible suspension, during which a
 // freeze may have taken effect.
-func testForwardJumpDiscardsFreezes(t *testing.T, clock *wallclock.Clock) {
+func testJumpsDiscardFreezes(t *testing.T, clock *wallclock.Clock) {
 	store := hookstore.New(t, memory.NewServer(), &memory.Options{TTL: time.Hour})
 	c := store.Open(t, nil)
 	lock(t, c, "before")
@@ -202,4 +202,10 @@ func testForwardJumpDiscardsFreezes(t *testing.T, clock *wallclock.Clock) {
 	defer clock.Shift(0)
 	lock(t, c, "after")
 	require.Equal(t, 2, store.Sent("List", driver.SpaceFreeze))
+
+	clock.Shift(-time.Hour) // a backward jump must not keep the read valid
+	testwait.Eventually(t, "another read", func() bool {
+		locktest.Unlock(t, lock(t, c, "back"))
+		return store.Sent("List", driver.SpaceFreeze) > 2
+	})
 }

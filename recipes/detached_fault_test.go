@@ -2,8 +2,13 @@ package recipes_test
 
 import (
 	"context"
+	"encoding/base64"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -153,6 +158,22 @@ func TestStaleKeyChangesNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestKeyNeedsBothItsIDAndItsToken uses keys as a restore can produce them, after which a store repeats tokens or IDs.
+func TestKeyNeedsBothItsIDAndItsToken(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		key := acquireX(f, time.Minute, nil)
+		id := f.entries("x")[0].ID
+		release := func(id string, token uint64) bool {
+			prefix, body := strconv.FormatUint(token, 10), strings.Join([]string{"q", f.client.Engine(), id, "x"}, "\x00")
+			data := binary.BigEndian.AppendUint32([]byte(body), crc32.ChecksumIEEE([]byte(prefix+body)))
+			return noError(f.client.ReleaseDetached(f.Context(), noError(recipes.ParseHoldKey(prefix+"."+base64.RawURLEncoding.EncodeToString(data)))))
+		}
+		require.False(f, release(id, key.Token()-1))
+		require.False(f, release("1"+id, key.Token()))
+		require.True(f, release(id, key.Token()))
+	})
 }
 
 func TestRenewalOfAHoldThatHasJustEnded(t *testing.T) {

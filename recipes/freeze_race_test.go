@@ -126,3 +126,28 @@ func TestFreezeAdmitsOnlyCallersThatAreFinishing(t *testing.T) {
 		})
 	}
 }
+
+func TestUnauditedOverrideAdmitsNoBuild(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		freezeX(f)
+		f.store.Always("Swap", driver.SpaceAct, hookstore.Fail(driver.ErrDenied))
+		_, err := newMutex(f, f.client, "x", &recipes.MutexOptions{Build: 1, OverrideFreeze: "hotfix"}).Lock(f.Context())
+		require.ErrorIs(f, err, recipes.ErrDenied)
+		require.Zero(f, noError(f.other.LatestBuild(f.Context(), "x")).Value)
+	})
+}
+
+func TestUpgradeFailsIfItCannotCheckForAFreeze(t *testing.T) {
+	for name, opts := range map[string]*recipes.MutexOptions{"plain": nil, "override": {OverrideFreeze: "hotfix"}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(f faultTest) {
+				rw := noError(f.client.RWMutex("x", opts))
+				hold := locktest.Lock(f, rw.RLock)
+				f.store.Always("List", driver.SpaceFreeze, hookstore.Fail(errReset))
+				freezeX(f)
+				require.ErrorIs(f, rw.Upgrade(f.within(time.Minute), hold), recipes.ErrUnavailable)
+				require.True(f, f.entries("x")[0].Shared)
+			})
+		})
+	}
+}

@@ -183,3 +183,15 @@ func TestDetachedHoldNeedsAStoreThatExpiresIt(t *testing.T) {
 		require.ErrorIs(l, err, errors.ErrUnsupported)
 	})
 }
+
+// TestLeaseIsNotGrantedAfterClose closes the client while the reply is in flight. Nothing would renew or end that hold.
+func TestLeaseIsNotGrantedAfterClose(t *testing.T) {
+	simulateLeases(t, func(l leaseTest) {
+		l.leaser.Once(l, "Acquire", "", slowReply)
+		waiter := locktest.Async(l.Context(), l.mutex.Lock)
+		synctest.Wait()
+		require.NoError(l, l.client.Close())
+		require.ErrorIs(l, waiter.Wait(l).Err, recipes.ErrClosed)
+		l.requireFree()
+	})
+}

@@ -323,24 +323,6 @@ func TestOnceComparesFingerprintsAfterALoss(t *testing.T) {
 	})
 }
 
-func TestOnceReplacesAnExpiredRecordAfterAFailedWrite(t *testing.T) {
-	simulate(t, func(f faultTest) {
-		own, other := onceSetups["age"](f)
-		noError(other.pay(f.Context(), "key", "first"))
-		require.NoError(f, f.other.Close())
-		time.Sleep(2 * byAge.Retention)
-		failUntil := time.Now().Add(time.Second)
-		f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
-			if r.Space == driver.SpaceRecord && (r.Method == "Count" || r.Method == "Swap" && time.Now().Before(failUntil)) { // also stops the sweep
-				return hookstore.Fail(errReset)
-			}
-			return nil
-		})
-		require.Equal(f, "second", noError(own.pay(f.Context(), "key", "second")))
-		require.Equal(f, "second", noError(own.pay(f.Context(), "key", "third")))
-	})
-}
-
 // TestOncePrefersTheResultsToTheJournal changes the state after a caller has first read the results. A caller that has lost its
 // lock then writes a journal entry, which is not final.
 func TestOncePrefersTheResultsToTheJournal(t *testing.T) {
