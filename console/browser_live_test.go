@@ -11,6 +11,8 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
@@ -31,6 +33,7 @@ func runOnEtcd(t *testing.T, rules ...problems.Rule) (c *Console, server *etcdte
 const dailyKey = "etcd/lock/jobs%2Fdaily"
 
 func TestBrowserFollowsALock(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	browser := startBrowser(t)
 	c, _, url := runOnEtcd(t)
@@ -121,7 +124,7 @@ func TestBrowserShowsUnreachableBackend(t *testing.T) {
 	list, lock := browser.openTab(), browser.openTab()
 	list.open(web.url() + "/locks")
 	lock.open(web.url() + "/lock?backend=etcd&name=jobs/daily")
-	startContender(t, url+"?ttl=60s", "jobs/daily", "first") // the entry must outlive the outage
+	startContender(t, url, "jobs/daily", "first")
 	list.waitFor(rowElement(dailyKey))
 
 	server.Stop()
@@ -144,7 +147,7 @@ func TestBrowserShowsEtcdAndZooKeeper(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), browserTimeout)
 	defer cancel()
 	etcdClient := dialEtcd(t, urls["etcd"], nil)
-	onZK, err := zk.Dial(ctx, urls["zk"], nil)
+	onZK, err := zk.Dial(ctx, urls["zk"], &zk.Options{TTL: quiet.TTL})
 	require.NoError(t, err)
 	t.Cleanup(func() { onZK.Close() })
 	c := must(New([]Backend{{Name: "etcd", Client: etcdClient}, {Name: "zk", Client: onZK}}, nil))

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/history/recordurl"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
@@ -44,7 +46,9 @@ func (d *deployment) dial(owner recipes.Owner) *recipes.Client {
 }
 
 func dialEtcd(t *testing.T, url string, opts *etcd.Options) *recipes.Client {
-	client, err := etcd.Dial(t.Context(), url, opts)
+	o := *cmp.Or(opts, &etcd.Options{})
+	o.TTL = quiet.DialTTL(t, url, o.TTL)
+	client, err := etcd.Dial(t.Context(), url, &o)
 	require.NoError(t, err)
 	t.Cleanup(func() { client.Close() })
 	return client

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -211,6 +212,7 @@ func TestRestoredHistoryIsEvaluatedAtOnce(t *testing.T) {
 
 // TestBrowserProblems opens the console for the first time after an election's leader has crashed.
 func TestBrowserProblems(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	browser := startBrowser(t)
 	c, _, address := runOnEtcd(t, problems.Rule{ID: "no-leader", When: problems.Leaderless, LongerThan: time.Second, Severity: problems.Critical})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -93,6 +94,9 @@ type contender struct {
 // startContender starts a process that acquires a lock.
 func startContender(t *testing.T, url, name, label string) *contender {
 	t.Helper()
+	if ttl := quiet.DialTTL(t, url, 0); ttl != 0 {
+		url += "?ttl=" + ttl.String()
+	}
 	p := &contender{cmd: exec.Command(os.Args[0]), held: make(chan struct{})}
 	p.cmd.Env = append(os.Environ(), holdEnv+"="+url+" "+name+" "+label)
 	p.cmd.Stderr = os.Stderr

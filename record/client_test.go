@@ -9,6 +9,7 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
@@ -18,7 +19,7 @@ import (
 // may be recorded twice, and open holds must stay open.
 func TestReplayFromEtcdIsIdempotent(t *testing.T) {
 	t.Parallel()
-	c, err := etcd.Dial(t.Context(), "etcd://"+etcdtest.Start(t).Addr(), nil)
+	c, err := etcd.Dial(t.Context(), "etcd://"+etcdtest.Start(t).Addr(), &etcd.Options{TTL: quiet.TTL})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	db := openSQLite(t)

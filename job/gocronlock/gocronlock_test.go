@@ -17,6 +17,7 @@ import (
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/job/gocronlock"
 	"github.com/lockctl/lockctl/recipes"
@@ -27,7 +28,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func dial(t *testing.T, server *etcdtest.Server) *recipes.Client {
 	t.Helper()
-	client, err := etcd.Dial(t.Context(), "etcd://"+server.Addr(), nil)
+	client, err := etcd.Dial(t.Context(), "etcd://"+server.Addr(), &etcd.Options{TTL: quiet.TTL})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	return client

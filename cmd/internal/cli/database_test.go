@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // databaseBackends start the stores that have both a lease client and a full client.
@@ -111,6 +112,7 @@ func testLeaseRights(t *testing.T, admin, restricted string, recipesInUse bool) 
 }
 
 func TestRestrictedRoleOnPostgres(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := pgserver.Start(t)
 	admin := server.Database(t)
@@ -248,6 +250,7 @@ func TestReadersCreateNoSQLiteFile(t *testing.T) {
 }
 
 func TestRestrictedUserOnRedis(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := redisserver.Start(t)
 	setUser := func(rules ...any) {

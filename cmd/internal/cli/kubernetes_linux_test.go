@@ -22,7 +22,7 @@ func TestKubernetes(t *testing.T) {
 	t.Parallel()
 	server := kubeserver.Start(t)
 	runScripts(t, scriptBackend{customURL: func(_, _ string) string {
-		return server.URL(t, server.Addr, server.Namespace(t)) + "&ttl=15s"
+		return server.URL(t, server.Addr, server.Namespace(t))
 	}}, leaseScripts()...)
 	t.Run("OIDC", func(t *testing.T) { testOIDCKubeconfig(t, server) })
 	for name, test := range map[string]func(*testing.T, *namespace){

@@ -29,7 +29,7 @@ func leaseScripts() []string {
 func TestSQLite(t *testing.T) {
 	t.Parallel()
 	s := scriptBackend{customURL: func(dir, _ string) string {
-		return "sqlite:" + filepath.Join(dir, "locks.db") + "?ttl=15s"
+		return "sqlite:" + filepath.Join(dir, "locks.db")
 	}}
 	runScripts(t, s, "core/hold", "core/names", "detached/pipelines", "leases/*")
 }
@@ -74,7 +74,7 @@ func TestPostgres(t *testing.T) {
 	require.NoError(t, err)
 	testPasswords(t, database)
 	s := scriptBackend{addr: server.Addr(), customURL: func(_, addr string) string {
-		return strings.Replace(server.Database(t), server.Addr(), addr, 1) + "&ttl=15s"
+		return strings.Replace(server.Database(t), server.Addr(), addr, 1)
 	}}
 	runScripts(t, s, append(leaseScripts(), "tables/*")...)
 }
@@ -92,7 +92,7 @@ func TestMySQL(t *testing.T) {
 	}
 	testPasswords(t, "mysql://"+database)
 	s := scriptBackend{addr: server.Addr(), customURL: func(_, addr string) string {
-		return "mysql://root@" + addr + "/" + server.Database(t) + "?ttl=15s"
+		return "mysql://root@" + addr + "/" + server.Database(t)
 	}}
 	runScripts(t, s, append(leaseScripts(), "tables/*")...)
 }
@@ -103,7 +103,7 @@ func TestDynamoDB(t *testing.T) {
 	s := scriptBackend{
 		addr: server.Addr(),
 		customURL: func(dir, addr string) string { // each script has its own table
-			return "dynamodb://us-east-1/" + filepath.Base(dir) + "?ttl=15s&endpoint=http://" + addr
+			return "dynamodb://us-east-1/" + filepath.Base(dir) + "?endpoint=http://" + addr
 		},
 		env: map[string]string{ // dynalite accepts any credentials
 			"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull,
@@ -125,7 +125,7 @@ func TestRedis(t *testing.T) {
 		if _, ok := databases[dir]; !ok {
 			databases[dir] = len(databases)
 		}
-		return fmt.Sprintf("redis://%s/%d?ttl=15s", addr, databases[dir])
+		return fmt.Sprintf("redis://%s/%d", addr, databases[dir])
 	}}
 	runScripts(t, s, leaseScripts()...)
 }
@@ -145,6 +145,6 @@ func TestRedlock(t *testing.T) {
 	for range 3 {
 		addrs = append(addrs, redisserver.Start(t).Addr())
 	}
-	s := scriptBackend{addr: addrs[0], customURL: func(_, _ string) string { return "redlock://" + strings.Join(addrs, ",") + "?ttl=10s" }}
+	s := scriptBackend{addr: addrs[0], customURL: func(_, _ string) string { return "redlock://" + strings.Join(addrs, ",") }}
 	runScripts(t, s, "redlock/*", "detached/pipelines")
 }

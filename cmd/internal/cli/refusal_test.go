@@ -142,6 +142,7 @@ func TestRedisRefusesWrites(t *testing.T) {
 }
 
 func TestPostgresRefusesWrites(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := pgserver.Start(t)
 	backend := server.Database(t)
@@ -157,6 +158,7 @@ func TestPostgresRefusesWrites(t *testing.T) {
 }
 
 func TestMySQLRefusesWrites(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	server := mariaserver.Start(t)
 	name := server.Database(t)
@@ -170,6 +172,7 @@ func TestMySQLRefusesWrites(t *testing.T) {
 }
 
 func TestSQLiteWriterBlocksRenewals(t *testing.T) {
+	tier.RealTime(t)
 	tier.Long(t)
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locks.db")

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/stretchr/testify/require"
@@ -20,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/backend"
 	"github.com/lockctl/lockctl/internal/server/freeport"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
@@ -34,7 +36,7 @@ type scriptBackend struct {
 	litter func(t testing.TB, root, name string)
 	// customURL returns the backend URL for the script in dir, for URLs that are not just a scheme, address and root.
 	customURL func(dir string, addr string) string
-	// rootURL is like customURL, for a store that separates roots by a parameter. It returns a URL with a query.
+	// rootURL is like customURL, for a store that separates roots by a parameter.
 	rootURL func(dir, addr, root string) string
 	// setUpRecipes creates a database's tables for recipes before each script.
 	setUpRecipes bool
@@ -43,19 +45,28 @@ type scriptBackend struct {
 }
 
 // url returns a script's backend URL. addr is the address of the server or of a link to it.
-func (s scriptBackend) url(env *testscript.Env, addr string, root int64, ttl string) string {
-	if s.customURL != nil {
-		return s.customURL(env.WorkDir, addr)
+func (s scriptBackend) url(env *testscript.Env, addr string, root int64, ttl time.Duration) string {
+	url := fmt.Sprintf("%s://%s/script%d", s.scheme, addr, root)
+	switch {
+	case s.customURL != nil:
+		url = s.customURL(env.WorkDir, addr)
+	case s.rootURL != nil:
+		url = s.rootURL(env.WorkDir, addr, strings.Replace(fmt.Sprint("script", root), "-", "_other", 1))
 	}
-	if s.rootURL != nil {
-		return s.rootURL(env.WorkDir, addr, strings.Replace(fmt.Sprint("script", root), "-", "_other", 1)) + "&ttl=" + ttl
+	switch {
+	case url == "":
+		return ""
+	case strings.Contains(url, "?"):
+		return url + "&ttl=" + ttl.String()
 	}
-	return fmt.Sprintf("%s://%s/script%d?ttl=%s", s.scheme, addr, root, ttl)
+	return url + "?ttl=" + ttl.String()
 }
 
 // runScripts concurrently runs the scripts in testdata that match the glob patterns, which omit ".txtar". Each script
 // gets its own root in $LOCKCTL_BACKEND, a link that it can stall in $LINK, free ports in $PORT1 to $PORT3, and an
 // address that refuses connections in $NOBODY.
+//
+// The TTL is quiet.TTL. A script that needs a renewal or an expiry starts with the command "realtime".
 func runScripts(t *testing.T, s scriptBackend, patterns ...string) {
 	t.Helper()
 	tier.Long(t)
@@ -79,7 +90,7 @@ func runScripts(t *testing.T, s scriptBackend, patterns ...string) {
 			"refused": scriptRefused, "start": scriptStart, "signal": scriptSignal, "ended": scriptEnded,
 			"stall": scriptStall, "expire": scriptExpire, "plant": scriptPlant, "get": scriptGet, "furnish": scriptFurnish,
 			"json": scriptJSON, "look": scriptLook, "litter": scriptLitter, "browse": scriptBrowse, "capture": scriptCapture,
-			"systemd": scriptSystemd,
+			"systemd": scriptSystemd, "realtime": scriptRealTime,
 		},
 	})
 }
@@ -93,17 +104,27 @@ func (s scriptBackend) setUp(env *testscript.Env, root int64) error {
 		}
 	})
 	env.Values["backend"], env.Values["started"] = s, started
+	var link *faultlink.Link
 	if s.addr != "" {
-		link, err := faultlink.New(s.addr)
-		if err != nil {
+		var err error
+		if link, err = faultlink.New(s.addr); err != nil {
 			return err
 		}
 		env.Defer(link.Close)
 		env.Values["link"] = link
-		env.Setenv("LINK", s.url(env, link.Addr(), root, "6s"))
 	}
-	env.Setenv("LOCKCTL_BACKEND", s.url(env, s.addr, root, "15s"))
-	env.Setenv("OTHER", s.url(env, s.addr, -root, "15s"))
+	setURLs := func(setenv func(name, value string), ttl, linkTTL time.Duration) {
+		setenv("LOCKCTL_BACKEND", s.url(env, s.addr, root, ttl))
+		setenv("OTHER", s.url(env, s.addr, -root, ttl))
+		if link != nil {
+			setenv("LINK", s.url(env, link.Addr(), root, linkTTL))
+		}
+	}
+	setURLs(env.Setenv, quiet.TTL, quiet.TTL)
+	env.Values["realtime"] = func(ts *testscript.TestScript) {
+		tier.RealTime(env.T().(testing.TB))
+		setURLs(ts.Setenv, 15*time.Second, 6*time.Second)
+	}
 	for name, value := range s.env {
 		env.Setenv(name, value)
 	}
@@ -129,6 +150,11 @@ func (s scriptBackend) setUp(env *testscript.Env, root int64) error {
 	env.Defer(free)
 	env.Setenv("NOBODY", closedAddr)
 	return nil
+}
+
+// scriptRealTime calls tier.RealTime, and shortens the TTL to 15 s, or 6 s in $LINK.
+func scriptRealTime(ts *testscript.TestScript, _ bool, _ []string) {
+	ts.Value("realtime").(func(*testscript.TestScript))(ts)
 }
 
 // reservePort binds a loopback port, or any free one if port is 0, without listening on it. Connections to the port are

@@ -21,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
 // A piped is a process whose standard input and output are pipes.
@@ -156,6 +157,7 @@ func TestStdio(t *testing.T) {
 		b.await(t, 0)
 	})
 	t.Run("outage", func(t *testing.T) {
+		tier.RealTime(t)
 		t.Parallel()
 		link, err := faultlink.New(addr)
 		require.NoError(t, err)

@@ -32,12 +32,14 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
 const holdTTL = 2 * time.Second // as in testdata/worker.py
 
 func TestClientsContendThroughFailingReplicas(t *testing.T) {
+	tier.RealTime(t)
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) string{
 		"etcd":      func(t *testing.T) string { return "etcd://" + etcdtest.Start(t).Addr() + "?ttl=3s" },
