@@ -44,3 +44,9 @@ func WithoutKeepalive(o Options) *Options {
 	o.pingInterval = time.Hour
 	return &o
 }
+
+// ObserveRevision makes a store from NewStore believe that the cluster has reached revision.
+func ObserveRevision(s driver.Store, revision int64) { s.(*store).observeRevision(revision) }
+
+// WatchesOwnEntries reports whether a watch that Verify started is still running.
+func WatchesOwnEntries(s driver.Session) bool { return !s.(*session).own.empty() }
