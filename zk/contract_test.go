@@ -31,11 +31,12 @@ type contractServer struct {
 	useOpen bool
 }
 
-func (s contractServer) OpenStore(t *testing.T, namespace string, before func()) driver.Store {
-	addrs := []string{startRewriteProxy(t, s.Addrs()[0], func(request []byte) {
-		if binary.BigEndian.Uint32(request[4:]) != opPing {
-			before()
+func (s contractServer) OpenStore(t *testing.T, namespace string, before func() drivertest.Fault) driver.Store {
+	addrs := []string{startFaultProxy(t, s.Addrs()[0], func(request []byte) drivertest.Fault {
+		if binary.BigEndian.Uint32(request[4:]) == opPing {
+			return drivertest.Deliver
 		}
+		return before()
 	})}
 	if s.useOpen {
 		return openStore(t, connect(t, addrs, quiet.TTL), "/"+namespace)

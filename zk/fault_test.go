@@ -218,7 +218,9 @@ func TestWatchResumes(t *testing.T) {
 	for h.sessionID() != session {
 		h = <-handshakes
 	}
+	link.Stall(faultlink.Requests)
 	expire(t, s, h)
+	link.Resume()
 	eventually(t, "a new session", func() bool { id := conn.SessionID(); return id != 0 && id != session })
 	require.NoError(t, missed.Unlock(testCtx(t)))
 	for len(next(recipes.ObjectChanged, "missed").Object.Entries) > 0 {

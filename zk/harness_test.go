@@ -158,9 +158,9 @@ func (h *harness) Expire(t testing.TB, sessionID string) {
 	t.Helper()
 	id, err := strconv.ParseUint(strings.TrimPrefix(sessionID, "0x"), 16, 64)
 	require.NoError(t, err)
-	h.mu.Lock()
+	h.mu.Lock() // also holds up the traffic on all links; see count
+	defer h.mu.Unlock()
 	session, ok := h.sessions[int64(id)]
-	h.mu.Unlock()
 	require.True(t, ok, "session %s was not seen", sessionID)
 	expire(t, h.Server, session)
 }

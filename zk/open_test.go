@@ -115,10 +115,12 @@ func openStore(t *testing.T, user *gozk.Conn, root string) *store {
 }
 
 func testOpenRecoversFromExpiry(t *testing.T, s *zkserver.Server) {
-	_, conn, c, handshakes := openViaLink(t, s, rootFor(t))
+	link, conn, c, handshakes := openViaLink(t, s, rootFor(t))
 	hold := lock(t, c, "held")
 	old := conn.SessionID()
+	link.Stall(faultlink.Requests)
 	expire(t, s, <-handshakes)
+	link.Resume()
 	testwait.Await(t, hold.Context().Done(), "the hold to be lost")
 	again := lock(t, c, "held")
 	require.NotEqual(t, old, conn.SessionID())

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/drivertest"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
@@ -63,12 +64,13 @@ type handshake []byte
 
 func (h handshake) sessionID() int64 { return int64(binary.BigEndian.Uint64(h[8:])) }
 
-// expire ends a session by attaching to it on a second connection and closing it there.
+// expire ends a session by attaching to it on a second connection and closing it there. The caller must hold up the owner's
+// requests meanwhile. If the owner reattached before the close, the server would leave its connection open and never reply.
 func expire(t testing.TB, s *zkserver.Server, h handshake) {
 	t.Helper()
-	attach := packet(append(make([]byte, 12), h[4:36]...))        // protocol version and last zxid are 0
-	end := packet([]byte{0, 0, 0, 1, 0xff, 0xff, 0xff, 0xf5})     // xid 1, closeSession
-	require.NoError(t, retryUntilReply(testCtx(t), func() error { // the owner can reattach between the two requests
+	attach := packet(append(make([]byte, 12), h[4:36]...))    // protocol version and last zxid are 0
+	end := packet([]byte{0, 0, 0, 1, 0xff, 0xff, 0xff, 0xf5}) // xid 1, closeSession
+	require.NoError(t, retryUntilReply(testCtx(t), func() error {
 		conn, err := net.Dial("tcp", s.Addrs()[0])
 		if err != nil {
 			return err
@@ -108,6 +110,14 @@ func readPacketBody(conn io.Reader) ([]byte, error) {
 
 // startRewriteProxy starts a proxy that lets change modify each request before it is forwarded.
 func startRewriteProxy(t *testing.T, server string, change func(request []byte)) (address string) {
+	return startFaultProxy(t, server, func(request []byte) drivertest.Fault {
+		change(request)
+		return drivertest.Deliver
+	})
+}
+
+// startFaultProxy is like startRewriteProxy, but closes the connection if handle returns a fault.
+func startFaultProxy(t *testing.T, server string, handle func(request []byte) drivertest.Fault) (address string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	var conns sync.WaitGroup
@@ -122,7 +132,9 @@ func startRewriteProxy(t *testing.T, server string, change func(request []byte))
 			t.Error(err)
 			return
 		}
+		replied := make(chan struct{})
 		conns.Go(func() {
+			defer close(replied)
 			defer client.Close()
 			_, _ = io.Copy(client, upstream) // ends with the connection
 		})
@@ -132,9 +144,18 @@ func startRewriteProxy(t *testing.T, server string, change func(request []byte))
 			if err != nil {
 				return
 			}
-			change(request)
+			fault := handle(request)
+			if fault != drivertest.Deliver {
+				_ = client.Close()
+			}
+			if fault == drivertest.LoseRequest {
+				return
+			}
 			if _, err := upstream.Write(packet(request)); err != nil {
 				return
+			}
+			if fault == drivertest.LoseReply {
+				<-replied
 			}
 		}
 	}

@@ -200,8 +200,8 @@ func TestTreeResumesAfterExpiry(t *testing.T) {
 			h.mu.Lock()
 			sessions := maps.Clone(h.sessions)
 			h.mu.Unlock()
-			for _, session := range sessions {
-				expire(t, h.Server, session)
+			for id := range sessions {
+				h.Expire(t, formatSessionID(id))
 			}
 		case change.Kind == recipes.WatchLost:
 			lost = true

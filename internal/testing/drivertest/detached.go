@@ -11,11 +11,13 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
+const detachableMark = driver.DetachableMark + "0123abcd"
+
 // enterDetachable returns a detachable entry as List reports it, and its owner.
 func (f *fixture) enterDetachable() (driver.Entry, *client) {
 	f.t.Helper()
 	owner := f.connect()
-	own, _, err := owner.session.EnterDetachable(f.ctx, f.queue, []byte(`{"n":0}`), driver.DetachableMark+"0123abcd")
+	own, _, err := owner.session.EnterDetachable(f.ctx, f.queue, []byte(`{"n":0}`), detachableMark)
 	require.NoError(f.t, err)
 	listed := f.only(f.queue)
 	require.Equal(f.t, listed.Revision, own.Revision)
@@ -52,10 +54,36 @@ func requireStale(t *testing.T, err error) {
 	require.True(t, errors.Is(err, driver.ErrConflict) || errors.Is(err, driver.ErrGone), "got %v", err)
 }
 
+// testDetachableToken checks that the owner knows the revision that other clients read, because the hold's key contains it.
+func testDetachableToken(t *testing.T, server Server) {
+	f := newFixture(t, server)
+	f.interleave(func() {
+		var (
+			own driver.Entry
+			err error
+		)
+		f.race(func() { own, _, err = f.subject.session.EnterDetachable(f.ctx, f.queue, []byte("{}"), detachableMark) },
+			func() { f.leave(f.rival, f.enter(f.rival)) })
+		require.NoError(t, err)
+		require.Equal(t, f.only(f.queue).Revision, own.Revision)
+	})
+}
+
+// testClose checks that a session takes only its own entries with it.
+func testClose(t *testing.T, server Server) {
+	f := newFixture(t, server)
+	holder := f.enter(f.rival)
+	_, _, err := f.subject.session.EnterDetachable(f.ctx, f.queue, []byte("{}"), detachableMark)
+	require.NoError(t, err)
+	require.NoError(t, f.subject.session.Close(f.ctx))
+	require.Equal(t, holder.ID, f.only(f.queue).ID)
+}
+
 func testExtend(t *testing.T, server Server) {
 	f := newFixture(t, server)
 	first := f.detach()
 	require.NoError(t, f.extend(f.subject, first, time.Second, 2))
+	require.NoError(t, f.extend(f.subject, f.requireExtended(time.Hour, 2), time.Second, 2))
 	require.NoError(t, f.extend(f.subject, f.requireExtended(time.Hour, 2), 3*time.Hour, 3))
 	third := f.requireExtended(3*time.Hour, 3)
 	require.Equal(t, first.Revision, third.Revision)

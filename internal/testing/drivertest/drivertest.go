@@ -1,7 +1,7 @@
 // Package drivertest tests the write paths of a session driver directly against the contract in package driver. The recipes
 // check many conditions again, so their conformance suite can pass although a guard in the driver is broken.
 //
-// The tests compare the driver with a model, and let a rival act before each request of a call.
+// The tests compare the driver with a model, let a rival act before each request of a call, and lose each request and reply.
 package drivertest
 
 import (
@@ -21,8 +21,8 @@ import (
 // their sessions [driver.Advancer], [driver.Claimer], [driver.Verifier] and [driver.DetachableEnterer].
 type Server interface {
 	// OpenStore returns a store in a namespace, and closes it when the test ends. The store's connection calls before ahead of
-	// each request, except heartbeats, and sends the request when before returns.
-	OpenStore(t *testing.T, namespace string, before func()) driver.Store
+	// each request, except heartbeats, and injects the fault that it returns.
+	OpenStore(t *testing.T, namespace string, before func() Fault) driver.Store
 	// Remaining returns how long the store keeps an extended entry.
 	Remaining(t *testing.T, namespace string, e driver.Entry) time.Duration
 	// MakeOverdue changes an extended entry so that it has expired, but does not remove it.
@@ -45,6 +45,12 @@ func Run(t *testing.T, server Server) {
 		"ExtendRaces":          testExtendRaces,
 		"Reap":                 testReap,
 		"ReapRacesWithExtend":  testReapRacesWithExtend,
+		"DetachableToken":      testDetachableToken,
+		"Close":                testClose,
+		"FaultyEnter":          testFaultyEnter,
+		"FaultyWait":           testFaultyWait,
+		"FaultyClaim":          testFaultyClaim,
+		"FaultyReap":           testFaultyReap,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -72,7 +78,7 @@ type fixture struct {
 type client struct {
 	store   store
 	session session
-	hook    atomic.Pointer[func()]
+	hook    atomic.Pointer[func() Fault]
 }
 
 type store interface {
@@ -99,10 +105,11 @@ func newFixture(t *testing.T, server Server) *fixture {
 
 func (f *fixture) connect() *client {
 	c := &client{}
-	c.store = f.server.OpenStore(f.t, f.namespace, func() {
+	c.store = f.server.OpenStore(f.t, f.namespace, func() Fault {
 		if hook := c.hook.Load(); hook != nil {
-			(*hook)()
+			return (*hook)()
 		}
+		return Deliver
 	}).(store)
 	s, err := c.store.Connect(f.ctx)
 	require.NoError(f.t, err)
@@ -132,11 +139,12 @@ func (f *fixture) race(call, rival func()) {
 	reached, resume, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	defer close(resume) // also if the rival fails the test
 	round := int64(f.round)
-	hook := func() {
+	hook := func() Fault {
 		if requests.Add(1) == round {
 			close(reached)
 			<-resume
 		}
+		return Deliver
 	}
 	f.subject.hook.Store(&hook)
 	defer f.subject.hook.Store(nil)
