@@ -1,6 +1,7 @@
 package etcd_test
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -69,6 +70,7 @@ func TestRestoreWithoutReconnect(t *testing.T) {
 		"Renew": func(t *testing.T, d *bareDriver) {
 			d.enter()
 			etcd.ObserveRevision(d.store, future)
+			d.inject(methodRange, refuse(errors.New("the first check fails")))
 			require.NoError(t, d.session.Renew(d.ctx))
 			require.NoError(t, d.session.Renew(d.ctx))
 			testwait.Await(t, d.session.Done(), "the end of the session")

@@ -45,6 +45,36 @@ func TestExpiredLeaseCountsAsSpent(t *testing.T) {
 	require.EqualValues(t, 5, s.leased())
 }
 
+func TestLeaseOccupiesTheBucketUntilItIsSpent(t *testing.T) {
+	s := bucketAt(t, 0)
+	s.Procs["a"] = proc{Out: 100, Until: 100 * oneSecond}
+	var c clock
+	c.reset(s, 0)
+	s.apply(update{id: "a", seq: 2, spentAt: 10 * oneSecond}, &c, 11*oneSecond)
+	require.EqualValues(t, 10, s.Level, "one second of refill")
+}
+
+// TestAppliedUpdateIsRecognized checks what keeps a process from returning its tokens again after a lost reply.
+func TestAppliedUpdateIsRecognized(t *testing.T) {
+	s := bucketAt(t, 0)
+	s.Procs["a"] = proc{Out: 90, Until: 100 * oneSecond, Seq: 1}
+	var c clock
+	c.reset(s, 0)
+	for _, u := range []update{{id: "a", seq: 2, unspent: 40, returned: 50}, {id: "b", seq: 1, calls: []int64{1}}} {
+		require.False(t, s.includes(u))
+		s.apply(u, &c, 0)
+		require.True(t, s.includes(u))
+	}
+}
+
+func TestLowerBurstEmptiesTheExcess(t *testing.T) {
+	s := bucketAt(t, 100)
+	lower := s.Config
+	lower.Burst = 10
+	s.configure(lower, false)
+	require.EqualValues(t, 10, s.free())
+}
+
 func TestUnlistedProcessPaysForItsTokens(t *testing.T) {
 	s := bucketAt(t, 10)
 	require.EqualValues(t, 8, s.grantWithoutLease(update{need: 8}).tokens)

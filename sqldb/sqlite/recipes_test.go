@@ -3,6 +3,7 @@ package sqlite_test
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -89,4 +90,19 @@ func TestRecipes(t *testing.T) {
 func TestRecipesDelivery(t *testing.T) {
 	soak.Heavy(t)
 	txtest.RunDelivery(t, describeRecipes(t))
+}
+
+// TestRenewalKeepsExpiryOfOlderVersion checks that a TTL from an older version's short renewal, which looks like a clock
+// that was set back, does not shorten a detached hold.
+func TestRenewalKeepsExpiryOfOlderVersion(t *testing.T) {
+	t.Parallel()
+	file := newFile(t)
+	c, db := dialRecipes(t, file, nil), openPool(t, file, "WAL")
+	hold, err := c.AcquireDetached(t.Context(), "job", 3*time.Hour, nil)
+	require.NoError(t, err)
+	execute(t, db, "UPDATE distributed_locks_sessions SET ttl = 60e6")
+
+	_, err = c.RenewDetached(t.Context(), hold.Key, time.Minute)
+	require.NoError(t, err)
+	require.Equal(t, 1, count(t, db, fmt.Sprint("distributed_locks_sessions WHERE expires_at >= ", hold.Expires.UnixMicro())))
 }
