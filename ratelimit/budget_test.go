@@ -34,6 +34,13 @@ func TestLeasesOccupyTheBucket(t *testing.T) {
 	require.Equal(t, s.Burst, s.Level)
 }
 
+func TestSlackIsOnlyForLeases(t *testing.T) {
+	s := bucketAt(t, 0)
+	s.Slack = 50
+	s.advance(100 * oneSecond)
+	require.Equal(t, s.Burst, s.Level)
+}
+
 func TestExpiredLeaseCountsAsSpent(t *testing.T) {
 	s := bucketAt(t, 0)
 	s.Procs["a"], s.Procs["b"] = proc{Out: 90, Until: 10 * oneSecond}, proc{Out: 5, Until: 20 * oneSecond}

@@ -26,6 +26,7 @@ func TestWeakEvidenceDecidesNothing(t *testing.T) {
 		"UnansweredRenewal": testUnansweredRenewalFails,
 		"WatchOnUserConn":   testUserConnIsVerifiedByReads,
 		"DeletedDuringSort": testEntryDeletedDuringSort,
+		"RepairedMeanwhile": testRepairedRegisterIsLeftAlone,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -106,6 +107,18 @@ func testEntryDeletedDuringSort(t *testing.T, s *zkserver.Server) {
 	queue, err := sess.zk.sortByCzxid(testCtx(t), dir, []contender{{name: "holder"}, {name: "waiter"}})
 	require.NoError(t, err)
 	require.Empty(t, queue)
+}
+
+// testRepairedRegisterIsLeftAlone starts a repair after another writer has given the register a value.
+func testRepairedRegisterIsLeftAlone(t *testing.T, s *zkserver.Server) {
+	st := newTestStore(t, s.Addrs(), Options{Root: rootFor(t)})
+	sess, _ := enterDetachable(t, st, jobQueue)
+	register := driver.Queue{Space: driver.SpaceItem, Name: "job"}
+	_, err := st.Swap(testCtx(t), driver.Entry{Queue: register}, []byte("first"))
+	require.NoError(t, err)
+	dir, err := st.dir(register)
+	require.NoError(t, err)
+	require.Nil(t, st.repairOps(testCtx(t), sess.zk, dir, "", st.swapOps(dir, "", "second", []byte("second"))))
 }
 
 // afterSuspension returns a time that is d after t by the wall clock, and equal to t by the monotonic clock.

@@ -56,6 +56,11 @@ func testOnce(t *testing.T, env *testEnv) {
 	require.NoError(t, err)
 	require.Equal(t, "later", result, "a failure is not recorded")
 
+	_, err = once(t, env.client(t, Options{}), 0).Do(ctx, "elsewhere", returns("first"))
+	require.NoError(t, err)
+	_, err = o.Do(ctx, "elsewhere", func(context.Context, *recipes.Hold) (string, error) { return "", failure })
+	require.NoError(t, err, "the results that this client read earlier are out of date")
+
 	_, err = o.Do(ctx, "big", returns(strings.Repeat("x", 70<<10)))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	for _, key := range []string{"", "a\n", strings.Repeat("k", 510)} {
