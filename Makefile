@@ -63,7 +63,7 @@ SOAK_SEED ?= 7
 # The vulnerability database for "make vuln".
 VULNDB   ?= https://vuln.go.dev
 
-.PHONY: test test-all test-unit test-essential test-support test-core test-stores test-system test-race test-current check
+.PHONY: test test-all test-unit test-essential test-support test-core test-stores test-system test-race test-current check mutants
 .PHONY: all build release sim soak versions fuzz setup setup-essential kubernetes oauth2-proxy vet lint lint-scripts api generate generated
 .PHONY: modules tidy update vuln bench figures chaos cluster-up cluster-down cluster-test clean
 
@@ -79,7 +79,7 @@ test: ## run the unit tests and simulations, and then the essential tests on rea
 	@$(STAGES) test-unit setup-essential test-essential
 
 test-all: ## run every check and test except the soak tests, on every store and with both modfiles
-	@$(STAGES) test check test-stores test-system test-race test-current
+	@$(STAGES) test check test-stores test-system test-race test-current mutants
 
 test-unit: ## run the product's tests that need nothing but Go
 	$(TESTS) -short $$($(GO) list -e ./... | grep -vxF "$$($(GO) list -e $(SUPPORT))")
@@ -94,7 +94,7 @@ test-core: setup ## run the tests of the recipes, etcd and ZooKeeper that "make 
 	SKIP="^TestDelivery\$$|$$(./tools/essential.sh --pattern)" $(TESTS) -exec "'$(CURDIR)/tools/remaining.sh'" $(CORE)
 
 check: lint lint-scripts generated modules api ## run the static checks, and test the tools
-	$(GO) -C tools test -count 1 ./stages ./versions ./jsondoc ./scripts
+	$(GO) -C tools test -count 1 ./stages ./versions ./jsondoc ./scripts ./mutate
 
 test-stores: setup ## run every test of the drivers and the CLI
 	$(TESTS) $(DRIVERS)
@@ -115,6 +115,9 @@ test-current: setup ## vet everything, run the essential tests and test the pack
 	./tools/essential.sh $(TESTS) ./sqldb/mysql ./k8s ./dynamodb || failed=1; \
 	$(TESTS) $(ADAPTERS) || failed=1; \
 	cd tools/release && ../tests.sh -timeout $(TIMEOUT) . && exit $$failed
+
+mutants: setup-essential ## remove each safety guard in tools/mutate/guards, and fail unless its test then fails
+	$(GO) -C tools run ./mutate
 
 sim: ## simulate SEEDS combinations of features and faults, and write the histories of failures into bin/sim
 	@SIM_SEED='$(SEED)' SIM_SEEDS='$(SEEDS)' SIM_COUNT='$(COUNT)' SIM_DIR="$$PWD/bin/sim" \

@@ -275,14 +275,18 @@ func TestMigrationKeepsResultsThatItCannotImport(t *testing.T) {
 		simulate(t, func(f faultTest) {
 			own, other := onceSetups["migration"](f)
 			large := strings.Repeat("x", 60<<10)
+			denyRecordsAfter := func(n int) {
+				f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
+					return map[bool]hookstore.Hook{true: hookstore.Fail(driver.ErrDenied)}[r.Method == "Swap" && r.Space == driver.SpaceRecord && r.N > n]
+				})
+			}
 			noError(own.pay(f.Context(), "new", ""))
+			denyRecordsAfter(0) // so that the sweeper imports nothing
 			for i := range 3 {
 				noError(other.pay(f.Context(), fmt.Sprint(i), large))
 			}
 			time.Sleep(2 * time.Second)
-			f.store.Intercept(func(r hookstore.Request) hookstore.Hook { // the first write is the caller's own record
-				return map[bool]hookstore.Hook{true: hookstore.Fail(driver.ErrDenied)}[r.Method == "Swap" && r.Space == driver.SpaceRecord && r.N > 1]
-			})
+			denyRecordsAfter(1) // the caller's own record
 			_, _ = own.pay(f.Context(), "evicts", large) // may be completed in the background
 			f.store.Intercept(nil)
 			require.Equal(f, large, noError(own.pay(f.Context(), "0", "second")))
