@@ -47,7 +47,7 @@ func TestWriteThatWasNeverAppliedAdmitsNothing(t *testing.T) {
 func TestWriteSettlesLostAndReturnedTokens(t *testing.T) {
 	withHooks(t, func(t *testing.T, _ *hookstore.Store, own, _ *recipes.Client) {
 		l := mustNew(t, own, &Options{Config: Config{Rate: PerSecond(10), Burst: 100}})
-		defer l.Close(t.Context())
+		defer func() { _ = l.Close(t.Context()) }()
 		b, err := l.bucket("")
 		require.NoError(t, err)
 		b.tokens.add(50, int64(time.Hour), time.Now().Add(time.Hour).UnixNano(), false)

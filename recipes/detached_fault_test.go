@@ -195,7 +195,7 @@ func TestUnusableKeyIsNotAnEndedHold(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		queued := acquireX(f, time.Minute, nil)
 		leases := noError(memory.OpenLeases(&memory.LeaseServer{}, nil))
-		defer leases.Close()
+		defer func() { _ = leases.Close() }()
 		lease := noError(leases.AcquireDetached(f.Context(), "x", time.Minute, nil)).Key
 		elsewhere := newClient(f, otherEngine{f.store})
 		defer elsewhere.Close()

@@ -77,7 +77,7 @@ func (f faultTest) overwrite(space string, value []byte) {
 func (f faultTest) removeEntry(e driver.Entry) {
 	ctx := context.Background()
 	session := noError(noError(memory.NewStore(f.server, nil)).Connect(ctx))
-	defer session.Close(ctx)
+	defer func() { _ = session.Close(ctx) }()
 	_ = session.Leave(ctx, e) // its owner may have been faster
 }
 

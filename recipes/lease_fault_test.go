@@ -29,7 +29,7 @@ func simulateLeases(t *testing.T, test func(leaseTest)) {
 		store := txmem.New().Backend().Leaser
 		leaser := &hookstore.Leaser{Leaser: store}
 		client := noError(recipes.NewLeaseClient(leaser, &recipes.LeaseOptions{TTL: ttl}))
-		defer client.Close()
+		defer func() { _ = client.Close() }()
 		defer leaser.Intercept(nil)
 		test(leaseTest{t, leaser, client, noError(client.Mutex("a", nil)), leaseMutex(t, store)})
 	})
@@ -168,7 +168,7 @@ func (m meetAfterLock) Lock(ctx context.Context) (*recipes.Hold, error) {
 func TestRetryKeepsTheTTLOfALateAcquire(t *testing.T) {
 	simulateLeases(t, func(l leaseTest) {
 		c := noError(recipes.NewLeaseClient(l.leaser, &recipes.LeaseOptions{TTL: ttl, MaxTTL: 4 * ttl}))
-		defer c.Close()
+		defer func() { _ = c.Close() }()
 		l.leaser.Once(l, "Acquire", "", func(context.Context, func() error) error {
 			c.SetTargetTTL(4 * ttl)
 			return errReset // the request can still arrive, and this store would then shorten the lease

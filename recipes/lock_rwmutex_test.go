@@ -128,7 +128,7 @@ func TestReaderBehindOlderReaders(t *testing.T) {
 			ctx := context.Background()
 			sample := locktest.Lock(in, noError(in.other.RWMutex("sample", nil)).RLock)
 			session := noError(noError(memory.NewStore(in.server, &memory.Options{TTL: time.Hour})).Connect(ctx))
-			defer session.Close(ctx)
+			defer func() { _ = session.Close(ctx) }()
 			start := time.Now()
 			time.AfterFunc(time.Second, holdX(in.faultTest))
 			for range 20 {

@@ -286,7 +286,8 @@ func TestMigrationKeepsResultsThatItCannotImport(t *testing.T) {
 				noError(other.pay(f.Context(), fmt.Sprint(i), large))
 			}
 			time.Sleep(2 * time.Second)
-			denyRecordsAfter(1) // the caller's own record
+			// The first write is the caller's own record.
+			denyRecordsAfter(1)
 			_, _ = own.pay(f.Context(), "evicts", large) // may be completed in the background
 			f.store.Intercept(nil)
 			require.Equal(f, large, noError(own.pay(f.Context(), "0", "second")))
@@ -336,7 +337,7 @@ func TestOncePrefersTheResultsToTheJournal(t *testing.T) {
 				own, other := onceSetups["journal"](f)
 				store := noError(memory.NewStore(f.server, nil))
 				session := noError(store.Connect(f.Context()))
-				defer session.Close(f.Context())
+				defer func() { _ = session.Close(f.Context()) }()
 				f.store.Once(f, "List", "pending", hookstore.Before(func() {
 					if key != "key" {
 						time.Sleep(2 * time.Second) // the other client is no longer busy

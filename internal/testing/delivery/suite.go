@@ -44,7 +44,9 @@ type Store interface {
 }
 
 // Run tests a coordination store.
-func Run(t *testing.T, store Store) { runStore(t, store, append(slices.Clip(scenarios), reaperScenario)) }
+func Run(t *testing.T, store Store) {
+	runStore(t, store, append(slices.Clip(scenarios), reaperScenario))
+}
 
 // RunVariable is like Run, for a store whose sessions can take a new TTL with each renewal.
 func RunVariable(t *testing.T, store Store) {
