@@ -40,7 +40,22 @@ func (s session) Renew(ctx context.Context) error {
 }
 
 func (s session) Close(ctx context.Context) error {
-	return s.store.do(ctx, "Close", "", func() error { return s.memorySession.Close(ctx) })
+	return s.store.do(ctx, "Close", "", func() error {
+		if s.store.SharesSession {
+			s.removeUnextended(ctx)
+		}
+		return s.memorySession.Close(ctx)
+	})
+}
+
+// removeUnextended keeps the promise of [driver.EntryDetacher], although the in-memory store detaches whole sessions.
+func (s session) removeUnextended(ctx context.Context) {
+	entries, _ := s.store.memoryStore.List(ctx, driver.Scope{Prefix: true}) // Close reports a failed link
+	for _, e := range entries {
+		if _, extended := s.store.extended.Load(e.ID); e.Session == s.ID() && !extended {
+			_ = s.memorySession.Leave(ctx, e) // the session may have ended
+		}
+	}
 }
 
 func (s session) Enter(ctx context.Context, q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {

@@ -3,6 +3,7 @@ package hookstore
 import (
 	"context"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -30,6 +31,7 @@ type Store struct {
 	Hooks
 	memoryStore
 	sessions []string // guarded by Hooks.mu
+	extended sync.Map // the IDs of the entries that were passed to Extend
 }
 
 type memoryStore interface {
@@ -126,7 +128,10 @@ func (s *Store) Count(ctx context.Context, scope driver.Scope, limit int) (int, 
 
 // Extend implements [driver.Detacher].
 func (s *Store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, sequence uint64) error {
-	return s.do(ctx, "Extend", e.Queue.Space, func() error { return s.memoryStore.Extend(ctx, e, value, ttl, sequence) })
+	return s.do(ctx, "Extend", e.Queue.Space, func() error {
+		s.extended.Store(e.ID, true)
+		return s.memoryStore.Extend(ctx, e, value, ttl, sequence)
+	})
 }
 
 // Remove implements [driver.Detacher].
