@@ -46,6 +46,13 @@ func TestDetachedEntryLastsAsPromised(t *testing.T) {
 			d.detach(5 * time.Minute)
 			require.Greater(t, d.remaining(), 3*time.Minute)
 		},
+		"FractionOfASecond": func(t *testing.T, d *bareDriver) {
+			d.detach(time.Hour + time.Millisecond)
+			kv := (&harness{client: d.admin}).stored(t, d.root[1:], d.list()[0])
+			lease, err := d.admin.TimeToLive(d.ctx, clientv3.LeaseID(kv.Lease))
+			require.NoError(t, err)
+			require.EqualValues(t, 3601, lease.GrantedTTL)
+		},
 		"DuplicatedRequest": func(t *testing.T, d *bareDriver) {
 			d.detach(time.Hour)
 			d.inject(methodTxn, func(send func() error, _ any) error {

@@ -50,3 +50,14 @@ func TestAttachedHoldDoesNotBlockItsWatch(t *testing.T) {
 		require.ErrorIs(t, context.Cause(attached.Context()), recipes.ErrLost)
 	})
 }
+
+func TestAttachedHoldLastsUntilItsDeadline(t *testing.T) {
+	for _, d := range []time.Duration{0, 20 * time.Second, time.Hour} {
+		simulate(t, func(f faultTest) {
+			attached := noError(f.client.AttachDetached(f.Context(), acquireX(f, 10*time.Second, nil), d))
+			require.NoError(f, f.client.Close())
+			time.Sleep(time.Until(attached.Deadline()))
+			require.Len(f, f.entries("x"), 1, d)
+		})
+	}
+}

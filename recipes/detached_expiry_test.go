@@ -123,3 +123,13 @@ func TestWaiterKeepsReapingAfterAnError(t *testing.T) {
 		})
 	}
 }
+
+func TestDetachedHoldAllowsForClockDrift(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		hold := noError(f.client.AcquireDetached(f.Context(), "x", 1000*time.Second, nil))
+		time.Sleep(time.Until(hold.Expires) + 900*time.Millisecond)
+		require.Len(f, f.entries("x"), 1)
+		time.Sleep(time.Second)
+		require.Empty(f, f.entries("x"))
+	})
+}

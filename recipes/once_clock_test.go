@@ -46,17 +46,29 @@ func TestOnceExpiresByTheStoresClock(t *testing.T) {
 	})
 }
 
-// A backdatingStore has a stopwatch, and writes timestamps like a client whose clock is a year behind.
-type backdatingStore struct {
-	driver.Store
-	driver.Stopwatch
+func TestOnceIgnoresTheWritersClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := newAgeUser(t, memory.NewServer(), time.Hour, 0)
+		u.Store = slowWriter{u.Store}
+		u.do("key", "first")
+		require.Equal(t, "first", u.do("key", "again"))
+	})
 }
 
-func (s backdatingStore) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
+// A slowWriter writes timestamps like a client whose clock is a year behind.
+type slowWriter struct{ driver.Store }
+
+func (s slowWriter) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
 	if value != nil && old.Queue.Space == driver.SpaceRecord {
 		value = bytes.ReplaceAll(value, []byte(`"2000-`), []byte(`"1999-`))
 	}
 	return s.Store.Swap(ctx, old, value)
+}
+
+// A backdatingStore is a slowWriter that has a stopwatch instead of a clock.
+type backdatingStore struct {
+	slowWriter
+	driver.Stopwatch
 }
 
 func (s backdatingStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
@@ -72,7 +84,7 @@ const noElections = 100 * 365 * 24 * time.Hour
 func newStopwatchUser(t *testing.T, w *stopwatch.Stopwatch) *onceUser {
 	store, err := memory.NewStore(w.Server, &memory.Options{TTL: time.Hour})
 	require.NoError(t, err)
-	u := &onceUser{Store: store, t: t, client: newClient(t, backdatingStore{store, w})}
+	u := &onceUser{Store: store, t: t, client: newClient(t, backdatingStore{slowWriter{store}, w})}
 	t.Cleanup(func() { require.NoError(t, u.client.Close()) })
 	u.once, err = recipes.NewOnce[string](u.client, "pay", &recipes.OnceOptions{Retention: time.Hour})
 	require.NoError(t, err)

@@ -229,3 +229,11 @@ func TestRetryDeliversOnlyWhatItHasWritten(t *testing.T) {
 		require.Equal(f, 2, locktest.Lock(f, own.Take).Value)
 	})
 }
+
+func TestRefusedClaimIsNotAnAttempt(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		own, _ := openQueues(f, false)
+		f.store.Once(f, "Claim", driver.SpaceClaim, hookstore.Fail(driver.ErrOccupied))
+		require.Equal(f, 1, locktest.Lock(f, own.Take).Attempt())
+	})
+}

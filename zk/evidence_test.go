@@ -52,12 +52,18 @@ func enterDetachable(t *testing.T, st *store, q driver.Queue) (*session, driver.
 func testEstimatedClockReapsNothing(t *testing.T, s *zkserver.Server) {
 	st := newTestStore(t, s.Addrs(), Options{Root: rootFor(t)})
 	_, own := enterDetachable(t, st, jobQueue)
-	require.NoError(t, st.Extend(testCtx(t), own, own.Value, time.Hour, 1))
+	require.NoError(t, st.Extend(testCtx(t), own, own.Value, time.Hour+time.Microsecond, 1))
 	st.clock.reading, st.clock.when = time.Now().Add(2*time.Hour), time.Now() // the server's clock has since been set back
 
 	next, err := st.Reap(testCtx(t), driver.Entry{Queue: own.Queue, ID: own.ID})
 	require.NoError(t, err)
-	require.Positive(t, next)
+	admin, dir := connectTo(t, s), queueDir(st.opts.Root, own.Queue.Name)
+	_, extended, err := admin.Exists(dir + "/" + own.ID)
+	require.NoError(t, err)
+	_, reading, err := admin.Exists(dir)
+	require.NoError(t, err)
+	elapsed := time.Duration(reading.Mtime-extended.Mtime) * time.Millisecond
+	require.Equal(t, time.Hour+time.Millisecond-elapsed, next, "only the server's clock counts, and the TTL is rounded up")
 }
 
 func testOwnerInOtherRootIsNotReaped(t *testing.T, s *zkserver.Server) {
