@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -28,8 +29,8 @@ func (e entry) covers(m *mutation) bool {
 // readCatalog parses every .txt file in dir.
 func readCatalog(dir string) ([]entry, error) {
 	paths, err := filepath.Glob(filepath.Join(dir, "*.txt"))
-	if err != nil {
-		return nil, err
+	if err != nil || len(paths) == 0 {
+		return nil, cmp.Or(err, fmt.Errorf("%s has no catalog; run this command in the tools directory", dir))
 	}
 	var all []entry
 	for _, path := range paths {
@@ -52,13 +53,13 @@ func parseCatalog(path, text string) ([]entry, error) {
 		next    entry
 		names   []string // the functions on the last unindented line
 	)
-	for i, line := range strings.Split(text, "\n") {
+	for i, line := range strings.Split(strings.TrimPrefix(text, "\ufeff"), "\n") {
 		next.position = fmt.Sprintf("%s:%d", path, i+1)
 		content, fields := strings.TrimSpace(line), strings.Fields(line)
 		switch depth := len(line) - len(strings.TrimLeft(line, "\t")); {
 		case content == "" || content[0] == '#':
 		case depth == 0 && len(fields) > 1 && strings.HasSuffix(fields[0], ".go"):
-			next, names = entry{file: fields[0], function: fields[1]}, fields[1:]
+			next, names = entry{file: filepath.ToSlash(filepath.Clean(fields[0])), function: fields[1]}, fields[1:]
 		case depth == 1 && len(names) == 1 && len(fields) == 3 && fields[0] == "test":
 			next.test, next.note = test{fields[1], fields[2]}, ""
 		case depth == 1 && len(names) > 0 && len(fields) > 1 && fields[0] == "harmless:":
@@ -79,16 +80,19 @@ func parseCatalog(path, text string) ([]entry, error) {
 
 // resolve finds the code of each entry, and returns the mutations that have a test. It reports all entries whose code no
 // longer exists.
-func resolve(sources *sources, entries []entry) (map[*mutation]test, error) {
-	guards := map[*mutation]test{}
+func resolve(sources *sources, entries []entry) (map[*mutation]entry, error) {
+	guards, seen := map[*mutation]entry{}, map[string]bool{}
 	var errs []error
 	for _, e := range entries {
 		m, err := sources.find(e.file, e.function, e.change)
 		switch {
 		case err != nil:
 			errs = append(errs, fmt.Errorf("%s: %w", e.position, err))
-		case !e.harmless():
-			guards[m] = e.test
+		case e.harmless():
+		case seen[m.String()]:
+			errs = append(errs, fmt.Errorf("%s: %v is listed twice", e.position, m))
+		default:
+			guards[m], seen[m.String()] = e, true
 		}
 	}
 	return guards, errors.Join(errs...)

@@ -3,11 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -20,14 +20,11 @@ func check(ctx context.Context, o options, entries []entry, out io.Writer) error
 	if err != nil {
 		return err
 	}
-	if len(guards) == 0 {
-		return errors.New("the catalog lists no guard in these files")
-	}
 	mutations := slices.SortedFunc(maps.Keys(guards), func(a, b *mutation) int { return cmp.Compare(a.String(), b.String()) })
 	byTest, packages := map[test][]int{}, map[string]bool{}
 	for id, m := range mutations {
-		byTest[guards[m]] = append(byTest[guards[m]], id)
-		packages[guards[m].pkg] = true
+		t := guards[m].test
+		byTest[t], packages[t.pkg] = append(byTest[t], id), true
 	}
 	r, err := build(ctx, o.root, mutations, slices.Sorted(maps.Keys(packages)))
 	if err != nil {
@@ -47,7 +44,8 @@ func check(ctx context.Context, o options, entries []entry, out io.Writer) error
 	for id, problem := range problems {
 		if problem != "" {
 			missed++
-			fmt.Fprintf(out, "%v\n\t%v %s\n", mutations[id], guards[mutations[id]], problem)
+			e := guards[mutations[id]]
+			fmt.Fprintf(out, "%s: %v\n\t%v %s\n", e.position, mutations[id], e.test, problem)
 		}
 	}
 	if missed > 0 {
@@ -66,9 +64,10 @@ func checkTest(ctx context.Context, r *runner, t test, ids []int, problems []str
 	if baseline.failed {
 		return fmt.Errorf("%v fails without a mutation:\n%s", t, baseline.output)
 	}
+	ran := strings.Contains(baseline.output, "--- PASS: "+t.name+" (") // the parent of a missing subtest passes too
 	for _, id := range ids {
-		if len(baseline.tests("PASS")) == 0 || len(baseline.reached) == 0 {
-			problems[id] = "does not exist, was skipped, or does not reach the guard"
+		if !ran {
+			problems[id] = "does not exist or was skipped"
 			continue
 		}
 		mutated, err := r.runTests(ctx, []test{t}, id, timeout(baseline.elapsed))

@@ -106,7 +106,7 @@ func instrument(f *sourceFile, mutations []*mutation) []byte {
 	insertions := slices.Concat(closing, opening)
 	slices.SortStableFunc(insertions, func(a, b insertion) int { return cmp.Compare(a.offset, b.offset) })
 
-	var code []byte
+	code := []byte("/*line " + filepath.Base(f.path) + ":1:1*/") // so that the compiler names the original file
 	copied := 0
 	for _, in := range insertions {
 		code = append(append(code, f.text[copied:in.offset]...), in.text...)

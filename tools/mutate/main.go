@@ -22,6 +22,8 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -67,6 +69,18 @@ func run(ctx context.Context, o options, out io.Writer) error {
 	if o.jobs < 1 {
 		return errors.New("-jobs must be at least 1")
 	}
+	if len(o.packages) == 0 && o.run+o.skip != "" {
+		return errors.New("-run and -skip need -survey")
+	}
+	for i, file := range o.files {
+		if strings.HasPrefix(file, "-") {
+			return fmt.Errorf("put %s before the files", file)
+		}
+		o.files[i] = path.Clean(file)
+		if info, err := os.Stat(filepath.Join(o.root, file)); err != nil || info.IsDir() {
+			return fmt.Errorf("%s is not a file; paths are relative to the repository, such as zk/reap.go", file)
+		}
+	}
 	entries, err := readCatalog(o.catalog)
 	if err != nil {
 		return err
@@ -76,6 +90,11 @@ func run(ctx context.Context, o options, out io.Writer) error {
 	}
 	if len(o.packages) > 0 {
 		return survey(ctx, o, entries, out)
+	}
+	for _, file := range o.files {
+		if !slices.ContainsFunc(entries, func(e entry) bool { return e.file == file && !e.harmless() }) {
+			return fmt.Errorf("the catalog lists no guard in %s", file)
+		}
 	}
 	return check(ctx, o, entries, out)
 }

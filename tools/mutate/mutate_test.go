@@ -117,7 +117,8 @@ func TestCheck(t *testing.T) {
 		"stale":        {"TestWithdraw", "a.frozen => false", `bank.txt:3: account.withdraw has no expression or statement "a.frozen"`},
 		"malformed":    {"TestWithdraw", "a.closed", "bank.txt:3: want"},
 		"no test":      {"TestWithdraw\n\tharmless: unused", "a.closed => false", "bank.txt:4: want"},
-		"wrong type":   {"TestWithdraw", `a.closed => "no"`, "build the tests of bank"},
+		"wrong type":   {"TestWithdraw", `a.closed => "no"`, "account.go:9:"},
+		"duplicate":    {"TestWithdraw", "a.closed => false\n\t\ta.closed => false", "bank.txt:4: bank/account.go account.withdraw: a.closed => false is listed twice"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -126,6 +127,22 @@ func TestCheck(t *testing.T) {
 				t.Errorf("got %q, want %q", got, tc.want)
 			}
 		})
+	}
+}
+
+func TestEveryArgumentCounts(t *testing.T) {
+	t.Parallel()
+	for arg, want := range map[string]string{
+		"./bank/account.go":    "<nil>",
+		"bank/acount.go":       "is not a file",
+		"bank":                 "is not a file",
+		"bank/account_test.go": "lists no guard in bank/account_test.go",
+		"-survey":              "put -survey before the files",
+	} {
+		_, err := runOnBank(t, options{files: []string{"bank/account.go", arg}}, "\ttest bank TestWithdraw/some\n\t\ta.debit(n) => {}\n")
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", arg, err, want)
+		}
 	}
 }
 

@@ -51,7 +51,7 @@ func build(ctx context.Context, root string, mutations []*mutation, packages []s
 	for i, pkg := range packages {
 		r.binaries[pkg] = filepath.Join(dir, strconv.Itoa(i)+".test")
 		cmd := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", r.binaries[pkg], "./"+pkg)
-		cmd.Dir = root
+		cmd.Dir, cmd.Env = root, append(cmd.Environ(), "GOTMPDIR="+dir) // an interrupted build leaves its files behind
 		if output, err := cmd.CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("build the tests of %s: %w\n%s", pkg, err, output)
 		}

@@ -79,9 +79,13 @@ func untested(sources *sources, files []string, catalog []entry) ([]*mutation, e
 			mutations = append(mutations, fn.mutations()...)
 		}
 	}
-	return slices.DeleteFunc(mutations, func(m *mutation) bool {
+	mutations = slices.DeleteFunc(mutations, func(m *mutation) bool {
 		return slices.ContainsFunc(catalog, func(e entry) bool { return !e.harmless() && e.covers(m) })
-	}), nil
+	})
+	if len(mutations) == 0 {
+		return nil, errors.New("these files have no mutation that the catalog lacks")
+	}
+	return mutations, nil
 }
 
 // profile runs each test of a package alone, to find the mutations that it reaches.
