@@ -3,6 +3,8 @@ package check
 import (
 	"slices"
 	"time"
+
+	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
 // Stepping the store's wall clock forward brings forward whatever the store expires by that clock: detached holds and the results
@@ -52,6 +54,12 @@ func (t *timeline) steppedOut(o *op, end time.Duration) time.Duration {
 		return never
 	}
 	return t.steps[i].at
+}
+
+// steppedDuringDetach reports whether a step may have expired a detached hold whose acquisition failed at the given time.
+func (t *timeline) steppedDuringDetach(o *op, failed time.Duration) bool {
+	return o.kind == history.Detached && o.granted == never &&
+		slices.ContainsFunc(t.steps, func(s clockStep) bool { return o.called <= s.at && s.at <= failed })
 }
 
 // grantedAfterStep reports whether o was granted after a step may have expired its session, but before its process could know.

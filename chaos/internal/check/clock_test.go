@@ -34,6 +34,9 @@ func TestClockStepPermitsOnlyItsDocumentedEffects(t *testing.T) {
 			1 a.1 1 called lease m
 			2 a.1 1 granted lease m token=5
 			1500 a.1 1 ended lease m err=the_entry_was_removed_by_someone_else`
+		unconfirmed = `
+			1 a.1 1 called detached m
+			1500 a.1 1 failed detached m err=the_entry_was_removed_by_someone_else`
 		rerun = firstResult + `
 			8000 b.1 1 called once charge
 			8001 b.1 1 ran once charge id=k ids=t`
@@ -50,6 +53,8 @@ func TestClockStepPermitsOnlyItsDocumentedEffects(t *testing.T) {
 		"step back":                            {true, -3000, noticed, "exclusion"},
 		"expired lease looks broken":           {true, 3000, taken, ""},
 		"lease looks broken after a step back": {true, -3000, taken, "broken"},
+		"acquisition looks broken":             {false, 3000, unconfirmed, ""},
+		"acquisition after a step back":        {false, -3000, unconfirmed, "broken"},
 		"session on ZooKeeper":                 {false, 3000, noticed, "exclusion"},
 		"detached hold expires by the step":    {false, 2000, detached, ""},
 		"detached hold expires even earlier":   {false, 1900, detached, "exclusion"},

@@ -91,7 +91,7 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 	if reason == nil && (c.mayBeReopened(o, e.T) || o.revoked <= e.T) {
 		return true
 	}
-	if reason == nil && c.steppedOut(o, e.T) != never { // before the deadline, an expired lease looks like a broken one
+	if reason == nil && (c.steppedOut(o, e.T) != never || c.steppedDuringDetach(o, e.T)) { // an early expiry looks like a break
 		return true
 	}
 	return slices.ContainsFunc(candidates, func(b *breakAttempt) bool {
