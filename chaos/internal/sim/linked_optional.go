@@ -90,12 +90,31 @@ func (s *fullSession) Verify(ctx context.Context, own []driver.Entry) ([]bool, e
 }
 
 func (s *fullSession) watch(e driver.Entry) {
-	if _, running := s.watched.LoadOrStore(e.ID, nil); !running {
+	if _, running := s.watched.LoadOrStore(e.ID, e); !running {
 		s.link.run.background.Go(func() { // exits when the entry changes, the connection fails, or the session is closed
 			defer s.watched.Delete(e.ID)
 			_ = s.Await(s.ctx, e) // the next verification reads the entry again
 		})
 	}
+}
+
+// Renew reports earlier removals of watched entries with its reply, because a server sends their events first.
+func (s *fullSession) Renew(ctx context.Context) error {
+	var removed sync.Map
+	err := exec(ctx, s.link, "Renew", func(ctx context.Context) error {
+		for id, e := range s.watched.Range {
+			if _, err := s.session.Read(ctx, e.(driver.Entry).Queue, id.(string)); errors.Is(err, driver.ErrGone) {
+				removed.Store(id, nil)
+			}
+		}
+		return s.session.Renew(ctx)
+	})
+	if err == nil {
+		for id := range removed.Range {
+			s.watched.Delete(id)
+		}
+	}
+	return err
 }
 
 func (s *fullSession) Watches(own driver.Entry) bool {
