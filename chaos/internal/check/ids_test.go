@@ -39,6 +39,20 @@ func TestIDChecks(t *testing.T) {
 	})
 }
 
+func TestTwinMayReleaseAnUnconfirmedHold(t *testing.T) {
+	t.Parallel()
+	const reused = `
+		1 a.1 1 called detached m id=run
+		10 b.1 1 called detached m id=run
+		11 b.1 1 granted detached m id=run token=5 until=7000 reused=true
+		20 a.1 1 failed detached m err=the_entry_was_removed_by_someone_else
+		`
+	runSimulatedTests(t, map[string]historyTest{
+		"released":       {nil, reused + "12 b.1 1 release detached m"},
+		"released later": {[]string{"broken"}, reused + "21 b.1 1 release detached m"},
+	})
+}
+
 func TestCanceledCheck(t *testing.T) {
 	t.Parallel()
 	const canceled = heldWithID + "1000 c.1 0 canceling id=run\n1010 c.1 0 canceled id=run since=1000\n"

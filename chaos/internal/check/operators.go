@@ -88,7 +88,7 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 		candidates = c.breaks[o.name]
 	}
 	reason := brokenBy.FindStringSubmatch(e.Err)
-	if reason == nil && (c.mayBeReopened(o, e.T) || o.revoked <= e.T) {
+	if reason == nil && (c.mayBeReopened(o, e.T) || o.revoked <= e.T || c.releasedByTwin(o, e.T)) {
 		return true
 	}
 	if reason == nil && (c.steppedOut(o, e.T) != never || c.steppedDuringDetach(o, e.T)) { // an early expiry looks like a break
@@ -100,6 +100,13 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 		}
 		// The goroutines that share a mutex pass its entry on, so the break may precede the call.
 		return b.T <= e.T && (o.reused || b.ID == e.Proc && (o.called <= b.T || o.kind == history.Mutex))
+	})
+}
+
+// releasedByTwin reports whether another call with o's ID reused a hold and released it, while o was waiting for a reply.
+func (c *checker) releasedByTwin(o *op, failed time.Duration) bool {
+	return o.granted == never && slices.ContainsFunc(c.twins[o.id], func(p *op) bool {
+		return p.reused && o.called <= p.granted && p.release <= failed
 	})
 }
 
