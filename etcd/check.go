@@ -23,7 +23,7 @@ func isHealthCheck(ctx context.Context) bool { return ctx.Value(healthCheckKey{}
 
 // sendCheck sends a read that needs a leader, and that the client library does not retry. If etcd rejects the auth token,
 // a caller-supplied client logs in, provided that it can. Otherwise, sendCheck returns errCheckRejected.
-func (s *store) sendCheck(ctx context.Context, conn grpc.ClientConnInterface, read *pb.RangeRequest, opts ...grpc.CallOption) (*pb.RangeResponse, error) {
+func (s *store) sendCheck(ctx context.Context, conn grpc.ClientConnInterface, method string, read, reply any, opts ...grpc.CallOption) error {
 	ctx, cancel := context.WithCancelCause(context.WithValue(clientv3.WithRequireLeader(ctx), healthCheckKey{}, true))
 	defer cancel(nil)
 	if s.cannotLogIn.Load() {
@@ -33,11 +33,11 @@ func (s *store) sendCheck(ctx context.Context, conn grpc.ClientConnInterface, re
 			}
 		}))
 	}
-	resp, err := pb.NewKVClient(conn).Range(ctx, read, opts...)
+	err := conn.Invoke(ctx, method, read, reply, opts...)
 	if errors.Is(context.Cause(ctx), errCheckRejected) {
-		return nil, errCheckRejected
+		return errCheckRejected
 	}
-	return resp, err
+	return err
 }
 
 // check sends one read, and aborts the stalled requests of earlier terms. A member reports a new term only once it has
@@ -45,7 +45,8 @@ func (s *store) sendCheck(ctx context.Context, conn grpc.ClientConnInterface, re
 func (h *healthChecker) check(timeout time.Duration, read *pb.RangeRequest, opts ...grpc.CallOption) error {
 	ctx, cancel := context.WithTimeout(h.ctx, timeout)
 	defer cancel()
-	resp, err := h.store.sendCheck(ctx, h.store.client.ActiveConnection(), read, append(opts, grpc.WaitForReady(true))...)
+	var resp pb.RangeResponse
+	err := h.store.sendCheck(ctx, h.store.client.ActiveConnection(), pb.KV_Range_FullMethodName, read, &resp, append(opts, grpc.WaitForReady(true))...)
 	if err != nil {
 		return serverError(err)
 	}

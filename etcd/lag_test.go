@@ -3,6 +3,7 @@ package etcd_test
 import (
 	"context"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -66,6 +67,77 @@ func TestHolderNoticesDeletionDespiteStuckMember(t *testing.T) {
 			if !alone {
 				require.NoError(t, context.Cause(other.Context()))
 			}
+		})
+	}
+}
+
+// A silentWatchStream delivers no events.
+type silentWatchStream struct{ grpc.ClientStream }
+
+func (s silentWatchStream) RecvMsg(m any) error {
+	for {
+		if err := s.ClientStream.RecvMsg(m); err != nil {
+			return err
+		}
+		if resp, ok := m.(*pb.WatchResponse); !ok || len(resp.Events) == 0 {
+			return nil
+		}
+	}
+}
+
+// TestRenewalRevealsDeletionBeforeWatchEvent covers a slow watch, which etcd does not order with renewals or reads.
+func TestRenewalRevealsDeletionBeforeWatchEvent(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		maxTxnOps string
+		holds     int
+		inOne     bool // one renewal checks all holds
+	}{
+		"one hold":         {"128", 1, true},
+		"64 holds":         {"128", 64, true},
+		"200 holds":        {"128", 200, false},
+		"low server limit": {"16", 40, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			addr := etcdtest.StartInstalled(t, "--max-txn-ops", c.maxTxnOps)
+			client, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{
+				grpc.WithChainStreamInterceptor(func(
+					ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption,
+				) (grpc.ClientStream, error) {
+					stream, err := open(ctx, desc, conn, method, opts...)
+					return silentWatchStream{stream}, err
+				}),
+			}})
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, client.Close()) })
+			session := connectStore(t, etcd.NewStore(client, "/test", quiet.TTL, quiet.Timeout))
+			verifier := session.(driver.Verifier)
+			entries := make([]driver.Entry, c.holds)
+			for i := range entries {
+				entries[i], _, err = session.Enter(t.Context(), driver.Queue{Space: driver.SpaceLock, Name: strconv.Itoa(i)}, nil)
+				require.NoError(t, err)
+				_, err = verifier.Verify(t.Context(), entries[i:i+1])
+				require.NoError(t, err)
+			}
+			require.NoError(t, session.Renew(t.Context()))
+			for _, own := range entries {
+				require.True(t, verifier.Watches(own), "an entry that exists needs no second verification")
+			}
+
+			last := entries[c.holds-1]
+			_, err = client.Delete(t.Context(), queueKey("/test", last.Queue.Name), clientv3.WithPrefix())
+			require.NoError(t, err)
+			renewals := 0
+			eventually(t, "a renewal to cast doubt on the entry", func() bool {
+				require.NoError(t, session.Renew(t.Context()))
+				renewals++
+				return !verifier.Watches(last)
+			})
+			require.True(t, renewals == 1 || !c.inOne, "%d renewals", renewals)
+			gone, err := verifier.Verify(t.Context(), []driver.Entry{last})
+			require.NoError(t, err)
+			require.Equal(t, []bool{true}, gone)
 		})
 	}
 }

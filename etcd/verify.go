@@ -32,6 +32,23 @@ func (o *ownWatches) empty() bool {
 	return len(o.byScope) == 0
 }
 
+// sample returns up to n of the verified entries, in random order.
+func (o *ownWatches) sample(n int) (verified []*handle) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, w := range o.byScope {
+		for _, h := range w.keys {
+			if len(verified) == n {
+				return verified
+			}
+			if h.verified.Load() {
+				verified = append(verified, h)
+			}
+		}
+	}
+	return verified
+}
+
 type ownWatch struct {
 	keys map[string]*handle // those that it has not seen deleted
 	stop context.CancelFunc

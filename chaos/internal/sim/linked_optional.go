@@ -98,7 +98,8 @@ func (s *fullSession) watch(e driver.Entry) {
 	}
 }
 
-// Renew reports earlier removals of watched entries with its reply, as ZooKeeper does by sending their events first.
+// Renew reports earlier removals of watched entries with its reply. ZooKeeper sends their events first, and etcd's
+// renewal reads the entries.
 func (s *fullSession) Renew(ctx context.Context) error {
 	var removed sync.Map
 	err := exec(ctx, s.link, "Renew", func(ctx context.Context) error {

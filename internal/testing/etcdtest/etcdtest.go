@@ -254,19 +254,22 @@ func (c *counter) counts() Counts {
 // number depends on the machine's load.
 const HealthCheck = "HealthCheck"
 
-// LagCheck is the method name under which the read that accompanies a holder's renewal is counted, instead of "Range".
+// LagCheck is the method name under which the read that accompanies a holder's renewal is counted, instead of "Txn".
 const LagCheck = "LagCheck"
 
-// rangeMethod returns the method name under which a read is counted.
-func rangeMethod(r *pb.RangeRequest) string {
-	switch key := string(r.Key); {
-	case !r.CountOnly || len(r.RangeEnd) > 0:
-	case r.Serializable && strings.HasSuffix(key, "/"):
-		return HealthCheck
-	case !r.Serializable && strings.Contains(key, "/session/"):
-		return LagCheck
+// countsOneKey reports whether r, which may be nil, only asks if a key exists.
+func countsOneKey(r *pb.RangeRequest) bool { return r.GetCountOnly() && len(r.RangeEnd) == 0 }
+
+func isHealthCheck(r *pb.RangeRequest) bool {
+	return countsOneKey(r) && r.Serializable && strings.HasSuffix(string(r.Key), "/")
+}
+
+func isLagCheck(txn *pb.TxnRequest) bool {
+	if len(txn.Success) != 1 {
+		return false
 	}
-	return "Range"
+	r := txn.Success[0].GetRequestRange()
+	return countsOneKey(r) && !r.Serializable && strings.Contains(string(r.Key), "/session/")
 }
 
 type methodKey struct{}
@@ -294,8 +297,11 @@ func (c *counter) HandleRPC(ctx context.Context, s stats.RPCStats) {
 				method = "WatchProgress"
 			}
 		}
-		if request, ok := s.Payload.(*pb.RangeRequest); ok {
-			method = rangeMethod(request)
+		if request, ok := s.Payload.(*pb.RangeRequest); ok && isHealthCheck(request) {
+			method = HealthCheck
+		}
+		if request, ok := s.Payload.(*pb.TxnRequest); ok && isLagCheck(request) {
+			method = LagCheck
 		}
 		c.calls[method]++
 	case *stats.OutPayload:
