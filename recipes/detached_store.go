@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,6 +72,10 @@ const clockDriftDivisor = 1000
 func (s detachedHolds) extend(ctx context.Context, key HoldKey, d time.Duration, edit func(*entryMeta)) (DetachedHold, error) {
 	var expires time.Time
 	found, err := s.change(ctx, key, func(ctx context.Context, e driver.Entry) error {
+		if firstToken(e) != key.token { // the hold was interrupted, even if a late request has rejoined the lease
+			// This removes an entry that has no lease, and cannot shorten one that has.
+			return cmp.Or(s.queues.Extend(ctx, e, e.Value, MinDetachedDuration, 0), driver.ErrGone)
+		}
 		meta, _ := decodeMeta(e.Value) // the key proves that this package wrote it
 		expires = laterOf(meta.Expires, time.Now().Add(d).UTC().Round(0))
 		meta.TTL = "" // the client's adaptive TTL no longer applies

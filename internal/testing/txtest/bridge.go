@@ -246,6 +246,31 @@ func testBrokenDetachedHold(t *testing.T, e env) {
 	}
 }
 
+// testLateJoinRevivesNoDetachedHold delivers a request of the acquisition after the hold was broken and the lock has had
+// another holder. That gives the entry the lease again, with a new token.
+func testLateJoinRevivesNoDetachedHold(t *testing.T, e env) {
+	c, operator := e.client(t, "", 0), e.leaseClient(t, "", 0)
+	hold, err := c.AcquireDetached(t.Context(), lockName, time.Hour, nil)
+	require.NoError(t, err)
+	seen, err := operator.Inspect(t.Context(), lockName)
+	require.NoError(t, err)
+	require.NoError(t, operator.Break(t.Context(), lockName, seen.Holders()[0]))
+	locktest.Unlock(t, locktest.Lock(t, e.leaseMutex(t, "", 0).Lock))
+	e.withBackend(t, e.name, func(ctx context.Context, b txstore.Backend) {
+		snapshot, err := b.Ops.Read(ctx, driver.Scope{Space: driver.SpaceLock, Name: lockName})
+		require.NoError(t, err)
+		_, err = b.Ops.Join(ctx, snapshot.Rows[0].Session, snapshot.Rows[0].Key)
+		require.NoError(t, err)
+	})
+
+	_, err = c.RenewDetached(t.Context(), hold.Key, 2*time.Hour)
+	require.ErrorIs(t, err, recipes.ErrLost)
+	require.WithinDuration(t, hold.Expires, inspect(t, c).Holders()[0].Expires(), time.Second, "the entry was extended")
+	_, err = c.ReleaseDetached(t.Context(), hold.Key)
+	require.NoError(t, err)
+	suite.WaitForEntries(t, c, lockName, 0)
+}
+
 // testHandoffChangesLeaseToken checks that a lease client can tell a queue's holders apart, which its break depends on.
 func testHandoffChangesLeaseToken(t *testing.T, e env) {
 	c, operator := e.client(t, "first", 0), e.leaseClient(t, "", 0)

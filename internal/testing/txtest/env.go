@@ -28,6 +28,7 @@ func tests(d Database) (all []suite.Test) {
 		"HandoffChangesLeaseToken":   testHandoffChangesLeaseToken,
 		"PausedHolderLearnsOfBreak":  testPausedHolderLearnsOfBreak,
 		"BrokenDetachedHold":         testBrokenDetachedHold,
+		"LateJoinRevivesNoHold":      testLateJoinRevivesNoDetachedHold,
 		"RecordsAreNotListed":        testRecordsAreNotListed,
 		"UndoneWrites":               testUndoneWrites,
 		"RejectedWritesNameTheCause": testRejectedWritesNameTheCause,
