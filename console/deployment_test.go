@@ -27,7 +27,8 @@ type deployment struct {
 	fixture
 	backend     string // its URL
 	opts        Options
-	clockOffset atomic.Int64 // offset of the console's clock, in nanoseconds
+	clockOffset atomic.Int64              // offset of the console's clock, in nanoseconds
+	stoppedAt   atomic.Pointer[time.Time] // if set, the console's clock stands still
 	stop        func()
 }
 
@@ -35,7 +36,9 @@ type deployment struct {
 func newDeployment(t *testing.T, server *etcdtest.Server, namespace string, opts Options) *deployment {
 	d := &deployment{fixture: fixture{t: t}, backend: "etcd://" + server.Addr() + "/" + namespace, opts: opts}
 	d.opts.Record = openHistory(t)
-	d.opts.Now = func() time.Time { return time.Now().Add(time.Duration(d.clockOffset.Load())) }
+	d.opts.Now = func() time.Time {
+		return cmp.Or(d.stoppedAt.Load(), new(time.Now())).Add(time.Duration(d.clockOffset.Load()))
+	}
 	d.opts.TrustedProxies = loopback
 	d.client = d.dial(appOn("web-1"))
 	return d

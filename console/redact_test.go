@@ -403,6 +403,7 @@ func TestRedaction(t *testing.T) {
 
 // checkFilters checks that filters give the same result for a correct guess at a secret as for a wrong one.
 func checkFilters(t *testing.T, d *deployment) {
+	d.stoppedAt.Store(new(time.Now())) // otherwise a chart can gain a point between two requests
 	volatile := regexp.MustCompile(`nonce="[^"]*"|[0-9]+`)
 	confirmed := map[string]bool{}
 	for _, request := range []string{
