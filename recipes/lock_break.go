@@ -199,7 +199,7 @@ func (c *Client) newNotice(kind, lock, entry, why string) notice {
 
 // auditOrWarn writes an audit entry. A failure is only a warning, because it must not prevent a break.
 func (c *Client) auditOrWarn(ctx context.Context, act Act) {
-	limited, cancel := context.WithTimeout(ctx, c.opts.BreakGrace)
+	limited, cancel := context.WithTimeout(ctx, max(c.opts.BreakGrace, defaultBreakGrace))
 	defer cancel()
 	if err := c.NoteAct(limited, act); err != nil {
 		c.Warn(ctx, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/testing/hookstore"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
@@ -231,4 +232,19 @@ func TestBreakSucceedsOnlyIfTheEntryIsGone(t *testing.T) {
 		})
 		in.settle()
 	}})
+}
+
+func TestShortBreakGraceKeepsTheAuditEntry(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		noError(noError(f.other.Mutex("x", nil)).Lock(f.Context()))
+		operator := f.store.Open(f, &recipes.ClientOptions{BreakGrace: time.Millisecond})
+		f.store.Always("Swap", driver.SpaceAct, func(ctx context.Context, apply func() error) error {
+			if err := retry.Sleep(ctx, time.Second); err != nil {
+				return err
+			}
+			return apply()
+		})
+		require.NoError(f, operator.Break(f.Context(), "x", f.entries("x")[0], "stuck"))
+		require.Len(f, noError(f.other.Acts(f.Context())), 1)
+	})
 }
