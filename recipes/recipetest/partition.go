@@ -20,6 +20,7 @@ import (
 
 // testPartitionMoves checks that the minimum number of shards move when members join, leave and crash.
 func testPartitionMoves(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	f := newFleet(t)
 	c := env.client(t, Options{})
 	observer := partition(t, c, nil)
@@ -67,6 +68,7 @@ func testPartitionMoves(t *testing.T, env *testEnv) {
 // testPartitionChurn checks that no shard has two owners while members join, leave and lose their sessions at random,
 // and that every shard ends up with an owner.
 func testPartitionChurn(t *testing.T, env *testEnv) {
+	quiet.AwaitsNotice(t, env.server)
 	f := newFleet(t)
 	stay := f.join(env.client(t, Options{}), "a")
 	var churning sync.WaitGroup
