@@ -281,6 +281,22 @@ func TestSemaphoreNeedsItsLimit(t *testing.T) {
 	}
 }
 
+// TestWaiterObeysALoweredLimit has a waiter that would fit the limit that it recorded when it joined.
+func TestWaiterObeysALoweredLimit(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		s := noError(f.other.Semaphore("x", 2, nil))
+		first, second := locktest.Lock(f, s.Lock), locktest.Lock(f, s.Lock)
+		waiter := locktest.Async(f.Context(), noError(f.client.Semaphore("x", 0, nil)).Lock)
+		require.Len(f, f.entries("x"), 3)
+		require.NoError(f, s.SetLimit(f.Context(), 1))
+		locktest.Unlock(f, first)
+		require.Len(f, f.entries("x"), 2)
+		require.True(f, waiter.Waiting())
+		locktest.Unlock(f, second)
+		locktest.Unlock(f, waiter.Granted(f))
+	})
+}
+
 func TestHandoffToACanceledWaiterIsNotDropped(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		m := newMutex(f, f.client, "x", nil)

@@ -26,6 +26,7 @@ func TestWeakEvidenceDecidesNothing(t *testing.T) {
 		"UnansweredRenewal": testUnansweredRenewalFails,
 		"WatchOnUserConn":   testUserConnIsVerifiedByReads,
 		"DeletedDuringSort": testEntryDeletedDuringSort,
+		"UnreadableQueue":   testUnreadableQueueIsNotEmpty,
 		"RepairedMeanwhile": testRepairedRegisterIsLeftAlone,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -113,6 +114,16 @@ func testEntryDeletedDuringSort(t *testing.T, s *zkserver.Server) {
 	queue, err := sess.zk.sortByCzxid(testCtx(t), dir, []contender{{name: "holder"}, {name: "waiter"}})
 	require.NoError(t, err)
 	require.Empty(t, queue)
+}
+
+func testUnreadableQueueIsNotEmpty(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t)
+	sess, own := enterDetachable(t, newTestStore(t, s.Addrs(), Options{Root: root}), jobQueue)
+	_, err := connectTo(t, s).SetACL(queueDir(root, jobQueue.Name), gozk.WorldACL(gozk.PermAll&^gozk.PermRead), anyVersion)
+	require.NoError(t, err)
+
+	_, err = sess.Ahead(testCtx(t), own)
+	require.ErrorIs(t, err, driver.ErrDenied)
 }
 
 // testRepairedRegisterIsLeftAlone starts a repair after another writer has given the register a value.

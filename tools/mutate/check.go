@@ -35,7 +35,7 @@ func check(ctx context.Context, o options, entries []entry, out io.Writer) error
 	tests := slices.SortedFunc(maps.Keys(byTest), func(a, b test) int { return cmp.Compare(a.String(), b.String()) })
 	problems := make([]string, len(mutations))
 	err = forEach(ctx, o.jobs, len(tests), func(ctx context.Context, i int) error {
-		return checkTest(ctx, r, tests[i], byTest[tests[i]], problems)
+		return checkTest(ctx, r, tests[i], slices.Repeat(byTest[tests[i]], o.count), problems)
 	})
 	if err != nil {
 		return err

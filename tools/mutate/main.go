@@ -41,6 +41,7 @@ type options struct {
 	skip     string
 	budget   time.Duration
 	jobs     int
+	count    int
 }
 
 func main() {
@@ -53,6 +54,7 @@ func main() {
 	flag.StringVar(&o.skip, "skip", "", "omit the tests that match this `pattern` from the survey")
 	flag.DurationVar(&o.budget, "budget", 5*time.Second, "maximum CPU time of the tests that a survey runs for one mutation")
 	flag.IntVar(&o.jobs, "jobs", runtime.NumCPU(), "number of concurrent test processes")
+	flag.IntVar(&o.count, "count", 1, "run each cataloged mutation this many times, to find tests that catch it only by chance")
 	flag.Parse()
 	o.files = flag.Args()
 
@@ -66,8 +68,8 @@ func main() {
 }
 
 func run(ctx context.Context, o options, out io.Writer) error {
-	if o.jobs < 1 {
-		return errors.New("-jobs must be at least 1")
+	if o.jobs < 1 || o.count < 1 {
+		return errors.New("-jobs and -count must be at least 1")
 	}
 	if len(o.packages) == 0 && o.run+o.skip != "" {
 		return errors.New("-run and -skip need -survey")

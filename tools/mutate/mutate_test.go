@@ -39,7 +39,10 @@ func (a *account) deposit(n int) {
 
 const accountTests = `package bank
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
 func TestWithdraw(t *testing.T) {
 	t.Run("some", func(t *testing.T) {
@@ -54,12 +57,19 @@ func TestWithdraw(t *testing.T) {
 func TestBroken(t *testing.T) { t.Fail() }
 
 func TestSkipped(t *testing.T) { t.Skip() }
+
+func TestOnlyOnce(t *testing.T) {
+	if a := (account{balance: 5}); a.withdraw(2) == 2 && a.balance != 3 && os.Mkdir("noticed", 0o700) == nil {
+		t.Fail()
+	}
+}
 `
 
 // runOnBank runs the command on a small module, with the given catalog.
 func runOnBank(t *testing.T, o options, catalog string) (string, error) {
 	t.Helper()
 	o.root, o.catalog, o.jobs, o.budget = t.TempDir(), t.TempDir(), 2, time.Minute
+	o.count = max(o.count, 1)
 	for path, text := range map[string]string{
 		filepath.Join(o.root, "go.mod"):                  "module example.com/m\n\ngo 1.26\n",
 		filepath.Join(o.root, "bank", "account.go"):      accountCode,
@@ -127,6 +137,15 @@ func TestCheck(t *testing.T) {
 				t.Errorf("got %q, want %q", got, tc.want)
 			}
 		})
+	}
+}
+
+func TestEveryRunMustCatchTheMutation(t *testing.T) {
+	t.Parallel()
+	for count, want := range map[int]string{1: "caught all", 2: "passes with the mutation"} {
+		if out, _ := runOnBank(t, options{count: count}, "\ttest bank TestOnlyOnce\n\t\ta.debit(n) => {}\n"); !strings.Contains(out, want) {
+			t.Errorf("%d runs: got %q, want %q", count, out, want)
+		}
 	}
 }
 
