@@ -58,6 +58,7 @@ var onceSetups = map[string]func(faultTest) (own, other *payments){
 		own, other = newPayments(f.client, nil), newPayments(f.other, nil)
 		other.startJournal("other")
 		own.startJournal("own")
+		synctest.Wait() // for the first sweep, whose read would trigger a test's hook
 		return own, other
 	},
 	"migration": func(f faultTest) (own, other *payments) {
