@@ -1,12 +1,14 @@
 package zk
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"io"
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -132,11 +134,19 @@ func startFaultProxy(t *testing.T, server string, handle func(request []byte) dr
 			t.Error(err)
 			return
 		}
+		// The connection ends only when the lost reply arrives. The server could discard the request if the client reconnected sooner.
+		var lostXid atomic.Pointer[[]byte]
 		replied := make(chan struct{})
 		conns.Go(func() {
 			defer close(replied)
 			defer client.Close()
-			_, _ = io.Copy(client, upstream) // ends with the connection
+			for {
+				reply, err := readPacketBody(upstream)
+				if xid := lostXid.Load(); err != nil || xid != nil && bytes.HasPrefix(reply, *xid) {
+					return
+				}
+				_, _ = client.Write(packet(reply)) // if the client has left, the other loop ends
+			}
 		})
 		defer upstream.Close()
 		for {
@@ -145,17 +155,19 @@ func startFaultProxy(t *testing.T, server string, handle func(request []byte) dr
 				return
 			}
 			fault := handle(request)
-			if fault != drivertest.Deliver {
-				_ = client.Close()
-			}
-			if fault == drivertest.LoseRequest {
+			switch fault {
+			case drivertest.LoseRequest:
 				return
+			case drivertest.LoseReply:
+				lostXid.Store(new(request[:4]))
+			case drivertest.Deliver:
 			}
 			if _, err := upstream.Write(packet(request)); err != nil {
 				return
 			}
 			if fault == drivertest.LoseReply {
 				<-replied
+				return
 			}
 		}
 	}
