@@ -56,6 +56,16 @@ func TestGrantIgnoresAReadFromBeforeTheFreeze(t *testing.T) {
 	})
 }
 
+func TestExpiredFreezeCacheGrantsNothing(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		lock(f.T, f.client, "y")
+		f.store.Always("List", driver.SpaceFreeze, hookstore.Hang)
+		freezeX(f)
+		_, err := newMutex(f, f.client, "x", nil).Lock(f.within(time.Minute))
+		require.ErrorIs(f, err, recipes.ErrUnavailable)
+	})
+}
+
 // TestMissingSchemaDoesNotLiftAFreeze fails the read as a database does during a restore.
 func TestMissingSchemaDoesNotLiftAFreeze(t *testing.T) {
 	simulate(t, func(f faultTest) {
