@@ -75,6 +75,11 @@ func TestRestoreWithoutReconnect(t *testing.T) {
 			require.NoError(t, d.session.Renew(d.ctx))
 			testwait.Await(t, d.session.Done(), "the end of the session")
 		},
+		"Enter": func(t *testing.T, d *bareDriver) {
+			etcd.ObserveRevision(d.store, future)
+			_, _, err := d.session.Enter(d.ctx, jobQueue, nil)
+			require.ErrorIs(t, err, driver.ErrSessionOver)
+		},
 		"RetriedEnter": func(t *testing.T, d *bareDriver) {
 			etcd.ObserveRevision(d.store, future)
 			d.inject(methodTxn, loseReply())
