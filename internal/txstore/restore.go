@@ -45,8 +45,8 @@ type restoreTracker struct {
 func (r *restoreTracker) convert(ctx context.Context, err error) error {
 	denied := errors.Is(err, driver.ErrDenied)
 	if !denied && !errors.Is(err, recipes.ErrNoStore) {
-		if r.recovered(ctx) && err == nil {
-			r.worked.Store(true)
+		if r.recovered(ctx) && err == nil && !r.worked.Load() {
+			r.reset()
 		}
 		return err
 	}
@@ -64,6 +64,14 @@ func (r *restoreTracker) convert(ctx context.Context, err error) error {
 		r.worked.Store(false)
 	}
 	return err
+}
+
+// reset records that the schema works. The next failure then starts a new restore, however recent the last one was.
+func (r *restoreTracker) reset() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.last = time.Time{}
+	r.worked.Store(true)
 }
 
 // recovered reports whether the tables are complete, after a request that found nothing missing. That request alone proves

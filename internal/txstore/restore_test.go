@@ -71,3 +71,16 @@ func TestDroppedSchemaIsPermanentForInfrequentRequests(t *testing.T) {
 		})
 	}
 }
+
+func TestRepairedSchemaGetsANewGracePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := restoreTracker{restoring: always(false), lacksTable: always(false), warn: func(context.Context, error) {}}
+		missing := errors.Join(recipes.ErrInvalid, recipes.ErrNoStore)
+		for range 2 {
+			require.NoError(t, r.convert(t.Context(), nil))
+			require.NotErrorIs(t, r.convert(t.Context(), missing), recipes.ErrInvalid)
+			time.Sleep(restoreGrace)
+			require.ErrorIs(t, r.convert(t.Context(), missing), recipes.ErrInvalid)
+		}
+	})
+}
