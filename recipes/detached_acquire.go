@@ -169,13 +169,18 @@ func (s detachedHolds) detach(ctx context.Context, h *Hold, key HoldKey, d time.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
+	start := time.Now()
 	hold, err := s.extend(ctx, key, d, func(meta *entryMeta) {
 		meta.Duration, meta.Acquired = d.Milliseconds(), laterOf(meta.Acquired, h.entry.acquiredAfterWait())
 	})
-	if h.ctx.Err() != nil { // after a break, the client removes the entry
-		return DetachedHold{}, h.endedError()
+	if h.ctx.Err() == nil {
+		return hold, err
 	}
-	return hold, err
+	lost, _ := errors.AsType[*LostError](h.endedError())
+	if lost.Reason == LostBroken && lost.Why == "" && time.Since(start) >= d { // the extension may have expired before its reply
+		lost = h.lock.lostError(LostUnknown, nil)
+	}
+	return DetachedHold{}, lost // after a break, the client removes the entry
 }
 
 // awaitAlone blocks until the records of the wait and the entries for a pool's other members are gone from the hold's

@@ -236,6 +236,21 @@ func TestBreakDuringTheFirstExtension(t *testing.T) {
 	})
 }
 
+// TestExpiryDuringTheFirstExtensionIsNoBreak delays the request until the hold has ended. A caller would give up after a break.
+func TestExpiryDuringTheFirstExtensionIsNoBreak(t *testing.T) {
+	for d, reason := range map[time.Duration]recipes.Reason{time.Second: recipes.LostUnknown, time.Hour: recipes.LostBroken} {
+		simulate(t, func(f faultTest) {
+			f.store.Once(f, "Extend", driver.SpaceLock, hookstore.Before(func() {
+				time.Sleep(time.Second)
+				f.removeEntry(f.list(driver.SpaceLock)[0])
+				time.Sleep(10 * time.Second)
+			}))
+			_, err := f.client.AcquireDetached(f.Context(), "x", d, nil)
+			locktest.RequireLost(f, err, reason)
+		})
+	}
+}
+
 // TestTwinsShareOneMemberOfAPool starts a retry at each step of the first attempt. The retry prefers the other member.
 func TestTwinsShareOneMemberOfAPool(t *testing.T) {
 	t.Parallel()
