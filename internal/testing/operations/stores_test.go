@@ -127,7 +127,7 @@ func startMySQL(t *testing.T) func(*testing.T) database {
 	return func(t *testing.T) database {
 		if needsOwnServer(t) {
 			return mySQL(t, mariaserver.Start(t, "--log-bin=binlog", "--server-id=1", "--sync-binlog=0",
-				"--innodb-data-file-path=ibdata1:12M:autoextend:max:32M", "--innodb-autoextend-increment=1", "--loose-innodb-undo-tablespaces=3"))
+				"--innodb-data-file-path=ibdata1:12M:autoextend:max:64M", "--innodb-autoextend-increment=1"))
 		}
 		return mySQL(t, shared)
 	}
@@ -177,15 +177,13 @@ func mySQL(t *testing.T, server *mariaserver.Server) database {
 	d.limit = func() func() func() { // MariaDB aborts if the disk is full, so startMySQL limits the tablespace instead
 		d.exec(t, "SET GLOBAL innodb_file_per_table = OFF")
 		return func() func() {
-			d.exec(t, "CREATE TABLE ballast AS SELECT REPEAT('x', 12000000) AS filler")
-			return func() { // the ballast's pages are not free at once
-				d.exec(t, "SET GLOBAL innodb_file_per_table = ON", "DROP TABLE ballast")
-				for _, suffix := range []string{"", "_sessions", "_lanes", "_entries", "_members", "_changes", "_revision"} {
-					testwait.Eventually(t, "the table to move to its own file", func() bool {
-						_, err := d.admin.Exec("ALTER TABLE distributed_locks" + suffix + " /*!80000 TABLESPACE innodb_file_per_table */ ENGINE=InnoDB")
-						return err == nil
-					})
-				}
+			// Draining the queue needs several times its size, for the undo logs and the rewritten items.
+			d.exec(t, "CREATE TABLE ballast AS SELECT REPEAT('x', 12000000) AS filler FROM (SELECT 1 UNION SELECT 2 UNION SELECT 3 UNION SELECT 4) AS n")
+			return func() {
+				d.exec(t, "DROP TABLE ballast")
+				testwait.Eventually(t, "InnoDB to purge the ballast's pages", func() bool {
+					return query[bool](t, d.admin, "SELECT data_free > 40000000 FROM information_schema.tables WHERE table_name = 'distributed_locks'")
+				})
 			}
 		}
 	}
