@@ -84,3 +84,15 @@ func TestRepairedSchemaGetsANewGracePeriod(t *testing.T) {
 		}
 	})
 }
+
+func TestSuccessDuringARestoreDoesNotRestartIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		warnings := 0
+		r := restoreTracker{restoring: always(true), lacksTable: always(false), warn: func(context.Context, error) { warnings++ }}
+		for range 2 {
+			require.NoError(t, r.convert(t.Context(), nil))
+			require.ErrorIs(t, r.convert(t.Context(), recipes.ErrNoStore), restoreError{})
+		}
+		require.Equal(t, 1, warnings)
+	})
+}
