@@ -28,6 +28,7 @@ type (
 		dispatch.Enqueuer
 		driver.Expirer
 		driver.Journal
+		driver.Reaper
 	}
 	fullSession struct {
 		driver.Session
@@ -52,30 +53,56 @@ func (fullStore) Engine() string       { return "full" }
 func (fullLeaser) Engine() string      { return "full" }
 func (fullSession) TTL() time.Duration { return time.Minute }
 
-// TestEveryRequestIsTraced finds the capabilities by reflection, so it also fails for one that is added later.
+// forEachRequest calls f for each method of a resolved driver that takes a context. It finds the capabilities by reflection, so
+// it includes those that are added later.
+func forEachRequest(t *testing.T, resolved any, f func(method string, call func() error)) {
+	for field, value := range reflect.ValueOf(resolved).Elem().Fields() {
+		if field.Type.Kind() != reflect.Interface {
+			continue
+		}
+		require.False(t, value.IsNil(), field.Name)
+		capability := reflect.NewAt(field.Type, unsafe.Pointer(value.UnsafeAddr())).Elem() // the field is unexported
+		for method := range field.Type.Methods() {
+			if method.Type.NumIn() == 0 || method.Type.In(0) != reflect.TypeFor[context.Context]() {
+				continue
+			}
+			var args []reflect.Value
+			for in := range method.Type.Ins() {
+				args = append(args, reflect.Zero(in))
+			}
+			f(method.Name, func() error {
+				results := capability.MethodByName(method.Name).Call(args)
+				err, _ := results[len(results)-1].Interface().(error)
+				return err
+			})
+		}
+	}
+}
+
 func TestEveryRequestIsTraced(t *testing.T) {
 	blocking, reports := []string{"Advance", "Await", "Follow", "Releases", "Watch", "WatchSummarized"}, 0
 	trace := &Trace{Requested: func(context.Context, RequestInfo) { reports++ }}
 	c := &Client{reader: fullStore{}, store: &storeDriver{}, opts: ClientOptions{Trace: trace}}
 	for _, resolved := range []any{resolveStore(fullStore{}, trace), c.resolveSession(fullSession{}), resolveLeaser(fullLeaser{}, trace)} {
-		for field, value := range reflect.ValueOf(resolved).Elem().Fields() {
-			if field.Type.Kind() != reflect.Interface {
-				continue
-			}
-			require.False(t, value.IsNil(), field.Name)
-			capability := reflect.NewAt(field.Type, unsafe.Pointer(value.UnsafeAddr())).Elem() // the field is unexported
-			for method := range field.Type.Methods() {
-				if method.Type.NumIn() == 0 || method.Type.In(0) != reflect.TypeFor[context.Context]() || slices.Contains(blocking, method.Name) {
-					continue
-				}
-				var args []reflect.Value
-				for in := range method.Type.Ins() {
-					args = append(args, reflect.Zero(in))
-				}
+		forEachRequest(t, resolved, func(method string, call func() error) {
+			if !slices.Contains(blocking, method) {
 				reports = 0
-				require.Panics(t, func() { capability.MethodByName(method.Name).Call(args) })
-				require.Equal(t, 1, reports, "%v.%s", field.Type, method.Name)
+				require.Panics(t, func() { _ = call() })
+				require.Equal(t, 1, reports, method)
 			}
-		}
+		})
 	}
+}
+
+func TestGateCoversEveryCapability(t *testing.T) {
+	gate := &setupGate{}
+	gate.update(driver.ErrDenied)
+	c, leaser := &Client{store: resolveStore(fullStore{}, nil), journal: fullStore{}}, resolveLeaser(fullLeaser{}, nil)
+	c.installGate(gate)
+	leaser.installGate(gate)
+	for _, resolved := range []any{c.store, leaser} {
+		forEachRequest(t, resolved, func(method string, call func() error) { require.ErrorIs(t, call(), driver.ErrDenied, method) })
+	}
+	deleted, _ := c.store.deleter.DeleteBatch(t.Context(), make([]driver.Entry, 2))
+	require.Len(t, deleted, 2)
 }

@@ -175,6 +175,9 @@ func NewClient(store driver.Store, opts *ClientOptions) (*Client, error) {
 		return nil, err
 	}
 	c.store, c.journal = drv, drv.journal
+	if drv.reaper != nil {
+		c.reader = reapingStore{drv}
+	}
 	if drv.adaptive != nil {
 		c.adaptTTL(drv.adaptive.TTLRange())
 	}

@@ -29,16 +29,13 @@ const snapshotReapDelay = 2 * time.Second
 
 func isDetachable(e driver.Entry) bool { return strings.Contains(e.ID, driver.DetachableMark) }
 
-// A reapingStore is a driver.Store that removes overdue entries.
-type reapingStore struct {
-	driver.Store
-	reaper driver.Reaper
-}
+// A reapingStore is a storeReader that removes overdue entries.
+type reapingStore struct{ *storeDriver }
 
 // reap removes e if it is overdue, and reports whether it is gone. After an error, the entry still blocks its lock, and
-// the caller treats it that way. s and e may be nil.
-func (s *reapingStore) reap(ctx context.Context, e *driver.Entry) bool {
-	if s == nil || e == nil || !isDetachable(*e) {
+// the caller treats it that way. e may be nil.
+func (s *storeDriver) reap(ctx context.Context, e *driver.Entry) bool {
+	if s.reaper == nil || e == nil || !isDetachable(*e) {
 		return false
 	}
 	_, err := s.reaper.Reap(ctx, *e)
@@ -47,7 +44,7 @@ func (s *reapingStore) reap(ctx context.Context, e *driver.Entry) bool {
 
 // monitor removes e when it becomes overdue, but not before delay, until stop is called. It calls denied, if that
 // is not nil, when the client lacks the permission.
-func (s *reapingStore) monitor(ctx context.Context, e driver.Entry, delay time.Duration, denied func(error)) (stop func()) {
+func (s *storeDriver) monitor(ctx context.Context, e driver.Entry, delay time.Duration, denied func(error)) (stop func()) {
 	var backoff retry.Backoff
 	return lifetime.Repeat(ctx, delay, func(ctx context.Context) (time.Duration, bool) {
 		switch next, err := s.reaper.Reap(ctx, e); {
@@ -66,7 +63,7 @@ func (s *reapingStore) monitor(ctx context.Context, e driver.Entry, delay time.D
 }
 
 // List lists again after a removal, because omitting the entry would not give the guarantees of driver.Store.List.
-func (s *reapingStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+func (s reapingStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
 	entries, err := s.Store.List(ctx, scope)
 	if err != nil || !includesLocks(scope) || scope.Behind != "" || scope.IDsOnly {
 		return entries, err
@@ -81,7 +78,7 @@ func (s *reapingStore) List(ctx context.Context, scope driver.Scope) ([]driver.E
 	return entries, nil
 }
 
-func (s *reapingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
+func (s reapingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
 	if !includesLocks(scope) {
 		return s.Store.Watch(ctx, scope, sink)
 	}
@@ -132,7 +129,7 @@ func (s *reapingSession) monitor(ctx context.Context, e driver.Entry) (stop func
 		return func() {}
 	}
 	name := displayName(e.Queue)
-	return s.client.store.reaping.monitor(ctx, e, 0, func(err error) {
+	return s.client.store.monitor(ctx, e, 0, func(err error) {
 		s.warned.Do(func() {
 			s.client.Warn(ctx, fmt.Errorf("lock %q: this client cannot expire the detached hold that it waits for; "+
 				"if the wait continues, list the lock as a user with write access: %w", name, mapError(err)))

@@ -33,7 +33,7 @@ func (m *lockMode) checkFree(ctx context.Context, l *lockable) error {
 		awaitRemovals(ctx, removals)
 		blocker, err = l.findBlocker(ctx, m.shared)
 	}
-	for l.client.store.reaping.reap(ctx, blocker) {
+	for l.client.store.reap(ctx, blocker) {
 		blocker, err = l.findBlocker(ctx, m.shared)
 	}
 	switch {

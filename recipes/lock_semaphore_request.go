@@ -36,7 +36,7 @@ func (r *permitRequest) checkFree(ctx context.Context, l *lockable) error {
 		return fmt.Errorf("lock %q: %w", name, mapError(err))
 	}
 	if !r.fits {
-		if l.client.store.reaping.reap(ctx, r.blocker) {
+		if l.client.store.reap(ctx, r.blocker) {
 			return r.checkFree(ctx, l)
 		}
 		return newHeldError(name, r.blocker, nil)
