@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
-	"github.com/lockctl/lockctl/internal/concurrency/retry"
-	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/internal/throttle"
@@ -117,7 +114,6 @@ type Client struct {
 	store         *storeDriver   // nil for a lease store, which has no sessions or registers
 	journal       driver.Journal // covers the same entries as reader; nil if the driver has none
 	bridge        *bridge        // nil unless the store shares its locks with lease clients
-	lender        *Client        // nil unless another client owns reader; see withOwnSession
 	opts          ClientOptions
 	ttlPolicy     *ttlpolicy.Policy // nil if the TTL is fixed
 	defaultConfig lockConfig        // shared by all locks that have default options
@@ -129,20 +125,21 @@ type Client struct {
 
 	onces   interface{ close(context.Context) error } // see oncesOf
 	updates throttle.UpdateGates
-	freezes *freezeCache
+	freezes freezeCache
 	shared  sharedReads
-	lent    lending
 
-	mu         sync.Mutex
-	closed     bool
-	current    *session
-	connecting *connectCall
-	settling   int           // the running goroutines of spawnSettlement
-	settled    chan struct{} // nil unless Close has had to wait for them; closed when none is left
+	sessions *sessionSlot
+	// entering limits the concurrent requests of all private slots to join a queue. Those to open a session count as the zero queue.
+	entering throttle.EnterSlots
+	inboxes  inboxRelay
 
-	closer       closer
-	closing      chan struct{} // closed when Close no longer honors MinHold
-	closeStalled atomic.Int64  // a duration; see finishReleases
+	mu       sync.Mutex
+	closed   bool
+	settling int           // the running goroutines of spawnSettlement
+	settled  chan struct{} // nil unless Close has had to wait for them; closed when none is left
+
+	closer  closer
+	closing chan struct{} // closed when Close no longer honors MinHold
 }
 
 // A storeReader provides the read access that coordination stores and lease stores have in common.
@@ -151,13 +148,6 @@ type storeReader interface {
 	List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error)
 	Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error
 	Close() error
-}
-
-// A connectCall is an in-flight attempt to open a session. Concurrent callers share its result.
-type connectCall struct {
-	done    chan struct{} // closed when session and err are set
-	session *session
-	err     error
 }
 
 // NewClient returns a client that uses store, without contacting the backend. It is intended for driver
@@ -190,9 +180,9 @@ func newClient(reader storeReader, opts *ClientOptions) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{reader: reader, opts: o, onces: &onceRegistry{}, closing: make(chan struct{})}
-	c.freezes = &freezeCache{reader: c}
 	c.defaultConfig = lockConfig{owner: o.Owner, mutexMode: lockMode{meta: newTemplate(KindMutex, "", o.Owner)}}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	c.sessions = &sessionSlot{client: c, ctx: c.ctx}
 	c.pool = lifetime.NewPool(&c.wg, c.ctx.Done())
 	return c, nil
 }
@@ -246,20 +236,10 @@ func (c *Client) Ping(ctx context.Context) error {
 // SessionID returns the ID of the current session in the format that the store's own tools use, or "" if
 // there is no session.
 func (c *Client) SessionID() string {
-	if s := c.currentSession(); s != nil {
+	if s := c.sessions.live(); s != nil {
 		return s.drv.ID()
 	}
 	return ""
-}
-
-// currentSession returns the live session, or nil if there is none.
-func (c *Client) currentSession() *session {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.current == nil || c.current.ended() {
-		return nil
-	}
-	return c.current
 }
 
 // Close releases all of the client's holds, abandons its waits and ends its session. The context of each hold
@@ -278,22 +258,14 @@ func (c *Client) close() error {
 	flushCtx, cancel := context.WithTimeout(context.Background(), c.opts.CloseTimeout)
 	defer cancel()
 	err := c.onces.close(flushCtx)
-	c.finishReleases(flushCtx)
+	close(c.closing)
+	c.sessions.finishReleases(flushCtx)
 	err = oneline.Join(err, c.closeWhenSettled(flushCtx))
 
-	c.mu.Lock()
-	current := c.current
-	c.mu.Unlock()
-
 	c.cancel(ErrClosed)
-	if current != nil {
-		current.terminate(&LostError{Reason: LostClosed})
-		err = oneline.Join(err, <-current.closeResult)
-	}
+	err = oneline.Join(err, c.sessions.endSession())
 	c.wg.Wait()
-	if c.lender == nil {
-		err = oneline.Join(err, c.reader.Close())
-	}
+	err = oneline.Join(err, c.reader.Close())
 	if err != nil {
 		return fmt.Errorf("close: %w", mapError(err))
 	}
@@ -325,87 +297,5 @@ func (c *Client) runInline(f func()) bool {
 	return true
 }
 
-// session returns the live session, and opens one if there is none. Its errors have already been through mapError. The
-// session is not rotated until the caller has called its done method.
-func (c *Client) session(ctx context.Context) (*session, error) {
-	c.mu.Lock()
-	if c.closed || c.settled != nil {
-		c.mu.Unlock()
-		return nil, ErrClosed
-	}
-	c.rotateLocked()
-	if c.current != nil && !c.current.ended() {
-		defer c.mu.Unlock()
-		c.current.users.Add(1)
-		return c.current, nil
-	}
-	call := c.connecting
-	if call == nil {
-		call = &connectCall{done: make(chan struct{})}
-		c.connecting = call
-		c.wg.Go(func() { c.connect(call) })
-	}
-	c.mu.Unlock()
-
-	select {
-	case <-call.done:
-		if call.session != nil {
-			call.session.users.Add(1)
-		}
-		return call.session, call.err
-	case <-ctx.Done():
-		return nil, errdetail.Errorf(ErrUnavailable, "gave up waiting for a session to open: %w", ctx.Err())
-	}
-}
-
-// connect opens a session. Several callers may be waiting for the result, so it uses none of their contexts.
-func (c *Client) connect(call *connectCall) {
-	defer close(call.done)
-	defer c.awaitTurnToConnect()()
-	ctx, cancel := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
-	defer cancel()
-	start := time.Now()
-	drv, requested, err := c.openSession(ctx)
-	if err == nil {
-		start = renewIfSlow(ctx, drv, start)
-		c.opts.Trace.opened(c, drv, start)
-	}
-	c.mu.Lock()
-	c.connecting = nil
-	closed := c.closed
-	if err == nil {
-		call.session = startStoreSession(c, drv, start, requested)
-		if !closed {
-			c.current = call.session
-		}
-	}
-	c.mu.Unlock()
-	switch {
-	case closed && err == nil:
-		call.session.terminate(&LostError{Reason: LostClosed})
-		call.session, call.err = nil, ErrClosed
-	case closed:
-		call.err = ErrClosed
-	case err != nil:
-		call.err = fmt.Errorf("open session: %w", mapError(err))
-	}
-}
-
-// renewIfSlow renews a new session if opening it, from start, has used up much of the TTL. It returns the time from which
-// the deadline counts. It retries while less than half of the TTL is left, because the session could otherwise be lost
-// before its first use.
-func renewIfSlow(ctx context.Context, drv driver.Life, start time.Time) time.Time {
-	if time.Since(start) <= drv.TTL()/renewDivisor {
-		return start
-	}
-	for {
-		sent := time.Now()
-		err := drv.Renew(ctx)
-		if err == nil {
-			start = sent
-		}
-		if isPermanent(err) || time.Since(start) < drv.TTL()/2 || retry.Sleep(ctx, min(drv.TTL()/retryDivisor, retry.DefaultMax)) != nil {
-			return start
-		}
-	}
-}
+// session returns the session that the client's recipes share; see sessionSlot.session.
+func (c *Client) session(ctx context.Context) (*session, error) { return c.sessions.session(ctx) }

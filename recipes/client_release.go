@@ -14,9 +14,8 @@ const closeReserveDivisor = 5
 
 // finishReleases blocks until the entries that no caller uses anymore are gone, or only the reserve is left. It records how
 // long it has waited without progress, so that Close waits for an unreachable backend for CloseTimeout in total.
-func (c *Client) finishReleases(ctx context.Context) {
-	close(c.closing)
-	s := c.currentSession()
+func (slot *sessionSlot) finishReleases(ctx context.Context) {
+	c, s := slot.client, slot.live()
 	if s == nil {
 		return
 	}
@@ -32,15 +31,15 @@ func (c *Client) finishReleases(ctx context.Context) {
 		case <-gone:
 			progress = time.Now()
 		case <-ctx.Done():
-			c.closeStalled.Store(int64(min(time.Since(progress), limit)))
+			s.closeStalled.Store(int64(min(time.Since(progress), limit)))
 			return
 		}
 	}
 }
 
-// sessionCloseTimeout returns how long one attempt to end a session may take.
-func (c *Client) sessionCloseTimeout() time.Duration {
-	return c.opts.CloseTimeout - time.Duration(c.closeStalled.Load())
+// closeTimeout returns how long one attempt to end the session may take.
+func (s *session) closeTimeout() time.Duration {
+	return s.client.opts.CloseTimeout - time.Duration(s.closeStalled.Load())
 }
 
 // retainedEntries returns the entries that are between two holds.

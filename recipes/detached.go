@@ -78,10 +78,11 @@ func (c *Client) AcquireAnyDetached(ctx context.Context, names []string, d time.
 		return hold, fmt.Errorf("lock %q: %w", names[0], ErrDeadlock)
 	}
 	if !c.runInline(func() {
-		hold, err = c.withOwnSession(ctx, func(own *Client) (DetachedHold, error) {
+		hold, err = c.withSlot(ctx, func(slot *sessionSlot) (DetachedHold, error) {
 			return holds.acquire(ctx, r, func(name string) (Locker[*Hold], error) {
-				l, err := own.newLockable(name, &MutexOptions{Label: r.Label, OverrideFreeze: r.OverrideFreeze, Build: r.Build, Rollback: r.Rollback})
+				l, err := c.newLockable(name, &MutexOptions{Label: r.Label, OverrideFreeze: r.OverrideFreeze, Build: r.Build, Rollback: r.Rollback})
 				l.makeDetachable(r)
+				l.privateSlot = slot
 				return &Mutex{l}, err
 			})
 		})

@@ -27,7 +27,6 @@ const (
 
 // A freezeCache holds a client's latest read of the freezes.
 type freezeCache struct {
-	reader *Client                    // performs the reads; see withOwnSession
 	latest atomic.Pointer[freezeRead] // the latest successful read, or nil
 
 	mu       sync.Mutex
@@ -67,7 +66,7 @@ func (c *Client) prefetchFreezes() {
 // startFreezeRead returns a read that is newer than seen, which may be nil. It starts one unless one is in flight, or
 // has finished since the caller loaded seen.
 func (c *Client) startFreezeRead(seen *freezeRead) *freezeRead {
-	cache := c.freezes
+	cache := &c.freezes
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 	if latest := cache.latest.Load(); latest != seen {
@@ -77,7 +76,7 @@ func (c *Client) startFreezeRead(seen *freezeRead) *freezeRead {
 		return cache.inFlight
 	}
 	r := &freezeRead{sent: time.Now(), done: make(chan struct{})}
-	if !cache.reader.spawn(func() { cache.reader.readFreezes(r) }) {
+	if !c.spawn(func() { c.readFreezes(r) }) {
 		r.err = ErrClosed
 		close(r.done)
 		return r
@@ -145,7 +144,7 @@ func (r *freezeRead) permits(lock freezeKey) bool {
 // keepFreezesFresh keeps the cache valid until release is called, so that reacquiring a retained lock never waits for a
 // read.
 func (c *Client) keepFreezesFresh() (release func()) {
-	cache := c.freezes
+	cache := &c.freezes
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
 	if cache.keepers++; cache.keepers == 1 {

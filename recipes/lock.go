@@ -251,7 +251,7 @@ func (qe *queueEntry) sendEnter(value []byte) (driver.Entry, *driver.Entry, erro
 // enterVia is like enter, but uses send to create the entry.
 func (l *lockable) enterVia(ctx context.Context, value []byte, send enterFunc) (*queueEntry, error) {
 	for attempt := 1; ; attempt++ {
-		s, err := l.client.session(ctx)
+		s, err := l.slot().session(ctx)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", l.describe(), err)
 		}

@@ -45,7 +45,7 @@ func (l *lockable) prepareFreezeCheck(ctx context.Context) error {
 	case c.bridge == nil: // on a database, a concurrent request would open a second connection
 		c.prefetchFreezes()
 	}
-	s, err := c.session(ctx)
+	s, err := l.slot().session(ctx)
 	s.done()
 	if err == nil {
 		if _, readErr := c.awaitFreezeRead(ctx, nil); ctx.Err() != nil { // otherwise, the check before the grant retries

@@ -77,8 +77,8 @@ type inbox struct {
 // watchInbox starts watching the session's inbox. Only the first call has an effect.
 func (s *session) watchInbox() {
 	s.inboxOnce.Do(func() {
-		if c := s.client; c.lender != nil && c.bridge == nil { // a database delivers notices to each session
-			c.lender.lent.inboxes.subscribe(c.lender, s)
+		if c := s.client; s.slot != nil && s.slot.private && c.bridge == nil { // a database delivers notices to each session
+			c.inboxes.subscribe(s)
 		} else {
 			c.startInboxWatch(s.ctx, driver.Scope{Space: driver.SpaceInbox, Name: s.drv.ID(), Lazy: true}, s.handleInboxEvent)
 		}

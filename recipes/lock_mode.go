@@ -23,7 +23,7 @@ func (m *lockMode) entry() (metaTemplate, enterFunc) {
 
 func (m *lockMode) checkFree(ctx context.Context, l *lockable) error {
 	var removals []chan struct{}
-	s := l.client.currentSession()
+	s := l.slot().live()
 	if s != nil {
 		removals = s.pendingRemovals(l.queue)
 	}

@@ -128,7 +128,9 @@ type lockConfig struct {
 	build           uint64
 	rollback        string
 
-	mark, holdID string // for a hold that will be detached; see makeDetachable
+	// For a hold that will be detached; see makeDetachable.
+	mark, holdID string
+	privateSlot  *sessionSlot // nil for the client's slot
 }
 
 // newTemplate returns the metadata template for the lock's entries.

@@ -121,7 +121,7 @@ func isFatal(err error) bool { return !Retryable(err) || errors.Is(err, ErrDenie
 // the end of an outage while the queue is empty.
 func (w *workPool[T]) reconnect(backoff *retry.Backoff) {
 	c := w.queue.client
-	lost := c.currentSession() == nil
+	lost := c.sessions.live() == nil
 	for backoff.Wait(w.taking); lost && w.taking.Err() == nil; backoff.Wait(w.taking) {
 		switch err := c.Connect(w.taking); {
 		case err == nil:

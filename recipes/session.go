@@ -30,9 +30,10 @@ type session struct {
 	confirmedTTL atomic.Int64           // see ttl
 	settledTTL   atomic.Int64           // like confirmedTTL, without the values on the way to a shorter target
 	recordingTTL atomic.Bool            // recordTTL is running
-	users        atomic.Int64           // calls that got the session from Client.session, and have not called done
+	users        atomic.Int64           // calls that got the session from their slot, and have not called done
 
 	// These are nil if the store has no wait queues.
+	slot     *sessionSlot
 	queues   *storeSession
 	gates    *permitGates
 	entering *throttle.EnterSlots
@@ -42,9 +43,10 @@ type session struct {
 	verification chan struct{} // closed when the latest verification has ended; used only by the renewal in flight
 	verifyDenied atomic.Bool   // it has warned about missing permissions
 
-	ctx         context.Context // canceled with a *LostError when the session ends
-	cancel      context.CancelCauseFunc
-	closeResult chan error // receives the result of closing the driver's session, once
+	ctx          context.Context // canceled with a *LostError when the session ends
+	cancel       context.CancelCauseFunc
+	closeResult  chan error   // receives the result of closing the driver's session, once
+	closeStalled atomic.Int64 // a duration; see finishReleases
 
 	mu         sync.Mutex
 	deadline   time.Time                      // has both a monotonic and a wall clock reading
@@ -91,15 +93,16 @@ func newSession(c *Client, drv sessionDriver, start time.Time) *session {
 }
 
 // startStoreSession takes ownership of a driver's session and starts renewing it. requested is 0 if the TTL is fixed.
-func startStoreSession(c *Client, drv *storeSession, start time.Time, requested time.Duration) *session {
-	s := newSession(c, drv, start)
+func startStoreSession(slot *sessionSlot, drv *storeSession, start time.Time, requested time.Duration) *session {
+	s := newSession(slot.client, drv, start)
 	if requested != 0 {
 		s.variable, s.requestedTTL = drv.variable, requested
 	}
 	s.renewalInterval = min(s.renewalInterval, drv.interval)
-	s.queues, s.inbox.notices = drv, map[string]notice{}
-	if s.entering = new(throttle.EnterSlots); c.lender != nil {
-		s.entering = &c.lender.lent.entering
+	s.slot, s.queues, s.inbox.notices = slot, drv, map[string]notice{}
+	s.entering = &slot.client.entering
+	if !slot.private {
+		s.entering = new(throttle.EnterSlots)
 	}
 	s.gates = &permitGates{byQueue: map[driver.Queue]*permitGate{}}
 	if drv.verifier == nil {
@@ -311,18 +314,22 @@ func (s *session) terminate(cause *LostError) {
 }
 
 // closeInStore closes the driver's session, which removes its remaining entries. It retries until the store
-// confirms, but for at most CloseTimeout once the client is closed. After an expiry, it first waits for the margin,
+// confirms, but for at most CloseTimeout once its slot or client is closed. After an expiry, it first waits for the margin,
 // so that holders have as much time to stop as the store would have given them.
 func (s *session) closeInStore() {
+	open := s.client.ctx
+	if s.slot != nil {
+		open = s.slot.ctx
+	}
 	if s.reason() == LostExpired {
-		retry.Sleep(s.client.ctx, s.margin())
+		retry.Sleep(open, s.margin())
 	}
 	var err error
-	for backoff := (retry.Backoff{}); ; backoff.Wait(s.client.ctx) {
-		ctx, cancel := context.WithTimeout(context.Background(), s.client.sessionCloseTimeout())
+	for backoff := (retry.Backoff{}); ; backoff.Wait(open) {
+		ctx, cancel := context.WithTimeout(context.Background(), s.closeTimeout())
 		err = s.drv.Close(ctx)
 		cancel()
-		if err == nil || isPermanent(err) || s.client.ctx.Err() != nil {
+		if err == nil || isPermanent(err) || open.Err() != nil {
 			break
 		}
 	}

@@ -114,7 +114,7 @@ func (s *session) recordTTL() {
 	})
 }
 
-// done ends a use of the session that began with Client.session. It does nothing if s is nil.
+// done ends a use of the session that began with sessionSlot.session. It does nothing if s is nil.
 func (s *session) done() {
 	if s != nil {
 		s.users.Add(-1)
@@ -128,17 +128,17 @@ func (s *session) idle() bool {
 	return s.users.Load() == 0 && s.entryCount == 0
 }
 
-// rotateLocked retires the client's session if it is idle, and only a new session can have the target TTL. The caller
-// must hold c.mu.
-func (c *Client) rotateLocked() {
-	s := c.current
+// rotateLocked retires the slot's session if it is idle, and only a new session can have the target TTL. The caller
+// must hold Client.mu.
+func (slot *sessionSlot) rotateLocked() {
+	c, s := slot.client, slot.current
 	if c.ttlPolicy == nil || s == nil || s.variable != nil || s.requestedTTL == c.ttlPolicy.Target() || !s.idle() {
 		return
 	}
-	c.current = nil
+	slot.current = nil
 	c.wg.Go(func() { // exits when the session has ended
 		// On ZooKeeper, requests that need no session share its connection, so they get time to finish.
-		ctx, cancel := context.WithCancel(c.ctx)
+		ctx, cancel := context.WithCancel(slot.ctx)
 		defer cancel()
 		defer context.AfterFunc(s.ctx, cancel)()
 		for retry.Sleep(ctx, s.margin()) == nil {

@@ -1,0 +1,169 @@
+package recipes
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A sessionSlot holds one session at a time, and opens the next on demand. A client's recipes share one slot. On most
+// stores, a wait for a detached hold needs a private slot, because the hold takes its session along.
+type sessionSlot struct {
+	client  *Client
+	ctx     context.Context // canceled when the slot or its client is closed
+	private bool
+
+	// Guarded by client.mu, which orders them against Close.
+	current    *session
+	connecting *connectCall
+}
+
+// A connectCall is an in-flight attempt to open a session. Concurrent callers share its result.
+type connectCall struct {
+	done    chan struct{} // closed when session and err are set
+	session *session
+	err     error
+}
+
+// newPrivateSlot returns a new slot. The caller must call closeSlot, even if the client is closed first.
+func (c *Client) newPrivateSlot() (_ *sessionSlot, closeSlot func()) {
+	ctx, cancel := context.WithCancel(c.ctx)
+	slot, ended := &sessionSlot{client: c, ctx: ctx, private: true}, make(chan struct{})
+	context.AfterFunc(ctx, func() {
+		defer close(ended)
+		_ = slot.endSession() // an unconfirmed close only leaves the session to expire
+	})
+	return slot, func() {
+		if ctx.Err() == nil {
+			slot.finishReleases(context.Background())
+		}
+		cancel()
+		<-ended
+	}
+}
+
+// slot returns the slot whose sessions own the lock's entries.
+func (l *lockable) slot() *sessionSlot {
+	if l.privateSlot != nil {
+		return l.privateSlot
+	}
+	return l.client.sessions
+}
+
+// live returns the live session, or nil if there is none.
+func (slot *sessionSlot) live() *session {
+	slot.client.mu.Lock()
+	defer slot.client.mu.Unlock()
+	if slot.current == nil || slot.current.ended() {
+		return nil
+	}
+	return slot.current
+}
+
+// session returns the live session, and opens one if there is none. Its errors have already been through mapError. The
+// session is not rotated until the caller has called its done method.
+func (slot *sessionSlot) session(ctx context.Context) (*session, error) {
+	c := slot.client
+	c.mu.Lock()
+	if slot.closedLocked() || c.settled != nil {
+		c.mu.Unlock()
+		return nil, ErrClosed
+	}
+	slot.rotateLocked()
+	if slot.current != nil && !slot.current.ended() {
+		defer c.mu.Unlock()
+		slot.current.users.Add(1)
+		return slot.current, nil
+	}
+	call := slot.connecting
+	if call == nil {
+		call = &connectCall{done: make(chan struct{})}
+		slot.connecting = call
+		c.wg.Go(func() { slot.connect(call) })
+	}
+	c.mu.Unlock()
+
+	select {
+	case <-call.done:
+		if call.session != nil {
+			call.session.users.Add(1)
+		}
+		return call.session, call.err
+	case <-ctx.Done():
+		return nil, errdetail.Errorf(ErrUnavailable, "gave up waiting for a session to open: %w", ctx.Err())
+	}
+}
+
+func (slot *sessionSlot) closedLocked() bool { return slot.client.closed || slot.ctx.Err() != nil }
+
+// connect opens a session. Several callers may be waiting for the result, so it uses none of their contexts.
+func (slot *sessionSlot) connect(call *connectCall) {
+	defer close(call.done)
+	c := slot.client
+	// A server can have thousands of private slots. They take turns, so that a burst does not use up their ConnectTimeout.
+	if slot.private && c.entering.Acquire(slot.ctx, nil, driver.Queue{}) {
+		defer c.entering.Release(driver.Queue{})
+	}
+	ctx, cancel := context.WithTimeout(slot.ctx, c.opts.ConnectTimeout)
+	defer cancel()
+	start := time.Now()
+	drv, requested, err := c.openSession(ctx)
+	if err == nil {
+		start = renewIfSlow(ctx, drv, start)
+		c.opts.Trace.opened(c, drv, start)
+	}
+	c.mu.Lock()
+	slot.connecting = nil
+	closed := slot.closedLocked()
+	if err == nil {
+		call.session = startStoreSession(slot, drv, start, requested)
+		if !closed {
+			slot.current = call.session
+		}
+	}
+	c.mu.Unlock()
+	switch {
+	case closed && err == nil:
+		call.session.terminate(&LostError{Reason: LostClosed})
+		call.session, call.err = nil, ErrClosed
+	case closed:
+		call.err = ErrClosed
+	case err != nil:
+		call.err = fmt.Errorf("open session: %w", mapError(err))
+	}
+}
+
+// endSession ends the last session of a closed slot, and returns the store's reply. It must be called only once.
+func (slot *sessionSlot) endSession() error {
+	slot.client.mu.Lock()
+	current := slot.current
+	slot.client.mu.Unlock()
+	if current == nil {
+		return nil
+	}
+	current.terminate(&LostError{Reason: LostClosed})
+	return <-current.closeResult
+}
+
+// renewIfSlow renews a new session if opening it, from start, has used up much of the TTL. It returns the time from which
+// the deadline counts. It retries while less than half of the TTL is left, because the session could otherwise be lost
+// before its first use.
+func renewIfSlow(ctx context.Context, drv driver.Life, start time.Time) time.Time {
+	if time.Since(start) <= drv.TTL()/renewDivisor {
+		return start
+	}
+	for {
+		sent := time.Now()
+		err := drv.Renew(ctx)
+		if err == nil {
+			start = sent
+		}
+		if isPermanent(err) || time.Since(start) < drv.TTL()/2 || retry.Sleep(ctx, min(drv.TTL()/retryDivisor, retry.DefaultMax)) != nil {
+			return start
+		}
+	}
+}
