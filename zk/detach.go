@@ -2,7 +2,6 @@ package zk
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path"
@@ -15,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
-// A detached hold is a persistent node, whose expiry other clients enforce by the server's clock; see reap.go. A TTL node
+// A detached hold is a persistent node, whose expiry other clients enforce; see expiry.go and reap.go. A TTL node
 // would not do, because its TTL cannot change.
 //
 // The node is persistent from the moment that it joins the queue. Replacing an ephemeral node after the grant would be unsafe:
@@ -41,26 +40,6 @@ func detachableSession(name string) string {
 	return session
 }
 
-// An expiry is the part of a detached entry's value that this driver adds. Its times are in milliseconds.
-type expiry struct {
-	TTL   int64 `json:"zk_ttl"`   // counts from the node's modification time; 0 until the entry is extended
-	Until int64 `json:"zk_until"` // the previous expiry by the server's clock, in case that is later
-}
-
-func readExpiry(value []byte) (x expiry) {
-	_ = json.Unmarshal(value, &x) // a malformed entry counts as a waiter
-	return x
-}
-
-// expiryOf returns when a node expires by the server's clock, in Unix milliseconds, or 0 if it was never extended.
-func expiryOf(n wire.Node) int64 {
-	x := readExpiry(n.Data)
-	if x.TTL <= 0 {
-		return 0
-	}
-	return max(n.Stat.Mtime+x.TTL, x.Until)
-}
-
 // EnterDetachable implements driver.DetachableEnterer.
 func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []byte, mark string) (driver.Entry, *driver.Entry, error) {
 	dir, err := s.store.dir(q)
@@ -82,17 +61,21 @@ func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []b
 	return own, ahead, err
 }
 
+// createPresence creates the session's presence node, unless that is known to exist.
 func (s *session) createPresence(ctx context.Context) error {
 	node := s.store.presencePath(s.ID())
-	for {
+	for !s.zk.present.Load() {
 		err := s.zk.create(ctx, node, gozk.FlagEphemeral, s.store.opts.ACL)
-		if !errors.Is(err, gozk.ErrNoNode) {
-			return err
+		if errors.Is(err, gozk.ErrNoNode) {
+			err = s.store.makeDir(ctx, s.zk, path.Dir(node))
+		} else if err == nil {
+			s.zk.present.Store(true)
 		}
-		if err := s.store.makeDir(ctx, s.zk, path.Dir(node)); err != nil {
+		if err != nil {
 			return err
 		}
 	}
+	return nil
 }
 
 // removeWaiting removes the session's detachable entries that were never extended, before Close ends the session. Reap would
@@ -131,7 +114,7 @@ func (s *session) removeWaitingIn(ctx context.Context, dir string) error {
 			continue
 		}
 		n, err := s.zk.get(ctx, dir+"/"+name)
-		if err == nil && expiryOf(n) == 0 {
+		if err == nil && !readExpiry(n.Data).extended() {
 			_, err = s.zk.multi(ctx, s.store.releaseOps(dir+"/"+name, n.Stat.Version))
 		}
 		if err != nil && !isConflict(err) {
@@ -158,11 +141,6 @@ func (s *store) withNode(ctx context.Context, e driver.Entry, f func(ctx context
 		if err == nil {
 			err = f(ctx, z, dir+"/"+e.ID)
 		}
-		if errors.Is(err, gozk.ErrNoNode) { // the entry may come from a connection whose server is further ahead
-			if err = z.sync(ctx); err == nil {
-				err = f(ctx, z, dir+"/"+e.ID)
-			}
-		}
 		switch {
 		case errors.Is(err, gozk.ErrNoNode):
 			return driver.ErrGone
@@ -173,31 +151,64 @@ func (s *store) withNode(ctx context.Context, e driver.Entry, f func(ctx context
 	})
 }
 
-// Extend implements driver.Detacher. It compares the node's version, so it needs no sequence.
-func (s *store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, _ uint64) error {
+// withListedNode is withNode for an f that may read without a sync. The entry may come from a connection whose server is
+// further ahead.
+func (s *store) withListedNode(ctx context.Context, e driver.Entry, f func(ctx context.Context, z *zkSession, node string) error) error {
 	return s.withNode(ctx, e, func(ctx context.Context, z *zkSession, node string) error {
-		n, err := z.get(ctx, node)
-		switch {
-		case err != nil:
-			return err
-		case uint64(n.Stat.Mzxid) != e.Version:
-			return driver.ErrConflict
-		}
-		data := fmt.Appendf(nil, `{"zk_ttl":%d,"zk_until":%d,%s`, ttl.Milliseconds()+1, expiryOf(n), value[1:])
-		if _, err = z.set(ctx, node, data, n.Stat.Version); err == nil {
-			z.conn.budget.release(node) // so that Close leaves it
+		err := f(ctx, z, node)
+		if errors.Is(err, gozk.ErrNoNode) {
+			if err = z.sync(ctx); err == nil {
+				err = f(ctx, z, node)
+			}
 		}
 		return err
 	})
 }
 
-// Remove implements driver.Detacher.
-func (s *store) Remove(ctx context.Context, e driver.Entry) error {
-	return s.withNode(ctx, e, func(ctx context.Context, z *zkSession, node string) error {
-		err := s.release(ctx, z, node)
-		if ignoreNoNode(err) == nil {
-			z.conn.budget.release(node)
+// Extend implements driver.Detacher. It compares the node's version, so it needs no sequence.
+func (s *store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, _ uint64) error {
+	return s.withListedNode(ctx, e, func(ctx context.Context, z *zkSession, node string) error {
+		n, err := z.nodeOf(ctx, e, node)
+		if err == nil {
+			_, err = z.set(ctx, node, extendedValue(n, value, ttl), n.Stat.Version)
+		}
+		if err == nil {
+			z.conn.budget.release(node) // so that Close leaves it
+		} else if _, own := e.Handle.(*ownNode); own {
+			z.present.Store(false)
 		}
 		return err
 	})
+}
+
+// nodeOf returns the node of an entry as of the entry's version. It reads the node only if the entry does not determine it.
+func (z *zkSession) nodeOf(ctx context.Context, e driver.Entry, node string) (wire.Node, error) {
+	switch handle := e.Handle.(type) {
+	case wire.Node: // from FindEntry
+		return handle, nil
+	case *ownNode:
+		if e.Version == e.Revision { // never written
+			return wire.Node{Stat: &gozk.Stat{}}, nil
+		}
+	}
+	n, err := z.get(ctx, node)
+	if err == nil && uint64(n.Stat.Mzxid) != e.Version {
+		err = driver.ErrConflict
+	}
+	return n, err
+}
+
+// Remove implements driver.Detacher.
+func (s *store) Remove(ctx context.Context, e driver.Entry) error {
+	return s.withNode(ctx, e, func(ctx context.Context, z *zkSession, node string) error {
+		return s.removeVersion(ctx, z, node, anyVersion)
+	})
+}
+
+func (s *store) removeVersion(ctx context.Context, z *zkSession, node string, version int32) error {
+	err := s.release(ctx, z, node, version)
+	if ignoreNoNode(err) == nil {
+		z.conn.budget.release(node)
+	}
+	return err
 }

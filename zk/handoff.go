@@ -26,6 +26,9 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 	}
 	next, known := s.aheadFromWatches(ctx, dir, own, ahead)
 	if !known {
+		next, known = s.updatedPredecessor(ctx, dir, own, ahead)
+	}
+	if !known {
 		next, err = s.Ahead(ctx, own)
 	}
 	if err == nil && next == nil {
@@ -86,6 +89,19 @@ func (s *session) aheadFromWatches(ctx context.Context, dir string, own, ahead d
 		next, err = s.watchPredecessor(ctx, own.Queue, dir, []contender{{name: ahead.ID}})
 	}
 	return next, err == nil && node.watch.ctx.Err() == nil
+}
+
+// updatedPredecessor watches ahead again if it was only updated, as a detached hold is by each renewal. Entries are only
+// appended, so it is still the predecessor. After any other wakeup, such as a reconnect, the waiter lists the queue.
+func (s *session) updatedPredecessor(ctx context.Context, dir string, own, ahead driver.Entry) (next *driver.Entry, known bool) {
+	if node, ours := own.Handle.(*ownNode); ours && node.watch != nil && node.watch.deleted.Load() {
+		return nil, false
+	}
+	if w, watched := ahead.Handle.(*watch); !watched || w.deleted.Load() {
+		return nil, false
+	}
+	next, err := s.watchEntry(ctx, own.Queue, dir, ahead.ID)
+	return next, err == nil && next.Version > ahead.Version
 }
 
 // contentionWindow is how long a lock counts as contended after the session waited for it and reached the front.

@@ -24,6 +24,10 @@ const (
 // List implements driver.Store.
 func (s *store) List(ctx context.Context, scope driver.Scope) (entries []driver.Entry, err error) {
 	err = retryUntilReply(ctx, func() error {
+		if scope.First && !scope.Prefix && scope.Behind == "" {
+			entries, err = s.listFirst(ctx, driver.Queue{Space: scope.Space, Name: scope.Name, Raw: scope.Raw}, scope.IDsOnly)
+			return asInterrupted(err)
+		}
 		var z *zkSession
 		err := s.withConnectTimeout(ctx, func(ctx context.Context) (err error) {
 			if z, err = s.awaitSession(ctx, scope.Behind == ""); err != nil {
@@ -37,6 +41,29 @@ func (s *store) List(ctx context.Context, scope driver.Scope) (entries []driver.
 		return asInterrupted(err)
 	})
 	return entries, err
+}
+
+// listFirst returns the first entry of one queue. An empty queue takes one round trip.
+func (s *store) listFirst(ctx context.Context, q driver.Queue, idsOnly bool) ([]driver.Entry, error) {
+	dir, err := s.dir(q)
+	if err != nil {
+		return nil, err
+	}
+	r := newQueueReader(nil, q, dir)
+	r.firstOnly, r.idsOnly = true, idsOnly
+	err = s.withConnectTimeout(ctx, func(ctx context.Context) error {
+		return retryUntilReply(ctx, func() (err error) {
+			if r.zk, err = s.zkSession(ctx, false); err == nil {
+				_, r.listed, err = r.zk.readSynced(ctx, "", dir)
+			}
+			return asInterrupted(err)
+		})
+	})
+	if err != nil || len(r.listed) == 0 {
+		return nil, err
+	}
+	entries, _, err := r.read(ctx)
+	return entries, ignoreNoNode(err)
 }
 
 // syncedSession returns a session whose server has caught up with the leader.

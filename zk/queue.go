@@ -404,6 +404,7 @@ func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, e
 		return nil, err
 	}
 	s.zk.conn.budget.release(dir + "/" + own.ID)
+	s.zk.present.Store(false)
 	return nil, driver.ErrGone
 }
 
@@ -451,7 +452,7 @@ func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 }
 
 func (s *session) remove(ctx context.Context, path string) error {
-	return s.removed(path, s.store.release(ctx, s.zk, path))
+	return s.removed(path, s.store.release(ctx, s.zk, path, anyVersion))
 }
 
 // removed handles the result of deleting an entry's node.

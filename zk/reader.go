@@ -25,6 +25,8 @@ type queueReader struct {
 	idsOnly   bool   // read no entries if their names determine their order
 	bulk      bool   // the queue is one of many that are being read; see readWindows
 
+	listed []string // a listing that replaces the reader's first one, or nil
+
 	cache map[string]cachedEntry // by name
 	fired chan struct{}          // receives when an entry's watch fires; nil if the reader does not watch
 }
@@ -164,6 +166,9 @@ func (r *queueReader) entries(queue []contender) []driver.Entry {
 }
 
 func (r *queueReader) list(ctx context.Context) (names []string, changed <-chan struct{}, err error) {
+	if names, r.listed = r.listed, nil; names != nil {
+		return names, nil, nil
+	}
 	if r.bulk {
 		window := r.zk.windows.bulkListings
 		if err := window.acquire(ctx); err != nil {

@@ -1,7 +1,9 @@
 package zk
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"path"
 	"sync"
@@ -12,10 +14,17 @@ import (
 
 var _ driver.Reaper = (*store)(nil)
 
-// Reap implements driver.Reaper.
+// Reap implements driver.Reaper. It returns driver.ErrDenied only if the entry is overdue as far as a reader can determine.
 func (s *store) Reap(ctx context.Context, e driver.Entry) (next time.Duration, err error) {
-	err = s.withNode(ctx, e, func(ctx context.Context, z *zkSession, node string) (err error) {
-		if e.Value != nil && readExpiry(e.Value).TTL == 0 { // the entry of a live waiter needs no read
+	listed := readExpiry(e.Value)
+	if listed.extended() { // a valid hold needs no request; an entry lacks the modification time, so its creation stands in
+		if next = min(s.timeLeft(e, listed, e.Created.UnixMilli())); next > 0 {
+			return next, nil
+		}
+	}
+	overdue := false
+	err = s.withListedNode(ctx, e, func(ctx context.Context, z *zkSession, node string) (err error) {
+		if e.Value != nil && !listed.extended() { // the entry of a live waiter needs no read
 			if next, err = s.checkPresence(ctx, z, e); err != nil || next > 0 {
 				return err
 			}
@@ -25,19 +34,28 @@ func (s *store) Reap(ctx context.Context, e driver.Entry) (next time.Duration, e
 			return err
 		}
 		// This connection has now seen the entry, and thus the earlier creation of the presence node.
-		if expires := expiryOf(n); expires != 0 {
-			next, err = s.clock.until(ctx, z, path.Dir(node), time.UnixMilli(expires))
+		x, askServer := readExpiry(n.Data), false
+		var byWatching time.Duration
+		if x.extended() {
+			next, byWatching = s.timeLeft(entryOf(e.Queue, e.ID, n), x, n.Stat.Mtime)
+			next, askServer = min(next, byWatching), byWatching > 0
 		} else {
 			next, err = s.checkPresence(ctx, z, e)
 		}
 		if err != nil || next > 0 {
 			return err
 		}
-		if _, err := call(ctx, z, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(node, n.Stat.Version) }); err != nil {
-			return opError("delete", node, err)
+		if overdue = true; askServer {
+			next, err = s.clock.until(ctx, z, path.Dir(node), time.UnixMilli(x.byServer(n.Stat.Mtime)))
+			if next = min(next, byWatching); err != nil || next > 0 {
+				return err
+			}
 		}
-		return driver.ErrGone
+		return cmp.Or(z.deleteVersion(ctx, node, n.Stat.Version), driver.ErrGone)
 	})
+	if errors.Is(err, driver.ErrDenied) && !overdue { // the entry is unreadable
+		return deniedRetryInterval, nil
+	}
 	return next, err
 }
 
@@ -76,32 +94,4 @@ func (s *store) checkPresence(ctx context.Context, z *zkSession, e driver.Entry)
 		return 0, ignoreNoNode(err)
 	}
 	return presenceInterval, nil
-}
-
-// A serverClock reads the clock of the ensemble's leader, which only the reply to a write reveals.
-type serverClock struct {
-	mu            sync.Mutex
-	reading, when time.Time // the server's time, and the local time at which the reply arrived
-}
-
-// maxReadingAge is how long a reading is used for estimates.
-const maxReadingAge = 10 * time.Minute
-
-// until returns the time until t by the server's clock. A result of 0 or less is never an estimate. To read the clock, it
-// writes the node at dir, whose data is unused.
-func (c *serverClock) until(ctx context.Context, z *zkSession, dir string, t time.Time) (time.Duration, error) {
-	c.mu.Lock()
-	reading, age := c.reading, time.Since(c.when)
-	c.mu.Unlock()
-	if left := t.Sub(reading) - age; age < maxReadingAge && left > 0 {
-		return left, nil
-	}
-	stat, err := z.set(ctx, dir, nil, anyVersion)
-	if err != nil {
-		return 0, err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.reading, c.when = time.UnixMilli(stat.Mtime), time.Now()
-	return t.Sub(c.reading), nil
 }

@@ -53,18 +53,18 @@ func (s *store) releaseOps(node string, version int32) []any {
 	}
 }
 
-// release deletes an entry's node, with a marker if its name announces one.
-func (s *store) release(ctx context.Context, z *zkSession, node string) error {
+// release deletes an entry's node if it has the given version, with a marker if its name announces one.
+func (s *store) release(ctx context.Context, z *zkSession, node string, version int32) error {
 	if !marksRelease(path.Base(node)) {
-		return z.delete(ctx, node)
+		return z.deleteVersion(ctx, node, version)
 	}
-	ops := s.releaseOps(node, anyVersion)
+	ops := s.releaseOps(node, version)
 	_, err := roundTrip(ctx, z, wire.Multi(ops), (*wire.Request).Applied, func() (struct{}, error) {
 		_, err := z.conn.lib.Multi(ops...)
 		return struct{}{}, err
 	})
-	if isRefused(err) && !errors.Is(err, gozk.ErrNoNode) { // a full quota or a changed ACL must not keep the lock held
-		return z.delete(ctx, node)
+	if isRefused(err) && !errors.Is(err, gozk.ErrNoNode) && !errors.Is(err, gozk.ErrBadVersion) { // a full quota or a changed ACL must not keep the lock held
+		return z.deleteVersion(ctx, node, version)
 	}
 	return opError("delete", node, err)
 }

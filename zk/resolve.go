@@ -131,7 +131,7 @@ func (s *store) sweep(ctx context.Context, a *attempt) error {
 		return err
 	}
 	for _, path := range created {
-		if err := s.release(ctx, z, path); err != nil && !errors.Is(err, gozk.ErrNoNode) {
+		if err := s.release(ctx, z, path, anyVersion); err != nil && !errors.Is(err, gozk.ErrNoNode) {
 			return err
 		}
 	}

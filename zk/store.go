@@ -38,6 +38,7 @@ type store struct {
 	timeout         atomic.Int64 // the session timeout to request, as a time.Duration
 	warnedShortened atomic.Bool
 	clock           serverClock
+	versions        versionLog
 	presence        presenceCache
 }
 

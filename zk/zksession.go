@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	gozk "github.com/go-zookeeper/zk"
@@ -30,6 +31,10 @@ type zkSession struct {
 	windows  readWindows
 	activity activityLog
 	claimed  bool // a driver.Session uses this session; guarded by store.openSem
+
+	// present means that the session's presence node exists. The loss of an entry clears it, because another client may have
+	// deleted that node, and every later waiter would then be reaped too.
+	present atomic.Bool
 
 	requested time.Duration // the session timeout that the store asked for; guarded by store.openSem
 }
@@ -338,8 +343,13 @@ func (z *zkSession) create(ctx context.Context, path string, flag int32, acl []g
 }
 
 func (z *zkSession) delete(ctx context.Context, path string) error {
-	req := wire.Delete(path, anyVersion)
-	_, err := roundTrip(ctx, z, req, (*wire.Request).Empty, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(path, anyVersion) })
+	return z.deleteVersion(ctx, path, anyVersion)
+}
+
+// deleteVersion deletes a node if it has the given version, and returns gozk.ErrBadVersion otherwise.
+func (z *zkSession) deleteVersion(ctx context.Context, path string, version int32) error {
+	req := wire.Delete(path, version)
+	_, err := roundTrip(ctx, z, req, (*wire.Request).Empty, func() (struct{}, error) { return struct{}{}, z.conn.lib.Delete(path, version) })
 	return opError("delete", path, err)
 }
 
