@@ -3,7 +3,9 @@ package etcd_test
 import (
 	"context"
 	"encoding/json"
+	"path"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -61,5 +63,15 @@ func (h *harness) Remaining(t *testing.T, namespace string, e driver.Entry) time
 func (h *harness) MakeOverdue(t *testing.T, namespace string, e driver.Entry) {
 	kv := h.stored(t, namespace, e)
 	value := regexp.MustCompile(`"etcd_term":\d+,"etcd_until":\d+`).ReplaceAllString(string(kv.Value), `"etcd_term":999,"etcd_until":1`)
-	put(t, h.client, string(kv.Key), value, clientv3.WithIgnoreLease())
+	rewrite(t, h.client, "/"+namespace, string(kv.Key), value)
+}
+
+// rewrite replaces the value of a detached entry's key, and keeps its expiry confirmed.
+func rewrite(t *testing.T, kv clientv3.KV, root, key, value string) {
+	t.Helper()
+	session, _, _ := strings.Cut(path.Base(key), "-")
+	_, err := kv.Txn(t.Context()).Then(
+		clientv3.OpPut(key, value, clientv3.WithIgnoreLease()),
+		clientv3.OpPut(root+"/session/"+session+".until", "", clientv3.WithIgnoreLease())).Commit()
+	require.NoError(t, err)
 }

@@ -2,78 +2,108 @@ package etcd
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
+	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// etcd cannot change the TTL of a lease, so Extend moves the entry's key to a new lease. The key keeps its create
-// revision, and thereby its position and its fencing token. The key of the original session moves with it: when both are
-// deleted together, Follow reports an expiry and not a release.
-//
-// A new leader restarts every lease with its full TTL, and etcd has no wall clock. Clients then enforce the expiry by their own
-// clocks. They never do so within the Raft term that granted the lease, so a wrong clock alone cannot end a hold.
+// A detached entry has a lease of its own. etcd cannot change the TTL of a lease, so Extend moves the entry's key to a new
+// lease when it needs a longer one. The key keeps its create revision, and thereby its position and its fencing token. The key
+// of the original session moves with it: when both are deleted together, Follow reports an expiry and not a release.
 
 var (
 	_ driver.Detacher          = (*store)(nil)
 	_ driver.Reaper            = (*store)(nil)
+	_ detach.Creator           = (*store)(nil)
 	_ driver.DetachableEnterer = (*session)(nil)
 )
 
-// clockTolerance is how far the clock of a client that enforces an expiry may be ahead of the clock that set it.
-const clockTolerance = 5 * time.Second
-
-// An expiry is the part of a detached entry's value that this driver adds. It is zero if an older version wrote the value.
-type expiry struct {
-	Term  uint64 `json:"etcd_term"`  // the Raft term in which the lease's remaining time was right
-	Until int64  `json:"etcd_until"` // in Unix milliseconds, by the clock of a client that extended the entry
-}
-
-func readExpiry(value []byte) (x expiry) {
-	_ = json.Unmarshal(value, &x) // without an expiry, the lease decides
-	return x
-}
-
-func (x expiry) addTo(value []byte) string {
-	return fmt.Sprintf(`{"etcd_term":%d,"etcd_until":%d,%s`, x.Term, x.Until, value[1:])
-}
-
-// untilOverdue returns the time until a client may remove the entry, provided that the term has changed.
-func (x expiry) untilOverdue() time.Duration {
-	if x.Until == 0 {
-		return time.Hour
-	}
-	return time.Until(time.UnixMilli(x.Until).Add(clockTolerance))
-}
+func isDetachable(e driver.Entry) bool { return strings.Contains(e.ID, driver.DetachableMark) }
+func isDetached(e driver.Entry) bool   { return sessionID(e.Handle.(*handle).lease) != e.Session }
 
 // Detach implements driver.Detacher. It has nothing to do, because an extended entry has left the session's lease.
 func (s *store) Detach(string) {}
+
+// FindEntry implements detach.Finder. While it reads, it renews the lease that the entry has if its TTL has never changed.
+func (s *store) FindEntry(ctx context.Context, q driver.Queue, id string, ttl time.Duration) (driver.Entry, error) {
+	ctx, cancel := s.attemptContext(ctx)
+	defer cancel()
+	guess, renewed := clientv3.NoLease, make(chan *entryLease, 1)
+	if ttl > 0 {
+		s.clock.prefetch()
+		session, _, _ := strings.Cut(id, "-")
+		guess = firstLease(session, leaseSeconds(ttl))
+		s.running.Go(func() { // outlives a wrong guess, because canceling it would close the stream
+			defer close(renewed)
+			ctx, cancel := s.attemptContext(s.ctx)
+			defer cancel()
+			if lease, err := s.keepAlive(ctx, guess); err == nil {
+				renewed <- &lease
+			}
+		})
+	}
+	e, _, err := s.getEntry(ctx, q, id)
+	if err != nil || e.Handle.(*handle).lease != guess {
+		return e, err
+	}
+	select {
+	case lease := <-renewed:
+		e.Handle.(*handle).renewed.Store(lease)
+	case <-ctx.Done(): // Extend renews the lease itself
+	}
+	return e, nil
+}
+
+// getEntry is a linearizable read of one entry. It also returns the current Raft term.
+func (s *store) getEntry(ctx context.Context, q driver.Queue, id string) (_ driver.Entry, term uint64, _ error) {
+	resp, err := s.get(ctx, s.prefix(q)+id)
+	if err != nil {
+		return driver.Entry{}, 0, err
+	}
+	for _, kv := range resp.Kvs {
+		if e, ok := s.entry(kv, q); ok {
+			return e, resp.Header.RaftTerm, nil
+		}
+	}
+	return driver.Entry{}, 0, driver.ErrGone
+}
 
 // Extend implements driver.Detacher. It compares the entry's version, so it needs no sequence.
 func (s *store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, _ uint64) error {
 	ctx, cancel := s.attemptContext(ctx)
 	defer cancel()
-	h := e.Handle.(*handle)
-	lease, x, err := s.leaseFor(ctx, e, ttl)
-	if err != nil {
-		return err
+	s.clock.prefetch()
+	lease, err := s.leaseFor(ctx, e, leaseSeconds(ttl))
+	if err == nil {
+		err = s.moveEntry(ctx, e, value, lease)
 	}
+	if errors.Is(err, rpctypes.ErrNoSpace) {
+		err = s.extendDespiteNoSpace(ctx, e, leaseSeconds(ttl), lease.id, err)
+	}
+	if isAny(err, driver.ErrSessionOver, driver.ErrGone) { // a lease has ended, but the entry may have another by now
+		return driver.ErrConflict
+	}
+	return err
+}
+
+// moveEntry writes the entry with the given lease, which may be its current one, and revokes the lease that is left over.
+func (s *store) moveEntry(ctx context.Context, e driver.Entry, value []byte, lease entryLease) error {
+	h := e.Handle.(*handle)
+	_, writes := s.detachOps(ctx, e, value, lease)
 	resp, err := s.api().Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created), clientv3.Compare(clientv3.ModRevision(h.key), "=", int64(e.Version))).
-		Then(clientv3.OpPut(h.key, x.addTo(value), clientv3.WithLease(lease)), clientv3.OpPut(s.sessionKey(e.Session), "", clientv3.WithLease(lease))).
-		Else(clientv3.OpGet(h.key)).Commit()
-	switch err = s.mapError(err); {
-	case errors.Is(err, driver.ErrSessionOver): // the lease has already expired
-		return driver.ErrConflict
-	case err != nil:
-		return err // the new lease may be in use
+		Then(writes...).Else(clientv3.OpGet(h.key)).Commit()
+	if err != nil {
+		return s.mapError(err) // the new lease may be in use
 	}
-	current := lease
+	s.observeRevision(resp.Header.Revision)
+	current := lease.id
 	if !resp.Succeeded { // the key has the new lease nonetheless if the request was delivered twice
 		current, err = clientv3.NoLease, driver.ErrConflict
 		if kvs := resp.Responses[0].GetResponseRange().Kvs; len(kvs) > 0 {
@@ -82,103 +112,53 @@ func (s *store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl ti
 	}
 	// The entry is past e.Version now, so no request can attach it to either lease again.
 	switch {
-	case lease == h.lease:
-	case lease != current:
-		s.revokeUnused(ctx, lease)
+	case lease.id == h.lease:
+	case lease.id != current:
+		s.revokeUnused(lease.id)
 	case isDetached(e):
-		s.revokeUnused(ctx, h.lease)
+		s.revokeUnused(h.lease)
 	}
 	return err
 }
 
-func isDetached(e driver.Entry) bool { return sessionID(e.Handle.(*handle).lease) != e.Session }
+// detachOps returns the value to store for e, and the operations that write the entry and its session's keys.
+func (s *store) detachOps(ctx context.Context, e driver.Entry, value []byte, lease entryLease) (stored string, ops []clientv3.Op) {
+	x, witnessed := s.expiryOf(ctx, lease)
+	x.Until = max(x.Until, readExpiry(e.Value).Until)
+	stored, attach := x.addTo(value), clientv3.WithLease(lease.id)
+	ops = []clientv3.Op{clientv3.OpPut(s.prefix(e.Queue)+e.ID, stored, attach), clientv3.OpPut(s.sessionKey(e.Session), "", attach)}
+	if witnessed {
+		ops = append(ops, clientv3.OpPut(s.untilKey(e.Session), "", attach))
+	}
+	return stored, ops
+}
 
-// leaseFor returns a lease that lasts for ttl, and at least as long as the entry's own. It grants one only if necessary.
-func (s *store) leaseFor(ctx context.Context, e driver.Entry, ttl time.Duration) (clientv3.LeaseID, expiry, error) {
-	x, seconds := readExpiry(e.Value), int64((ttl+time.Second-1)/time.Second)
-	x.Until = max(x.Until, time.Now().Add(ttl).UnixMilli())
-	if isDetached(e) {
-		own := e.Handle.(*handle).lease
-		switch left, err := s.api().TimeToLive(ctx, own); {
-		case err != nil:
-			return 0, x, s.mapError(err)
-		case left.TTL > left.GrantedTTL: // a leader that has stepped down reports an infinite TTL
-			return 0, x, driver.ErrConflict
-		case left.TTL < seconds:
-		case x.Term == 0: // only the lease shows what an older version has promised
-			return own, expiry{left.RaftTerm, time.Now().Add(time.Duration(left.TTL+1) * time.Second).UnixMilli()}, nil
-		default:
-			return own, x, nil
+// extendDespiteNoSpace extends an entry without a put, which is possible if its lease has a sufficient TTL. The entry keeps its
+// value. chosen is the lease that leaseFor returned, if any.
+func (s *store) extendDespiteNoSpace(ctx context.Context, e driver.Entry, seconds int64, chosen clientv3.LeaseID, cause error) error {
+	own := e.Handle.(*handle).lease
+	extended := chosen == own
+	if !extended && isDetached(e) {
+		left, err := s.timeToLive(ctx, own)
+		if extended = err == nil && left.GrantedTTL >= seconds; extended {
+			_, err = s.keepAlive(ctx, own)
+		}
+		if err != nil {
+			return err
 		}
 	}
-	granted, err := s.api().Grant(ctx, seconds)
-	if err != nil {
-		return 0, x, s.mapError(err)
+	if extended { // the stored expiry is now too early
+		if _, err := s.api().Delete(ctx, s.untilKey(e.Session)); err != nil {
+			return s.mapError(err)
+		}
 	}
-	x.Term = granted.RaftTerm
-	return granted.ID, x, nil
-}
-
-// Remove implements driver.Detacher. It retries by itself, because after a lost reply the caller would find no entry, and the
-// lease would keep the session's key until the hold would have expired.
-func (s *store) Remove(ctx context.Context, e driver.Entry) error {
-	h, attempts := e.Handle.(*handle), 0
-	var resp *clientv3.TxnResponse
-	if err := s.retryFrom(ctx, s.requestTimeout, func(ctx context.Context) (err error) {
-		attempts++
-		resp, err = s.api().Txn(noDeadline{ctx}).If(clientv3.Compare(clientv3.CreateRevision(h.key), "=", h.created)).
-			Then(clientv3.OpGet(h.key), clientv3.OpDelete(h.key)).Else(clientv3.OpGet(s.sessionKey(e.Session))).Commit()
+	switch current, _, err := s.getEntry(ctx, e.Queue, e.ID); {
+	case err != nil:
 		return err
-	}); err != nil {
-		return err
-	}
-	if !resp.Succeeded && attempts == 1 {
-		return driver.ErrGone
-	}
-	ctx, cancel := s.attemptContext(ctx)
-	defer cancel()
-	for _, kv := range resp.Responses[0].GetResponseRange().Kvs { // a renewal may have replaced h.lease
-		s.revokeUnused(ctx, clientv3.LeaseID(kv.Lease))
+	case current.Version != e.Version: // possibly by this call; see nospace.go
+		return driver.ErrConflict
+	case !extended:
+		return &driverError{driver.ErrRefused, cause}
 	}
 	return nil
-}
-
-// Reap implements driver.Reaper.
-func (s *store) Reap(ctx context.Context, e driver.Entry) (time.Duration, error) {
-	if left := readExpiry(e.Value).untilOverdue(); left > 0 && e.Value != nil {
-		return left, nil
-	}
-	ctx, cancel := s.attemptContext(ctx)
-	defer cancel()
-	key := s.prefix(e.Queue) + e.ID
-	read, err := s.get(ctx, key)
-	switch {
-	case err != nil:
-		return 0, err
-	case len(read.Kvs) == 0:
-		return 0, driver.ErrGone
-	}
-	kv := read.Kvs[0]
-	switch x := readExpiry(kv.Value); {
-	case x.untilOverdue() > 0:
-		return x.untilOverdue(), nil
-	case x.Term == read.Header.RaftTerm:
-		return clockTolerance, nil
-	}
-	e, _ = s.entry(kv, e.Queue)
-	resp, err := s.api().Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", kv.ModRevision)).
-		Then(clientv3.OpDelete(key), clientv3.OpDelete(s.sessionKey(e.Session))).Commit()
-	if err != nil || !resp.Succeeded {
-		return 0, s.mapError(err)
-	}
-	// A waiter cancels ctx as soon as it sees the deletion.
-	ctx, cancel = s.attemptContext(context.WithoutCancel(ctx))
-	defer cancel()
-	s.revokeUnused(ctx, clientv3.LeaseID(kv.Lease))
-	return 0, driver.ErrGone
-}
-
-// revokeUnused revokes a lease that has no entries. If that fails, the lease expires.
-func (s *store) revokeUnused(ctx context.Context, lease clientv3.LeaseID) {
-	_, _ = s.api().Revoke(ctx, lease)
 }

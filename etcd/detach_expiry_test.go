@@ -29,7 +29,7 @@ func (d *bareDriver) detach(ttl time.Duration) {
 // editValue replaces the matches of pattern in the value of the queue's only entry.
 func (d *bareDriver) editValue(pattern, replacement string) {
 	e := d.list()[0]
-	put(d.t, d.admin, d.key(e.ID), regexp.MustCompile(pattern).ReplaceAllString(string(e.Value), replacement), clientv3.WithIgnoreLease())
+	rewrite(d.t, d.admin, d.root, d.key(e.ID), regexp.MustCompile(pattern).ReplaceAllString(string(e.Value), replacement))
 }
 
 // remaining returns how long the queue's only entry will last.

@@ -10,6 +10,6 @@ import (
 
 func TestReaperAllowsForAFastClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		require.Equal(t, 5*time.Second, expiry{Until: time.Now().UnixMilli()}.untilOverdue())
+		require.Equal(t, 5*time.Second, expiry{Until: time.Now().UnixMilli()}.untilOverdue(time.Now()))
 	})
 }

@@ -52,7 +52,7 @@ func TestRestartDoesNotExtendDetachedHold(t *testing.T) {
 	stored, err := kv.Get(ctx, "/lockctl/lock/overdue/", clientv3.WithPrefix())
 	require.NoError(t, err)
 	backdated := regexp.MustCompile(`"etcd_until":\d+`).ReplaceAllString(string(stored.Kvs[0].Value), `"etcd_until":1`)
-	put(t, kv, string(stored.Kvs[0].Key), backdated, clientv3.WithIgnoreLease())
+	rewrite(t, kv, "/lockctl", string(stored.Kvs[0].Key), backdated)
 	valid := detachtest.First(t, c, "valid")
 	_, err = mutex(t, c, "overdue").TryLock(ctx)
 	require.ErrorIs(t, err, recipes.ErrHeld, "a clock alone must not end a hold")

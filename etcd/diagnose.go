@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"slices"
 	"strconv"
@@ -20,7 +19,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/internal/checkup"
-	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -175,17 +173,8 @@ func (s *store) checkStatus(ctx context.Context, m *checkup.Member, secure *tlsc
 func readQuotaMetric(ctx context.Context, m *checkup.Member, secure *tlsconfig.Loader) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
-	protocol, host := "http", m.Addr
-	if secure != nil {
-		protocol, transport.TLSClientConfig = "https", secure.ConfigFor(m.Addr)
-	}
-	if backendurl.Network(m.Addr) == "unix" {
-		host, transport.DialContext = "localhost", func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", m.Addr)
-		}
-	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, protocol+"://"+host+"/metrics", nil)
+	transport, base := memberHTTP(m.Addr, secure)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/metrics", nil)
 	if err != nil {
 		return 0, err
 	}

@@ -63,7 +63,7 @@ type removalWatch struct {
 	changed chan struct{}    // closed and replaced after each batch of deletions
 }
 
-// Advance implements driver.Advancer.
+// Advance implements driver.Advancer. It ignores updates of a detachable entry, because each renewal is one.
 func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver.Entry, error) {
 	h, prefix := own.Handle.(*handle), s.store.prefix(own.Queue)
 	waiter := s.waiters.add(h.key)
@@ -76,7 +76,7 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 	}
 	gone, err := s.awaitOne(ctx, prefix, own, ahead, waiter.notified)
 	if !gone && err == nil {
-		err = s.Await(ctx, ahead)
+		err = s.await(ctx, ahead, isDetachable(ahead))
 	}
 	if err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func (s *session) awaitOne(ctx context.Context, prefix string, own, ahead driver
 		asOf = ahead.Handle.(*handle).created
 	}
 	if since := w.knownSince(); since > asOf {
-		same, err := s.unchanged(ctx, ahead, since)
+		same, err := s.unchanged(ctx, ahead, since, isDetachable(ahead))
 		if !same || err != nil {
 			return err == nil, err
 		}

@@ -17,8 +17,12 @@ type handle struct {
 	key       string
 	created   int64     // create revision
 	enteredAt time.Time // when Enter was called
-	// lease is set for an entry that was read. It is the session's, unless the entry is detached.
+	// lease is the session's, unless the entry is detached.
 	lease clientv3.LeaseID
+	// owner is set if EnterDetachable returned the entry.
+	owner *session
+	// renewed is set if FindEntry has renewed the lease, until Extend uses that.
+	renewed atomic.Pointer[entryLease]
 	// replacing is the latest version that an Update request has tried to replace.
 	replacing atomic.Uint64
 	// ahead holds the keys ahead of the entry as of its creation. It is valid only if knowsAhead is set.
@@ -50,6 +54,10 @@ func (s *store) sessionKey(id string) string { return s.root + "/session/" + id 
 // than an entry's key, so every lockctl version ignores them when it lists the root. They are under session/, because every
 // user that can lock has permission for that prefix.
 func (s *store) dedupPrefix(id string) string { return s.sessionKey(id) + "." }
+
+// untilKey returns the key that confirms the expiry of a detached entry (see detach_expiry.go). Listings ignore it, as they do
+// deduplication keys.
+func (s *store) untilKey(id string) string { return s.sessionKey(id) + ".until" }
 
 // scopePrefix returns a key prefix that covers scope.
 func (s *store) scopePrefix(scope driver.Scope) string {
@@ -103,7 +111,7 @@ func (s *store) entry(kv *mvccpb.KeyValue, q driver.Queue) (driver.Entry, bool) 
 		entry.Revision = entry.Version
 		return entry, ok
 	}
-	// A detached hold changes its lease with each renewal, but the history identifies a hold by its session.
+	// A detached hold can change its lease, but the history identifies a hold by its session.
 	var own bool
 	if entry.Session, _, own = strings.Cut(id, "-"); !own || q.Raw != "" { // see entryNames.id
 		entry.Session = sessionID(clientv3.LeaseID(kv.Lease))

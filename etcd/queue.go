@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,14 +30,18 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 	return s.EnterDetachable(ctx, q, value, "")
 }
 
-// EnterDetachable implements driver.DetachableEnterer. Only the entry's ID differs.
+// EnterDetachable implements driver.DetachableEnterer.
 func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []byte, mark string) (driver.Entry, *driver.Entry, error) {
 	if err := s.store.checkOpen(); err != nil {
 		return driver.Entry{}, nil, err
 	}
 	prefix := s.store.prefix(q)
 	id, first := s.names.nextMarked(prefix, mark)
-	h := &handle{key: prefix + id, enteredAt: time.Now()}
+	h := &handle{key: prefix + id, enteredAt: time.Now(), lease: s.lease}
+	if mark != "" {
+		h.owner = s
+		s.store.clock.prefetch() // for Extend
+	}
 	own := driver.Entry{Queue: q, ID: id, Session: s.ID(), Value: value, Handle: h}
 	put := clientv3.OpPut(h.key, string(value), clientv3.WithLease(s.lease))
 	crowded := q.Raw == "" && s.takeCrowded(prefix)
@@ -193,17 +198,22 @@ func (s *session) aheadWithRetry(ctx context.Context, own driver.Entry) (*driver
 // Await watches the entry's key from the current revision, because etcd serves watches that need to catch up only every
 // 100 ms. It then reads the key at that revision or later, so either the read or the watch sees the deletion.
 func (s *session) Await(ctx context.Context, other driver.Entry) error {
+	return s.await(ctx, other, false)
+}
+
+// await is Await. If skipUpdates is set, it returns only once the entry is gone.
+func (s *session) await(ctx context.Context, other driver.Entry, skipUpdates bool) error {
 	stream := s.store.stream.Load()
-	err := s.awaitOn(ctx, stream, other)
+	err := s.awaitOn(ctx, stream, other, skipUpdates)
 	if err != nil && mayBeStaleToken(err) {
 		s.rotateStream(stream)
-		err = s.awaitOn(ctx, s.store.stream.Load(), other)
+		err = s.awaitOn(ctx, s.store.stream.Load(), other, skipUpdates)
 	}
 	return s.store.mapError(err)
 }
 
-// awaitOn is Await on the watch stream with the given number.
-func (s *session) awaitOn(ctx context.Context, stream int64, other driver.Entry) error {
+// awaitOn is await on the watch stream with the given number.
+func (s *session) awaitOn(ctx context.Context, stream int64, other driver.Entry, skipUpdates bool) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -232,9 +242,11 @@ func (s *session) awaitOn(ctx context.Context, stream int64, other driver.Entry)
 				return resp.Err()
 			case len(resp.Events) > 0:
 				s.store.observeRevision(resp.Header.Revision)
-				return nil
+				if !skipUpdates || slices.ContainsFunc(resp.Events, endsEntry) {
+					return nil
+				}
 			case resp.Created:
-				same, err := s.unchanged(ctx, other, resp.Header.Revision)
+				same, err := s.unchanged(ctx, other, resp.Header.Revision, skipUpdates)
 				if !same || err != nil {
 					return err
 				}
@@ -242,6 +254,9 @@ func (s *session) awaitOn(ctx context.Context, stream int64, other driver.Entry)
 		}
 	}
 }
+
+// endsEntry reports whether an event deletes an entry, or overwrites it with a key that has no lease and so is no entry.
+func endsEntry(ev *clientv3.Event) bool { return ev.Type == mvccpb.Event_DELETE || ev.Kv.Lease == 0 }
 
 // watchEntry starts a watch of key that lasts until waiting is done. It ignores that context at first, because if a watch is
 // canceled while it is being created, the client library forgets the watch and leaks it on the server.
@@ -251,11 +266,12 @@ func (s *session) watchEntry(waiting context.Context, key string, stream int64, 
 	context.AfterFunc(waiting, cancel)
 }
 
-// unchanged reports whether the entry still exists unmodified, as of revision or later.
-func (s *session) unchanged(ctx context.Context, other driver.Entry, revision int64) (bool, error) {
-	unread := other.Revision == 0 // Enter knows only its ID, from the tail key
+// unchanged reports whether the entry still exists unmodified, as of revision or later. If skipUpdates is set, it only has
+// to exist.
+func (s *session) unchanged(ctx context.Context, other driver.Entry, revision int64, skipUpdates bool) (bool, error) {
+	anyVersion := skipUpdates || other.Revision == 0 // Enter may know only its ID, from the tail key
 	var opts []clientv3.OpOption
-	if !unread {
+	if !anyVersion {
 		opts = append(opts, clientv3.WithKeysOnly()) // this also omits the lease
 	}
 	resp, err := s.store.read(ctx, revision, other.Handle.(*handle).key, opts...)
@@ -263,7 +279,7 @@ func (s *session) unchanged(ctx context.Context, other driver.Entry, revision in
 		return false, err
 	}
 	kv := resp.Kvs[0]
-	if unread {
+	if anyVersion {
 		_, ok := s.store.entry(kv, other.Queue) // another program may have written the tail key
 		return ok, nil
 	}

@@ -41,6 +41,7 @@ type session struct {
 	crowded    atomic.Pointer[crowdedQueue] // see takeCrowded
 
 	verifications atomic.Int64 // requested but not completed; see verifySoon
+	grantedFirst  atomic.Bool  // Extend has called grantFirst for this session
 
 	mu      sync.Mutex
 	rewatch context.CancelFunc // makes monitorKey restart its watch
@@ -71,14 +72,7 @@ func (s *session) Close(ctx context.Context) error {
 	ended := s.running.Close()
 	s.stop()
 	<-ended
-	err := s.store.withRetry(ctx, func(ctx context.Context) error {
-		_, err := s.store.api().Revoke(ctx, s.lease)
-		return err
-	})
-	if errors.Is(err, driver.ErrSessionOver) {
-		return nil
-	}
-	return err
+	return s.store.revoke(ctx, s.lease)
 }
 
 // key returns the session's key. It is attached to the lease, so its deletion signals that the lease has ended. The

@@ -2,12 +2,15 @@ package etcd
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -23,6 +26,16 @@ type store struct {
 	root   string
 	ttl    time.Duration
 	maxTTL time.Duration // 0 if the TTL is fixed
+
+	ctx      context.Context // canceled by Close
+	stop     context.CancelFunc
+	running  lifetime.Group // goroutines that Close cancels at once
+	cleanups lifetime.Group // see cleanUp
+
+	renewers  chan *renewer     // idle; see keepAlive
+	tls       *tlsconfig.Loader // nil without TLS, and for a user-supplied client
+	clock     memberClock
+	wallClock func() time.Time
 
 	requestTimeout   time.Duration
 	contentionWindow time.Duration
@@ -40,7 +53,10 @@ func newStore(o Options) *store {
 	s := &store{
 		root: o.Root, ttl: o.TTL, maxTTL: o.MaxTTL, pageTurn: make(chan struct{}, 1),
 		requestTimeout: requestTimeout, contentionWindow: contentionWindow, notifyDelay: notifyDelay, maxReplay: maxReplay,
+		renewers: make(chan *renewer, maxIdleRenewers), tls: o.tls, wallClock: time.Now,
 	}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	s.clock.start = s.readClock
 	s.health, s.router = newHealthChecker(s), newRouter(s)
 	return s
 }
@@ -48,12 +64,31 @@ func newStore(o Options) *store {
 func (s *store) Engine() string { return "etcd" }
 
 func (s *store) Close() error {
+	cleanedUp := s.cleanups.Close()
+	select {
+	case <-cleanedUp:
+	case <-time.After(s.requestTimeout / 3):
+	}
+	s.stop()
+	<-cleanedUp
+	<-s.running.Close()
 	s.health.close()
 	if s.conn == nil {
 		s.router.close()
 		return nil
 	}
 	return s.client.Close()
+}
+
+// cleanUp runs f in the background, with the context for one attempt. Close waits for it for up to a second.
+func (s *store) cleanUp(f func(context.Context)) {
+	s.cleanups.Go(func() {
+		ctx, cancel := s.attemptContext(s.ctx)
+		defer cancel()
+		if s.checkOpen() == nil {
+			f(ctx)
+		}
+	})
 }
 
 // withRetry retries request until it succeeds or fails permanently, or ctx is done. Each attempt requires the
@@ -109,11 +144,10 @@ func (s *store) TTLRange() (shortest, longest time.Duration) { return s.ttl, s.m
 
 // ConnectFor grants a lease. If the reply to an attempt is lost, the lease from that attempt simply expires.
 func (s *store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Session, error) {
-	seconds := int64((ttl + time.Second - 1) / time.Second)
 	var granted *clientv3.LeaseGrantResponse
 	err := s.withRetry(ctx, func(ctx context.Context) error {
 		var err error
-		granted, err = s.api().Grant(ctx, seconds)
+		granted, err = s.api().Grant(ctx, leaseSeconds(ttl))
 		return err
 	})
 	if err != nil {
@@ -121,6 +155,18 @@ func (s *store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Sessi
 	}
 	s.health.observeQuorum(granted.ResponseHeader)
 	return newSession(s, granted.ID, time.Duration(granted.TTL)*time.Second), nil
+}
+
+// revoke ends a lease, unless it has already ended.
+func (s *store) revoke(ctx context.Context, lease clientv3.LeaseID) error {
+	err := s.withRetry(ctx, func(ctx context.Context) error {
+		_, err := s.api().Revoke(ctx, lease)
+		return err
+	})
+	if errors.Is(err, driver.ErrSessionOver) {
+		return nil
+	}
+	return err
 }
 
 // attemptContext returns the context for one attempt of a request: it has a timeout and requires a leader.

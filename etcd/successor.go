@@ -101,7 +101,7 @@ func (s *session) notifiedFirst(ctx context.Context, own driver.Entry, w *waiter
 		return false, nil
 	}
 	if time.Since(h.enteredAt) > s.store.contentionWindow { // the event may be late, and the entry removed since
-		if same, err := s.unchanged(ctx, own, s.store.seen.Load()); !same || err != nil {
+		if same, err := s.unchanged(ctx, own, s.store.seen.Load(), false); !same || err != nil {
 			return false, err
 		}
 	}

@@ -1,0 +1,137 @@
+package etcd
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
+	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
+)
+
+const (
+	// maxClockAge is how long a reading of a member's clock is used. It is refreshed after half of that time.
+	maxClockAge = 10 * time.Minute
+	// clockRetryDelay is how long a failure to read the clock is cached.
+	clockRetryDelay = time.Minute
+)
+
+// A memberClock reports the wall clock of a member. etcd's API has no clock, but its HTTP responses have a Date header.
+type memberClock struct {
+	// start runs a reading in the background, and calls report exactly once: with the zero time if it has failed.
+	start func(report func(time.Time))
+
+	mu      sync.Mutex
+	date    time.Time     // the latest reading
+	readAt  time.Time     // when date was received
+	due     time.Time     // when to start the next reading
+	failed  bool          // the latest reading has failed, so callers do not wait for the next
+	pending chan struct{} // closed when the latest reading has finished
+}
+
+// prefetch starts a reading if one is due.
+func (c *memberClock) prefetch() {
+	c.mu.Lock()
+	if time.Now().Before(c.due) {
+		c.mu.Unlock()
+		return
+	}
+	done := make(chan struct{})
+	c.pending, c.due = done, time.Now().Add(clockRetryDelay)
+	c.mu.Unlock()
+	c.start(func(date time.Time) {
+		defer close(done)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.failed = date.IsZero(); !c.failed {
+			c.date, c.readAt, c.due = date, time.Now(), time.Now().Add(maxClockAge/2)
+		}
+	})
+}
+
+// now returns the member's time, which is up to a second and a round trip behind, or false if it is unknown.
+func (c *memberClock) now(ctx context.Context) (time.Time, bool) {
+	c.prefetch()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if pending := c.pending; time.Since(c.readAt) > maxClockAge && !c.failed {
+		c.mu.Unlock()
+		select {
+		case <-pending:
+		case <-ctx.Done():
+		}
+		c.mu.Lock()
+	}
+	if age := time.Since(c.readAt); age <= maxClockAge {
+		return c.date.Add(age), true
+	}
+	return time.Time{}, false
+}
+
+// readClock is the start function of the store's memberClock. It asks all endpoints, and reports the first answer.
+func (s *store) readClock(report func(time.Time)) {
+	if !s.running.Go(func() {
+		ctx, cancel := context.WithTimeout(s.ctx, s.requestTimeout/6)
+		defer cancel()
+		var (
+			requests sync.WaitGroup
+			first    sync.Once
+		)
+		for _, endpoint := range s.client.Endpoints() {
+			requests.Go(func() {
+				if date, ok := readDate(ctx, endpoint, s.tls); ok {
+					first.Do(func() { report(date) })
+				}
+			})
+		}
+		requests.Wait()
+		first.Do(func() { report(time.Time{}) })
+	}) {
+		report(time.Time{})
+	}
+}
+
+// readDate returns the clock of one of the etcd client's endpoints. secure is nil unless the driver has TLS settings.
+func readDate(ctx context.Context, endpoint string, secure *tlsconfig.Loader) (time.Time, bool) {
+	addr := endpoint
+	if scheme, rest, ok := strings.Cut(endpoint, "://"); ok {
+		switch addr = rest; scheme {
+		case "http", "unix":
+		case "https":
+			secure = tlsconfig.Fixed(&tls.Config{}) // the settings of a caller-supplied client are unknown
+		default:
+			return time.Time{}, false
+		}
+	}
+	transport, base := memberHTTP(addr, secure)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/version", nil)
+	if err != nil {
+		return time.Time{}, false
+	}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return time.Time{}, false
+	}
+	defer response.Body.Close()
+	date, err := http.ParseTime(response.Header.Get("Date"))
+	return date, err == nil && response.StatusCode == http.StatusOK
+}
+
+// memberHTTP returns the transport and the base URL for one HTTP request to a member's client port.
+func memberHTTP(addr string, secure *tlsconfig.Loader) (_ *http.Transport, base string) {
+	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
+	protocol, host := "http", addr
+	if secure != nil {
+		protocol, transport.TLSClientConfig = "https", secure.ConfigFor(addr)
+	}
+	if backendurl.Network(addr) == "unix" {
+		host, transport.DialContext = "localhost", func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", addr)
+		}
+	}
+	return transport, protocol + "://" + host
+}
