@@ -21,8 +21,25 @@ func (s *Store) Detach(id string) {
 	}
 }
 
-// Extend implements driver.Detacher.
+// Extend implements driver.Detacher. It takes two requests, and the process can die between them.
 func (s *Store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, sequence uint64) error {
+	// An entry that lasts for ttl must be recognizable as a detached hold, or a retry would wait behind it.
+	if s.openSession(e.Session) != nil {
+		if err := s.replaceValue(ctx, e, value, sequence); err != nil {
+			return err
+		}
+		return s.renewEntry(ctx, e, ttl)
+	}
+	if err := s.renewEntry(ctx, e, ttl); err != nil {
+		return err
+	}
+	if err := s.replaceValue(ctx, e, value, sequence); !errors.Is(err, driver.ErrRefused) {
+		return err
+	}
+	return nil // an ordinary hold would survive a full store too
+}
+
+func (s *Store) renewEntry(ctx context.Context, e driver.Entry, ttl time.Duration) error {
 	var renewal Renewal
 	err := s.send(ctx, func(ctx context.Context) (err error) {
 		renewal, err = s.ops.Renew(ctx, e.Session, ttl)
@@ -34,7 +51,11 @@ func (s *Store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl ti
 	if slices.ContainsFunc(renewal.Lost, func(row Row) bool { return row.ID == e.ID }) {
 		return s.removeIfBroken(ctx, e)
 	}
-	err = s.send(ctx, func(ctx context.Context) error {
+	return nil
+}
+
+func (s *Store) replaceValue(ctx context.Context, e driver.Entry, value []byte, sequence uint64) error {
+	err := s.send(ctx, func(ctx context.Context) error {
 		_, err := s.ops.Update(ctx, e.Session, keyOf(e), sequence, value)
 		return err
 	})
