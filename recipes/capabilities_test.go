@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -25,6 +26,7 @@ type (
 		driver.Stopwatch
 		driver.Counter
 		driver.Detacher
+		detach.Creator
 		dispatch.Enqueuer
 		driver.Expirer
 		driver.Journal

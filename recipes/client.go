@@ -132,6 +132,7 @@ type Client struct {
 	// entering limits the concurrent requests of all private slots to join a queue. Those to open a session count as the zero queue.
 	entering throttle.EnterSlots
 	inboxes  inboxRelay
+	sweeper  holdSweeper
 
 	mu       sync.Mutex
 	closed   bool
@@ -166,7 +167,7 @@ func NewClient(store driver.Store, opts *ClientOptions) (*Client, error) {
 	}
 	c.store, c.journal = drv, drv.journal
 	if drv.reaper != nil {
-		c.reader = reapingStore{drv}
+		c.reader = reapingStore{storeDriver: drv}
 	}
 	if drv.adaptive != nil {
 		c.adaptTTL(drv.adaptive.TTLRange())
@@ -258,6 +259,7 @@ func (c *Client) close() error {
 	flushCtx, cancel := context.WithTimeout(context.Background(), c.opts.CloseTimeout)
 	defer cancel()
 	err := c.onces.close(flushCtx)
+	c.sweeper.close(flushCtx, c)
 	close(c.closing)
 	c.sessions.finishReleases(flushCtx)
 	err = oneline.Join(err, c.closeWhenSettled(flushCtx))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -19,11 +20,13 @@ func (d *storeDriver) intercept(i interceptor) {
 	d.Store = w
 	replace[driver.AdaptiveStore](&d.adaptive, w)
 	replace[driver.Counter](&d.counter, w)
-	replace[driver.BatchCreator](&d.creator, w)
+	replace[driver.BatchCreator](&d.batcher, w)
+	replace[detach.Creator](&d.creator, w)
 	replace[driver.BatchDeleter](&d.deleter, w)
 	replace[driver.Detacher](&d.detacher, w)
 	replace[dispatch.Enqueuer](&d.enqueuer, w)
 	replace[driver.Expirer](&d.expirer, w)
+	replace[detach.Finder](&d.finder, w)
 	replace[dispatch.Inspector](&d.inspector, w)
 	replace[driver.Journal](&d.journal, w)
 	replace[driver.Reaper](&d.reaper, w)
@@ -65,7 +68,7 @@ func (w *interceptedStore) ReadStopwatch(ctx context.Context) (driver.Reading, e
 }
 
 func (w *interceptedStore) CreateBatch(ctx context.Context, items []driver.Entry) ([]bool, error) {
-	return send(ctx, w.i, "swap", firstName(items), func() ([]bool, error) { return w.creator.CreateBatch(ctx, items) })
+	return send(ctx, w.i, "swap", firstName(items), func() ([]bool, error) { return w.batcher.CreateBatch(ctx, items) })
 }
 
 func (w *interceptedStore) TallyItems(ctx context.Context, name string, prefix bool) ([]dispatch.Tally, error) {
@@ -100,6 +103,18 @@ func (w *interceptedStore) Extend(ctx context.Context, e driver.Entry, value []b
 
 func (w *interceptedStore) Remove(ctx context.Context, e driver.Entry) error {
 	return w.i.do(ctx, "leave", displayName(e.Queue), func() error { return w.detacher.Remove(ctx, e) })
+}
+
+func (w *interceptedStore) FindEntry(ctx context.Context, q driver.Queue, id string, ttl time.Duration) (driver.Entry, error) {
+	return send(ctx, w.i, "list", displayName(q), func() (driver.Entry, error) { return w.finder.FindEntry(ctx, q, id, ttl) })
+}
+
+func (w *interceptedStore) RemoveIdle(ctx context.Context, e driver.Entry) error {
+	return w.i.do(ctx, "leave", displayName(e.Queue), func() error { return w.finder.RemoveIdle(ctx, e) })
+}
+
+func (w *interceptedStore) CreateEntry(ctx context.Context, r detach.Creation) (driver.Entry, error) {
+	return send(ctx, w.i, "enter", displayName(r.Queue), func() (driver.Entry, error) { return w.creator.CreateEntry(ctx, r) })
 }
 
 func (w *interceptedStore) Reap(ctx context.Context, e driver.Entry) (time.Duration, error) {

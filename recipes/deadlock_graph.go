@@ -107,7 +107,7 @@ func (g *waitGraph) blockersOf(name string, holder Entry) []*graphWait {
 	if holder.Session == "" {
 		return waits
 	}
-	return slices.Concat(waits, g.bySession[holder.Session])
+	return slices.Concat(waits, g.bySession[holder.OwnerID()])
 }
 
 // reduce marks every wait that will succeed, starting with the given locks.

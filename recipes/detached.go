@@ -60,6 +60,7 @@ type DetachedHold struct {
 // AcquireDetached returns the errors of [Mutex.Lock]. If an error
 // comes with a Key, the hold may exist and could not be released; release it once the backend is reachable.
 // A failed call with an ID can also leave a hold, because a concurrent call may rely on it; retry or cancel the ID.
+// If such a call loses its session, it returns only once the backend can tell whether the ID was canceled, or ctx is done.
 func (c *Client) AcquireDetached(ctx context.Context, name string, d time.Duration, opts *DetachedOptions) (hold DetachedHold, err error) {
 	return c.AcquireAnyDetached(ctx, []string{name}, d, opts)
 }
@@ -77,16 +78,7 @@ func (c *Client) AcquireAnyDetached(ctx context.Context, names []string, d time.
 	}) {
 		return hold, fmt.Errorf("lock %q: %w", names[0], ErrDeadlock)
 	}
-	if !c.runInline(func() {
-		hold, err = c.withSlot(ctx, func(slot *sessionSlot) (DetachedHold, error) {
-			return holds.acquire(ctx, r, func(name string) (Locker[*Hold], error) {
-				l, err := c.newLockable(name, &MutexOptions{Label: r.Label, OverrideFreeze: r.OverrideFreeze, Build: r.Build, Rollback: r.Rollback})
-				l.makeDetachable(r)
-				l.privateSlot = slot
-				return &Mutex{l}, err
-			})
-		})
-	}) {
+	if !c.runInline(func() { hold, err = holds.acquireQueued(ctx, r) }) {
 		return hold, ErrClosed
 	}
 	return hold, err
@@ -104,7 +96,11 @@ func (c *Client) RenewDetached(ctx context.Context, key HoldKey, d time.Duration
 
 // ReleaseDetached releases a detached hold, and never a later hold of the same lock. It is idempotent: if the hold
 // has already ended, it changes nothing and returns false. It retries and fails as [Client.RenewDetached] does,
-// except that it never returns [ErrLost]. If work is attached to the hold, it uses [Client.Break] to stop that first.
+// except that it never returns [ErrLost].
+//
+// If work is attached to the hold, ReleaseDetached stops it as [Client.Break] does, and waits until it has stopped. If that
+// process is paused or unreachable, the wait lasts until its session has expired. If ctx is done first, the error is
+// [ErrUnavailable]. The hold then stays in place, but can no longer be renewed.
 func (c *Client) ReleaseDetached(ctx context.Context, key HoldKey) (released bool, err error) {
 	return c.detachedHolds().release(ctx, key)
 }
@@ -141,7 +137,7 @@ func (c *leaseCore) RenewDetached(ctx context.Context, key HoldKey, d time.Durat
 	return c.detachedHolds().renew(ctx, key, d)
 }
 
-// ReleaseDetached is like [Client.ReleaseDetached], but does not wait for attached work. It returns [ErrInvalid] for a key from a [Client].
+// ReleaseDetached is like [Client.ReleaseDetached]. It returns [ErrInvalid] for a key from a [Client].
 func (c *leaseCore) ReleaseDetached(ctx context.Context, key HoldKey) (released bool, err error) {
 	return c.detachedHolds().release(ctx, key)
 }

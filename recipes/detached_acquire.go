@@ -9,21 +9,41 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A detached hold starts as an ordinary one, so a waiter that dies blocks the queue only for a TTL. Once the lock is
-// granted, the store extends the entry, and the client forgets it. detached_store.go has the steps that need only the key.
+// The life of a detached hold, in which each transition is one write:
+//
+//	         enter            extend            seal            remove
+//	(none) -------> waiting --------> detached ------> sealed --------> (gone)
+//	   |                               ^    |                              ^
+//	   +----------- create ------------+    +--------- removeIdle ---------+
+//
+//	state     after a crash or the end of its session   after a lost reply, the same call
+//	waiting   is gone within the TTL                    finds the entry by its ID
+//	detached  is gone at its expiry                     extends again; a retry with the same ID reuses the hold
+//	sealed    is gone at its expiry                     continues; so does any release, or a retry with the same ID
+//
+// A waiting entry is an ordinary one, and so is its grant. A renewal is another extension, and never shortens the hold.
+// A call that cannot tell whether it has extended or created a hold removes it, or returns its key.
+//
+// This file and detached_direct.go lead to the detached state, detached_store.go renews, and detached_end.go leads out of it.
 
-// A detachedRequest holds the validated arguments of AcquireAnyDetached.
+// A detachedRequest holds the validated arguments and the state of one call of AcquireAnyDetached.
 type detachedRequest struct {
 	DetachedOptions
 	names    []string
 	duration time.Duration
+
+	slot        *sessionSlot // provides the sessions for the wait; nil for a lease client
+	seenFree    bool         // the first lock's queue was empty when the call last read it
+	unconfirmed driver.Entry // has an ID if a direct creation may have been applied
 }
 
-func (s detachedHolds) newRequest(names []string, d time.Duration, opts *DetachedOptions) (detachedRequest, error) {
-	r := detachedRequest{*cmp.Or(opts, &DetachedOptions{}), names, d}
+func (s detachedHolds) newRequest(names []string, d time.Duration, opts *DetachedOptions) (*detachedRequest, error) {
+	r := &detachedRequest{DetachedOptions: *cmp.Or(opts, &DetachedOptions{}), names: names, duration: d}
 	err := cmp.Or(s.checkNames(names), checkDetachedDuration(d))
 	if err == nil && r.ID != "" {
 		err = checkHoldID(r.ID)
@@ -50,25 +70,50 @@ func (s detachedHolds) checkNames(names []string) error {
 }
 
 // makeDetachable prepares a new mutex for the request.
-func (l *lockable) makeDetachable(r detachedRequest) {
+func (l *lockable) makeDetachable(r *detachedRequest) {
 	l.lockConfig = new(*l.lockConfig)
 	l.mark, l.holdID = backendMark(r.Backend), r.ID
 	if r.Owner != (Owner{}) {
-		r.Owner.Label = cmp.Or(r.Label, r.Owner.Label)
-		l.owner = r.Owner.sanitized()
+		owner := r.Owner
+		owner.Label = cmp.Or(r.Label, owner.Label)
+		l.owner = owner.sanitized()
 	}
 	l.mutexMode.meta = l.newTemplate(KindMutex, "", permitInfo{})
 }
 
-func (r detachedRequest) lock(ctx context.Context, lock Locker[*Hold]) (*Hold, error) {
+func (r *detachedRequest) lock(ctx context.Context, lock Locker[*Hold]) (*Hold, error) {
 	if r.Try {
 		return lock.TryLock(ctx)
 	}
 	return lock.Lock(ctx)
 }
 
+// acquireQueued is acquire for a client with wait queues.
+func (s detachedHolds) acquireQueued(ctx context.Context, r *detachedRequest) (hold DetachedHold, err error) {
+	c := s.client
+	if r.slot = c.sessions; !s.sharesSession() {
+		var closeSlot func()
+		r.slot, closeSlot = c.newPrivateSlot()
+		defer func() {
+			// The caller need not wait for the end of the session if its only entry is detached, or if the caller has canceled.
+			inBackground := err == nil && !hold.Reused || errors.Is(ctx.Err(), context.Canceled)
+			if !inBackground || !c.spawn(closeSlot) {
+				closeSlot()
+			}
+		}()
+	}
+	return s.acquire(ctx, r, func(name string) (Locker[*Hold], error) {
+		l, err := c.newLockable(name, &MutexOptions{Label: r.Label, OverrideFreeze: r.OverrideFreeze, Build: r.Build, Rollback: r.Rollback})
+		l.makeDetachable(r)
+		if l.sessions = r.slot; len(r.names) > 1 {
+			return &Mutex{l}, err
+		}
+		return detachableMutex{&Mutex{l}, r}, err
+	})
+}
+
 // acquire acquires one of the request's locks, which newMutex creates, and detaches the hold.
-func (s detachedHolds) acquire(ctx context.Context, r detachedRequest, newMutex func(name string) (Locker[*Hold], error)) (_ DetachedHold, err error) {
+func (s detachedHolds) acquire(ctx context.Context, r *detachedRequest, newMutex func(name string) (Locker[*Hold], error)) (_ DetachedHold, err error) {
 	members := make([]Locker[*Hold], len(r.names))
 	for i, name := range r.names {
 		if members[i], err = newMutex(name); err != nil {
@@ -79,21 +124,52 @@ func (s detachedHolds) acquire(ctx context.Context, r detachedRequest, newMutex 
 	if len(members) > 1 {
 		lock = &Pool[*Hold]{members}
 	}
-	if r.ID != "" {
-		return s.acquireOnce(ctx, r, lock)
+	direct := r.mayCreate(s.client)
+	if direct {
+		s.client.prefetchFreezes()
 	}
-	h, err := r.lock(ctx, lock)
-	if err != nil {
+	if r.ID != "" {
+		return s.acquireUnlessCanceled(ctx, r, lock)
+	}
+	if direct { // on a held lock, a failed creation would cost three commits
+		limited, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
+		front, err := s.list(limited, frontOf(r.names[0]))
+		if cancel(); err != nil {
+			return DetachedHold{}, err
+		}
+		r.seenFree = len(front) == 0
+	}
+	switch h, err := r.lock(ctx, lock); {
+	case err == nil:
+		return s.detachOrRelease(ctx, h, r.duration)
+	case r.unconfirmed.ID != "":
+		return s.undo(ctx, s.keyOf(r.unconfirmed)), err
+	default:
 		return DetachedHold{}, err
 	}
-	return s.detachOrRelease(ctx, h, r.duration)
+}
+
+// undo removes a hold that the caller will not get. If that fails, the result has its key.
+func (s detachedHolds) undo(ctx context.Context, key HoldKey) DetachedHold {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.client.opts.CloseTimeout)
+	defer cancel()
+	if _, err := s.change(ctx, key, s.stored(key).remove); err != nil {
+		key.own = false
+		return DetachedHold{Key: key}
+	}
+	return DetachedHold{}
 }
 
 // detachOrRelease turns h into a detached hold. If that fails, it releases the lock, unless a twin may have reused it.
 func (s detachedHolds) detachOrRelease(ctx context.Context, h *Hold, d time.Duration) (DetachedHold, error) {
 	defer h.endRemoved() // the entry is now detached, removed, or left to expire
-	s.acquiring = true
 	key := HoldKey{engine: s.client.Engine(), name: h.Name(), id: h.entry.snapshot().ID, token: h.Token(), queued: s.queues != nil}
+	defer s.client.sweeper.noteHold(s.client, key)
+	if created, ok := h.entry.session.drv.(*createdHold); ok {
+		detach.ReportSent(ctx, created.sent)
+		return DetachedHold{Key: key, Expires: created.expires}, nil
+	}
+	key.own = true
 	if s.leases != nil { // the store has granted a TTL, and never shortens it
 		d = max(d, h.entry.session.ttl())
 	}
@@ -108,15 +184,11 @@ func (s detachedHolds) detachOrRelease(ctx context.Context, h *Hold, d time.Dura
 			return DetachedHold{}, err
 		}
 	}
-	cleanup, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.client.opts.CloseTimeout)
-	defer cancel()
-	if _, releaseErr := s.remove(cleanup, key); releaseErr != nil {
-		if s.sharesSession() { // the entry would last as long as the client
-			h.unlockAsync()
-		}
-		return DetachedHold{Key: key}, err
+	left := s.undo(ctx, key)
+	if left.Key != (HoldKey{}) && s.sharesSession() { // the entry would last as long as the client
+		h.unlockAsync()
 	}
-	return DetachedHold{}, err
+	return left, err
 }
 
 // mayHaveDetached reports whether a valid hold may exist although detach returned err.
@@ -170,10 +242,15 @@ func (s detachedHolds) detach(ctx context.Context, h *Hold, key HoldKey, d time.
 	defer cancel()
 	defer context.AfterFunc(h.ctx, cancel)()
 	start := time.Now()
-	hold, err := s.extend(ctx, key, d, func(meta *entryMeta) {
+	x := &extension{key: key, duration: d, edit: func(meta *entryMeta) {
 		meta.Duration, meta.Acquired = d.Milliseconds(), laterOf(meta.Acquired, h.entry.acquiredAfterWait())
-	})
+	}}
+	if key.queued && s.client.store.finder != nil {
+		x.known = new(h.entry.snapshot())
+	}
+	hold, err := s.extend(ctx, x)
 	if h.ctx.Err() == nil {
+		detach.ReportSent(ctx, x.sent)
 		return hold, err
 	}
 	lost, _ := errors.AsType[*LostError](h.endedError())

@@ -3,13 +3,12 @@ package recipes
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -24,17 +23,21 @@ const (
 // renewing the detached hold for the duration d, and cancels the returned hold's context if it is released, broken
 // or about to expire. If d is 0, it is the duration with which the hold was acquired, but at least 15 s.
 //
+// The work has the guarantee of an ordinary hold: its context is also canceled if the client cannot renew its session
+// within the TTL, and a release or a break waits until the work has had time to stop. The detached hold outlasts such
+// an outage, so the caller can attach again.
+//
 // Unlock does not release the lock: it renews the detached hold one last time, and leaves it for the next step.
 // Several processes can attach at once, and do not exclude each other. The returned hold supports neither Publish
 // nor the drivers' guards, so pass its fencing token on instead.
 //
-// d takes the place of the TTL, so the work continues through an outage of at least half of d, and cannot notice
-// a break during that time. AttachDetached retries and fails as [Client.RenewDetached] does.
+// AttachDetached retries and fails as [Client.RenewDetached] does.
 func (c *Client) AttachDetached(ctx context.Context, key HoldKey, d time.Duration) (*Hold, error) {
 	return c.detachedHolds().attach(ctx, key, d)
 }
 
-// AttachDetached is like [Client.AttachDetached]. It polls for a loss every LeaseOptions.Poll.
+// AttachDetached is like [Client.AttachDetached]. It polls for a loss every LeaseOptions.Poll, and needs that long to
+// notice a release that has raced with this call.
 func (c *LeaseClient) AttachDetached(ctx context.Context, key HoldKey, d time.Duration) (*Hold, error) {
 	return c.detachedHolds().attach(ctx, key, d)
 }
@@ -53,100 +56,85 @@ func (s detachedHolds) attach(ctx context.Context, key HoldKey, d time.Duration)
 		return nil, err
 	}
 	return l.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) {
-		a := &attachment{holds: s, key: key, ttl: d}
+		a := &attachment{holds: s, key: key, duration: d}
 		start, err := a.open(ctx)
 		if err != nil {
 			return nil, err
 		}
 		session := newSession(s.client, a, start)
 		session.renewalInterval, session.inbox.notices = min(session.renewalInterval, maxAttachInterval), map[string]notice{}
-		qe := &queueEntry{lock: &l, session: session, stored: a.entry}
-		a.own = qe
-		_ = session.track(qe) // a new session has room
-		if !s.client.spawn(func() { a.monitor(session) }) {
-			return nil, ErrClosed
+		session.parent = a.announcement.session()
+		a.own = &queueEntry{lock: &l, session: session, stored: a.entry}
+		_ = session.track(a.own) // a new session has room
+		hold, err := a.own.grant(ctx)
+		if err == nil && !s.client.spawn(func() { a.monitor(session) }) {
+			err = ErrClosed
 		}
-		hold, err := qe.grant(ctx)
 		if err != nil {
 			a.holdReleased(session)
+			return nil, err
 		}
-		return hold, err
+		return hold, nil
 	})
 }
 
 // An attachment adapts a detached hold to sessionDriver, so that it gets the renewals and the deadline of a session.
 type attachment struct {
-	holds detachedHolds
-	key   HoldKey
-	ttl   time.Duration
-	entry driver.Entry
-
+	holds        detachedHolds
+	key          HoldKey
+	duration     time.Duration // of each renewal
+	entry        driver.Entry
 	own          *queueEntry // stands for entry in the session
-	announcement *queueEntry // nil if there is none
+	announcement announcement
 }
 
-// open reads the hold and renews it. It returns the time from which the renewal counts.
+// open announces the work and renews the hold. It returns the time from which the renewal counts.
 func (a *attachment) open(ctx context.Context) (start time.Time, err error) {
-	if _, err := a.holds.change(ctx, a.key, func(_ context.Context, e driver.Entry) error {
+	switch found, err := a.holds.change(ctx, a.key, func(_ context.Context, e driver.Entry) error {
 		a.entry, a.entry.Handle, a.entry.Token = e, nil, a.key.token
 		return nil
-	}); err != nil {
+	}); {
+	case err != nil:
 		return start, fmt.Errorf("lock %q: %w", a.key.name, err)
+	case !found:
+		return start, &LostError{Name: a.key.name, Reason: LostUnknown}
 	}
-	if meta, _ := decodeMeta(a.entry.Value); a.ttl == 0 {
+	if meta, _ := decodeMeta(a.entry.Value); a.duration == 0 {
 		stored := cmp.Or(time.Duration(meta.Duration)*time.Millisecond, defaultAttachDuration)
-		a.ttl = min(max(stored, defaultLeaseTTL), MaxDetachedDuration)
+		a.duration = min(max(stored, defaultLeaseTTL), MaxDetachedDuration)
 	}
-	a.announce(ctx)
-	_, err = a.holds.extend(ctx, a.key, a.ttl, func(*entryMeta) { start = time.Now() })
-	if err != nil {
-		a.retract()
-	}
-	return start, err
-}
-
-// announce adds a notice to the hold's inbox, so that a break or a release gives the work time to stop. The notice targets no
-// entry, which makes its readers ignore it, and it ends with this client's own session.
-func (a *attachment) announce(ctx context.Context) {
-	if !a.key.queued || a.entry.ID == "" {
-		return
-	}
-	c, err := a.holds.client, error(nil)
-	if a.announcement, err = c.enterInbox(ctx, a.entry.Session, c.newNotice(noticeAttached, a.key.name, "", "")); err != nil && ctx.Err() == nil {
-		c.Warn(ctx, fmt.Errorf("a break or a release will not wait for this work to stop: %w", err))
-	}
-}
-
-func (a *attachment) retract() {
-	if a.announcement != nil {
-		a.announcement.leave()
+	for {
+		if a.announcement, err = a.announce(ctx); err != nil {
+			return start, fmt.Errorf("attach to the hold of lock %q: %w", a.key.name, err)
+		}
+		x := a.newExtension()
+		if _, err = a.holds.extend(ctx, x); err != nil {
+			a.announcement.abandon()
+			return start, err
+		}
+		s := a.announcement.session()
+		if s != nil {
+			s.checkDeadline(time.Now())
+		}
+		if s == nil || !s.ended() { // otherwise, the renewal has taken longer than the announcement lasted
+			return x.sent, nil
+		}
 	}
 }
 
-// hasAttachments reports whether work may be running under a detached hold.
-func (c *Client) hasAttachments(ctx context.Context, hold driver.Entry) bool {
-	attached, err := c.isAttached(ctx, hold)
-	return attached || err != nil
+func (a *attachment) newExtension() *extension {
+	return &extension{key: a.key, duration: a.duration, edit: a.announcement.edit}
 }
 
-// isAttached reports whether work has announced that it runs under a detached hold.
-func (c *Client) isAttached(ctx context.Context, hold driver.Entry) (bool, error) {
-	inbox, err := c.list(ctx, driver.Scope{Space: driver.SpaceInbox, Name: hold.Session})
-	if errors.Is(err, ErrDenied) { // a release needs no access to the inbox
-		return false, nil
-	}
-	return slices.ContainsFunc(inbox, func(e driver.Entry) bool {
-		var n notice
-		return json.Unmarshal(e.Value, &n) == nil && n.Kind == noticeAttached && n.Lock == hold.Queue.Name
-	}), err
-}
-
-// monitor runs the session until it ends. It ends the session when the hold's entry disappears or the client is closed.
+// monitor runs the session until it ends. It ends the session when the hold or the announcement does, or the client is closed.
 func (a *attachment) monitor(s *session) {
 	c := a.holds.client
 	defer context.AfterFunc(c.ctx, func() { s.terminate(&LostError{Reason: LostClosed}) })()
-	if s.startKeepalive(); a.key.queued {
-		s.watchInbox()
+	if s.parent != nil {
+		defer context.AfterFunc(s.parent.ctx, func() { s.terminate(s.parent.loss()) })()
+	}
+	if s.startKeepalive(); a.key.queued { // older versions send a notice without sealing the hold
+		c.startInboxWatch(s.ctx, driver.Scope{Space: driver.SpaceInbox, Name: a.entry.Session, Lazy: true}, s.handleInboxEvent)
 	}
 	missing := make(chan struct{}, 1) // a store can hold a mutex while it calls the sink, which must not wait for a request
 	var wg sync.WaitGroup
@@ -156,8 +144,13 @@ func (a *attachment) monitor(s *session) {
 	err := c.reader.Watch(s.ctx, driver.Scope{Space: driver.SpaceLock, Name: a.key.name}, func(ev driver.Event) {
 		own := ev.Entry.ID == a.key.id
 		switch {
-		case ev.Type == driver.Reset, ev.Type == driver.Put && own:
-			listed = own
+		case ev.Type == driver.Reset:
+			listed = false
+		case ev.Type == driver.Put && own:
+			meta, _ := decodeMeta(ev.Entry.Value)
+			if listed = true; meta.Seal != nil {
+				s.applyNotice(meta.Seal.notice(a.key))
+			}
 		case ev.Type == driver.Delete && own, ev.Type == driver.Synced && !listed:
 			select {
 			case missing <- struct{}{}:
@@ -185,35 +178,67 @@ func (a *attachment) confirmLosses(s *session, missing <-chan struct{}) {
 	}
 }
 
-func (a *attachment) ID() string                  { return a.entry.Session }
-func (a *attachment) TTL() time.Duration          { return a.ttl }
+func (a *attachment) ID() string                  { return readEntry(a.entry).OwnerID() }
+func (a *attachment) TTL() time.Duration          { return a.announcement.limit(a.duration) }
 func (a *attachment) Done() <-chan struct{}       { return nil }
 func (a *attachment) Prompt() bool                { return false }
 func (a *attachment) Close(context.Context) error { return nil }
-func (a *attachment) sessionEnded(*session)       { a.retract() }
-func (a *attachment) holdReleased(s *session)     { s.terminate(&LostError{Reason: LostClosed}) }
+
+func (a *attachment) holdReleased(s *session) {
+	s.terminate(&LostError{Reason: LostClosed})
+	a.announcement.abandon()
+}
+
+// sessionEnded keeps the announcement for as long as the work may take to stop, unless Unlock is called first.
+func (a *attachment) sessionEnded(s *session) {
+	c := a.holds.client
+	c.spawn(func() { // otherwise, the announcement ends with the client's session
+		retry.Sleep(c.ctx, time.Until(s.loss().stopBy))
+		a.announcement.abandon()
+	})
+}
+
+// errSealed is the result of a renewal that has found a seal. The session continues, so that the work has time to stop.
+var errSealed = errors.New("the hold is being released")
 
 func (a *attachment) Renew(ctx context.Context) error {
-	_, err := a.holds.renew(ctx, a.key, a.ttl)
-	if errors.Is(err, ErrLost) {
+	x := a.newExtension()
+	switch _, err := a.holds.extend(ctx, x); {
+	case x.seal != nil:
+		a.own.session.applyNotice(x.seal.notice(a.key))
+		return errSealed
+	case errors.Is(err, ErrLost):
 		return driver.ErrGone
+	default:
+		return err
 	}
-	return err
 }
 
 // Leave keeps the entry, and its renewal proves that the lock was held until the work ended. After a break, the last
-// attachment removes the entry instead.
+// attachment removes the entry instead, in case the process that began the break has died.
 func (a *attachment) Leave(ctx context.Context, _ driver.Entry) error {
-	if a.retract(); a.announcement != nil {
-		awaitRemovals(ctx, a.announcement.session.pendingRemovals(a.announcement.lock.queue))
-	}
 	if lost := (*LostError)(nil); !errors.As(a.own.lossError(), &lost) || lost.Reason != LostBroken {
-		return a.Renew(ctx)
+		x := &extension{key: a.key, duration: a.duration}
+		switch _, err := a.holds.extend(ctx, x); {
+		case x.seal != nil:
+		case errors.Is(err, ErrLost):
+			return driver.ErrGone
+		case err != nil:
+			return err
+		default:
+			return a.announcement.retract(ctx)
+		}
 	}
-	if a.holds.client.hasAttachments(ctx, a.entry) {
-		return nil
+	if err := a.announcement.retract(ctx); err != nil {
+		return err
 	}
-	_, err := a.holds.remove(ctx, a.key)
+	stored := a.holds.stored(a.key)
+	_, err := a.holds.change(ctx, a.key, func(ctx context.Context, e driver.Entry) error {
+		if work, err := stored.work(ctx, e); len(work) > 0 || err != nil {
+			return err
+		}
+		return stored.remove(ctx, e)
+	})
 	return err
 }
 

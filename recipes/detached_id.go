@@ -1,17 +1,16 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
-	"github.com/lockctl/lockctl/internal/text/oneline"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -24,24 +23,9 @@ func (c *Client) FindDetached(ctx context.Context, id string, names ...string) (
 	return c.detachedHolds().findByID(ctx, id, names)
 }
 
-// CancelDetached undoes every call that passed the given DetachedOptions.ID for one of the named locks. It releases
-// their hold, and evicts those that still wait, as [Client.Break] does. Use it in a cleanup step, which needs no key.
-//
-// It returns the names of the locks that it released, and the number of waiters that it evicted. It is idempotent,
-// and retries and fails as [Client.ReleaseDetached] does. It misses a call that is in no wait queue at that moment,
-// such as one that has just given way to another call with its ID.
-func (c *Client) CancelDetached(ctx context.Context, id string, names ...string) (released []string, evicted int, err error) {
-	return c.detachedHolds().cancel(ctx, id, names)
-}
-
 // FindDetached is like [Client.FindDetached].
 func (c *leaseCore) FindDetached(ctx context.Context, id string, names ...string) (DetachedHold, error) {
 	return c.detachedHolds().findByID(ctx, id, names)
-}
-
-// CancelDetached is like [Client.CancelDetached], but cannot evict waiters, because a lease store does not record them.
-func (c *leaseCore) CancelDetached(ctx context.Context, id string, names ...string) (released []string, evicted int, err error) {
-	return c.detachedHolds().cancel(ctx, id, names)
 }
 
 func checkHoldID(id string) error {
@@ -68,22 +52,7 @@ func (s detachedHolds) holdWithID(e driver.Entry, id string) (hold DetachedHold,
 	if meta.HoldID != id || meta.Expires.IsZero() {
 		return hold, false
 	}
-	// A lease client sees a queue's holder as a joint lease. Its key then makes checkKey explain the problem.
-	queued := s.queues != nil && !e.Plain || strings.HasPrefix(e.ID, driver.JointLeasePrefix)
-	key := HoldKey{engine: s.client.Engine(), name: e.Queue.Name, id: e.ID, token: firstToken(e), queued: queued}
-	return DetachedHold{Key: key, Expires: meta.Expires}, true
-}
-
-// list is Client.list with retries.
-func (s detachedHolds) list(ctx context.Context, scope driver.Scope) (entries []driver.Entry, err error) {
-	err = s.retry(ctx, func(ctx context.Context) (err error) {
-		entries, err = s.client.list(ctx, scope)
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("lock %q: %w", scope.Name, err)
-	}
-	return entries, nil
+	return DetachedHold{Key: s.keyOf(e), Expires: meta.Expires}, true
 }
 
 // frontOf returns the scope of the first entry of a lock's queue.
@@ -104,27 +73,45 @@ func (s detachedHolds) findByID(ctx context.Context, id string, names []string) 
 	if err := s.checkLookup(id, names); err != nil {
 		return DetachedHold{}, err
 	}
-	for _, name := range names {
-		switch e, err := s.firstWithID(ctx, id, name); {
-		case err != nil:
-			return DetachedHold{}, err
-		case e != nil:
-			if hold, ok := s.holdWithID(*e, id); ok {
-				return hold, nil
-			}
-		}
+	e, _, err := s.findEntryByID(ctx, id, names)
+	if err != nil {
+		return DetachedHold{}, err
 	}
-	return DetachedHold{}, &LostError{Name: names[0], Reason: LostUnknown}
+	hold, _ := s.holdWithID(e, id)
+	return hold, nil
+}
+
+// findEntryByID returns the entry of the hold with the given ID, or ErrLost. In that case, free reports whether all of the
+// queues are empty.
+func (s detachedHolds) findEntryByID(ctx context.Context, id string, names []string) (_ driver.Entry, free bool, _ error) {
+	free = true
+	for _, name := range names {
+		front, err := s.list(ctx, frontOf(name))
+		switch {
+		case err != nil:
+			return driver.Entry{}, false, err
+		case len(front) == 0:
+			continue
+		}
+		if _, ok := s.holdWithID(front[0], id); ok {
+			return front[0], false, nil
+		}
+		free = false
+	}
+	return driver.Entry{}, free, &LostError{Name: names[0], Reason: LostUnknown}
 }
 
 // errTwin ends an attempt because a twin has acquired a lock.
 var errTwin = errors.New("another call with the same ID has acquired the lock")
 
-// acquireOnce is acquire for a request with an ID.
-func (s detachedHolds) acquireOnce(ctx context.Context, r detachedRequest, lock Locker[*Hold]) (DetachedHold, error) {
+// acquireOnce acquires a lock unless a twin does. It calls beforeWait before each attempt that is likely to wait.
+func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock Locker[*Hold], beforeWait func()) (DetachedHold, error) {
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		if hold, err := s.reuse(ctx, r); !errors.Is(err, ErrLost) {
 			return hold, err
+		}
+		if !r.seenFree && !r.Try {
+			beforeWait()
 		}
 		waitCtx, stop := s.abortOnTwin(ctx, r)
 		h, err := r.lock(waitCtx, lock)
@@ -150,9 +137,9 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r detachedRequest, lock 
 const twinPollInterval = time.Second
 
 // abortOnTwin returns a context that is canceled with errTwin once a twin has detached a hold. The caller must call stop.
-func (s detachedHolds) abortOnTwin(ctx context.Context, r detachedRequest) (_ context.Context, stop func()) {
+func (s detachedHolds) abortOnTwin(ctx context.Context, r *detachedRequest) (_ context.Context, stop func()) {
 	ctx, abort := context.WithCancelCause(ctx)
-	c, polls := s.client, 0
+	c, polls, stalls := s.client, 0, stalledTwins{}
 	stopPolls := lifetime.Repeat(ctx, twinPollInterval, func(ctx context.Context) (time.Duration, bool) { // the caller has just checked
 		name := r.names[polls%len(r.names)]
 		polls++
@@ -162,6 +149,8 @@ func (s detachedHolds) abortOnTwin(ctx context.Context, r detachedRequest) (_ co
 		if len(front) > 0 {
 			if _, ok := s.holdWithID(front[0], r.ID); ok {
 				abort(errTwin)
+			} else {
+				stalls.evict(ctx, c, r, front[0])
 			}
 		}
 		return twinPollInterval, true
@@ -172,53 +161,84 @@ func (s detachedHolds) abortOnTwin(ctx context.Context, r detachedRequest) (_ co
 	}
 }
 
-// awaitTwin reports whether a twin has detached a hold. It waits briefly for a twin that is about to do so.
-func (s detachedHolds) awaitTwin(ctx context.Context, r detachedRequest) bool {
+// stalledTwins has the time at which a call first saw each twin that is first in a queue, by entry ID.
+type stalledTwins map[string]time.Time
+
+// evict removes a twin that has been first in its queue for BreakGrace without detaching its hold. Its process has most likely
+// died, and the caller would wait for its session to expire. No work can have started under it, and the removal fails if the twin
+// detaches the hold first.
+func (seen stalledTwins) evict(ctx context.Context, c *Client, r *detachedRequest, front driver.Entry) {
+	if r.slot == nil || c.store.finder == nil || readEntry(front).HoldID() != r.ID || r.slot.live().owns(front) {
+		return
+	}
+	if seen[front.ID].IsZero() {
+		seen[front.ID] = time.Now()
+	}
+	if time.Since(seen[front.ID]) >= c.opts.BreakGrace {
+		_ = c.store.finder.RemoveIdle(ctx, front) // otherwise, the entry ends with its session
+	}
+}
+
+// awaitTwin reports whether a twin has detached a hold or given up a lock. It waits briefly for one that is about to.
+func (s detachedHolds) awaitTwin(ctx context.Context, r *detachedRequest) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
 	defer cancel()
-	for backoff, pending := (retry.Backoff{Initial: time.Millisecond}), true; pending && ctx.Err() == nil; {
-		pending = false
+	stalls := stalledTwins{}
+	for backoff, waited := (retry.Backoff{Initial: time.Millisecond, Max: maxWorkPoll}), false; ctx.Err() == nil; waited = true {
+		pending := false
 		for _, name := range r.names {
-			twin, _ := s.firstWithID(ctx, r.ID, name) // the caller already has an error to return
-			if twin != nil && readEntry(*twin).IsDetached() {
+			switch twin, err := s.firstWithID(ctx, r.ID, name); {
+			case err != nil: // the caller already has an error to return
+				return false
+			case twin == nil:
+			case readEntry(*twin).IsDetached():
 				return true
+			default:
+				pending = true
+				stalls.evict(ctx, s.client, r, *twin)
 			}
-			pending = pending || twin != nil
 		}
-		if pending {
-			backoff.Wait(ctx)
+		if !pending {
+			return waited
 		}
+		backoff.Wait(ctx)
 	}
 	return false
 }
 
 // reuse extends and returns the hold of an earlier call. It returns ErrLost if there is none.
-func (s detachedHolds) reuse(ctx context.Context, r detachedRequest) (DetachedHold, error) {
+func (s detachedHolds) reuse(ctx context.Context, r *detachedRequest) (DetachedHold, error) {
+	limited := ctx
 	if r.Try {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
+		limited, cancel = context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
 		defer cancel()
 	}
-	hold, err := s.findByID(ctx, r.ID, r.names)
-	if err == nil && r.Build != 0 { // another number would run without having been admitted
-		_, err = s.change(ctx, hold.Key, func(_ context.Context, e driver.Entry) error {
-			if readEntry(e).Build() != r.Build {
-				return fmt.Errorf("lock %q: %w: the hold with this ID was not acquired as build %d; release it first", e.Queue.Name, ErrConflict, r.Build)
-			}
-			return nil
-		})
-	}
-	if err != nil {
+	e, free, err := s.findEntryByID(limited, r.ID, r.names)
+	if r.seenFree = free; err != nil {
 		return DetachedHold{}, err
 	}
-	hold, err = s.renew(ctx, hold.Key, r.duration)
+	x := &extension{key: s.keyOf(e), duration: r.duration}
+	if err := s.checkKey(x.key); err != nil {
+		return DetachedHold{}, err
+	}
+	// Another number would run without having been admitted.
+	if meta, _ := decodeMeta(e.Value); r.Build != 0 && meta.Build != r.Build && meta.Seal == nil {
+		return DetachedHold{}, fmt.Errorf("lock %q: %w: the hold with this ID was not acquired as build %d; release it first", e.Queue.Name, ErrConflict, r.Build)
+	}
+	hold, err := s.extend(limited, x)
+	if x.seal != nil { // the process that began the release may have died
+		_, releaseErr := s.release(limited, x.key)
+		return DetachedHold{}, cmp.Or(releaseErr, err)
+	}
+	detach.ReportSent(ctx, x.sent)
 	hold.Reused = err == nil
 	return hold, err
 }
 
 // checkTwins returns errTwin if the caller must give up h, because a twin has another member of the pool. Of two twins, at
 // least one sees the other. The one with the greater lock name gives way at once, and the other waits for the outcome.
-func (s detachedHolds) checkTwins(ctx context.Context, r detachedRequest, h *Hold) error {
+func (s detachedHolds) checkTwins(ctx context.Context, r *detachedRequest, h *Hold) error {
 	for _, name := range r.names {
 		if name == h.Name() {
 			continue
@@ -238,103 +258,4 @@ func (s detachedHolds) checkTwins(ctx context.Context, r detachedRequest, h *Hol
 		}
 	}
 	return nil
-}
-
-func (s detachedHolds) cancel(ctx context.Context, id string, names []string) (released []string, evicted int, err error) {
-	if err := s.checkLookup(id, names); err != nil {
-		return nil, 0, err
-	}
-	waiters := map[string]bool{} // by session, because the waiter of a pool has several entries
-	for backoff := (retry.Backoff{}); ; {
-		holds, others, err := s.collect(ctx, id, names)
-		switch {
-		case err != nil, len(holds)+len(others) == 0:
-			return released, len(waiters), err
-		case len(others) == 0: // only now, because a waiter would get the lock
-			ok, err := s.release(ctx, holds[0].Key)
-			if err != nil {
-				return released, len(waiters), err
-			}
-			if ok {
-				released = append(released, holds[0].Key.name)
-			}
-			continue
-		}
-		if err := s.evict(ctx, id, others); err != nil && !Retryable(err) {
-			return released, len(waiters), err
-		}
-		for _, e := range others {
-			waiters[e.Session] = true
-		}
-		if retry.Sleep(ctx, backoff.Next()) != nil {
-			return released, len(waiters), fmt.Errorf("evict the waiter of lock %q: %w", others[0].Queue.Name, mapError(ctx.Err()))
-		}
-	}
-}
-
-// collect returns the detached holds with the given ID, and the other entries that have it.
-func (s detachedHolds) collect(ctx context.Context, id string, names []string) (holds []DetachedHold, others []driver.Entry, err error) {
-	for _, name := range names {
-		scopes := waiterScopes(name)
-		if scopes = append(scopes, scopes[0]); s.queues == nil { // a waiter can move from either place to the other
-			scopes = scopes[:1]
-		}
-		for _, scope := range scopes {
-			entries, err := s.list(ctx, scope)
-			if err != nil {
-				return nil, nil, err
-			}
-			for _, e := range entries {
-				if hold, ok := s.holdWithID(e, id); ok {
-					holds = append(holds, hold)
-				} else if readEntry(e).HoldID() == id && !slices.ContainsFunc(others, func(o driver.Entry) bool { return o.ID == e.ID }) {
-					others = append(others, e)
-				}
-			}
-		}
-	}
-	return holds, others, nil
-}
-
-// evict breaks entries concurrently, because a dead owner delays each break. A lease client only waits, because all that it
-// can see is a hold that is about to be detached or to expire.
-func (s detachedHolds) evict(ctx context.Context, id string, entries []driver.Entry) error {
-	if s.queues == nil {
-		return nil
-	}
-	// One notice ends a waiter's whole wait. Its other entries need no audit entry of their own.
-	bySession := map[string][]driver.Entry{}
-	for _, e := range entries {
-		bySession[e.Session] = append(bySession[e.Session], e)
-	}
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	var result error
-	for _, entries := range bySession {
-		wg.Go(func() {
-			err := s.evictWaiter(ctx, id, entries)
-			mu.Lock()
-			defer mu.Unlock()
-			result = oneline.Join(result, err)
-		})
-	}
-	wg.Wait()
-	return result
-}
-
-func (s detachedHolds) evictWaiter(ctx context.Context, id string, entries []driver.Entry) error {
-	first := readEntry(entries[0])
-	if w, _ := readWaitRecord(entries[0]); entries[0].Queue.Space == driver.SpaceWait {
-		first.frozen = w.Frozen
-	}
-	err := s.client.Break(ctx, entries[0].Queue.Name, first, fmt.Sprintf("its ID %q was released", id))
-	if errors.Is(err, ErrConflict) { // the waiter has moved on
-		return nil
-	}
-	for _, e := range entries[1:] {
-		if err == nil {
-			err = s.client.forceRemove(ctx, e)
-		}
-	}
-	return err
 }

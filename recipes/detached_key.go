@@ -19,6 +19,7 @@ type HoldKey struct {
 	engine, name, id string
 	token            uint64
 	queued           bool // the hold is an entry of a wait queue, and not a plain lease
+	own              bool // the key comes from the current call's hold, which may not be detached yet; never set in a result
 }
 
 // Name returns the name of the lock.

@@ -3,9 +3,7 @@ package recipes
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
@@ -14,8 +12,8 @@ import (
 )
 
 // ZooKeeper never expires a detached hold, and etcd restarts its expiry after a leader election. Each client that comes
-// across such an entry therefore enforces the expiry. The wrappers in this file do that, so the recipes see a store that
-// expires entries itself.
+// across such an entry therefore enforces the expiry. A reapingStore and a reapingSession do that, so the recipes see a store
+// that expires entries itself.
 
 // The limits of the interval between two checks of an entry. Timers ignore suspension and changes of the wall clock.
 const (
@@ -30,32 +28,40 @@ const snapshotReapDelay = 2 * time.Second
 func isDetachable(e driver.Entry) bool { return strings.Contains(e.ID, driver.DetachableMark) }
 
 // A reapingStore is a storeReader that removes overdue entries.
-type reapingStore struct{ *storeDriver }
+type reapingStore struct {
+	*storeDriver
+	hides bool // it omits the overdue entries that it may not remove; see detached_hide.go
+}
 
 // reap removes e if it is overdue, and reports whether it is gone. After an error, the entry still blocks its lock, and
 // the caller treats it that way. e may be nil.
 func (s *storeDriver) reap(ctx context.Context, e *driver.Entry) bool {
-	if s.reaper == nil || e == nil || !isDetachable(*e) {
-		return false
-	}
-	_, err := s.reaper.Reap(ctx, *e)
-	return errors.Is(err, driver.ErrGone)
+	return e != nil && errors.Is(s.tryReap(ctx, *e), driver.ErrGone)
 }
 
-// monitor removes e when it becomes overdue, but not before delay, until stop is called. It calls denied, if that
-// is not nil, when the client lacks the permission.
+func (s *storeDriver) tryReap(ctx context.Context, e driver.Entry) (err error) {
+	if s.reaper != nil && isDetachable(e) {
+		_, err = s.reaper.Reap(ctx, e)
+	}
+	return err
+}
+
+// monitor removes e when it becomes overdue, but not before delay, until stop is called. It calls denied when the
+// client lacks the permission.
 func (s *storeDriver) monitor(ctx context.Context, e driver.Entry, delay time.Duration, denied func(error)) (stop func()) {
 	var backoff retry.Backoff
 	return lifetime.Repeat(ctx, delay, func(ctx context.Context) (time.Duration, bool) {
-		switch next, err := s.reaper.Reap(ctx, e); {
+		next, err := s.reaper.Reap(ctx, e)
+		if next > maxReapInterval { // a waiter may have become a detached hold by the next call
+			e.Value = nil
+		}
+		switch {
 		case err == nil:
 			return min(max(next, minReapInterval), maxReapInterval), true
 		case errors.Is(err, driver.ErrGone), errors.Is(err, driver.ErrClosed):
 			return 0, false
 		case errors.Is(err, driver.ErrDenied):
-			if denied != nil {
-				denied(err)
-			}
+			denied(err)
 			return maxReapInterval, true
 		}
 		return backoff.Next(), true
@@ -69,18 +75,29 @@ func (s reapingStore) List(ctx context.Context, scope driver.Scope) ([]driver.En
 		return entries, err
 	}
 	reaped := false
-	for i := range entries {
-		reaped = s.reap(ctx, &entries[i]) || reaped
+	var denied []driver.Entry
+	for _, e := range entries {
+		switch err := s.tryReap(ctx, e); {
+		case errors.Is(err, driver.ErrGone):
+			reaped = true
+		case s.hides && errors.Is(err, driver.ErrDenied):
+			denied = append(denied, e)
+		}
 	}
 	if reaped {
-		return s.Store.List(ctx, scope)
+		entries, err = s.Store.List(ctx, scope)
 	}
-	return entries, nil
+	return withoutOverdue(entries, denied), err
 }
 
 func (s reapingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
 	if !includesLocks(scope) {
 		return s.Store.Watch(ctx, scope, sink)
+	}
+	hide := func(driver.Entry) {} // an observer often has only read access
+	if s.hides {
+		h := &hidingSink{sink: sink}
+		sink, hide = h.apply, h.hide
 	}
 	monitors := map[string]func(){} // by entry ID
 	stopAll := func() {
@@ -96,53 +113,17 @@ func (s reapingStore) Watch(ctx context.Context, scope driver.Scope, sink func(d
 			stop()
 			delete(monitors, ev.Entry.ID)
 		}
+		if ev.Type == driver.Reset {
+			stopAll()
+		}
+		sink(ev)
 		switch {
 		case ev.Type == driver.Reset:
-			stopAll()
 			delay = snapshotReapDelay
 		case ev.Type == driver.Synced:
 			delay = 0
 		case ev.Type == driver.Put && isDetachable(ev.Entry):
-			monitors[ev.Entry.ID] = s.monitor(ctx, ev.Entry, delay, nil) // an observer often has only read access
+			monitors[ev.Entry.ID] = s.monitor(ctx, ev.Entry, delay, func(error) { hide(ev.Entry) })
 		}
-		sink(ev)
 	})
-}
-
-// A reapingSession is a driver.Session that removes the entry that it waits for when that becomes overdue.
-type reapingSession struct {
-	driver.Session
-	advancer driver.Advancer
-	client   *Client
-	warned   sync.Once
-}
-
-func (d *storeSession) reapWhileWaiting(c *Client) {
-	s := &reapingSession{Session: d.Session, advancer: d.advancer, client: c}
-	if d.Session = s; d.advancer != nil {
-		d.advancer = s
-	}
-}
-
-func (s *reapingSession) monitor(ctx context.Context, e driver.Entry) (stop func()) {
-	if !isDetachable(e) {
-		return func() {}
-	}
-	name := displayName(e.Queue)
-	return s.client.store.monitor(ctx, e, 0, func(err error) {
-		s.warned.Do(func() {
-			s.client.Warn(ctx, fmt.Errorf("lock %q: this client cannot expire the detached hold that it waits for; "+
-				"if the wait continues, list the lock as a user with write access: %w", name, mapError(err)))
-		})
-	})
-}
-
-func (s *reapingSession) Await(ctx context.Context, other driver.Entry) error {
-	defer s.monitor(ctx, other)()
-	return s.Session.Await(ctx, other)
-}
-
-func (s *reapingSession) Advance(ctx context.Context, own, ahead driver.Entry) (*driver.Entry, error) {
-	defer s.monitor(ctx, ahead)()
-	return s.advancer.Advance(ctx, own, ahead)
 }

@@ -10,20 +10,19 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
-	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
-// detachedHolds extends and removes the detached holds of a backend.
+// detachedHolds implements the detached holds of a backend. This file finds and extends them.
 type detachedHolds struct {
 	client *Client
 	queues driver.Detacher // nil unless the client has wait queues, and supports detached holds in them
 	leases *leaseStore     // nil unless the client has access to leases that the store expires
 
-	acquiring bool // keys come from this call's own hold, which may not be detached yet
+	leaseTTL time.Duration // how long work under a lease may continue without contact to the store
 }
 
 func (c *Client) detachedHolds() detachedHolds {
-	s := detachedHolds{client: c, queues: c.store.detacher}
+	s := detachedHolds{client: c, queues: c.store.detacher, leaseTTL: defaultLeaseTTL}
 	if c.bridge != nil && s.queues != nil {
 		s.leases = c.bridge.leases
 	}
@@ -34,7 +33,31 @@ func (c *leaseCore) detachedHolds() detachedHolds {
 	if !c.leaser.detaches {
 		return detachedHolds{client: c.client}
 	}
-	return detachedHolds{client: c.client, leases: c.store}
+	return detachedHolds{client: c.client, leases: c.store, leaseTTL: c.TTL()}
+}
+
+// A storedHold makes the requests for one detached hold, which is either a queuedHold or a leasedHold. Each method makes one
+// attempt, and returns driver.ErrGone if the hold has ended.
+type storedHold interface {
+	// find returns the hold's entry. If ttl is positive, the caller intends to extend the hold by that much.
+	find(ctx context.Context, ttl time.Duration) (driver.Entry, error)
+	// write replaces the metadata of e, and makes the hold last for at least ttl. After driver.ErrConflict, e is outdated.
+	write(ctx context.Context, e driver.Entry, meta entryMeta, ttl time.Duration) error
+	remove(ctx context.Context, e driver.Entry) error
+	// removeIdle removes the hold unless work may be attached to it. It then returns errBusy.
+	removeIdle(ctx context.Context) error
+	// needsSeal reports whether e, which has the given metadata, must be sealed before its removal.
+	needsSeal(e driver.Entry, meta entryMeta) bool
+	// work returns the work that has announced itself under the hold.
+	work(ctx context.Context, e driver.Entry) ([]attachedWork, error)
+}
+
+// stored selects the implementation for a key that checkKey accepts.
+func (s detachedHolds) stored(key HoldKey) storedHold {
+	if key.queued {
+		return queuedHold{s.client, key}
+	}
+	return leasedHold{s.leases, key}
 }
 
 // checkKey rejects a key that the client could never find. It would otherwise look like a hold that has ended.
@@ -55,111 +78,102 @@ func (s detachedHolds) checkKey(key HoldKey) error {
 	return &InvalidError{Field: "key", Problem: problem}
 }
 
+// pickEntry returns the entry that key refers to. It keeps a forged key from reaching an ordinary hold, because a server gets
+// its keys from its callers.
+func pickEntry(entries []driver.Entry, key HoldKey, anyToken bool) (driver.Entry, error) {
+	i := slices.IndexFunc(entries, func(e driver.Entry) bool { return e.ID == key.id && (anyToken || firstToken(e) == key.token) })
+	if i < 0 || !key.own && !isDetachable(entries[i]) && !readEntry(entries[i]).IsDetached() {
+		return driver.Entry{}, driver.ErrGone
+	}
+	return entries[i], nil
+}
+
 func (s detachedHolds) renew(ctx context.Context, key HoldKey, d time.Duration) (DetachedHold, error) {
-	if err := s.checkKey(key); err != nil {
+	if err := cmp.Or(s.checkKey(key), checkDetachedDuration(d)); err != nil {
 		return DetachedHold{}, err
 	}
-	if err := checkDetachedDuration(d); err != nil {
-		return DetachedHold{}, err
-	}
-	return s.extend(ctx, key, d, func(*entryMeta) {})
+	return s.extend(ctx, &extension{key: key, duration: d})
 }
 
 // clockDriftDivisor determines how much longer the store keeps a detached hold, in case its clock runs faster.
 const clockDriftDivisor = 1000
 
-// extend makes the hold last for at least d. Before each attempt, it lets edit change the metadata.
-func (s detachedHolds) extend(ctx context.Context, key HoldKey, d time.Duration, edit func(*entryMeta)) (DetachedHold, error) {
-	var expires time.Time
-	found, err := s.change(ctx, key, func(ctx context.Context, e driver.Entry) error {
-		if firstToken(e) != key.token { // the hold was interrupted, even if a late request has rejoined the lease
-			// This removes an entry that has no lease, and cannot shorten one that has.
-			return cmp.Or(s.queues.Extend(ctx, e, e.Value, MinDetachedDuration, 0), driver.ErrGone)
+func withDrift(d time.Duration) time.Duration { return d + d/clockDriftDivisor }
+
+// An extension makes a hold last for at least a duration.
+type extension struct {
+	key      HoldKey
+	duration time.Duration
+	known    *driver.Entry    // if not nil, saves the first attempt a read
+	edit     func(*entryMeta) // if not nil, changes the metadata before each attempt
+
+	sent time.Time // set to the start of the last attempt, from which the duration counts
+	seal *seal     // set if the hold is sealed
+}
+
+func (s detachedHolds) extend(ctx context.Context, x *extension) (DetachedHold, error) {
+	hold, stored := DetachedHold{Key: x.key}, s.stored(x.key)
+	found, err := s.try(ctx, func(ctx context.Context) error {
+		x.sent = time.Now()
+		e, err := x.find(ctx, stored)
+		if err != nil {
+			return err
 		}
 		meta, _ := decodeMeta(e.Value) // the key proves that this package wrote it
-		expires = laterOf(meta.Expires, time.Now().Add(d).UTC().Round(0))
-		meta.TTL = "" // the client's adaptive TTL no longer applies
-		meta.Expires = expires
-		edit(&meta)
-		left := d
-		if key.queued && s.leases != nil { // after a shorter renewal by an older version, the session's TTL understates its expiry
-			left = min(max(d, time.Until(expires)), MaxDetachedDuration)
+		x.seal = meta.Seal
+		if x.seal != nil || meta.Expires.IsZero() && !x.key.own { // only its owner knows whether a waiter has been admitted
+			return driver.ErrGone
 		}
-		value, err := meta.encode()
-		switch ttl, sequence := left+left/clockDriftDivisor, uint64(expires.Unix()); {
-		case err != nil:
-			return err
-		case key.queued:
-			return s.queues.Extend(ctx, e, value, ttl, sequence)
-		default:
-			lease := driver.Lease{Name: key.name, ID: key.id, Token: key.token, Value: withRevision(value, sequence), Detached: true}
-			return s.leases.requests.Do(ctx, throttle.Normal, func() error { return s.leases.leaser.Renew(ctx, lease, ttl) })
+		meta.setExpiry(x.sent, x.duration)
+		if x.edit != nil {
+			x.edit(&meta)
 		}
+		hold.Expires = meta.Expires
+		return stored.write(ctx, e, meta, x.duration)
 	})
 	switch {
 	case err != nil:
-		return DetachedHold{}, fmt.Errorf("extend the hold of lock %q: %w", key.name, err)
+		return DetachedHold{}, fmt.Errorf("extend the hold of lock %q: %w", x.key.name, err)
+	case x.seal != nil:
+		return DetachedHold{}, x.seal.notice(x.key).lostError()
 	case !found:
-		return DetachedHold{}, &LostError{Name: key.name, Reason: LostUnknown}
+		return DetachedHold{}, &LostError{Name: x.key.name, Reason: LostUnknown}
 	}
-	return DetachedHold{Key: key, Expires: expires}, nil
+	hold.Key.own = false
+	return hold, nil
 }
 
-func (s detachedHolds) release(ctx context.Context, key HoldKey) (released bool, err error) {
-	if err := s.checkKey(key); err != nil {
-		return false, err
+func (x *extension) find(ctx context.Context, stored storedHold) (driver.Entry, error) {
+	if e := x.known; e != nil {
+		x.known = nil
+		return *e, nil
 	}
-	var attached *driver.Entry
-	released, err = s.removeUnless(ctx, key, func(ctx context.Context, e driver.Entry) (spare bool, err error) {
-		if key.queued {
-			if spare, err = s.client.isAttached(ctx, e); spare {
-				attached = &e
-			}
-		}
-		return spare, err
-	})
-	// A break lets the work stop before the next owner starts.
-	if attached == nil || s.client.Break(ctx, key.name, readEntry(*attached), "released while work was running under it") == nil {
-		return released, err
-	}
-	return s.remove(ctx, key)
+	return stored.find(ctx, x.duration)
 }
 
-// remove is release without regard for attached work.
-func (s detachedHolds) remove(ctx context.Context, key HoldKey) (removed bool, err error) {
-	return s.removeUnless(ctx, key, func(context.Context, driver.Entry) (bool, error) { return false, nil })
-}
-
-// removeUnless removes the hold's entry, unless spare returns true for it. found is false if the hold had already ended.
-func (s detachedHolds) removeUnless(ctx context.Context, key HoldKey, spare func(context.Context, driver.Entry) (bool, error)) (found bool, err error) {
-	unconfirmed := false // an earlier request may have removed the entry
-	found, err = s.change(ctx, key, func(ctx context.Context, e driver.Entry) (err error) {
-		if spared, err := spare(ctx, e); spared || err != nil {
-			return err
-		}
-		if key.queued {
-			err = s.queues.Remove(ctx, e)
-		} else {
-			lease := driver.Lease{Name: key.name, ID: key.id, Token: key.token}
-			err = s.leases.requests.Do(ctx, throttle.Release, func() error { return s.leases.leaser.Release(ctx, lease) })
-		}
-		unconfirmed = unconfirmed || err != nil && !errors.Is(err, driver.ErrGone)
-		return err
-	})
-	if err != nil {
-		return false, fmt.Errorf("release lock %q: %w", key.name, err)
-	}
-	return found || unconfirmed, nil
+// setExpiry records that a hold lasts for at least d from start.
+func (m *entryMeta) setExpiry(start time.Time, d time.Duration) {
+	m.Expires = laterOf(m.Expires, start.Add(d).UTC().Round(0))
+	m.TTL = "" // the client's adaptive TTL no longer applies
 }
 
 // change reads the hold's entry and passes it to write, until both succeed. It returns false if the hold has ended.
 func (s detachedHolds) change(ctx context.Context, key HoldKey, write func(context.Context, driver.Entry) error) (found bool, err error) {
-	err = s.retry(ctx, func(ctx context.Context) error {
-		e, err := s.find(ctx, key)
-		if e != nil {
-			err = write(ctx, *e)
+	return s.try(ctx, func(ctx context.Context) error {
+		e, err := s.stored(key).find(ctx, 0)
+		if err != nil {
+			return err
 		}
-		if found = e != nil && err == nil; errors.Is(err, driver.ErrGone) {
+		return write(ctx, e)
+	})
+}
+
+// try is like retry, but returns false instead of driver.ErrGone.
+func (s detachedHolds) try(ctx context.Context, request func(context.Context) error) (found bool, err error) {
+	err = s.retry(ctx, func(ctx context.Context) error {
+		err := request(ctx)
+		found = err == nil
+		if errors.Is(err, driver.ErrGone) {
 			return nil
 		}
 		return err
@@ -172,34 +186,22 @@ func (s detachedHolds) retry(ctx context.Context, request func(context.Context) 
 	var cause retryCause
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		attempt, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
-		err := request(attempt)
+		_, err := readUntilClosed(attempt, s.client, func(ctx context.Context) (none struct{}, _ error) { return none, request(ctx) })
 		cancel()
 		if err = cause.explain(ctx, err); err == nil || isPermanent(err) || errors.Is(err, ErrDenied) || errors.Is(err, ErrClosed) || ctx.Err() != nil {
-			return s.client.mapError(withContextError(ctx, err))
+			return withContextError(ctx, err)
 		}
 	}
 }
 
-// find returns the hold's entry, or nil. An entry whose joint lease was broken can get a new token, and still blocks the queue.
-func (s detachedHolds) find(ctx context.Context, key HoldKey) (*driver.Entry, error) {
-	// A hold is almost always first, and its queue can be long.
-	for scope := (driver.Scope{Space: driver.SpaceLock, Name: key.name, First: true, ID: key.id}); ; scope.First, scope.ID = false, "" {
-		entries, err := s.client.list(ctx, scope)
-		if err != nil {
-			return nil, err
-		}
-		if i := slices.IndexFunc(entries, func(e driver.Entry) bool {
-			return e.ID == key.id && (firstToken(e) == key.token || key.queued && s.leases != nil)
-		}); i >= 0 && s.mayChange(entries[i]) {
-			return &entries[i], nil
-		}
-		if !scope.First {
-			return nil, nil
-		}
+// list is Client.list with retries.
+func (s detachedHolds) list(ctx context.Context, scope driver.Scope) (entries []driver.Entry, err error) {
+	err = s.retry(ctx, func(ctx context.Context) (err error) {
+		entries, err = s.client.reader.List(ctx, scope)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("lock %q: %w", scope.Name, err)
 	}
-}
-
-// mayChange keeps a forged key from extending or removing an ordinary hold. A server gets its keys from its callers.
-func (s detachedHolds) mayChange(e driver.Entry) bool {
-	return s.acquiring || isDetachable(e) || readEntry(e).IsDetached()
+	return entries, nil
 }

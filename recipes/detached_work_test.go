@@ -22,8 +22,9 @@ func attach(f faultTest, c *recipes.Client, key recipes.HoldKey) *recipes.Hold {
 func TestAttachedDeadlineCountsFromTheRequest(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		key, start := acquireX(f, time.Minute, nil), time.Now()
+		require.Equal(f, start.Add(ttl*7/8), attach(f, f.other, key).Deadline(), "the session ends first")
 		f.store.Once(f, "Extend", driver.SpaceLock, slowReply)
-		require.Equal(f, start.Add(time.Hour*7/8), attach(f, f.client, key).Deadline())
+		require.Equal(f, start.Add(ttl/2*7/8), noError(f.client.AttachDetached(f.Context(), key, ttl/2)).Deadline())
 	})
 }
 

@@ -141,6 +141,14 @@ func (r *freezeRead) permits(lock freezeKey) bool {
 	return r.youngerThan(freezeValidity) && r.table.find(lock) == nil
 }
 
+// guard returns the register that r has read, or the zero Entry if the client may not read it.
+func (r *freezeRead) guard() driver.Entry {
+	if r.warned && r.stored.ID == "" {
+		return driver.Entry{}
+	}
+	return r.stored
+}
+
 // keepFreezesFresh keeps the cache valid until release is called, so that reacquiring a retained lock never waits for a
 // read.
 func (c *Client) keepFreezesFresh() (release func()) {

@@ -213,7 +213,8 @@ func (c *leaseCore) Lock(ctx context.Context, name string) (Object, error) {
 //
 // The holder is not notified. It finds out at its next renewal, within a quarter of its TTL, when its context
 // is canceled with a [*LostError] whose Reason is [LostUnknown]. Until then it keeps working, and only a
-// resource that checks the fencing token can reject that work.
+// resource that checks the fencing token can reject that work. A detached hold is removed only once the work under it has
+// stopped; see [Client.ReleaseDetached].
 //
 // Break returns nil once the backend has confirmed the removal. If the lease no longer exists, it changes
 // nothing and returns [ErrConflict]. After [ErrUnavailable] or the context's error, the lease may or may not
@@ -228,6 +229,13 @@ func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
 	}
 	if c.client.ctx.Err() != nil {
 		return ErrClosed
+	}
+	if entry.IsDetached() {
+		target := driver.Entry{Queue: driver.Queue{Space: driver.SpaceLock, Name: name}, ID: entry.ID, Token: entry.Token}
+		holds := c.detachedHolds()
+		if key := holds.keyOf(target); holds.checkKey(key) == nil {
+			return holds.breakLease(ctx, key)
+		}
 	}
 	retried := false
 	var cause retryCause

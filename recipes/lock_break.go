@@ -23,6 +23,8 @@ import (
 // ClientOptions.BreakGrace to stop (at most one eighth of its session's TTL), and removes the entry itself.
 // If the entry still exists after BreakGrace, or 5 s later on PostgreSQL and MySQL, Break removes it.
 //
+// A detached hold is removed only once the work under it has stopped; see [Client.ReleaseDetached].
+//
 // A holder that is paused or disconnected misses the notification. It finds out after its next renewal, without the
 // reason, or loses its session. Only a resource that checks the fencing token can reject its work until then. A waiter
 // that misses the notification gets its error when its predecessor leaves the wait queue.
@@ -47,7 +49,7 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 	if err != nil {
 		return fmt.Errorf("break lock %q: %w", name, err)
 	}
-	if sent != nil && readEntry(*target).IsDetached() && !c.hasAttachments(ctx, *target) { // only the history reads the notice
+	if sent != nil && readEntry(*target).IsDetached() { // beforeBreak waits for any work
 		defer sent.leave()
 	} else if sent != nil {
 		grace, cancel := context.WithTimeout(ctx, c.opts.BreakGrace+sent.session.noticeDelay())
@@ -67,7 +69,10 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 			}
 		}
 	}
-	if err := c.forceRemove(ctx, *target); err != nil {
+	if *target, err = c.detachedHolds().beforeBreak(ctx, *target, reason, sent != nil); err == nil {
+		err = c.forceRemove(ctx, *target)
+	}
+	if err != nil {
 		if errors.Is(err, ErrDenied) {
 			act := n.act()
 			act.After, act.At = "not removed: access denied", time.Now()

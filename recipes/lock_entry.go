@@ -91,6 +91,16 @@ func (s *session) pendingRemovals(q driver.Queue) (removals []chan struct{}) {
 	return removals
 }
 
+// owns reports whether s, which may be nil, keeps track of a listed entry, or may be about to.
+func (s *session) owns(e driver.Entry) bool {
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.entries[e.Queue], func(qe *queueEntry) bool { return qe.stored.ID == e.ID || qe.stored.ID == "" })
+}
+
 // awaitRemovals waits for the result of pendingRemovals, or until ctx is done.
 func awaitRemovals(ctx context.Context, removals []chan struct{}) {
 	for _, gone := range removals {

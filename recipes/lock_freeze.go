@@ -103,7 +103,7 @@ func (l *lockable) isFinishing(ctx context.Context, f Freeze) (bool, error) {
 	}
 	locks, err := l.client.coveredLocks(ctx, f)
 	return slices.ContainsFunc(locks, func(o Object) bool {
-		return o.Name != l.name && slices.ContainsFunc(o.Holders(), func(e Entry) bool { return e.Session != "" && slices.Contains(sessions, e.Session) })
+		return o.Name != l.name && slices.ContainsFunc(o.Holders(), func(e Entry) bool { return e.Session != "" && slices.Contains(sessions, e.OwnerID()) })
 	}), err
 }
 

@@ -153,10 +153,7 @@ func (h *Hold) Token() uint64 { return h.token }
 // Deadline returns the time at which the hold will be lost unless a renewal succeeds, or the end of MaxHold
 // if that is earlier. Each renewal extends the deadline. It is measured on the local monotonic clock.
 func (h *Hold) Deadline() time.Time {
-	s := h.entry.session
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	deadline := s.deadline
+	deadline := h.entry.session.currentDeadline()
 	if end := h.granted.Add(h.lock.maxHold); h.lock.maxHold > 0 && end.Before(deadline) {
 		return end
 	}
@@ -169,7 +166,8 @@ func (h *Hold) Owner() Owner { return h.lock.owner }
 // Name returns the name of the lock.
 func (h *Hold) Name() string { return h.lock.name }
 
-// SessionID returns the ID of the hold's session, in the format that the store's own tools use.
+// SessionID returns the ID of the hold's session, in the format that the store's own tools use. For a hold from
+// [Client.AttachDetached], it is the [Entry.OwnerID].
 func (h *Hold) SessionID() string { return h.entry.session.drv.ID() }
 
 // Pin returns the hold's driver-level entry. It is intended for driver authors, to implement functions such

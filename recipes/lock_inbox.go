@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,7 +29,7 @@ const (
 	noticeAsk      = "ask"
 	noticeBreak    = "break"
 	noticeProbe    = "probe"    // see lock_probe.go
-	noticeAttached = "attached" // see attachment.announce
+	noticeAttached = "attached" // see detached_announce.go
 )
 
 // A notice is the stored value of an inbox entry.
@@ -43,6 +44,7 @@ type notice struct {
 	Grace  int64  `json:"grace,omitempty"`
 	Parked bool   `json:"parked,omitempty"` // the target entry is a waitRecord
 	Target string `json:"target,omitempty"` // the role and the owner of the target entry, for the audit log
+	TTL    int64  `json:"ttl_ms,omitempty"` // of the session that an announcement ends with
 
 	generation int // the inbox generation in which the notice was last seen
 }
@@ -129,7 +131,7 @@ func (s *session) handleInboxEvent(ev driver.Event) {
 
 // applyNotice acts on n if it targets one of the session's entries.
 func (s *session) applyNotice(n notice) {
-	if n.Kind == noticeProbe {
+	if n.Kind == noticeProbe && s.queues != nil { // an attachment only reads the inbox of another session
 		s.answerProbe(n.Lock)
 		return
 	}
@@ -159,7 +161,7 @@ func (s *session) applyNotice(n notice) {
 	case hold == nil:
 		qe.lock.local.releaseIfRetained(qe)
 	case n.Kind == noticeBreak:
-		hold.lose(n.lostError(), min(n.grace(), s.margin()))
+		hold.lose(n.lostError(), min(n.grace(), s.margin(), cmp.Or(s.parent, s).margin()))
 	}
 }
 

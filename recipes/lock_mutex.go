@@ -130,7 +130,7 @@ type lockConfig struct {
 
 	// For a hold that will be detached; see makeDetachable.
 	mark, holdID string
-	privateSlot  *sessionSlot // nil for the client's slot
+	sessions     *sessionSlot // nil for the client's slot
 }
 
 // newTemplate returns the metadata template for the lock's entries.

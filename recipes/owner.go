@@ -100,6 +100,9 @@ type entryMeta struct {
 	Duration int64     `json:"duration_ms,omitempty"` // with which a detached hold was acquired
 	HoldID   string    `json:"hold_id,omitempty"`     // see DetachedOptions.ID
 
+	Seal *seal            `json:"seal,omitempty"` // set for a detached hold that is about to be removed
+	Work map[string]int64 `json:"work,omitempty"` // the TTL in milliseconds of each leaseAnnouncement
+
 	Build    uint64     `json:"build,omitempty"`    // see MutexOptions.Build
 	Declined withdrawal `json:"declined,omitempty"` // like Withdrawn, for the reasons that older versions don't know
 
@@ -113,9 +116,12 @@ type entryMeta struct {
 	Published json.RawMessage `json:"published,omitempty"` // see Hold.Publish
 }
 
-// entryVersion declares what the owner of an entry supports. From 2 on, it honors freezes and the pauses of jobs, and
-// answers probes. Earlier versions store none.
-const entryVersion = 2
+// The version of an entry declares what its owner supports. The earliest releases store none.
+const (
+	versionWithFreezes = 2 // it honors freezes and the pauses of jobs, and answers probes
+	versionWithReaping = 3 // as a waiter, it makes sure that every detached hold ahead of it expires
+	entryVersion       = versionWithReaping
+)
 
 // encode returns the stored form of m, preserving the exact bytes of the published value.
 func (m entryMeta) encode() ([]byte, error) {

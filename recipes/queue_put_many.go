@@ -74,7 +74,7 @@ func (e *PutItemError) Unwrap() error { return e.Err }
 // With a [driver.BatchCreator], one commit adds up to 500 items, and concurrent producers can each exceed MaxItems by
 // that many. With other drivers, and with PutOptions.Replace, each item costs as much as a Put.
 func (q *Queue[T]) PutMany(ctx context.Context, items []PutItem[T]) ([]PutOutcome, error) {
-	p := &bulkPut[T]{queue: q, items: items, creator: q.client.store.creator}
+	p := &bulkPut[T]{queue: q, items: items, creator: q.client.store.batcher}
 	err := p.prepare()
 	for err == nil && p.next < len(items) {
 		if err = cmp.Or(context.Cause(q.client.ctx), ctx.Err()); err == nil {

@@ -23,6 +23,7 @@ type session struct {
 	client          *Client
 	drv             sessionDriver
 	renewalInterval time.Duration // at the first TTL; see interval
+	parent          *session      // the session with which an attachment's session also ends; otherwise nil
 
 	// See session_ttl.go.
 	variable     driver.VariableSession // nil unless the TTL is adaptive and can change with each renewal
@@ -321,7 +322,7 @@ func (s *session) closeInStore() {
 	if s.slot != nil {
 		open = s.slot.ctx
 	}
-	if s.reason() == LostExpired {
+	if s.loss().Reason == LostExpired {
 		retry.Sleep(open, s.margin())
 	}
 	var err error
@@ -346,10 +347,24 @@ func (s *session) ended() bool {
 	return s.lost != nil
 }
 
-func (s *session) reason() Reason {
+// loss returns why the session has ended, or nil.
+func (s *session) loss() *LostError {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.lost.Reason
+	return s.lost
+}
+
+// currentDeadline returns the earlier of the deadlines of the session and its parent.
+func (s *session) currentDeadline() time.Time {
+	s.mu.Lock()
+	deadline := s.deadline
+	s.mu.Unlock()
+	if s.parent != nil {
+		if other := s.parent.currentDeadline(); other.Before(deadline) {
+			return other
+		}
+	}
+	return deadline
 }
 
 // lossError returns the error that the end of the session causes for the named lock, or nil if the session is alive.

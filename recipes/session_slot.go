@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -47,12 +48,7 @@ func (c *Client) newPrivateSlot() (_ *sessionSlot, closeSlot func()) {
 }
 
 // slot returns the slot whose sessions own the lock's entries.
-func (l *lockable) slot() *sessionSlot {
-	if l.privateSlot != nil {
-		return l.privateSlot
-	}
-	return l.client.sessions
-}
+func (l *lockable) slot() *sessionSlot { return cmp.Or(l.sessions, l.client.sessions) }
 
 // live returns the live session, or nil if there is none.
 func (slot *sessionSlot) live() *session {

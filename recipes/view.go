@@ -127,7 +127,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (Object, error) {
 	if err := validateName(name); err != nil {
 		return Object{}, err
 	}
-	entries, err := c.list(ctx, driver.Scope{Space: driver.SpaceLock, Name: name})
+	entries, err := c.listSpace(ctx, Filter{Name: name}, space{name: driver.SpaceLock})
 	if err != nil {
 		return Object{}, fmt.Errorf("inspect lock %q: %w", name, err)
 	}

@@ -45,6 +45,15 @@ func (e Entry) Expires() time.Time {
 // requests nor probes.
 func (e Entry) IsDetached() bool { return e.deployment().expires != 0 }
 
+// OwnerID returns the ID that stands for the entry in [WithEnclosingSessions]. That is its Session, except for a detached hold
+// on ZooKeeper, whose session can have created the holds of many owners.
+func (e Entry) OwnerID() string {
+	if e.sharesSession {
+		return e.ID
+	}
+	return e.Session
+}
+
 // HoldID returns the DetachedOptions.ID of a holder or waiter, or "". Treat it as untrusted.
 func (e Entry) HoldID() string { return e.deployment().holdID }
 

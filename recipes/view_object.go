@@ -95,17 +95,18 @@ type Entry struct {
 	Shared bool
 
 	// The flags are adjacent to Shared, which keeps an Entry in a smaller size class.
-	current     bool        // the entry has entryVersion or later
-	withdrawn   withdrawal  // see lock_withdraw.go
-	exactFreeze bool        // see MutexOptions.ExactFreezeOnly
-	pausable    bool        // the entry belongs to a worker that honors pauses
-	plain       bool        // see driver.Entry.Plain
-	pending     bool        // see driver.Entry.Pending
-	acquired    time.Time   // see acquiredTime
-	deploy      *deployment // nil for most entries
-	frozen      *Freeze     // set for a parked waiter; see lock_park.go
-	admission   admission   // set only for semaphores
-	*source                 // set only if a recipe needs it, to save memory
+	current       bool        // the entry has versionWithFreezes or later
+	withdrawn     withdrawal  // see lock_withdraw.go
+	exactFreeze   bool        // see MutexOptions.ExactFreezeOnly
+	pausable      bool        // the entry belongs to a worker that honors pauses
+	plain         bool        // see driver.Entry.Plain
+	pending       bool        // see driver.Entry.Pending
+	sharesSession bool        // see driver.Entry.SharesSession
+	acquired      time.Time   // see acquiredTime
+	deploy        *deployment // nil for most entries
+	frozen        *Freeze     // set for a parked waiter; see lock_park.go
+	admission     admission   // set only for semaphores
+	*source                   // set only if a recipe needs it, to save memory
 }
 
 // admission holds the fields of permitInfo that Entry does not export.
@@ -119,7 +120,7 @@ type source struct{ stored driver.Entry }
 
 // readEntry decodes a driver entry.
 func readEntry(e driver.Entry) Entry {
-	entry := Entry{ID: e.ID, Session: e.Session, Since: e.Created, Token: firstToken(e), plain: e.Plain, pending: e.Pending}
+	entry := Entry{ID: e.ID, Session: e.Session, Since: e.Created, Token: firstToken(e), plain: e.Plain, pending: e.Pending, sharesSession: e.SharesSession}
 	meta, ok := decodeMeta(e.Value)
 	entry.acquired = acquiredTime(e, meta)
 	if ok {
@@ -130,7 +131,7 @@ func readEntry(e driver.Entry) Entry {
 		entry.Shared, entry.Published = meta.Mode == modeShared || meta.Upgrading, compactJSON(meta.Published)
 		entry.exactFreeze = meta.ExactFreeze
 		entry.Permits, entry.admission = meta.Permits, admission{meta.Limit, meta.Granted}
-		entry.pausable, entry.current, entry.withdrawn = meta.Mode == modePausable, meta.Version >= entryVersion, meta.withdrawal()
+		entry.pausable, entry.current, entry.withdrawn = meta.Mode == modePausable, meta.Version >= versionWithFreezes, meta.withdrawal()
 		entry.deploy = newDeployment(meta)
 		if meta.TTL != "" {
 			ttl, _ := time.ParseDuration(meta.TTL) // 0 if another program has damaged it

@@ -13,11 +13,11 @@ import (
 // summaryReportDelay is the minimum time between two reports of a summarized queue, whose claims can change constantly.
 const summaryReportDelay = 250 * time.Millisecond
 
-// readerFor returns the reader that honors filter.SummarizeAbove in scope.
+// readerFor returns the reader for a view, which honors filter.SummarizeAbove in scope.
 func (c *Client) readerFor(filter Filter, scope driver.Scope) storeReader {
 	hasItems := scope.Space == "" || scope.Space == driver.SpaceItem
 	if filter.SummarizeAbove == 0 || !hasItems || c.store == nil || c.store.inspector == nil {
-		return c.reader
+		return c.viewReader()
 	}
 	reader := summaryReader{c.reader, c.store.inspector, filter.SummarizeAbove}
 	if c.bridge != nil {

@@ -250,6 +250,7 @@ func entryOf(q driver.Queue, name string, n wire.Node) driver.Entry {
 		entry.Session = formatSessionID(n.Stat.EphemeralOwner)
 	} else {
 		entry.Session = detachableSession(name)
+		entry.SharesSession = entry.Session != ""
 	}
 	return entry
 }

@@ -208,6 +208,7 @@ const (
 	SpaceFreeze     = "freeze"      // a register that stores all freezes
 	SpaceHoldTime   = "hold-time"   // registers that store recent hold times
 	SpaceBuild      = "build"       // registers that store the highest build number that each lock has admitted
+	SpaceCanceled   = "canceled"    // a register that stores the recently canceled IDs of detached holds
 	SpaceJobControl = "job-control" // registers that store a job's pause and its request for a manual run
 
 	SpaceInbox = "inbox" // requests to a session, named by the session's ID
@@ -315,6 +316,9 @@ type Entry struct {
 
 	// Plain marks a plain lease, which package recipes presents ahead of a [LeaseJoiner]'s queue. Drivers never set it.
 	Plain bool
+
+	// SharesSession marks a detachable entry of an [EntryDetacher]. The other entries of its session may have other owners.
+	SharesSession bool
 
 	// Session is the ID of the session that owns the entry. It is empty if there is none or it is unknown.
 	Session string

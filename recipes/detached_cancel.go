@@ -1,0 +1,130 @@
+package recipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/oneline"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// CancelDetached undoes every call that passed the given DetachedOptions.ID for one of the named locks. It releases
+// their hold, and evicts those that still wait, as [Client.Break] does. Use it in a cleanup step, which needs no key.
+//
+// It returns the names of the locks that it released, and the number of waiters that it evicted. It is idempotent,
+// and retries and fails as [Client.ReleaseDetached] does. A waiter that is paused or disconnected fails with
+// [LostBroken] once it recovers, even if its session has expired by then. A later call with the ID is not affected.
+func (c *Client) CancelDetached(ctx context.Context, id string, names ...string) (released []string, evicted int, err error) {
+	return c.detachedHolds().cancel(ctx, id, names)
+}
+
+// CancelDetached is like [Client.CancelDetached], but cannot evict waiters, because a lease store does not record them.
+func (c *leaseCore) CancelDetached(ctx context.Context, id string, names ...string) (released []string, evicted int, err error) {
+	return c.detachedHolds().cancel(ctx, id, names)
+}
+
+func (s detachedHolds) cancel(ctx context.Context, id string, names []string) (released []string, evicted int, err error) {
+	if err := s.checkLookup(id, names); err != nil {
+		return nil, 0, err
+	}
+	waiters := map[string]bool{} // by session, because the waiter of a pool has several entries
+	for backoff, first := (retry.Backoff{}), true; ; first = false {
+		holds, others, err := s.collect(ctx, id, names)
+		if first && err == nil && (len(holds) == 0 || len(others) > 0) { // an unlisted waiter may have lost its session
+			s.recordCancellation(ctx, id, names, len(others) > 0)
+		}
+		switch {
+		case err != nil, len(holds)+len(others) == 0:
+			return released, len(waiters), err
+		case len(others) == 0: // only now, because a waiter would get the lock
+			ok, err := s.release(ctx, holds[0].Key)
+			if err != nil {
+				return released, len(waiters), err
+			}
+			if ok {
+				released = append(released, holds[0].Key.name)
+			}
+			continue
+		}
+		if err := s.evict(ctx, id, others); err != nil && !Retryable(err) {
+			return released, len(waiters), err
+		}
+		for _, e := range others {
+			waiters[e.Session] = true
+		}
+		if retry.Sleep(ctx, backoff.Next()) != nil {
+			return released, len(waiters), fmt.Errorf("evict the waiter of lock %q: %w", others[0].Queue.Name, mapError(ctx.Err()))
+		}
+	}
+}
+
+// collect returns the detached holds with the given ID, and the other entries that have it.
+func (s detachedHolds) collect(ctx context.Context, id string, names []string) (holds []DetachedHold, others []driver.Entry, err error) {
+	for _, name := range names {
+		scopes := waiterScopes(name)
+		if scopes = append(scopes, scopes[0]); s.queues == nil { // a waiter can move from either place to the other
+			scopes = scopes[:1]
+		}
+		for _, scope := range scopes {
+			entries, err := s.list(ctx, scope)
+			if err != nil {
+				return nil, nil, err
+			}
+			for _, e := range entries {
+				if hold, ok := s.holdWithID(e, id); ok {
+					holds = append(holds, hold)
+				} else if readEntry(e).HoldID() == id && !slices.ContainsFunc(others, func(o driver.Entry) bool { return o.ID == e.ID }) {
+					others = append(others, e)
+				}
+			}
+		}
+	}
+	return holds, others, nil
+}
+
+// evict breaks entries concurrently, because a dead owner delays each break. A lease client only waits, because all that it
+// can see is a hold that is about to be detached or to expire.
+func (s detachedHolds) evict(ctx context.Context, id string, entries []driver.Entry) error {
+	if s.queues == nil {
+		return nil
+	}
+	// One notice ends a waiter's whole wait. Its other entries need no audit entry of their own.
+	bySession := map[string][]driver.Entry{}
+	for _, e := range entries {
+		bySession[e.Session] = append(bySession[e.Session], e)
+	}
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	var result error
+	for _, entries := range bySession {
+		wg.Go(func() {
+			err := s.evictWaiter(ctx, id, entries)
+			mu.Lock()
+			defer mu.Unlock()
+			result = oneline.Join(result, err)
+		})
+	}
+	wg.Wait()
+	return result
+}
+
+func (s detachedHolds) evictWaiter(ctx context.Context, id string, entries []driver.Entry) error {
+	first := readEntry(entries[0])
+	if w, _ := readWaitRecord(entries[0]); entries[0].Queue.Space == driver.SpaceWait {
+		first.frozen = w.Frozen
+	}
+	err := s.client.Break(ctx, entries[0].Queue.Name, first, cancellationReason(id))
+	if errors.Is(err, ErrConflict) { // the waiter has moved on
+		return nil
+	}
+	for _, e := range entries[1:] {
+		if err == nil {
+			err = s.client.forceRemove(ctx, e)
+		}
+	}
+	return err
+}
