@@ -47,7 +47,7 @@ func (r *Runner) CheckNested(ctx context.Context, names []string, shares bool) e
 			switch {
 			case r.isWithin(name, e) && !bothShare:
 				return cmdutil.UsageErrorf("lock %q is held by the hold in --within (%s); waiting for it would deadlock", name, e.Owner)
-			case e.IsDetached() && slices.Contains(r.enclosingSessions(), e.Session):
+			case e.IsDetached() && slices.Contains(r.enclosingSessions(), e.OwnerID()):
 				return cmdutil.UsageErrorf("the enclosing lockctl runs under the hold of lock %q; waiting for it would deadlock", name)
 			case certain && !bothShare && sameSession(e.Owner.PID):
 				return cmdutil.UsageErrorf("lock %q is held by the enclosing lockctl (%s); waiting for it would deadlock", name, e.Owner)
@@ -67,7 +67,7 @@ func (r *Runner) isWithin(name string, holder recipes.Entry) bool {
 		if key, err := recipes.ParseHoldKey(value); err == nil {
 			return key.Name() == name && holder.IsDetached() && holder.Token != 0 && key.Token() == holder.Token
 		}
-		return holder.Session != "" && strings.TrimSpace(value) == holder.Session
+		return holder.Session != "" && strings.TrimSpace(value) == holder.OwnerID()
 	})
 }
 
@@ -111,7 +111,7 @@ func (r *Runner) resolveWithin(ctx context.Context, value string) []string {
 	defer cancel()
 	lock, err := r.Conn.Client.Inspect(ctx, key.Name())
 	if err == nil && lock.Holding > 0 && lock.Entries[0].Token == key.Token() {
-		return []string{lock.Entries[0].Session}
+		return []string{lock.Entries[0].OwnerID()}
 	}
 	r.Env.Logf("warning: ignoring --within for lock %q: %v", key.Name(), cmp.Or(err, errors.New("the hold has ended")))
 	return nil

@@ -171,6 +171,7 @@ func describeBreak(r *Request) string {
 	const waiter = "A selected waiter is removed from the wait queue, or loses the lock if it has acquired it by then."
 	if r.Object.Holding > 0 && r.Object.Entries[0].IsDetached() {
 		return "The hold is detached, so breaking it does not stop the work that it protects, unless that runs under lockctl hold. " +
+			"Such a command is stopped first, which takes its TTL if it is unreachable. " +
 			"Other work finds out only when it next renews the hold. " +
 			waiter + unchanged
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/operate"
 )
 
@@ -74,7 +75,7 @@ func (rn *Runner) Do(write func(ctx context.Context) error) error {
 	rn.running.Add(1)
 	rn.mu.Unlock()
 	defer rn.running.Done()
-	ctx, cancel := context.WithTimeout(rn.ctx, Timeout)
+	ctx, cancel := detach.WithTimeout(rn.ctx, Timeout, nil)
 	defer cancel()
 	return write(ctx)
 }

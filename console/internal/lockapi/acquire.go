@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/input/weblink"
 	"github.com/lockctl/lockctl/recipes"
@@ -102,17 +103,14 @@ func (h *Handler) acquire(c *call) (any, error) {
 		return nil, err
 	}
 	var hold recipes.DetachedHold
-	if r.wait == 0 {
-		hold, err = r.try(c.r.Context(), client)
+	var sent time.Time
+	if ctx := detach.WithSent(c.r.Context(), &sent); r.wait == 0 {
+		hold, err = r.try(ctx, client)
 	} else {
-		hold, err = h.await(c, client, r)
+		hold, err = h.await(ctx, c, client, r)
 	}
-	var credit time.Duration
-	if err == nil {
-		credit, err = r.creditWait(c, client, hold.Key)
-	}
-	if err == nil {
-		return newHoldResponse(c, hold, credit+r.ttl), nil
+	if err = cmp.Or(err, c.r.Context().Err()); err == nil {
+		return newHoldResponse(c, hold, r.credit(sent.Sub(c.received))+r.ttl), nil
 	}
 	if hold.Key != (recipes.HoldKey{}) && r.options.ID == "" { // with an ID, a retry may already have the hold
 		if _, err := releaseHold(c, client, hold.Key); err != nil {
@@ -122,17 +120,12 @@ func (h *Handler) acquire(c *call) (any, error) {
 	return nil, r.explain(err)
 }
 
-// creditWait returns how much of the time since the request arrived does not count against the TTL. The grant came at an
-// unknown point of that time, so after a noticeable wait, it renews the hold. It fails if the caller has disconnected.
-func (r acquireRequest) creditWait(c *call, client *recipes.Client, key recipes.HoldKey) (time.Duration, error) {
-	waited := time.Since(c.received)
+// credit returns how much of the time before the grant does not count against the TTL.
+func (r acquireRequest) credit(waited time.Duration) time.Duration {
 	if waited < r.ttl/negligibleDivisor {
-		return 0, c.r.Context().Err()
+		return 0
 	}
-	ctx, cancel := context.WithTimeout(c.r.Context(), requestTimeout)
-	defer cancel()
-	_, err := client.RenewDetached(ctx, key, r.ttl)
-	return waited - waited/driftDivisor, cmp.Or(err, c.r.Context().Err())
+	return waited - waited/driftDivisor
 }
 
 func (r acquireRequest) try(ctx context.Context, client *recipes.Client) (recipes.DetachedHold, error) {
@@ -144,14 +137,14 @@ func (r acquireRequest) try(ctx context.Context, client *recipes.Client) (recipe
 
 // await waits for the lock until the time is up, the caller disconnects or loses its permission, or the server stops.
 // An error can come with a hold.
-func (h *Handler) await(c *call, client *recipes.Client, r acquireRequest) (recipes.DetachedHold, error) {
+func (h *Handler) await(ctx context.Context, c *call, client *recipes.Client, r acquireRequest) (recipes.DetachedHold, error) {
 	if !h.waiters.add(c.caller.Name) {
 		return recipes.DetachedHold{}, &Problem{Status: http.StatusTooManyRequests, Code: TooManyWaiters, Detail: fmt.Sprintf(
 			"This caller already has %d requests waiting on this server. Retry when some have ended.", maxWaiters)}
 	}
 	defer h.waiters.remove(c.caller.Name)
 	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Time{}) // HTTP/2 would reset the stream at the server's WriteTimeout
-	allowed, abort := context.WithCancelCause(c.r.Context())
+	allowed, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	defer context.AfterFunc(h.stopping, func() { abort(errStopping) })()
 	defer lifetime.Repeat(allowed, recheckInterval, func(context.Context) (time.Duration, bool) {
@@ -181,8 +174,12 @@ func (r acquireRequest) explain(err error) error {
 	}
 	// Any other loss is that of the server's session, and the caller should retry.
 	if lost, ok := errors.AsType[*recipes.LostError](err); ok && lost.Reason == recipes.LostBroken && lost.Why != "" {
+		by := ""
+		if lost.By != (recipes.Owner{}) {
+			by = " by " + lost.By.String()
+		}
 		return &Problem{Status: http.StatusGone, Code: Lost, Detail: fmt.Sprintf(
-			"The wait for lock %q was ended by %s: %s.", r.name, lost.By, human.Clip(lost.Why, maxText))}
+			"The wait for lock %q was ended%s: %s.", r.name, by, human.Clip(lost.Why, maxText))}
 	}
 	return err
 }

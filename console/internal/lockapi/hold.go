@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -101,7 +102,7 @@ func (h *Handler) release(c *call) (any, error) {
 
 // releaseHold releases a hold even if the caller disconnects.
 func releaseHold(c *call, client *recipes.Client, key recipes.HoldKey) (released bool, err error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.r.Context()), requestTimeout)
+	ctx, cancel := detach.WithTimeout(context.WithoutCancel(c.r.Context()), requestTimeout, nil)
 	defer cancel()
 	return client.ReleaseDetached(ctx, key)
 }

@@ -80,6 +80,11 @@ func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error
 	waiting, stop := interrupt.OnSignal(ctx, r.Signals)
 	var hold recipes.DetachedHold
 	err = awaitLocks(waiting, r, o, func(ctx context.Context) (_ string, err error) {
+		if hold.Key != (recipes.HoldKey{}) { // this attempt would wait behind the hold that the last one may have left
+			if _, err := r.Conn.Client.ReleaseDetached(ctx, hold.Key); err != nil {
+				return "", err
+			}
+		}
 		hold, err = r.Conn.Client.AcquireAnyDetached(ctx, o.Names, o.duration, &recipes.DetachedOptions{
 			Try: o.Try, OverrideFreeze: o.OverrideFreeze, Build: o.Build, Rollback: o.Rollback, ID: o.ref.id, Backend: r.Conn.Backend.ID(),
 		})

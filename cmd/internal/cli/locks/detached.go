@@ -61,6 +61,9 @@ func NewReleaseCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Release the hold that "lockctl acquire" returned. If that hold has already ended, change nothing,
 print a notice and exit with code 0. Another holder of the same lock is never affected.
 
+A command that runs under the hold with "lockctl hold" is stopped first. If it is unreachable,
+release waits until its session has expired, which takes about its TTL.
+
 With --id, no key is needed, and an acquire with that ID that is still waiting is evicted too.
 
 Exits with code 64 if the key was acquired with another backend URL, and its hold is not found.`,

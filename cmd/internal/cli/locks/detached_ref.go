@@ -14,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/cmdline"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/explain"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -104,7 +105,7 @@ func (r holdRef) configure(o *backend.Options) {
 // connect calls run with a connection that can find the hold.
 func (r holdRef) connect(ctx context.Context, env *cmdutil.Env, run func(context.Context, *backend.Conn) error) (err error) {
 	policy := func(ctx context.Context, _ *backend.Conn) (context.Context, func()) {
-		return context.WithTimeout(ctx, refTimeout)
+		return detach.WithTimeout(ctx, refTimeout, func(message string) { env.Logf("%s", message) })
 	}
 	var options backend.Options
 	r.configure(&options)

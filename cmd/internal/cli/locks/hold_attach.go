@@ -42,7 +42,7 @@ func (o *holdOptions) withKeyName(args []string, dash int) ([]string, int, error
 
 // acquisitionFlags are the flags of hold that would have no effect on an existing hold.
 var acquisitionFlags = []string{
-	"try", "timeout", "build", "rollback", "override-freeze", "ttl", "label", "link", "within", "shared", "at-most", "limit", "permits",
+	"try", "timeout", "build", "rollback", "override-freeze", "label", "link", "within", "shared", "at-most", "limit", "permits",
 	"min-hold", "max-hold", "path", "release-when-asked", "fail-on-deadlock",
 }
 

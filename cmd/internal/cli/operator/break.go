@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/explain"
 	"github.com/lockctl/lockctl/cmd/internal/history"
 	"github.com/lockctl/lockctl/cmd/internal/output"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/internal/text/termtext"
@@ -93,7 +94,7 @@ func runBreak(ctx context.Context, env *cmdutil.Env, name, reason, id string, ye
 	if err := confirm(ctx, env, lock, c.Backend.Context, yes); err != nil {
 		return err
 	}
-	breakCtx, cancel := context.WithTimeout(ctx, c.BreakTimeout())
+	breakCtx, cancel := detach.WithTimeout(ctx, c.BreakTimeout(), func(message string) { env.Logf("%s", message) })
 	defer cancel()
 	if !isHolder(lock, entry) { // the waiter may have acquired the lock during the prompt
 		current, err := c.Client.Inspect(breakCtx, name)
