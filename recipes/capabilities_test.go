@@ -27,6 +27,7 @@ type (
 		driver.Counter
 		driver.Detacher
 		detach.Creator
+		detach.Finder
 		dispatch.Enqueuer
 		driver.Expirer
 		driver.Journal

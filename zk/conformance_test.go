@@ -21,7 +21,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func startSingleServer(t testing.TB) recipetest.Server { return newHarness(t, 1) }
 
-var limits = recipetest.Limits{CycleCommits: 2, CycleReads: 1, WakeReads: 1, TurnReads: 4, ViewWatches: 1, ItemCommits: 2, Endings: true}
+var limits = recipetest.Limits{
+	CycleCommits: 2, CycleReads: 1, WakeReads: 1, TurnReads: 4, ViewWatches: 1, ItemCommits: 2, Endings: true,
+	Detached: &recipetest.DetachedLimits{
+		Acquire: recipetest.Cost{Commits: 2, Reads: 2}, Renew: recipetest.Cost{Commits: 1, Reads: 1},
+		Release: recipetest.Cost{Commits: 1, Reads: 2}, Handoff: recipetest.Cost{Commits: 2, Reads: 6},
+	},
+}
 
 func TestConformance(t *testing.T) {
 	t.Parallel()

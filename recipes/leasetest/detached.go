@@ -33,3 +33,13 @@ func testDetachedLostReplies(t *testing.T, env *testEnv) {
 func testDetachedIDs(t *testing.T, env *testEnv) {
 	detachtest.IDs(t, env.prefix, func() detachtest.Client { return env.detachingClient(t, Options{}) })
 }
+
+func testDetachedStopsWork(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
+	link := env.link(t)
+	worker, ok := env.client(t, Options{Link: link, TTL: detachtest.TTL}).(interface{ attacher() detachtest.AttachFunc })
+	if !ok {
+		t.Skip("the client lacks the methods for detached holds")
+	}
+	detachtest.StopsWork(t, env.prefix+"deploy", env.detachingClient(t, Options{}), worker.attacher(), link.StallBoth)
+}

@@ -93,12 +93,12 @@ func token(h Hold) (uint64, bool) {
 
 // Fenced adapts a client with fencing tokens to the [Client] interface.
 func Fenced(c *recipes.LeaseClient) Client {
-	return client[*recipes.Hold, *recipes.LeaseMutex]{c, c.Mutex}
+	return client[*recipes.Hold, *recipes.LeaseMutex]{c, c.Mutex, detachtest.Attacher(c.AttachDetached)}
 }
 
 // Unfenced adapts a client without fencing tokens to the [Client] interface.
 func Unfenced(c *recipes.UnfencedClient) Client {
-	return client[*recipes.UnfencedHold, *recipes.UnfencedMutex]{c, c.Mutex}
+	return client[*recipes.UnfencedHold, *recipes.UnfencedMutex]{c, c.Mutex, detachtest.Attacher(c.AttachDetached)}
 }
 
 // commonClient has the methods that fenced and unfenced clients share.
@@ -121,8 +121,11 @@ type locker[H Hold] interface {
 
 type client[H Hold, M locker[H]] struct {
 	commonClient
-	mutex func(name string, opts *recipes.LeaseMutexOptions) (M, error)
+	mutex  func(name string, opts *recipes.LeaseMutexOptions) (M, error)
+	attach detachtest.AttachFunc
 }
+
+func (c client[H, M]) attacher() detachtest.AttachFunc { return c.attach }
 
 func (c client[H, M]) Mutex(name string, opts *recipes.LeaseMutexOptions) (Mutex, error) {
 	m, err := c.mutex(name, opts)

@@ -52,6 +52,7 @@ var sharedTests = []testCase{
 	{"DetachedIDs", testDetachedIDs},
 	{"DetachedExpiry", testDetachedExpiry},
 	{"DetachedLostReplies", testDetachedLostReplies},
+	{"DetachedStopsWork", testDetachedStopsWork},
 	{"RenewalKeeps", testRenewalKeeps},
 	{"OwnLoad", testOwnLoad},
 	{"BrokenIsNotRenewed", testBroken},

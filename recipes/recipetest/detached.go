@@ -131,3 +131,86 @@ func testDetachedAttach(t *testing.T, env *testEnv) {
 	require.Error(t, h.Context().Err(), "the work must stop before the lock is free")
 	require.ErrorIs(t, h.Unlock(testContext(t)), recipes.ErrLost)
 }
+
+func testDetachedStopsWork(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
+	link := env.server.Link(t)
+	worker := env.client(t, Options{Link: link, TTL: detachtest.TTL})
+	detachtest.StopsWork(t, "deploy", env.client(t, Options{}), detachtest.Attacher(worker.AttachDetached), link.StallBoth)
+}
+
+// testDetachedOwners checks that work under one hold gains nothing from the other holds that the same server has acquired.
+func testDetachedOwners(t *testing.T, env *testEnv) {
+	server, step := env.client(t, Options{}), env.client(t, Options{})
+	within := func(name string) context.Context {
+		work, err := step.AttachDetached(testContext(t), detachtest.First(t, server, name).Key, 0)
+		require.NoError(t, err)
+		require.Equal(t, env.entry(t, step, name, 0).OwnerID(), work.SessionID())
+		return recipes.WithEnclosingSessions(testContext(t), work.SessionID())
+	}
+	inProd, inTest := within("prod/a"), within("test/a")
+	lock(t, mutex(t, server, "prod/c"))
+
+	ctx, cancel := context.WithCancel(inTest)
+	waiter := lockAsync(ctx, mutex(t, step, "prod/a"))
+	waitForNested(t, step, 1)
+	require.Empty(t, deadlocks(t, step), "another owner holds prod/a")
+	cancel()
+	waiter.Wait(t)
+
+	freeze(t, step, "prod/*", &recipes.FreezeOptions{Reason: "incident"})
+	_, err := mutex(t, step, "prod/b").TryLock(inTest)
+	requireFrozen(t, err, "incident")
+	_, err = step.AcquireDetached(inTest, "prod/b", time.Hour, &recipes.DetachedOptions{Try: true})
+	requireFrozen(t, err, "incident")
+	_, err = step.AcquireDetached(inProd, "prod/b", time.Hour, &recipes.DetachedOptions{Try: true})
+	require.NoError(t, err, "work that the freeze covers may finish")
+}
+
+// testDetachedCancelUnlisted cancels the ID of a waiter that does not know yet that its session has expired.
+func testDetachedCancelUnlisted(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	a, b := env.client(t, Options{}), env.client(t, Options{Link: link, TTL: detachtest.TTL})
+	detachtest.First(t, a, "deploy")
+	waiter := detachtest.AcquireAs(t, b, "run-1", "deploy")
+	env.waitForEntries(t, a, "deploy", 2)
+	link.StallBoth()
+	env.server.Expire(t, env.entry(t, a, "deploy", 1).Session)
+	_, _, err := a.CancelDetached(testContext(t), "run-1", "deploy")
+	require.NoError(t, err)
+	link.Resume()
+	locktest.RequireLost(t, waiter.Wait(t).Err, recipes.LostBroken)
+}
+
+// testDetachedStalledTwin stops a call between its grant and its first extension, while its session stays alive.
+func testDetachedStalledTwin(t *testing.T, env *testEnv) {
+	if env.limits.Detached == nil {
+		t.Skip("the retry waits for the session to expire")
+	}
+	tier.RealTime(t)
+	a := env.client(t, Options{})
+	for _, try := range []bool{false, true} {
+		stalled, resume := make(chan struct{}), make(chan struct{})
+		b := env.client(t, Options{Trace: &recipes.Trace{Granted: func(ctx context.Context, _ recipes.HoldInfo) context.Context {
+			close(stalled)
+			select {
+			case <-resume:
+			case <-t.Context().Done():
+			}
+			return ctx
+		}}})
+		blocker := lock(t, mutex(t, a, "deploy"))
+		first := detachtest.AcquireAs(t, b, "run-1", "deploy")
+		env.waitForEntries(t, a, "deploy", 2)
+		unlock(t, blocker)
+		await(t, stalled, "the grant")
+
+		hold, err := a.AcquireDetached(testContext(t), "deploy", time.Hour, &recipes.DetachedOptions{ID: "run-1", Try: try})
+		require.NoError(t, err)
+		close(resume)
+		require.ErrorIs(t, first.Wait(t).Err, recipes.ErrLost)
+		released, err := a.ReleaseDetached(testContext(t), hold.Key)
+		require.NoError(t, err)
+		require.True(t, released)
+	}
+}

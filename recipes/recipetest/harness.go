@@ -109,6 +109,8 @@ type Limits struct {
 	ViewWatches  int // watches for an unfiltered Client.Watch; 0 if it grows with the number of objects
 	ItemCommits  int // commits for a Take and Ack from a backlog; 0 if the session is not a driver.Claimer
 
+	// Detached has the costs of detached holds. They are not checked if it is nil.
+	Detached *DetachedLimits
 	// PollInterval is the shortest average time between the polls of an idle waiter or watch. It is 0 if the driver never
 	// polls. A store whose driver polls does not select which waiter to wake, so Cost.Events may be 0.
 	PollInterval time.Duration

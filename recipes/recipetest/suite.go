@@ -96,6 +96,10 @@ var sharedTests = []testCase{
 	{"DetachedIDs", testDetachedIDs},
 	{"DetachedCancel", testDetachedCancel},
 	{"DetachedAttach", testDetachedAttach},
+	{"DetachedStopsWork", testDetachedStopsWork},
+	{"DetachedOwners", testDetachedOwners},
+	{"DetachedCancelUnlisted", testDetachedCancelUnlisted},
+	{"DetachedStalledTwin", testDetachedStalledTwin},
 	{"Pool", testPool},
 	{"Builds", testBuilds},
 	{"ExpireWhileHolding", testExpireWhileHolding},
@@ -292,6 +296,7 @@ var dedicatedTests = []testCase{
 	{"CostOfOnce", testCostOfOnce},
 	{"CostOfPartition", testCostOfPartition},
 	{"PartitionMany", testPartitionMany},
+	{"CostOfDetached", testCostOfDetached},
 	{"CostOfView", testCostOfView},
 }
 

@@ -99,7 +99,15 @@ func QueueEntryLost(what string, err error) error {
 	case lost.Why == "":
 		return entryLost
 	case strings.HasPrefix(what, "locks "): // the caller may have acquired this one already
-		return WithMessage(entryLost, fmt.Sprintf("%s: the queue entry for lock %q was removed by %s: %s", what, lost.Name, lost.By, lost.Why))
+		return WithMessage(entryLost, fmt.Sprintf("%s: the queue entry for lock %q was removed%s: %s", what, lost.Name, byText(lost), lost.Why))
 	}
-	return WithMessage(entryLost, fmt.Sprintf("%s: removed from the wait queue by %s: %s", what, lost.By, lost.Why))
+	return WithMessage(entryLost, fmt.Sprintf("%s: removed from the wait queue%s: %s", what, byText(lost), lost.Why))
+}
+
+// byText returns " by OWNER", or "" if it is unknown who has removed an entry.
+func byText(lost *recipes.LostError) string {
+	if lost.By == (recipes.Owner{}) {
+		return ""
+	}
+	return " by " + lost.By.String()
 }

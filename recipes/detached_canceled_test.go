@@ -1,0 +1,52 @@
+package recipes_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/recipes"
+)
+
+func TestDisconnectedWaiterLearnsOfItsCancellation(t *testing.T) {
+	for name, tc := range map[string]struct {
+		at       time.Duration // when the ID is canceled, counted from the start of the outage; negative for before the wait
+		id, name string
+		want     recipes.Reason
+	}{
+		"listed":       {0, "run", "x", recipes.LostBroken},
+		"expired":      {2 * ttl, "run", "x", recipes.LostBroken},
+		"earlier_call": {-1, "run", "x", recipes.LostExpired},
+		"other_id":     {2 * ttl, "other", "x", recipes.LostExpired},
+		"other_lock":   {2 * ttl, "run", "y", recipes.LostExpired},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(f faultTest) {
+				cancel := func() {
+					_, _, err := f.other.CancelDetached(f.Context(), tc.id, tc.name)
+					require.NoError(f, err)
+				}
+				disconnect := f.disconnectable()
+				if acquireX(f, time.Hour, nil); tc.at < 0 {
+					cancel()
+				}
+				waiter := locktest.Async(f.Context(), func(ctx context.Context) (recipes.DetachedHold, error) {
+					return f.client.AcquireDetached(ctx, "x", time.Hour, &recipes.DetachedOptions{ID: "run"})
+				})
+				synctest.Wait()
+				disconnect()
+				if time.Sleep(tc.at); tc.at >= 0 {
+					cancel()
+				}
+				time.Sleep(3 * ttl)
+				require.True(f, waiter.Waiting(), "it cannot know yet")
+				f.store.Intercept(nil)
+				locktest.RequireLost(f, waiter.Wait(f).Err, tc.want)
+			})
+		})
+	}
+}

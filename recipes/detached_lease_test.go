@@ -1,0 +1,115 @@
+package recipes_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/hookstore"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// operator returns a second client, and a detached hold that it has acquired.
+func (l leaseTest) operator() (*recipes.LeaseClient, recipes.HoldKey) {
+	c := noError(recipes.NewLeaseClient(l.leaser.Leaser, &recipes.LeaseOptions{TTL: ttl}))
+	l.Cleanup(func() { _ = c.Close() })
+	return c, noError(c.AcquireDetached(l.Context(), "a", time.Hour, nil)).Key
+}
+
+// A blindLeaser cannot list leases once it is down.
+type blindLeaser struct {
+	*hookstore.Leaser
+	down *atomic.Bool
+}
+
+func (blindLeaser) DetachesLeases() bool { return true }
+
+func (l blindLeaser) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
+	if l.down.Load() {
+		return nil, errReset
+	}
+	return l.Leaser.List(ctx, scope)
+}
+
+// worker returns a client whose requests pass through the test's hooks, and a switch that disconnects it.
+func (l leaseTest) worker() (*recipes.LeaseClient, *atomic.Bool) {
+	down := new(atomic.Bool)
+	c := noError(recipes.NewLeaseClient(blindLeaser{l.leaser, down}, &recipes.LeaseOptions{TTL: ttl, Client: *quietWarnings}))
+	l.Cleanup(func() { _ = c.Close() })
+	return c, down
+}
+
+func TestLeaseOutlastsAttachedWork(t *testing.T) {
+	for name, tc := range map[string]struct {
+		down   bool
+		reason recipes.Reason
+		within time.Duration
+	}{
+		"connected":    {false, recipes.LostBroken, ttl / 2},
+		"disconnected": {true, recipes.LostExpired, ttl + time.Second},
+	} {
+		for _, method := range []string{"release", "break"} {
+			t.Run(name+"_"+method, func(t *testing.T) {
+				simulateLeases(t, func(l leaseTest) {
+					operator, key := l.operator()
+					worker, down := l.worker()
+					work := noError(worker.AttachDetached(l.Context(), key, 0))
+					noError(operator.RenewDetached(l.Context(), key, 2*time.Hour))
+					time.Sleep(2 * ttl)
+					require.NoError(l, work.Context().Err())
+					down.Store(tc.down)
+					start := time.Now()
+					if method == "release" {
+						require.True(l, noError(operator.ReleaseDetached(l.Context(), key)))
+					} else {
+						require.NoError(l, operator.Break(l.Context(), "a", noError(operator.Inspect(l.Context(), "a")).Entries[0]))
+					}
+					requireStopped(l, work, tc.reason)
+					require.Less(l, time.Since(start), tc.within)
+					l.requireFree()
+				})
+			})
+		}
+	}
+}
+
+func TestFinishedWorkDoesNotDelayTheReleaseOfALease(t *testing.T) {
+	simulateLeases(t, func(l leaseTest) {
+		operator, key := l.operator()
+		worker, _ := l.worker()
+		locktest.Unlock(l, noError(worker.AttachDetached(l.Context(), key, 0)))
+		start := time.Now()
+		require.True(l, noError(operator.ReleaseDetached(l.Context(), key)))
+		require.Zero(l, time.Since(start))
+	})
+}
+
+func TestAnnouncementInALeaseSurvivesConcurrentWrites(t *testing.T) {
+	for name, interfere := range map[string]func(leaseTest, *recipes.LeaseClient, recipes.HoldKey){
+		"renewal": func(l leaseTest, c *recipes.LeaseClient, key recipes.HoldKey) {
+			noError(c.RenewDetached(l.Context(), key, 2*time.Hour))
+		},
+		"other_work": func(l leaseTest, c *recipes.LeaseClient, key recipes.HoldKey) {
+			locktest.Unlock(l, noError(c.AttachDetached(l.Context(), key, 0)))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateLeases(t, func(l leaseTest) {
+				operator, key := l.operator()
+				worker, down := l.worker()
+				l.leaser.Once(l, "Renew", "", hookstore.Before(func() { interfere(l, operator, key) }))
+				work := noError(worker.AttachDetached(l.Context(), key, 0))
+				synctest.Wait()
+				down.Store(true)
+				require.True(l, noError(operator.ReleaseDetached(l.Context(), key)))
+				requireStopped(l, work, recipes.LostExpired)
+			})
+		})
+	}
+}
