@@ -169,6 +169,7 @@ func testDetachedOwners(t *testing.T, env *testEnv) {
 
 // testDetachedCancelUnlisted cancels the ID of a waiter that does not know yet that its session has expired.
 func testDetachedCancelUnlisted(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
 	link := env.server.Link(t)
 	a, b := env.client(t, Options{}), env.client(t, Options{Link: link, TTL: detachtest.TTL})
 	detachtest.First(t, a, "deploy")

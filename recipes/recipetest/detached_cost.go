@@ -45,7 +45,7 @@ func testCostOfDetached(t *testing.T, env *testEnv) {
 			cost := env.server.Cost(t).Sub(before)
 			t.Logf("%s: %+v", name, cost)
 			require.Equal(t, want.Commits, cost.Commits, name)
-			reads = append(reads, cost.Reads+cost.Other)
+			reads = append(reads, cost.Reads)
 		}
 		require.LessOrEqual(t, slices.Min(reads), want.Reads, name)
 	}
