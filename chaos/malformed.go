@@ -87,7 +87,7 @@ var spaces = []string{
 	driver.SpaceLock, driver.SpaceRegister, driver.SpaceCounter, driver.SpaceLimit, driver.SpaceLatch, driver.SpaceBarrier,
 	driver.SpaceGroup, driver.SpaceOnce, driver.SpaceResult, driver.SpaceJob, driver.SpaceRate, driver.SpaceRefused, driver.SpaceItem, driver.SpaceClaim,
 	driver.SpaceTurn, driver.SpaceInbox, driver.SpaceDoubleBarrier, driver.SpaceRound, driver.SpacePartition, driver.SpaceShard,
-	driver.SpaceWait, driver.SpaceFreeze, driver.SpaceHoldTime, driver.SpaceJobControl, driver.SpaceBuild,
+	driver.SpaceWait, driver.SpaceFreeze, driver.SpaceHoldTime, driver.SpaceJobControl, driver.SpaceBuild, driver.SpaceCanceled,
 	"tail", "dedup", "void", "nobody-knows-this",
 }
 

@@ -200,7 +200,7 @@ var (
 	requiredSpaces = []string{driver.SpaceLock, "session", "tail"}
 	optionalSpaces = []string{
 		driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceWait, driver.SpaceAct, driver.SpaceHoldTime, driver.SpaceJobControl, driver.SpaceBuild,
-		driver.SpaceOnce, driver.SpaceRetention, driver.SpaceRecord, "pending",
+		driver.SpaceCanceled, driver.SpaceOnce, driver.SpaceRetention, driver.SpaceRecord, "pending",
 	}
 )
 
