@@ -114,6 +114,10 @@ func Run(events []history.Event, o Options) Result {
 		c.checkCancellation()
 		c.checkRetries()
 		c.checkAttachments()
+		c.checkWork()
+		c.checkStoredHolds()
+		c.checkEvictions()
+		c.checkBlocked()
 	}
 	c.checkSelfReported()
 	c.checkLinearizability()

@@ -7,8 +7,8 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 )
 
-// Stepping the store's wall clock forward brings forward whatever the store expires by that clock: detached holds and the results
-// of a Once and, on a database, sessions and leases. Stepping it back permits nothing.
+// Stepping the store's wall clock forward brings forward whatever the store expires by that clock: the results of a Once and, on a
+// database, sessions, leases and detached holds. Stepping it back permits nothing.
 
 // A clockStep is a forward step of the store's wall clock.
 type clockStep struct{ at, by time.Duration }
@@ -27,7 +27,7 @@ func (t *timeline) earliestExpiry(from, until time.Duration) time.Duration {
 // that was set before a step.
 func (t *timeline) shortenDetachedHolds() {
 	for _, o := range t.ops {
-		if o.expires == never {
+		if o.expires == never || !t.jointTokens {
 			continue
 		}
 		from := o.called
@@ -58,7 +58,7 @@ func (t *timeline) steppedOut(o *op, end time.Duration) time.Duration {
 
 // steppedDuringDetach reports whether a step may have expired a detached hold whose acquisition failed at the given time.
 func (t *timeline) steppedDuringDetach(o *op, failed time.Duration) bool {
-	return o.kind == history.Detached && o.granted == never &&
+	return t.jointTokens && o.kind == history.Detached && o.granted == never &&
 		slices.ContainsFunc(t.steps, func(s clockStep) bool { return o.called <= s.at && s.at <= failed })
 }
 

@@ -47,6 +47,11 @@
 //   - canceled: after a cancellation, only a concurrent or later call can have an entry with the ID.
 //   - attach: an attached hold's context ends by its deadline, and not without a cause. The exclusion check requires the
 //     hold to last until that deadline.
+//   - work: an attached hold's context is canceled before the next grant, even after a break or another process's release.
+//   - stranded: a failed call without an ID removes its hold or returns the key. A call with an ID gets any hold that the
+//     store has for that ID, even if no call has reported it.
+//   - evicted: a waiter whose ID was canceled acquires nothing, and does not mistake its eviction for an outage.
+//   - expired: a waiter removes the expired hold ahead of it within a second, plus the error of a wrong clock.
 //   - listed: Inspect never lists a holder of a reader/writer lock as a waiter.
 //   - multi: the context of a MultiHold is canceled when any of its holds ends.
 //   - trace: each traced wait, hold and session ends exactly once.

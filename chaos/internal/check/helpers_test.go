@@ -20,6 +20,9 @@ func parseHistory(t *testing.T, text string) []history.Event {
 	var events []history.Event
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		f := strings.Fields(line)
+		if len(f) == 0 {
+			continue
+		}
 		e := history.Event{T: parseMillis(t, f[0]), Proc: f[1], Op: int64(parseNumber(t, f[2])), Type: history.EventType(f[3])}
 		for _, field := range f[4:] {
 			name, value, ok := strings.Cut(field, "=")
@@ -52,6 +55,8 @@ func parseHistory(t *testing.T, text string) []history.Event {
 				e.Err = strings.ReplaceAll(value, "_", " ")
 			case name == "abandoned":
 				e.Abandoned = value == "true"
+			case name == "keyed":
+				e.Keyed = value == "true"
 			case name == "via":
 				e.Via = value
 			case name == "until":

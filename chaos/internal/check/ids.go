@@ -102,10 +102,10 @@ const reuseTime = 2 * replyTime
 
 // reuseDeadline returns when o must have renewed the hold of its twin. A renewal is a compare-and-swap, so o can have to start
 // over after each one by another twin.
-func (c *checker) reuseDeadline(holder, o *op) time.Duration {
+func (c *checker) reuseDeadline(o *op, sharesHold func(*op) bool) time.Duration {
 	var renewals []time.Duration
-	for _, p := range c.twins[holder.id] {
-		if p != o && holder.sharesHold(p) {
+	for _, p := range c.twins[o.id] {
+		if p != o && sharesHold(p) {
 			renewals = append(append(renewals, p.granted), p.renewals...)
 		}
 	}
@@ -122,7 +122,7 @@ func (c *checker) reuseDeadline(holder, o *op) time.Duration {
 // checkRetries checks that a call neither waits for the existing hold of its own ID, nor fails because of it.
 func (c *checker) checkRetries() {
 	c.eachTwinPair(func(holder, o *op) {
-		by := min(o.granted, o.failed, c.reuseDeadline(holder, o))
+		by := min(o.granted, o.failed, c.reuseDeadline(o, holder.sharesHold))
 		if o.called < holder.granted || c.holdEnd(holder) <= by || o.abandoned || !c.faultFree(o.key.proc, o.called, by) {
 			return
 		}

@@ -80,6 +80,7 @@ func TestAttachCheck(t *testing.T) {
 		"expires while attached":   {[]string{"exclusion", "attach", "model"}, attached + "until=8500" + next},
 		"misses a cancellation":    {want, attached + "until=8500" + next + canceling},
 		"lost without a cause":     {want, attached + "until=8500 err=lost"},
+		"lost with its session":    {nil, attached + "until=8500 err=lost\n7000 a.1 0 expire"},
 		"lost to a cancellation":   {nil, attached + "until=8500 err=lost" + canceling},
 	})
 }

@@ -22,11 +22,15 @@ func (c *checker) checkCauses() {
 		}
 		c.countCase("cause")
 		expected := reportsBreak(err) || len(o.breaks) > 0 || strings.Contains(err, recipes.LostMaxHold.String()) // see also checkSelfReported
-		terminated := slices.ContainsFunc(c.expireSent[o.key.proc], func(sent time.Duration) bool { return at-c.ttl <= sent && sent <= at })
-		if !expected && !terminated && c.steppedOut(o, at) == never && c.faultFree(o.key.proc, o.called, at) {
+		if !expected && !c.terminated(o.key.proc, at, at) && c.steppedOut(o, at) == never && c.faultFree(o.key.proc, o.called, at) {
 			c.violation("cause", at, "%v was interrupted although no fault affected its process: %s", o, err)
 		}
 	}
+}
+
+// terminated reports whether proc may have relied on a terminated session between from and to.
+func (t *timeline) terminated(proc string, from, to time.Duration) bool {
+	return slices.ContainsFunc(t.expireSent[proc], func(sent time.Duration) bool { return from-t.ttl <= sent && sent <= to })
 }
 
 // cleanupTime is how long a call may take to undo its work after its context is done: a few steps of CloseTimeout each.

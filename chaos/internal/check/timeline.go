@@ -54,12 +54,14 @@ type op struct {
 	firstExpiry  time.Duration   // expires, before any renewal
 	extended     time.Duration   // when a detached hold's last successful renewal started, or 0
 	renewals     []time.Duration // when the recorded renewals of a detached hold returned
+	working      time.Duration   // when work was attached to the detached hold
 	reused       bool            // another call acquired the detached hold
 	revoked      time.Duration   // when a release of the detached hold or a cancellation of its ID first started
 	breaks       []*breakAttempt // those that target the operation's entry
 	release      time.Duration
 	released     time.Duration
 	abandoned    bool // it failed after its own context had ended
+	keyed        bool // it failed, and returned the key of a detached hold
 	localHandoff bool // the grant came from the previous holder in the same process, without a request
 	failErr      string
 	releaseErr   string
@@ -115,7 +117,7 @@ func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *t
 		case history.Called:
 			o := &op{
 				key: opKey{e.Proc, e.Op}, loop: e.Loop, kind: e.Kind, name: e.Name, via: e.Via, n: e.N, id: e.ID, ids: e.IDs, build: e.Build, called: e.T,
-				granted: never, failed: never, lost: never, expires: never, revoked: never, release: never, released: never,
+				granted: never, failed: never, lost: never, expires: never, revoked: never, working: never, release: never, released: never,
 			}
 			t.ops = append(t.ops, o)
 			t.byKey[o.key] = o
@@ -203,8 +205,10 @@ func (o *op) apply(e history.Event) {
 	case history.Extended, history.Attached:
 		o.expires, o.extended = max(o.expires, e.Until), e.Since
 		o.renewals = append(o.renewals, e.T)
+	case history.Working:
+		o.working = e.T
 	case history.Failed:
-		o.failed, o.failErr, o.abandoned = e.T, e.Err, e.Abandoned
+		o.failed, o.failErr, o.abandoned, o.keyed = e.T, e.Err, e.Abandoned, e.Keyed
 	case history.Lost:
 		o.lost, o.lostErr = e.T, e.Err
 	case history.Downgrading, history.Downgraded:

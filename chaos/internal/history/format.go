@@ -44,6 +44,7 @@ func (e Event) Format(start time.Duration) string {
 	add(e.Token != 0, " token=%d", e.Token)
 	add(e.Build != 0, " build=%d", e.Build)
 	add(e.Reused, " reused=%t", e.Reused)
+	add(e.Keyed, " keyed=%t", e.Keyed)
 	add(e.N != 0, " n=%d", e.N)
 	add(e.Value != 0, " value=%d", e.Value)
 	add(e.Step != 0, " by %v", e.Step)

@@ -19,6 +19,7 @@ const (
 	Upgraded    EventType = "upgraded"    // an upgrade of a read lock that started at Since returned; Err is set if it failed
 	Published   EventType = "published"   // a Publish that started at Since returned; Err is set if it failed
 	Extended    EventType = "extended"    // a renewal that started at Since extended a detached hold to Until
+	Working     EventType = "working"     // a call to attach that started at Since has succeeded
 	Attached    EventType = "attached"    // the context of a hold attached at Since for TTL has ended; Until is its deadline, and Err a loss
 	Abandoned   EventType = "abandoned"   // a detached hold was left to expire
 	Release     EventType = "release"     // the hold is about to be released
@@ -38,6 +39,10 @@ const (
 	Canceling EventType = "canceling" // the detached holds and waiters with ID are about to be canceled
 	Canceled  EventType = "canceled"  // the cancellation that started at Since released the locks IDs, and evicted N waiters
 	Remaining EventType = "remaining" // after that cancellation, N entries had ID; IDs are those that also existed before it
+	Evicting  EventType = "evicting"  // the only call with ID was seen waiting, and is about to be canceled
+
+	Stored  EventType = "stored"  // the store had a valid detached hold from Since until T; Op is set if it has no ID
+	Blocked EventType = "blocked" // an entry of the process has been next after an expired hold since Since
 
 	Frozen     EventType = "frozen"     // the freeze of target Name has returned; Until is set if it expires
 	Unfreezing EventType = "unfreezing" // the freeze of target Name is about to be ended
@@ -131,6 +136,9 @@ const ClientFault = "clients"
 // ExpireSession is the name of the fault that terminates a live session.
 const ExpireSession = "expire-session"
 
+// Disconnect is the name of the simulator's fault that fails all requests of a process.
+const Disconnect = "disconnect"
+
 // SteadyPrefix starts the names of the locks that one worker holds throughout, while the others wait.
 const SteadyPrefix = "steady-"
 
@@ -161,6 +169,7 @@ type Event struct {
 	Build     uint64        `json:"build,omitempty"`  // the caller's build number
 	Newer     uint64        `json:"newer,omitempty"`  // for Failed: the build that superseded the caller on the lock Name
 	Reused    bool          `json:"reused,omitempty"` // another call with the same ID had acquired the detached hold
+	Keyed     bool          `json:"keyed,omitempty"`  // for Failed: the error came with the key of a detached hold
 	Since     time.Duration `json:"since,omitempty"`
 	Until     time.Duration `json:"until,omitempty"`
 	TTL       time.Duration `json:"ttl,omitempty"` // for Started: the process's longest TTL, if the processes differ

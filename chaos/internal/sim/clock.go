@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A wallClock is a server's clock, which a fault can step. It is safe for concurrent use.
+// A wallClock is the clock of a server or a client, which a fault can step. It is safe for concurrent use.
 type wallClock struct {
 	mu    sync.Mutex
 	steps []clockStep
@@ -36,3 +36,15 @@ func (c *wallClock) at(t time.Time) time.Time {
 }
 
 func (c *wallClock) now() time.Time { return c.at(time.Now()) }
+
+// spread returns the difference between the clock's greatest and smallest offsets so far.
+func (c *wallClock) spread() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var offset, least, most time.Duration
+	for _, s := range c.steps {
+		offset += s.by
+		least, most = min(least, offset), max(most, offset)
+	}
+	return most - least
+}

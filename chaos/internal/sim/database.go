@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/testing/txmem"
@@ -60,6 +61,19 @@ func (d *database) expire(session string) error {
 func (d *database) stepClock(step time.Duration) { d.db.StepClock(step) }
 
 func (*database) close() {}
+
+func (d *database) locks() (entries []driver.Entry) {
+	scope := driver.Scope{Space: driver.SpaceLock, Prefix: true}
+	for _, row := range must(d.Ops.Read(context.Background(), scope)).Rows {
+		entries = append(entries, driver.Entry{Queue: row.Queue, ID: row.ID, Value: row.Value})
+	}
+	for _, lease := range must(d.Leaser.List(context.Background(), scope)) {
+		if !strings.HasPrefix(lease.ID, driver.JointLeasePrefix) {
+			entries = append(entries, driver.Entry{Queue: driver.Queue{Space: driver.SpaceLock, Name: lease.Name}, ID: lease.ID, Value: lease.Value})
+		}
+	}
+	return entries
+}
 
 func (d *database) leftovers(sessions bool) (left []string, err error) {
 	all := driver.Scope{Prefix: true}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -40,10 +41,11 @@ type ensemble struct {
 	server *memory.Server
 	store  memoryStore
 	admin  memorySession // never expires
-	clock  wallClock     // only zkProfile reads it
+	clock  wallClock     // of the leader
 
 	mu       sync.Mutex // makes a request of several steps atomic, and guards the profile's state
 	sessions map[string]driver.Session
+	aliases  map[string]string // see etcdStore.CreateEntry
 }
 
 // A profile is what distinguishes one store and its driver. The caller of extend, remove, timeLeft and restartExpiries must hold
@@ -56,16 +58,16 @@ type profile interface {
 	present(driver.Entry) driver.Entry
 
 	// extend and remove apply the requests of a driver.Detacher.
-	extend(current driver.Entry, value []byte, ttl time.Duration) error
+	extend(current driver.Entry, x extension) error
 	remove(driver.Entry) error
 	// timeLeft returns how long a driver.Reaper must spare a detachable entry.
-	timeLeft(driver.Entry) time.Duration
+	timeLeft(driver.Entry, witness) time.Duration
 	// restartExpiries does to detached holds what a leader election does.
 	restartExpiries()
 }
 
 func newEnsemble(s Scenario) *ensemble {
-	e := &ensemble{server: memory.NewServer(), sessions: map[string]driver.Session{}}
+	e := &ensemble{server: memory.NewServer(), sessions: map[string]driver.Session{}, aliases: map[string]string{}}
 	e.store = must(memory.NewStore(e.server, &memory.Options{TTL: forever})).(memoryStore)
 	e.admin = must(e.store.Connect(context.Background())).(memorySession)
 	switch s.store {
@@ -129,11 +131,15 @@ func (e *ensemble) list(scope driver.Scope) []driver.Entry {
 	return entries
 }
 
+func (e *ensemble) locks() []driver.Entry {
+	return e.list(driver.Scope{Space: driver.SpaceLock, Prefix: true})
+}
+
 // withCurrent calls f with the current state of an entry, and holds e.mu meanwhile. It returns driver.ErrGone if there is none.
 func (e *ensemble) withCurrent(entry driver.Entry, f func(current driver.Entry) error) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	current, err := e.admin.Read(context.Background(), entry.Queue, entry.ID)
+	current, err := e.admin.Read(context.Background(), entry.Queue, cmp.Or(e.aliases[entry.ID], entry.ID))
 	if err != nil {
 		return err
 	}
@@ -150,13 +156,24 @@ func (e *ensemble) ifUnchanged(entry driver.Entry, f func(current driver.Entry) 
 	})
 }
 
+// checkIdle returns the result that detach.Finder.RemoveIdle has if it must not remove current, or nil.
+func (e *ensemble) checkIdle(want, current driver.Entry) error {
+	switch inbox := (driver.Scope{Space: driver.SpaceInbox, Name: e.present(current).Session}); {
+	case want.Revision != 0 && want.Revision != current.Revision:
+		return driver.ErrGone
+	case want.Version != 0 && want.Version != current.Version, len(e.list(inbox)) > 0:
+		return driver.ErrConflict
+	}
+	return nil
+}
+
 // leftovers omits the entries that the next client would reap.
 func (e *ensemble) leftovers(sessions bool) (left []string, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	entries := e.list(driver.Scope{Prefix: true})
 	for _, entry := range entries {
-		if !isDetachable(entry) || e.timeLeft(entry) > 0 {
+		if !isDetachable(entry) || e.timeLeft(entry, witness{now: time.Now()}) > 0 {
 			left = appendLeftover(left, entry.Queue, entry.Value)
 		}
 	}

@@ -20,7 +20,7 @@ const (
 	outage       = "outage"        // every process is disconnected
 	electLeader  = "elect-leader"  // etcd or ZooKeeper restarts its expiries
 	lateRenewal  = "late-renewal"  // a renewal's reply is late by more than the margin, and then the link is cut
-	clockForward = "clock-forward" // the wall clock of ZooKeeper or a database is stepped
+	clockForward = "clock-forward" // the wall clock of the server or of one client is stepped
 	clockBack    = "clock-back"
 )
 
@@ -54,7 +54,7 @@ func (r *run) injectFaults(random *rand.Rand, d time.Duration) {
 	if r.store == etcd || r.store == zooKeeper {
 		repeat(6*r.ttl, r.injectElection)
 	}
-	if r.store == zooKeeper || r.store == txStore {
+	if r.store != bare {
 		repeat(d/2, r.injectClockStep)
 	}
 	for i := range r.processes {
@@ -100,8 +100,17 @@ func (r *run) injectClockStep(random *rand.Rand) {
 		step = -step
 	}
 	r.log.fire(fault)
-	r.log.Add(history.Event{Type: history.ClockStepped, Name: fault, Step: step})
-	r.backend.stepClock(step)
+	switch {
+	case r.skewsClient:
+		r.log.Add(history.Event{Type: history.Note, Step: step, Err: "the clock of a client is stepped"})
+		r.clocks[skewedWorker].step(step)
+	case r.store == etcd: // the step permits nothing
+		r.log.Add(history.Event{Type: history.Note, Step: step, Err: "the clock of the server is stepped"})
+		r.backend.stepClock(step)
+	default:
+		r.log.Add(history.Event{Type: history.ClockStepped, Name: fault, Step: step})
+		r.backend.stepClock(step)
+	}
 }
 
 // injectLateRenewal ends a long hold. A deadline that counted from the reply would pass only after the store has expired the session.

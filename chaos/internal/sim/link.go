@@ -8,14 +8,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
 // The faults of a link. Several can be active at once.
 const (
-	disconnect    = "disconnect"     // requests and streams fail
-	stallRequests = "stall-requests" // requests arrive when the fault ends, even if their callers have given up
-	stallReplies  = "stall-replies"  // likewise for replies and notifications
+	disconnect    = history.Disconnect // requests and streams fail
+	stallRequests = "stall-requests"   // requests arrive when the fault ends, even if their callers have given up
+	stallReplies  = "stall-replies"    // likewise for replies and notifications
 	slow          = "slow"
 	loseRequests  = "lose-requests"
 	loseReplies   = "lose-replies"
@@ -30,7 +31,8 @@ var errReset = errors.New("connection reset")
 // A link is the network between one process and the store. It is safe for concurrent use.
 type link struct {
 	run       *run
-	oldSchema bool // the process mirrors work queues on a database too
+	oldSchema bool       // the process mirrors work queues on a database too
+	clock     *wallClock // the process's clock, as its driver reads it
 
 	mu      sync.Mutex
 	rand    *rand.Rand

@@ -38,6 +38,12 @@ func (s fullStore) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool,
 	return deleted, nil
 }
 
+func (s fullStore) FindEntry(ctx context.Context, q driver.Queue, id string, _ time.Duration) (driver.Entry, error) {
+	e, err := s.find(ctx, q, id)
+	e.ID = id // it can be an alias
+	return e, err
+}
+
 // Detach has nothing to do, because Extend separates an entry from its session.
 func (fullStore) Detach(string) {}
 

@@ -53,6 +53,8 @@ func enter[T any](ctx context.Context, s *linkedSession, request func(context.Co
 	var own driver.Entry
 	var other, zero T
 	once := sync.OnceValue(func() (err error) {
+		s.ensemble.mu.Lock() // excludes CreateEntry
+		defer s.ensemble.mu.Unlock()
 		own, other, err = request(context.Background())
 		return err
 	})

@@ -79,18 +79,35 @@ func (s linkedStore) Watch(ctx context.Context, scope driver.Scope, sink func(dr
 }
 
 func (s linkedStore) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
-	e, err := write(ctx, s.link, "Swap", func(ctx context.Context) (driver.Entry, error) { return s.ensemble.store.Swap(ctx, old, value) })
+	e, err := write(ctx, s.link, "Swap", func(ctx context.Context) (driver.Entry, error) {
+		s.ensemble.mu.Lock() // excludes CreateEntry
+		defer s.ensemble.mu.Unlock()
+		return s.ensemble.store.Swap(ctx, old, value)
+	})
 	return s.ensemble.present(e), err
 }
 
-// Extend compares the entry's version, so it needs no sequence. Like the drivers, it takes two round trips.
+// Extend compares the entry's version, so it needs no sequence. Like the drivers, it sometimes takes two round trips.
 func (s linkedStore) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, _ uint64) error {
 	s.link.ran("Extend")
-	if _, err := read(ctx, s.link, func(ctx context.Context) (driver.Entry, error) { return s.ensemble.admin.Read(ctx, e.Queue, e.ID) }); err != nil {
-		return err
+	x := extension{value, ttl, s.link.clock.now()}
+	if e.Version%2 == 0 {
+		if _, err := s.find(ctx, e.Queue, e.ID); err != nil {
+			return err
+		}
 	}
 	return exec(ctx, s.link, "Extend", func(context.Context) error {
-		return s.ensemble.ifUnchanged(e, func(current driver.Entry) error { return s.ensemble.extend(current, value, ttl) })
+		return s.ensemble.ifUnchanged(e, func(current driver.Entry) error { return s.ensemble.extend(current, x) })
+	})
+}
+
+func (s linkedStore) find(ctx context.Context, q driver.Queue, id string) (driver.Entry, error) {
+	return read(ctx, s.link, func(context.Context) (found driver.Entry, err error) {
+		err = s.ensemble.withCurrent(driver.Entry{Queue: q, ID: id}, func(current driver.Entry) error {
+			found = s.ensemble.present(current)
+			return nil
+		})
+		return found, err
 	})
 }
 

@@ -38,7 +38,7 @@ func (r *run) start(index, generation int, loops []worker.Loop) *process {
 	p := &process{recorder: r.log, run: r, index: index, generation: generation, name: fmt.Sprintf("w%d.%d", index+1, generation), done: make(chan struct{})}
 	random := rand.New(rand.NewPCG(r.seed, uint64(index<<16|generation)))
 	p.link = newLink(r, random.Uint64())
-	p.link.oldSchema = index == 1
+	p.link.oldSchema, p.link.clock = index == 1, &r.clocks[index]
 	p.options = recipes.LeaseOptions{TTL: r.ttl, MaxTTL: pick(random, 0, r.maxTTL()), Client: recipes.ClientOptions{
 		Owner: recipes.Owner{Program: "sim", Host: "sim", PID: 1, User: "sim", Label: p.name}, BreakGrace: r.breakGrace, Trace: pick(random, nil, p.ledger.trace()),
 	}}

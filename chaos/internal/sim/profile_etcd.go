@@ -9,8 +9,8 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// etcdProfile follows package etcd. The server has no wall clock, and expires a detached hold with a lease. A new leader restarts
-// that lease, and clients then enforce the expiry by their own clocks.
+// etcdProfile follows package etcd. The server expires a detached hold with a lease. A new leader restarts that lease, and clients
+// then enforce the expiry. The writer uses the later of its own clock and the server's, and the reaper the earlier.
 type etcdProfile struct {
 	ensemble  *ensemble
 	stopwatch driver.Stopwatch
@@ -39,7 +39,7 @@ func newEtcdProfile(e *ensemble) *etcdProfile {
 }
 
 func (p *etcdProfile) wrapStore(s linkedStore) driver.Store {
-	return etcdStore{fullStore{s}, p.stopwatch}
+	return etcdStore{fullStore{s}, p}
 }
 
 func (*etcdProfile) wrapSession(s *linkedSession) driver.Session {
@@ -51,9 +51,15 @@ func (*etcdProfile) present(e driver.Entry) driver.Entry {
 	return e
 }
 
-func (p *etcdProfile) extend(current driver.Entry, value []byte, ttl time.Duration) error {
-	x, seconds := readExpiry(current.Value), (ttl + time.Second - 1).Truncate(time.Second)
-	x.extendTo(time.Now().Add(ttl))
+func (p *etcdProfile) extend(current driver.Entry, by extension) error {
+	return p.ensemble.store.Extend(context.Background(), current, p.attach(current, by), forever, 0)
+}
+
+// attach gives an entry a sufficient lease of its own, and returns the value to store.
+func (p *etcdProfile) attach(current driver.Entry, by extension) []byte {
+	by.ttl = (by.ttl + time.Second - 1).Truncate(time.Second)
+	x, seconds := readExpiry(current.Value), by.ttl
+	x.extend(by, p.ensemble.clock.now())
 	lease := p.leases[current.Session]
 	if lease == nil {
 		lease = &etcdLease{timer: time.AfterFunc(forever, func() { p.ensemble.server.Expire(current.Session) })}
@@ -64,26 +70,27 @@ func (p *etcdProfile) extend(current driver.Entry, value []byte, ttl time.Durati
 		lease.restart()
 	}
 	p.ensemble.store.Detach(current.Session) // the entry leaves the session's lease only now
-	return p.ensemble.store.Extend(context.Background(), current, x.addTo(value), forever, 0)
+	return x.addTo(by.value)
 }
 
 func (p *etcdProfile) remove(e driver.Entry) error {
 	return p.ensemble.store.Remove(context.Background(), e)
 }
 
-func (p *etcdProfile) timeLeft(e driver.Entry) time.Duration {
+func (p *etcdProfile) timeLeft(e driver.Entry, w witness) time.Duration {
 	x := readExpiry(e.Value)
+	left := max(untilOverdue(x, w.now), untilOverdue(x, p.ensemble.clock.now()))
 	if x.Term == p.term {
-		return max(untilOverdue(x), clockTolerance)
+		return max(left, clockTolerance)
 	}
-	return untilOverdue(x)
+	return left
 }
 
-func untilOverdue(x expiry) time.Duration {
-	if x.Until.IsZero() {
+func untilOverdue(x *expiry, now time.Time) time.Duration {
+	if !x.extended() {
 		return forever
 	}
-	return time.Until(x.Until) + clockTolerance
+	return later(x.ByServer, x.ByWriter).Sub(now) + clockTolerance
 }
 
 func (p *etcdProfile) restartExpiries() {
@@ -99,19 +106,19 @@ func (p *etcdProfile) restartExpiries() {
 
 type etcdStore struct {
 	fullStore
-	stopwatch driver.Stopwatch
+	profile *etcdProfile
 }
 
 func (s etcdStore) ReadStopwatch(ctx context.Context) (driver.Reading, error) {
 	s.link.ran("ReadStopwatch")
-	return read(ctx, s.link, s.stopwatch.ReadStopwatch)
+	return read(ctx, s.link, s.profile.stopwatch.ReadStopwatch)
 }
 
 func (s etcdStore) Reap(ctx context.Context, e driver.Entry) (time.Duration, error) {
-	if left := untilOverdue(readExpiry(e.Value)); left > 0 && e.Value != nil {
+	if left := untilOverdue(readExpiry(e.Value), s.link.clock.now()); left > 0 && e.Value != nil {
 		return left, nil
 	}
-	return s.reap(ctx, e)
+	return s.reap(ctx, e, func(driver.Entry) time.Duration { return 0 })
 }
 
 // An etcdSession's surveys have values instead of tags.

@@ -14,19 +14,45 @@ func isDetachable(e driver.Entry) bool { return strings.Contains(e.ID, driver.De
 
 // An expiry is the part of a detached entry's value that a driver.Reaper adds. It is zero until the entry is extended.
 type expiry struct {
-	Until time.Time `json:"sim_until"`
-	Term  int       `json:"sim_term"` // on etcd, the term that granted the lease
+	Due      time.Time     `json:"sim_due"` // by the true time, for the observer
+	ByServer time.Time     `json:"sim_by_server"`
+	ByWriter time.Time     `json:"sim_by_writer"`
+	Longest  time.Duration `json:"sim_longest"` // the longest TTL of any extension
+	Term     int           `json:"sim_term"`    // on etcd, the term that granted the lease
 }
 
-func readExpiry(value []byte) (x expiry) {
-	_ = json.Unmarshal(value, &x) // an unread entry has no value
+// An extension is the request of Extend.
+type extension struct {
+	value []byte
+	ttl   time.Duration
+	sent  time.Time // by the writer's clock
+}
+
+// A witness is what a reaper knows without the server.
+type witness struct {
+	now     time.Time     // by its own clock
+	watched time.Duration // for how long it has seen the entry's version
+}
+
+func readExpiry(value []byte) *expiry {
+	x := &expiry{}
+	_ = json.Unmarshal(value, x) // an unread entry has no value
 	return x
 }
 
-func (x *expiry) extendTo(t time.Time) {
-	if t.After(x.Until) {
-		x.Until = t
+func (x *expiry) extended() bool { return x.Longest > 0 }
+
+// extend applies an extension that arrives when the server's clock shows now.
+func (x *expiry) extend(by extension, now time.Time) {
+	x.Due, x.Longest = later(x.Due, time.Now().Add(by.ttl)), max(x.Longest, by.ttl)
+	x.ByServer, x.ByWriter = later(x.ByServer, now.Add(by.ttl)), later(x.ByWriter, by.sent.Add(by.ttl))
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
 	}
+	return b
 }
 
 func (x *expiry) addTo(value []byte) []byte {
@@ -35,14 +61,14 @@ func (x *expiry) addTo(value []byte) []byte {
 }
 
 // reap reads an entry, and deletes it in a second request if it is overdue and has not changed since.
-func (s fullStore) reap(ctx context.Context, e driver.Entry) (time.Duration, error) {
+func (s fullStore) reap(ctx context.Context, e driver.Entry, watched func(driver.Entry) time.Duration) (time.Duration, error) {
 	type reading struct {
 		entry driver.Entry
 		left  time.Duration
 	}
 	r, err := read(ctx, s.link, func(context.Context) (r reading, err error) {
 		err = s.ensemble.withCurrent(e, func(current driver.Entry) error {
-			r = reading{current, s.ensemble.timeLeft(current)}
+			r = reading{current, s.ensemble.timeLeft(current, witness{s.link.clock.now(), watched(current)})}
 			return nil
 		})
 		return r, err
@@ -57,7 +83,7 @@ func (s fullStore) reap(ctx context.Context, e driver.Entry) (time.Duration, err
 }
 
 func (s fullStore) deleteOverdue(e driver.Entry) error {
-	if readExpiry(e.Value).Until.IsZero() {
+	if !readExpiry(e.Value).extended() {
 		s.link.ran("Reap of a waiter")
 	} else {
 		s.link.ran("Reap of a hold")

@@ -62,6 +62,9 @@ func (r *recorder) Add(e history.Event) {
 	if e.Type == history.Breaking && e.Op%4 != 0 { // usually the entry's owner, and sometimes the operator
 		worker = workerOf(e.ID)
 	}
+	if e.Type == history.Evicting {
+		worker = workerOf(e.ID)
+	}
 	for _, t := range []trigger{{e.Type, "", worker}, {e.Type, e.Kind, worker}} {
 		if c := r.awaited[t]; c != nil {
 			close(c)

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/chaos/internal/vault"
 	"github.com/lockctl/lockctl/chaos/internal/worker"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -56,6 +58,8 @@ type backend interface {
 	expire(session string) error
 	// leftovers describes the queue entries, items and leases, and optionally the sessions.
 	leftovers(sessions bool) ([]string, error)
+	// locks returns the queue entries and leases of all locks, without a request. Each queue is in order.
+	locks() []driver.Entry
 	// stepClock moves the wall clock of a store that has one.
 	stepClock(step time.Duration)
 	close()
@@ -77,7 +81,8 @@ type run struct {
 	backend    backend
 	vault      vault.Vault
 	processes  [workers]atomic.Pointer[process]
-	background sync.WaitGroup // loops, messages in flight, and killed processes
+	clocks     [workers + 1]wallClock // the last is for the worker that drains queues
+	background sync.WaitGroup         // loops, messages in flight, and killed processes
 }
 
 func (r *run) execute() {
@@ -89,8 +94,10 @@ func (r *run) execute() {
 	}
 	defer r.backend.close()
 	random := rand.New(rand.NewPCG(r.seed, 1<<32))
+	stopObserver := lifetime.Repeat(context.Background(), observeInterval, newObserver(r).observe)
 	r.phase(random, slices.Concat(r.combined, r.others), 1, firstPhaseTime)
 	r.phase(random, r.combined, rounds, roundTime)
+	stopObserver()
 	r.await("the simulation's goroutines", r.background.Wait)
 }
 

@@ -12,6 +12,9 @@ import (
 
 const workers = 4
 
+// skewedWorker is the only worker whose clock can be wrong.
+const skewedWorker = 2
+
 // Cycle is the number of consecutive seeds that together run every profile, and every workload on both kinds of backend.
 const Cycle = 2 * workloadGroups
 
@@ -25,17 +28,18 @@ var combinedNames = []string{history.FrozenPrefix + "a", history.FrozenPrefix + 
 
 // A Scenario is the configuration of one run.
 type Scenario struct {
-	seed       uint64
-	store      store
-	hints      bool // the database sends notifications
-	watchInbox bool // see txstore.Backend
-	batches    bool // the database is a txstore.Combiner
-	ttl        time.Duration
-	breakGrace time.Duration
-	latency    time.Duration // the longest one-way delay of a healthy link
-	long       int           // see worker.Config
-	combined   []worker.Loop // the workloads on combinedNames
-	others     []worker.Loop
+	seed        uint64
+	store       store
+	hints       bool // the database sends notifications
+	watchInbox  bool // see txstore.Backend
+	batches     bool // the database is a txstore.Combiner
+	skewsClient bool // faults step the clock of skewedWorker, and not the server's
+	ttl         time.Duration
+	breakGrace  time.Duration
+	latency     time.Duration // the longest one-way delay of a healthy link
+	long        int           // see worker.Config
+	combined    []worker.Loop // the workloads on combinedNames
+	others      []worker.Loop
 
 	mutate func(*database) // plants a bug, to test the checks; may be nil
 }
@@ -61,6 +65,7 @@ func NewScenario(seed uint64) Scenario {
 		s.combined = append(s.combined, worker.Loop{Kind: history.Operator, Name: name, Redial: pick(r, true, true, true, false), Pause: pick(r, 5*time.Second, 15*time.Second)})
 	}
 	s.batches = pick(r, true, true, false)
+	s.skewsClient = (s.store == etcd || s.store == zooKeeper) && pick(r, true, false)
 	return s
 }
 
@@ -85,6 +90,9 @@ func (s Scenario) String() string {
 	store := string(s.store)
 	if s.store == txStore {
 		store += fmt.Sprintf(", notifications %t, inbox watch %t, combined requests %t", s.hints, s.watchInbox, s.batches)
+	}
+	if s.skewsClient {
+		store += fmt.Sprintf(", wrong clock in w%d", skewedWorker+1)
 	}
 	return fmt.Sprintf("seed %d (%s, TTL %v to %v, break grace %v, latency up to %v)", s.seed, store, s.ttl, s.maxTTL(), s.breakGrace, s.latency)
 }

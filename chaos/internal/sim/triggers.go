@@ -13,6 +13,7 @@ import (
 // fault at a random time would rarely hit.
 var triggers = []history.EventType{
 	history.Called, history.Granted, history.Release, history.Downgrading, history.Asking, history.Breaking, history.Unfreezing,
+	history.Working,
 }
 
 // A triggeredFault begins at an event that has one of the types and, if it is set, the kind.
@@ -32,6 +33,9 @@ func (r *run) triggeredFaults() (faults []triggeredFault) {
 		add(typ, "", 12*r.ttl, func(random *rand.Rand, p *process) { p.disrupt(pick(random, linkFaults...), r.faultDuration(random)) })
 	}
 	add(history.LongHold, "", 6*r.ttl, r.injectLateRenewal)
+	for _, typ := range []history.EventType{history.Working, history.Evicting} { // the session ends before its process can know
+		add(typ, "", 12*r.ttl, func(random *rand.Rand, p *process) { p.disrupt(disconnect, r.ttl+upTo(random, r.ttl)) })
+	}
 	switch r.store { // random faults rarely leave an entry to reap
 	case etcd:
 		add(history.Abandoned, "", r.latency, func(random *rand.Rand, _ *process) {

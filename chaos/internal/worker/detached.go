@@ -24,14 +24,14 @@ func (c *combined) detached(client detacher, newRequest func(*loop) history.Even
 	return func(ctx context.Context, l *loop) {
 		e := newRequest(l)
 		e.Kind, e.Name = history.Detached, c.Name
-		if e.ID != "" && l.oneIn(8) && !l.calm.Load() { // other loops may be at any step with this ID
+		if isShared(e.ID) && l.oneIn(8) && !l.calm.Load() { // other loops may be at any step with this ID
 			cancelCtx, cancel := context.WithTimeout(ctx, unlockTimeout)
 			if err := l.cancelID(cancelCtx, client, e); err != nil {
 				l.errorText(err)
 			}
 			cancel()
 		}
-		if e.ID != "" && l.oneIn(2) { // calls with one ID would otherwise rarely start within a round trip of each other
+		if isShared(e.ID) && l.oneIn(2) { // calls with one ID would otherwise rarely start within a round trip of each other
 			retry.Sleep(ctx, time.Second-l.log.Now()%time.Second)
 		}
 		for again := true; again && ctx.Err() == nil; {
@@ -44,22 +44,35 @@ func (c *combined) duration(l *loop) time.Duration {
 	return max(recipes.MinDetachedDuration, time.Duration(l.rand.Int64N(int64(c.Linger/4))))
 }
 
+// Anonymous is the program of the owner of a detached hold without an ID. The owner's PID is the number of the operation.
+const Anonymous = "anonymous"
+
+func (l *loop) detachedOptions(e history.Event) *recipes.DetachedOptions {
+	opts := &recipes.DetachedOptions{Try: !isPrivate(e.ID) && l.oneIn(4), ID: e.ID, Build: e.Build}
+	if e.ID == "" {
+		opts.Owner = recipes.Owner{Program: Anonymous, Label: l.config.Proc, PID: int(e.Op)}
+	}
+	return opts
+}
+
 // holdDetached is one attempt of a pipeline's step. It reports whether the step must be retried, and then keeps the hold.
 func (c *combined) holdDetached(ctx context.Context, l *loop, client detacher, e history.Event) (again bool) {
-	again = e.ID != "" && l.oneIn(4)
+	again = isShared(e.ID) && l.oneIn(4)
 	e, waitCtx, cancel := l.begin(ctx, e)
 	defer cancel()
 	d, overruns := c.duration(l), l.oneIn(12) && !l.calm.Load()
 	if overruns { // a longer hold would block the lock for much of the run
 		d = recipes.MinDetachedDuration
 	}
-	hold, err := client.AcquireAnyDetached(waitCtx, e.IDs, d, &recipes.DetachedOptions{Try: l.oneIn(4), ID: e.ID, Build: e.Build})
+	hold, err := client.AcquireAnyDetached(waitCtx, e.IDs, d, l.detachedOptions(e))
 	if err != nil {
+		e.Keyed = hold.Key != recipes.HoldKey{}
 		l.recordFailure(ctx, e, err)
-		return again
+		return again || isShared(e.ID) && l.oneIn(2) // the call may have left a hold
 	}
 	held, lose := context.WithCancelCause(context.Background())
 	defer lose(nil)
+	e.TTL = d
 	e.Name, e.Token, e.Reused, e.Until = hold.Key.Name(), hold.Key.Token(), hold.Reused, l.log.Now()+time.Until(hold.Expires)
 	defer l.recordGrant(held, e)()
 	handle := func(err error) {
@@ -115,6 +128,9 @@ func (c *combined) useAttached(ctx context.Context, l *loop, client detacher, ke
 	if err != nil {
 		return err
 	}
+	start := end
+	start.Type = history.Working
+	l.log.Add(start)
 	recorded := make(chan struct{})
 	context.AfterFunc(hold.Context(), func() {
 		defer close(recorded)
@@ -125,6 +141,9 @@ func (c *combined) useAttached(ctx context.Context, l *loop, client detacher, ke
 		l.log.Add(end)
 	})
 	e.Token = hold.Token()
+	if l.oneIn(4) && !l.calm.Load() { // gives a twin or an operator time to end the hold
+		l.pause(hold.Context(), minPause, c.Linger/4)
+	}
 	c.use(ctx, hold.Context(), l, hold.Asked(), func() { l.fencedWrite(hold.Context(), e) })
 	unlockCtx, cancel := context.WithTimeout(ctx, unlockTimeout)
 	defer cancel()

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // idPeriod is how long all processes use the same IDs for new calls.
@@ -42,6 +44,42 @@ func (c *combined) leaseRequest(l *loop) history.Event {
 		return history.Event{IDs: c.someLocks(l)}
 	}
 	return c.withID(l, "lease", c.someLocks(l))
+}
+
+// privateSuffix ends the IDs that only one call uses. They start with the name of its process.
+const privateSuffix = "-private"
+
+func isPrivate(id string) bool { return strings.HasSuffix(id, privateSuffix) }
+func isShared(id string) bool  { return id != "" && !isPrivate(id) }
+
+func (c *combined) privateRequest(l *loop) history.Event {
+	return history.Event{IDs: []string{c.Name}, ID: fmt.Sprintf("%s-%d%s", l.config.Proc, l.ops.Add(1), privateSuffix)}
+}
+
+// evicting returns an action that sometimes cancels the private ID of a waiter before it runs next. A waiter with a shared ID
+// could legitimately start over because of a twin.
+func (c *combined) evicting(next action) action {
+	return func(ctx context.Context, l *loop) {
+		if l.oneIn(2) && !l.calm.Load() {
+			if err := c.evict(ctx, l); err != nil {
+				l.errorText(err)
+			}
+		}
+		next(ctx, l)
+	}
+}
+
+func (c *combined) evict(ctx context.Context, l *loop) error {
+	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
+	defer cancel()
+	lock, err := c.client.Inspect(ctx, c.Name)
+	i := slices.IndexFunc(lock.Waiters(), func(e recipes.Entry) bool { return isPrivate(e.HoldID()) })
+	if i < 0 {
+		return err
+	}
+	request := history.Event{Type: history.Evicting, ID: lock.Waiters()[i].HoldID(), IDs: []string{c.Name}}
+	l.log.Add(request)
+	return l.cancelID(ctx, c.client, request)
 }
 
 // cancelID cancels the ID of a request, and records which entries remain.

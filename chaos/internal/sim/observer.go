@@ -1,0 +1,93 @@
+package sim
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/chaos/internal/worker"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+const (
+	// observeInterval is a fraction of the duration of the shortest hold.
+	observeInterval = recipes.MinDetachedDuration / 5
+	// reapTime is how long a waiter may take to remove the expired hold ahead of it.
+	reapTime = time.Second
+)
+
+// An observer records the detached holds in the store, because no client knows of one that is stranded. It is not a client,
+// which would reap what it lists.
+type observer struct {
+	run     *run
+	holds   map[string]history.Event // the pending Stored event of each valid hold, by entry ID
+	blocked map[string]time.Duration // since when each entry has been next after an expired hold, by ID
+}
+
+func newObserver(r *run) *observer { return &observer{run: r} }
+
+// storedMeta has the fields of an entry's value that the observer reads.
+type storedMeta struct {
+	recipes.Owner
+	Expires time.Time       `json:"expires"`
+	HoldID  string          `json:"hold_id"`
+	Seal    json.RawMessage `json:"seal"`
+}
+
+func readMeta(e driver.Entry) (meta storedMeta) {
+	_ = json.Unmarshal(e.Value, &meta) // any other value is not a detached hold
+	return meta
+}
+
+func (o *observer) observe(context.Context) (next time.Duration, again bool) {
+	entries := o.run.backend.locks()
+	o.recordHolds(entries)
+	if e, ok := o.run.backend.(*ensemble); ok {
+		o.recordBlocked(entries, e.clock.spread()+o.run.clocks[skewedWorker].spread())
+	}
+	return observeInterval, true
+}
+
+func (o *observer) recordHolds(entries []driver.Entry) {
+	holds, now := map[string]history.Event{}, o.run.log.Now()
+	for _, e := range entries {
+		meta := readMeta(e)
+		if meta.Seal != nil || !meta.Expires.After(time.Now()) {
+			continue
+		}
+		hold, ok := o.holds[e.ID]
+		if delete(o.holds, e.ID); !ok {
+			hold = history.Event{Type: history.Stored, Kind: history.Detached, Name: e.Queue.Name, ID: meta.HoldID, Since: now}
+		}
+		if hold.T = now; meta.Program == worker.Anonymous {
+			hold.Proc, hold.Op = meta.Label, int64(meta.PID)
+		}
+		holds[e.ID] = hold
+	}
+	for _, ended := range o.holds {
+		o.run.log.Add(ended)
+	}
+	o.holds = holds
+}
+
+// recordBlocked allows for skew, by which a wrong clock may delay an expiry.
+func (o *observer) recordBlocked(entries []driver.Entry, skew time.Duration) {
+	blocked, now := map[string]time.Duration{}, o.run.log.Now()
+	for i := 1; i < len(entries); i++ {
+		waiter, due := entries[i], readExpiry(entries[i-1].Value).Due
+		if entries[i-1].Queue != waiter.Queue || due.IsZero() || time.Since(due) < skew {
+			continue
+		}
+		switch since, ok := o.blocked[waiter.ID]; {
+		case !ok:
+			blocked[waiter.ID] = now
+		case now-since < reapTime:
+			blocked[waiter.ID] = since
+		default:
+			o.run.log.Add(history.Event{Type: history.Blocked, Proc: readMeta(waiter).Label, Name: waiter.Queue.Name, Since: since})
+		}
+	}
+	o.blocked = blocked
+}
