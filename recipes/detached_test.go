@@ -61,18 +61,28 @@ func TestHoldKeyText(t *testing.T) {
 	}
 }
 
+func makeUpKey(c *recipes.Client, name string, e recipes.Entry) recipes.HoldKey {
+	token, body := strconv.FormatUint(e.Token, 10), strings.Join([]string{"q", c.Engine(), e.ID, name}, "\x00")
+	signed := binary.BigEndian.AppendUint32([]byte(body), crc32.ChecksumIEEE([]byte(token+body)))
+	return noError(recipes.ParseHoldKey(token + "." + base64.RawURLEncoding.EncodeToString(signed)))
+}
+
+func TestKeyOfAWaiterRenewsNothing(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		acquireX(f, time.Hour, nil)
+		go func() { _, _ = f.client.AcquireDetached(f.Context(), "x", time.Hour, nil) }()
+		_, err := f.other.RenewDetached(f.Context(), makeUpKey(f.other, "x", f.entries("x")[1]), time.Hour)
+		require.ErrorIs(f, err, recipes.ErrLost)
+	})
+}
+
 func TestMadeUpKeyCannotChangeOrdinaryHold(t *testing.T) {
 	c, ctx := openMemory(t, memory.NewServer()), t.Context()
 	m, err := c.Mutex("pay", nil)
 	require.NoError(t, err)
 	hold, err := m.Lock(ctx)
 	require.NoError(t, err)
-	lock, err := c.Inspect(ctx, "pay")
-	require.NoError(t, err)
-	token, body := strconv.FormatUint(hold.Token(), 10), strings.Join([]string{"q", c.Engine(), lock.Entries[0].ID, "pay"}, "\x00")
-	signed := binary.BigEndian.AppendUint32([]byte(body), crc32.ChecksumIEEE([]byte(token+body)))
-	key, err := recipes.ParseHoldKey(token + "." + base64.RawURLEncoding.EncodeToString(signed))
-	require.NoError(t, err)
+	key := makeUpKey(c, "pay", noError(c.Inspect(ctx, "pay")).Entries[0])
 
 	_, err = c.RenewDetached(ctx, key, time.Hour)
 	require.ErrorIs(t, err, recipes.ErrLost)

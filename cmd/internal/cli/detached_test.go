@@ -4,7 +4,10 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -13,8 +16,58 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 )
+
+func awaitStderr(t *testing.T, p *piped, want string) {
+	t.Helper()
+	testwait.Eventually(t, want, func() bool {
+		text, err := os.ReadFile(p.cmd.Stderr.(*os.File).Name())
+		return err == nil && strings.Contains(string(text), want)
+	})
+}
+
+// TestAcquireDoesNotWaitBehindItself withholds the reply to the request that detaches the hold, until acquire has given up on it.
+func TestAcquireDoesNotWaitBehindItself(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	link, err := faultlink.New(redisserver.Start(t).Addr())
+	require.NoError(t, err)
+	t.Cleanup(link.Close)
+	var once sync.Once
+	link.Delay(100*time.Millisecond, 0)
+	link.Observe(func(_ int, _ faultlink.Direction, data []byte) {
+		if strings.Contains(string(data), `"expires"`) {
+			once.Do(func() { go link.Stall(faultlink.Replies) })
+		}
+	})
+	acquire := startPiped(t, lockctlCommand(t, "redis://"+link.Addr()+"?ttl=5s", "acquire", "x", "--for", "1h"))
+	awaitStderr(t, acquire, "rejoining")
+	link.Resume()
+	_, err = recipes.ParseHoldKey(acquire.line())
+	require.NoError(t, err)
+}
+
+func TestReleaseWaitsForADisconnectedStep(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	server := redisserver.Start(t)
+	link, err := faultlink.New(server.Addr())
+	require.NoError(t, err)
+	t.Cleanup(link.Close)
+	url := "redis://" + server.Addr()
+	mustOutput(t, url, "acquire x --for 1h --id 7")
+	step := startPiped(t, lockctlCommand(t, "redis://"+link.Addr(), "hold", "x", "--id", "7", "--ttl", "6s", "--", "sh", "-c", "echo $$; exec sleep 600"))
+	pid, err := strconv.Atoi(step.line())
+	require.NoError(t, err)
+
+	link.Stall(faultlink.Both)
+	release := startPiped(t, lockctlCommand(t, url, "release", "x", "--id", "7", "-o", "json"))
+	awaitStderr(t, release, "if that process is unreachable, this takes about 6s")
+	require.Contains(t, release.line(), `"released":true`)
+	require.ErrorIs(t, syscall.Kill(pid, 0), syscall.ESRCH)
+}
 
 func TestReleaseWaitsForRestart(t *testing.T) {
 	t.Parallel()
@@ -26,10 +79,7 @@ func TestReleaseWaitsForRestart(t *testing.T) {
 
 	link.Refuse()
 	release := startPiped(t, lockctlCommand(t, url, "release", key, "-o", "json"))
-	testwait.Eventually(t, "the outage to be reported", func() bool {
-		text, err := os.ReadFile(release.cmd.Stderr.(*os.File).Name())
-		return err == nil && strings.Contains(string(text), "; retrying for up to 30s")
-	})
+	awaitStderr(t, release, "; retrying for up to 30s")
 	link.Resume()
 	require.Contains(t, release.line(), `"released":true`)
 	mustRun(t, url, "hold", "x", "--try", "--", "true")

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 // TestKeysPassBetweenVersions runs the steps of a pipeline on old and new runners.
@@ -55,6 +57,24 @@ func TestVersionsShareDetachedHolds(t *testing.T) {
 			require.Greater(t, tokenOfKey(t, next), tokenOfKey(t, expiring))
 			require.Contains(t, lockctl(first, "release -o json "+expiring), `"released":false`)
 			require.Contains(t, lockctl(first, "release -o json "+next), `"released":true`)
+		})
+	})
+}
+
+// TestReleaseStopsTheCommandOfAnotherVersion also passes a hold that was created without a wait between the versions.
+func TestReleaseStopsTheCommandOfAnotherVersion(t *testing.T) {
+	p := programs{buildCLI(t, fourthRelease), buildCLI(t, workingTree)}
+	t.Parallel()
+	forEachFullStore(t, func(t *testing.T, backend backendFactory) {
+		p.eachOrder(t, func(t *testing.T, first, second string) {
+			url := strings.TrimPrefix(backend(t), recipesPrefix)
+			command(t, ".", first, "--backend", url, "acquire", "deploy", "--for", "1h", "--id", "7")
+			step := holder{second, "hold NAME --id 7"}.start(t, url, "deploy")
+			step.waitForLine(t, "holding")
+			require.Contains(t, command(t, ".", first, "--backend", url, "release", "deploy", "--id", "7", "-o", "json"), `"released":true`)
+			testwait.Await(t, step.exited, "the step to exit")
+			require.Contains(t, step.output(), "released while work was running")
+			command(t, ".", second, "--backend", url, "hold", "deploy", "--try", "--", "true")
 		})
 	})
 }
