@@ -54,6 +54,8 @@ func testEstimatedClockReapsNothing(t *testing.T, s *zkserver.Server) {
 	st := newTestStore(t, s.Addrs(), Options{Root: rootFor(t)})
 	_, own := enterDetachable(t, st, jobQueue)
 	require.NoError(t, st.Extend(testCtx(t), own, own.Value, time.Hour+time.Microsecond, 1))
+	extendedBy := time.Now().UnixMilli()
+	eventually(t, "the server's clock to leave less time than watching would", func() bool { return time.Now().UnixMilli() > extendedBy+1 })
 	st.clock.reading, st.clock.when = time.Now().Add(2*time.Hour), time.Now() // the server's clock has since been set back
 
 	next, err := st.Reap(testCtx(t), driver.Entry{Queue: own.Queue, ID: own.ID})
