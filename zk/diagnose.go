@@ -29,7 +29,7 @@ const (
 )
 
 // Diagnose implements "lockctl doctor", and is not intended for other programs. It opens a session on each server, and
-// changes no node.
+// leaves no node behind; see leaderTime for its only write.
 func Diagnose(ctx context.Context, url string, r *checkup.Report) error {
 	u, o, err := resolveURL(url, &Options{TTL: r.TTL, MaxTTL: r.MaxTTL, Warn: r.Warn})
 	if err != nil {
@@ -66,7 +66,7 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	if o.tls != nil {
 		o.tls = tlsconfig.Fixed(m.WatchTLS(o.tls.Config()))
 	}
-	s := newStore(nil, servers, o)
+	s, start := newStore(nil, servers, o), time.Now()
 	client, err := open(ctx, s, o, reach.Service{Servers: servers, TLS: o.tls != nil, TLSParam: "tls=true", DownTimeout: minClientTimeout})
 	if errors.Is(err, gozk.ErrNoAuth) {
 		d.shared.Do(func() { d.report.CheckGrants([]string{"READ on " + o.Root}, nil, "", zkPage) })
@@ -94,6 +94,7 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	a := admin{m, o.tls}
 	a.checkVersion(ctx)
 	a.checkSettings(ctx, granted, len(state.voters) > 1)
+	a.checkClock(ctx, z, start)
 	d.shared.Do(func() { z.checkPermissions(ctx, d.report, o) })
 	return nil
 }

@@ -3,7 +3,7 @@
 // Each driver has a Diagnose function that reads its servers' state and adds findings to a [Report]. Diagnose returns an
 // error only if the URL is invalid or the backend is unusable. A single check that cannot run is an [Unknown] finding.
 //
-// Diagnose must create no table, file, key or node. It checks permissions with requests that cannot take effect: a write
+// Diagnose must leave no table, file, key or node behind. It checks permissions with requests that cannot take effect: a write
 // whose condition is never true (etcd, DynamoDB), a read of the ACL or the catalog (ZooKeeper, PostgreSQL), statements that
 // are only prepared (MySQL), redis.acl_check_cmd (Redis), or access reviews and a dry run (Kubernetes).
 package checkup

@@ -41,7 +41,7 @@ func TestSlowReplyIsNotSkew(t *testing.T) {
 	for offset, want := range map[time.Duration]Severity{-time.Minute: OK, 0: OK, -time.Hour: Warning, time.Hour: Warning} {
 		f := only(t, func(r *Report) {
 			m := &Member{Scope: r.Scope}
-			m.observeClock(now.Add(-time.Minute), now.Add(offset), 0)
+			m.ObserveClock(now.Add(-time.Minute), now.Add(offset), 0)
 			m.checkClock()
 		})
 		require.Equal(t, want, f.Severity, offset)

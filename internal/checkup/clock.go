@@ -16,11 +16,11 @@ func (m *Member) ReadClock(read func() (time.Time, error)) {
 		m.Unknown(ClockSkew, err, "")
 		return
 	}
-	m.observeClock(sent, server, 0)
+	m.ObserveClock(sent, server, 0)
 }
 
-// observeClock records a time that the server has read since sent, and has rounded down by up to resolution.
-func (m *Member) observeClock(sent, server time.Time, resolution time.Duration) {
+// ObserveClock records a time that the server has read since sent, and has rounded down by up to resolution.
+func (m *Member) ObserveClock(sent, server time.Time, resolution time.Duration) {
 	s := clockSample{least: -time.Since(server), most: server.Add(resolution).Sub(sent)}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -46,9 +46,13 @@ func (m *Member) checkClock() {
 		m.OK(ClockSkew, "the server's clock is within %v of this machine's", (max(s.most, -s.least) + time.Millisecond).Truncate(time.Millisecond))
 		return
 	}
+	effect := ""
+	if m.SkewEffect != "" {
+		effect = ", so " + m.SkewEffect
+	}
 	m.Add(ClockSkew, Warning, "synchronize the clocks of all servers and clients with NTP",
-		"the server's clock is at least %v %s this machine's, which is more than an eighth of the TTL (%v)",
-		skew.Truncate(time.Millisecond), direction, m.report.TTL)
+		"the server's clock is at least %v %s this machine's, which is more than an eighth of the TTL (%v)%s",
+		skew.Truncate(time.Millisecond), direction, m.report.TTL, effect)
 }
 
 // WatchHTTP returns a transport that records the clock and the certificates of the servers that respond to next.
@@ -69,7 +73,7 @@ func (t watchedTransport) RoundTrip(request *http.Request) (*http.Response, erro
 		return nil, err
 	}
 	if date, err := http.ParseTime(response.Header.Get("Date")); err == nil {
-		t.member.observeClock(sent, date, time.Second)
+		t.member.ObserveClock(sent, date, time.Second)
 	}
 	if response.TLS != nil {
 		t.member.observeServer(*response.TLS)

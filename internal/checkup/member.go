@@ -22,6 +22,8 @@ type Member struct {
 	Index int    // the position in the argument of Each
 	Addr  string // as in the URL
 
+	SkewEffect string // what a wrong clock does on this store, for the warning; set it before the checks end
+
 	mu      sync.Mutex
 	soonest *certificate // the observed certificate that is closest to expiry
 	clock   *clockSample // the most precise one

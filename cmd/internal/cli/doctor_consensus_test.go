@@ -21,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testcert"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/wallclock"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
@@ -179,7 +180,8 @@ func TestDoctorZooKeeper(t *testing.T) {
 	addr := server.Addrs()[0]
 	url := joinURL("zk", addr) + "/locks"
 	d := doctor(t, url).finds(checkup.SingleMember, checkup.Warning, "one member").finds(checkup.SessionTimeout, checkup.Warning, "20s instead of the TTL (40s)").
-		passes(checkup.Permissions, checkup.ConnectionLimit)
+		passes(checkup.Permissions, checkup.ConnectionLimit, checkup.ClockSkew)
+	requireSkewFound(t, url)
 	if strings.HasPrefix(server.Mntr(t, 0)["zk_version"], "3.8.0") {
 		d.finds(checkup.Version, checkup.Warning, "ZooKeeper 3.8.0 can lose acknowledged transactions")
 	}
@@ -199,7 +201,8 @@ func TestDoctorZooKeeper(t *testing.T) {
 	conn := connect()
 	_, err := conn.Create("/guarded", nil, 0, append(gozk.WorldACL(gozk.PermRead), gozk.DigestACL(gozk.PermAll, "ann", "secret")...))
 	require.NoError(t, err)
-	doctor(t, "zk://"+addr+"/guarded/locks").finds(checkup.Permissions, checkup.Critical, "CREATE on /guarded")
+	doctor(t, "zk://"+addr+"/guarded/locks").finds(checkup.Permissions, checkup.Critical, "CREATE on /guarded").
+		passes(checkup.ClockSkew) // cons needs no write access
 	doctor(t, "zk://ann:secret@"+addr+"/guarded/locks").passes(checkup.Permissions)
 	require.Contains(t, mustOutput(t, "zk://"+addr+"/other?ttl=20s", "backends --cycles 1"), "no failover (single member)")
 
@@ -249,6 +252,28 @@ func TestDoctorZooKeeperEnsemble(t *testing.T) {
 	doctor(t, mixed).finds(checkup.MixedClusters, checkup.Critical, "no root node at "+other)
 }
 
+// TestDoctorZooKeeperClock checks a server that reveals its clock only through a write.
+func TestDoctorZooKeeperClock(t *testing.T) {
+	t.Parallel()
+	addrs := zkserver.Start(t, 1, "4lw.commands.whitelist=srvr").Addrs()
+	url := joinURL("zk", addrs...)
+	doctor(t, url+"/new/locks").passes(checkup.ClockSkew)
+	if wallclock.Supported() {
+		doctorProcess(t, "lockctl-ahead", url).finds(checkup.ClockSkew, checkup.Warning, "behind this machine's").
+			finds(checkup.ClockSkew, checkup.Warning, "detached holds can expire late")
+	}
+	conn, _, err := gozk.Connect(addrs, 20*time.Second, gozk.WithLogInfo(false))
+	require.NoError(t, err)
+	t.Cleanup(conn.Close)
+	children, _, err := conn.Children("/")
+	require.NoError(t, err)
+	require.Equal(t, []string{"zookeeper"}, children)
+
+	_, err = conn.Create("/guarded", nil, 0, gozk.WorldACL(gozk.PermRead))
+	require.NoError(t, err)
+	doctor(t, url+"/guarded").finds(checkup.ClockSkew, checkup.Info, "a client that can write")
+}
+
 func TestDoctorZooKeeperWithoutCons(t *testing.T) {
 	t.Parallel()
 	addrs := zkserver.Start(t, 1, "4lw.commands.whitelist=srvr,conf", "maxClientCnxns=20").Addrs()
@@ -271,6 +296,7 @@ func TestDoctorZooKeeperMembers(t *testing.T) {
 	url := joinURL("zk", addrs...)
 	d := doctor(t, url, "--ignore", "version").passes(checkup.SingleMember)
 	d.finds(checkup.FailoverTime, checkup.Info, "not verified").finds(checkup.ConnectionLimit, checkup.Info, "not verified").exits(cmdutil.ExitOK)
+	d.finds(checkup.ClockSkew, checkup.OK, addrs[ensemble.Leader(t)]).finds(checkup.ClockSkew, checkup.Info, addrs[(ensemble.Leader(t)+1)%3])
 	require.NotRegexp(t, `\bcons\b`, d.output)
 	alias := strings.Replace(addrs[0], "127.0.0.1", "localhost", 1)
 	doctor(t, joinURL("zk", addrs[0], alias, addrs[1])).finds(checkup.UnlistedMembers, checkup.Warning, "2 of 3").lacks(checkup.SingleMember, checkup.OK)

@@ -1,0 +1,69 @@
+package zk
+
+import (
+	"context"
+	"errors"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	gozk "github.com/go-zookeeper/zk"
+
+	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// checkClock compares the server's clock with this machine's. The session z must have been opened since start.
+func (a admin) checkClock(ctx context.Context, z *zkSession, start time.Time) {
+	a.SkewEffect = "detached holds can expire late, and a second wrong clock can end one early"
+	if connected, ok := a.connectionTime(ctx, z); ok {
+		a.ObserveClock(start, connected, time.Millisecond)
+		return
+	}
+	const remedy = "check on the server that NTP synchronizes its clock"
+	reply, _ := a.run(ctx, "srvr") // checkVersion reports a failure
+	if mode := field(reply, "Mode:"); mode != "leader" && mode != "standalone" {
+		a.Unverified(checkup.ClockSkew, remedy, "only the leader reveals its clock, and this server is not known to be the leader")
+		return
+	}
+	sent := time.Now()
+	switch now, err := z.leaderTime(ctx); {
+	case err == nil:
+		a.ObserveClock(sent, now, time.Millisecond)
+	case errors.Is(err, driver.ErrDenied), isRefused(err):
+		a.Unverified(checkup.ClockSkew, remedy, "the server reveals its clock only to a client that can write: %v", err)
+	default:
+		a.Unknown(checkup.ClockSkew, err, "")
+	}
+}
+
+// connectionTime returns when the session connected, by the server's clock. It needs the command cons, which few servers allow.
+func (a admin) connectionTime(ctx context.Context, z *zkSession) (_ time.Time, ok bool) {
+	reply, _ := a.run(ctx, "cons") // as in "…,sid=0x1000a,lop=PING,est=1700000000000,to=40000,…"
+	_, reply, _ = strings.Cut(reply, ",sid="+formatSessionID(z.id)+",")
+	_, reply, _ = strings.Cut(reply, "est=")
+	reply, _, _ = strings.Cut(reply, ",")
+	ms, err := strconv.ParseInt(reply, 10, 64)
+	return time.UnixMilli(ms), err == nil
+}
+
+// leaderTime reads the leader's clock from the modification time of a node. One transaction creates and deletes that node, so no
+// read ever finds it. Its parent is the root or, before the first lock, the root's nearest ancestor.
+func (z *zkSession) leaderTime(ctx context.Context) (time.Time, error) {
+	for dir := z.root; ; dir = path.Dir(dir) {
+		node := path.Join(dir, "Clock") // space names are lowercase
+		results, err := call(ctx, z, func() ([]gozk.MultiResponse, error) {
+			return z.conn.lib.Multi(
+				&gozk.CreateRequest{Path: node, Acl: gozk.WorldACL(gozk.PermAll)},
+				&gozk.SetDataRequest{Path: node, Version: anyVersion},
+				&gozk.DeleteRequest{Path: node, Version: anyVersion})
+		})
+		if err == nil {
+			return time.UnixMilli(results[1].Stat.Mtime), nil
+		}
+		if !errors.Is(err, gozk.ErrNoNode) || dir == "/" {
+			return time.Time{}, opError("create a node in", dir, err)
+		}
+	}
+}
