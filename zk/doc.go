@@ -29,9 +29,13 @@
 // ZooKeeper leader. Pings would prove nothing, because a partitioned server still answers them. [Guard] makes a
 // ZooKeeper transaction (a Multi request) on the same ensemble conditional on a hold.
 //
+// Clients expire detached holds. They need the leader's clock and their own to agree, or must have seen the hold go
+// unrenewed for its longest duration, so one wrong clock never ends a hold early.
+//
 // # Costs
 //
 // An uncontended Lock and Unlock cost two writes and one read. A handoff costs one watch event and one read.
+// Renewing or releasing a detached hold takes two round trips and one write, or more round trips with [Open].
 //
 // Work queues, partitions and most calls to Client.Watch watch many nodes at once. They use recursive watches on an
 // extra connection, which the client's watches share, and read changed nodes in batches, at most 100 times per
@@ -123,7 +127,7 @@ package zk
 //	  budget.go           limits the total size of a session's ephemeral paths
 //	store.go              driver.Store: opens ZooKeeper sessions, and closes the unclaimed ones
 //	  list.go, register.go  List and Swap; reader.go reads queues for them and for Watch
-//	  detach.go, reap.go  detached holds and their expiry
+//	  detach.go, find.go  detached holds; reap.go removes them, and expiry.go decides when
 //	  bulk.go             List for many queues; window.go limits the reads on the session's connection
 //	  watch.go            Watch: tree.go and treecache.go use a recursive watch, and nodewatch.go one watch per node
 //	  sideconn.go         the connection that recursive watches and bulk reads share
