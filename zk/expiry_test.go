@@ -66,6 +66,7 @@ func (f *detachFixture) requireKept(e driver.Entry, limit time.Duration) {
 
 func (f *detachFixture) requireReaped(e driver.Entry) {
 	f.t.Helper()
+	f.subject.clock.when = time.Time{} // an earlier reading of the server's clock could lag
 	_, err := f.subject.Reap(f.ctx, e)
 	require.ErrorIs(f.t, err, driver.ErrGone)
 	f.requireExists(e, false)
@@ -126,7 +127,7 @@ func testShorterRenewalKeepsLongest(f *detachFixture) {
 	f.watchFor(55 * time.Minute)
 	f.requireKept(e, 5*time.Minute)
 	f.watchFor(6 * time.Minute)
-	f.requireReaped(e)
+	f.requireTrace("get delete", func() { f.requireReaped(e) })
 }
 
 func testValidHoldNeedsNoRequest(f *detachFixture) {
