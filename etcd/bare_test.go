@@ -2,6 +2,7 @@ package etcd_test
 
 import (
 	"context"
+	"reflect"
 	"sync"
 	"testing"
 
@@ -21,7 +22,8 @@ var (
 	jobQueue    = driver.Queue{Space: driver.SpaceLock, Name: "job"}
 	jobRegister = driver.Queue{Space: driver.SpaceItem, Name: "job"}
 
-	errReplyLost = status.Error(codes.Unavailable, "the connection was reset")
+	errReplyLost  = status.Error(codes.Unavailable, "the connection was reset")
+	errNotRetried = status.Error(codes.Internal, "the request failed") // by the client library
 )
 
 // A bareDriver is a store and a session without recipes on top, whose requests a test can intercept.
@@ -35,6 +37,13 @@ type bareDriver struct {
 
 	mu     sync.Mutex
 	faults map[string][]fault // by gRPC method
+	sent   []sentRequest      // see takeSent
+}
+
+// A sentRequest is a unary request of the driver, which a fault may have kept from the server.
+type sentRequest struct {
+	method     string
+	req, reply any
 }
 
 // A fault handles one request. It can call send any number of times, and change the reply.
@@ -42,9 +51,12 @@ type fault func(send func() error, reply any) error
 
 // The gRPC methods that the tests intercept.
 const (
-	methodTxn   = "/etcdserverpb.KV/Txn"
-	methodRange = "/etcdserverpb.KV/Range"
-	methodTTL   = "/etcdserverpb.Lease/LeaseTimeToLive"
+	methodTxn    = "/etcdserverpb.KV/Txn"
+	methodRange  = "/etcdserverpb.KV/Range"
+	methodGrant  = "/etcdserverpb.Lease/LeaseGrant"
+	methodRevoke = "/etcdserverpb.Lease/LeaseRevoke"
+	methodDelete = "/etcdserverpb.KV/DeleteRange"
+	methodTTL    = "/etcdserverpb.Lease/LeaseTimeToLive"
 )
 
 // newBareDriver connects to addr, with a root that is named after the test.
@@ -77,11 +89,42 @@ func (d *bareDriver) intercept(ctx context.Context, method string, req, reply an
 ) error {
 	next := deliver
 	d.mu.Lock()
+	d.sent = append(d.sent, sentRequest{method, req, reply})
 	if faults := d.faults[method]; len(faults) > 0 {
 		next, d.faults[method] = faults[0], faults[1:]
 	}
 	d.mu.Unlock()
 	return next(func() error { return invoke(ctx, method, req, reply, conn, opts...) }, reply)
+}
+
+// takeSent returns the requests since the last call.
+func (d *bareDriver) takeSent() []sentRequest {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	sent := d.sent
+	d.sent = nil
+	return sent
+}
+
+// replay delivers a late copy of a request.
+func (d *bareDriver) replay(r sentRequest) {
+	_ = d.admin.ActiveConnection().Invoke(d.ctx, r.method, r.req, reflect.New(reflect.TypeOf(r.reply).Elem()).Interface()) // it may fail
+}
+
+// duplicate is a fault that delivers the request twice, and returns the second reply.
+func duplicate(send func() error, _ any) error {
+	if err := send(); err != nil {
+		return err
+	}
+	return send()
+}
+
+// after returns a fault that calls f before it sends the request.
+func after(f func()) fault {
+	return func(send func() error, _ any) error {
+		f()
+		return send()
+	}
 }
 
 func deliver(send func() error, _ any) error { return send() }

@@ -21,6 +21,7 @@ var (
 	_ driver.Detacher          = (*store)(nil)
 	_ driver.Reaper            = (*store)(nil)
 	_ detach.Creator           = (*store)(nil)
+	_ detach.Finder            = (*store)(nil)
 	_ driver.DetachableEnterer = (*session)(nil)
 )
 

@@ -40,6 +40,27 @@ func (d *bareDriver) remaining() time.Duration {
 	return (&harness{client: d.admin}).Remaining(d.t, d.root[1:], entries[0])
 }
 
+// lease returns the lease of the queue's only entry.
+func (d *bareDriver) lease() clientv3.LeaseID {
+	d.t.Helper()
+	return clientv3.LeaseID((&harness{client: d.admin}).stored(d.t, d.root[1:], d.only()).Lease)
+}
+
+func (d *bareDriver) grantedTTL() int64 {
+	d.t.Helper()
+	lease, err := d.admin.TimeToLive(d.ctx, d.lease())
+	require.NoError(d.t, err)
+	return lease.GrantedTTL
+}
+
+// reportTTL returns a fault that changes the remaining time in the reply to TimeToLive.
+func reportTTL(seconds int64) fault {
+	return func(send func() error, reply any) error {
+		defer func() { reply.(*pb.LeaseTimeToLiveResponse).TTL = seconds }()
+		return send()
+	}
+}
+
 func TestDetachedEntryLastsAsPromised(t *testing.T) {
 	runBare(t, map[string]func(*testing.T, *bareDriver){
 		"ShorterThanTheSession": func(t *testing.T, d *bareDriver) {
@@ -48,29 +69,27 @@ func TestDetachedEntryLastsAsPromised(t *testing.T) {
 		},
 		"FractionOfASecond": func(t *testing.T, d *bareDriver) {
 			d.detach(time.Hour + time.Millisecond)
-			kv := (&harness{client: d.admin}).stored(t, d.root[1:], d.list()[0])
-			lease, err := d.admin.TimeToLive(d.ctx, clientv3.LeaseID(kv.Lease))
-			require.NoError(t, err)
-			require.EqualValues(t, 3601, lease.GrantedTTL)
+			require.EqualValues(t, 3601, d.grantedTTL())
 		},
 		"DuplicatedRequest": func(t *testing.T, d *bareDriver) {
 			d.detach(time.Hour)
-			d.inject(methodTxn, func(send func() error, _ any) error {
-				require.NoError(t, send())
-				return send()
-			})
+			d.inject(methodTxn, duplicate)
 			require.ErrorIs(t, d.extend(3*time.Hour), driver.ErrConflict)
 			require.Greater(t, d.remaining(), 2*time.Hour)
 		},
 		"DeposedLeader": func(t *testing.T, d *bareDriver) {
 			d.detach(time.Hour)
-			d.inject(methodTTL, func(send func() error, reply any) error {
-				defer func() { reply.(*pb.LeaseTimeToLiveResponse).TTL = math.MaxInt64 / int64(time.Second) }()
-				return send()
-			})
-			require.ErrorIs(t, d.extend(3*time.Hour), driver.ErrConflict)
+			d.inject(methodTTL, reportTTL(math.MaxInt64/int64(time.Second)))
+			require.ErrorIs(t, d.extend(30*time.Minute), driver.ErrConflict)
 			require.NoError(t, d.extend(3*time.Hour))
 			require.Greater(t, d.remaining(), 2*time.Hour)
+		},
+		"NewLeader": func(t *testing.T, d *bareDriver) {
+			d.detach(time.Hour)
+			d.inject(methodTTL, reportTTL(3615), reportTTL(3615))
+			require.NoError(t, d.extend(time.Hour))
+			require.NoError(t, d.extend(time.Hour+10*time.Second))
+			require.EqualValues(t, 3610, d.grantedTTL(), "a keepalive would take back what the leader has added")
 		},
 		"WrittenByAnOlderVersion": func(t *testing.T, d *bareDriver) {
 			d.detach(3 * time.Hour)

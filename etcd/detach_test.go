@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/internal/testing/detachtest"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
@@ -42,11 +43,12 @@ func TestDetachedHoldLeavesNoLeases(t *testing.T) {
 	require.Empty(t, leases.Leases)
 }
 
-// TestRestartDoesNotExtendDetachedHold backdates an expiry, which stands for both a wrong clock and the passage of time.
+// TestRestartDoesNotExtendDetachedHold backdates an expiry, which stands for both wrong clocks and the passage of time.
 func TestRestartDoesNotExtendDetachedHold(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
-	server, c := startAndDial(t)
+	server := etcdtest.Start(t)
+	c := dial(t, "etcd://"+server.DirectAddr(), nil)
 	ctx, kv := testwait.Context(t), server.Client(t)
 	overdue := detachtest.First(t, c, "overdue")
 	stored, err := kv.Get(ctx, "/lockctl/lock/overdue/", clientv3.WithPrefix())
@@ -55,10 +57,10 @@ func TestRestartDoesNotExtendDetachedHold(t *testing.T) {
 	rewrite(t, kv, "/lockctl", string(stored.Kvs[0].Key), backdated)
 	valid := detachtest.First(t, c, "valid")
 	_, err = mutex(t, c, "overdue").TryLock(ctx)
-	require.ErrorIs(t, err, recipes.ErrHeld, "a clock alone must not end a hold")
+	require.ErrorIs(t, err, recipes.ErrHeld, "clocks alone must not end a hold")
 
 	server.Restart(t)
-	c = dial(t, "etcd://"+server.Addr(), nil)
+	c = dial(t, "etcd://"+server.DirectAddr(), nil)
 	unlock(t, lock(t, c, "overdue"))
 	_, err = c.RenewDetached(testwait.Context(t), overdue.Key, time.Hour)
 	require.ErrorIs(t, err, recipes.ErrLost)

@@ -2,11 +2,15 @@ package etcd
 
 import (
 	"context"
+	"os"
+	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -16,6 +20,9 @@ import (
 func NewStore(client *clientv3.Client, root string, ttl, requestTimeout time.Duration) driver.Store {
 	s := newStore(Options{Root: root, TTL: ttl})
 	s.client, s.requestTimeout = client, requestTimeout
+	if os.Getenv(etcdtest.ProgramEnv) != "" { // the server's relay forwards only gRPC
+		s.clock.start = func(report func(time.Time)) { report(time.Now()) }
+	}
 	return s
 }
 
@@ -50,3 +57,27 @@ func ObserveRevision(s driver.Store, revision int64) { s.(*store).observeRevisio
 
 // WatchesOwnEntries reports whether a watch that Verify started is still running.
 func WatchesOwnEntries(s driver.Session) bool { return !s.(*session).own.empty() }
+
+// SetWallClock shifts the clock of a store from NewStore.
+func SetWallClock(s driver.Store, offset time.Duration) {
+	s.(*store).wallClock = func() time.Time { return time.Now().Add(offset) }
+}
+
+// SetMemberClock replaces the readings of the members' clocks. The zero time stands for a failure.
+func SetMemberClock(s driver.Store, date time.Time) {
+	s.(*store).clock = memberClock{start: func(report func(time.Time)) { report(date) }}
+}
+
+// AwaitCleanups waits for the store's background requests, and prevents further ones.
+func AwaitCleanups(s driver.Store) { <-s.(*store).cleanups.Close() }
+
+// ReadMemberClock returns the clock of a member of the cluster at url.
+func ReadMemberClock(t *testing.T, url string) (time.Time, bool) {
+	u, o, err := resolveURL(url, nil)
+	require.NoError(t, err)
+	s := newStore(o)
+	s.requestTimeout = quiet.Timeout
+	require.NoError(t, s.createClient(u.Servers, o))
+	defer func() { require.NoError(t, s.Close()) }()
+	return s.clock.now(t.Context())
+}
