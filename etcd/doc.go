@@ -9,12 +9,14 @@
 //	<root>/register/<escaped name>/value     a register value: JSON, without a lease
 //	<root>/session/<lease>                   a session; records which of its entries was last notified of being first
 //	<root>/session/<lease>.<n>               its version prevents a request from creating an entry twice
+//	<root>/session/<lease>.until             confirms that the expiry in a detached entry's value may be enforced
 //	<root>/tail/lock/<escaped name>          the last entry of a long or contended queue
 //
 // Other recipes use the same formats under their own prefixes, next to lock and register.
 //
 // A queue is ordered by create revision, and its first entry holds the lock. Entry keys are never reused. Every
 // key except a register value is attached to a session's lease, so a dead client leaves nothing else behind.
+// A detached hold keeps its session's ID in its keys, but attaches them to a lease of its own.
 // One permanent lease per cluster, 006c6f636b63746c, measures the retention of a Once.
 //
 // # Guarantees
@@ -35,6 +37,10 @@
 // A hold that is older than an eighth of the TTL costs one read and one watch. While a client has such holds, each
 // renewal includes one read. With several endpoints, a client from [Open] also reads from each member at every renewal.
 //
+// The driver acquires a free lock as a detached hold with two commits. A renewal with the original duration costs a
+// keepalive and a concurrent read, and then one commit. A release costs one commit, and another in the background.
+// While a client writes or expires detached holds, it sends GET /version to each endpoint every 5 minutes.
+//
 // # TTL
 //
 // etcd leases last a whole number of seconds, and the server enforces a minimum (2 s by default). It never grants
@@ -43,14 +49,15 @@
 // # Failures
 //
 // An etcd leader change restarts the TTL of every lease, so a dead process's lock can take up to one additional
-// TTL to become free.
+// TTL to become free. Clients then enforce the expiry of a detached hold, once both their own clock and a member's
+// have passed it. See docs/reference/stores/etcd.md.
 //
 // A client from [Dial] is connected to one member at a time. When a request has waited for 500 ms, the driver checks
 // that member, and moves to the next one if it has no leader or stays silent for another second while another
 // member responds. A request that was lost in an election is retried as soon as there is a new leader. A client from
 // [Open] uses all members, and the driver routes its requests and watches around one that is silent or lags.
 //
-// While etcd is out of space, new entries are rejected, but held locks can still be released. Early 3.4
+// While etcd is out of space, new entries are rejected, but held locks can still be renewed and released. Early 3.4
 // releases, such as 3.4.16, then also reject requests to break a lock or to delete a value.
 //
 // On reconnecting, a session checks whether etcd has lost acknowledged writes, as it does when it is restored from
@@ -87,6 +94,9 @@ package etcd
 //	  restore.go    ends a session whose writes were undone by a restore
 //	  verify.go     detects entries that another client has deleted
 //	  lag.go        detects a member whose watches would not report that
+//	detach.go       finds and extends detached entries; detach_create.go and detach_remove.go add and remove them
+//	  detach_lease.go  chooses and renews their leases
+//	  detach_expiry.go enforces their expiry after an election, using a member's clock from clock.go
 //	store.go        operations that need no session, along with register.go, count.go, watch.go and follow.go
 //	  list.go       reads a scope in pages
 //	  stopwatch.go  measures elapsed time
