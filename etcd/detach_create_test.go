@@ -89,26 +89,45 @@ func TestCreateEntry(t *testing.T) {
 	})
 }
 
-func TestCreateEntryWithoutPermissionForTheGuard(t *testing.T) {
+func TestCreateEntryPermissions(t *testing.T) {
 	t.Parallel()
-	server := startAuthServer(t, 0)
-	root := rootClient(t, server)
-	for _, prefix := range []string{"/narrow/lock/", "/narrow/session/", "/narrow/tail/"} {
-		_, err := root.RoleGrantPermission(t.Context(), "team", prefix, clientv3.GetPrefixRangeEnd(prefix), clientv3.PermissionType(clientv3.PermReadWrite))
+	t.Run("Embedded", func(t *testing.T) { testCreateEntryPermissions(t, etcdtest.Start(t).Addr()) })
+	t.Run("Installed", func(t *testing.T) { testCreateEntryPermissions(t, etcdtest.StartInstalled(t)) })
+}
+
+func testCreateEntryPermissions(t *testing.T, addr string) {
+	admin, ctx := newEtcdClient(t, addr), testwait.Context(t)
+	put(t, admin, "/narrow/item/job/value", "{}")
+	_, err := admin.RoleAdd(ctx, "narrow")
+	require.NoError(t, err)
+	for prefix, permission := range map[string]clientv3.PermissionType{
+		"/narrow/lock/":     clientv3.PermissionType(clientv3.PermRead),
+		"/narrow/lock/job/": clientv3.PermissionType(clientv3.PermReadWrite),
+		"/narrow/session/":  clientv3.PermissionType(clientv3.PermReadWrite),
+		"/narrow/tail/":     clientv3.PermissionType(clientv3.PermReadWrite),
+	} {
+		_, err = admin.RoleGrantPermission(ctx, "narrow", prefix, clientv3.GetPrefixRangeEnd(prefix), permission)
 		require.NoError(t, err)
 	}
-	client, err := clientv3.New(clientv3.Config{Endpoints: []string{server.Addr()}, Username: teamOptions().User, Password: teamOptions().Password, Logger: zap.NewNop()})
+	_, err = admin.UserAdd(ctx, "narrow", "secret")
+	require.NoError(t, err)
+	_, err = admin.UserGrantRole(ctx, "narrow", "narrow")
+	require.NoError(t, err)
+	enableAuth(t, admin)
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, Username: "narrow", Password: "secret", Logger: zap.NewNop()})
 	require.NoError(t, err)
 	defer client.Close()
-	d := &bareDriver{t: t, ctx: testwait.Context(t), store: etcd.NewStore(client, "/narrow", quiet.TTL, quiet.Timeout)}
+	d := &bareDriver{t: t, ctx: ctx, store: etcd.NewStore(client, "/narrow", quiet.TTL, quiet.Timeout)}
 	defer func() { require.NoError(t, d.store.Close()) }()
-	r := creation()
-	r.Guard.Queue = jobRegister
-	d.requireOccupied(r)
+
+	readOnly, guarded := creation(), creation()
+	readOnly.Queue.Name, guarded.Guard.Queue = "other", jobRegister
+	d.requireOccupied(readOnly)
+	d.requireOccupied(guarded)
 	e := d.create()
 	require.NoError(t, d.renew(e, time.Hour))
 	require.ErrorIs(t, d.release(e), driver.ErrDenied, "the user may not read the inbox")
-	require.NoError(t, d.detacher().Remove(d.ctx, e))
+	require.NoError(t, d.detacher().Remove(ctx, e))
 }
 
 func TestCreateEntryAppliesOnce(t *testing.T) {
