@@ -2,6 +2,7 @@ package etcd_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -197,4 +198,20 @@ func TestDetachedEntryWithoutSpace(t *testing.T) {
 			d.requireLeases(0)
 		},
 	})
+}
+
+func TestRenewDetachedEntryAfterLeaderFails(t *testing.T) {
+	t.Parallel()
+	cluster := etcdtest.StartCluster(t, 3)
+	leader := cluster.Leader(t)
+	follower := cluster.Members[slices.IndexFunc(cluster.Members, func(m *etcdtest.Server) bool { return m != leader })]
+	d := newBareDriver(t, follower.Addr())
+	e := d.create()
+	require.NoError(t, d.renew(e, time.Hour)) // leaves an idle stream
+	leader.Stop()
+	cluster.Leader(t)
+	eventually(t, "a renewal", func() bool { return d.renew(e, time.Hour) == nil })
+	require.NoError(t, d.renew(e, time.Minute))
+	require.False(t, d.reaps(later, 0))
+	require.Greater(t, d.remaining(), 55*time.Minute)
 }
