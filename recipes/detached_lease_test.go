@@ -113,3 +113,26 @@ func TestAnnouncementInALeaseSurvivesConcurrentWrites(t *testing.T) {
 		})
 	}
 }
+
+func TestLateRenewalOfALeaseKeepsTheAnnouncement(t *testing.T) {
+	simulateLeases(t, func(l leaseTest) {
+		operator, key := l.operator()
+		renewer, _ := l.worker()
+		worker, down := l.worker()
+		var work *recipes.Hold
+		l.leaser.Once(l, "Renew", "", hookstore.Before(func() { work = noError(worker.AttachDetached(l.Context(), key, 0)) }))
+		noError(renewer.RenewDetached(l.Context(), key, 2*time.Hour))
+		down.Store(true)
+		require.True(l, noError(operator.ReleaseDetached(l.Context(), key)))
+		requireStopped(l, work, recipes.LostExpired)
+	})
+}
+
+func TestWorkUnderALeaseEndsWithItsClient(t *testing.T) {
+	simulateLeases(t, func(l leaseTest) {
+		operator, key := l.operator()
+		work := noError(operator.AttachDetached(l.Context(), key, 0))
+		require.NoError(l, operator.Close())
+		locktest.RequireLost(l, context.Cause(work.Context()), recipes.LostClosed)
+	})
+}

@@ -59,6 +59,9 @@ func (s *store) RemoveIdle(ctx context.Context, e driver.Entry) error {
 		case e.Version != 0 && e.Version != uint64(n.Stat.Mzxid), len(parseContenders(inbox, false)) > 0:
 			return driver.ErrConflict
 		}
+		if x := readExpiry(n.Data); x.extended() && x.Expires.Before(time.Now()) { // its end may be an expiry and not a release
+			return driver.ErrConflict
+		}
 		return s.removeVersion(ctx, z, node, n.Stat.Version)
 	})
 }

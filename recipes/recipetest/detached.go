@@ -75,6 +75,18 @@ func testDetachedAmongOthers(t *testing.T, env *testEnv) {
 	}
 }
 
+// testDetachedLateRelease checks that a hold has ended at its expiry, even if no client has come across it since.
+func testDetachedLateRelease(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
+	c := env.client(t, Options{TTL: detachtest.TTL})
+	hold, err := c.AcquireDetached(testContext(t), "deploy", time.Second, nil)
+	require.NoError(t, err)
+	time.Sleep(time.Until(hold.Expires) + 5*time.Second) // any read could remove it
+	released, err := c.ReleaseDetached(testContext(t), hold.Key)
+	require.NoError(t, err)
+	require.False(t, released)
+}
+
 func testDetachedIDs(t *testing.T, env *testEnv) {
 	detachtest.IDs(t, "", env.detachingClients(t, Options{}))
 }

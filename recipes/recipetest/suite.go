@@ -97,6 +97,7 @@ var sharedTests = []testCase{
 	{"DetachedCancel", testDetachedCancel},
 	{"DetachedAttach", testDetachedAttach},
 	{"DetachedStopsWork", testDetachedStopsWork},
+	{"DetachedLateRelease", testDetachedLateRelease},
 	{"DetachedOwners", testDetachedOwners},
 	{"DetachedCancelUnlisted", testDetachedCancelUnlisted},
 	{"DetachedStalledTwin", testDetachedStalledTwin},
