@@ -100,8 +100,8 @@ func TestReaderHidesAnOverdueHoldThatBlocksNobody(t *testing.T) {
 		key, reader := f.leaveHold("x", time.Minute), f.openLazy(true)
 		watched := make(chan int, 100)
 		go func() {
-			for change := range reader.Watch(f.Context(), recipes.Filter{}) {
-				if change.Kind == recipes.ObjectChanged {
+			for change, err := range reader.Watch(f.Context(), recipes.Filter{}) {
+				if err == nil && change.Kind == recipes.ObjectChanged {
 					watched <- len(change.Object.Entries)
 				}
 			}
