@@ -61,7 +61,7 @@ func (r *run) injectFaults(random *rand.Rand, d time.Duration) {
 		if random.IntN(8) == 0 {
 			continue
 		}
-		for _, f := range r.triggeredFaults() {
+		for _, f := range r.triggeredFaults(i) {
 			repeat(f.maxGap, func(random *rand.Rand) {
 				if p := r.awaitTrigger(ctx, random, pick(random, f.types...), f.kind, i); p != nil {
 					f.inject(random, p)

@@ -15,7 +15,7 @@ const (
 	// observeInterval is a fraction of the duration of the shortest hold.
 	observeInterval = recipes.MinDetachedDuration / 5
 	// reapTime is how long a waiter may take to remove the expired hold ahead of it.
-	reapTime = time.Second
+	reapTime = 500 * time.Millisecond
 )
 
 // An observer records the detached holds in the store, because no client knows of one that is stranded. It is not a client,

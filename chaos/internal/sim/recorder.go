@@ -17,7 +17,8 @@ type recorder struct {
 	last      time.Duration
 	events    []history.Event
 	lastGrant map[loopKey]time.Duration
-	lastCall  map[loopKey]int64 // the operation's number
+	lastCall  map[loopKey]int64        // the operation's number
+	lastWork  map[string]history.Event // the latest Working event of each process
 	awaited   map[trigger]chan struct{}
 	fired     map[string]int // see Outcome.Fired
 }
@@ -28,7 +29,7 @@ type loopKey struct{ proc, loop string }
 func newRecorder() *recorder {
 	return &recorder{
 		start: time.Now(), lastGrant: map[loopKey]time.Duration{}, lastCall: map[loopKey]int64{},
-		awaited: map[trigger]chan struct{}{}, fired: map[string]int{},
+		lastWork: map[string]history.Event{}, awaited: map[trigger]chan struct{}{}, fired: map[string]int{},
 	}
 }
 
@@ -55,6 +56,8 @@ func (r *recorder) Add(e history.Event) {
 	switch key := (loopKey{e.Proc, e.Loop}); e.Type {
 	case history.Called:
 		r.lastCall[key] = e.Op
+	case history.Working:
+		r.lastWork[e.Proc] = e
 	case history.Granted:
 		r.lastGrant[key] = e.T
 	}
@@ -105,6 +108,13 @@ func (r *recorder) progress(loop loopKey) (granted time.Duration, op int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.lastGrant[loop], r.lastCall[loop]
+}
+
+func (r *recorder) latestWork(proc string) (history.Event, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	e, ok := r.lastWork[proc]
+	return e, ok
 }
 
 // fire records that a fault had an effect.

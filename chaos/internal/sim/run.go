@@ -27,6 +27,8 @@ const (
 	// The second phase has only the combined locks.
 	rounds    = 2
 	roundTime = 75 * time.Second
+	// The third phase has mostly detached holds, whose rare cases the other features would crowd out.
+	pipelineTime = 45 * time.Second
 	// stuckAfter is the time limit for progress, for cleanup, and for a call to return. The longest legitimate wait is for a
 	// few orphaned detached holds in a row.
 	stuckAfter   = 2 * time.Minute
@@ -97,6 +99,7 @@ func (r *run) execute() {
 	stopObserver := lifetime.Repeat(context.Background(), observeInterval, newObserver(r).observe)
 	r.phase(random, slices.Concat(r.combined, r.others), 1, firstPhaseTime)
 	r.phase(random, r.combined, rounds, roundTime)
+	r.phase(random, r.pipelines(), 1, pipelineTime)
 	stopObserver()
 	r.await("the simulation's goroutines", r.background.Wait)
 }

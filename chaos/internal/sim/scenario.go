@@ -69,6 +69,16 @@ func NewScenario(seed uint64) Scenario {
 	return s
 }
 
+// pipelines returns the combined locks as workloads of mostly detached holds.
+func (s Scenario) pipelines() (loops []worker.Loop) {
+	for _, l := range s.combined {
+		if l.Pipelines = true; l.Kind == history.Combined {
+			loops = append(loops, l)
+		}
+	}
+	return loops
+}
+
 // workloadGroup returns one part of the default workloads, without the freezer. Workloads with the same name stay together.
 func workloadGroup(group int) (loops []worker.Loop) {
 	var names []string

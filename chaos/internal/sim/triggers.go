@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
@@ -24,17 +25,24 @@ type triggeredFault struct {
 	inject func(*rand.Rand, *process)
 }
 
-// triggeredFaults returns the faults of one worker. Each has its own injector, so that rare events get their share of faults.
-func (r *run) triggeredFaults() (faults []triggeredFault) {
+// triggeredFaults returns the faults of the i-th worker. Each has its own injector, so that rare events get their share of faults.
+func (r *run) triggeredFaults(i int) (faults []triggeredFault) {
 	add := func(typ history.EventType, kind string, maxGap time.Duration, inject func(*rand.Rand, *process)) {
 		faults = append(faults, triggeredFault{[]history.EventType{typ}, kind, maxGap, inject})
 	}
-	for _, typ := range triggers {
-		add(typ, "", 12*r.ttl, func(random *rand.Rand, p *process) { p.disrupt(pick(random, linkFaults...), r.faultDuration(random)) })
-	}
-	add(history.LongHold, "", 6*r.ttl, r.injectLateRenewal)
-	for _, typ := range []history.EventType{history.Working, history.Evicting} { // the session ends before its process can know
-		add(typ, "", 12*r.ttl, func(random *rand.Rand, p *process) { p.disrupt(disconnect, r.ttl+upTo(random, r.ttl)) })
+	switch {
+	case r.loops[0].Pipelines && i == 0: // some checks apply only to a process without faults
+		return nil
+	case r.loops[0].Pipelines && i == 1:
+		add(history.Evicting, "", r.ttl, r.injectPartition)
+	case r.loops[0].Pipelines:
+		add(history.Called, history.Detached, r.ttl, func(random *rand.Rand, p *process) { p.disrupt(pick(random, linkFaults...), upTo(random, r.ttl/4)) })
+		add(history.Working, "", r.ttl, r.injectCleanup)
+	default:
+		for _, typ := range triggers {
+			add(typ, "", 12*r.ttl, func(random *rand.Rand, p *process) { p.disrupt(pick(random, linkFaults...), r.faultDuration(random)) })
+		}
+		add(history.LongHold, "", 6*r.ttl, r.injectLateRenewal)
 	}
 	switch r.store { // random faults rarely leave an entry to reap
 	case etcd:
@@ -48,6 +56,25 @@ func (r *run) triggeredFaults() (faults []triggeredFault) {
 		add(history.Called, history.Detached, 12*r.ttl, func(_ *rand.Rand, p *process) { p.expireSession() })
 	}
 	return append(faults, triggeredFault{triggers, "", 12 * r.ttl, r.injectProcessFault})
+}
+
+// injectPartition makes a session expire before its process can know.
+func (r *run) injectPartition(random *rand.Rand, p *process) {
+	p.disrupt(disconnect, r.ttl+upTo(random, r.ttl))
+}
+
+// injectCleanup disconnects a process whose work is attached to a hold, and makes another process end that hold.
+func (r *run) injectCleanup(random *rand.Rand, p *process) {
+	work, ok := r.log.latestWork(p.name)
+	if !ok { // the process has just been restarted
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*r.maxTTL())
+	defer cancel()
+	var cleanup sync.WaitGroup
+	defer cleanup.Wait()
+	cleanup.Go(func() { r.processes[(p.index+1)%workers].Load().worker.EndHold(ctx, work) })
+	r.injectPartition(random, p)
 }
 
 // awaitTrigger waits for an event that involves the i-th worker, and then for up to a few round trips. It returns the worker's

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
@@ -34,6 +35,11 @@ func (p *Process) newCombinedAction(spec Loop) (action, error) {
 		ways[history.ViaDetachedLease] = c.detached(p.leases, c.leaseRequest)
 	}
 	names := slices.Sorted(maps.Keys(ways))
+	if spec.Pipelines {
+		names = slices.DeleteFunc(names, func(name string) bool {
+			return !strings.Contains(name, "Detached") && name != "Lock" && name != "Acquire(1)"
+		})
+	}
 	return func(ctx context.Context, l *loop) {
 		if l.via == "" || !l.oneIn(3) { // a repeat can reuse a retained lock
 			enabled := c.enabledWays(l, names)

@@ -40,6 +40,14 @@ func (c *combined) detached(client detacher, newRequest func(*loop) history.Even
 	}
 }
 
+// rarely is like l.oneIn, but more likely in pipelines.
+func (c *combined) rarely(l *loop, n int) bool {
+	if c.Pipelines {
+		n /= 2
+	}
+	return l.oneIn(n)
+}
+
 func (c *combined) duration(l *loop) time.Duration {
 	return max(recipes.MinDetachedDuration, time.Duration(l.rand.Int64N(int64(c.Linger/4))))
 }
@@ -60,8 +68,12 @@ func (c *combined) holdDetached(ctx context.Context, l *loop, client detacher, e
 	again = isShared(e.ID) && l.oneIn(4)
 	e, waitCtx, cancel := l.begin(ctx, e)
 	defer cancel()
-	d, overruns := c.duration(l), l.oneIn(12) && !l.calm.Load()
-	if overruns { // a longer hold would block the lock for much of the run
+	if c.Pipelines && !isPrivate(e.ID) && l.oneIn(2) { // ends the call after any of its requests
+		waitCtx, cancel = l.limitWait(waitCtx, min(time.Until(l.giveUpAt), time.Duration(1+l.rand.Int64N(int64(maxShortTimeout>>(2+l.rand.IntN(5)))))))
+		defer cancel()
+	}
+	d, overruns := c.duration(l), c.rarely(l, 12) && !l.calm.Load()
+	if overruns || c.Pipelines { // a longer hold would block the lock for much of the run
 		d = recipes.MinDetachedDuration
 	}
 	hold, err := client.AcquireAnyDetached(waitCtx, e.IDs, d, l.detachedOptions(e))
@@ -124,6 +136,9 @@ func (c *combined) useAttached(ctx context.Context, l *loop, client detacher, ke
 	defer cancel()
 	end := e
 	end.Type, end.Since, end.TTL = history.Attached, l.log.Now(), c.duration(l)
+	if c.Pipelines { // the work's session then ends before the hold does
+		end.TTL = c.Linger / 3
+	}
 	hold, err := client.AttachDetached(attachCtx, key, end.TTL)
 	if err != nil {
 		return err
@@ -141,7 +156,7 @@ func (c *combined) useAttached(ctx context.Context, l *loop, client detacher, ke
 		l.log.Add(end)
 	})
 	e.Token = hold.Token()
-	if l.oneIn(4) && !l.calm.Load() { // gives a twin or an operator time to end the hold
+	if c.rarely(l, 4) && !l.calm.Load() { // gives a twin or an operator time to end the hold
 		l.pause(hold.Context(), minPause, c.Linger/4)
 	}
 	c.use(ctx, hold.Context(), l, hold.Asked(), func() { l.fencedWrite(hold.Context(), e) })

@@ -35,7 +35,9 @@ type Loop struct {
 	Partner string        // the other lock in a Multi or a Pool
 	Leases  bool          // also acquire the lock with a lease client
 	Linger  time.Duration // the maximum duration of a long hold
-	Seed    uint64        // for the choices on which all processes agree
+	// Pipelines makes most holds detached, and more of their calls interrupted, abandoned or attached.
+	Pipelines bool
+	Seed      uint64 // for the choices on which all processes agree
 }
 
 // RecordsGrants reports whether the loop's progress shows in the history.

@@ -46,22 +46,55 @@ func (l *loop) operate(ctx context.Context, spec Loop) {
 	}
 	lock, err := client.Inspect(waitCtx, name)
 	if n := len(lock.Entries); err == nil && n > 0 && !l.calm.Load() {
-		reason := fmt.Sprintf("%s/%d", l.config.Proc, e.Op)
 		entry := lock.Entries[l.rand.IntN(n)]
 		if l.oneIn(2) {
 			entry = lock.Entries[0]
 		}
 		if e.Type = history.Asking; l.oneIn(2) {
 			l.log.Add(e)
-			err = client.Ask(waitCtx, name, reason)
+			err = client.Ask(waitCtx, name, l.reasonOf(e))
 		} else {
-			e.Type, e.Token, e.ID = history.Breaking, entry.Token, entry.Owner.Label
-			l.log.Add(e)
-			err = client.Break(waitCtx, name, entry, reason)
+			err = l.breakEntry(waitCtx, client, &e, entry)
 		}
-		if errors.Is(err, recipes.ErrConflict) { // the entry was already gone
-			e.Token, err = 0, nil
+	}
+	l.recordOperation(ctx, e, err)
+}
+
+// reasonOf returns the reason for an operator's action, by which the checks identify it.
+func (l *loop) reasonOf(e history.Event) string { return fmt.Sprintf("%s/%d", l.config.Proc, e.Op) }
+
+func (l *loop) breakEntry(ctx context.Context, client *recipes.Client, e *history.Event, entry recipes.Entry) error {
+	e.Type, e.Token, e.ID = history.Breaking, entry.Token, entry.Owner.Label
+	l.log.Add(*e)
+	return client.Break(ctx, e.Name, entry, l.reasonOf(*e))
+}
+
+// EndHold does what a cleanup step or an operator does to the detached hold under which work has started: it cancels the
+// hold's ID, or breaks the hold.
+func (p *Process) EndHold(ctx context.Context, work history.Event) {
+	l := newLoop(p, Loop{Kind: history.Operator, Name: work.Name}, int(p.ops.Add(1)))
+	if work.ID != "" && l.oneIn(2) {
+		var client detacher = p.client
+		if work.Via == history.ViaDetachedLease {
+			client = p.leases
 		}
+		if err := l.cancelID(ctx, client, work); err != nil {
+			l.errorText(err)
+		}
+		return
+	}
+	e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Operator, Name: work.Name})
+	defer cancel()
+	lock, err := p.client.Inspect(waitCtx, work.Name)
+	if len(lock.Entries) > 0 && lock.Entries[0].Token == work.Token {
+		err = l.breakEntry(waitCtx, p.client, &e, lock.Entries[0])
+	}
+	l.recordOperation(ctx, e, err)
+}
+
+func (l *loop) recordOperation(ctx context.Context, e history.Event, err error) {
+	if errors.Is(err, recipes.ErrConflict) { // the entry was already gone
+		e.Token, err = 0, nil
 	}
 	if err != nil {
 		l.recordFailure(ctx, e, err)
