@@ -29,7 +29,7 @@ func TestDelivery(t *testing.T) {
 	open := func(t testing.TB, o delivery.Options) leasetest.Client {
 		c, err := redis.Dial(t.Context(), "redis://"+gatedAddr(t, o, server), &redis.Options{Lease: o.Lease()})
 		require.NoError(t, err)
-		return leasetest.Fenced(c)
+		return delivery.Fenced(c)
 	}
 	loadScripts(t, open(t, delivery.Options{}))
 	delivery.RunLeases(t, open)
@@ -47,7 +47,7 @@ func TestDeliveryRedlock(t *testing.T) {
 			Options: redis.Options{Lease: o.Lease()}, NodeTimeout: o.TTL / 4,
 		})
 		require.NoError(t, err)
-		return leasetest.Unfenced(c)
+		return delivery.Unfenced(c)
 	}
 	loadScripts(t, open(t, delivery.Options{}))
 	delivery.RunLeases(t, open)

@@ -29,6 +29,6 @@ func TestDelivery(t *testing.T) {
 		options := o.Lease()
 		c, err := recipes.NewLeaseClient(store, &options)
 		require.NoError(t, err)
-		return leasetest.Fenced(c)
+		return delivery.Fenced(c)
 	})
 }

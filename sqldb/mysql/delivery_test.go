@@ -26,7 +26,7 @@ func TestDelivery(t *testing.T) {
 		}
 		c, err := mysql.Dial(t.Context(), "mysql://root@"+addr+"/"+database, &sqldb.Options{Lease: o.Lease()})
 		require.NoError(t, err)
-		return leasetest.Fenced(c)
+		return delivery.Fenced(c)
 	})
 }
 

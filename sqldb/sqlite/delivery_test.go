@@ -27,6 +27,6 @@ func TestDelivery(t *testing.T) {
 		c, err := newClient(leaser, options)
 		require.NoError(t, err)
 		require.NoError(t, source.use(t.Context(), 0, true, func(*sqldb.Store, string) error { return nil })) // as Dial does
-		return leasetest.Fenced(c)
+		return delivery.Fenced(c)
 	})
 }

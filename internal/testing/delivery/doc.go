@@ -19,6 +19,9 @@
 // Lease scenarios also check that a published value is never replaced by an older one, and that a broken
 // lease is never renewed. A late acquire may block a lease store's lock, but only for one TTL.
 //
+// The scenarios for detached holds also cut the subject off after each of its requests; see [Severed]. The others must then get
+// the hold by its ID, or release it, without the subject's help. Attached work counts as a holder until its context ends.
+//
 // Where the TTL can change with each renewal, two scenarios apply the faults to a renewal that shrinks it. They then
 // disconnect the holder, to check that its deadline still precedes the store's expiry.
 //

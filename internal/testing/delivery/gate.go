@@ -23,10 +23,13 @@ const (
 	Late
 	// Twice delivers the request normally, then delivers a copy.
 	Twice
+	// Severed is like ReplyLost, but also holds back all further requests, and then fails them. To the other clients, the client
+	// has died after the request.
+	Severed
 )
 
 func (f Fault) String() string {
-	return [...]string{"none", "delayed", "reply lost", "late", "twice"}[f]
+	return [...]string{"none", "delayed", "reply lost", "late", "twice", "severed"}[f]
 }
 
 // ErrCut is returned by Gate.Pass when the client must see a connection failure instead of a reply.
@@ -36,7 +39,7 @@ var ErrCut = errors.New("connection cut by the test")
 type Request struct {
 	// Name identifies the kind of request in test output, such as "Txn" or "setData".
 	Name string
-	// Write is set if the request can change the store. Reads are only ever Delayed.
+	// Write is set if the request can change the store. Reads are only ever Delayed or Severed.
 	Write bool
 	// AtMostOnce is set for a write that neither the network nor the client library can duplicate.
 	AtMostOnce bool
@@ -95,6 +98,10 @@ func (g *Gate) Pass(ctx context.Context, r Request) error {
 	if g.disconnected() {
 		return ErrCut
 	}
+	if g.severed() {
+		_ = g.stall(ctx) // the request is lost either way
+		return ErrCut
+	}
 	fault := g.admit(r)
 	defer g.update(func() { g.inFlight-- })
 	switch fault {
@@ -102,8 +109,8 @@ func (g *Gate) Pass(ctx context.Context, r Request) error {
 		if err := g.stall(ctx); err != nil {
 			return err
 		}
-	case ReplyLost:
-		r.Send(fault)
+	case ReplyLost, Severed:
+		r.Send(ReplyLost)
 		_ = g.stall(ctx) // the reply is lost either way
 		return ErrCut
 	case Late:
@@ -204,8 +211,16 @@ func (g *Gate) disconnected() bool {
 func (g *Gate) blocked() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.stalled
+	return g.stalled || g.severedLocked()
 }
+
+func (g *Gate) severed() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.severedLocked()
+}
+
+func (g *Gate) severedLocked() bool { return g.fault == Severed && g.hit != nil && !g.released }
 
 // idle reports whether the client has had no request in flight for the duration.
 func (g *Gate) idle(d time.Duration) bool {

@@ -31,6 +31,11 @@ func (l *gatedLeaser) VariableTTL() bool {
 	return ok && variable.VariableTTL()
 }
 
+func (l *gatedLeaser) DetachesLeases() bool {
+	detacher, ok := l.Leaser.(driver.LeaseDetacher)
+	return ok && detacher.DetachesLeases()
+}
+
 func (l *gatedLeaser) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
 	return PassCall(ctx, l.gate, Request{Name: "Acquire", Write: true}, func(ctx context.Context) (driver.Lease, error) {
 		return l.Leaser.Acquire(ctx, want, ttl)

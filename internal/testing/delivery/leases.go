@@ -12,8 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/testing/detachtest"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/leasetest"
 )
@@ -96,8 +98,24 @@ func SimulateLeases(t *testing.T, open func(t testing.TB, o Options) leasetest.C
 	runLeases(t, true, open)
 }
 
+// leasedDetachedScenarios returns the scenarios for detached holds that the store's clients support.
+func leasedDetachedScenarios(t *testing.T, open func(t testing.TB, o Options) leasetest.Client) []scenario {
+	c := open(t, Options{Namespace: "probe", TTL: testwait.Timeout})
+	defer func() { require.NoError(t, c.Close()) }()
+	if _, err := c.(detachtest.Client).FindDetached(t.Context(), "probe", "probe"); errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	if _, ok := c.(attacher); !ok {
+		return detachedScenarios(leaseTTL, leaseTTL)
+	}
+	return slices.Concat(detachedScenarios(leaseTTL, leaseTTL), attachedScenarios(leaseTTL, leaseTTL))
+}
+
 func runLeases(t *testing.T, simulated bool, open func(t testing.TB, o Options) leasetest.Client) {
-	all := slices.Concat(leaseScenarios, adaptiveScenarios)
+	if !simulated {
+		tier.Long(t)
+	}
+	all := slices.Concat(leaseScenarios, adaptiveScenarios, leasedDetachedScenarios(t, open))
 	for i := range all {
 		all[i].writesPerStep = soak.Or(2, 6)
 	}

@@ -95,7 +95,7 @@ func (o *oracle) checkExclusion(c *claim) error {
 	}
 	holders := []string{c.actor}
 	for _, other := range o.claims {
-		if other == c || other.resource != c.resource || !o.valid(other) {
+		if other == c || sameHold(c, other) || other.resource != c.resource || !o.valid(other) {
 			continue
 		}
 		holders = append(holders, other.actor)
@@ -113,7 +113,7 @@ func (o *oracle) checkToken(c *claim) error {
 	}
 	for _, earlier := range o.claims {
 		ordered := c.mode == exclusive || earlier.mode == exclusive
-		if earlier.resource == c.resource && (c.token == earlier.token || ordered && c.token < earlier.token) {
+		if earlier.resource == c.resource && !sameHold(c, earlier) && (c.token == earlier.token || ordered && c.token < earlier.token) {
 			return fmt.Errorf("%s got token %d after %s had token %d", c.actor, c.token, earlier.actor, earlier.token)
 		}
 	}

@@ -126,6 +126,9 @@ func (r *run) play() {
 		r.gate.startStep(i)
 		r.actors[s.actor].enqueue(s)
 		r.settle()
+		if s.verb == "await" && s.actor != subject && r.gate.severed() {
+			testwait.Eventually(r.t, s.actor+" to be granted the lock while the subject is cut off", func() bool { return r.actors[s.actor].busy.Load() == 0 })
+		}
 		if i >= r.plan.finish && r.gate.unfinished() {
 			r.logf("the fault completes")
 			r.gate.finish()

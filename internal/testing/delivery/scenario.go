@@ -35,6 +35,10 @@ type scenario struct {
 	adaptive bool
 	// faultStep, if not 0, is the only step whose requests get faults. The first step is 1.
 	faultStep int
+	// cutUntil, if not 0, also applies the Severed fault to the requests of the earlier steps, until this step is over.
+	cutUntil int
+	// onlyCuts omits the other faults, because another scenario applies them to the same requests.
+	onlyCuts bool
 }
 
 // scenarios are the scenarios for coordination stores.
@@ -95,11 +99,6 @@ var scenarios = []scenario{
 		grants: "A B C D E F G H",
 	},
 	{
-		name:   "detached hold",
-		script: "S detach; S extend; A trylock; S unlock; A lock; S detach; A unlock; A trylock; S unlock",
-		grants: "S A S",
-	},
-	{
 		name:   "semaphore",
 		script: "S acquire; A acquire; B acquire; S unlock; S acquire; C acquire; A unlock; A tryacquire; B unlock; S unlock",
 		grants: "S A B S C",
@@ -150,16 +149,6 @@ var scenarios = []scenario{
 		name:   "recreate a deleted register",
 		script: "A set; S delete; A delete; A set",
 	},
-}
-
-// reaperScenario is for the stores whose clients enforce the expiry of a detached hold. On ZooKeeper, S reads the hold before
-// its renewal, and the server's clock after its former expiry.
-var reaperScenario = scenario{
-	name:       "renew beside the reaper",
-	script:     "A detach 3s; S trylock; A extend; A overrun; A unlock; S lock; S unlock",
-	grants:     "A S",
-	delayReads: true,
-	faultStep:  2,
 }
 
 // waitsForTimer reports whether the script needs a renewal or an expiry.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/detachtest"
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/tier"
@@ -45,12 +46,12 @@ type Store interface {
 
 // Run tests a coordination store.
 func Run(t *testing.T, store Store) {
-	runStore(t, store, append(slices.Clip(scenarios), reaperScenario))
+	runStore(t, store, slices.Concat(scenarios, queuedDetachedScenarios, reaperScenarios))
 }
 
 // RunVariable is like Run, for a store whose sessions can take a new TTL with each renewal.
 func RunVariable(t *testing.T, store Store) {
-	runStore(t, store, slices.Concat(scenarios, adaptiveScenarios))
+	runStore(t, store, slices.Concat(scenarios, queuedDetachedScenarios, adaptiveScenarios))
 }
 
 func runStore(t *testing.T, store Store, scenarios []scenario) {
@@ -82,6 +83,8 @@ type client interface {
 	blocked(o recipes.Object, label string) bool
 	breakEntry(ctx context.Context, entry recipes.Entry) error
 	setTargetTTL(ttl time.Duration)
+	// detacher returns the client's methods for detached holds, and the name of the lock.
+	detacher() (detachtest.Client, string)
 	Close() error
 }
 
@@ -183,6 +186,9 @@ func plans(sc scenario, requests []seenRequest) []plan {
 		if sc.faultStep != 0 && request.step != sc.faultStep-1 {
 			continue
 		}
+		if request.step < sc.cutUntil-1 && (soak.On() || worthCutting(request)) {
+			plans = append(plans, plan{Severed, request, sc.cutUntil - 1})
+		}
 		if request.write {
 			if writes[request.step]++; sc.writesPerStep != 0 && writes[request.step] > sc.writesPerStep {
 				continue
@@ -193,7 +199,7 @@ func plans(sc scenario, requests []seenRequest) []plan {
 			faults = append(faults, Twice)
 		}
 		switch {
-		case request.routine && !soak.On():
+		case sc.onlyCuts, request.routine && !soak.On():
 			continue
 		case request.write && (sc.delayReads || soak.On()):
 			faults = append(faults, Delayed)
@@ -228,4 +234,10 @@ func likely(steps []step, fault Fault, start, finish int) bool {
 	}
 	// A stalled subject takes no further steps, so the others get as far as they can without it.
 	return finish == next-1 || fault == Delayed && finish == next-2
+}
+
+// worthCutting reports whether a quick run should apply Severed to a request. After a few of one kind, the others are polls.
+func worthCutting(r seenRequest) bool {
+	const maxReads, maxWrites = 4, 10
+	return !r.routine && (r.n < maxReads || r.write && r.n < maxWrites)
 }
