@@ -23,7 +23,7 @@ func (c *checker) checkAttachments() {
 		case next >= 0 && e.Until-e.TTL > c.ops[next].granted:
 			c.violation("attach", e.T, "%v extended its deadline after %v was granted", o, c.ops[next])
 		case e.Err != "" && e.T < o.revoked && !c.mayHaveExpiredEarly(e) && len(o.breaks) == 0 && c.faultFree(e.Proc, e.Since, e.T) &&
-			!c.terminated(e.Proc, e.Since, e.T):
+			!c.terminated(e.Proc, e.Since, e.T) && c.steppedOut(o, e.T) == never:
 			c.violation("attach", e.T, "%v was lost while attached, although no fault affected its process: %s", o, e.Err)
 		}
 	}

@@ -2,6 +2,7 @@ package check_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -63,6 +64,7 @@ func TestClockStepPermitsOnlyItsDocumentedEffects(t *testing.T) {
 		"detached hold expires even earlier":   {true, 1900, detached, "exclusion"},
 		"attached hold expires by the step":    {true, 2100, attached, ""},
 		"attached hold expires even earlier":   {true, 1900, attached, "attach"},
+		"work's session expires by the step":   {true, 500, strings.Replace(attached, "6000", "1500", 1), ""},
 		"result expires by the step":           {false, 2100, rerun, ""},
 		"result expires even earlier":          {false, 1900, rerun, "once"},
 	} {
