@@ -149,11 +149,12 @@ func (s detachedHolds) acquire(ctx context.Context, r *detachedRequest, newMutex
 	}
 }
 
-// undo removes a hold that the caller will not get. If that fails, the result has its key.
+// undo removes a hold that the caller will not get. The result has its key if that fails, or if an unconfirmed hold
+// is not found, because a read can overtake its creation.
 func (s detachedHolds) undo(ctx context.Context, key HoldKey) DetachedHold {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.client.opts.CloseTimeout)
 	defer cancel()
-	if _, err := s.change(ctx, key, s.stored(key).remove); err != nil {
+	if removed, err := s.change(ctx, key, s.stored(key).remove); err != nil || !removed && !key.own {
 		key.own = false
 		return DetachedHold{Key: key}
 	}
