@@ -49,6 +49,7 @@ func TestTwinMayReleaseAnUnconfirmedHold(t *testing.T) {
 		`
 	runSimulatedTests(t, map[string]historyTest{
 		"released":       {nil, reused + "12 b.1 1 release detached m"},
+		"stalled":        {nil, reused + "5 a.1 0 begin process slow"},
 		"released later": {[]string{"broken"}, reused + "21 b.1 1 release detached m"},
 	})
 }

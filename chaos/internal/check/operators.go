@@ -88,7 +88,7 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 		candidates = c.breaks[o.name]
 	}
 	reason := brokenBy.FindStringSubmatch(e.Err)
-	if reason == nil && (c.mayBeReopened(o, e.T) || o.revoked <= e.T || c.releasedByTwin(o, e.T)) {
+	if reason == nil && (c.mayBeReopened(o, e.T) || o.revoked <= e.T || c.releasedByTwin(o, e.T) || c.evictedByTwin(o, e.T)) {
 		return true
 	}
 	if reason == nil && (c.steppedOut(o, e.T) != never || c.steppedDuringDetach(o, e.T)) { // an early expiry looks like a break
@@ -107,6 +107,14 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 func (c *checker) releasedByTwin(o *op, failed time.Duration) bool {
 	return o.granted == never && slices.ContainsFunc(c.twins[o.id], func(p *op) bool {
 		return p.reused && o.called <= p.granted && p.release <= failed
+	})
+}
+
+// evictedByTwin reports whether a concurrent call with o's ID may have taken o for dead, because a fault kept o from detaching
+// its hold.
+func (c *checker) evictedByTwin(o *op, failed time.Duration) bool {
+	return o.granted == never && !c.faultFree(o.key.proc, o.called, failed) && slices.ContainsFunc(c.twins[o.id], func(p *op) bool {
+		return p != o && p.called < failed && o.called < min(p.granted, p.failed)
 	})
 }
 
