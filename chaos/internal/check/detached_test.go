@@ -67,3 +67,17 @@ func TestExpiredCheck(t *testing.T) {
 		"during a fault":  {nil, blocked + "2500 a.1 0 begin process slow"},
 	})
 }
+
+func TestRetryMayWaitForUnreachableWork(t *testing.T) {
+	t.Parallel()
+	const timedOut = heldWithID + `
+		3 a.1 1 working detached m
+		10 a.1 1 release detached m
+		20 b.1 1 called detached m id=run
+		4000 b.1 1 failed detached m err=backend_unavailable:_the_work_may_still_be_running
+		`
+	runSimulatedTests(t, map[string]historyTest{
+		"unreachable": {nil, timedOut + "5 a.1 0 begin process disconnect"},
+		"reachable":   {[]string{"cause"}, timedOut},
+	})
+}

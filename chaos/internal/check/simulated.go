@@ -22,10 +22,18 @@ func (c *checker) checkCauses() {
 		}
 		c.countCase("cause")
 		expected := reportsBreak(err) || len(o.breaks) > 0 || strings.Contains(err, recipes.LostMaxHold.String()) // see also checkSelfReported
-		if !expected && !c.terminated(o.key.proc, at, at) && c.steppedOut(o, at) == never && c.faultFree(o.key.proc, o.called, at) {
+		if !expected && !c.waitedForWork(o, at, err) && !c.terminated(o.key.proc, at, at) && c.steppedOut(o, at) == never && c.faultFree(o.key.proc, o.called, at) {
 			c.violation("cause", at, "%v was interrupted although no fault affected its process: %s", o, err)
 		}
 	}
+}
+
+// waitedForWork reports whether o timed out while it completed the release of a hold with its ID, because a fault kept a twin from
+// confirming that its work had stopped.
+func (t *timeline) waitedForWork(o *op, at time.Duration, err string) bool {
+	return strings.Contains(err, "may still be running") && slices.ContainsFunc(t.twins[o.id], func(p *op) bool {
+		return p.working < at && !t.faultFree(p.key.proc, p.working, at)
+	})
 }
 
 // terminated reports whether proc may have relied on a terminated session between from and to.
