@@ -24,8 +24,8 @@ const (
 // or about to expire. If d is 0, it is the duration with which the hold was acquired, but at least 15 s.
 //
 // The work has the guarantee of an ordinary hold: its context is also canceled if the client cannot renew its session
-// within the TTL, and a release or a break waits until the work has had time to stop. The detached hold outlasts such
-// an outage, so the caller can attach again.
+// within the TTL, and the detached hold outlasts such an outage. A release or a break waits for Unlock, but only for
+// about one TTL.
 //
 // Unlock does not release the lock: it renews the detached hold one last time, and leaves it for the next step.
 // Several processes can attach at once, and do not exclude each other. The returned hold supports neither Publish

@@ -38,28 +38,37 @@ func (s detachedHolds) cancel(ctx context.Context, id string, names []string) (r
 			s.recordCancellation(ctx, id, names, len(others) > 0)
 		}
 		switch {
-		case err != nil, len(holds)+len(others) == 0:
-			return released, len(waiters), err
+		case err != nil:
+			return nil, len(waiters), err
 		case len(others) == 0: // only now, because a waiter would get the lock
-			ok, err := s.release(ctx, holds[0].Key)
-			if err != nil {
-				return released, len(waiters), err
-			}
-			if ok {
-				released = append(released, holds[0].Key.name)
-			}
-			continue
+			released, err = s.releaseAll(ctx, holds)
+			return released, len(waiters), err
 		}
 		if err := s.evict(ctx, id, others); err != nil && !Retryable(err) {
-			return released, len(waiters), err
+			return nil, len(waiters), err
 		}
 		for _, e := range others {
 			waiters[e.Session] = true
 		}
 		if retry.Sleep(ctx, backoff.Next()) != nil {
-			return released, len(waiters), fmt.Errorf("evict the waiter of lock %q: %w", others[0].Queue.Name, mapError(ctx.Err()))
+			return nil, len(waiters), fmt.Errorf("evict the waiter of lock %q: %w", others[0].Queue.Name, mapError(ctx.Err()))
 		}
 	}
+}
+
+// releaseAll returns the names of the locks that it has released. It looks for no further holds, because a release can take a
+// TTL, and a hold that appears meanwhile belongs to a later call.
+func (s detachedHolds) releaseAll(ctx context.Context, holds []DetachedHold) (released []string, _ error) {
+	for _, hold := range slices.CompactFunc(holds, func(a, b DetachedHold) bool { return a.Key == b.Key }) {
+		ok, err := s.release(ctx, hold.Key)
+		if err != nil {
+			return released, err
+		}
+		if ok {
+			released = append(released, hold.Key.name)
+		}
+	}
+	return released, nil
 }
 
 // collect returns the detached holds with the given ID, and the other entries that have it.

@@ -137,8 +137,8 @@ func (s detachedHolds) stopWork(ctx context.Context, key HoldKey, seal *seal, no
 			return refusal
 		}
 		err := notify(*entry)
-		if err != nil && refusal == nil {
-			s.client.Warn(ctx, fmt.Errorf("cannot notify the work under lock %q, which may delay the release: %w", key.name, err))
+		if err != nil && refusal == nil && ctx.Err() == nil {
+			s.client.Warn(ctx, fmt.Errorf("cannot notify the work under lock %q, which may notice the release later: %w", key.name, err))
 			return nil
 		}
 		return err
@@ -171,7 +171,7 @@ func (s detachedHolds) awaitWork(ctx context.Context, key HoldKey, e driver.Entr
 		}
 		if !reported && time.Since(sealed) > s.client.opts.BreakGrace {
 			reported = true
-			detach.ReportWait(ctx, fmt.Sprintf("lock %q: waiting for the work of %s to stop; if that process is unreachable, this takes about %v",
+			detach.ReportWait(ctx, fmt.Sprintf("lock %q: waiting for the work of %s to stop; if that process is unreachable, this can take over %v",
 				key.name, last.owner, last.ttl.Round(time.Second)))
 		}
 		if retry.Sleep(ctx, backoff.Next()) != nil {

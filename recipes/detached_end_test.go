@@ -121,9 +121,13 @@ func TestWorkFindsTheSealWithoutANotice(t *testing.T) {
 				f.store.Filter = func(space string, _ driver.Event) bool { return watched && space == driver.SpaceLock }
 				key := acquireX(f, time.Hour, nil)
 				work, start := attach(f, f.client, key), time.Now()
-				require.True(f, noError(f.other.ReleaseDetached(f.Context(), key)))
-				requireStopped(f, work, recipes.LostBroken)
-				require.Equal(f, watched, time.Since(start) < 2*time.Second)
+				release := locktest.Async(f.Context(), func(ctx context.Context) (bool, error) { return f.other.ReleaseDetached(ctx, key) })
+				<-work.Context().Done()
+				require.Equal(f, watched, time.Since(start) == 0)
+				time.Sleep(ttl / 2)
+				require.True(f, release.Waiting(), "the work is slow to stop")
+				locktest.RequireLost(f, work.Unlock(f.Context()), recipes.LostBroken)
+				require.True(f, release.Granted(f))
 			})
 		})
 	}
@@ -162,11 +166,27 @@ func TestInterruptedReleaseIsFinishedByARetryWithTheID(t *testing.T) {
 		require.Len(f, f.entries("x"), 1)
 		_, err = f.other.RenewDetached(f.Context(), key, time.Hour)
 		locktest.RequireLost(f, err, recipes.LostBroken)
+		require.True(f, f.entries("x")[0].IsEnding())
 
 		start := time.Now()
+		_, err = f.other.AcquireDetached(f.Context(), "x", time.Hour, &recipes.DetachedOptions{ID: "run", Try: true})
+		require.ErrorIs(f, err, recipes.ErrHeld)
+		require.Zero(f, time.Since(start))
 		require.Greater(f, acquireX(f, time.Hour, opts).Token(), key.Token())
 		require.Less(f, time.Since(start), ttl)
 		requireStopped(f, work, recipes.LostExpired)
+	})
+}
+
+func TestCancelSparesALaterHoldWithTheID(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		opts := &recipes.DetachedOptions{ID: "run"}
+		acquireX(f, time.Hour, opts)
+		f.store.Once(f, "Remove", driver.SpaceLock, hookstore.After(func() { acquireX(f, time.Hour, opts) }))
+		released, _, err := f.client.CancelDetached(f.Context(), "run", "x")
+		require.NoError(f, err)
+		require.Equal(f, []string{"x"}, released)
+		require.Len(f, f.entries("x"), 1)
 	})
 }
 

@@ -227,13 +227,24 @@ func (s detachedHolds) reuse(ctx context.Context, r *detachedRequest) (DetachedH
 		return DetachedHold{}, fmt.Errorf("lock %q: %w: the hold with this ID was not acquired as build %d; release it first", e.Queue.Name, ErrConflict, r.Build)
 	}
 	hold, err := s.extend(limited, x)
-	if x.seal != nil { // the process that began the release may have died
-		_, releaseErr := s.release(limited, x.key)
-		return DetachedHold{}, cmp.Or(releaseErr, err)
+	if x.seal != nil {
+		return DetachedHold{}, cmp.Or(s.finishRelease(limited, r, e), err)
 	}
 	detach.ReportSent(ctx, x.sent)
 	hold.Reused = err == nil
 	return hold, err
+}
+
+// finishRelease releases a sealed hold with the request's ID, because the process that sealed it may have died.
+func (s detachedHolds) finishRelease(ctx context.Context, r *detachedRequest, e driver.Entry) error {
+	key := s.keyOf(e)
+	if r.Try {
+		if work, _ := s.stored(key).work(ctx, e); len(work) > 0 { // the release reads it again
+			return newHeldError(key.name, &e, nil)
+		}
+	}
+	_, err := s.release(ctx, key)
+	return err
 }
 
 // checkTwins returns errTwin if the caller must give up h, because a twin has another member of the pool. Of two twins, at

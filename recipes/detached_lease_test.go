@@ -51,7 +51,7 @@ func TestLeaseOutlastsAttachedWork(t *testing.T) {
 		reason recipes.Reason
 		within time.Duration
 	}{
-		"connected":    {false, recipes.LostBroken, ttl / 2},
+		"connected":    {false, recipes.LostBroken, ttl + time.Second},
 		"disconnected": {true, recipes.LostExpired, ttl + time.Second},
 	} {
 		for _, method := range []string{"release", "break"} {

@@ -160,8 +160,12 @@ func (s *session) applyNotice(n notice) {
 	switch {
 	case hold == nil:
 		qe.lock.local.releaseIfRetained(qe)
+	case n.Kind == noticeBreak && s.queues == nil: // the sender waits for attached work, so that gets a whole TTL to call Unlock
+		shortest := min(s.ttl(), cmp.Or(s.parent, s).ttl())
+		lost := n.lostError().withStopBy(time.Now().Add(min(n.grace(), shortest/marginDivisor)))
+		hold.releaseOnce.Do(func() { hold.end(lost, shortest) })
 	case n.Kind == noticeBreak:
-		hold.lose(n.lostError(), min(n.grace(), s.margin(), cmp.Or(s.parent, s).margin()))
+		hold.lose(n.lostError(), min(n.grace(), s.margin()))
 	}
 }
 

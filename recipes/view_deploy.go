@@ -11,11 +11,12 @@ type deployment struct {
 	expires int64 // of a detached hold, in Unix seconds; otherwise 0
 	holdID  string
 	build   uint64
+	sealed  bool
 }
 
 // newDeployment returns nil if meta has none of the fields.
 func newDeployment(meta entryMeta) *deployment {
-	d := deployment{holdID: meta.HoldID, build: meta.Build}
+	d := deployment{holdID: meta.HoldID, build: meta.Build, sealed: meta.Seal != nil}
 	if expires := strictjson.RepairTime(meta.Expires); !expires.IsZero() {
 		d.expires = expires.Unix()
 	}
@@ -44,6 +45,10 @@ func (e Entry) Expires() time.Time {
 // IsDetached reports whether the entry is a detached hold. Its owner has moved on, so it receives neither release
 // requests nor probes.
 func (e Entry) IsDetached() bool { return e.deployment().expires != 0 }
+
+// IsEnding reports whether a release or a break of a detached hold has begun. It may be waiting for attached work, or may have
+// been interrupted. The hold can no longer be renewed.
+func (e Entry) IsEnding() bool { return e.deployment().sealed }
 
 // OwnerID returns the ID that stands for the entry in [WithEnclosingSessions]. That is its Session, except for a detached hold
 // on ZooKeeper, whose session can have created the holds of many owners.

@@ -121,6 +121,7 @@ func testDetachedAttach(t *testing.T, env *testEnv) {
 		h, err := step.AttachDetached(testContext(t), hold.Key, 0)
 		require.NoError(t, err)
 		require.Equal(t, hold.Key.Token(), h.Token())
+		context.AfterFunc(h.Context(), func() { _ = h.Unlock(context.Background()) }) // the test checks the result of a later call
 		return h
 	}
 	first := detachtest.First(t, a, "deploy")

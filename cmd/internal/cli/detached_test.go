@@ -58,13 +58,15 @@ func TestReleaseWaitsForADisconnectedStep(t *testing.T) {
 	t.Cleanup(link.Close)
 	url := "redis://" + server.Addr()
 	mustOutput(t, url, "acquire x --for 1h --id 7")
-	step := startPiped(t, lockctlCommand(t, "redis://"+link.Addr(), "hold", "x", "--id", "7", "--ttl", "6s", "--", "sh", "-c", "echo $$; exec sleep 600"))
+	step := startPiped(t, lockctlCommand(t, "redis://"+link.Addr(), "hold", "x", "--id", "7", "--ttl", "12s", "--", "sh", "-c", "echo $$; exec sleep 600"))
 	pid, err := strconv.Atoi(step.line())
 	require.NoError(t, err)
 
 	link.Stall(faultlink.Both)
 	release := startPiped(t, lockctlCommand(t, url, "release", "x", "--id", "7", "-o", "json"))
-	awaitStderr(t, release, "if that process is unreachable, this takes about 6s")
+	awaitStderr(t, release, "if that process is unreachable, this can take over 12s")
+	require.Contains(t, mustOutput(t, url, "show x"), "being released")
+	awaitStderr(t, startPiped(t, lockctlCommand(t, url, "renew", "x", "--id", "7", "--for", "1h")), "the hold is being released")
 	require.Contains(t, release.line(), `"released":true`)
 	require.ErrorIs(t, syscall.Kill(pid, 0), syscall.ESRCH)
 }

@@ -46,6 +46,8 @@ func heldText(lock recipes.Object, now time.Time) string {
 		text += " for " + roughly(now.Sub(lock.HeldSince))
 	}
 	switch e := lock.Entries[0]; {
+	case e.IsEnding():
+		text += ", but its release has begun; if that was interrupted, release or break it again"
 	case e.Expires().After(now):
 		text += ", " + UntilText(e.Expires(), now, "") + " unless it is released or renewed"
 	case e.IsDetached():

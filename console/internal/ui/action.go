@@ -38,6 +38,8 @@ func (r Renderer) Action(req *action.Request, failure *action.Error, hasHistory 
 	switch {
 	case req.Backend.Leases && !hasHistory:
 		m.ReasonHint = "The holder does not see the reason, and it is not saved because this console does not record history."
+	case req.Action.NotifiesHolder && !req.Backend.Leases && req.Object.Holding > 0 && req.Object.Entries[0].IsDetached():
+		m.ReasonHint = "Saved in the audit log, and sent to any command that runs under the hold."
 	case req.Backend.Leases, req.Action.NotifiesHolder && req.HolderMissesNotices():
 		m.ReasonHint = "Saved in the audit log. The holder does not see the reason."
 	case req.Action.NotifiesHolder:

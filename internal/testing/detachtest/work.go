@@ -32,6 +32,7 @@ func StopsWork(t *testing.T, name string, c Client, attach AttachFunc, disconnec
 		work, err := attach(testwait.Context(t), hold.Key, 0)
 		require.NoError(t, err)
 		locktest.Unlock(t, finished)
+		context.AfterFunc(work.Context(), func() { _ = work.Unlock(t.Context()) }) // it returns the cause, which is checked below
 		interfere()
 
 		require.True(t, release(t, c, hold))

@@ -3,6 +3,7 @@ package locks
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/spf13/cobra"
 
@@ -99,6 +100,8 @@ func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error
 	case err == nil:
 	case o.ref.id != "" && hold.Key != (recipes.HoldKey{}): // a concurrent attempt may be using it
 		env.Logf(`lock %q may stay held until "lockctl release" with the same --id, or until it expires`, hold.Key.Name())
+	case o.ref.id != "" && errors.Is(err, recipes.ErrUnavailable):
+		env.Logf(`%s may be held with this ID; run this command again, or "lockctl release" with the same --id`, locksText(o.Names))
 	default:
 		discardHold(ctx, r, &hold)
 	}

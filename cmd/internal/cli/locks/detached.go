@@ -61,8 +61,8 @@ func NewReleaseCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Release the hold that "lockctl acquire" returned. If that hold has already ended, change nothing,
 print a notice and exit with code 0. Another holder of the same lock is never affected.
 
-A command that runs under the hold with "lockctl hold" is stopped first. If it is unreachable,
-release waits until its session has expired, which takes about its TTL.
+A command that runs under the hold with "lockctl hold" is terminated first, and killed
+after one second. If it is unreachable, release waits for about its TTL.
 
 With --id, no key is needed, and an acquire with that ID that is still waiting is evicted too.
 
@@ -84,6 +84,9 @@ func runRelease(ctx context.Context, env *cmdutil.Env, c *backend.Conn, ref hold
 		result.Released, err = c.Client.ReleaseDetached(ctx, ref.key)
 	} else if released, result.Evicted, err = c.Client.CancelDetached(ctx, ref.id, ref.names...); len(released) > 0 {
 		result.Header, result.Released = output.NewHeader(c, released[0]), true
+	}
+	if err != nil && ctx.Err() != nil {
+		env.Logf("%s may still be held; run this command again", locksText(ref.names))
 	}
 	if err != nil {
 		return err

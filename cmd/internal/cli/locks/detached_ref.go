@@ -148,6 +148,9 @@ func (r holdRef) endedText(ctx context.Context, c *backend.Conn) string {
 	ctx, cancel := context.WithTimeout(ctx, explain.HolderTimeout)
 	defer cancel()
 	if lock, err := c.Client.Inspect(ctx, r.names[0]); err == nil && lock.Holding > 0 && len(r.names) == 1 {
+		if e := lock.Entries[0]; e.IsEnding() && (r.id != "" && e.HoldID() == r.id || r.id == "" && e.Token == r.key.Token()) {
+			return `the hold is being released or broken; if that was interrupted, run "lockctl release" again`
+		}
 		text += "; the lock is now " + explain.HoldersText(lock)
 		if id := lock.Entries[0].HoldID(); id != "" && id == r.id {
 			return fmt.Sprintf("the acquire with the ID %q has not completed; run it again", id)
