@@ -32,8 +32,8 @@ func TestConformance(t *testing.T) {
 	t.Parallel()
 	limits := recipetest.Limits{CycleCommits: 2, CycleReads: 0, WakeReads: 1, TurnReads: 1, ViewWatches: 1, ItemCommits: 2}
 	limits.Detached = &recipetest.DetachedLimits{
-		Acquire: recipetest.Cost{Commits: 2, Reads: 1}, Renew: recipetest.Cost{Commits: 1, Reads: 1},
-		Release: recipetest.Cost{Commits: 2}, Handoff: recipetest.Cost{Commits: 5, Reads: 2},
+		Acquire: recipetest.Cost{Commits: 2}, Renew: recipetest.Cost{Commits: 1, Reads: 1},
+		Release: recipetest.Cost{Commits: 2}, Handoff: recipetest.Cost{Commits: 5, Reads: 1},
 	}
 	recipetest.Run(t, limits, startHarness)
 }

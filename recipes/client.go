@@ -132,7 +132,9 @@ type Client struct {
 	// entering limits the concurrent requests of all private slots to join a queue. Those to open a session count as the zero queue.
 	entering throttle.EnterSlots
 	inboxes  inboxRelay
-	sweeper  holdSweeper
+
+	sweeper     holdSweeper
+	recentLocks recentLocks
 
 	mu       sync.Mutex
 	closed   bool

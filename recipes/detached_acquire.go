@@ -37,9 +37,8 @@ type detachedRequest struct {
 	names    []string
 	duration time.Duration
 
-	slot        *sessionSlot // provides the sessions for the wait; nil for a lease client
-	seenFree    bool         // the first lock's queue was empty when the call last read it
-	unconfirmed driver.Entry // has an ID if a direct creation may have been applied
+	slot     *sessionSlot // provides the sessions for the wait; nil for a lease client
+	seenFree bool         // the queues were empty when the call last read them
 }
 
 func (s detachedHolds) newRequest(names []string, d time.Duration, opts *DetachedOptions) (*detachedRequest, error) {
@@ -91,6 +90,21 @@ func (r *detachedRequest) lock(ctx context.Context, lock Locker[*Hold]) (*Hold, 
 // acquireQueued is acquire for a client with wait queues.
 func (s detachedHolds) acquireQueued(ctx context.Context, r *detachedRequest) (hold DetachedHold, err error) {
 	c := s.client
+	newLock := func(name string) (*lockable, error) {
+		l, err := c.newLockable(name, &MutexOptions{Label: r.Label, OverrideFreeze: r.OverrideFreeze, Build: r.Build, Rollback: r.Rollback})
+		l.makeDetachable(r)
+		l.sessions = r.slot
+		return &l, err
+	}
+	if r.mayCreate(c) {
+		l, err := newLock(r.names[0])
+		if err == nil {
+			hold, err = s.acquireFree(ctx, r, l)
+		}
+		if !errors.Is(err, driver.ErrOccupied) {
+			return hold, err
+		}
+	}
 	if r.slot = c.sessions; !s.sharesSession() {
 		var closeSlot func()
 		r.slot, closeSlot = c.newPrivateSlot()
@@ -103,14 +117,30 @@ func (s detachedHolds) acquireQueued(ctx context.Context, r *detachedRequest) (h
 		}()
 	}
 	return s.acquire(ctx, r, func(name string) (Locker[*Hold], error) {
-		l, err := c.newLockable(name, &MutexOptions{Label: r.Label, OverrideFreeze: r.OverrideFreeze, Build: r.Build, Rollback: r.Rollback})
-		l.makeDetachable(r)
-		if l.sessions = r.slot; len(r.names) > 1 {
-			return &Mutex{l}, err
+		l, err := newLock(name)
+		if len(r.names) > 1 {
+			return &Mutex{*l}, err
 		}
-		return detachableMutex{&Mutex{l}, r}, err
+		return detachableMutex{&Mutex{*l}, r}, err
 	})
 }
+
+// A detachableMutex is a Mutex whose TryLock does not read the queue if the request has just seen it empty.
+type detachableMutex struct {
+	*Mutex
+	request *detachedRequest
+}
+
+func (m detachableMutex) TryLock(ctx context.Context) (*Hold, error) {
+	if !m.request.seenFree {
+		return m.Mutex.TryLock(ctx)
+	}
+	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return m.tryLock(ctx, freeLock{&m.mutexMode}) })
+}
+
+type freeLock struct{ *lockMode }
+
+func (freeLock) checkFree(context.Context, *lockable) error { return nil }
 
 // acquire acquires one of the request's locks, which newMutex creates, and detaches the hold.
 func (s detachedHolds) acquire(ctx context.Context, r *detachedRequest, newMutex func(name string) (Locker[*Hold], error)) (_ DetachedHold, err error) {
@@ -124,29 +154,14 @@ func (s detachedHolds) acquire(ctx context.Context, r *detachedRequest, newMutex
 	if len(members) > 1 {
 		lock = &Pool[*Hold]{members}
 	}
-	direct := r.mayCreate(s.client)
-	if direct {
-		s.client.prefetchFreezes()
-	}
 	if r.ID != "" {
 		return s.acquireUnlessCanceled(ctx, r, lock)
 	}
-	if direct { // on a held lock, a failed creation would cost three commits
-		limited, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
-		front, err := s.list(limited, frontOf(r.names[0]))
-		if cancel(); err != nil {
-			return DetachedHold{}, err
-		}
-		r.seenFree = len(front) == 0
-	}
-	switch h, err := r.lock(ctx, lock); {
-	case err == nil:
-		return s.detachOrRelease(ctx, h, r.duration)
-	case r.unconfirmed.ID != "":
-		return s.undo(ctx, s.keyOf(r.unconfirmed)), err
-	default:
+	h, err := r.lock(ctx, lock)
+	if err != nil {
 		return DetachedHold{}, err
 	}
+	return s.detachOrRelease(ctx, h, r.duration)
 }
 
 // undo removes a hold that the caller will not get. The result has its key if that fails, or if an unconfirmed hold
@@ -164,13 +179,8 @@ func (s detachedHolds) undo(ctx context.Context, key HoldKey) DetachedHold {
 // detachOrRelease turns h into a detached hold. If that fails, it releases the lock, unless a twin may have reused it.
 func (s detachedHolds) detachOrRelease(ctx context.Context, h *Hold, d time.Duration) (DetachedHold, error) {
 	defer h.endRemoved() // the entry is now detached, removed, or left to expire
-	key := HoldKey{engine: s.client.Engine(), name: h.Name(), id: h.entry.snapshot().ID, token: h.Token(), queued: s.queues != nil}
+	key := HoldKey{engine: s.client.Engine(), name: h.Name(), id: h.entry.snapshot().ID, token: h.Token(), queued: s.queues != nil, own: true}
 	defer s.client.sweeper.noteHold(s.client, key)
-	if created, ok := h.entry.session.drv.(*createdHold); ok {
-		detach.ReportSent(ctx, created.sent)
-		return DetachedHold{Key: key, Expires: created.expires}, nil
-	}
-	key.own = true
 	if s.leases != nil { // the store has granted a TTL, and never shortens it
 		d = max(d, h.entry.session.ttl())
 	}

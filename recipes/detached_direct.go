@@ -1,93 +1,114 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A detachableMutex is the Locker for a request with one name. It saves requests if the lock has just been seen to be free.
-type detachableMutex struct {
-	*Mutex
-	request *detachedRequest
-}
-
-func (m detachableMutex) Lock(ctx context.Context) (*Hold, error) { return m.acquire(ctx, m.lock) }
-func (m detachableMutex) TryLock(ctx context.Context) (*Hold, error) {
-	return m.acquire(ctx, m.tryLock)
-}
-
-func (m detachableMutex) acquire(ctx context.Context, queueUp func(context.Context, contender) (*Hold, error)) (*Hold, error) {
-	return m.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) {
-		switch {
-		case !m.request.seenFree:
-		case !m.request.mayCreate(m.client):
-			return queueUp(ctx, freeLock{&m.mutexMode})
-		default:
-			if hold, err := m.create(ctx); !errors.Is(err, driver.ErrOccupied) {
-				return hold, err
-			}
-		}
-		return queueUp(ctx, &m.mutexMode)
-	})
-}
-
-// A freeLock is a contender that does not check again whether the lock is free.
-type freeLock struct{ *lockMode }
-
-func (freeLock) checkFree(context.Context, *lockable) error { return nil }
+// If the store is a detach.Creator, a free lock needs neither a session nor a wait.
 
 // mayCreate reports whether the store can create the hold directly. The admission of a build or an override writes to the
 // store, which only the first entry of the queue may do.
 func (r *detachedRequest) mayCreate(c *Client) bool {
-	return c.store != nil && c.store.creator != nil && len(r.names) == 1 && r.Build == 0 && r.OverrideFreeze == ""
+	return c.store.creator != nil && len(r.names) == 1 && r.Build == 0 && r.OverrideFreeze == ""
 }
 
-// create acquires a free lock without a session or a wait. It returns driver.ErrOccupied if the caller has to queue up.
-//
-// The entry is a detached hold as soon as it exists, so admission comes first. The store then checks that the freezes on which
-// that was based have not changed.
-func (m detachableMutex) create(ctx context.Context) (*Hold, error) {
-	c, r := m.client, m.request
-	ctx, cancel := context.WithTimeout(ctx, c.opts.ConnectTimeout)
+// acquireFree acquires l if it is free. It returns driver.ErrOccupied if the caller has to take the usual path.
+func (s detachedHolds) acquireFree(ctx context.Context, r *detachedRequest, l *lockable) (DetachedHold, error) {
+	limited, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
 	defer cancel()
 	created := &createdHold{ttl: r.duration}
-	qe := &queueEntry{lock: &m.lockable, session: newSession(c, created, time.Now())}
-	if _, err := qe.admit(ctx); err != nil {
-		return nil, err
+	qe := &queueEntry{lock: l, session: newSession(s.client, created, time.Now())}
+	err := s.create(limited, qe, created)
+	// Even a full store can reuse a hold or report its holder, and a wait with an ID outlasts an outage.
+	if err != nil && (qe.stored.ID == "" && limited.Err() == nil || r.ID != "" && !r.Try && ctx.Err() == nil) {
+		return DetachedHold{}, driver.ErrOccupied
 	}
-	freezes := c.freezes.latest.Load()
-	if freezes.table.find(m.freezeKey()) != nil {
-		return nil, driver.ErrOccupied
-	}
-	created.sent = time.Now()
-	meta, _ := decodeMeta(m.mutexMode.meta.encode(created.sent))
-	meta.setExpiry(created.sent, r.duration)
-	meta.Duration, created.expires = r.duration.Milliseconds(), meta.Expires
-	value, err := meta.encode()
-	if err != nil {
-		return nil, err
-	}
-	qe.stored, err = c.store.creator.CreateEntry(ctx, detach.Creation{
-		Queue: m.queue, Mark: m.mark, Value: value, TTL: withDrift(r.duration), Guard: freezes.guard(),
+	h, err := l.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) {
+		if err != nil {
+			return nil, err
+		}
+		qe.session.extendDeadline(renewal{start: time.Now(), ttl: r.duration}) // the caller learns the real expiry
+		_ = qe.session.track(qe)                                               // a new session has room
+		return qe.grant(ctx)
 	})
 	switch {
-	case errors.Is(err, driver.ErrOccupied):
-		return nil, err
-	case err != nil:
-		r.unconfirmed = qe.stored
-		return nil, fmt.Errorf("%s: %w", m.describe(), c.mapError(withContextError(ctx, err)))
+	case err == nil:
+		h.endRemoved()
+		detach.ReportSent(ctx, created.sent)
+		return DetachedHold{Key: s.keyOf(qe.stored), Expires: created.expires}, nil
+	case qe.stored.ID != "" && r.ID == "":
+		return s.undo(ctx, s.keyOf(qe.stored)), err
 	}
-	qe.session.extendDeadline(renewal{start: time.Now(), ttl: r.duration}) // the caller learns the real expiry
-	_ = qe.session.track(qe)                                               // a new session has room
-	return qe.grant(ctx)
+	return DetachedHold{}, err
 }
 
-// A createdHold is the sessionDriver of a hold from create. That hold exists only for the Trace, and ends at once.
+// create sets qe.stored if the entry may exist. The entry is a detached hold from the start, so admission comes first. The store
+// then checks that the freezes on which that was based have not changed.
+func (s detachedHolds) create(ctx context.Context, qe *queueEntry, created *createdHold) error {
+	c, l := s.client, qe.lock
+	if c.prefetchFreezes(); c.recentLocks.mayBeHeld(l.name) { // a failed creation costs three commits
+		if front, err := s.list(ctx, frontOf(l.name)); err != nil || len(front) > 0 {
+			return cmp.Or(err, driver.ErrOccupied)
+		}
+	}
+	if _, err := qe.admit(ctx); err != nil {
+		return err
+	}
+	freezes := c.freezes.latest.Load()
+	if freezes.table.find(l.freezeKey()) != nil {
+		return driver.ErrOccupied
+	}
+	created.sent = time.Now()
+	meta, _ := decodeMeta(l.mutexMode.meta.encode(created.sent))
+	meta.setExpiry(created.sent, created.ttl)
+	meta.Duration, created.expires = created.ttl.Milliseconds(), meta.Expires
+	value, err := meta.encode()
+	if err == nil {
+		qe.stored, err = c.store.creator.CreateEntry(ctx, detach.Creation{
+			Queue: l.queue, Mark: l.mark, Value: value, TTL: withDrift(created.ttl), Guard: freezes.guard(),
+		})
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", l.describe(), c.mapError(withContextError(ctx, err)))
+	}
+	return nil
+}
+
+// recentLockAge is how long a client assumes that a lock is still held after a request for it.
+const recentLockAge = time.Minute
+
+// recentLocks remembers the locks that a client has been asked for, and has not released since. A wrong answer only costs
+// requests, so names can share an element. It is safe for concurrent use.
+type recentLocks struct {
+	requested atomic.Pointer[[1024]atomic.Int64] // in Unix nanoseconds, by the hash of the name; nil until the first request
+}
+
+// mayBeHeld records a request. A client knows nothing before its first one, which is a command's only one.
+func (r *recentLocks) mayBeHeld(name string) bool {
+	first := r.requested.Load() == nil && r.requested.CompareAndSwap(nil, new([1024]atomic.Int64))
+	now := time.Now().UnixNano()
+	return now-r.swap(name, now) < int64(recentLockAge) || first
+}
+
+func (r *recentLocks) released(name string) { r.swap(name, 0) }
+
+func (r *recentLocks) swap(name string, at int64) (old int64) {
+	if times := r.requested.Load(); times != nil {
+		old = times[crc32.ChecksumIEEE([]byte(name))%uint32(len(times))].Swap(at)
+	}
+	return old
+}
+
+// A createdHold is the sessionDriver of a hold from acquireFree. That hold exists only for the Trace, and ends at once.
 type createdHold struct {
 	ttl           time.Duration
 	sent, expires time.Time

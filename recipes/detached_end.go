@@ -61,6 +61,9 @@ func (s detachedHolds) release(ctx context.Context, key HoldKey) (released bool,
 	if released, err = s.removeSafely(ctx, key, releaseReason); err != nil {
 		return false, fmt.Errorf("release lock %q: %w", key.name, err)
 	}
+	if released {
+		s.client.recentLocks.released(key.name)
+	}
 	return released, nil
 }
 

@@ -60,6 +60,10 @@ func testCostOfDetached(t *testing.T, env *testEnv) {
 	env.waitForIdle(t)
 	measure("acquire", limits.Acquire, settled(release, limits.Release), acquire)
 	measure("renew", limits.Renew, func() {}, func() { _, err = c.RenewDetached(testContext(t), hold.Key, time.Hour) })
+	measure("try a held lock", Cost{Reads: 2}, func() {}, func() {
+		_, tryErr := c.AcquireDetached(testContext(t), "cost", time.Hour, &recipes.DetachedOptions{Try: true})
+		require.ErrorIs(t, tryErr, recipes.ErrHeld)
+	})
 	settled(release, limits.Release)()
 	measure("release", limits.Release, acquire, release)
 

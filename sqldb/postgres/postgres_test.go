@@ -200,6 +200,6 @@ func TestDelivery(t *testing.T) {
 		}
 		c, err := postgres.Dial(t.Context(), url, &postgres.Options{Options: sqldb.Options{Lease: o.Lease()}})
 		require.NoError(t, err)
-		return leasetest.Fenced(c)
+		return delivery.Fenced(c)
 	})
 }
