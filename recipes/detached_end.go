@@ -193,7 +193,8 @@ func (s detachedHolds) keyOf(e driver.Entry) HoldKey {
 // beforeBreak is stopWork for any entry that is about to be broken. It returns the entry's latest known state.
 func (s detachedHolds) beforeBreak(ctx context.Context, target driver.Entry, reason string, notified bool) (driver.Entry, error) {
 	key := s.keyOf(target)
-	if target.Queue.Space != driver.SpaceLock || !isDetachable(target) && !readEntry(target).IsDetached() || s.checkKey(key) != nil {
+	// Any entry may have been detached while its owner had time to react, because not all drivers mark detachable ones.
+	if target.Queue.Space != driver.SpaceLock || !notified && !readEntry(target).IsDetached() || s.checkKey(key) != nil {
 		return target, nil
 	}
 	var notify func(driver.Entry) error

@@ -65,6 +65,29 @@ func TestHoldOutlastsDisconnectedWork(t *testing.T) {
 	}
 }
 
+func TestBreakOfAWaiterWaitsForTheWorkThatFollows(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		f.store.Filter = func(space string, _ driver.Event) bool { return space != driver.SpaceInbox }
+		unmarked := noError(recipes.NewClient(unmarkingStore{f.store}, quietWarnings))
+		defer unmarked.Close()
+		blocker := acquireX(f, time.Hour, nil)
+		step := locktest.Async(f.Context(), func(ctx context.Context) (*recipes.Hold, error) {
+			return unmarked.AttachDetached(ctx, noError(unmarked.AcquireDetached(ctx, "x", time.Hour, nil)).Key, 0)
+		})
+		time.AfterFunc(time.Second, func() { noError(f.other.ReleaseDetached(f.Context(), blocker)) })
+		require.NoError(f, f.other.Break(f.Context(), "x", f.entries("x")[1], "stuck"))
+		requireStopped(f, step.Granted(f), recipes.LostBroken)
+	})
+}
+
+// An unmarkingStore has sessions that are not a driver.DetachableEnterer.
+type unmarkingStore struct{ *hookstore.Store }
+
+func (s unmarkingStore) Connect(ctx context.Context) (driver.Session, error) {
+	session, err := s.Store.Connect(ctx)
+	return struct{ driver.Session }{session}, err
+}
+
 func TestOutageEndsTheWorkButNotTheHold(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		key := acquireX(f, time.Hour, nil)
