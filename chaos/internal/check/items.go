@@ -69,7 +69,7 @@ const itemAcknowledged = 1 // see worker.Acknowledged
 
 // checkRedelivery checks that two consecutive deliveries don't overlap, and that the token and attempt increase.
 func (c *checker) checkRedelivery(id string, earlier, later *op) {
-	if c.recordedLate(later) || c.recordedLate(earlier) || c.grantedAfterStep(later) {
+	if c.recordedLate(later) || c.recordedLate(earlier) || c.grantedAfterStep(later) || c.grantedAfterExpiry(later) {
 		return
 	}
 	if c.holdEnd(earlier) > later.granted {

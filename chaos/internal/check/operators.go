@@ -48,8 +48,8 @@ func (t *timeline) isTarget(o *op, b *breakAttempt) bool {
 	if b.ID != o.key.proc && !o.reused || b.gone != never && !b.removed {
 		return false
 	}
-	if o.kind == history.Lease && o.called > b.gone { // a later lease can have a token that an entry would have issued
-		return false
+	if o.kind == history.Lease { // the next lease can have a token that an entry would have issued
+		return b.Token == o.token
 	}
 	return t.entryIssues(b.Token, o.token) || t.jointTokens && b.Token < o.token && o.called < b.T && b.T < o.granted && t.leaseBetween(o.name, b.Token, o.token)
 }

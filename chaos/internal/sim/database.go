@@ -117,10 +117,14 @@ func (c linkedCombiner) Combine(ctx context.Context, calls []txstore.Call) ([]tx
 		op = "Swap" // never resent
 	}
 	c.link.ran("Combine")
+	declined := make([]bool, len(calls)) // a duplicate must not overtake a call that the client sends again alone
+	for i := range declined {
+		declined[i] = c.link.declines()
+	}
 	return write(ctx, c.link, op, func(ctx context.Context) ([]txstore.Result, error) {
 		results := make([]txstore.Result, len(calls))
 		for i, call := range slices.Backward(calls) {
-			if results[i].Err = txstore.ErrDeclined; !c.link.declines() {
+			if results[i].Err = txstore.ErrDeclined; !declined[i] {
 				results[i] = call.Run(ctx, c.server)
 			}
 		}
