@@ -53,7 +53,7 @@ var layers = []string{
 	"recipes/internal",
 	// Helpers.
 	"internal/yamlfile",
-	"internal/dispatch internal/input internal/server",
+	"internal/detach internal/dispatch internal/input internal/server",
 	"internal/concurrency internal/text recipes/driver",
 }
 

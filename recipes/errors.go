@@ -218,9 +218,6 @@ func (e *LostError) Error() string {
 // Detail returns the part of the message that explains the loss, such as "broken by ann@laptop:412: stuck". The text may
 // come from another process; treat it as untrusted.
 func (e *LostError) Detail() string {
-	if e.Why != "" && e.By == (Owner{}) {
-		return "broken: " + e.Why
-	}
 	if e.Why != "" {
 		return fmt.Sprintf("broken by %s: %s", e.By, e.Why)
 	}
