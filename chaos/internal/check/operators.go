@@ -94,6 +94,9 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 	if reason == nil && (c.mayBeReopened(o, e.T) || o.revoked <= e.T || c.releasedByTwin(o, e.T) || c.evictedByTwin(o, e.T)) {
 		return true
 	}
+	if reason == nil && c.terminated(e.Proc, o.called, e.T) && !c.faultFree(e.Proc, e.T-replyTime, e.T) { // it could not ask why
+		return true
+	}
 	if reason == nil && (c.steppedOut(o, e.T) != never || c.steppedDuringDetach(o, e.T)) { // an early expiry looks like a break
 		return true
 	}
@@ -135,6 +138,9 @@ func (c *checker) checkBreaks() {
 	for _, o := range c.ops {
 		for _, b := range o.breaks {
 			if !b.removed || o.kind == history.Detached || !c.entryIssues(b.Token, o.token) {
+				continue
+			}
+			if o.kind == history.Job && b.Token != o.token { // a job's entry has one hold, and the next entry can have the next token
 				continue
 			}
 			c.countCase("seized")
