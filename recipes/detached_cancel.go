@@ -126,14 +126,18 @@ func (s detachedHolds) evictWaiter(ctx context.Context, id string, entries []dri
 	if w, _ := readWaitRecord(entries[0]); entries[0].Queue.Space == driver.SpaceWait {
 		first.frozen = w.Frozen
 	}
-	err := s.client.Break(ctx, entries[0].Queue.Name, first, cancellationReason(id))
-	if errors.Is(err, ErrConflict) { // the waiter has moved on
-		return nil
-	}
+	forced, err := s.client.breakEntry(ctx, entries[0].Queue.Name, first, cancellationReason(id))
+	// A waiter that responds removes its other entries itself, unless it has just acquired one. The caller then finds that hold.
 	for _, e := range entries[1:] {
-		if err == nil {
+		if !forced || err != nil {
+			break
+		}
+		if e, err = s.beforeBreak(ctx, e, cancellationReason(id), true); err == nil {
 			err = s.client.forceRemove(ctx, e)
 		}
 	}
-	return err
+	if err == nil || errors.Is(err, ErrConflict) { // the waiter has moved on
+		return nil
+	}
+	return fmt.Errorf("evict the waiter of lock %q: %w", entries[0].Queue.Name, err)
 }

@@ -80,6 +80,24 @@ func TestBreakOfAWaiterWaitsForTheWorkThatFollows(t *testing.T) {
 	})
 }
 
+func TestCancelWaitsForTheWorkOfAPoolWaiterThatWins(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		f.store.Filter = func(space string, _ driver.Event) bool { return space != driver.SpaceInbox }
+		acquireX(f, time.Hour, nil)
+		blocker := noError(f.other.AcquireDetached(f.Context(), "y", time.Hour, nil))
+		step := locktest.Async(f.Context(), func(ctx context.Context) (*recipes.Hold, error) {
+			hold := noError(f.client.AcquireAnyDetached(ctx, []string{"x", "y"}, time.Hour, &recipes.DetachedOptions{ID: "run"}))
+			return f.client.AttachDetached(ctx, hold.Key, 0)
+		})
+		synctest.Wait()
+		time.AfterFunc(time.Second, func() { noError(f.other.ReleaseDetached(f.Context(), blocker.Key)) })
+		released, _, err := f.other.CancelDetached(f.Context(), "run", "x", "y")
+		require.NoError(f, err)
+		require.Equal(f, []string{"y"}, released)
+		requireStopped(f, step.Granted(f), recipes.LostBroken)
+	})
+}
+
 // An unmarkingStore has sessions that are not a driver.DetachableEnterer.
 type unmarkingStore struct{ *hookstore.Store }
 

@@ -41,13 +41,21 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 	if entry.ID == "" {
 		return &InvalidError{Field: "entry", Problem: "has no ID"}
 	}
+	if _, err := c.breakEntry(ctx, name, entry, reason); err != nil {
+		return fmt.Errorf("break lock %q: %w", name, err)
+	}
+	return nil
+}
+
+// breakEntry implements Break. forced is false if the entry's owner has removed it in time.
+func (c *Client) breakEntry(ctx context.Context, name string, entry Entry, reason string) (forced bool, _ error) {
 	target, n, err := c.prepareBreak(ctx, name, entry, reason)
 	if err != nil {
-		return fmt.Errorf("break lock %q: %w", name, err)
+		return false, err
 	}
 	sent, err := c.sendNotice(ctx, *target, n)
 	if err != nil {
-		return fmt.Errorf("break lock %q: %w", name, err)
+		return false, err
 	}
 	if sent != nil && readEntry(*target).IsDetached() { // beforeBreak waits for any work
 		defer sent.leave()
@@ -56,7 +64,7 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 		defer cancel()
 		if c.awaitGone(grace, sent.session, name, entry) == nil {
 			sent.leave()
-			return nil
+			return false, nil
 		}
 		defer c.spawn(func() { // keep the notice for a while, so that a slow owner still receives it
 			retry.Sleep(c.ctx, noticeLinger)
@@ -65,7 +73,7 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 		// The owner's watch sees only the inbox's current state, so a paused owner would miss a notice that ends with this client.
 		if s := sent.session; s.queues.joiner != nil && target.Session != s.drv.ID() {
 			if err := s.queues.joiner.Deliver(ctx, target.Session, sent.snapshot().Value); err != nil {
-				return fmt.Errorf("break lock %q: %w", name, mapError(err))
+				return false, mapError(err)
 			}
 		}
 	}
@@ -78,9 +86,9 @@ func (c *Client) Break(ctx context.Context, name string, entry Entry, reason str
 			act.After, act.At = "not removed: access denied", time.Now()
 			c.auditOrWarn(ctx, act)
 		}
-		return fmt.Errorf("break lock %q: %w", name, err)
+		return false, err
 	}
-	return nil
+	return true, nil
 }
 
 // prepareBreak returns the current state of the entry to break, and the notice for its owner.
