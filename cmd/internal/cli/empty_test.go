@@ -99,7 +99,10 @@ var emptyBackends = map[string]func(t *testing.T) emptyBackend{
 			require.NoError(t, err)
 			leases, err := client.Leases(t.Context())
 			require.NoError(t, err)
-			return len(keys.Kvs) + len(leases.Leases)
+			// "release --id" records the ID, because a waiter whose session has expired leaves no trace.
+			canceled, err := client.Get(t.Context(), "/lockctl/canceled/ids/", clientv3.WithPrefix())
+			require.NoError(t, err)
+			return len(keys.Kvs) - len(canceled.Kvs) + len(leases.Leases)
 		}}
 	},
 }
