@@ -140,7 +140,7 @@ func (c *checker) checkBreaks() {
 			if !b.removed || o.kind == history.Detached || !c.entryIssues(b.Token, o.token) {
 				continue
 			}
-			if o.kind == history.Job && b.Token != o.token { // a job's entry has one hold, and the next entry can have the next token
+			if o.kind != history.Mutex && b.Token != o.token { // only a mutex reuses its entry, and the next entry can have the next token
 				continue
 			}
 			c.countCase("seized")
