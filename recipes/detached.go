@@ -99,8 +99,8 @@ func (c *Client) RenewDetached(ctx context.Context, key HoldKey, d time.Duration
 // except that it never returns [ErrLost].
 //
 // If work is attached to the hold, ReleaseDetached stops it as [Client.Break] does, and waits until the work calls
-// Unlock. If it does not, or its process is paused or unreachable, the wait lasts for about that client's TTL. If ctx is done first, the error is
-// [ErrUnavailable]. The hold then stays in place, but can no longer be renewed.
+// Unlock. If it does not, or its process is paused or unreachable, the wait lasts for about that client's TTL. If ctx is
+// done first, the error is [ErrUnavailable]. The hold then stays in place, but can no longer be renewed.
 func (c *Client) ReleaseDetached(ctx context.Context, key HoldKey) (released bool, err error) {
 	return c.detachedHolds().release(ctx, key)
 }

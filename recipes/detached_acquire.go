@@ -14,7 +14,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// The life of a detached hold, in which each transition is one write:
+// The life of a detached hold, in which each transition is one write call to the driver:
 //
 //	         enter            extend            seal            remove
 //	(none) -------> waiting --------> detached ------> sealed --------> (gone)

@@ -17,7 +17,8 @@ import (
 //
 // It returns the names of the locks that it released, and the number of waiters that it evicted. It is idempotent,
 // and retries and fails as [Client.ReleaseDetached] does. A waiter that is paused or disconnected fails with
-// [LostBroken] once it recovers, even if its session has expired by then. A later call with the ID is not affected.
+// [LostBroken] once it recovers, even if its session has expired by then. It misses a later call with the ID, and one that
+// is in no wait queue because it has just given way to another call with its ID.
 func (c *Client) CancelDetached(ctx context.Context, id string, names ...string) (released []string, evicted int, err error) {
 	return c.detachedHolds().cancel(ctx, id, names)
 }
