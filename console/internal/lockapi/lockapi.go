@@ -132,9 +132,9 @@ type operation struct {
 }
 
 var operations = map[string]operation{
-	"acquire": {[]string{"name", "ttl", "wait", "id", "label", "host", "link", "backend"}, (*Handler).acquire},
+	"acquire": {[]string{"name", "ttl", "wait", "poll", "id", "label", "host", "link", "backend"}, (*Handler).acquire},
 	"renew":   {[]string{"key", "ttl", "backend"}, (*Handler).renew},
-	"release": {[]string{"key", "backend"}, (*Handler).release},
+	"release": {[]string{"key", "name", "id", "backend"}, (*Handler).release},
 	"take":    {[]string{"name", "key", "tokens", "backend"}, (*Handler).take},
 }
 
