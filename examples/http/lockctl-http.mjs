@@ -9,16 +9,33 @@ import { text } from "node:stream/consumers";
 import { setTimeout } from "node:timers/promises";
 
 const RETRY_FOR = 15; // how long acquire and release retry through an outage, in addition to any wait
-const MAX_WAIT = 3600; // the server's limit for one request
+const [MIN_WAIT, MAX_WAIT] = [0.1, 3600]; // of one request; with 0, the server would not resume the wait
+const POLL = 2; // how long the server may keep a waiting request, which is less than any proxy's timeout
+const TIMEOUT = 4.5; // when a silent request is retried, so that a queue entry survives two of them
+const LAPSE = 12; // how long the server keeps a queue entry between requests
 
-/** A failed request. `code` is "held", "frozen", "lost", "denied", "invalid", "unavailable" or another code of the API. */
+// These distinguish the API's responses from a proxy's.
+const RESULTS = { acquire: "valid_for", renew: "valid_for", release: "released", take: "remaining" };
+const CODES = ["held", "waiting", "frozen", "lost", "denied", "invalid", "not-found", "rate-limited", "too-many-waiters", "unavailable"];
+
+/** @typedef {{reason?: string, by?: string, why?: string, field?: string, waited?: number}} Problem */
+
+/**
+ * A failed request. `code` is "held", "frozen", "lost", "denied", "invalid", "unavailable" or another code of the API.
+ * For "lost", `reason` is "expired", "released" or "broken", and `by` and `why` say who did that and why, if that is known.
+ */
 export class LockError extends Error {
-  /** @param {string} code @param {string} detail @param {number} [retryAfter] */
-  constructor(code, detail, retryAfter) {
+  /** @param {string} code @param {string} detail @param {number} [retryAfter] @param {Problem} [problem] */
+  constructor(code, detail, retryAfter, problem = {}) {
     super(detail);
     this.name = "LockError";
     this.code = code;
     this.retryAfter = retryAfter;
+    this.reason = problem.reason;
+    this.by = problem.by;
+    this.why = problem.why;
+    this.field = problem.field;
+    this.waited = problem.waited;
     this.temporary = code === "unavailable" || code === "too-many-waiters";
   }
 }
@@ -67,6 +84,8 @@ class Hold {
   signal = this.#lost.signal;
   /** Returns the time until the work must stop. */
   left = () => 0;
+  /** Why the last renewal failed, if it did. */
+  lastError = "";
 
   /** @param {any} response @param {() => number} sinceSent @param {number} ttl */
   constructor(response, sinceSent, ttl) {
@@ -79,24 +98,29 @@ class Hold {
 
   /** Throws if the lock is lost. Unlike `signal`, it is reliable right after the event loop was blocked. */
   check = () => {
-    if (this.left() <= 0) this.lose("it was not renewed in time");
+    if (this.left() <= 0) this.#expire();
     this.signal.throwIfAborted();
   };
 
   /** @param {any} response @param {() => number} sinceSent */
   extend(response, sinceSent) {
     this.left = () => response.valid_for - this.ttl / 8 - sinceSent(); // leaves time to stop the work
+    this.lastError = "";
   }
 
-  /** @param {string} reason */
-  lose(reason) {
-    this.#lost.abort(new LockError("lost", `Lock "${this.name}" was lost: ${reason}`));
+  /** @param {string} detail @param {Problem} [problem] */
+  lose(detail, problem) {
+    this.#lost.abort(new LockError("lost", `Lock "${this.name}" was lost: ${detail}`, undefined, problem));
+  }
+
+  #expire() {
+    this.lose(`it was not renewed in time${this.lastError && `. The last renewal failed: ${this.lastError}`}`);
   }
 
   /** Signals the deadline even if a renewal is stuck. @param {AbortSignal} done */
   async watch(done) {
     while (this.left() > 0) if (!(await sleep(Math.min(this.left(), this.ttl / 16), done))) return;
-    this.lose("it was not renewed in time");
+    this.#expire();
   }
 }
 
@@ -104,6 +128,7 @@ export class Client {
   #url;
   #headers;
   #backend;
+  #reached = false; // whether the API has ever responded, which proves the URL right
 
   /**
    * @param {string} url The console's URL, with any base path.
@@ -162,22 +187,48 @@ export class Client {
     }
   }
 
-  /** @param {object} request @param {number} ttl @param {number} wait @returns {Promise<Hold>} */
+  /** @param {{name: string} & Record<string, unknown>} request @param {number} ttl @param {number} wait @returns {Promise<Hold>} */
   async #acquire(request, ttl, wait) {
-    const id = randomUUID(); // a retry gets the hold whose response was lost
-    for (const waited = stopwatch(); ; await backOff()) {
-      const [sinceSent, left] = [stopwatch(), Math.max(wait - waited(), 0)];
-      const part = Math.min(left, MAX_WAIT);
+    const id = randomUUID(); // a retry resumes the wait, or gets the hold whose response was lost
+    const elapsed = stopwatch();
+    try {
+      return await this.#wait({ ...request, id }, ttl, wait);
+    } catch (error) {
+      if (!(error instanceof LockError)) throw error;
+      const waited = elapsed();
+      if (!["held", "frozen", "lost", "denied"].includes(error.code)) {
+        await this.#post("release", { name: request.name, id }, 1).catch(() => {}); // the queue entry then lapses
+      }
+      if (!wait || waited <= (error.waited ?? 0) + 1) throw error;
+      const detail = `${error.message} (waited ${waited.toFixed(1)}s in total)`; // the server saw only a part
+      throw new LockError(error.code, detail, error.retryAfter, { ...error, waited });
+    }
+  }
+
+  /** @param {object} request @param {number} ttl @param {number} wait @returns {Promise<Hold>} */
+  async #wait(request, ttl, wait) {
+    for (let waited = stopwatch(), lapses = LAPSE, queued = false, oldServer = false; ; ) {
+      const [sinceSent, left] = [stopwatch(), wait - waited()];
+      const part = wait && Math.min(Math.max(left, MIN_WAIT), MAX_WAIT);
+      const poll = wait && !oldServer ? `${POLL}s` : undefined;
+      const timeout = oldServer ? part + RETRY_FOR : waited() < lapses ? TIMEOUT : RETRY_FOR;
+      oldServer = false; // the next request may reach a newer replica
       try {
-        const response = await this.#post("acquire", { ...request, id, wait: `${part.toFixed(2)}s` }, part + RETRY_FOR);
+        const response = await this.#post("acquire", { ...request, wait: `${part.toFixed(2)}s`, poll }, timeout);
         const hold = new Hold(response, sinceSent, ttl);
         if (hold.left() > ttl / 2) return hold;
         throw new LockError("unavailable", "The responses are too slow for this TTL."); // the retry renews the hold
       } catch (error) {
         if (!(error instanceof LockError)) throw error;
-        const goesOn = (error.code === "held" || error.code === "frozen") && left > part;
-        if (!goesOn && (!error.temporary || waited() > wait + RETRY_FOR)) throw error;
+        if (error.code === "waiting") {
+          [queued, lapses] = [true, waited() + LAPSE];
+          continue;
+        }
+        const goesOn = (error.code === "held" || error.code === "frozen") && left > MAX_WAIT;
+        if (error.field === "poll") oldServer = !queued || waited() > lapses; // only a newer replica can resume the wait
+        else if (!goesOn && (!error.temporary || waited() > wait + RETRY_FOR)) throw error;
       }
+      if (!oldServer) await backOff();
     }
   }
 
@@ -191,7 +242,8 @@ export class Client {
         hold.check(); // a late success must not undo a loss
         hold.extend(response, sinceSent);
       } catch (error) {
-        if (!isTemporary(error)) hold.lose(messageOf(error));
+        if (error instanceof LockError && error.code === "lost") hold.lose(error.message, error);
+        else hold.lastError = messageOf(error); // the hold is valid until its deadline
       }
     }
   }
@@ -200,7 +252,7 @@ export class Client {
   async #release(hold) {
     for (let elapsed = stopwatch(), retried = false; ; retried = true, await backOff()) {
       try {
-        return (await this.#post("release", { key: hold.key }, RETRY_FOR)).released || retried;
+        return (await this.#post("release", { key: hold.key }, TIMEOUT)).released || retried;
       } catch (error) {
         if (isTemporary(error) && elapsed() < Math.min(hold.ttl, RETRY_FOR)) continue;
         process.emitWarning(`Lock "${hold.name}" may stay held until it expires: ${messageOf(error)}`);
@@ -211,30 +263,48 @@ export class Client {
 
   /**
    * It avoids fetch, which gives up on a response after five minutes.
-   * @param {string} operation @param {object} fields @param {number} timeout @param {AbortSignal} [signal] @returns {Promise<any>}
+   * @param {keyof RESULTS} operation @param {object} fields @param {number} timeout @param {AbortSignal} [signal] @returns {Promise<any>}
    */
   async #post(operation, fields, timeout, signal) {
     const url = new URL(this.#url + operation);
     const body = JSON.stringify({ ...fields, backend: this.#backend });
-    let status, problem, hint;
+    let status, type, data, result;
     try {
       const response = await new Promise((resolve, reject) => {
         const options = { method: "POST", headers: this.#headers, timeout: Math.ceil(timeout * 1000), signal };
         const request = (url.protocol === "https:" ? https : http).request(url, options, resolve);
         request.on("error", reject).on("timeout", () => request.destroy(new Error("timed out"))).end(body);
       });
-      const [data, type] = [await text(response), response.headers["content-type"]?.split(";")[0]];
-      status = response.statusCode;
-      if (status === 200 && type === "application/json") return JSON.parse(data);
-      problem = type === "application/problem+json" ? JSON.parse(data) : {};
-      hint = type === "text/plain" ? data.slice(0, 300).trim() : "It is not from the lock API.";
+      [status, type, data] = [response.statusCode, response.headers["content-type"]?.split(";")[0], await text(response)];
     } catch (error) {
       const { code = "", message } = /** @type {Error & {code?: string}} */ (error);
-      if (/CERT|UNABLE_TO_VERIFY/.test(code)) throw new LockError("invalid", `The certificate of ${url.host} is not trusted: ${message}`);
+      if (/CERT|UNABLE_TO_VERIFY/.test(code)) throw this.#foreign("invalid", `The certificate of ${url.host} is not trusted: ${message}`);
       throw new LockError("unavailable", `No response from ${url.host}: ${message || code}`);
     }
-    if (problem.code) throw new LockError(problem.code, problem.detail, problem.retry_after);
+    try {
+      result = { ...JSON.parse(data) };
+    } catch {
+      result = {};
+    }
+    if (status === 200 && type === "application/json" && RESULTS[operation] in result) {
+      this.#reached = true;
+      return result;
+    }
+    if (type === "application/problem+json" && CODES.includes(result.code) && result.status === status && "detail" in result) {
+      if (result.code === "not-found" && operation !== "take") throw this.#foreign("not-found", result.detail); // this replica does not serve the API
+      this.#reached = true;
+      throw new LockError(result.code, result.detail, result.retry_after, result);
+    }
     const code = status >= 500 || status === 408 || status === 429 ? "unavailable" : status === 401 || status === 403 ? "denied" : "invalid";
-    throw new LockError(code, `The response from ${url.host}${url.pathname} has status ${status}. ${hint}`);
+    const hint = type === "text/plain" ? data.slice(0, 300).trim() : "It is not from the lock API.";
+    throw this.#foreign(code, `The response from ${url.host}${url.pathname} has status ${status}. ${hint}`);
+  }
+
+  /**
+   * Returns the error for a response from something else. If the URL has worked before, that is an outage.
+   * @param {string} code @param {string} detail
+   */
+  #foreign(code, detail) {
+    return new LockError(this.#reached ? "unavailable" : code, detail);
   }
 }

@@ -13,22 +13,36 @@ import threading
 import time
 import urllib.parse
 import uuid
-from typing import Any, ContextManager, Iterator, cast
+from typing import Any, ContextManager, Iterator
 
 _RETRY_FOR = 15.0  # seconds for which acquire and release retry through an outage, in addition to any wait
-_MAX_WAIT = 3600.0  # the server's limit for one request
+_MIN_WAIT, _MAX_WAIT = 0.1, 3600.0  # of one request; with 0, the server would not resume the wait
+_POLL = 2  # seconds for which the server may keep a waiting request, which is less than any proxy's timeout
+_TIMEOUT = 4.5  # seconds until a silent request is retried, so that a queue entry survives two of them
+_LAPSE = 12  # seconds for which the server keeps a queue entry between requests
+
+# These distinguish the API's responses from a proxy's.
+_RESULTS = {"acquire": "valid_for", "renew": "valid_for", "release": "released", "take": "remaining"}
+_CODES = "held waiting frozen lost denied invalid not-found rate-limited too-many-waiters unavailable".split()
 
 
 class LockError(Exception):
-    """A failed request. code is "held", "frozen", "lost", "denied", "invalid", "unavailable" or another code of the API."""
+    """A failed request. code is "held", "frozen", "lost", "denied", "invalid", "unavailable" or another code of the API.
 
-    def __init__(self, code: str, detail: str, retry_after: float | None = None) -> None:
+    For "lost", reason is "expired", "released" or "broken", and by and why say who did that and why. Each is None if unknown.
+    """
+
+    def __init__(self, code: str, detail: str, retry_after: float | None = None, problem: dict[str, Any] | None = None) -> None:
         super().__init__(detail)
         self.code = code
         self.retry_after = retry_after
+        self._problem = problem or {}
+        self.reason: str | None = self._problem.get("reason")
+        self.by: str | None = self._problem.get("by")
+        self.why: str | None = self._problem.get("why")
 
     def __reduce__(self) -> tuple[Any, ...]:  # multiprocessing hangs on an exception that it cannot unpickle
-        return LockError, (self.code, str(self), self.retry_after)
+        return LockError, (self.code, str(self), self.retry_after, self._problem)
 
     @property
     def temporary(self) -> bool:
@@ -57,21 +71,23 @@ class Hold:
         self.key: str = response["key"]
         self.token = int(response["token"])
         self.lost = threading.Event()
-        self._ttl, self._reason, self._ended = ttl, "", threading.Event()
+        self._ttl, self._ended = ttl, threading.Event()
+        self._loss: tuple[str, dict[str, Any]] | None = None
         self._extend(response, sent)
 
     def check(self) -> None:
         """Raises LockError if the lock is lost. Unlike lost, it is reliable right after the process was paused."""
         if self._deadline.left() <= 0:
-            self._lose("it was not renewed in time")
-        if self.lost.is_set():
-            raise LockError("lost", f"Lock {self.name!r} was lost: {self._reason}")
+            self._lose("it was not renewed in time" + self._last_error, {})
+        if self._loss:
+            raise LockError("lost", f"Lock {self.name!r} was lost: {self._loss[0]}", None, self._loss[1])
 
     def _extend(self, response: dict[str, Any], sent: _Deadline) -> None:
         self._deadline = sent.add(response["valid_for"] - self._ttl / 8)  # leaves time to stop the work
+        self._last_error = ""
 
-    def _lose(self, reason: str) -> None:
-        self._reason = self._reason or reason
+    def _lose(self, detail: str, problem: dict[str, Any]) -> None:
+        self._loss = self._loss or (detail, problem)
         self.lost.set()
         self._ended.set()
 
@@ -102,6 +118,7 @@ class Client:
         if self._url.scheme not in ("http", "https"):
             raise ValueError("The URL must start with http:// or https://.")
         self._headers = {"Content-Type": "application/json"}
+        self._reached = False  # whether the API has ever responded, which proves the URL right
         if token:
             self._headers["Authorization"] = "Bearer " + token.strip()
 
@@ -140,21 +157,48 @@ class Client:
         return 0
 
     def _acquire(self, request: dict[str, Any], ttl: float, wait: float) -> Hold:
-        request["id"] = str(uuid.uuid4())  # a retry gets the hold whose response was lost
-        end = time.monotonic() + wait
+        request["id"] = str(uuid.uuid4())  # a retry resumes the wait, or gets the hold whose response was lost
+        start = time.monotonic()
+        try:
+            return self._wait(request, ttl, wait)
+        except BaseException as error:
+            waited = time.monotonic() - start
+            if not isinstance(error, LockError) or error.code not in ("held", "frozen", "lost", "denied"):
+                with contextlib.suppress(LockError):  # the queue entry then lapses
+                    self._post("release", {"name": request["name"], "id": request["id"]}, 1)
+            if isinstance(error, LockError) and wait and waited > error._problem.get("waited", 0) + 1:
+                error.args = (f"{error} (waited {waited:.1f}s in total)",)  # the server saw only a part
+            raise
+
+    def _wait(self, request: dict[str, Any], ttl: float, wait: float) -> Hold:
+        end, lapses = time.monotonic() + wait, time.monotonic() + _LAPSE
+        queued = old_server = False
         while True:
-            sent, left = _Deadline(), max(end - time.monotonic(), 0)
-            part = min(left, _MAX_WAIT)
+            sent, left = _Deadline(), end - time.monotonic()
+            part = min(max(left, _MIN_WAIT), _MAX_WAIT) if wait else 0
+            fields = {**request, "wait": f"{part:.2f}s"}
+            timeout = _TIMEOUT if time.monotonic() < lapses else _RETRY_FOR
+            if old_server:  # it has no polls; the next request may reach a newer replica
+                timeout, old_server = part + _RETRY_FOR, False
+            elif wait:
+                fields["poll"] = f"{_POLL}s"
             try:
-                hold = Hold(self._post("acquire", {**request, "wait": f"{part:.2f}s"}, part + _RETRY_FOR), sent, ttl)
+                hold = Hold(self._post("acquire", fields, timeout), sent, ttl)
                 if hold._deadline.left() > ttl / 2:
                     return hold
                 raise LockError("unavailable", "The responses are too slow for this TTL.")  # the retry renews the hold
             except LockError as error:
-                goes_on = error.code in ("held", "frozen") and left > part
-                if not goes_on and (not error.temporary or time.monotonic() > end + _RETRY_FOR):
+                if error.code == "waiting":
+                    queued, lapses = True, time.monotonic() + _LAPSE
+                    continue
+                if error._problem.get("field") == "poll":
+                    old_server = not queued or time.monotonic() > lapses  # only a newer replica can resume the wait
+                elif error.code in ("held", "frozen") and left > _MAX_WAIT:
+                    pass
+                elif not error.temporary or time.monotonic() > end + _RETRY_FOR:
                     raise
-            time.sleep(random.uniform(0.05, 0.5))
+            if not old_server:
+                time.sleep(random.uniform(0.05, 0.5))
 
     def _renew(self, hold: Hold) -> None:
         ttl = hold._ttl
@@ -165,15 +209,17 @@ class Client:
                 hold.check()  # a late success must not undo a loss
                 hold._extend(response, sent)
             except LockError as error:
-                if not error.temporary:
-                    hold._lose(str(error))
+                if error.code == "lost":
+                    hold._lose(str(error), error._problem)
+                else:  # the hold is valid until its deadline
+                    hold._last_error = f". The last renewal failed: {error}"
 
     def _release(self, hold: Hold) -> bool:
         """Returns False if the hold is known to have ended earlier."""
         end, retried = time.monotonic() + min(hold._ttl, _RETRY_FOR), False
         while True:
             try:
-                return self._post("release", {"key": hold.key}, _RETRY_FOR)["released"] or retried
+                return self._post("release", {"key": hold.key}, _TIMEOUT)["released"] or retried
             except LockError as error:
                 if not error.temporary or time.monotonic() > end:
                     logging.getLogger(__name__).warning("Lock %r may stay held until it expires: %s", hold.name, error)
@@ -190,15 +236,26 @@ class Client:
                 connection.request("POST", path, body.encode(), self._headers)
                 response = connection.getresponse()
                 status, kind, data = response.status, response.headers.get_content_type(), response.read()
-            if status == 200 and kind == "application/json":
-                return cast("dict[str, Any]", json.loads(data))
-            problem = json.loads(data) if kind == "application/problem+json" else {}
         except ssl.SSLCertVerificationError as error:
-            raise LockError("invalid", f"The certificate of {self._url.netloc} is not trusted: {error}") from error
+            raise self._foreign("invalid", f"The certificate of {self._url.netloc} is not trusted: {error}") from error
         except (OSError, ValueError, http.client.HTTPException) as error:
             raise LockError("unavailable", f"No response from {self._url.netloc}: {error}") from error
-        if "code" in problem:
-            raise LockError(problem["code"], problem["detail"], problem.get("retry_after"))
+        result: dict[str, Any] = {}
+        with contextlib.suppress(ValueError, TypeError):
+            result = {**json.loads(data)}
+        if status == 200 and kind == "application/json" and _RESULTS[operation] in result:
+            self._reached = True
+            return result
+        ours = result.get("code") in _CODES and result.get("status") == status and "detail" in result
+        if kind == "application/problem+json" and ours:
+            if result["code"] == "not-found" and operation != "take":  # this replica does not serve the API
+                raise self._foreign("not-found", result["detail"])
+            self._reached = True
+            raise LockError(result["code"], result["detail"], result.get("retry_after"), result)
         code = "unavailable" if status >= 500 or status in (408, 429) else "denied" if status in (401, 403) else "invalid"
         hint = data[:300].decode(errors="replace").strip() if kind == "text/plain" else "It is not from the lock API."
-        raise LockError(code, f"The response from {self._url.netloc}{path} has status {status}. {hint}")
+        raise self._foreign(code, f"The response from {self._url.netloc}{path} has status {status}. {hint}")
+
+    def _foreign(self, code: str, detail: str) -> LockError:
+        """Returns the error for a response from something else. If the URL has worked before, that is an outage."""
+        return LockError("unavailable" if self._reached else code, detail)
