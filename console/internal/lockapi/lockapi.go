@@ -159,7 +159,7 @@ func (h *Handler) route(c *call) (response any, err error) {
 	case len(h.backends) == 0:
 		return nil, &Problem{Status: http.StatusNotFound, Code: NotFound, Detail: "The lock API is disabled. Start the console with --lock-api."}
 	case path == specPath && (method == http.MethodGet || method == http.MethodHead):
-		return json.RawMessage(Spec), nil
+		return specFor(h.config.Path), nil
 	case !known:
 		return nil, &Problem{Status: http.StatusNotFound, Code: NotFound, Detail: fmt.Sprintf(
 			"The path %q does not exist. The operations under %s are acquire, renew, release and take; see %s there.",
