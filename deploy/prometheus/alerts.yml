@@ -17,7 +17,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Prometheus cannot {{ with $labels.instance }}scrape the lockctl console {{ . }}{{ else }}find any lockctl console{{ end }}.
-          description: Locks keep working, but problems with them are not reported while the console is down.
+          description: This console reports no problems while it is down. Clients of its lock API lose their locks unless another replica serves them.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlconsoledown
 
       - alert: LockctlBackendAway

@@ -19,7 +19,7 @@ tests:
           - exp_labels: {severity: warning, job: lockctl, instance: a}
             exp_annotations:
               summary: "Prometheus cannot scrape the lockctl console a."
-              description: "Locks keep working, but problems with them are not reported while the console is down."
+              description: "This console reports no problems while it is down. Clients of its lock API lose their locks unless another replica serves them."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlconsoledown
 
   - name: a deadlock alerts at once
@@ -75,7 +75,7 @@ tests:
           - exp_labels: {severity: warning}
             exp_annotations:
               summary: "Prometheus cannot find any lockctl console."
-              description: "Locks keep working, but problems with them are not reported while the console is down."
+              description: "This console reports no problems while it is down. Clients of its lock API lose their locks unless another replica serves them."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlconsoledown
 
   - name: an unreachable backend alerts only when no console can reach it
