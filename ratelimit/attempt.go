@@ -129,6 +129,9 @@ func (s *syncer) needsWrite(a *attempt) bool {
 	if g.admits() || g.tokens > 0 || g.lost || u.returned > 0 || s.replica.rewritten || known.Version == 0 || a.record.Config != known.Value.Config {
 		return true
 	}
+	if a.record.Parent != known.Value.Parent { // another limiter's key would keep draining the budget
+		return true
+	}
 	before, wasListed := known.Value.Procs[u.id]
 	after, isListed := a.record.Procs[u.id]
 	if !wasListed || !isListed {

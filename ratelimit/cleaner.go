@@ -41,7 +41,7 @@ type cleaner struct {
 
 // An idleKey is a key whose record awaits deletion. It is immutable.
 type idleKey struct {
-	key     string // see bucket.storedKey
+	key     string // see replica.storedKey
 	ref     recipes.SnapshotRef
 	version uint64        // 0 if the record must be read first
 	config  Config        // the configuration from which the due time was computed
@@ -213,6 +213,9 @@ func (c *cleaner) clean(batch []*idleKey) error {
 // While other processes keep using the key, the interval between attempts doubles.
 func (c *cleaner) recheck(ctx context.Context, old *idleKey) error {
 	snap, err := readRecord(ctx, c.l.client, registerName(c.l.name, old.key))
+	if err == nil && snap.Version != 0 && snap.Value.excludes(c.l.name) {
+		err = errForeign
+	}
 	if err == nil {
 		snap, err = c.l.postponeExpiry(ctx, snap)
 	}

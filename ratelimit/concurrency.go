@@ -14,7 +14,7 @@ import (
 // [Limiter] limits the rate at which they start. It uses one [recipes.Semaphore] per key.
 //
 // Each key's limit stays in the backend until it is removed, so use a bounded set of keys, such as tenants. A
-// freeze of a prefix does not affect it.
+// freeze of a prefix does not affect it. A key's semaphore is named "name/key", so give no other lock such a name.
 //
 // Create one with [NewConcurrency]. It sends no requests until it is used, does not need to be closed, and is
 // safe for concurrent use.

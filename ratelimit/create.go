@@ -47,14 +47,14 @@ func (l *Limiter) leaveNewKey() { <-l.newKeyRounds }
 
 // unfamiliar reports whether the bucket is a key of whose record the process knows nothing.
 func (s *syncer) unfamiliar() bool {
-	return s.b.key != "" && !s.replica.known.Known() && s.inDoubt == nil && !s.b.l.cleaner.has(s.b.storedKey())
+	return s.b.key != "" && !s.replica.known.Known() && s.inDoubt == nil && !s.b.l.cleaner.has(s.replica.storedKey)
 }
 
 // expectsNoRecord reports whether to write the key blind. A strict limiter never does, because older releases delete
 // records without waiting for minPristineTime, which can add as many tokens as a clock error of one round trip.
 func (s *syncer) expectsNoRecord() bool {
 	l, version := s.b.l, s.replica.known.Version
-	if s.b.key == "" || l.opts.Strict || s.inDoubt != nil {
+	if s.b.key == "" || l.opts.Strict || s.inDoubt != nil || s.displaced {
 		return false
 	}
 	absent := version != 0 && version == s.deleted.Load() || s.unfamiliar() && !l.keysExist.Load()

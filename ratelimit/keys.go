@@ -42,19 +42,16 @@ func (l *Limiter) loadedBucket(key string) *bucket {
 
 func (l *Limiter) newBucket(key string) (*bucket, error) {
 	name := registerName(l.name, key)
-	reg, err := openRegister(l.client, name)
+	r, err := l.newReplica(name)
 	if err != nil {
 		return nil, err
 	}
 	b := &bucket{l: l, key: key, name: name}
 	b.rounds.b = b
-	b.syncer = syncer{b: b, id: rand.Text()[:12], replica: replica{l: l, reg: reg, expires: key != "" && l.keysExpire}}
+	b.syncer = syncer{b: b, id: rand.Text()[:12], replica: r}
 	b.view.Store(&view{config: l.opts.Config})
 	return b, nil
 }
-
-// storedKey returns the key as it appears in the register's name, so its length is bounded. The key must not be "".
-func (b *bucket) storedKey() string { return b.name[len(b.l.name)+1:] }
 
 // allBuckets returns all buckets, starting with l.base.
 func (l *Limiter) allBuckets() []*bucket {

@@ -27,7 +27,8 @@ var ErrUnset = errors.New("no limit is set")
 // concurrent use. Most callers need only [Limiter.Allow] or [Limiter.Wait].
 //
 // Each key, such as a tenant ID, has its own budget. The key "" is the limiter's own budget. Any other key is
-// stored as a separate limiter named "name/key".
+// stored as "name/key". If that name is in use as a limiter, or as a key of a limiter with a longer name, the key gets a
+// separate budget, but still follows the settings that [Set] has stored for the name.
 type Limiter struct {
 	client *recipes.Client
 	name   string
@@ -117,10 +118,14 @@ func registerName(name, key string) string {
 		return name
 	}
 	if len(name)+1+len(key) > driver.MaxName || !utf8.ValidString(key) || slices.ContainsFunc([]rune(key), unicode.IsControl) {
-		sum := sha256.Sum256([]byte(key))
-		key = hashPrefix + hex.EncodeToString(sum[:])
+		return hashedName(name, key)
 	}
 	return name + "/" + key
+}
+
+func hashedName(name, key string) string {
+	sum := sha256.Sum256([]byte(key))
+	return name + "/" + hashPrefix + hex.EncodeToString(sum[:])
 }
 
 func openRegister(c *recipes.Client, name string) (*recipes.Register[record], error) {

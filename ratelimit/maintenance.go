@@ -118,8 +118,8 @@ func (b *bucket) scheduleDeletion() {
 	switch r := &b.syncer.replica; {
 	case b.key == "":
 	case b.syncer.inDoubt != nil:
-		b.l.cleaner.addUnknown(b.storedKey())
+		b.l.cleaner.addUnknown(r.storedKey)
 	default:
-		b.l.cleaner.add(b.storedKey(), r.known, r.receivedAt)
+		b.l.cleaner.add(r.storedKey, r.known, r.receivedAt)
 	}
 }

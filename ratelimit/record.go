@@ -11,13 +11,15 @@ import (
 )
 
 // A record is the stored state of one limiter or key. Older releases read and rewrite it too, and drop the fields
-// they don't know (Epoch, Skewed, Excess, Scarce, Log and proc.Waiting), so a record must be safe without them.
+// they don't know (Epoch, Skewed, Excess, Scarce, Log, Exclusive and proc.Waiting), so a record must be safe without them.
 type record struct {
 	Config
 	// Own reports that the configuration was set for this key rather than inherited from its limiter.
 	Own bool `json:"own,omitempty"`
 	// Parent is the name of the limiter that this key belongs to, if any.
 	Parent string `json:"of,omitempty"`
+	// Exclusive reports that only Parent has used the record. It is set only where that matters; see collision.go.
+	Exclusive bool `json:"exclusive,omitempty"`
 	// Incarnation distinguishes this record from earlier ones that were removed from the same register.
 	Incarnation string `json:"born"`
 

@@ -43,17 +43,20 @@ func (b *bucket) loadConfig(ctx context.Context) (Config, error) {
 			return Config{}, err
 		}
 		if snap.Version == 0 {
-			config, err := b.initialConfig(ctx)
-			if err != nil {
+			var config Config
+			if config, err = b.initialConfig(ctx); err != nil {
 				return config, err
 			}
 			snap, err = snap.Swap(ctx, *newRecord(config, rand.Text()[:8]))
-			if errors.Is(err, recipes.ErrConflict) {
-				continue
-			}
-			if err != nil {
-				return config, err
-			}
+		} else if next := snap.Value.clone(); next.isInherited() && b.l.claim(next) {
+			next.Lag = unknown // T is already out of date
+			snap, err = snap.Swap(ctx, *next)
+		}
+		if errors.Is(err, recipes.ErrConflict) {
+			continue
+		}
+		if err != nil {
+			return Config{}, err
 		}
 		config := snap.Value.Config
 		b.updateView(func(v *view) { v.config, v.known = config, true })
@@ -72,6 +75,9 @@ func (l *Limiter) refreshConfig(ctx context.Context) error {
 	snap, err := l.base.syncer.replica.reg.Snapshot(ctx)
 	if err = checkRecord(snap, err); err != nil || snap.Version == 0 {
 		return err
+	}
+	if snap.Value.isInherited() && l.opts.Config.Rate != (Rate{}) { // another limiter's key has recreated the record
+		return nil
 	}
 	if snap.Value.Config != l.base.view.Load().config {
 		l.base.updateView(func(v *view) { v.config = snap.Value.Config })

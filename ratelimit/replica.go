@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -15,6 +16,7 @@ import (
 type replica struct {
 	l          *Limiter
 	reg        *recipes.Register[record] // safe for concurrent use
+	storedKey  string                    // the key as it appears in the register's name, so its length is bounded; "" for the limiter itself
 	expires    bool                      // the record is a key's, and the backend can expire it
 	known      recipes.Snapshot[record]  // the latest version
 	receivedAt int64                     // the moment when it was received
@@ -37,6 +39,13 @@ type replica struct {
 	rewritten bool                     // the last write reset the record's age without advancing its time
 }
 
+// newReplica returns an empty replica of the named register, which is the limiter's own or a key's.
+func (l *Limiter) newReplica(name string) (replica, error) {
+	reg, err := openRegister(l.client, name)
+	key := strings.TrimPrefix(name[len(l.name):], "/")
+	return replica{l: l, reg: reg, storedKey: key, expires: key != "" && l.keysExpire}, err
+}
+
 // read fetches the current version. If there is none, it creates a record for the next replace to store.
 func (r *replica) read(ctx context.Context, config func(context.Context) (Config, error)) error {
 	snap, received, err := r.get(ctx)
@@ -49,12 +58,13 @@ func (r *replica) read(ctx context.Context, config func(context.Context) (Config
 // accept makes a version that was received at the given moment the known one.
 func (r *replica) accept(ctx context.Context, snap recipes.Snapshot[record], received int64, config func(context.Context) (Config, error)) error {
 	r.soleWriter = r.ownVersion != 0 && snap.Version == r.ownVersion
-	if snap.Version == 0 {
+	if snap.Version == 0 || r.supersedes(&snap.Value) {
 		c, err := config(ctx)
 		if err != nil {
 			return err
 		}
 		snap.Value = *newRecord(c, rand.Text()[:8])
+		snap.Value.Exclusive = r.mayBeSuperseded()
 		r.clock.reset(&snap.Value, received)
 		r.ageKnown, r.trust = true, trusted
 	} else {

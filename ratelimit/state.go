@@ -68,7 +68,7 @@ func (s State) Degraded() bool {
 }
 
 // KeyName returns the name under which a key of the named limiter is stored. Pass it to functions such as
-// [Inspect] and [Set] to address a single key.
+// [Inspect] and [Set] to address a single key. To spend its tokens, pass the key instead; see [Limiter].
 func KeyName(name, key string) string { return registerName(name, key) }
 
 // Inspect returns the current state of the named limiter. It costs one read.

@@ -22,6 +22,9 @@ type syncer struct {
 	replica replica
 	pacer   pacer
 
+	displaced bool    // another limiter has the key's register; see collision.go
+	override  *Config // the settings that were Set for a displaced key's name, or nil
+
 	seq         uint64        // the sequence number of the last update
 	inDoubt     *attempt      // a write whose outcome is unknown
 	outstanding atomic.Bool   // the record may list this process
@@ -90,7 +93,7 @@ func (s *syncer) try(ctx context.Context, task task, timeout time.Duration, must
 	backoff := retry.Backoff{Initial: minConflictBackoff, Max: maxConflictBackoff}
 	var failure error // of the last write; a request that ctx interrupts reports only the timeout
 	blind := !mustRead && task == takeTokens && s.expectsNoRecord()
-	for fresh := !blind && (mustRead || !s.replica.soleWriter); ; fresh, blind = true, false {
+	for fresh := !blind && (mustRead || !s.replica.soleWriter || s.displaced); ; fresh, blind = true, false {
 		if fresh {
 			if err := s.read(ctx, task); err != nil {
 				return withCause(ctx, err, failure)
@@ -129,7 +132,13 @@ var errStale = errors.New("the record must be read first")
 
 func (s *syncer) read(ctx context.Context, task task) error {
 	b, unfamiliar := s.b, s.unfamiliar()
-	if err := s.replica.read(ctx, b.initialConfig); err != nil {
+	var err error
+	if b.key == "" {
+		err = s.replica.read(ctx, b.initialConfig)
+	} else {
+		err = s.readKey(ctx)
+	}
+	if err != nil {
 		return err
 	}
 	s.resolveLostWrite()
@@ -146,8 +155,8 @@ func (s *syncer) read(ctx context.Context, task task) error {
 	if b.l.base.view.Load().known {
 		return nil
 	}
-	_, err := b.l.base.loadConfig(ctx)
-	if errors.Is(err, ErrUnset) && s.replica.known.Value.Own {
+	_, err = b.l.base.loadConfig(ctx)
+	if errors.Is(err, ErrUnset) && (s.replica.known.Value.Own || s.override != nil) {
 		return nil // only this key has a limit
 	}
 	return err
@@ -166,8 +175,11 @@ func (s *syncer) resolveLostWrite() {
 func (s *syncer) write(ctx context.Context, task task, fresh bool) error {
 	b := s.b
 	next := s.replica.known.Value.clone()
-	if b.key != "" {
+	if b.key == "" {
+		b.l.claim(next)
+	} else {
 		next.Parent = b.l.name
+		s.followOverride(next)
 		b.l.inherit(next)
 	}
 	if task == releaseLease {
