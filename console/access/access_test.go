@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -115,6 +117,10 @@ func TestIdentifyByProxyHeadersOrToken(t *testing.T) {
 
 func TestTokenFileRotationAndRevocation(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testTokenFileRotationAndRevocation)
+}
+
+func testTokenFileRotationAndRevocation(t *testing.T) {
 	dir := t.TempDir()
 	secret := filepath.Join(dir, "token")
 	require.NoError(t, os.WriteFile(secret, []byte("old\n"), 0o600))
@@ -134,11 +140,25 @@ func TestTokenFileRotationAndRevocation(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, access.Person{Name: "ann", Groups: []string{"a", "b, c"}}, who)
 
-	require.NoError(t, os.Remove(secret))
-	for _, header := range []string{"Bearer new", "Bearer", "Bearer  "} {
+	identify := func(header string) error {
 		r.Header.Set("Authorization", header)
-		_, err = p.Identify(r, false)
-		require.Error(t, err, header)
+		_, err := p.Identify(r, false)
+		return err
+	}
+	for name, revoke := range map[string]func() error{
+		"changed": func() error { return os.WriteFile(secret, []byte("other"), 0o600) },
+		"emptied": func() error { return os.Truncate(secret, 0) },
+		"deleted": func() error { return os.Remove(secret) },
+	} {
+		require.NoError(t, os.WriteFile(secret, []byte("new"), 0o600))
+		require.NoError(t, identify("Bearer new"), name)
+		require.NoError(t, revoke())
+		time.Sleep(time.Second - time.Nanosecond)
+		require.NoError(t, identify("Bearer new"), "the file is cached")
+		time.Sleep(time.Nanosecond)
+		for _, header := range []string{"Bearer new", "Bearer", "Bearer  "} {
+			require.Error(t, identify(header), name)
+		}
 	}
 }
 

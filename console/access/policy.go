@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -43,8 +44,8 @@ type Policy struct {
 type Token struct {
 	Name   string // the user name that the token authenticates as
 	Groups []string
-	// File is the path of a file that contains the token. The file is read on every request, so deleting or emptying it
-	// revokes the token.
+	// File is the path of a file that contains the token. Changing, emptying or deleting the file revokes the token within a
+	// second.
 	File string
 	// Hash is the SHA-256 hash of the token. It is used if File is empty.
 	Hash []byte
@@ -71,11 +72,18 @@ func (t Token) hash() []byte {
 	return sum[:]
 }
 
-// matches reports whether text is the token. The empty string never matches, even if an operator accidentally hashed an
-// unset variable.
-func (t Token) matches(text string) bool {
-	sum := sha256.Sum256([]byte(text))
-	return text != "" && subtle.ConstantTimeCompare(sum[:], t.hash()) == 1
+// findToken returns the token with the given secret. The empty string never matches, even if an operator accidentally hashed
+// an unset variable.
+func (p *Policy) findToken(secret string) (Token, bool) {
+	sum := sha256.Sum256([]byte(secret))
+	for _, maxAge := range []time.Duration{maxTokenAge, 0} { // a new secret works at once
+		for _, t := range p.Tokens {
+			if secret != "" && subtle.ConstantTimeCompare(sum[:], tokenFiles.hash(t, maxAge)) == 1 {
+				return t, true
+			}
+		}
+	}
+	return Token{}, false
 }
 
 // ErrUnknown is returned by [Policy.Identify] if a request has no credentials.
@@ -107,11 +115,8 @@ func (p *Policy) Identify(r *http.Request, fromProxy bool) (Person, error) {
 	if !strings.EqualFold(scheme, "Bearer") {
 		return Person{}, ErrUnknown
 	}
-	secret = strings.TrimSpace(secret)
-	for _, t := range p.Tokens {
-		if t.matches(secret) {
-			return Person{Name: t.Name, Groups: t.Groups}, nil
-		}
+	if t, ok := p.findToken(strings.TrimSpace(secret)); ok {
+		return Person{Name: t.Name, Groups: t.Groups}, nil
 	}
 	return Person{}, errors.New("the API token is not valid")
 }
