@@ -197,8 +197,9 @@ type Options struct {
 	// close it. If Record is nil, history is disabled.
 	Record Recorder
 	// Warn, if set, receives non-fatal errors, such as a failure to write to the history database. It also receives the
-	// reasons for refused WebSockets and failed authentication, at most once a minute for each cause, and one line each
-	// when a backend becomes unreachable and when it recovers. It may be called concurrently.
+	// reasons for refused WebSockets, failed authentication and failed requests to the lock API, at most once a minute for
+	// each cause, and one line each when a backend becomes unreachable and when it recovers. It may be called
+	// concurrently.
 	Warn func(problem string)
 	// Now returns the current time. Defaults to [time.Now].
 	Now func() time.Time
@@ -305,7 +306,7 @@ func (c *Console) build(backends []Backend) {
 		config.MayAcknowledge = func(problems.Problem) bool { return false }
 	}
 	for _, b := range backends {
-		c.watchers = append(c.watchers, live.NewWatcher(c.model, b.Name, hooks))
+		c.watchers = append(c.watchers, live.NewWatcher(c.model, b.Name, c.withLockAPI(hooks, b)))
 		if follower, _ := b.Client.(record.Follower); o.Record != nil {
 			c.writers[b.Name] = history.NewWriter(history.WriterConfig{
 				Backend: b.Name, HistoryName: b.recordedName(), Client: follower, Database: o.Record, Alerts: c.alerts, Now: o.Now, Warn: o.Warn,

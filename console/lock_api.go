@@ -1,26 +1,52 @@
 package console
 
 import (
+	"context"
 	"errors"
+	"iter"
 	"net/http"
 	"net/netip"
 	"slices"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/lockapi"
 	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
 )
 
 const lockAPIPath = apiPath + "v1/"
+
+// searchedHolds is the number of a lock's latest holds among which the lock API searches the history for a lost one.
+const searchedHolds = 200
 
 func (c *Console) newLockAPI(backends []Backend) *lockapi.Handler {
 	config := lockapi.Config{
 		Path: c.opts.BasePath + lockAPIPath, Authenticate: c.authenticateCaller, Address: c.guard.originalAddress, Warn: c.opts.Warn,
 	}
 	for _, b := range backends {
-		config.Backends = append(config.Backends, lockapi.Backend{Name: b.Name, Former: b.Former, Identity: b.Identity, Open: b.LockAPI})
+		served := lockapi.Backend{Name: b.Name, Former: b.Former, Identity: b.Identity, Open: b.LockAPI}
+		if c.opts.Record != nil {
+			served.History = func(ctx context.Context, name string) iter.Seq2[record.Hold, error] {
+				return c.opts.Record.Holds(ctx, record.Query{Backend: b.recordedName(), Name: name, Limit: searchedHolds})
+			}
+		}
+		config.Backends = append(config.Backends, served)
 	}
 	return lockapi.New(config)
+}
+
+// withLockAPI returns hooks that also pass hold records to the lock API, if it serves the backend.
+func (c *Console) withLockAPI(hooks live.Hooks, b Backend) live.Hooks {
+	if next := hooks.OnHold; b.LockAPI != nil {
+		hooks.OnHold = func(backend string, hold recipes.HoldRecord) {
+			if c.lockAPI.ApplyHold(backend, hold); next != nil {
+				next(backend, hold)
+			}
+		}
+	}
+	return hooks
 }
 
 // authenticateCaller identifies the sender of a request to the lock API, and logs a refusal.

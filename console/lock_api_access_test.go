@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -80,5 +81,30 @@ func TestRevocationEndsAWait(t *testing.T) {
 		require.LessOrEqual(t, time.Since(revoked), 3*time.Second)
 		synctest.Wait()
 		require.Len(t, r.payEntries(), 1)
+	})
+}
+
+func TestKeyCannotDrainAnotherLimiter(t *testing.T) {
+	opts := &Options{Access: tokenPolicy("[{users: web, names: api, may: take}, {users: ops, names: api/admin, may: take}]", "web", "ops")}
+	simulateReplica(t, opts, func(t *testing.T, r replica) {
+		for _, name := range []string{"api", "api/admin"} {
+			must(ratelimit.Set(t.Context(), r.client, name, ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Burst: 3}))
+		}
+		require.Equal(t, 200, r.post("take", `{"name": "api/admin"}`, bearer("ops")...).Status)
+		for _, keys := range [][2]string{{`"admin"`, `null`}, {`"admin/ann"`, `"ann"`}} {
+			require.Equal(t, 200, r.post("take", `{"name": "api", "tokens": 3, "key": `+keys[0]+`}`, bearer("web")...).Status)
+			require.Equal(t, 200, r.post("take", `{"name": "api/admin", "tokens": 2, "key": `+keys[1]+`}`, bearer("ops")...).Status)
+		}
+	})
+}
+
+func TestLimiterKeysHaveASizeLimit(t *testing.T) {
+	simulateReplica(t, nil, func(t *testing.T, r replica) {
+		must(ratelimit.Set(t.Context(), r.client, "api", ratelimit.Config{Rate: ratelimit.PerSecond(10)}))
+		longest := strings.Repeat("é", 512)
+		require.Equal(t, 200, r.post("take", `{"name": "api", "key": "`+longest+`"}`).Status)
+		refused := r.post("take", `{"name": "api", "key": "x`+longest+`"}`)
+		requireProblem(t, refused, 400, "invalid")
+		require.Equal(t, `The field "key" is 1025 bytes long; the maximum is 1024.`, refused.Detail)
 	})
 }

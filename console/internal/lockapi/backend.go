@@ -19,6 +19,8 @@ type backend struct {
 	client   atomic.Pointer[recipes.Client] // nil until Open has succeeded
 	opening  singleflight.Group
 	limiters limiterCache
+	ended    endedHolds
+	failures failureLog
 }
 
 // connect returns the client, and opens it if necessary. Concurrent callers share one attempt.

@@ -3,8 +3,6 @@ package lockapi
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net/http"
 	"strconv"
 	"time"
 
@@ -72,8 +70,7 @@ func (h *Handler) renew(c *call) (any, error) {
 		if err := checkBackend(c, key); err != nil {
 			return nil, err
 		}
-		return nil, &Problem{Status: http.StatusGone, Code: Lost, Detail: fmt.Sprintf(
-			"The hold of lock %q has expired, or was released or broken. Stop the work.", key.Name())}
+		return nil, c.lostProblem(client, key, err)
 	}
 	if err != nil {
 		return nil, err

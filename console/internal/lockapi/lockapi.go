@@ -9,6 +9,7 @@ import (
 	_ "embed" // for the OpenAPI document
 	"encoding/json"
 	"fmt"
+	"iter"
 	"net/http"
 	"slices"
 	"strconv"
@@ -20,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
 )
 
 // requestTimeout limits the time that a request spends on the backend, apart from waiting for a lock.
@@ -48,6 +50,8 @@ type Backend struct {
 	Identity     string // see recipes.DetachedOptions.Backend
 	// Open opens the client that all requests share. It is nil if the API does not serve the backend.
 	Open func(context.Context) (*recipes.Client, error)
+	// History returns the latest recorded holds of a lock. It is nil if there is no history database.
+	History func(ctx context.Context, name string) iter.Seq2[record.Hold, error]
 }
 
 // A Caller is the sender of a request. The zero Caller is anonymous, and has all permissions.
@@ -146,7 +150,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if response, err := h.route(c); err != nil {
-		problemFor(err).write(w)
+		p, withheld := problemFor(err)
+		if withheld {
+			c.logFailure(err)
+		}
+		p.write(w)
 	} else {
 		writeJSON(w, http.StatusOK, "application/json", response)
 	}

@@ -39,6 +39,9 @@ type Problem struct {
 	Until      time.Time `json:"until,omitzero"`
 	RetryAfter float64   `json:"retry_after,omitempty"` // in seconds
 	Waited     float64   `json:"waited,omitempty"`      // in seconds
+	Reason     string    `json:"reason,omitempty"`
+	By         string    `json:"by,omitempty"`
+	Why        string    `json:"why,omitempty"`
 }
 
 func (p *Problem) Error() string { return p.Detail }
@@ -73,22 +76,23 @@ func invalidField(field, format string, args ...any) *Problem {
 var requestFields = map[string]string{"name": "name", "key": "key", "ID": "id", "duration": "ttl", "n": "tokens"}
 
 // problemFor returns the response for an error. Anything unknown counts as an outage, because its outcome is unknown too.
-func problemFor(err error) *Problem {
+//
+// withheld reports that the response omits the error, because a backend's errors can contain its address and user.
+func problemFor(err error) (_ *Problem, withheld bool) {
 	if p, ok := errors.AsType[*Problem](err); ok {
-		return p
+		return p, false
 	}
 	if bad, ok := errors.AsType[*recipes.InvalidError](err); ok && requestFields[bad.Field] != "" {
-		return invalidField(requestFields[bad.Field], "%s", bad.Problem)
+		return invalidField(requestFields[bad.Field], "%s", bad.Problem), false
 	}
 	switch {
-	case errors.Is(err, recipes.ErrInvalid), errors.Is(err, recipes.ErrConflict), errors.Is(err, errors.ErrUnsupported):
-		return invalid("%s", failure(err))
 	case errors.Is(err, recipes.ErrDenied):
-		return &Problem{Status: http.StatusForbidden, Code: Denied, Detail: failure(err) + " Check the server's credentials for the backend."}
+		return &Problem{Status: http.StatusForbidden, Code: Denied,
+			Detail: "The backend denied the server access. An operator can find the cause in the server's log."}, true
+	case errors.Is(err, recipes.ErrUnavailable):
+	case errors.Is(err, recipes.ErrInvalid), errors.Is(err, recipes.ErrConflict), errors.Is(err, errors.ErrUnsupported):
+		return invalid("The request failed: %s.", strings.TrimSuffix(err.Error(), ".")), false
 	}
-	return &Problem{Status: http.StatusServiceUnavailable, Code: Unavailable, Detail: failure(err) + " Retry it."}
-}
-
-func failure(err error) string {
-	return "The request failed: " + strings.TrimSuffix(err.Error(), ".") + "."
+	return &Problem{Status: http.StatusServiceUnavailable, Code: Unavailable,
+		Detail: "The backend is unavailable. Retry the request. An operator can find the cause in the server's log."}, true
 }

@@ -9,9 +9,15 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
+
+// maxKey is the maximum length of a limiter's key, in bytes. End users choose keys, and an open limiter keeps them in memory.
+const maxKey = 1024
+
+var errNoDecision = errors.New("the decision timed out")
 
 // A takeResponse is the result of take.
 type takeResponse struct {
@@ -23,6 +29,9 @@ type takeResponse struct {
 func (h *Handler) take(c *call) (any, error) {
 	name, nameErr := c.body.required("name")
 	key, keyErr := c.body.identifier("key")
+	if len(key) > maxKey {
+		keyErr = invalidField("key", "is %d bytes long; the maximum is %d", len(key), maxKey)
+	}
 	n, countErr := c.body.count("tokens")
 	if err := cmp.Or(nameErr, keyErr, countErr, c.caller.check(access.Take, c.backend.Name, name)); err != nil {
 		return nil, err
@@ -55,7 +64,8 @@ func refuse(c *call, l *limiter, d ratelimit.Decision) error {
 	case d.RetryAfter == ratelimit.Never:
 		return d.Err()
 	case d.Degraded:
-		return fmt.Errorf("limiter %q: %s", l.Name(), d.Err().Error()) // reported as unavailable, whatever the cause
+		cause := cmp.Or(errdetail.Of(d.Err(), recipes.ErrUnavailable), errNoDecision) // d.Err also claims a lack of tokens
+		return fmt.Errorf("limiter %q: %w", l.Name(), errdetail.Errorf(recipes.ErrUnavailable, "%w", cause))
 	}
 	l.headers.SetHeader(c.w.Header(), d)
 	after := max(seconds(d.RetryAfter), 0.001)
