@@ -54,7 +54,7 @@ func (s *syncer) unfamiliar() bool {
 // records without waiting for minPristineTime, which can add as many tokens as a clock error of one round trip.
 func (s *syncer) expectsNoRecord() bool {
 	l, version := s.b.l, s.replica.known.Version
-	if s.b.key == "" || l.opts.Strict || s.inDoubt != nil || s.displaced {
+	if s.b.key == "" || l.opts.Strict || s.inDoubt != nil {
 		return false
 	}
 	absent := version != 0 && version == s.deleted.Load() || s.unfamiliar() && !l.keysExist.Load()

@@ -156,7 +156,7 @@ func (s *syncer) read(ctx context.Context, task task) error {
 		return nil
 	}
 	_, err = b.l.base.loadConfig(ctx)
-	if errors.Is(err, ErrUnset) && (s.replica.known.Value.Own || s.override != nil) {
+	if errors.Is(err, ErrUnset) && s.replica.known.Value.Own {
 		return nil // only this key has a limit
 	}
 	return err

@@ -72,3 +72,23 @@ func testKeysAreShared(t *testing.T, env *suite.Env) {
 		}
 	}
 }
+
+// testKeysSpareOtherLimiters checks that a key does not spend the tokens of a limiter that has the same stored name, nor those
+// of its keys.
+func testKeysSpareOtherLimiters(t *testing.T, env *suite.Env) {
+	ctx, client := testwait.Context(t), env.Client(t, recipetest.Options{})
+	set(t, client, name, ratelimit.Config{Rate: noRefill, Burst: 5})
+	takeNested := func(key string) bool {
+		d, err := ratelimit.Take(ctx, client, name+"/admin", key, 1, options(noRefill, 2))
+		require.NoError(t, err)
+		return d.OK
+	}
+	require.True(t, takeNested(""))
+	require.True(t, takeNested("ann"))
+	for _, key := range []string{"admin", "admin/ann", "admin/bob"} {
+		require.True(t, take(t, client, key, 5).OK, key)
+		require.False(t, take(t, client, key, 1).OK, key)
+	}
+	require.Equal(t, []bool{true, true, true}, []bool{takeNested(""), takeNested("ann"), takeNested("bob")})
+	require.Equal(t, []bool{false, false, true}, []bool{takeNested(""), takeNested("ann"), takeNested("bob")})
+}

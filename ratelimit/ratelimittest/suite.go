@@ -57,6 +57,7 @@ var tests = []suite.Test{
 	{Name: "OneTimeKeysAreDeleted", Run: testOneTimeKeysAreDeleted},
 	{Name: "KeysInUseStay", Run: testKeysInUseStay},
 	{Name: "PruneKeys", Run: testPruneKeys},
+	{Name: "KeysSpareOtherLimiters", Run: testKeysSpareOtherLimiters},
 	{Name: "KeyOverride", Run: testKeyOverride},
 	{Name: "Take", Run: testTake},
 	{Name: "Inspect", Run: testInspect},
