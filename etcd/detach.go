@@ -22,6 +22,7 @@ var (
 	_ driver.Reaper            = (*store)(nil)
 	_ detach.Creator           = (*store)(nil)
 	_ detach.Finder            = (*store)(nil)
+	_ detach.Keeper            = (*store)(nil)
 	_ driver.DetachableEnterer = (*session)(nil)
 )
 
@@ -93,6 +94,17 @@ func (s *store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl ti
 	return err
 }
 
+// KeepWaiter implements detach.Keeper. It costs no commit.
+func (s *store) KeepWaiter(ctx context.Context, e driver.Entry) error {
+	ctx, cancel := s.attemptContext(ctx)
+	defer cancel()
+	_, err := s.keepAlive(ctx, e.Handle.(*handle).lease)
+	if errors.Is(err, driver.ErrSessionOver) {
+		return driver.ErrGone
+	}
+	return err
+}
+
 // moveEntry writes the entry with the given lease, which may be its current one, and revokes the lease that is left over.
 func (s *store) moveEntry(ctx context.Context, e driver.Entry, value []byte, lease entryLease) error {
 	h := e.Handle.(*handle)
@@ -124,7 +136,11 @@ func (s *store) moveEntry(ctx context.Context, e driver.Entry, value []byte, lea
 
 // detachOps returns the value to store for e, and the operations that write the entry and its session's keys.
 func (s *store) detachOps(ctx context.Context, e driver.Entry, value []byte, lease entryLease) (stored string, ops []clientv3.Op) {
-	x, witnessed := s.expiryOf(ctx, lease)
+	var x expiry
+	witnessed := false
+	if !detach.IsWaiter(value) { // KeepWaiter would outdate the expiry
+		x, witnessed = s.expiryOf(ctx, lease)
+	}
 	x.Until = max(x.Until, readExpiry(e.Value).Until)
 	stored, attach := x.addTo(value), clientv3.WithLease(lease.id)
 	ops = []clientv3.Op{clientv3.OpPut(s.prefix(e.Queue)+e.ID, stored, attach), clientv3.OpPut(s.sessionKey(e.Session), "", attach)}

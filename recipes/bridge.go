@@ -148,7 +148,7 @@ func (s *session) removeEntry(ctx context.Context, e driver.Entry) error {
 	if e.Plain {
 		return s.client.bridge.release(ctx, e)
 	}
-	if detacher := s.client.store.detacher; detacher != nil && readEntry(e).IsDetached() { // its session would otherwise remain
+	if detacher := s.client.store.detacher; detacher != nil && hasNoSession(e) { // its session would otherwise remain
 		return detacher.Remove(ctx, e)
 	}
 	return s.drv.Leave(ctx, e)

@@ -135,6 +135,7 @@ type Client struct {
 
 	sweeper     holdSweeper
 	recentLocks recentLocks
+	waitMirrors waitMirrors
 
 	mu       sync.Mutex
 	closed   bool

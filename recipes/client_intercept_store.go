@@ -19,6 +19,7 @@ func (d *storeDriver) intercept(i interceptor) {
 	w := &interceptedStore{*d, &i}
 	d.Store = w
 	replace[driver.AdaptiveStore](&d.adaptive, w)
+	replace[detach.Admitter](&d.admitter, w)
 	replace[driver.Counter](&d.counter, w)
 	replace[driver.BatchCreator](&d.batcher, w)
 	replace[detach.Creator](&d.creator, w)
@@ -30,6 +31,7 @@ func (d *storeDriver) intercept(i interceptor) {
 	replace[detach.Finder](&d.finder, w)
 	replace[dispatch.Inspector](&d.inspector, w)
 	replace[driver.Journal](&d.journal, w)
+	replace[detach.Keeper](&d.keeper, w)
 	replace[driver.Reaper](&d.reaper, w)
 	replace[driver.Stopwatch](&d.stopwatch, w)
 }
@@ -37,6 +39,7 @@ func (d *storeDriver) intercept(i interceptor) {
 func (w *interceptedStore) TTLRange() (shortest, longest time.Duration) { return w.adaptive.TTLRange() }
 func (w *interceptedStore) Detach(session string)                       { w.detacher.Detach(session) }
 func (w *interceptedStore) Expires(space string) bool                   { return w.expirer.Expires(space) }
+func (w *interceptedStore) Server() string                              { return w.admitter.Server() }
 
 func (w *interceptedStore) Connect(ctx context.Context) (driver.Session, error) {
 	return send(ctx, w.i, "connect", "", func() (driver.Session, error) { return w.Store.Connect(ctx) })
@@ -100,6 +103,14 @@ func (w *interceptedStore) DeleteBatch(ctx context.Context, old []driver.Entry) 
 
 func (w *interceptedStore) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, sequence uint64) error {
 	return w.i.do(ctx, "update", displayName(e.Queue), func() error { return w.detacher.Extend(ctx, e, value, ttl, sequence) })
+}
+
+func (w *interceptedStore) KeepWaiter(ctx context.Context, e driver.Entry) error {
+	return w.i.do(ctx, "update", displayName(e.Queue), func() error { return w.keeper.KeepWaiter(ctx, e) })
+}
+
+func (w *interceptedStore) JoinWaiter(ctx context.Context, e driver.Entry) (driver.Entry, error) {
+	return send(ctx, w.i, "update", displayName(e.Queue), func() (driver.Entry, error) { return w.admitter.JoinWaiter(ctx, e) })
 }
 
 func (w *interceptedStore) Remove(ctx context.Context, e driver.Entry) error {

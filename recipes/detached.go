@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -78,7 +79,11 @@ func (c *Client) AcquireAnyDetached(ctx context.Context, names []string, d time.
 	}) {
 		return hold, fmt.Errorf("lock %q: %w", names[0], ErrDeadlock)
 	}
-	if !c.runInline(func() { hold, err = holds.acquireQueued(ctx, r) }) {
+	acquire := func() { hold, err = holds.acquireQueued(ctx, r) }
+	if wait := detach.WaitOf(ctx); wait != nil {
+		acquire = func() { hold, err = holds.resume(ctx, r, wait) }
+	}
+	if !c.runInline(acquire) {
 		return hold, ErrClosed
 	}
 	return hold, err

@@ -29,7 +29,7 @@ import (
 // A waiting entry is an ordinary one, and so is its grant. A renewal is another extension, and never shortens the hold.
 // A call that cannot tell whether it has extended or created a hold removes it, or returns its key.
 //
-// This file and detached_direct.go lead to the detached state, detached_store.go renews, and detached_end.go leads out of it.
+// This file, detached_direct.go and detached_wait.go lead to the detached state, detached_store.go renews, and detached_end.go leads out of it.
 
 // A detachedRequest holds the validated arguments and the state of one call of AcquireAnyDetached.
 type detachedRequest struct {

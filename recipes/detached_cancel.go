@@ -32,7 +32,7 @@ func (s detachedHolds) cancel(ctx context.Context, id string, names []string) (r
 	if err := s.checkLookup(id, names); err != nil {
 		return nil, 0, err
 	}
-	waiters := map[string]bool{} // by session, because the waiter of a pool has several entries
+	waiters := map[string]bool{} // by waiterOf
 	for backoff, first := (retry.Backoff{}), true; ; first = false {
 		holds, others, err := s.collect(ctx, id, names)
 		if first && err == nil && (len(holds) == 0 || len(others) > 0) { // an unlisted waiter may have lost its session
@@ -49,12 +49,34 @@ func (s detachedHolds) cancel(ctx context.Context, id string, names []string) (r
 			return nil, len(waiters), err
 		}
 		for _, e := range others {
-			waiters[e.Session] = true
+			waiters[waiterOf(e)] = true
 		}
 		if retry.Sleep(ctx, backoff.Next()) != nil {
 			return nil, len(waiters), fmt.Errorf("evict the waiter of lock %q: %w", others[0].Queue.Name, mapError(ctx.Err()))
 		}
 	}
+}
+
+// waiterOf identifies the waiter that e belongs to. The waiter of a pool has several entries in one session, and all detached
+// waiters with one ID are the same.
+func waiterOf(e driver.Entry) string {
+	if isDetachedWaiter(e) {
+		return ""
+	}
+	return e.Session
+}
+
+// withdrawAll withdraws detached waiters. If one has just become a hold, the caller's next listing finds that.
+func (s detachedHolds) withdrawAll(ctx context.Context, entries []driver.Entry) error {
+	for _, e := range entries {
+		if err := s.retry(ctx, func(ctx context.Context) error {
+			_, err := s.withdrawWaiter(ctx, e, withdrawnByCaller)
+			return err
+		}); err != nil {
+			return fmt.Errorf("withdraw the waiter of lock %q: %w", e.Queue.Name, err)
+		}
+	}
+	return nil
 }
 
 // releaseAll returns the names of the locks that it has released. It looks for no further holds, because a release can take a
@@ -103,14 +125,14 @@ func (s detachedHolds) evict(ctx context.Context, id string, entries []driver.En
 		return nil
 	}
 	// One notice ends a waiter's whole wait. Its other entries need no audit entry of their own.
-	bySession := map[string][]driver.Entry{}
+	byWaiter := map[string][]driver.Entry{}
 	for _, e := range entries {
-		bySession[e.Session] = append(bySession[e.Session], e)
+		byWaiter[waiterOf(e)] = append(byWaiter[waiterOf(e)], e)
 	}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var result error
-	for _, entries := range bySession {
+	for _, entries := range byWaiter {
 		wg.Go(func() {
 			err := s.evictWaiter(ctx, id, entries)
 			mu.Lock()
@@ -123,6 +145,9 @@ func (s detachedHolds) evict(ctx context.Context, id string, entries []driver.En
 }
 
 func (s detachedHolds) evictWaiter(ctx context.Context, id string, entries []driver.Entry) error {
+	if isDetachedWaiter(entries[0]) { // no owner reads a notice
+		return s.withdrawAll(ctx, entries)
+	}
 	first := readEntry(entries[0])
 	if w, _ := readWaitRecord(entries[0]); entries[0].Queue.Space == driver.SpaceWait {
 		first.frozen = w.Frozen

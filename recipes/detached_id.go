@@ -168,7 +168,7 @@ type stalledTwins map[string]time.Time
 // died, and the caller would wait for its session to expire. No work can have started under it, and the removal fails if the twin
 // detaches the hold first.
 func (seen stalledTwins) evict(ctx context.Context, c *Client, r *detachedRequest, front driver.Entry) {
-	if r.slot == nil || c.store.finder == nil || readEntry(front).HoldID() != r.ID || r.slot.live().owns(front) {
+	if r.slot == nil || c.store.finder == nil || readEntry(front).HoldID() != r.ID || isDetachedWaiter(front) || r.slot.live().owns(front) {
 		return
 	}
 	if seen[front.ID].IsZero() {
@@ -190,7 +190,7 @@ func (s detachedHolds) awaitTwin(ctx context.Context, r *detachedRequest) bool {
 			switch twin, err := s.firstWithID(ctx, r.ID, name); {
 			case err != nil: // the caller already has an error to return
 				return false
-			case twin == nil:
+			case twin == nil, isDetachedWaiter(*twin):
 			case readEntry(*twin).IsDetached():
 				return true
 			default:

@@ -27,6 +27,11 @@ const snapshotReapDelay = 2 * time.Second
 
 func isDetachable(e driver.Entry) bool { return strings.Contains(e.ID, driver.DetachableMark) }
 
+// mayBeDetached reports whether a scope can have detached entries, which include parked waiters.
+func mayBeDetached(scope driver.Scope) bool {
+	return includesLocks(scope) || scope.Space == driver.SpaceWait
+}
+
 // A reapingStore is a storeReader that removes overdue entries.
 type reapingStore struct {
 	*storeDriver
@@ -71,7 +76,7 @@ func (s *storeDriver) monitor(ctx context.Context, e driver.Entry, delay time.Du
 // List lists again after a removal, because omitting the entry would not give the guarantees of driver.Store.List.
 func (s reapingStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
 	entries, err := s.Store.List(ctx, scope)
-	if err != nil || !includesLocks(scope) || scope.Behind != "" || scope.IDsOnly {
+	if err != nil || !mayBeDetached(scope) || scope.Behind != "" || scope.IDsOnly {
 		return entries, err
 	}
 	reaped := false
@@ -91,7 +96,7 @@ func (s reapingStore) List(ctx context.Context, scope driver.Scope) ([]driver.En
 }
 
 func (s reapingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
-	if !includesLocks(scope) {
+	if !mayBeDetached(scope) {
 		return s.Store.Watch(ctx, scope, sink)
 	}
 	hide := func(driver.Entry) {} // an observer often has only read access

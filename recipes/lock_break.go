@@ -64,7 +64,7 @@ func (c *Client) breakEntry(ctx context.Context, name string, entry Entry, reaso
 	if err != nil {
 		return false, err
 	}
-	if sent != nil && readEntry(*target).IsDetached() { // beforeBreak waits for any work
+	if sent != nil && hasNoSession(*target) { // no owner reads the notice, and beforeBreak waits for any work
 		defer sent.leave()
 	} else if sent != nil {
 		grace, cancel := context.WithTimeout(ctx, c.opts.BreakGrace+sent.session.noticeDelay())
@@ -333,7 +333,7 @@ func (c *Client) removeWithoutSession(ctx context.Context, e driver.Entry, refus
 	switch store := c.store; {
 	case e.Plain:
 		return c.bridge.release(ctx, e)
-	case store.detacher != nil && readEntry(e).IsDetached():
+	case store.detacher != nil && hasNoSession(e):
 		return store.detacher.Remove(ctx, e)
 	case store.evicter != nil:
 		return store.evicter.Evict(ctx, e)

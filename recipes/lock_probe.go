@@ -23,7 +23,7 @@ func (c *Client) Probe(ctx context.Context, name string, entry Entry) (responded
 	if err := validateName(name); err != nil {
 		return false, err
 	}
-	if entry.IsLegacy() || entry.IsDetached() || entry.Session == "" {
+	if entry.IsLegacy() || entry.IsDetached() || entry.deployment().waiter || entry.Session == "" {
 		return false, fmt.Errorf("probe %s: %w", entry.who(), errors.ErrUnsupported)
 	}
 	probe, err := c.enterInbox(ctx, entry.Session, c.newNotice(noticeProbe, name, "", ""))

@@ -1,6 +1,9 @@
 package recipes
 
-import "context"
+import (
+	"context"
+	"slices"
+)
 
 // A withdrawal is the reason that an entry reached the front of its queue, but was not granted. To an observer, such an entry
 // would look like a short hold.
@@ -12,6 +15,7 @@ const (
 	withdrawnForFreeze
 	withdrawnForBuild
 	withdrawnForMember
+	withdrawnByCaller // only a detached waiter, which can be anywhere in the queue
 )
 
 // reason returns the HoldRecord.Reason for w.
@@ -23,6 +27,8 @@ func (w withdrawal) reason() string {
 		return ReasonSuperseded
 	case withdrawnForMember:
 		return ReasonOtherMember
+	case withdrawnByCaller:
+		return ReasonWithdrawn
 	default:
 		return ""
 	}
@@ -31,7 +37,7 @@ func (w withdrawal) reason() string {
 // Withdrew reports whether the record is that of a waiter that reached the front of the wait queue, but never got
 // the lock. Reason then specifies why.
 func (r HoldRecord) Withdrew() bool {
-	return r.End != EndBroken && (r.Reason == ReasonFrozen || r.Reason == ReasonSuperseded || r.Reason == ReasonOtherMember)
+	return r.End != EndBroken && slices.Contains([]string{ReasonFrozen, ReasonSuperseded, ReasonOtherMember, ReasonWithdrawn}, r.Reason)
 }
 
 func (m entryMeta) withdrawal() withdrawal {
@@ -39,6 +45,12 @@ func (m entryMeta) withdrawal() withdrawal {
 		return withdrawnForFreeze
 	}
 	return m.Declined
+}
+
+func (m *entryMeta) setWithdrawal(why withdrawal) {
+	if m.Withdrawn = why == withdrawnForFreeze; !m.Withdrawn {
+		m.Declined = why
+	}
 }
 
 // withdraw marks an entry that has reached the front of its queue, and then removes it, in the background.
@@ -50,9 +62,7 @@ func (qe *queueEntry) withdraw(why withdrawal) {
 	s.client.spawn(func() {
 		own := qe.snapshot()
 		meta, _ := decodeMeta(own.Value)
-		if meta.Withdrawn = why == withdrawnForFreeze; !meta.Withdrawn {
-			meta.Declined = why
-		}
+		meta.setWithdrawal(why)
 		if value, err := meta.encode(); err == nil && !qe.wasGranted() {
 			ctx, cancel := context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
 			_, _ = s.drv.Update(ctx, own, value) // locking does not depend on it

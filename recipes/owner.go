@@ -100,6 +100,10 @@ type entryMeta struct {
 	Duration int64     `json:"duration_ms,omitempty"` // with which a detached hold was acquired
 	HoldID   string    `json:"hold_id,omitempty"`     // see DetachedOptions.ID
 
+	// Lapses is set for a detached waiter; see detached_waiter.go. It is when the waiter expires, unless a detach.Keeper has renewed it.
+	Lapses time.Time `json:"lapses,omitzero"`
+	Server string    `json:"server,omitempty"` // on which such a waiter was created; see detach.Admitter
+
 	Seal *seal            `json:"seal,omitempty"` // set for a detached hold that is about to be removed
 	Work map[string]int64 `json:"work,omitempty"` // the TTL in milliseconds of each leaseAnnouncement
 

@@ -12,11 +12,12 @@ type deployment struct {
 	holdID  string
 	build   uint64
 	sealed  bool
+	waiter  bool // see detached_waiter.go
 }
 
 // newDeployment returns nil if meta has none of the fields.
 func newDeployment(meta entryMeta) *deployment {
-	d := deployment{holdID: meta.HoldID, build: meta.Build, sealed: meta.Seal != nil}
+	d := deployment{holdID: meta.HoldID, build: meta.Build, sealed: meta.Seal != nil, waiter: meta.isWaiter()}
 	if expires := strictjson.RepairTime(meta.Expires); !expires.IsZero() {
 		d.expires = expires.Unix()
 	}

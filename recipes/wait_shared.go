@@ -16,6 +16,7 @@ type sharedReads struct {
 	graphs    sharedRead[*waitGraph]
 	deadlocks sharedRead[[]Deadlock]
 	fronts    sharedRead[[]driver.Entry] // the first entry of a lock's queue
+	waiters   sharedRead[driver.Entry]   // not a read, but the creation of a detached waiter
 }
 
 // A sharedRead holds the reads that are in flight or recent, by key.

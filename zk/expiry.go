@@ -2,6 +2,7 @@ package zk
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -30,6 +31,7 @@ type expiry struct {
 	// Package recipes writes these, by its clients' clocks.
 	Since   time.Time `json:"since"`
 	Expires time.Time `json:"expires"`
+	Lapses  time.Time `json:"lapses"` // replaces Expires for a detached waiter
 }
 
 func readExpiry(value []byte) (x expiry) {
@@ -76,7 +78,7 @@ func extendedValue(n wire.Node, value []byte, ttl time.Duration) []byte {
 // expired provided that the server's clock agrees. If byWatching is 0 or less, it has expired in any case.
 func (s *store) timeLeft(e driver.Entry, x expiry, mtime int64) (byClock, byWatching time.Duration) {
 	longest := time.Duration(min(x.longest(mtime), math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
-	return time.Until(x.Expires), longest - s.versions.age(entryVersion{e.ID, e.Version})
+	return time.Until(cmp.Or(x.Expires, x.Lapses)), longest - s.versions.age(entryVersion{e.ID, e.Version})
 }
 
 type entryVersion struct {

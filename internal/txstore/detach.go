@@ -7,12 +7,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A detached hold is a session with one entry, which any client can renew with a long TTL.
 
-var _ driver.Detacher = (*Store)(nil)
+var (
+	_ driver.Detacher = (*Store)(nil)
+	_ detach.Keeper   = (*Store)(nil)
+	_ detach.Admitter = (*Store)(nil)
+)
 
 // Detach implements driver.Detacher.
 func (s *Store) Detach(id string) {
@@ -81,6 +86,29 @@ func (s *Store) removeIfBroken(ctx context.Context, e driver.Entry) error {
 		return errLeaseBlocked
 	}
 	return cmp.Or(s.Remove(ctx, e), driver.ErrGone)
+}
+
+// KeepWaiter implements detach.Keeper. Unlike a hold, a waiter can lose its lease, because JoinWaiter joins it again.
+func (s *Store) KeepWaiter(ctx context.Context, e driver.Entry) error {
+	var renewal Renewal
+	err := s.resend(ctx, func(ctx context.Context) (err error) {
+		renewal, err = s.ops.Renew(ctx, e.Session, detach.WaiterTTL)
+		return err
+	})
+	if err != nil {
+		return goneIfOver(err)
+	}
+	s.reapAsync(renewal.Expired)
+	if !slices.ContainsFunc(renewal.Entries, func(key Key) bool { return key.ID == e.ID }) {
+		return driver.ErrGone
+	}
+	return nil
+}
+
+// JoinWaiter implements detach.Admitter.
+func (s *Store) JoinWaiter(ctx context.Context, e driver.Entry) (driver.Entry, error) {
+	joined, _, err := s.join(ctx, e.Session, e)
+	return joined, goneIfOver(err)
 }
 
 // Remove implements driver.Detacher.

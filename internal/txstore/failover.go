@@ -1,6 +1,8 @@
 package txstore
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"sync"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -46,6 +48,21 @@ func (f *Failovers) current() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.count
+}
+
+// Server implements detach.Admitter. It returns a hash, because the result is stored in entries.
+func (s *Store) Server() string {
+	f := s.backend.Failovers
+	if f == nil {
+		return ""
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.server == "" {
+		return ""
+	}
+	sum := sha256.Sum256([]byte(f.server))
+	return hex.EncodeToString(sum[:8])
 }
 
 var _ driver.FailoverDetector = (*session)(nil)

@@ -95,15 +95,22 @@ func (s *session) Joined(own driver.Entry) (driver.Entry, bool) {
 }
 
 func (s *session) JoinLease(ctx context.Context, own driver.Entry) (driver.Entry, error) {
-	var row Row
-	if err := s.store.resend(ctx, func(ctx context.Context) (err error) {
-		row, err = s.store.ops.Join(ctx, s.id, keyOf(own))
+	own, row, err := s.store.join(ctx, s.id, own)
+	if err == nil {
+		s.members.record(row, row.Lease)
+	}
+	return own, s.check(err)
+}
+
+// join adds an entry of the given session to its lock's lease, and returns it with its fencing token.
+func (s *Store) join(ctx context.Context, session string, e driver.Entry) (_ driver.Entry, row Row, _ error) {
+	if err := s.resend(ctx, func(ctx context.Context) (err error) {
+		row, err = s.ops.Join(ctx, session, keyOf(e))
 		return err
 	}); err != nil {
-		return own, s.check(err)
+		return e, row, err
 	}
-	s.members.record(row, row.Lease)
-	s.store.wrote(own.Queue, Added, false)
-	own.Token, own.Pending = row.Token, false
-	return own, nil
+	s.wrote(e.Queue, Added, false)
+	e.Token, e.Pending = row.Token, false
+	return e, row, nil
 }

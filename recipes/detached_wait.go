@@ -1,0 +1,383 @@
+package recipes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/detach"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// A wait that spans calls (see detach.Wait) follows the rules of lock.go and lock_park.go, but keeps its state in the store. Each
+// step finds the ID's entries, and makes the transition that is due. A call can therefore end between any two requests.
+
+const (
+	keepInterval = detach.WaiterTTL / 4
+	// recheckInterval is how often a waiter checks a condition that the mirror does not report, such as the end of a freeze.
+	recheckInterval = 250 * time.Millisecond
+)
+
+// The results of a step, other than a hold or a failure.
+var (
+	errBlocked  = errors.New("the waiter must wait for a change in the mirror")
+	errRecheck  = errors.New("the waiter must wait for recheckInterval")
+	errOutdated = errors.New("the step was based on an outdated view")
+	errReady    = errors.New("the next call can acquire the lock")
+)
+
+// A detachedWait is one call for a detached waiter.
+type detachedWait struct {
+	*detach.Wait
+	holds   detachedHolds
+	request *detachedRequest // with Try
+	lock    *lockable
+
+	mirror  *waitMirror // nil until the call has found the lock held
+	changed chan struct{}
+	cleanup []func()
+
+	view     waitView
+	entry    *queuedEntry // the waiter that this call has last created or renewed, or nil
+	keepAt   time.Time    // when entry needs its next renewal
+	unseen   bool         // this call has created entry, and no view has shown it yet
+	outdated bool         // the next step must not rely on the mirror
+	blocked  bool         // the call has waited, so its caller may have left
+}
+
+// resume is acquireQueued for a call with a detach.Wait.
+func (s detachedHolds) resume(ctx context.Context, r *detachedRequest, wait *detach.Wait) (DetachedHold, error) {
+	l, err := s.client.newLockable(r.names[0], &MutexOptions{Label: r.Label})
+	if err != nil {
+		return DetachedHold{}, err
+	}
+	l.makeDetachable(r)
+	r.Try = true
+	w := &detachedWait{Wait: wait, holds: s, request: r, lock: &l}
+	defer func() {
+		for _, f := range w.cleanup {
+			f()
+		}
+	}()
+	return w.run(ctx)
+}
+
+func (w *detachedWait) run(ctx context.Context) (DetachedHold, error) {
+	c := w.holds.client
+	for backoff := (retry.Backoff{}); ; w.blocked = true {
+		hold, err := w.step(ctx)
+		if errors.Is(err, errOutdated) {
+			w.outdated = true
+			hold, err = w.step(ctx)
+		}
+		next := time.Now().Add(recheckInterval)
+		switch {
+		case err == nil:
+			return hold, nil
+		case errors.Is(err, errReady):
+			return DetachedHold{}, w.heldError(detach.ErrWaiting)
+		case errors.Is(err, errBlocked):
+			next = w.keepAt
+			backoff.Reset()
+		case errors.Is(err, errRecheck), errors.Is(err, errOutdated):
+		case !errors.Is(err, ErrUnavailable) || isPermanent(err) || ctx.Err() != nil || !w.Poll.IsZero() || !time.Now().Before(w.Until):
+			return DetachedHold{}, err
+		default: // a caller that does not poll expects its wait to outlast an outage
+			_ = retry.Sleep(ctx, min(backoff.Next(), time.Until(w.Until))) // the next step fails if ctx is done
+			continue
+		}
+		switch now := time.Now(); {
+		case !now.Before(w.Until) && w.giveUp(ctx):
+			return DetachedHold{}, w.heldError(context.DeadlineExceeded)
+		case !w.Poll.IsZero() && !now.Before(w.Poll):
+			return DetachedHold{}, w.heldError(detach.ErrWaiting)
+		}
+		select {
+		case <-w.changed:
+		case <-time.After(min(time.Until(next), time.Until(w.Until), time.Until(cmp.Or(w.Poll, next)))):
+		case <-ctx.Done():
+			return DetachedHold{}, w.heldError(ctx.Err())
+		case <-c.ctx.Done():
+			return DetachedHold{}, ErrClosed
+		}
+	}
+}
+
+// step makes the transition that is due, if any.
+func (w *detachedWait) step(ctx context.Context) (DetachedHold, error) {
+	c := w.holds.client
+	if w.mirror == nil {
+		if !c.waitMirrors.knows(w.lock.name, w.request.ID) {
+			limited, cancel := context.WithTimeout(ctx, 2*c.opts.ConnectTimeout) // it may have to open a session first
+			defer cancel()
+			if hold, err := w.holds.acquireQueued(limited, new(*w.request)); !errors.Is(err, ErrHeld) {
+				return hold, err
+			}
+		}
+		var release, unsubscribe func()
+		w.mirror, release = c.waitMirrors.open(c, w.lock.name)
+		w.changed, unsubscribe = w.mirror.subscribe(w.request.ID)
+		w.cleanup = append(w.cleanup, unsubscribe, release)
+	}
+	limited, cancel := context.WithTimeout(ctx, c.opts.ConnectTimeout)
+	defer cancel()
+	hold, err := w.advance(limited)
+	switch _, lost := errors.AsType[*LostError](err); {
+	case err == nil, lost, slices.Contains([]error{errBlocked, errRecheck, errOutdated, errReady}, err):
+		return hold, err
+	case errors.Is(err, driver.ErrGone):
+		return hold, errOutdated
+	}
+	return hold, fmt.Errorf("%s: %w", w.lock.describe(), c.mapError(withContextError(ctx, err)))
+}
+
+func (w *detachedWait) advance(ctx context.Context) (none DetachedHold, _ error) {
+	if err := w.refreshView(ctx); err != nil {
+		return none, err
+	}
+	e := w.chooseEntry(ctx)
+	switch {
+	case e == nil:
+		return none, w.arrive(ctx)
+	case e.isHold():
+		return w.reuse(ctx)
+	}
+	if err := w.keep(ctx, e); err != nil {
+		return none, err
+	}
+	if e != w.view.front && e != w.view.firstParked {
+		return none, errBlocked
+	}
+	switch f, _, err := w.lock.findFreeze(ctx); {
+	case err != nil:
+		return none, err
+	case f != nil && e.isParked():
+		return none, errRecheck
+	case f != nil:
+		return none, w.move(ctx, e, f, withdrawnForFreeze)
+	case e.isParked():
+		return none, w.move(ctx, e, nil, notWithdrawn)
+	case w.mustPause():
+		return none, errReady
+	}
+	return w.grant(ctx, e)
+}
+
+func (w *detachedWait) mustPause() bool { return w.blocked && !w.Poll.IsZero() }
+
+// refreshView sets w.view. Whenever the mirror lacks an entry that it should have, the store decides.
+func (w *detachedWait) refreshView(ctx context.Context) error {
+	v, err := w.mirror.view(ctx, w.request.ID)
+	if err != nil {
+		return err
+	}
+	missing := len(v.own) == 0 && v.removed != ""
+	if w.entry != nil {
+		missing = !slices.ContainsFunc(v.own, func(e *queuedEntry) bool { return e.ID == w.entry.ID })
+		if missing && w.unseen && !w.outdated && v.removed != w.entry.ID && time.Now().Before(w.keepAt) {
+			return errBlocked
+		}
+	}
+	if missing || w.outdated {
+		removed := v.removed
+		if len(v.own) > 0 {
+			removed = v.own[0].ID
+		}
+		if v, err = w.holds.listWaitView(ctx, w.lock.name, w.request.ID); err != nil {
+			return err
+		}
+		v.removed = removed
+	}
+	w.view, w.unseen, w.outdated = v, false, false
+	return nil
+}
+
+// chooseEntry returns the entry that stands for the ID, or nil, and withdraws the others. Concurrent calls can create duplicates,
+// of which the first counts. A call can also end while it moves a waiter to or from the parked ones, and then the newer entry counts.
+func (w *detachedWait) chooseEntry(ctx context.Context) (chosen *queuedEntry) {
+	var queued, parked *queuedEntry
+	for _, e := range w.view.own {
+		switch {
+		case e.isParked():
+			parked = cmp.Or(parked, e)
+		case e.record.withdrawal() == notWithdrawn:
+			queued = cmp.Or(queued, e)
+		}
+	}
+	if chosen = queued; queued == nil || parked != nil && parked.Revision > queued.Revision && !queued.isHold() {
+		chosen = parked
+	}
+	for _, e := range w.view.own {
+		if e != chosen {
+			_, _ = w.holds.withdrawWaiter(ctx, e.Entry, withdrawnByCaller) // otherwise, it lapses
+		}
+	}
+	return chosen
+}
+
+// explainAbsence returns an error if the ID has no entry because its wait has ended.
+func (w *detachedWait) explainAbsence(ctx context.Context) error {
+	id, name := w.view.removed, w.lock.name
+	if w.entry != nil {
+		id = w.entry.ID
+	}
+	if id == "" {
+		return nil
+	}
+	acts, err := w.holds.client.Acts(ctx)
+	if Retryable(err) {
+		return err
+	}
+	if i := slices.IndexFunc(acts, func(a Act) bool { return a.Do == ActBreak && a.Name == name && a.Part == id }); i >= 0 {
+		return &LostError{Name: name, Reason: LostBroken, By: acts[i].By, Why: acts[i].Reason}
+	}
+	if w.entry == nil { // a call that starts after a withdrawal or a lapse begins a new wait
+		return nil
+	}
+	if lapsed := (&LostError{Name: name, Reason: LostSession}); !w.holds.wasCanceled(ctx, w.request, 0, lapsed) {
+		return lapsed
+	}
+	return &LostError{Name: name, Reason: LostBroken, Why: cancellationReason(w.request.ID)}
+}
+
+// arrive creates the waiter. Like parkOnArrival, it parks unless that would overtake waiters that are still in the queue.
+func (w *detachedWait) arrive(ctx context.Context) error {
+	if err := w.explainAbsence(ctx); err != nil {
+		return err
+	}
+	f, _, err := w.lock.findFreeze(ctx)
+	if err != nil {
+		return err
+	}
+	if w.view.hasWaiters {
+		f = nil
+	}
+	return cmp.Or(w.enter(ctx, f), errBlocked)
+}
+
+// enter creates an entry at the end of the queue or, if f is not nil, of the parked waiters.
+func (w *detachedWait) enter(ctx context.Context, f *Freeze) error {
+	meta, _ := decodeMeta(w.lock.mutexMode.meta.encode(w.Since))
+	q, start := w.lock.queue, time.Now()
+	if f != nil {
+		q.Space = driver.SpaceWait
+	}
+	e, err := w.holds.enterWaiter(ctx, q, w.lock.mark, waitRecord{entryMeta: meta, Frozen: f, Ordered: f != nil})
+	if err == nil {
+		w.entry, w.keepAt, w.unseen = newQueuedEntry(e), start.Add(keepInterval), true
+	}
+	return err
+}
+
+// move replaces old with a new entry; see enter. It removes old last, so that the waiter behind cannot overtake.
+func (w *detachedWait) move(ctx context.Context, old *queuedEntry, f *Freeze, why withdrawal) error {
+	if err := w.enter(ctx, f); err != nil {
+		return err
+	}
+	_, err := w.holds.withdrawWaiter(ctx, old.Entry, why)
+	return cmp.Or(err, errBlocked)
+}
+
+// keep renews e if that is due, which it is at the start of each call.
+func (w *detachedWait) keep(ctx context.Context, e *queuedEntry) error {
+	w.Since = e.record.Since
+	if start := time.Now(); w.entry == nil || w.entry.ID != e.ID || !start.Before(w.keepAt) {
+		var changed *Freeze // so that listings do not blame a freeze that has ended
+		if e.record.Frozen != nil {
+			w.holds.client.prefetchFreezes()
+			if f := w.lock.knownFreeze(true); f != nil && !f.Equal(*e.record.Frozen) {
+				changed = f
+			}
+		}
+		if err := w.holds.keepWaiter(ctx, e.Entry, changed); err != nil {
+			return err
+		}
+		w.keepAt = start.Add(keepInterval)
+	}
+	w.entry = e
+	return nil
+}
+
+// grant turns a waiter that appears to be first into a detached hold.
+func (w *detachedWait) grant(ctx context.Context, waiter *queuedEntry) (none DetachedHold, _ error) {
+	s, admitter := w.holds, w.holds.client.store.admitter
+	front, err := s.client.store.List(ctx, frontOf(w.lock.name))
+	if err != nil || len(front) == 0 || front[0].ID != waiter.ID {
+		return none, cmp.Or(err, errOutdated)
+	}
+	e := front[0]
+	if admitter != nil {
+		if e, err = admitter.JoinWaiter(ctx, e); err == nil && admitter.Server() != waiter.record.Server { // see driver.FailoverDetector
+			return none, w.move(ctx, waiter, nil, withdrawnByCaller)
+		}
+	}
+	if errors.Is(err, driver.ErrTaken) || err == nil && e.Pending {
+		return none, errRecheck
+	}
+	if err != nil {
+		return none, err
+	}
+	if f, _, err := w.lock.findFreeze(ctx); f != nil || err != nil { // the requests may have outlasted the validity of the first check
+		return none, cmp.Or(err, errRecheck)
+	}
+	d := w.request.duration
+	var sent, expires time.Time
+	settled, meta, err := s.settleWaiter(ctx, e, withDrift(d), func(meta *entryMeta) {
+		sent = time.Now()
+		meta.setExpiry(sent, d)
+		meta.Duration, meta.Acquired, meta.Lapses, meta.Server, expires = d.Milliseconds(), sent.UTC(), time.Time{}, "", meta.Expires
+	})
+	if err != nil || sent.IsZero() || !meta.Expires.Equal(expires) || meta.Seal != nil || firstToken(settled) != firstToken(e) {
+		return none, cmp.Or(err, errOutdated) // another call has settled the waiter, or the hold is already ending
+	}
+	detach.ReportSent(ctx, sent)
+	return DetachedHold{Key: s.keyOf(e), Expires: expires}, nil
+}
+
+// reuse returns the hold that another call has acquired for the ID.
+func (w *detachedWait) reuse(ctx context.Context) (DetachedHold, error) {
+	if w.mustPause() {
+		return DetachedHold{}, errReady
+	}
+	switch hold, err := w.holds.reuse(ctx, w.request); {
+	case errors.Is(err, ErrLost):
+		return hold, errOutdated
+	case errors.Is(err, ErrHeld): // it is being released
+		return hold, errRecheck
+	default:
+		return hold, err
+	}
+}
+
+// giveUp withdraws the waiter, unless a later call has taken over. It returns false if the waiter has just become a hold.
+func (w *detachedWait) giveUp(ctx context.Context) bool {
+	if w.entry == nil || w.view.front != nil && w.view.front.isHold() && w.view.front.ID == w.entry.ID || !w.mirror.isLatest(w.request.ID, w.changed) {
+		return true
+	}
+	c := w.holds.client
+	limited, cancel := context.WithTimeout(ctx, c.opts.ConnectTimeout)
+	defer cancel()
+	granted, err := w.holds.withdrawWaiter(limited, w.entry.Entry, withdrawnByCaller)
+	if err != nil && ctx.Err() == nil {
+		c.Warn(ctx, fmt.Errorf("%s: a waiter that has timed out stays in the wait queue for up to %v: %w", w.lock.describe(), detach.WaiterTTL, mapError(err)))
+	}
+	w.outdated = granted
+	return !granted
+}
+
+// heldError names the holder, because the mirror knows it.
+func (w *detachedWait) heldError(cause error) error {
+	var holder *driver.Entry
+	if front := w.mirror.current(w.request.ID).front; front != nil && front.record.HoldID != w.request.ID {
+		holder = &front.Entry
+	}
+	err := newHeldError(w.lock.name, holder, cause)
+	if err.Freeze = w.lock.knownFreeze(true); err.Freeze == nil && w.entry != nil {
+		err.Freeze = w.entry.record.Frozen
+	}
+	return err
+}
