@@ -114,7 +114,8 @@ func TestRetryWithIDGetsTheSameHold(t *testing.T) {
 		lost := r.beginAcquire(t.Context(), request, bearer("ci")...)
 		synctest.Wait()
 		retried := r.post("acquire", request, bearer("ci")...)
-		require.Equal(t, []any{(<-lost).Key, true}, []any{retried.Key, retried.Reused})
+		first := <-lost
+		require.Equal(t, []any{first.Key, !first.Reused}, []any{retried.Key, retried.Reused})
 
 		require.Equal(t, retried.Key, r.post("acquire", tryPay, append(bearer("ci"), "Idempotency-Key", `"7"`)...).Key)
 		requireProblem(t, r.post("acquire", tryPay, append(bearer("ops"), "Idempotency-Key", "7")...), 409, "held")

@@ -5,15 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/console/access"
-	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/detach"
-	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/input/weblink"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -21,6 +17,8 @@ import (
 // The limits of acquire.
 const (
 	maxWait    = time.Hour
+	minPoll    = time.Second
+	maxPoll    = time.Minute
 	maxWaiters = 2000 // for each API token
 	maxID      = 128  // in bytes, which leaves room for the token's name
 	maxText    = 256  // of an owner's label and host, in bytes
@@ -34,9 +32,6 @@ const (
 	driftDivisor = 1000
 )
 
-// recheckInterval is how often the permission of a waiter is checked again.
-const recheckInterval = 3 * time.Second
-
 // anonymous is the program of a caller without an API token.
 const anonymous = "http"
 
@@ -45,6 +40,7 @@ type acquireRequest struct {
 	name      string
 	ttl, wait time.Duration
 	options   recipes.DetachedOptions
+	resumable *detach.Wait // nil unless the request has an ID and waits
 }
 
 func (h *Handler) parseAcquire(c *call) (r acquireRequest, err error) {
@@ -55,7 +51,29 @@ func (h *Handler) parseAcquire(c *call) (r acquireRequest, err error) {
 	r.options.ID, idErr = holdID(c)
 	r.options.Owner, ownerErr = h.owner(c)
 	r.options.Backend = c.backend.Identity
-	return r, cmp.Or(nameErr, ttlErr, waitErr, idErr, ownerErr)
+	if err := cmp.Or(nameErr, ttlErr, waitErr, idErr, ownerErr); err != nil {
+		return r, err
+	}
+	poll, err := r.parsePoll(c.body)
+	if r.options.ID != "" && r.wait > 0 {
+		if r.resumable = (&detach.Wait{Until: c.received.Add(r.wait), Since: c.received}); poll > 0 {
+			r.resumable.Poll = c.received.Add(poll)
+		}
+	}
+	return r, err
+}
+
+// parsePoll returns the field "poll", or 0 if it is absent.
+func (r acquireRequest) parsePoll(body body) (time.Duration, error) {
+	switch {
+	case body["poll"] == nil:
+		return 0, nil
+	case r.options.ID == "":
+		return 0, invalidField("poll", `requires an "id", with which the next request resumes the wait`)
+	case body["wait"] == nil:
+		return 0, invalidField("poll", `requires a "wait", which is the time that is left to wait across all requests`)
+	}
+	return body.duration("poll", minPoll, maxPoll, "from 1 second to 1 minute")
 }
 
 // holdID returns the idempotency ID to store, or "". It starts with the token's name, so that programs which happen to choose
@@ -117,7 +135,7 @@ func (h *Handler) acquire(c *call) (any, error) {
 			c.backend.warn(fmt.Errorf("a hold that no caller has received lasts until it expires: %w", err))
 		}
 	}
-	return nil, r.explain(err)
+	return nil, r.explain(c, err)
 }
 
 // credit returns how much of the time before the grant does not count against the TTL.
@@ -135,79 +153,22 @@ func (r acquireRequest) try(ctx context.Context, client *recipes.Client) (recipe
 	return client.AcquireDetached(ctx, r.name, r.ttl, &r.options)
 }
 
-// await waits for the lock until the time is up, the caller disconnects or loses its permission, or the server stops.
-// An error can come with a hold.
-func (h *Handler) await(ctx context.Context, c *call, client *recipes.Client, r acquireRequest) (recipes.DetachedHold, error) {
-	if !h.waiters.add(c.caller.Name) {
-		return recipes.DetachedHold{}, &Problem{Status: http.StatusTooManyRequests, Code: TooManyWaiters, Detail: fmt.Sprintf(
-			"This caller already has %d requests waiting on this server. Retry when some have ended.", maxWaiters)}
-	}
-	defer h.waiters.remove(c.caller.Name)
-	_ = http.NewResponseController(c.w).SetWriteDeadline(time.Time{}) // HTTP/2 would reset the stream at the server's WriteTimeout
-	allowed, abort := context.WithCancelCause(ctx)
-	defer abort(nil)
-	defer context.AfterFunc(h.stopping, func() { abort(errStopping) })()
-	defer lifetime.Repeat(allowed, recheckInterval, func(context.Context) (time.Duration, bool) {
-		caller, err := h.config.Authenticate(c.r)
-		if err := cmp.Or(err, caller.check(access.Lock, c.backend.Name, r.name)); err != nil {
-			abort(err)
-		}
-		return recheckInterval, true
-	})()
-	ctx, cancel := context.WithDeadline(allowed, c.received.Add(r.wait))
-	defer cancel()
-
-	hold, err := client.AcquireDetached(ctx, r.name, r.ttl, &r.options)
-	switch {
-	case err != nil && allowed.Err() != nil:
-		return hold, context.Cause(allowed)
-	case err != nil && ctx.Err() != nil && !errors.Is(err, recipes.ErrHeld) && hold.Key == recipes.HoldKey{}:
-		return r.try(allowed, client) // the wait ended during a request, which proves no outage
-	}
-	return hold, err
-}
-
 // explain converts the errors that only acquire has.
-func (r acquireRequest) explain(err error) error {
+func (r acquireRequest) explain(c *call, err error) error {
 	if held, ok := errors.AsType[*recipes.HeldError](err); ok {
-		return heldProblem(held, r.wait)
+		return heldProblem(held, r.waited(c))
 	}
-	// Any other loss is that of the server's session, and the caller should retry.
+	// Any other loss is that of the waiter's session, and the caller should retry.
 	if lost, ok := errors.AsType[*recipes.LostError](err); ok && lost.Reason == recipes.LostBroken && lost.Why != "" {
-		by := ""
-		if lost.By != (recipes.Owner{}) {
-			by = " by " + lost.By.String()
-		}
-		return &Problem{Status: http.StatusGone, Code: Lost, Detail: fmt.Sprintf(
-			"The wait for lock %q was ended%s: %s.", r.name, by, human.Clip(lost.Why, maxText))}
+		return c.evictedProblem(lost)
 	}
 	return err
 }
 
-// waiterCounts counts the waiting requests by API token.
-type waiterCounts struct {
-	mu     sync.Mutex
-	counts map[string]int
-}
-
-// add counts a request, unless the token has reached maxWaiters.
-func (w *waiterCounts) add(token string) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.counts[token] >= maxWaiters {
-		return false
+// waited returns the duration of the whole wait. That of earlier requests may come from another replica's clock.
+func (r acquireRequest) waited(c *call) time.Duration {
+	if r.resumable == nil {
+		return r.wait
 	}
-	if w.counts == nil {
-		w.counts = map[string]int{}
-	}
-	w.counts[token]++
-	return true
-}
-
-func (w *waiterCounts) remove(token string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.counts[token]--; w.counts[token] == 0 {
-		delete(w.counts, token)
-	}
+	return max(time.Since(r.resumable.Since), time.Since(c.received))
 }
