@@ -97,7 +97,7 @@ func TestAnyReplicaNamesTheBreaker(t *testing.T) {
 
 		by, started := r.client.Owner().String(), startReplica(t, server, opts)
 		require.Equal(t, lossCause{"broken", by, "stuck"}, started.renewLost(hold, ci...))
-		require.Contains(t, started.post("renew", hold.keyed(`, "ttl": "1m"`), ci...).Detail, "was broken by "+by+": stuck.")
+		require.Contains(t, started.post("renew", hold.keyed(`, "ttl": "1m"`), ci...).Detail, "Cause: broken by "+by+": stuck.")
 		require.Zero(t, started.renewLost(later, ci...))
 	})
 }

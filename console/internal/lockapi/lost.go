@@ -38,12 +38,11 @@ type loss struct {
 // lostProblem explains why the renewal of a hold has failed with err, which is recipes.ErrLost.
 func (c *call) lostProblem(client *recipes.Client, key recipes.HoldKey, err error) *Problem {
 	l := c.findLoss(client, key, err)
-	what := map[string]string{
-		"": "has expired, or was released or broken", reasonExpired: "has expired", reasonReleased: "was released", reasonBroken: "was broken",
-	}[l.reason]
-	p := l.problem(fmt.Sprintf("The hold of lock %q %s", key.Name(), what))
-	p.Detail += " Stop the work."
-	return p
+	text := fmt.Sprintf("The hold of lock %q has expired, or was released or broken. Stop the work", key.Name())
+	if l.reason != "" { // appended, because programs that predate Problem.Reason match the first sentence
+		text += ". Cause: " + l.reason
+	}
+	return l.problem(text)
 }
 
 // evictedProblem explains why a waiter was evicted or withdrawn.
