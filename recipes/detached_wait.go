@@ -45,6 +45,7 @@ type detachedWait struct {
 	entry    *queuedEntry // the waiter that this call has last created or renewed, or nil
 	keepAt   time.Time    // when entry needs its next renewal
 	unseen   bool         // this call has created entry, and no view has shown it yet
+	replaced string       // the entry that this call has moved the waiter from
 	outdated bool         // the next step must not rely on the mirror
 	blocked  bool         // the call has waited, so its caller may have left
 }
@@ -178,7 +179,8 @@ func (w *detachedWait) refreshView(ctx context.Context) error {
 	missing := len(v.own) == 0 && v.removed != ""
 	if w.entry != nil {
 		missing = !slices.ContainsFunc(v.own, func(e *queuedEntry) bool { return e.ID == w.entry.ID })
-		if missing && w.unseen && !w.outdated && v.removed != w.entry.ID && time.Now().Before(w.keepAt) {
+		hasTwin := slices.ContainsFunc(v.own, func(e *queuedEntry) bool { return e.ID != w.replaced }) // it may have withdrawn the entry
+		if missing && w.unseen && !hasTwin && !w.outdated && v.removed != w.entry.ID && time.Now().Before(w.keepAt) {
 			return errBlocked
 		}
 	}
@@ -278,6 +280,7 @@ func (w *detachedWait) move(ctx context.Context, old *queuedEntry, f *Freeze, wh
 	if err := w.enter(ctx, f); err != nil {
 		return err
 	}
+	w.replaced = old.ID
 	_, err := w.holds.withdrawWaiter(ctx, old.Entry, why)
 	return cmp.Or(err, errBlocked)
 }
