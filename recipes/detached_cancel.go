@@ -69,10 +69,7 @@ func waiterOf(e driver.Entry) string {
 // withdrawAll withdraws detached waiters. If one has just become a hold, the caller's next listing finds that.
 func (s detachedHolds) withdrawAll(ctx context.Context, entries []driver.Entry) error {
 	for _, e := range entries {
-		if err := s.retry(ctx, func(ctx context.Context) error {
-			_, err := s.withdrawWaiter(ctx, e, withdrawnByCaller)
-			return err
-		}); err != nil {
+		if _, err := s.withdrawWithRetries(ctx, e); err != nil {
 			return fmt.Errorf("withdraw the waiter of lock %q: %w", e.Queue.Name, err)
 		}
 	}

@@ -140,17 +140,23 @@ func (w *detachedWait) advance(ctx context.Context) (none DetachedHold, _ error)
 	if err := w.refreshView(ctx); err != nil {
 		return none, err
 	}
-	e := w.chooseEntry(ctx)
+	e := w.chooseEntry()
+	if e != nil && !e.isHold() {
+		if err := w.keep(ctx, e); err != nil { // first, because the mirror may show an entry that is gone
+			return none, err
+		}
+	}
+	for _, other := range w.view.own {
+		if other != e {
+			_, _ = w.holds.withdrawWaiter(ctx, other.Entry, withdrawnByCaller) // otherwise, it lapses
+		}
+	}
 	switch {
 	case e == nil:
 		return none, w.arrive(ctx)
 	case e.isHold():
 		return w.reuse(ctx)
-	}
-	if err := w.keep(ctx, e); err != nil {
-		return none, err
-	}
-	if e != w.view.front && e != w.view.firstParked {
+	case e != w.view.front && e != w.view.firstParked:
 		return none, errBlocked
 	}
 	switch f, _, err := w.lock.findFreeze(ctx); {
@@ -198,27 +204,25 @@ func (w *detachedWait) refreshView(ctx context.Context) error {
 	return nil
 }
 
-// chooseEntry returns the entry that stands for the ID, or nil, and withdraws the others. Concurrent calls can create duplicates,
-// of which the first counts. A call can also end while it moves a waiter to or from the parked ones, and then the newer entry counts.
-func (w *detachedWait) chooseEntry(ctx context.Context) (chosen *queuedEntry) {
+// chooseEntry returns the entry that stands for the ID, or nil. Concurrent calls can create duplicates, of which the first counts.
+// A call can also end while it moves a waiter to or from the parked ones, and then the newer entry counts.
+func (w *detachedWait) chooseEntry() *queuedEntry {
 	var queued, parked *queuedEntry
 	for _, e := range w.view.own {
 		switch {
+		case e.isHold():
+			return e
+		case e.ID == w.replaced:
 		case e.isParked():
 			parked = cmp.Or(parked, e)
 		case e.record.withdrawal() == notWithdrawn:
 			queued = cmp.Or(queued, e)
 		}
 	}
-	if chosen = queued; queued == nil || parked != nil && parked.Revision > queued.Revision && !queued.isHold() {
-		chosen = parked
+	if queued == nil || parked != nil && parked.Revision > queued.Revision {
+		return parked
 	}
-	for _, e := range w.view.own {
-		if e != chosen {
-			_, _ = w.holds.withdrawWaiter(ctx, e.Entry, withdrawnByCaller) // otherwise, it lapses
-		}
-	}
-	return chosen
+	return queued
 }
 
 // explainAbsence returns an error if the ID has no entry because its wait has ended.
@@ -364,9 +368,9 @@ func (w *detachedWait) giveUp(ctx context.Context) bool {
 	c := w.holds.client
 	limited, cancel := context.WithTimeout(ctx, c.opts.ConnectTimeout)
 	defer cancel()
-	granted, err := w.holds.withdrawWaiter(limited, w.entry.Entry, withdrawnByCaller)
+	granted, err := w.holds.withdrawWithRetries(limited, w.entry.Entry)
 	if err != nil && ctx.Err() == nil {
-		c.Warn(ctx, fmt.Errorf("%s: a waiter that has timed out stays in the wait queue for up to %v: %w", w.lock.describe(), detach.WaiterTTL, mapError(err)))
+		c.Warn(ctx, fmt.Errorf("%s: a waiter that has timed out stays in the wait queue for up to %v: %w", w.lock.describe(), detach.WaiterTTL, err))
 	}
 	w.outdated = granted
 	return !granted

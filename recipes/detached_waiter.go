@@ -237,3 +237,12 @@ func (s detachedHolds) withdrawWaiter(ctx context.Context, e driver.Entry, why w
 	}
 	return false, err
 }
+
+// withdrawWithRetries is like withdrawWaiter, for a caller that leaves.
+func (s detachedHolds) withdrawWithRetries(ctx context.Context, e driver.Entry) (granted bool, _ error) {
+	err := s.retry(ctx, func(ctx context.Context) (err error) {
+		granted, err = s.withdrawWaiter(ctx, e, withdrawnByCaller)
+		return err
+	})
+	return granted, err
+}

@@ -44,7 +44,7 @@ func WaitOf(ctx context.Context) *Wait {
 	return w
 }
 
-// IsWaiter reports whether a value that package recipes passes to Extend is that of a detached waiter.
+// IsWaiter reports whether the value of an entry is that of a detached waiter.
 func IsWaiter(value []byte) bool {
 	var meta struct {
 		Lapses time.Time `json:"lapses"`

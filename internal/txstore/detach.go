@@ -29,7 +29,7 @@ func (s *Store) Detach(id string) {
 // Extend implements driver.Detacher. It takes two requests, and the process can die between them.
 func (s *Store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, sequence uint64) error {
 	// An entry that lasts for ttl must be recognizable as a detached hold, or a retry would wait behind it.
-	if s.openSession(e.Session) != nil {
+	if s.openSession(e.Session) != nil || detach.IsWaiter(e.Value) {
 		if err := s.replaceValue(ctx, e, value, sequence); err != nil {
 			return err
 		}

@@ -25,7 +25,8 @@ func TestProfilesHaveTheMethodsOfTheirDrivers(t *testing.T) {
 		profile     any
 		unsimulated []string
 	}{
-		{"etcd", "store", etcdStore{}, []string{"Follow", "Evict"}}, // no workload has a history, and no store runs out of space
+		// No workload has a history, no store runs out of space, and the TTL of a detached waiter cannot be scaled down.
+		{"etcd", "store", etcdStore{}, []string{"Follow", "Evict", "KeepWaiter"}},
 		{"etcd", "session", etcdSession{}, nil},
 		{"zk", "store", &zkStore{}, nil},
 		{"zk", "session", zkSession{}, nil},

@@ -68,6 +68,7 @@ var verbs = map[string]func(a *actor, arg string){
 	"renew":      func(a *actor, _ string) { a.awaitRenewal() },
 	"detach":     (*actor).acquireDetached,
 	"once":       func(a *actor, _ string) { a.acquireHold(time.Hour, "run") },
+	"resume":     func(a *actor, _ string) { a.resumeWait() },
 	"abandon":    func(a *actor, _ string) { a.detach() },
 	"extend":     (*actor).extend,
 	"attach":     (*actor).attach,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/testing/detachtest"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -65,6 +66,22 @@ func (a *actor) acquireHold(d time.Duration, id string) {
 			a.report("release after an error", h.Unlock(a.run.ctx))
 		}
 		return h, err
+	})
+}
+
+// resumeWait waits as a detached waiter, and repeats its call after a failure, as a client of the lock API does.
+func (a *actor) resumeWait() {
+	c, name := a.client.detacher()
+	a.acquire(exclusive, func(ctx context.Context) (recipes.Held, error) {
+		for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
+			wait := &detach.Wait{Since: time.Now(), Until: time.Now().Add(time.Hour)}
+			hold, err := c.AcquireDetached(detach.WithWait(ctx, wait), name, time.Hour, &recipes.DetachedOptions{ID: "run"})
+			if !recipes.Retryable(err) || ctx.Err() != nil {
+				h := &detachedHold{client: c, key: hold.Key, firstExpires: hold.Expires}
+				h.expires.Store(&hold.Expires)
+				return h, err
+			}
+		}
 	})
 }
 

@@ -85,7 +85,13 @@ func attachedScenarios(ttl, otherTTL time.Duration) []scenario {
 }
 
 // queuedDetachedScenarios are for all coordination stores.
-var queuedDetachedScenarios = slices.Concat(detachedScenarios(sessionTTL, 0), attachedScenarios(sessionTTL, 0))
+var queuedDetachedScenarios = slices.Concat(detachedScenarios(sessionTTL, 0), attachedScenarios(sessionTTL, 0), []scenario{
+	{
+		name:   "detached waiter",
+		script: "A lock; S resume; A unlock; S await; B trylock; S extend; S unlock; B lock; B unlock",
+		grants: "A S B",
+	},
+})
 
 // reaperScenarios are for the stores whose clients enforce the expiry of a detached hold.
 var reaperScenarios = []scenario{
