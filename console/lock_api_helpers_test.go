@@ -62,7 +62,8 @@ type reply struct {
 	ValidFor                                      float64 `json:"valid_for"`
 	RetryAfter                                    float64 `json:"retry_after"`
 	Remaining                                     int
-	Reused, Released                              bool
+	Waited                                        float64
+	Reused, Released, Withdrawn                   bool
 }
 
 // keyed returns the body of a request for the hold, with additional fields.

@@ -333,12 +333,12 @@ func (w *detachedWait) grant(ctx context.Context, waiter *queuedEntry) (none Det
 	}
 	d := w.request.duration
 	var sent, expires time.Time
-	settled, meta, err := s.settleWaiter(ctx, e, withDrift(d), func(meta *entryMeta) {
+	settled, written, err := s.settleWaiter(ctx, e, withDrift(d), func(meta *entryMeta) {
 		sent = time.Now()
 		meta.setExpiry(sent, d)
 		meta.Duration, meta.Acquired, meta.Lapses, meta.Server, expires = d.Milliseconds(), sent.UTC(), time.Time{}, "", meta.Expires
 	})
-	if err != nil || sent.IsZero() || !meta.Expires.Equal(expires) || meta.Seal != nil || firstToken(settled) != firstToken(e) {
+	if err != nil || !written || !settled.record.Expires.Equal(expires) || settled.record.Seal != nil || firstToken(settled.Entry) != firstToken(e) {
 		return none, cmp.Or(err, errOutdated) // another call has settled the waiter, or the hold is already ending
 	}
 	detach.ReportSent(ctx, sent)

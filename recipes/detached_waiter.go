@@ -196,15 +196,16 @@ func (s detachedHolds) keepWaiter(ctx context.Context, e driver.Entry, f *Freeze
 	}
 }
 
-// settleWaiter applies edit, which must settle the waiter, unless another call is first. It returns the settled entry.
-func (s detachedHolds) settleWaiter(ctx context.Context, e driver.Entry, ttl time.Duration, edit func(*entryMeta)) (driver.Entry, entryMeta, error) {
-	for written := false; ; {
+// settleWaiter applies edit, which must settle the waiter, unless another call is first. It returns the settled entry, and
+// whether the store has accepted this call's write. If the store does not compare versions, another call may have won all the same.
+func (s detachedHolds) settleWaiter(ctx context.Context, e driver.Entry, ttl time.Duration, edit func(*entryMeta)) (_ *queuedEntry, written bool, _ error) {
+	for {
 		meta, _ := decodeMeta(e.Value)
 		switch {
 		case meta.isSettled():
-			return e, meta, nil
+			return newQueuedEntry(e), written, nil
 		case written: // a store that is out of space can extend an entry, but keep its value
-			return e, meta, fmt.Errorf("%w: the backend is out of space", driver.ErrRefused)
+			return nil, written, fmt.Errorf("%w: the backend is out of space", driver.ErrRefused)
 		}
 		edit(&meta)
 		value, err := meta.encode()
@@ -215,7 +216,7 @@ func (s detachedHolds) settleWaiter(ctx context.Context, e driver.Entry, ttl tim
 			e, err = s.reread(ctx, e)
 		}
 		if err != nil {
-			return e, meta, err
+			return nil, written, err
 		}
 	}
 }
@@ -223,9 +224,9 @@ func (s detachedHolds) settleWaiter(ctx context.Context, e driver.Entry, ttl tim
 // withdrawWaiter removes a waiter, unless it has become a hold, which it reports.
 func (s detachedHolds) withdrawWaiter(ctx context.Context, e driver.Entry, why withdrawal) (granted bool, err error) {
 	if e.Queue.Space == driver.SpaceLock {
-		var meta entryMeta
-		e, meta, err = s.settleWaiter(ctx, e, MinDetachedDuration, func(meta *entryMeta) { meta.setWithdrawal(why) })
-		if err == nil && !meta.Expires.IsZero() {
+		var settled *queuedEntry
+		settled, _, err = s.settleWaiter(ctx, e, MinDetachedDuration, func(meta *entryMeta) { meta.setWithdrawal(why) })
+		if err == nil && settled.isHold() {
 			return true, nil
 		}
 	}

@@ -1,0 +1,98 @@
+package recipes_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/internal/detach"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// pollX makes one call for the detached waiter "run" of the lock "x", which withdraws it after wait.
+func pollX(ctx context.Context, c *recipes.Client, wait time.Duration) (recipes.DetachedHold, error) {
+	now := time.Now()
+	w := &detach.Wait{Since: now, Until: now.Add(wait), Poll: now.Add(time.Second)}
+	return c.AcquireDetached(detach.WithWait(ctx, w), "x", time.Hour, &recipes.DetachedOptions{ID: "run"})
+}
+
+// addWaiterX leaves the waiter "run" at the front of the queue.
+func addWaiterX(f faultTest) {
+	key := acquireX(f, time.Hour, nil)
+	for _, c := range []*recipes.Client{f.other, f.client} {
+		_, err := pollX(f.Context(), c, time.Hour)
+		require.ErrorIs(f, err, detach.ErrWaiting)
+	}
+	noError(f.other.ReleaseDetached(f.Context(), key))
+	time.Sleep(time.Millisecond)
+}
+
+// TestDetachedWaiterSurvivesAnyFault checks that another process can always take over, and that nothing is left behind.
+func TestDetachedWaiterSurvivesAnyFault(t *testing.T) {
+	t.Parallel()
+	scenarios := map[string]func(injection){}
+	for _, name := range []string{"held", "known_freeze"} {
+		scenarios[name] = func(in injection) {
+			time.AfterFunc(3*time.Second, blockers[name].block(in.faultTest))
+			var hold recipes.DetachedHold
+			err := detach.ErrWaiting
+			in.during(func() {
+				for ctx := in.within(outageTime / 2); errors.Is(err, detach.ErrWaiting); {
+					hold, err = pollX(ctx, in.client, time.Hour)
+				}
+			})
+			for ctx := in.within(time.Minute); err != nil; time.Sleep(time.Second) {
+				require.NoError(in, ctx.Err(), err)
+				hold, err = pollX(ctx, in.other, time.Hour)
+			}
+			time.Sleep(time.Minute)
+			require.True(in, noError(in.other.ReleaseDetached(in.Context(), hold.Key)))
+			require.Empty(in, append(in.list(driver.SpaceLock), in.list(driver.SpaceWait)...))
+		}
+	}
+	injectEachFault(t, scenarios)
+}
+
+func TestGrantOfADetachedWaiterRacesWithAnother(t *testing.T) {
+	t.Parallel()
+	interleave(t, func(f faultTest, race func(action, rival func())) {
+		addWaiterX(f)
+		var first, second recipes.DetachedHold
+		race(func() { first, _ = pollX(f.Context(), f.client, time.Hour) }, func() { second, _ = pollX(f.Context(), f.other, time.Hour) })
+		if second.Key != (recipes.HoldKey{}) {
+			require.Equal(f, []any{first.Key, !first.Reused}, []any{second.Key, second.Reused})
+		}
+		noError(f.other.RenewDetached(f.Context(), first.Key, time.Hour))
+	})
+}
+
+func TestMirrorGrantsNoDetachedWaiter(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(f faultTest) {
+		key := acquireX(f, time.Hour, nil)
+		f.store.Filter = func(_ string, ev driver.Event) bool { return ev.Entry.ID != key.EntryID() } // the waiter appears to be first
+		for range 3 {
+			_, err := pollX(f.Context(), f.client, time.Hour)
+			require.ErrorIs(f, err, detach.ErrWaiting)
+		}
+	})
+}
+
+func TestDetachedWaiterNamesTheCurrentFreeze(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(f faultTest) {
+		noError(f.other.Freeze(f.Context(), "x", &recipes.FreezeOptions{Reason: "first", Until: time.Now().Add(10 * time.Second)}))
+		for i := range 20 {
+			if _, err := pollX(f.Context(), f.client, time.Hour); i == 0 {
+				require.ErrorIs(f, err, recipes.ErrFrozen)
+				noError(f.other.Freeze(f.Context(), "x", &recipes.FreezeOptions{Reason: "second"}))
+			}
+		}
+		locks := noError(f.other.Objects(f.Context(), recipes.Filter{Name: "x", Kinds: []recipes.Kind{recipes.KindLock}}))
+		require.Equal(f, "second", locks[0].Entries[0].Frozen().Reason)
+	})
+}
