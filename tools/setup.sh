@@ -39,6 +39,7 @@ need_rest() {
 	need pgbouncer test -x /usr/sbin/pgbouncer
 	need nginx-light test -x /usr/sbin/nginx
 	need libnginx-mod-stream test -e /usr/lib/nginx/modules/ngx_stream_module.so
+	need haproxy test -x /usr/sbin/haproxy
 	need prometheus command -v promtool
 	need prometheus-alertmanager command -v prometheus-alertmanager
 	need mmdebstrap command -v mmdebstrap
@@ -67,7 +68,7 @@ need_linters() {
 }
 
 # The services that Debian enables with those packages and their dependencies.
-services="postgresql redis-server mariadb rsync pgbouncer nginx prometheus prometheus-alertmanager etcd krb5-kdc krb5-admin-server"
+services="postgresql redis-server mariadb rsync pgbouncer nginx haproxy prometheus prometheus-alertmanager etcd krb5-kdc krb5-admin-server"
 policy=/usr/sbin/policy-rc.d
 
 # enabled SERVICE checks the links themselves, because systemctl may be missing or unusable in a container.

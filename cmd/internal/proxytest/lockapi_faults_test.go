@@ -26,14 +26,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
-	"github.com/lockctl/lockctl/internal/testing/etcdtest"
-	"github.com/lockctl/lockctl/internal/testing/pgserver"
-	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tier"
-	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
 const holdTTL = 2 * time.Second // as in testdata/worker.py
@@ -41,25 +37,23 @@ const holdTTL = 2 * time.Second // as in testdata/worker.py
 func TestClientsContendThroughFailingReplicas(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
-	for name, start := range map[string]func(*testing.T) string{
-		"etcd":      func(t *testing.T) string { return "etcd://" + etcdtest.Start(t).Addr() + "?ttl=3s" },
-		"zookeeper": func(t *testing.T) string { return "zk://" + zkserver.Start(t, 1).Addrs()[0] + "?ttl=3s" },
-		"postgres":  func(t *testing.T) string { return pgserver.Start(t).Database(t) + "&ttl=3s" },
-		"redis":     func(t *testing.T) string { return "redis://" + redisserver.Start(t).Addr() + "?ttl=3s" },
-	} {
-		t.Run(name, func(t *testing.T) { // one at a time, because short TTLs need a responsive machine
-			d := newLockDeployment(t)
-			d.env = append(d.env, "LOCKCTL_BACKEND="+start(t))
-			contend(t, d)
+	for _, s := range stores {
+		t.Run(s.name, func(t *testing.T) { // one at a time, because short TTLs need a responsive machine
+			for _, b := range balancers {
+				t.Run(b.name, func(t *testing.T) {
+					d := newLockDeployment(t)
+					contend(t, d, b, s.use(d, "3s"))
+				})
+			}
 		})
 	}
 }
 
-func contend(t *testing.T, d *deployment) {
+func contend(t *testing.T, d *deployment, b balancer, restartStore func(testing.TB)) {
 	first, firstAddr := d.startReplica()
 	second, secondAddr := d.startReplica()
 	faults := &lossyLink{random: rand.New(rand.NewPCG(1, 2))}
-	api := d.startBalancer(faults.relay(t, firstAddr), faults.relay(t, secondAddr))
+	api := b.start(d, faults.relay(t, firstAddr), faults.relay(t, secondAddr))
 	var workers []*testserver.Server
 	for _, l := range languages {
 		workers = append(workers, d.start(l.name, fmt.Sprintf("%s worker%s %s >%s.log", l.program, l.extension, api, l.name), func() error { return nil }))
@@ -72,15 +66,15 @@ func contend(t *testing.T, d *deployment) {
 	wg.Go(func() { w.run(ctx) })
 	logs := func() []string { return []string{d.read("python.log"), d.read("js.log"), w.output()} }
 
-	kills := soak.Or(4, 40)
-	for i := range kills + 1 {
+	restarts := slices.Repeat([]func(testing.TB){first.Restart, restartStore, second.Restart}, soak.Or(1, 10))
+	for i := range len(restarts) + 1 {
 		before, dropped := logs(), faults.dropped.Load()
 		testwait.Eventually(t, "each client holds the lock again, despite lost responses", func() bool {
 			now := logs()
 			return faults.dropped.Load() > dropped && now[0] != before[0] && now[1] != before[1] && now[2] != before[2]
 		})
-		if i < kills {
-			[]*testserver.Server{first, second}[i%2].Restart(t)
+		if i < len(restarts) {
+			restarts[i](t)
 		}
 	}
 	for _, worker := range workers {
@@ -90,20 +84,21 @@ func contend(t *testing.T, d *deployment) {
 	wg.Wait()
 	uses := parseUses(t, strings.Join(logs(), ""))
 	require.NoError(t, checkUses(uses))
-	t.Logf("%d holds, %d killed replicas, %d dropped responses, %d reused holds", len(uses), kills, faults.dropped.Load(), w.reused)
+	t.Logf("%d holds, %d restarts, %d dropped responses, %d reused holds", len(uses), len(restarts), faults.dropped.Load(), w.reused)
 
 	faults.healed.Store(true)
 	checkExpiry(t, d, w, first, second)
 }
 
-// checkExpiry checks that a hold outlives all replicas, but not its expiry.
+// checkExpiry checks that a hold outlives all replicas, but not its expiry. It uses another lock, for which no
+// killed worker has a queue entry.
 func checkExpiry(t *testing.T, d *deployment, w *goWorker, replicas ...*testserver.Server) {
-	hold, deadline := w.acquire(testwait.Context(t), "last")
+	hold, deadline := w.acquire(testwait.Context(t), "last", "last")
 	require.NotEmpty(t, hold.Key)
 	for _, replica := range replicas {
 		replica.Stop(t)
 	}
-	d.run("lockctl hold pay --timeout 20s -- sh -c 'echo $LOCKCTL_TOKEN $(date +%s%3N) 0 >next.log'") // ten times the TTL
+	d.run("lockctl hold last --timeout 20s -- sh -c 'echo $LOCKCTL_TOKEN $(date +%s%3N) 0 >next.log'") // ten times the TTL
 	next := parseUses(t, d.read("next.log"))[0]
 	require.NoError(t, checkUses([]use{{token: must(strconv.ParseUint(hold.Token, 10, 64)), last: deadline.UnixMilli()}, next}))
 	t.Logf("the next holder started %d ms after the deadline", next.first-deadline.UnixMilli())
@@ -175,7 +170,8 @@ func (l *lossyLink) relay(t *testing.T, addr string) string {
 	return server.Listener.Addr().String()
 }
 
-// A goWorker follows the documented rules for clients. It abandons some holds, and claims them until their very deadline.
+// A goWorker follows the documented rules for clients, except that it waits without polls. It abandons some holds, and claims
+// them until their very deadline.
 type goWorker struct {
 	t      *testing.T
 	url    string
@@ -200,7 +196,7 @@ func (w *goWorker) output() string {
 
 func (w *goWorker) run(ctx context.Context) {
 	for round := 0; ; round++ {
-		hold, deadline := w.acquire(ctx, strconv.Itoa(round))
+		hold, deadline := w.acquire(ctx, "pay", strconv.Itoa(round))
 		if ctx.Err() != nil {
 			return
 		}
@@ -217,10 +213,10 @@ func (w *goWorker) run(ctx context.Context) {
 	}
 }
 
-func (w *goWorker) acquire(ctx context.Context, id string) (hold apiResponse, deadline time.Time) {
+func (w *goWorker) acquire(ctx context.Context, name, id string) (hold apiResponse, deadline time.Time) {
 	for backoff := (retry.Backoff{}); ctx.Err() == nil; backoff.Wait(ctx) {
 		sent := time.Now()
-		hold = w.post(ctx, "acquire", map[string]string{"name": "pay", "ttl": holdTTL.String(), "wait": "30s", "id": id})
+		hold = w.post(ctx, "acquire", map[string]string{"name": name, "ttl": holdTTL.String(), "wait": "30s", "id": id})
 		if deadline = sent.Add(time.Duration(hold.ValidFor * float64(time.Second))); time.Now().Before(deadline) {
 			break
 		}

@@ -45,18 +45,10 @@ func (d *deployment) run(line string) string {
 // startReplica runs the documented command, and returns its address. Stopping the replica kills it.
 func (d *deployment) startReplica() (*testserver.Server, string) {
 	d.write("billing.token", apiToken)
-	d.write("access.yml", edit(d.t, documented(d.t, httpGuide, "(?s)```yaml\n(.*?) *```"), "jobs/", "pay"))
+	d.write("access.yml", edit(d.t, documented(d.t, httpGuide, "(?s)```yaml\n(.*?) *```"), "jobs/", "pay, last"))
 	addr := must(freeport.Addr())
 	line := edit(d.t, documented(d.t, httpGuide, `(?m)^ +(lockctl console .*)$`), ":8700", addr, "10.0.0.7", "127.0.0.1")
 	return d.startWith("replica", line, syscall.SIGKILL, listening(addr)), addr
-}
-
-// startBalancer runs the documented nginx in front of two addresses, and returns its URL.
-func (d *deployment) startBalancer(first, second string) string {
-	cert, key := d.ca.Server(d.t)
-	d.runNginx(edit(d.t, documented(d.t, httpGuide, "(?s)```nginx\n(.*?)```"), "10.0.0.11:8700", first, "10.0.0.12:8700", second,
-		"/etc/ssl/locks.example.com.crt", cert, "/etc/ssl/locks.example.com.key", key))
-	return "https://127.0.0.1:" + d.port
 }
 
 func TestHTTPGuideAsDocumented(t *testing.T) {
@@ -69,7 +61,7 @@ func TestHTTPGuideAsDocumented(t *testing.T) {
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(must(os.ReadFile(httpGuide))), -1) {
 		script += d.localize(block[1])
 	}
-	require.Regexp(t, `(?s)"token":"\d+".*"valid_for":30\}.*"released":true.*"remaining":9`, d.run(script))
+	require.Regexp(t, `(?s)"token":"\d+".*"valid_for":30\}.*"released":true.*"key": ".*"remaining":9`, d.run(script))
 
 	for _, l := range languages {
 		d.write("example"+l.extension, d.localize(documented(t, httpGuide, "(?s)```"+l.name+"\n(.*?)```")))
@@ -84,6 +76,19 @@ func TestHTTPGuideAsDocumented(t *testing.T) {
 	testwait.Eventually(t, "the history names the caller", func() bool {
 		return strings.Contains(d.run("lockctl history jobs/invoices --record http://"+d.consoleAddr), "http@"+must(os.Hostname()))
 	})
+}
+
+func TestCurlLoopAsDocumented(t *testing.T) {
+	t.Parallel()
+	testserver.Find(t, "curl")
+	testserver.Find(t, "jq")
+	loop := documented(t, httpGuide, "(?s)```sh\n(id=.*?)```")
+	for last, wantHeld := range map[response]bool{granted(30): true, problem(409, "held", ""): false} {
+		api := startScriptedAPI(t, script{"acquire": {waiting, noRoute, problem(503, "unavailable", ""), waiting, last}})
+		output, err := newDeployment(t, "").shell("set -e; api=" + api.url + "\n" + loop).CombinedOutput()
+		require.Equal(t, wantHeld, err == nil, "%s", output)
+		require.Equal(t, "poll poll poll poll poll", api.log())
+	}
 }
 
 func TestClientsRefuseMisuse(t *testing.T) {
