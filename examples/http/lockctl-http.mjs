@@ -11,8 +11,8 @@ import { setTimeout } from "node:timers/promises";
 const RETRY_FOR = 15; // how long acquire and release retry through an outage, in addition to any wait
 const [MIN_WAIT, MAX_WAIT] = [0.1, 3600]; // of one request; with 0, the server would not resume the wait
 const POLL = 2; // how long the server may keep a waiting request, which is less than any proxy's timeout
-const TIMEOUT = 4.5; // when a silent request is retried, so that a queue entry survives two of them
-const LAPSE = 12; // how long the server keeps a queue entry between requests
+const TIMEOUT = 4; // when a silent request is retried, so that a queue entry survives two of them
+const LAPSE = 12; // how long the server keeps a queue entry, at most, between requests
 
 // These distinguish the API's responses from a proxy's.
 const RESULTS = { acquire: "valid_for", renew: "valid_for", release: "released", take: "remaining" };

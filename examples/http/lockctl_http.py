@@ -18,8 +18,8 @@ from typing import Any, ContextManager, Iterator
 _RETRY_FOR = 15.0  # seconds for which acquire and release retry through an outage, in addition to any wait
 _MIN_WAIT, _MAX_WAIT = 0.1, 3600.0  # of one request; with 0, the server would not resume the wait
 _POLL = 2  # seconds for which the server may keep a waiting request, which is less than any proxy's timeout
-_TIMEOUT = 4.5  # seconds until a silent request is retried, so that a queue entry survives two of them
-_LAPSE = 12  # seconds for which the server keeps a queue entry between requests
+_TIMEOUT = 4  # seconds until a silent request is retried, so that a queue entry survives two of them
+_LAPSE = 12  # seconds for which the server keeps a queue entry, at most, between requests
 
 # These distinguish the API's responses from a proxy's.
 _RESULTS = {"acquire": "valid_for", "renew": "valid_for", "release": "released", "take": "remaining"}

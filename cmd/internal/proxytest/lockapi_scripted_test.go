@@ -201,7 +201,7 @@ func TestClientsRetryASilentRequestBeforeTheEntryLapses(t *testing.T) {
 			testwait.Eventually(t, "the wait begins", func() bool { return api.log() != "" })
 			began := time.Now()
 			testwait.Eventually(t, "the second retry", func() bool { return strings.Count(api.log(), "poll") >= 4 })
-			require.Less(t, time.Since(began), 12*time.Second)
+			require.Less(t, time.Since(began), 10*time.Second, "the entry was renewed when the first poll began, up to 2 seconds earlier")
 		})
 	}
 }
