@@ -2,6 +2,7 @@ package proxytest
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -87,13 +88,12 @@ func TestWaitersAreServedInArrivalOrder(t *testing.T) {
 }
 
 func (q *waitQueue) restartGracefully(replica *testserver.Server) {
-	process := replica.Process()
-	require.NoError(q.t, process.Signal(syscall.SIGTERM))
-	testwait.Eventually(q.t, "the replica exits", func() bool { return process.Signal(syscall.Signal(0)) != nil })
+	require.NoError(q.t, replica.Process().Signal(syscall.SIGTERM))
+	awaitExit(q.t, replica.Process())
 	replica.Restart(q.t)
 }
 
-// TestKilledWaitersDelayTheQueueBriefly is not parallel, because it measures time. Its subtests mostly wait.
+// TestKilledWaitersDelayTheQueueBriefly measures time, so no server starts during its parallel part.
 func TestKilledWaitersDelayTheQueueBriefly(t *testing.T) {
 	tier.RealTime(t)
 	for _, s := range stores {
@@ -114,4 +114,29 @@ func TestKilledWaitersDelayTheQueueBriefly(t *testing.T) {
 			q.requireOrder("python-3", "cli-4")
 		})
 	}
+}
+
+func TestWaitersThatGiveUpLeaveTheQueue(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	for _, l := range languages {
+		t.Run(l.name, func(t *testing.T) {
+			t.Parallel()
+			q := startWaitQueue(t, stores[0], balancers[0])
+			output := q.run(fmt.Sprintf("%s once%s %s 900 5 0 impatient", l.program, l.extension, q.api))
+			require.Regexp(t, `^held .* within [4-9](\.\d+)?s,`, output, "the whole wait, which took several requests")
+			require.NotContains(t, q.run("lockctl show pay -o json"), "impatient")
+			if l.name != "python" { // a signal ends Node.js at once
+				return
+			}
+			waiter := q.join("python-interrupted").Process()
+			require.NoError(t, waiter.Signal(syscall.SIGINT))
+			awaitExit(t, waiter)
+			require.NotContains(t, q.run("lockctl show pay -o json"), "interrupted")
+		})
+	}
+}
+
+func awaitExit(t *testing.T, process *os.Process) {
+	testwait.Eventually(t, "the process exits", func() bool { return process.Signal(syscall.Signal(0)) != nil })
 }

@@ -135,8 +135,8 @@ func TestClientsSignalALoss(t *testing.T) {
 
 			start()
 			require.Regexp(t, `^held Lock "pay" is held by billing@`, d.run(holder+"pay"))
-			d.run("lockctl break pay --yes --reason test")
-			await("signaled\nlost .*released or broken")
+			d.run("lockctl break pay --yes --reason stuck")
+			await("signaled\nlost .*broken by .*: stuck")
 
 			start()
 			require.NoError(t, replica.Process().Signal(syscall.SIGSTOP))
