@@ -74,6 +74,7 @@ func TestHTTPGuideAsDocumented(t *testing.T) {
 		})
 	}
 	testwait.Eventually(t, "the history names the caller", func() bool {
+		d.run("python3 example.py") // the console may not have been watching yet
 		return strings.Contains(d.run("lockctl history jobs/invoices --record http://"+d.consoleAddr), "http@"+must(os.Hostname()))
 	})
 }
