@@ -64,15 +64,20 @@ func TestHTTPClientsWorkWithTheOtherVersion(t *testing.T) {
 // buildClientTests compiles the released tests so that they take lockctl from $SERVER, and the clients from $CLIENTS.
 func buildClientTests(t *testing.T) string {
 	tree, replace := source(t, fourthRelease), map[string]string{}
-	for name, edit := range map[string][2]string{
+	for name, edits := range map[string][]string{
 		"deployment_test.go": {"must(os.Executable())", `os.Getenv("SERVER")`},
-		"lockapi_test.go":    {`"../../../examples/http"`, `os.Getenv("CLIENTS")`},
+		"lockapi_test.go": {
+			`"../../../examples/http"`, `os.Getenv("CLIENTS")`,
+			"lockctl history", "python3 example.py; lockctl history", // the earlier holds can precede the console's watch
+		},
 	} {
 		file, edited := filepath.Join(tree, clientTestsPackage, name), filepath.Join(t.TempDir(), name)
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
-		require.Contains(t, string(text), edit[0])
-		require.NoError(t, os.WriteFile(edited, []byte(strings.ReplaceAll(string(text), edit[0], edit[1])), 0o600))
+		for i := 0; i < len(edits); i += 2 {
+			require.Contains(t, string(text), edits[i])
+		}
+		require.NoError(t, os.WriteFile(edited, []byte(strings.NewReplacer(edits...).Replace(string(text))), 0o600))
 		replace[file] = edited
 	}
 	program := filepath.Join(t.TempDir(), "tests")
