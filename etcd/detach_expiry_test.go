@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -96,6 +97,17 @@ func TestDetachedEntryLastsAsPromised(t *testing.T) {
 			d.editValue(`"etcd_term":\d+,"etcd_until":\d+,`, "")
 			require.NoError(t, d.extend(time.Second))
 			require.Greater(t, d.remaining(), 2*time.Hour)
+		},
+		"Waiter": func(t *testing.T, d *bareDriver) {
+			d.enter()
+			require.NoError(t, d.store.(driver.Detacher).Extend(d.ctx, d.list()[0], []byte(`{"lapses":"2030-01-01T00:00:00Z"}`), time.Hour, 0))
+			waiter := d.list()[0]
+			require.Contains(t, string(waiter.Value), `"etcd_until":0,`, "after an election, it would end a waiter that was renewed")
+			require.NoError(t, d.store.(detach.Keeper).KeepWaiter(d.ctx, waiter))
+			require.Equal(t, waiter.Version, d.list()[0].Version)
+			_, err := d.admin.Revoke(d.ctx, d.lease())
+			require.NoError(t, err)
+			require.ErrorIs(t, d.store.(detach.Keeper).KeepWaiter(d.ctx, waiter), driver.ErrGone)
 		},
 		"ReaperWithWrongClock": func(t *testing.T, d *bareDriver) {
 			d.detach(time.Hour)

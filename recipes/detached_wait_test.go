@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/detach"
+	"github.com/lockctl/lockctl/internal/testing/hookstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -73,8 +74,9 @@ func TestGrantOfADetachedWaiterRacesWithAnother(t *testing.T) {
 func TestMirrorGrantsNoDetachedWaiter(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(f faultTest) {
-		key := acquireX(f, time.Hour, nil)
-		f.store.Filter = func(_ string, ev driver.Event) bool { return ev.Entry.ID != key.EntryID() } // the waiter appears to be first
+		noError(noError(f.other.Mutex("x", nil)).Lock(f.Context()))
+		holder := f.list(driver.SpaceLock)[0]
+		f.store.Filter = func(_ string, ev driver.Event) bool { return ev.Entry.ID != holder.ID } // the waiter appears to be first
 		for range 3 {
 			_, err := pollX(f.Context(), f.client, time.Hour)
 			require.ErrorIs(f, err, detach.ErrWaiting)
@@ -94,5 +96,20 @@ func TestDetachedWaiterNamesTheCurrentFreeze(t *testing.T) {
 		}
 		locks := noError(f.other.Objects(f.Context(), recipes.Filter{Name: "x", Kinds: []recipes.Kind{recipes.KindLock}}))
 		require.Equal(f, "second", locks[0].Entries[0].Frozen().Reason)
+	})
+}
+
+func TestFreezeDuringTheGrantOfADetachedWaiter(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(f faultTest) {
+		addWaiterX(f)
+		f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
+			if r == (hookstore.Request{Method: "List", Space: driver.SpaceLock, N: 2}) { // the first is for the renewal
+				return hookstore.Before(func() { noError(f.other.Freeze(f.Context(), "x", nil)) })
+			}
+			return nil
+		})
+		_, err := pollX(f.Context(), f.client, time.Hour)
+		require.ErrorIs(f, err, recipes.ErrFrozen)
 	})
 }

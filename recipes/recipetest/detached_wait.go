@@ -190,6 +190,18 @@ func testDetachedWaiterLapses(t *testing.T, env *testEnv) {
 	unlock(t, next.Granted(t))
 }
 
+// testParkedWaiterLapses leaves the record of a parked waiter behind, which no other waiter would remove.
+func testParkedWaiterLapses(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
+	replica, c := env.client(t, Options{}), env.client(t, Options{})
+	freeze(t, c, "deploy", nil)
+	requireWaiting(t, replica, "left")
+	require.NoError(t, replica.Close())
+	require.Equal(t, []string{"left"}, holdIDs(t, c))
+	eventually(t, "the waiter to lapse", func() bool { return len(holdIDs(t, c)) == 0 })
+	unfreeze(t, c, "deploy")
+}
+
 // testDetachedWaiterTwins races a grant against another one, or against the timeout of another call with the ID.
 func testDetachedWaiterTwins(t *testing.T, env *testEnv) {
 	tier.RealTime(t)

@@ -105,6 +105,7 @@ var sharedTests = []testCase{
 	{"DetachedWaitersAcrossAFreeze", testDetachedWaitersAcrossAFreeze},
 	{"DetachedWaiterLeaves", testDetachedWaiterLeaves},
 	{"DetachedWaiterLapses", testDetachedWaiterLapses},
+	{"ParkedWaiterLapses", testParkedWaiterLapses},
 	{"DetachedWaiterTwins", testDetachedWaiterTwins},
 	{"DetachedWaiterLostReplies", testDetachedWaiterLostReplies},
 	{"Pool", testPool},
