@@ -14,10 +14,10 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// pollX makes one call for the detached waiter "run" of the lock "x", which withdraws it after wait.
-func pollX(ctx context.Context, c *recipes.Client, wait time.Duration) (recipes.DetachedHold, error) {
+// pollX makes one call for the detached waiter "run" of the lock "x".
+func pollX(ctx context.Context, c *recipes.Client) (recipes.DetachedHold, error) {
 	now := time.Now()
-	w := &detach.Wait{Since: now, Until: now.Add(wait), Poll: now.Add(time.Second)}
+	w := &detach.Wait{Since: now, Until: now.Add(time.Hour), Poll: now.Add(time.Second)}
 	return c.AcquireDetached(detach.WithWait(ctx, w), "x", time.Hour, &recipes.DetachedOptions{ID: "run"})
 }
 
@@ -25,7 +25,7 @@ func pollX(ctx context.Context, c *recipes.Client, wait time.Duration) (recipes.
 func addWaiterX(f faultTest) {
 	key := acquireX(f, time.Hour, nil)
 	for _, c := range []*recipes.Client{f.other, f.client} {
-		_, err := pollX(f.Context(), c, time.Hour)
+		_, err := pollX(f.Context(), c)
 		require.ErrorIs(f, err, detach.ErrWaiting)
 	}
 	noError(f.other.ReleaseDetached(f.Context(), key))
@@ -43,12 +43,12 @@ func TestDetachedWaiterSurvivesAnyFault(t *testing.T) {
 			err := detach.ErrWaiting
 			in.during(func() {
 				for ctx := in.within(outageTime / 2); errors.Is(err, detach.ErrWaiting); {
-					hold, err = pollX(ctx, in.client, time.Hour)
+					hold, err = pollX(ctx, in.client)
 				}
 			})
 			for ctx := in.within(time.Minute); err != nil; time.Sleep(time.Second) {
 				require.NoError(in, ctx.Err(), err)
-				hold, err = pollX(ctx, in.other, time.Hour)
+				hold, err = pollX(ctx, in.other)
 			}
 			time.Sleep(time.Minute)
 			require.True(in, noError(in.other.ReleaseDetached(in.Context(), hold.Key)))
@@ -63,7 +63,7 @@ func TestGrantOfADetachedWaiterRacesWithAnother(t *testing.T) {
 	interleave(t, func(f faultTest, race func(action, rival func())) {
 		addWaiterX(f)
 		var first, second recipes.DetachedHold
-		race(func() { first, _ = pollX(f.Context(), f.client, time.Hour) }, func() { second, _ = pollX(f.Context(), f.other, time.Hour) })
+		race(func() { first, _ = pollX(f.Context(), f.client) }, func() { second, _ = pollX(f.Context(), f.other) })
 		if second.Key != (recipes.HoldKey{}) {
 			require.Equal(f, []any{first.Key, !first.Reused}, []any{second.Key, second.Reused})
 		}
@@ -78,7 +78,7 @@ func TestMirrorGrantsNoDetachedWaiter(t *testing.T) {
 		holder := f.list(driver.SpaceLock)[0]
 		f.store.Filter = func(_ string, ev driver.Event) bool { return ev.Entry.ID != holder.ID } // the waiter appears to be first
 		for range 3 {
-			_, err := pollX(f.Context(), f.client, time.Hour)
+			_, err := pollX(f.Context(), f.client)
 			require.ErrorIs(f, err, detach.ErrWaiting)
 		}
 	})
@@ -89,7 +89,7 @@ func TestDetachedWaiterNamesTheCurrentFreeze(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		noError(f.other.Freeze(f.Context(), "x", &recipes.FreezeOptions{Reason: "first", Until: time.Now().Add(10 * time.Second)}))
 		for i := range 20 {
-			if _, err := pollX(f.Context(), f.client, time.Hour); i == 0 {
+			if _, err := pollX(f.Context(), f.client); i == 0 {
 				require.ErrorIs(f, err, recipes.ErrFrozen)
 				noError(f.other.Freeze(f.Context(), "x", &recipes.FreezeOptions{Reason: "second"}))
 			}
@@ -109,7 +109,7 @@ func TestFreezeDuringTheGrantOfADetachedWaiter(t *testing.T) {
 			}
 			return nil
 		})
-		_, err := pollX(f.Context(), f.client, time.Hour)
+		_, err := pollX(f.Context(), f.client)
 		require.ErrorIs(f, err, recipes.ErrFrozen)
 	})
 }

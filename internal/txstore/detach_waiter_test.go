@@ -93,7 +93,7 @@ func TestDetachedWaiterWaitsForAPlainLease(t *testing.T) {
 		c := openWithHook(t, db, passAll)
 		leases, err := recipes.NewLeaseClient(db.Backend().Leaser, nil)
 		require.NoError(t, err)
-		defer leases.Close()
+		t.Cleanup(func() { _ = leases.Close() })
 		m, err := leases.Mutex("x", nil)
 		require.NoError(t, err)
 		first, err := m.Lock(t.Context())
