@@ -14,7 +14,7 @@ import (
 )
 
 func pollPay(id, wait string) string {
-	return fmt.Sprintf(`{"name": "pay", "ttl": "15m", "id": %q, "wait": %q, "poll": "2s"}`, id, wait)
+	return fmt.Sprintf(`{"name": "pay", "ttl": "15m", "id": %q, "wait": %q, "poll": true}`, id, wait)
 }
 
 func TestWaiterResumesOnAnyReplica(t *testing.T) {
@@ -77,6 +77,22 @@ func TestTimeoutReportsTheWholeWait(t *testing.T) {
 		got = r.post("acquire", pollPay("run", "1s"))
 		requireProblem(t, got, 423, "frozen")
 		require.InDelta(t, 3, got.Waited, 0)
+	})
+}
+
+func TestLastPollMayHaveNoTimeLeft(t *testing.T) {
+	simulateReplica(t, nil, func(t *testing.T, r replica) {
+		hold := r.post("acquire", tryPay)
+		for _, id := range []string{"first", "second"} {
+			requireProblem(t, r.post("acquire", pollPay(id, "1h")), 409, "waiting")
+		}
+		requireProblem(t, r.post("acquire", pollPay("second", "0s")), 409, "held")
+		requireProblem(t, r.post("acquire", pollPay("new", "0s")), 409, "held")
+		require.Len(t, r.payEntries(), 2)
+		r.post("release", hold.keyed(""))
+		synctest.Wait()
+		require.Contains(t, must(r.client.Inspect(t.Context(), "pay")).Summary(time.Now()), "about to be acquired by")
+		require.Equal(t, 200, r.post("acquire", pollPay("first", "0s")).Status)
 	})
 }
 

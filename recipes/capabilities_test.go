@@ -28,6 +28,8 @@ type (
 		driver.Detacher
 		detach.Creator
 		detach.Finder
+		detach.Keeper
+		detach.Admitter
 		dispatch.Enqueuer
 		driver.Evicter
 		driver.Expirer

@@ -259,6 +259,9 @@ func (w *detachedWait) arrive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if !time.Now().Before(w.Until) && (f != nil || w.view.front != nil) { // the waiter would be withdrawn at once
+		return errBlocked
+	}
 	if w.view.hasWaiters {
 		f = nil
 	}
@@ -379,7 +382,7 @@ func (w *detachedWait) giveUp(ctx context.Context) bool {
 // heldError names the holder, because the mirror knows it.
 func (w *detachedWait) heldError(cause error) error {
 	var holder *driver.Entry
-	if front := w.mirror.current(w.request.ID).front; front != nil && front.record.HoldID != w.request.ID {
+	if front := w.mirror.current(w.request.ID).front; front != nil && front.record.HoldID != w.request.ID && !front.record.isWaiter() {
 		holder = &front.Entry
 	}
 	err := newHeldError(w.lock.name, holder, cause)

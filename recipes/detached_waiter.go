@@ -37,7 +37,7 @@ func (m entryMeta) isWaiter() bool { return !m.Lapses.IsZero() }
 
 func (m entryMeta) isSettled() bool { return !m.Expires.IsZero() || m.withdrawal() != notWithdrawn }
 
-func isDetachedWaiter(e driver.Entry) bool { return readEntry(e).deployment().waiter }
+func isDetachedWaiter(e driver.Entry) bool { return readEntry(e).IsDetachedWaiter() }
 
 // hasNoSession reports whether e is a detached hold or waiter, whose session no process has open.
 func hasNoSession(e driver.Entry) bool { return readEntry(e).IsDetached() || isDetachedWaiter(e) }

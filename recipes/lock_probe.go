@@ -17,13 +17,14 @@ import (
 // recovers. A holder sees the probe through [Hold.Probed].
 //
 // Probe waits for ClientOptions.BreakGrace, or 5 s longer on PostgreSQL and MySQL, and costs two commits. It
-// returns [errors.ErrUnsupported] for an entry that cannot respond; see [Entry.IsLegacy] and [Entry.IsDetached].
+// returns [errors.ErrUnsupported] for an entry that cannot respond; see [Entry.IsLegacy], [Entry.IsDetached] and
+// [Entry.IsDetachedWaiter].
 // Other errors are [ErrInvalid], [ErrUnavailable], [ErrLost], [ErrDenied], [ErrClosed] and the context's error.
 func (c *Client) Probe(ctx context.Context, name string, entry Entry) (responded bool, err error) {
 	if err := validateName(name); err != nil {
 		return false, err
 	}
-	if entry.IsLegacy() || entry.IsDetached() || entry.deployment().waiter || entry.Session == "" {
+	if entry.IsLegacy() || entry.IsDetached() || entry.IsDetachedWaiter() || entry.Session == "" {
 		return false, fmt.Errorf("probe %s: %w", entry.who(), errors.ErrUnsupported)
 	}
 	probe, err := c.enterInbox(ctx, entry.Session, c.newNotice(noticeProbe, name, "", ""))

@@ -47,6 +47,10 @@ func (e Entry) Expires() time.Time {
 // requests nor probes.
 func (e Entry) IsDetached() bool { return e.deployment().expires != 0 }
 
+// IsDetachedWaiter reports whether the entry waits through the lock API. If it is first, it counts as the holder, but its caller
+// gets the lock only with its next request. It receives neither release requests nor probes.
+func (e Entry) IsDetachedWaiter() bool { return e.deployment().waiter }
+
 // IsEnding reports whether a release or a break of a detached hold has begun. It may be waiting for attached work, or may have
 // been interrupted. The hold can no longer be renewed.
 func (e Entry) IsEnding() bool { return e.deployment().sealed }

@@ -227,7 +227,7 @@ func (o Object) lockSummary() string {
 	if f := o.Entries[0].frozen; f != nil {
 		return f.String()
 	}
-	if o.Entries[0].pending && o.Holding == 0 {
+	if o.Entries[0].pending && o.Holding == 0 || o.Entries[0].IsDetachedWaiter() {
 		return "about to be acquired by " + o.Entries[0].who()
 	}
 	if e := o.Entries[0]; e.IsDetached() {

@@ -9,8 +9,7 @@ import { text } from "node:stream/consumers";
 import { setTimeout } from "node:timers/promises";
 
 const RETRY_FOR = 15; // how long acquire and release retry through an outage, in addition to any wait
-const [MIN_WAIT, MAX_WAIT] = [0.1, 3600]; // of one request; with 0, the server would not resume the wait
-const POLL = 2; // how long the server may keep a waiting request, which is less than any proxy's timeout
+const [MIN_WAIT, MAX_WAIT] = [0.1, 3600]; // of one request; with 0, an older server would not wait
 const TIMEOUT = 4; // when a silent request is retried, so that a queue entry survives two of them
 const LAPSE = 12; // how long the server keeps a queue entry, at most, between requests
 
@@ -210,7 +209,7 @@ export class Client {
     for (let waited = stopwatch(), lapses = LAPSE, queued = false, oldServer = false; ; ) {
       const [sinceSent, left] = [stopwatch(), wait - waited()];
       const part = wait && Math.min(Math.max(left, MIN_WAIT), MAX_WAIT);
-      const poll = wait && !oldServer ? `${POLL}s` : undefined;
+      const poll = wait && !oldServer ? true : undefined;
       const timeout = oldServer ? part + RETRY_FOR : waited() < lapses ? TIMEOUT : RETRY_FOR;
       oldServer = false; // the next request may reach a newer replica
       try {

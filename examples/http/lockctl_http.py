@@ -16,8 +16,7 @@ import uuid
 from typing import Any, ContextManager, Iterator
 
 _RETRY_FOR = 15.0  # seconds for which acquire and release retry through an outage, in addition to any wait
-_MIN_WAIT, _MAX_WAIT = 0.1, 3600.0  # of one request; with 0, the server would not resume the wait
-_POLL = 2  # seconds for which the server may keep a waiting request, which is less than any proxy's timeout
+_MIN_WAIT, _MAX_WAIT = 0.1, 3600.0  # of one request; with 0, an older server would not wait
 _TIMEOUT = 4  # seconds until a silent request is retried, so that a queue entry survives two of them
 _LAPSE = 12  # seconds for which the server keeps a queue entry, at most, between requests
 
@@ -181,7 +180,7 @@ class Client:
             if old_server:  # it has no polls; the next request may reach a newer replica
                 timeout, old_server = part + _RETRY_FOR, False
             elif wait:
-                fields["poll"] = f"{_POLL}s"
+                fields["poll"] = True
             try:
                 hold = Hold(self._post("acquire", fields, timeout), sent, ttl)
                 if hold._deadline.left() > ttl / 2:

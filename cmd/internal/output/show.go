@@ -117,6 +117,8 @@ func lockTitle(b backend.Backend, name string, o recipes.Object, now time.Time) 
 		return electionTitle(b, name, o)
 	case o.Holding == 0: // a handoff from a lease client, or a transaction that still guards the lock
 		text += ", " + human.Count(len(o.Waiters()), "waiter")
+	case o.Entries[0].IsDetachedWaiter():
+		text = fmt.Sprintf("%s is about to be acquired, %s", name, human.Count(len(o.Waiters()), "other waiter"))
 	case !b.Supports(backend.WaitQueue):
 		text = name + " is held, waiters unknown (this backend has no wait queue)"
 	default:

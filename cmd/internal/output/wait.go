@@ -34,6 +34,8 @@ func WaitReport(w recipes.WaitInfo, age time.Duration, now time.Time) string {
 func heldText(lock recipes.Object, now time.Time) string {
 	verb := "held by "
 	switch {
+	case lock.Entries[0].IsDetachedWaiter():
+		return "about to be acquired by " + Owners(lock.Entries[:1]) + ", whose turn lapses within seconds unless it polls again"
 	case lock.Kind == recipes.KindElection:
 		verb = "led by "
 	case lock.Kind == recipes.KindJob:

@@ -85,14 +85,17 @@ func startScriptedAPI(t *testing.T, s script) *scriptedAPI {
 }
 
 func (a *scriptedAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var body struct{ ID, Wait, Poll string }
+	var body struct {
+		ID, Wait string
+		Poll     bool
+	}
 	assert.NoError(a.t, json.NewDecoder(r.Body).Decode(&body))
 	operation := path.Base(r.URL.Path)
 	kind := operation
 	switch {
 	case body.Wait == "0.00s":
-		kind = "try" + body.Poll
-	case body.Poll == "2s":
+		kind = "try" + map[bool]string{true: " with poll"}[body.Poll]
+	case body.Poll:
 		kind = "poll"
 	case body.Wait != "":
 		kind = "wait"

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/detach"
@@ -17,8 +18,6 @@ import (
 // The limits of acquire.
 const (
 	maxWait    = time.Hour
-	minPoll    = time.Second
-	maxPoll    = time.Minute
 	maxWaiters = 2000 // for each API token
 	maxID      = 128  // in bytes, which leaves room for the token's name
 	maxText    = 256  // of an owner's label and host, in bytes
@@ -32,6 +31,10 @@ const (
 	driftDivisor = 1000
 )
 
+// pollTime is how long a request with "poll" blocks. It is below any proxy's timeout, and ends before the waiter's next renewal is
+// due, so a caller that has left is never renewed.
+const pollTime = 2 * time.Second
+
 // anonymous is the program of a caller without an API token.
 const anonymous = "http"
 
@@ -40,7 +43,7 @@ type acquireRequest struct {
 	name      string
 	ttl, wait time.Duration
 	options   recipes.DetachedOptions
-	resumable *detach.Wait // nil unless the request has an ID and waits
+	resumable *detach.Wait // nil unless the request has an ID, and waits or polls
 }
 
 func (h *Handler) parseAcquire(c *call) (r acquireRequest, err error) {
@@ -55,25 +58,28 @@ func (h *Handler) parseAcquire(c *call) (r acquireRequest, err error) {
 		return r, err
 	}
 	poll, err := r.parsePoll(c.body)
-	if r.options.ID != "" && r.wait > 0 {
-		if r.resumable = (&detach.Wait{Until: c.received.Add(r.wait), Since: c.received}); poll > 0 {
-			r.resumable.Poll = c.received.Add(poll)
-		}
+	if poll || r.options.ID != "" && r.wait > 0 {
+		r.resumable = &detach.Wait{Until: c.received.Add(r.wait), Since: c.received}
+	}
+	if poll {
+		r.resumable.Poll = c.received.Add(pollTime)
 	}
 	return r, err
 }
 
-// parsePoll returns the field "poll", or 0 if it is absent.
-func (r acquireRequest) parsePoll(body body) (time.Duration, error) {
-	switch {
-	case body["poll"] == nil:
-		return 0, nil
+// parsePoll returns the field "poll", which defaults to false.
+func (r acquireRequest) parsePoll(body body) (bool, error) {
+	switch poll, ok := body["poll"].(bool); {
+	case !ok && body["poll"] != nil:
+		return false, invalidField("poll", "must be true or false")
+	case !poll:
+		return false, nil
 	case r.options.ID == "":
-		return 0, invalidField("poll", `requires an "id", with which the next request resumes the wait`)
+		return false, invalidField("poll", `requires an "id", with which the next request resumes the wait`)
 	case body["wait"] == nil:
-		return 0, invalidField("poll", `requires a "wait", which is the time that is left to wait across all requests`)
+		return false, invalidField("poll", `requires a "wait", which is the time that is left to wait across all requests`)
 	}
-	return body.duration("poll", minPoll, maxPoll, "from 1 second to 1 minute")
+	return true, nil
 }
 
 // holdID returns the idempotency ID to store, or "". It starts with the token's name, so that programs which happen to choose
@@ -85,6 +91,8 @@ func holdID(c *call) (string, error) {
 		return "", err
 	case len(id) > maxID:
 		return "", invalidField("id", "is %d bytes long; the maximum is %d", len(id), maxID)
+	case strings.ContainsFunc(id, unicode.IsControl): // package recipes would count the token's name in the position
+		return "", invalidField("id", "contains a control character")
 	case c.caller.Name == "":
 		return id, nil
 	}
@@ -122,7 +130,7 @@ func (h *Handler) acquire(c *call) (any, error) {
 	}
 	var hold recipes.DetachedHold
 	var sent time.Time
-	if ctx := detach.WithSent(c.r.Context(), &sent); r.wait == 0 {
+	if ctx := detach.WithSent(c.r.Context(), &sent); r.wait == 0 && r.resumable == nil {
 		hold, err = r.try(ctx, client)
 	} else {
 		hold, err = h.await(ctx, c, client, r)

@@ -194,6 +194,8 @@ func (m detailModel) describeLock() sentence {
 		return m.describeWaiters(s.text("The lock is ").suspension("frozen", f.By, f.Until, f.Reason).text("."))
 	case m.Kind == recipes.KindElection && !m.hasLeader:
 		return m.describeWaiters(s.text("No leader yet. The first candidate is ").owner(first).text("."))
+	case first.IsDetachedWaiter():
+		return m.describeWaiters(s.text("About to be acquired by ").owner(first).text("."))
 	case m.Holding == 0: // on a database, the first waiter has not joined the lock's lease yet
 		return m.describeWaiters(s.text("The lock has no holder at the moment."))
 	case m.hasLeader:

@@ -84,7 +84,7 @@ func probeHolders(ctx context.Context, client *recipes.Client, lock recipes.Obje
 	wg.Wait()
 	for i, e := range holders {
 		switch {
-		case e.IsDetached(): // it is not meant to renew
+		case e.IsDetached(), e.IsDetachedWaiter(): // it is not meant to renew
 		case errs[i] != nil:
 			unknown = append(unknown, e)
 		case !responded[i]:
