@@ -18,6 +18,8 @@ import (
 
 const (
 	keepInterval = detach.WaiterTTL / 4
+	// stepTimeout replaces ConnectTimeout, which can exceed the waiter's TTL.
+	stepTimeout = 5 * time.Second
 	// recheckInterval is how often a waiter checks a condition that the mirror does not report, such as the end of a freeze.
 	recheckInterval = 250 * time.Millisecond
 )
@@ -113,7 +115,7 @@ func (w *detachedWait) step(ctx context.Context) (DetachedHold, error) {
 	c := w.holds.client
 	if w.mirror == nil {
 		if !c.waitMirrors.knows(w.lock.name, w.request.ID) {
-			limited, cancel := context.WithTimeout(ctx, 2*c.opts.ConnectTimeout) // it may have to open a session first
+			limited, cancel := context.WithTimeout(ctx, 2*stepTimeout) // it may have to open a session first
 			defer cancel()
 			if hold, err := w.holds.acquireQueued(limited, new(*w.request)); !errors.Is(err, ErrHeld) {
 				return hold, err
@@ -124,7 +126,7 @@ func (w *detachedWait) step(ctx context.Context) (DetachedHold, error) {
 		w.changed, unsubscribe = w.mirror.subscribe(w.request.ID)
 		w.cleanup = append(w.cleanup, unsubscribe, release)
 	}
-	limited, cancel := context.WithTimeout(ctx, c.opts.ConnectTimeout)
+	limited, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	hold, err := w.advance(limited)
 	switch _, lost := errors.AsType[*LostError](err); {
@@ -369,7 +371,7 @@ func (w *detachedWait) giveUp(ctx context.Context) bool {
 		return true
 	}
 	c := w.holds.client
-	limited, cancel := context.WithTimeout(ctx, c.opts.ConnectTimeout)
+	limited, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	granted, err := w.holds.withdrawWithRetries(limited, w.entry.Entry)
 	if err != nil && ctx.Err() == nil {

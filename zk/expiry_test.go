@@ -10,6 +10,7 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/drivertest"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
@@ -25,6 +26,7 @@ func TestExpiry(t *testing.T) {
 		"ShorterRenewal":    testShorterRenewalKeepsLongest,
 		"ValidHoldIsFree":   testValidHoldNeedsNoRequest,
 		"ReadOnlyReaper":    testReadOnlyReaper,
+		"WaiterAfterOutage": testWaiterIsSparedAfterAReconnect,
 		"ExceededQuota":     testRenewalUnderExceededQuota,
 		"PresenceIsRenewed": testDeletedPresenceIsCreatedAgain,
 	})
@@ -70,6 +72,28 @@ func (f *detachFixture) requireReaped(e driver.Entry) {
 	_, err := f.subject.Reap(f.ctx, e)
 	require.ErrorIs(f.t, err, driver.ErrGone)
 	f.requireExists(e, false)
+}
+
+func testWaiterIsSparedAfterAReconnect(f *detachFixture) {
+	if f.subject.userConn != nil {
+		f.t.Skip("the driver cannot count the dials of an application's connection")
+	}
+	write := func(left time.Duration) driver.Entry {
+		value := fmt.Appendf(nil, `{"zk_ttl":1,"zk_longest":%d,"kind":"mutex","lapses":%q}`, hourMillis, time.Now().Add(left).Format(time.RFC3339Nano))
+		stat, err := f.admin.Set(f.node(f.enter()), value, anyVersion)
+		require.NoError(f.t, err)
+		eventually(f.t, "the waiter's expiry", func() bool { return time.Now().UnixMilli() > stat.Mtime+1 })
+		return f.listed()
+	}
+	valid := write(time.Hour)
+	f.requireTrace("", func() { _, _ = f.subject.Reap(f.ctx, valid) })
+	require.NoError(f.t, f.subject.Remove(f.ctx, valid))
+	f.requireReaped(write(-time.Second))
+
+	lapsed := write(-time.Second)
+	f.atRequest(1, func() drivertest.Fault { return drivertest.LoseReply }, func() { _, _ = f.subject.FindEntry(f.ctx, lapsed.Queue, lapsed.ID, 0) })
+	eventually(f.t, "the reconnect", func() bool { return f.subject.probe(f.ctx) == nil })
+	f.requireKept(lapsed, reconnectGrace)
 }
 
 // testExpiryWitnesses stores what each wrong clock would leave in a node. A server whose clock has jumped ahead sees a hold whose

@@ -39,6 +39,9 @@ func (s *store) Reap(ctx context.Context, e driver.Entry) (next time.Duration, e
 		if x.extended() {
 			next, byWatching = s.timeLeft(entryOf(e.Queue, e.ID, n), x, n.Stat.Mtime)
 			next, askServer = min(next, byWatching), byWatching > 0
+			if !x.Lapses.IsZero() {
+				next = max(next, reconnectGrace-z.redials.age(z.dials()))
+			}
 		} else {
 			next, err = s.checkPresence(ctx, z, e)
 		}
@@ -57,6 +60,27 @@ func (s *store) Reap(ctx context.Context, e driver.Entry) (next time.Duration, e
 		return deniedRetryInterval, nil
 	}
 	return next, err
+}
+
+// reconnectGrace is how long a client spares detached waiters after it has reconnected. They could not be renewed during an outage,
+// whereas ZooKeeper restarts the timeouts of the other waiters' sessions.
+const reconnectGrace = 8 * time.Second
+
+// A redialLog remembers when a session last reconnected. It is safe for concurrent use.
+type redialLog struct {
+	mu    sync.Mutex
+	dials int
+	at    time.Time // zero until the first reconnect
+}
+
+// age returns the time since the connection's count of dials was first seen to have the given value.
+func (l *redialLog) age(dials int) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if dials > l.dials {
+		l.dials, l.at = dials, time.Now()
+	}
+	return min(time.Since(l.at), time.Hour)
 }
 
 // presenceInterval is how often a client checks that the owner of a waiting entry is still alive.

@@ -30,6 +30,7 @@ type zkSession struct {
 	handoffs handoffCache
 	windows  readWindows
 	activity activityLog
+	redials  redialLog
 	claimed  bool // a driver.Session uses this session; guarded by store.openSem
 
 	// present means that the session's presence node exists. The loss of an entry clears it, because another client may have
@@ -86,6 +87,7 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 	}
 	z.windows = newReadWindows(z.ttl)
 	dials := z.dials() // must be read before callers can set watches
+	z.redials.dials = dials
 	if !z.conn.calls.Go(func() { z.monitor(fired, loss, dials, o.Warn) }) {
 		return driver.ErrClosed
 	}
@@ -141,6 +143,7 @@ func (z *zkSession) monitor(fired <-chan gozk.Event, loss <-chan struct{}, dials
 				disconnected = true
 			} else if disconnected || current != dials {
 				disconnected, dials = false, current
+				z.redials.age(dials)
 				z.watches.fireAll()
 			}
 			continue
