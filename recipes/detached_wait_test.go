@@ -1,9 +1,11 @@
 package recipes_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/hookstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
 // pollX makes one call for the detached waiter "run" of the lock "x".
@@ -111,5 +114,30 @@ func TestFreezeDuringTheGrantOfADetachedWaiter(t *testing.T) {
 		})
 		_, err := pollX(f.Context(), f.client)
 		require.ErrorIs(f, err, recipes.ErrFrozen)
+	})
+}
+
+// A skippingStore has watches that skip the grant of a detached hold, and recognize releases, as ZooKeeper's can.
+type skippingStore struct{ driver.Store }
+
+func (s skippingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
+	return s.Store.Watch(ctx, scope, func(ev driver.Event) {
+		if ev.Released = ev.Type == driver.Delete; !bytes.Contains(ev.Entry.Value, []byte(`"expires"`)) {
+			sink(ev)
+		}
+	})
+}
+
+func TestHistoryHasTheBriefHoldOfADetachedWaiter(t *testing.T) {
+	t.Parallel()
+	simulate(t, func(f faultTest) {
+		addWaiterX(f)
+		observer := noError(recipes.NewClient(skippingStore{hookstore.New(f, f.server, nil)}, nil))
+		f.Cleanup(func() { _ = observer.Close() })
+		history, _ := recipetest.Follow(f, observer, recipes.Position{})
+		require.Zero(f, history.Holds("x")[0].Granted)
+		noError(f.other.ReleaseDetached(f.Context(), noError(pollX(f.Context(), f.client)).Key))
+		synctest.Wait()
+		require.NotZero(f, history.Holds("x")[0].Granted)
 	})
 }

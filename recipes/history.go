@@ -87,7 +87,6 @@ const ReasonFrozen = "gave way to a freeze"
 const (
 	ReasonSuperseded  = "superseded by a newer build"
 	ReasonOtherMember = "acquired another member of its pool"
-	ReasonWithdrawn   = "withdrew from the wait queue" // a caller of the lock API has timed out or released its ID
 )
 
 // ReasonUnconfirmed is the HoldRecord.Reason of a waiter whose session ended at the front of the wait queue, before it

@@ -342,6 +342,10 @@ func (h *historyBuilder) remove(ev driver.Event) {
 		return
 	}
 	hold := *known // copy it, because q.Remove shifts the entries
+	// A detached waiter marks its entry before it withdraws, so a watch that sees it released has skipped its grant.
+	if attrs := hold.attrs.Value(); attrs.waiter && attrs.withdrawn == notWithdrawn && ev.Released && hold.outcome == nil && q.Entries()[0].id == hold.id {
+		hold.granted = h.moment(hold.since)
+	}
 	q.Remove(hold.id)
 	record := hold.record(key)
 	record.Ended = h.moment(laterOf(hold.earliestGrant(), hold.since))

@@ -45,6 +45,7 @@ type holdAttrs struct {
 	shared  bool
 
 	plain, pending bool // see driver.Entry
+	waiter         bool // a detached waiter, which has no hold even if it is first
 	unconfirmed    bool // the owner records its acquisition after a wait, and has not done so
 	withdrawn      withdrawal
 	expires        int64 // see Entry
@@ -64,7 +65,7 @@ func newTrackedHold(e driver.Entry) trackedHold {
 	return trackedHold{
 		id: strings.Clone(e.ID), token: entry.Token, since: entry.Since,
 		attrs: unique.Make(holdAttrs{
-			identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared, e.Plain, e.Pending,
+			identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared, e.Plain, e.Pending, entry.IsDetachedWaiter(),
 			entry.current && !e.Plain && entry.acquired.Equal(entry.Since), entry.withdrawn, entry.deployment().expires,
 		}),
 	}
@@ -77,7 +78,7 @@ func (holdKeyer) Key(p trackedHold) (id string, order uint64) {
 }
 
 func (p trackedHold) isShared() bool  { return p.attrs.Value().shared }
-func (p trackedHold) isPending() bool { return p.attrs.Value().pending }
+func (p trackedHold) isPending() bool { return p.attrs.Value().pending || p.attrs.Value().waiter }
 
 // isUnconfirmed reports whether the entry reached the front after a wait that its owner would have recorded, but did not.
 func (p trackedHold) isUnconfirmed() bool {

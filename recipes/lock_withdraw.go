@@ -1,9 +1,6 @@
 package recipes
 
-import (
-	"context"
-	"slices"
-)
+import "context"
 
 // A withdrawal is the reason that an entry reached the front of its queue, but was not granted. To an observer, such an entry
 // would look like a short hold.
@@ -27,8 +24,6 @@ func (w withdrawal) reason() string {
 		return ReasonSuperseded
 	case withdrawnForMember:
 		return ReasonOtherMember
-	case withdrawnByCaller:
-		return ReasonWithdrawn
 	default:
 		return ""
 	}
@@ -37,7 +32,7 @@ func (w withdrawal) reason() string {
 // Withdrew reports whether the record is that of a waiter that reached the front of the wait queue, but never got
 // the lock. Reason then specifies why.
 func (r HoldRecord) Withdrew() bool {
-	return r.End != EndBroken && slices.Contains([]string{ReasonFrozen, ReasonSuperseded, ReasonOtherMember, ReasonWithdrawn}, r.Reason)
+	return r.End != EndBroken && (r.Reason == ReasonFrozen || r.Reason == ReasonSuperseded || r.Reason == ReasonOtherMember)
 }
 
 func (m entryMeta) withdrawal() withdrawal {

@@ -68,6 +68,15 @@ func holdIDs(t *testing.T, c *recipes.Client) (ids []string) {
 	return ids
 }
 
+// waitForDetachedWaiter waits until the entry at index i can be resumed.
+func waitForDetachedWaiter(t *testing.T, c *recipes.Client, i int) {
+	t.Helper()
+	eventually(t, "a detached waiter", func() bool {
+		entries := inspect(t, c, "deploy").Entries
+		return len(entries) > i && entries[i].IsDetachedWaiter()
+	})
+}
+
 func testDetachedWaitersKeepTheirOrder(t *testing.T, env *testEnv) {
 	tier.RealTime(t)
 	ctx := testContext(t)
@@ -81,7 +90,7 @@ func testDetachedWaitersKeepTheirOrder(t *testing.T, env *testEnv) {
 	interrupted := locktest.Async(disconnected, func(ctx context.Context) (recipes.DetachedHold, error) {
 		return resumeWait(ctx, a, "last", time.Hour, 0)
 	})
-	env.waitForEntries(t, a, "deploy", 4)
+	waitForDetachedWaiter(t, a, 3)
 	disconnect()
 	require.ErrorIs(t, interrupted.Wait(t).Err, context.Canceled)
 	before := env.entries(t, a, "deploy")
@@ -173,12 +182,13 @@ func testDetachedWaiterLapses(t *testing.T, env *testEnv) {
 	ctx := testContext(t)
 	replica, c := env.client(t, Options{}), env.client(t, Options{})
 	holder := lock(t, mutex(t, c, "deploy"))
+	history, _ := Follow(t, c, recipes.Position{})
 	left := locktest.Async(ctx, func(ctx context.Context) (recipes.DetachedHold, error) {
 		return resumeWait(ctx, replica, "left", time.Hour, time.Hour)
 	})
-	env.waitForEntries(t, c, "deploy", 2)
+	waitForDetachedWaiter(t, c, 1)
 	stayed := awaitAsync(t, env.client(t, Options{}), "stayed")
-	env.waitForEntries(t, c, "deploy", 3)
+	waitForDetachedWaiter(t, c, 2)
 	next := lockAsync(ctx, mutex(t, c, "deploy"))
 	env.waitForEntries(t, c, "deploy", 4)
 	requireWaiting(t, replica, "left") // a later renewal than the first one of "stayed"
@@ -188,6 +198,9 @@ func testDetachedWaiterLapses(t *testing.T, env *testEnv) {
 
 	releaseDetached(t, c, stayed.Granted(t))
 	unlock(t, next.Granted(t))
+	eventually(t, "the history to catch up", func() bool { return len(history.Holds("deploy")) > 3 && history.Holds("deploy")[2].End != "" })
+	holds := history.Holds("deploy")
+	require.Equal(t, []bool{true, false}, []bool{holds[1].Granted.IsZero(), holds[2].Granted.IsZero()}, "a lapse is no lost lock")
 }
 
 // testParkedWaiterLapses leaves the record of a parked waiter behind, which no other waiter would remove.
