@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -122,7 +121,7 @@ type skippingStore struct{ driver.Store }
 
 func (s skippingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
 	return s.Store.Watch(ctx, scope, func(ev driver.Event) {
-		if ev.Released = ev.Type == driver.Delete; !bytes.Contains(ev.Entry.Value, []byte(`"expires"`)) {
+		if ev.Released = ev.Type == driver.Delete; ev.Released || !bytes.Contains(ev.Entry.Value, []byte(`"expires"`)) {
 			sink(ev)
 		}
 	})
@@ -137,7 +136,7 @@ func TestHistoryHasTheBriefHoldOfADetachedWaiter(t *testing.T) {
 		history, _ := recipetest.Follow(f, observer, recipes.Position{})
 		require.Zero(f, history.Holds("x")[0].Granted)
 		noError(f.other.ReleaseDetached(f.Context(), noError(pollX(f.Context(), f.client)).Key))
-		synctest.Wait()
+		time.Sleep(time.Minute)
 		require.NotZero(f, history.Holds("x")[0].Granted)
 	})
 }
