@@ -175,7 +175,7 @@ class Client:
         while True:
             sent, left = _Deadline(), end - time.monotonic()
             part = min(max(left, _MIN_WAIT), _MAX_WAIT) if wait else 0
-            fields = {**request, "wait": f"{part:.2f}s"}
+            fields: dict[str, Any] = {**request, "wait": f"{part:.2f}s"}
             timeout = _TIMEOUT if time.monotonic() < lapses else _RETRY_FOR
             if old_server:  # it has no polls; the next request may reach a newer replica
                 timeout, old_server = part + _RETRY_FOR, False
