@@ -20,7 +20,7 @@ var scenarios = []scenario{
 	{match: "lockctl queue take emails --follow -- ./send.sh", want: `\./send\.sh runs`},
 
 	// docs/guides
-	{match: "--fail-with-body $api/", skip: true}, // cmd/internal/proxytest, with the real curl
+	{match: " $api/", skip: true}, // cmd/internal/proxytest, with the real curl
 	{match: "lockctl job reports/nightly --cron", poll: "lockctl ls", want: `reports/nightly +job .* next `},
 	{match: "lockctl job reports/nightly --state", want: `0 3 \* \* \*`},
 	{match: "lockctl elect scheduler --value", want: `\./serve runs`},
