@@ -106,7 +106,7 @@ var errTwin = errors.New("another call with the same ID has acquired the lock")
 
 // acquireOnce acquires a lock unless a twin does. It calls beforeWait before each attempt that is likely to wait.
 func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock Locker[*Hold], beforeWait func()) (DetachedHold, error) {
-	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
+	for backoff, evictions := (retry.Backoff{}), 0; ; backoff.Wait(ctx) {
 		if hold, err := s.reuse(ctx, r); !errors.Is(err, ErrLost) {
 			return hold, err
 		}
@@ -117,7 +117,11 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock
 		h, err := r.lock(waitCtx, lock)
 		if stop(); err == nil {
 			if err = s.checkTwins(ctx, r, h); err == nil {
-				return s.detachOrRelease(ctx, h, r.duration)
+				hold, err := s.detachOrRelease(ctx, h, r.duration)
+				if evictions++; !mayBeEviction(err) || evictions == enterAttempts || ctx.Err() != nil {
+					return hold, err
+				}
+				continue
 			}
 			discard(h)
 		} else if r.Try && errors.Is(err, ErrHeld) && s.awaitTwin(ctx, r) {
@@ -177,6 +181,13 @@ func (seen stalledTwins) evict(ctx context.Context, c *Client, r *detachedReques
 	if time.Since(seen[front.ID]) >= c.opts.BreakGrace {
 		_ = c.store.finder.RemoveIdle(ctx, front) // otherwise, the entry ends with its session
 	}
+}
+
+// mayBeEviction reports whether a granted entry may have been lost because a twin took its process for dead. The caller then
+// tries again, and normally reuses the twin's hold. A break names its operator, and is final.
+func mayBeEviction(err error) bool {
+	lost, ok := errors.AsType[*LostError](err)
+	return ok && (lost.Reason == LostSession || lost.Reason == LostUnknown || lost.Reason == LostBroken && lost.By == Owner{})
 }
 
 // awaitTwin reports whether a twin has detached a hold or given up a lock. It waits briefly for one that is about to.

@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -83,6 +84,31 @@ func TestFailedAttemptExpiresIfItWasNeverExtended(t *testing.T) {
 			locktest.Unlock(t, locktest.Lock(t, newMutex(t, openMemory(t, server), "a", nil).TryLock))
 		})
 	}
+}
+
+// A call can take a slow twin for dead, and remove its entry just before that detaches the hold.
+func TestEvictedTwinReusesTheHoldOfItsEvictor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, resume := memory.NewServer(), make(chan struct{})
+		attempt := startAttempt(t, server, extendHookStore{hook: func(extend func() error) error {
+			<-resume
+			return extend()
+		}})
+		store, err := memory.NewStore(server, nil)
+		require.NoError(t, err)
+		session, err := store.Connect(t.Context())
+		require.NoError(t, err)
+		defer func() { require.NoError(t, errors.Join(session.Close(t.Context()), store.Close())) }()
+		entries, err := store.List(t.Context(), driver.Scope{Space: driver.SpaceLock, Name: "a"})
+		require.NoError(t, err)
+		require.NoError(t, session.Leave(t.Context(), entries[0]))
+		hold, err := openMemory(t, server).AcquireDetached(t.Context(), "a", time.Hour, &recipes.DetachedOptions{ID: "run"})
+		require.NoError(t, err)
+
+		close(resume)
+		require.Equal(t, hold.Key, attempt.Granted(t).Key)
+		require.True(t, attempt.Hold.Reused)
+	})
 }
 
 func TestTryGetsTheHoldOfAConcurrentCallWithItsID(t *testing.T) {

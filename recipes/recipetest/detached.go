@@ -222,7 +222,7 @@ func testDetachedStalledTwin(t *testing.T, env *testEnv) {
 		hold, err := a.AcquireDetached(testContext(t), "deploy", time.Hour, &recipes.DetachedOptions{ID: "run-1", Try: try})
 		require.NoError(t, err)
 		close(resume)
-		require.ErrorIs(t, first.Wait(t).Err, recipes.ErrLost)
+		require.Equal(t, hold.Key, first.Granted(t).Key, "the evicted call must reuse the hold of its twin")
 		released, err := a.ReleaseDetached(testContext(t), hold.Key)
 		require.NoError(t, err)
 		require.True(t, released)
