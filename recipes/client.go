@@ -169,6 +169,7 @@ func NewClient(store driver.Store, opts *ClientOptions) (*Client, error) {
 		return nil, err
 	}
 	c.store, c.journal = drv, drv.journal
+	c.entering.Releases = &drv.lanes[laneUpkeep]
 	if drv.reaper != nil {
 		c.reader = reapingStore{storeDriver: drv}
 	}

@@ -10,15 +10,30 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// An interceptor runs around each request to a driver. It holds the request back while the gate is closed, and reports it
-// to a Trace. A capability's request has the name of the plain request that it resembles.
+// An interceptor runs around each request to a driver. It holds the request back while the gate is closed or too many others
+// are in flight, and reports it to a Trace. A capability's request has the name of the plain request that it resembles.
 type interceptor struct {
 	gate      *setupGate                         // may be nil
+	lanes     *lanes                             // may be nil
+	lane      lane                               // see in
 	requested func(context.Context, RequestInfo) // may be nil
 	engine    string
 }
 
-func (t *Trace) tracesRequests() bool { return t != nil && t.Requested != nil }
+// in returns an interceptor for the requests of another lane than laneGeneral.
+func (i *interceptor) in(l lane) *interceptor {
+	other := *i
+	other.lane = l
+	return &other
+}
+
+// onRequest returns the Requested hook of t, which may be nil.
+func (t *Trace) onRequest() func(context.Context, RequestInfo) {
+	if t == nil {
+		return nil
+	}
+	return t.Requested
+}
 
 // do sends a request.
 func (i *interceptor) do(ctx context.Context, op, name string, request func() error) (err error) {
@@ -26,6 +41,13 @@ func (i *interceptor) do(ctx context.Context, op, name string, request func() er
 		if err := i.gate.check(); err != nil {
 			return err
 		}
+	}
+	if i.lanes != nil && i.lane != laneDirect {
+		slot, unsent := i.lanes[i.lane].Acquire(ctx, nil)
+		if unsent != nil {
+			return unsent
+		}
+		defer func() { slot.Release(unanswered(err)) }()
 	}
 	if i.requested != nil {
 		defer i.report(ctx, time.Now(), op, name, &err)
@@ -58,11 +80,16 @@ func (i *interceptor) watch(ctx context.Context, sink func(driver.Event), watch 
 // report reports a request that was sent at start. It takes a pointer to the result, so that it can be deferred.
 func (i *interceptor) report(ctx context.Context, start time.Time, op, name string, result *error) {
 	info, err := RequestInfo{Engine: i.engine, Op: op, Name: name, Took: time.Since(start)}, *result
-	if !errors.Is(err, driver.ErrGone) && !errors.Is(err, driver.ErrConflict) && !errors.Is(err, driver.ErrTaken) &&
-		!errors.Is(err, driver.ErrOccupied) && !errors.Is(err, dispatch.ErrUnsupported) {
+	if !isOutcome(err) {
 		info.Err = mapError(err)
 	}
 	i.requested(ctx, info)
+}
+
+// isOutcome reports whether err is a normal result of a request, and not a failure.
+func isOutcome(err error) bool {
+	return errors.Is(err, driver.ErrGone) || errors.Is(err, driver.ErrConflict) || errors.Is(err, driver.ErrTaken) ||
+		errors.Is(err, driver.ErrOccupied) || errors.Is(err, dispatch.ErrUnsupported)
 }
 
 // replace replaces a capability with its wrapper, unless the driver lacks it.

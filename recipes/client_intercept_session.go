@@ -38,11 +38,11 @@ func (w *interceptedSession) WatchItems(queue string, interrupt <-chan struct{})
 }
 
 func (w *interceptedSession) Renew(ctx context.Context) error {
-	return w.i.do(ctx, "renew", "", func() error { return w.Session.Renew(ctx) })
+	return w.i.in(laneDirect).do(ctx, "renew", "", func() error { return w.Session.Renew(ctx) })
 }
 
 func (w *interceptedSession) Enter(ctx context.Context, q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {
-	return send2(ctx, w.i, "enter", displayName(q), func() (driver.Entry, *driver.Entry, error) { return w.Session.Enter(ctx, q, value) })
+	return send2(ctx, w.i.in(laneDirect), "enter", displayName(q), func() (driver.Entry, *driver.Entry, error) { return w.Session.Enter(ctx, q, value) })
 }
 
 func (w *interceptedSession) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, error) {
@@ -54,15 +54,15 @@ func (w *interceptedSession) Update(ctx context.Context, own driver.Entry, value
 }
 
 func (w *interceptedSession) Leave(ctx context.Context, own driver.Entry) error {
-	return w.i.do(ctx, "leave", displayName(own.Queue), func() error { return w.Session.Leave(ctx, own) })
+	return w.i.in(laneUpkeep).do(ctx, "leave", displayName(own.Queue), func() error { return w.Session.Leave(ctx, own) })
 }
 
 func (w *interceptedSession) Close(ctx context.Context) error {
-	return w.i.do(ctx, "close", "", func() error { return w.Session.Close(ctx) })
+	return w.i.in(laneDirect).do(ctx, "close", "", func() error { return w.Session.Close(ctx) })
 }
 
 func (w *interceptedSession) EnterDetachable(ctx context.Context, q driver.Queue, value []byte, mark string) (driver.Entry, *driver.Entry, error) {
-	return send2(ctx, w.i, "enter", displayName(q), func() (driver.Entry, *driver.Entry, error) {
+	return send2(ctx, w.i.in(laneDirect), "enter", displayName(q), func() (driver.Entry, *driver.Entry, error) {
 		return w.detachable.EnterDetachable(ctx, q, value, mark)
 	})
 }
@@ -78,7 +78,7 @@ func (w *interceptedSession) Claim(ctx context.Context, q driver.Queue, claim []
 }
 
 func (w *interceptedSession) Complete(ctx context.Context, own, old driver.Entry) error {
-	return w.i.do(ctx, "leave", displayName(own.Queue), func() error { return w.claimer.Complete(ctx, own, old) })
+	return w.i.in(laneUpkeep).do(ctx, "leave", displayName(own.Queue), func() error { return w.claimer.Complete(ctx, own, old) })
 }
 
 func (w *interceptedSession) TakeItems(ctx context.Context, queue string, limit int, claim []byte) ([]dispatch.Taken, error) {
@@ -98,7 +98,7 @@ func (w *interceptedSession) Deliver(ctx context.Context, session string, value 
 }
 
 func (w *interceptedSession) EnterTagged(ctx context.Context, q driver.Queue, value []byte, tag uint32) (driver.Entry, []driver.Surveyed, error) {
-	return send2(ctx, w.i, "enter", displayName(q), func() (driver.Entry, []driver.Surveyed, error) {
+	return send2(ctx, w.i.in(laneDirect), "enter", displayName(q), func() (driver.Entry, []driver.Surveyed, error) {
 		return w.surveyor.EnterTagged(ctx, q, value, tag)
 	})
 }
@@ -116,9 +116,9 @@ func (w *interceptedSession) Read(ctx context.Context, q driver.Queue, id string
 }
 
 func (w *interceptedSession) RenewFor(ctx context.Context, ttl time.Duration) error {
-	return w.i.do(ctx, "renew", "", func() error { return w.variable.RenewFor(ctx, ttl) })
+	return w.i.in(laneDirect).do(ctx, "renew", "", func() error { return w.variable.RenewFor(ctx, ttl) })
 }
 
 func (w *interceptedSession) Verify(ctx context.Context, own []driver.Entry) ([]bool, error) {
-	return send(ctx, w.i, "list", "", func() ([]bool, error) { return w.verifier.Verify(ctx, own) })
+	return send(ctx, w.i.in(laneDirect), "list", "", func() ([]bool, error) { return w.verifier.Verify(ctx, own) })
 }

@@ -42,11 +42,11 @@ func (w *interceptedStore) Expires(space string) bool                   { return
 func (w *interceptedStore) Server() string                              { return w.admitter.Server() }
 
 func (w *interceptedStore) Connect(ctx context.Context) (driver.Session, error) {
-	return send(ctx, w.i, "connect", "", func() (driver.Session, error) { return w.Store.Connect(ctx) })
+	return send(ctx, w.i.in(laneDirect), "connect", "", func() (driver.Session, error) { return w.Store.Connect(ctx) })
 }
 
 func (w *interceptedStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
-	return send(ctx, w.i, "list", scopeName(scope), func() ([]driver.Entry, error) { return w.Store.List(ctx, scope) })
+	return send(ctx, w.i.in(listLane(scope)), "list", scopeName(scope), func() ([]driver.Entry, error) { return w.Store.List(ctx, scope) })
 }
 
 func (w *interceptedStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
@@ -58,7 +58,7 @@ func (w *interceptedStore) Swap(ctx context.Context, old driver.Entry, value []b
 }
 
 func (w *interceptedStore) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Session, error) {
-	return send(ctx, w.i, "connect", "", func() (driver.Session, error) { return w.adaptive.ConnectFor(ctx, ttl) })
+	return send(ctx, w.i.in(laneDirect), "connect", "", func() (driver.Session, error) { return w.adaptive.ConnectFor(ctx, ttl) })
 }
 
 func (w *interceptedStore) Count(ctx context.Context, scope driver.Scope, limit int) (int, error) {
@@ -86,7 +86,7 @@ func (w *interceptedStore) PageItems(ctx context.Context, request dispatch.Page)
 }
 
 func (w *interceptedStore) ListSummarized(ctx context.Context, scope driver.Scope, limit int) ([]driver.Entry, error) {
-	return send(ctx, w.i, "list", scopeName(scope), func() ([]driver.Entry, error) { return w.inspector.ListSummarized(ctx, scope, limit) })
+	return send(ctx, w.i.in(laneDirect), "list", scopeName(scope), func() ([]driver.Entry, error) { return w.inspector.ListSummarized(ctx, scope, limit) })
 }
 
 func (w *interceptedStore) WatchSummarized(ctx context.Context, scope driver.Scope, limit int, sink func(driver.Event)) error {
@@ -102,11 +102,11 @@ func (w *interceptedStore) DeleteBatch(ctx context.Context, old []driver.Entry) 
 }
 
 func (w *interceptedStore) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, sequence uint64) error {
-	return w.i.do(ctx, "update", displayName(e.Queue), func() error { return w.detacher.Extend(ctx, e, value, ttl, sequence) })
+	return w.i.in(laneUpkeep).do(ctx, "update", displayName(e.Queue), func() error { return w.detacher.Extend(ctx, e, value, ttl, sequence) })
 }
 
 func (w *interceptedStore) KeepWaiter(ctx context.Context, e driver.Entry) error {
-	return w.i.do(ctx, "update", displayName(e.Queue), func() error { return w.keeper.KeepWaiter(ctx, e) })
+	return w.i.in(laneUpkeep).do(ctx, "update", displayName(e.Queue), func() error { return w.keeper.KeepWaiter(ctx, e) })
 }
 
 func (w *interceptedStore) JoinWaiter(ctx context.Context, e driver.Entry) (driver.Entry, error) {
@@ -114,19 +114,19 @@ func (w *interceptedStore) JoinWaiter(ctx context.Context, e driver.Entry) (driv
 }
 
 func (w *interceptedStore) Remove(ctx context.Context, e driver.Entry) error {
-	return w.i.do(ctx, "leave", displayName(e.Queue), func() error { return w.detacher.Remove(ctx, e) })
+	return w.i.in(laneUpkeep).do(ctx, "leave", displayName(e.Queue), func() error { return w.detacher.Remove(ctx, e) })
 }
 
 func (w *interceptedStore) Evict(ctx context.Context, e driver.Entry) error {
-	return w.i.do(ctx, "leave", displayName(e.Queue), func() error { return w.evicter.Evict(ctx, e) })
+	return w.i.in(laneUpkeep).do(ctx, "leave", displayName(e.Queue), func() error { return w.evicter.Evict(ctx, e) })
 }
 
 func (w *interceptedStore) FindEntry(ctx context.Context, q driver.Queue, id string, ttl time.Duration) (driver.Entry, error) {
-	return send(ctx, w.i, "list", displayName(q), func() (driver.Entry, error) { return w.finder.FindEntry(ctx, q, id, ttl) })
+	return send(ctx, w.i.in(laneUpkeep), "list", displayName(q), func() (driver.Entry, error) { return w.finder.FindEntry(ctx, q, id, ttl) })
 }
 
 func (w *interceptedStore) RemoveIdle(ctx context.Context, e driver.Entry) error {
-	return w.i.do(ctx, "leave", displayName(e.Queue), func() error { return w.finder.RemoveIdle(ctx, e) })
+	return w.i.in(laneUpkeep).do(ctx, "leave", displayName(e.Queue), func() error { return w.finder.RemoveIdle(ctx, e) })
 }
 
 func (w *interceptedStore) CreateEntry(ctx context.Context, r detach.Creation) (driver.Entry, error) {
@@ -138,7 +138,7 @@ func (w *interceptedStore) Reap(ctx context.Context, e driver.Entry) (time.Durat
 }
 
 func (w *interceptedStore) Enqueue(ctx context.Context, tx any, request dispatch.Enqueue) error {
-	return w.i.do(ctx, "swap", request.Queue, func() error { return w.enqueuer.Enqueue(ctx, tx, request) })
+	return w.i.in(laneDirect).do(ctx, "swap", request.Queue, func() error { return w.enqueuer.Enqueue(ctx, tx, request) })
 }
 
 func (w *interceptedStore) SwapExpiring(ctx context.Context, old driver.Entry, value []byte, ttl time.Duration) (driver.Entry, error) {

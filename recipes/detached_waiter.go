@@ -49,10 +49,11 @@ func (s detachedHolds) enterWaiter(ctx context.Context, q driver.Queue, mark str
 	return c.shared.waiters.do(ctx, c, key, 0, func(context.Context) (e driver.Entry, err error) {
 		ctx, cancel := context.WithTimeout(c.ctx, detach.WaiterTTL)
 		defer cancel()
-		if !c.entering.Acquire(ctx, nil, q) {
+		slot, ok := c.entering.Acquire(ctx, nil, q)
+		if !ok {
 			return e, ctx.Err()
 		}
-		defer c.entering.Release(q)
+		defer slot.Release()
 		if s.sharesSession() {
 			return s.enterInSharedSession(ctx, q, mark, w)
 		}

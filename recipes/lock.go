@@ -272,19 +272,20 @@ func (l *lockable) enterWithSession(ctx context.Context, s *session, value []byt
 	if err := s.track(qe); err != nil {
 		return nil, err
 	}
-	if !s.entering.Acquire(ctx, s.ctx.Done(), l.queue) {
+	slot, ok := s.entering.Acquire(ctx, s.ctx.Done(), l.queue)
+	if !ok {
 		s.untrack(qe)
 		if s.ended() {
 			return nil, l.annotate(s.lossError(l.name))
 		}
 		return nil, fmt.Errorf("%s: %w", l.describe(),
-			errdetail.Errorf(ErrUnavailable, "no reply to earlier requests to join the wait queue: %w", ctx.Err()))
+			errdetail.Errorf(ErrUnavailable, "no reply to earlier requests to join a wait queue: %w", ctx.Err()))
 	}
 	if !s.client.spawn(func() {
-		defer s.entering.Release(l.queue)
+		defer slot.Release()
 		replied <- qe.create(value, send)
 	}) {
-		s.entering.Release(l.queue)
+		slot.Release()
 		s.untrack(qe)
 		return nil, ErrClosed
 	}

@@ -104,7 +104,7 @@ func startStoreSession(slot *sessionSlot, drv *storeSession, start time.Time, re
 	s.slot, s.queues, s.inbox.notices = slot, drv, map[string]notice{}
 	s.entering = &slot.client.entering
 	if !slot.private {
-		s.entering = new(throttle.EnterSlots)
+		s.entering = &throttle.EnterSlots{Releases: slot.client.entering.Releases}
 	}
 	s.gates = &permitGates{byQueue: map[driver.Queue]*permitGate{}}
 	if drv.verifier == nil {

@@ -101,8 +101,10 @@ func (slot *sessionSlot) connect(call *connectCall) {
 	defer close(call.done)
 	c := slot.client
 	// A server can have thousands of private slots. They take turns, so that a burst does not use up their ConnectTimeout.
-	if slot.private && c.entering.Acquire(slot.ctx, nil, driver.Queue{}) {
-		defer c.entering.Release(driver.Queue{})
+	if slot.private {
+		if turn, ok := c.entering.Acquire(slot.ctx, nil, driver.Queue{}); ok {
+			defer turn.Release()
+		}
 	}
 	ctx, cancel := context.WithTimeout(slot.ctx, c.opts.ConnectTimeout)
 	defer cancel()

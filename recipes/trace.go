@@ -60,7 +60,7 @@ type Trace struct {
 	TTLChanged func(ttl TTLInfo)
 
 	// Requested is called after each request to the backend, except for watches and other requests that block
-	// until something changes.
+	// until something changes. The duration excludes any wait for the client's limit on requests in flight.
 	Requested func(ctx context.Context, request RequestInfo)
 
 	// Warned is called for a problem that does not fail a call but needs an operator's attention: freezes or a job's

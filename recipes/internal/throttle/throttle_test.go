@@ -1,6 +1,7 @@
 package throttle
 
 import (
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -39,18 +41,28 @@ func TestSchedulerServesClassesByPriority(t *testing.T) {
 	})
 }
 
-func TestEnterSlotsLimitEachQueue(t *testing.T) {
+func TestEnterSlotsLimitEachQueueAndTheTotal(t *testing.T) {
 	var slots EnterSlots
-	busy, other, ended := driver.Queue{Name: "busy"}, driver.Queue{Name: "other"}, make(chan struct{})
+	var taken []EnterSlot
+	ended := make(chan struct{})
 	close(ended) // Acquire fails instead of waiting
-	for range maxEntering {
-		require.True(t, slots.Acquire(t.Context(), ended, busy))
+	take := func(name string) bool {
+		slot, ok := slots.Acquire(t.Context(), ended, driver.Queue{Name: name})
+		if ok {
+			taken = append(taken, slot)
+		}
+		return ok
 	}
-	require.False(t, slots.Acquire(t.Context(), ended, busy))
-	require.True(t, slots.Acquire(t.Context(), ended, other))
-	slots.Release(other)
 	for range maxEntering {
-		slots.Release(busy)
+		require.True(t, take("busy"))
+	}
+	require.False(t, take("busy"))
+	for i := range inflight.InitialSize - maxEntering {
+		require.True(t, take(strconv.Itoa(i)))
+	}
+	require.False(t, take("other"))
+	for _, slot := range taken {
+		slot.Release()
 	}
 	require.Empty(t, slots.byQueue)
 }
