@@ -1,6 +1,7 @@
 package zk
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,11 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 	if err := s.Await(ctx, ahead); err != nil {
 		return nil, err
 	}
+	slot, err := s.wakeups.Acquire(ctx, s.Done())
+	if err != nil {
+		return nil, cmp.Or(context.Cause(s.zk.ctx), err)
+	}
+	defer slot.Release(nil) // waiters retry through an outage
 	next, known := s.aheadFromWatches(ctx, dir, own, ahead)
 	if !known {
 		next, known = s.updatedPredecessor(ctx, dir, own, ahead)

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/quiet"
@@ -492,4 +493,30 @@ func testRemovedWaiterIsNotGranted(t *testing.T, s *zkserver.Server) {
 			})
 		}
 	}
+}
+
+// testWakeupsTakeTurns wakes a waiter while other waiters of its session occupy all slots.
+func testWakeupsTakeTurns(t *testing.T, s *zkserver.Server) {
+	root, q, ctx := rootFor(t), lockQueue("job"), testCtx(t)
+	holder, waiter := newSession(t, s, root, quiet.TTL), newSession(t, s, root, quiet.TTL)
+	held := enter(t, holder, q, nil)
+	own, ahead, err := waiter.Enter(ctx, q, nil)
+	require.NoError(t, err)
+	var slot inflight.Slot
+	for range inflight.InitialSize {
+		slot, err = waiter.wakeups.Acquire(ctx, nil)
+		require.NoError(t, err)
+	}
+	require.NoError(t, holder.Leave(ctx, held))
+	advanced := make(chan error, 1)
+	go func() {
+		ahead, err = waiter.Advance(ctx, own, *ahead)
+		advanced <- err
+	}()
+	ended := make(chan struct{})
+	close(ended)
+	testwait.Eventually(t, "the waiter to wait for a slot", func() bool { return !waiter.wakeups.AwaitDrained(ctx, ended) })
+	slot.Release(nil)
+	require.NoError(t, <-advanced)
+	require.Nil(t, ahead)
 }

@@ -31,6 +31,7 @@ func TestServer(t *testing.T) {
 		"EqualSequencesOrderedByCzxid":    testEqualSequencesOrderedByCzxid,
 		"RevisionIsCzxid":                 testRevisionIsCzxid,
 		"FastHandoffChecksOwnNode":        testFastHandoffChecksOwnNode,
+		"WakeupsTakeTurns":                testWakeupsTakeTurns,
 		"CanceledWaitsShareWatch":         testCanceledWaitsShareWatch,
 		"UnusedWatchesAreRemoved":         testUnusedWatchesAreRemoved,
 		"OpenBarrierLeavesNoWatch":        testOpenBarrierLeavesNoWatch,

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -22,6 +23,8 @@ type session struct {
 	entering   lifetime.Group // calls to Enter and Claim, which Close waits for
 	persistent sync.Map       // has a *string with the queue's path for each call of EnterDetachable that has not succeeded
 	lastClaim  atomic.Uint64  // the zxid of a recent Claim; the session's reads reflect all writes up to it
+	// wakeups limits the reads of Advance. All waiters wake up at once after a reconnect, or if they wait for the same session.
+	wakeups inflight.Window
 
 	reportRemoval func(driver.Entry) // see OnRemoval
 
