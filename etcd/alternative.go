@@ -19,8 +19,8 @@ import (
 const searchPollInterval = 20 * time.Millisecond
 
 // findAlternative returns a server that responds on a new connection, or "" if ctx ends or needed returns false first.
-// It starts one attempt per interval. It tries conn's own server last, because a load balancer or a new DNS record may
-// lead to another member.
+// It starts one attempt per interval, which doubles once it has tried each server twice. It tries conn's own server last,
+// because a load balancer or a new DNS record may lead to another member.
 func (c *connection) findAlternative(ctx context.Context, conn *trackedConn, interval time.Duration, needed func() bool) string {
 	ctx, cancel := context.WithCancel(ctx)
 	var attempts sync.WaitGroup
@@ -29,10 +29,13 @@ func (c *connection) findAlternative(ctx context.Context, conn *trackedConn, int
 	poll := time.NewTicker(searchPollInterval)
 	defer poll.Stop()
 	servers, found := c.alternatives(conn), make(chan string)
-	for start, started := time.Now(), 0; needed(); {
-		if time.Since(start) >= time.Duration(started)*interval {
+	for due, started := time.Now(), 0; needed(); {
+		if !time.Now().Before(due) {
 			server := servers[started%len(servers)]
-			started++
+			if started++; started > 2*len(servers) {
+				interval *= 2
+			}
+			due = due.Add(interval)
 			attempts.Go(func() {
 				if c.responds(ctx, server) {
 					select {

@@ -41,19 +41,25 @@ func (s *store) sendCheck(ctx context.Context, conn grpc.ClientConnInterface, me
 	return err
 }
 
-// check sends one read, and aborts the stalled requests of earlier terms. A member reports a new term only once it has
-// applied all writes that survived the election.
-func (h *healthChecker) check(timeout time.Duration, read *pb.RangeRequest, opts ...grpc.CallOption) error {
+// check sends one read, and passes the member's raft term to observeCheck. It returns that term, or 0 with an error.
+func (h *healthChecker) check(timeout time.Duration, read *pb.RangeRequest, opts ...grpc.CallOption) (uint64, error) {
 	ctx, cancel := context.WithTimeout(h.ctx, timeout)
 	defer cancel()
 	var resp pb.RangeResponse
 	err := h.store.sendCheck(ctx, h.store.client.ActiveConnection(), pb.KV_Range_FullMethodName, read, &resp, append(opts, grpc.WaitForReady(true))...)
 	if err != nil {
-		return serverError(err)
+		return 0, serverError(err)
 	}
-	h.observeTerm(resp.Header)
-	h.abort(func(r *trackedRequest) bool { return r.term != 0 && r.term < resp.Header.GetRaftTerm() })
-	return nil
+	h.observeCheck(resp.Header.GetRaftTerm())
+	return resp.Header.GetRaftTerm(), nil
+}
+
+// observeCheck handles a successful check, and aborts the stalled requests of earlier terms. A member reports a new term only
+// once it has applied all writes that survived the election.
+func (h *healthChecker) observeCheck(term uint64) {
+	h.slow.recordResponse()
+	h.observeTerm(term)
+	h.abort(func(r *trackedRequest) bool { return r.term != 0 && r.term < term })
 }
 
 // localRead returns a cheap request that a member serves without its peers. The limit keeps a proxy from answering from its cache.
@@ -63,28 +69,31 @@ func localRead(key string) *pb.RangeRequest {
 
 // classifyMembers sends one check per member, relying on round-robin balancing. A member counts as silent only if another
 // one responds promptly, which rules out a slow network.
-func (h *healthChecker) classifyMembers() (silent, responsive []string) {
+func (h *healthChecker) classifyMembers(round *checkRound) {
 	var mu sync.Mutex
 	var checks sync.WaitGroup
-	start := time.Now()
+	start, limit := time.Now(), 2*h.stallAfter()
+	if !h.store.usesAllMembers() { // a late reply still shows that the only member is slow, and not silent
+		limit = h.store.attemptTimeout()
+	}
 	for range h.store.client.Endpoints() {
 		checks.Go(func() {
 			var member peer.Peer
 			read := localRead(h.store.root + "/")
 			read.Serializable = !h.store.usesAllMembers() // a learner or a lagging member is as bad as a silent one
-			err := h.check(2*h.stallAfter(), read, grpc.Peer(&member))
+			term, err := h.check(limit, read, grpc.Peer(&member))
 			mu.Lock()
 			defer mu.Unlock()
+			round.term = max(round.term, term)
 			switch {
 			case grpcCode(err) == codes.DeadlineExceeded, isLearner(err):
-				silent = append(silent, memberAddress(&member))
+				round.silent = append(round.silent, memberAddress(&member))
 			case (err == nil || errors.Is(err, errCheckRejected)) && time.Since(start) < h.stallAfter():
-				responsive = append(responsive, memberAddress(&member))
+				round.responsive = append(round.responsive, memberAddress(&member))
 			}
 		})
 	}
-	if checks.Wait(); len(responsive) == 0 {
-		return nil, nil
+	if checks.Wait(); len(round.responsive) == 0 {
+		round.silent = nil
 	}
-	return silent, responsive
 }

@@ -18,7 +18,7 @@ func (s *store) CreateEntry(ctx context.Context, r detach.Creation) (driver.Entr
 	s.clock.prefetch()
 	e := driver.Entry{Queue: r.Queue}
 	var lease entryLease
-	if err := s.retryFrom(ctx, s.requestTimeout, func(ctx context.Context) (err error) {
+	if err := s.retryFrom(ctx, s.attemptTimeout(), func(ctx context.Context) (err error) {
 		names := entryNames{lease: clientv3.LeaseID(rand.Int64())} // a new ID for each attempt; see grantFirst
 		e.Session, e.ID = sessionID(names.lease), names.id(1)+r.Mark
 		lease, err = s.grantFirst(noDeadline{ctx}, e.Session, leaseSeconds(r.TTL))

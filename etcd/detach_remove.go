@@ -22,7 +22,7 @@ func (s *store) Remove(ctx context.Context, e driver.Entry) error {
 		return err
 	}
 	// The server rejects all transactions; see nospace.go. The key of a detachable entry is never reused.
-	return s.retryFrom(ctx, s.requestTimeout, func(ctx context.Context) error {
+	return s.retryFrom(ctx, s.attemptTimeout(), func(ctx context.Context) error {
 		resp, err := s.api().Delete(ctx, h.key, clientv3.WithPrevKV())
 		if err == nil && len(resp.PrevKvs) > 0 {
 			s.revokeUnused(clientv3.LeaseID(resp.PrevKvs[0].Lease))
@@ -60,7 +60,7 @@ func (s *store) RemoveIdle(ctx context.Context, e driver.Entry) error {
 func (s *store) removeIf(ctx context.Context, e driver.Entry, conditions ...clientv3.Cmp) error {
 	key, attempts := s.prefix(e.Queue)+e.ID, 0
 	var resp *clientv3.TxnResponse
-	if err := s.retryFrom(ctx, s.requestTimeout, func(ctx context.Context) (err error) {
+	if err := s.retryFrom(ctx, s.attemptTimeout(), func(ctx context.Context) (err error) {
 		attempts++
 		resp, err = s.api().Txn(noDeadline{ctx}).If(conditions...).
 			Then(clientv3.OpGet(key), clientv3.OpDelete(key)).Else(clientv3.OpGet(key), clientv3.OpGet(s.sessionKey(e.Session))).Commit()

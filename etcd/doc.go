@@ -10,7 +10,7 @@
 //	<root>/session/<lease>                   a session; records which of its entries was last notified of being first
 //	<root>/session/<lease>.<n>               its version prevents a request from creating an entry twice
 //	<root>/session/<lease>.until             confirms that the expiry in a detached entry's value may be enforced
-//	<root>/tail/lock/<escaped name>          the last entry of a long or contended queue
+//	<root>/tail/lock/<escaped name>          the last entry of a contended queue
 //
 // Other recipes use the same formats under their own prefixes, next to lock and register.
 //
@@ -60,6 +60,9 @@
 // member responds. A request that was lost in an election is retried as soon as there is a new leader. A client from
 // [Open] uses all members, and the driver routes its requests and watches around one that is silent or lags.
 //
+// While etcd is slow but responds, the checks back off, and the timeout of a request grows from 3 s to at most 24 s. Clients
+// from [Open] that use the same etcd client, root and TTL share their checks.
+//
 // While etcd is out of space, new entries are rejected, but held locks can still be renewed, released and broken.
 // Early 3.4 releases, such as 3.4.16, then also reject requests to delete a value.
 //
@@ -85,7 +88,8 @@ package etcd
 //
 //	etcd.go         Open and Dial; dial.go connects, using credentials.go for TLS and auth.go for passwords
 //	  connection.go moves the connection from one member to the next
-//	  health.go     finds out why requests are stalled; check.go sends its reads
+//	  health.go     finds out why requests are stalled; check.go sends its reads, and check_shared.go shares them
+//	  overload.go   lengthens timeouts and pauses while etcd is slow
 //	  router.go     keeps a caller-supplied client away from silent members
 //	queue.go        a session's queue operations, from Enter to Leave
 //	  dedup.go      makes Enter idempotent

@@ -222,7 +222,7 @@ func TestTryLockIgnoresStaleTail(t *testing.T) {
 		<-c.done
 		require.NoError(t, c.session.Leave(r.ctx, c.own))
 	}
-	require.Len(t, keys(t, server, "/test/tail/"), 1)
+	put(t, server.Client(t), "/test/tail/lock/job", r.queue[len(r.queue)-1].own.ID)
 	unlock(t, locktest.Lock(t, m.TryLock))
 }
 

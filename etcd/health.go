@@ -25,7 +25,7 @@ import (
 // A timeout cannot distinguish these from a slow cluster. So while a request is stalled, the driver checks the member
 // with cheap reads (see check.go). They show whether it responds, whether it has a leader, and the raft term.
 
-// checkInterval is the pause between checks while a request is stalled.
+// checkInterval is the initial pause between checks while a request is stalled.
 const checkInterval = 200 * time.Millisecond
 
 // errAborted is the cancellation cause of a request that will probably never get a reply.
@@ -46,6 +46,7 @@ type healthChecker struct {
 	metLearner atomic.Bool   // a learner has refused a request since the last check
 
 	failingSince atomic.Pointer[time.Time] // when the first request failed since observeQuorum; nil if none has
+	slow         slowLog
 
 	mu          sync.Mutex
 	stalled     map[*trackedRequest]struct{}
@@ -114,6 +115,9 @@ func (h *healthChecker) register(ctx context.Context, r *trackedRequest) (_ cont
 		timedOut := time.Since(start) > stallAfter/10 && hasTimedOut(ctx)
 		if timer.Stop() && !timedOut {
 			return
+		}
+		if !errors.Is(context.Cause(r.Context), errAborted) {
+			h.slow.recordStall(start, ctx.Err() == nil)
 		}
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -185,7 +189,10 @@ func (h *healthChecker) observeError(err error) {
 	if err == nil {
 		return
 	}
-	switch err = serverError(err); {
+	if err = serverError(err); errors.Is(err, rpctypes.ErrTooManyRequests) {
+		h.slow.recordRejection()
+	}
+	switch {
 	case isLearner(err):
 		h.metLearner.Store(true)
 		h.mu.Lock()
@@ -211,12 +218,11 @@ func isRejection(err error) bool {
 // observeQuorum records the reply to a write or a linearizable read, which shows that the member is fully working.
 func (h *healthChecker) observeQuorum(header *pb.ResponseHeader) {
 	h.failingSince.Store(nil)
-	h.observeTerm(header)
+	h.observeTerm(header.GetRaftTerm())
 }
 
 // observeTerm records the raft term in a reply from a member that has a leader.
-func (h *healthChecker) observeTerm(header *pb.ResponseHeader) {
-	term := header.GetRaftTerm()
+func (h *healthChecker) observeTerm(term uint64) {
 	if term == h.term.Load() {
 		return
 	}
@@ -234,7 +240,7 @@ func (h *healthChecker) requestCheckLocked() {
 
 // run repeats the check until no request is stalled and the router avoids no member.
 func (h *healthChecker) run() {
-	for {
+	for began := time.Now(); ; {
 		h.mu.Lock()
 		needed := h.requested || len(h.stalled) > 0 || h.store.router.active.Load()
 		h.checking = needed && h.ctx.Err() == nil && h.store.checkOpen() == nil
@@ -244,22 +250,35 @@ func (h *healthChecker) run() {
 		if !checking {
 			return
 		}
+		start := time.Now()
+		var faulty bool
 		if h.store.conn != nil {
-			h.checkConnection(overdue)
+			faulty = h.checkConnection(overdue)
 		} else {
-			h.checkAllMembers()
+			faulty = h.checkAllMembers()
 		}
-		_ = retry.Sleep(h.ctx, min(checkInterval, h.stallAfter()/2)) // the loop checks the context
+		if faulty {
+			began, start = time.Now(), time.Now()
+		}
+		_ = retry.Sleep(h.ctx, h.pause(time.Since(began), time.Since(start))) // the loop checks the context
 	}
 }
 
+func (h *healthChecker) minPause() time.Duration { return min(checkInterval, h.stallAfter()/2) }
+
+// pause returns the time until the next check, given how long the checks have found no fault, and how long the last one took.
+// The cluster is then probably overloaded, so the checks back off. They do so slowly, because an election looks the same at first.
+func (h *healthChecker) pause(faultless, took time.Duration) time.Duration {
+	return min(max(h.minPause(), faultless/4, 4*took), 4*h.stallAfter())
+}
+
 // checkConnection checks the member to which the driver's own client is connected, and leaves it if it is unhealthy.
-// overdue is when an overdue request was sent, or zero.
-func (h *healthChecker) checkConnection(overdue time.Time) {
+// overdue is when an overdue request was sent, or zero. It reports whether it found a fault other than slowness.
+func (h *healthChecker) checkConnection(overdue time.Time) (faulty bool) {
 	c := h.store.conn
 	conn, start := c.current(), time.Now()
 	if conn == nil {
-		return // gRPC is connecting
+		return true // gRPC is connecting
 	}
 	limit := 2 * h.stallAfter()
 	if time.Since(h.wasSlow) < problemMemory {
@@ -267,7 +286,7 @@ func (h *healthChecker) checkConnection(overdue time.Time) {
 	}
 	read := localRead(h.store.root + "/")
 	read.Serializable = !h.metLearner.Swap(false) // a learner serves local reads
-	err := h.check(c.silenceLimit(conn, limit), read)
+	_, err := h.check(c.silenceLimit(conn, limit), read)
 	timedOut := grpcCode(err) == codes.DeadlineExceeded
 	// A slow check can be due to the network, and a check that timed out can be queued behind a large reply.
 	networkIsSlow := time.Since(start) >= h.stallAfter() && (!timedOut || conn.receivedBulkSince(start))
@@ -293,6 +312,7 @@ func (h *healthChecker) checkConnection(overdue time.Time) {
 	case (timedOut || overdue.After(conn.createdAt)) && !networkIsSlow && time.Since(h.leftSlow) > problemMemory:
 		h.leaveStuck(conn)
 	}
+	return c.current() != conn || noLeader || isLearner(err)
 }
 
 // leaveSilent leaves a member that has sent nothing since start, provided that another server responds first.
@@ -338,11 +358,17 @@ func (h *healthChecker) checkIdleWatches() {
 }
 
 // checkAllMembers checks a caller-supplied client. The router then avoids the silent members, and everything that may be
-// waiting on one of them starts over.
-func (h *healthChecker) checkAllMembers() {
+// waiting on one of them starts over. It reports whether a member is silent.
+func (h *healthChecker) checkAllMembers() (faulty bool) {
 	cutoff := time.Now()
-	silent, responsive := h.classifyMembers()
-	found, cleared := h.store.router.update(silent, responsive)
+	round := h.sharedRound(h.ctx)
+	if round == nil {
+		return false
+	}
+	if round.term != 0 {
+		h.observeCheck(round.term)
+	}
+	found, cleared := h.store.router.update(round.silent, round.responsive)
 	if found || cleared { // after either, new watches could not share the current stream
 		h.moveWatches()
 	}
@@ -352,9 +378,10 @@ func (h *healthChecker) checkAllMembers() {
 		h.foundSilent = cutoff
 		h.mu.Unlock()
 	}
-	if len(silent) > 0 { // also if it is known, because the client library's logins bypass the router
+	if len(round.silent) > 0 { // also if it is known, because the client library's logins bypass the router
 		h.abort(func(r *trackedRequest) bool { return r.start.Before(cutoff) })
 	}
+	return len(round.silent) > 0
 }
 
 // abort cancels the stalled requests that match.

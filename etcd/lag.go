@@ -77,7 +77,7 @@ func (s *session) awaitLagCheck(ctx context.Context, passed <-chan struct{}) err
 			return errLagging
 		case <-slow:
 			// If local reads fail too, the cause is the network, an election or a login, none of which should end a hold.
-			if err := s.store.health.check(brief, localRead(s.store.root+"/")); err != nil && !errors.Is(err, errCheckRejected) {
+			if _, err := s.store.health.check(brief, localRead(s.store.root+"/")); err != nil && !errors.Is(err, errCheckRejected) {
 				return nil
 			}
 		}

@@ -28,7 +28,8 @@ type handle struct {
 	// ahead holds the keys ahead of the entry as of its creation. It is valid only if knowsAhead is set.
 	ahead      []string
 	knowsAhead bool
-	dropTail   bool        // the queue is short again, so Leave deletes its tail key
+	wroteTail  bool        // Enter may have written the tail key
+	foundShort atomic.Bool // the queue was short at some point, so Leave deletes that key
 	verified   atomic.Bool // a read has found the key, and a watch would see its deletion
 	successors *successors // set when the entry becomes first in a crowded queue
 }
@@ -41,7 +42,7 @@ func (s *store) prefix(q driver.Queue) string {
 	return s.root + "/" + q.Space + "/" + driver.Escape(q.Name) + "/"
 }
 
-// tailKey returns the key that records the last entry of a long queue. See tail.go.
+// tailKey returns the key that records the last entry of a contended queue. See tail.go.
 func (s *store) tailKey(q driver.Queue) string {
 	return s.tailPrefix() + q.Space + "/" + driver.Escape(q.Name)
 }

@@ -67,7 +67,7 @@ func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, e
 // getWithRetry bounds each attempt, like withRetry. A large reply can be slow, so the timeout doubles after each
 // attempt, as long as etcd still responds to a cheap probe.
 func (s *store) getWithRetry(ctx context.Context, get getFunc) (*clientv3.GetResponse, error) {
-	for limit := s.requestTimeout; ; limit = min(2*limit, maxListTimeout) {
+	for limit := s.attemptTimeout(); ; limit = min(2*limit, maxListTimeout) {
 		attempt, cancel := context.WithTimeout(ctx, limit)
 		stop := context.AfterFunc(s.health.watchesMoved(), cancel) // the read may be on the same failed member
 		resp, err := get(attempt)
@@ -77,7 +77,7 @@ func (s *store) getWithRetry(ctx context.Context, get getFunc) (*clientv3.GetRes
 		if err == nil || !timedOut {
 			return resp, err
 		}
-		probeCtx, cancel := context.WithTimeout(ctx, 2*s.requestTimeout) // the next member may be unreachable too
+		probeCtx, cancel := context.WithTimeout(ctx, 2*s.attemptTimeout()) // the next member may be unreachable too
 		err = s.probe(probeCtx)
 		cancel()
 		if err != nil {

@@ -45,6 +45,16 @@ func TestIncompleteViewGrantsNothing(t *testing.T) {
 			require.NotNil(t, ahead)
 			require.Equal(t, holder.ID, ahead.ID)
 		},
+		"ForeignKeysHideANewerHolder": func(t *testing.T, d *bareDriver) {
+			holder := d.connectRival().enter()
+			for i := range crowd {
+				put(t, d.admin, d.key(fmt.Sprint(d.session.ID(), "-~", i)), "")
+			}
+			_, ahead, err := d.session.Enter(d.ctx, jobQueue, nil)
+			require.NoError(t, err)
+			require.NotNil(t, ahead)
+			require.Equal(t, holder.ID, ahead.ID)
+		},
 		"SuccessorsHideTheHolder": func(t *testing.T, d *bareDriver) {
 			own, holder := d.waitBehind(d.connectRival()) // the later lease sorts last
 			for range crowd {

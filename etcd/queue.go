@@ -43,29 +43,31 @@ func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []b
 		s.store.clock.prefetch() // for Extend
 	}
 	own := driver.Entry{Queue: q, ID: id, Session: s.ID(), Value: value, Handle: h}
-	put := clientv3.OpPut(h.key, string(value), clientv3.WithLease(s.lease))
-	crowded := q.Raw == "" && s.takeCrowded(prefix)
-	var ops []clientv3.Op
-	switch {
-	case crowded:
-		ops = append(s.swapTail(q, id), put)
-	case q.Raw != "" || s.wasShort(prefix):
-		ops = append(s.names.readOps(prefix, first), put)
-	default:
-		ops = append(s.names.readOps(prefix, first), put, s.replaceTail(q, id))
+	form := s.chooseForm(q, prefix)
+	resp, err := s.commitOnce(ctx, h.key, s.enterOps(form, own, first))
+	if form == formUnknown && errors.Is(err, rpctypes.ErrTooManyOps) {
+		s.store.fewTxnOps.Store(true)
+		form = formShort
+		resp, err = s.commitOnce(ctx, h.key, s.enterOps(form, own, first))
 	}
-	if !s.hasKey.Load() {
-		ops = append(ops, s.putKeyOp())
-	}
-	resp, err := s.commitOnce(ctx, h.key, ops)
 	if err != nil {
 		return own, nil, err
 	}
-	own, ahead, err := s.finishEnter(ctx, own, resp, crowded)
+	own, ahead, err := s.finishEnter(ctx, own, resp, form)
 	if errors.Is(err, driver.ErrGone) {
 		s.names.markRemoved(prefix, id)
 	}
 	return own, ahead, err
+}
+
+// enterOps returns the operations that read the queue in the given form, and then create own. first is from entryNames.next.
+func (s *session) enterOps(form enterForm, own driver.Entry, first uint64) []clientv3.Op {
+	put := clientv3.OpPut(own.Handle.(*handle).key, string(own.Value), clientv3.WithLease(s.lease))
+	ops := append(s.queueOps(form, own, first), put)
+	if !s.hasKey.Load() {
+		ops = append(ops, s.putKeyOp())
+	}
+	return ops
 }
 
 // commitOnce applies the operations that create an entry exactly once (see dedup.go), retrying until the outcome is
@@ -74,7 +76,7 @@ func (s *session) commitOnce(ctx context.Context, key string, ops []clientv3.Op)
 	dedup, seen := s.dedup.take(), s.store.seen.Load()
 	ops = append(ops, clientv3.OpPut(dedup.key, "", clientv3.WithLease(s.lease)))
 	unsettled := false // an earlier attempt may have been applied, or may still be
-	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
+	for backoff := (retry.Backoff{}); ; s.store.backOff(ctx, &backoff) {
 		start := time.Now()
 		attempt, cancel := s.store.attemptContext(ctx)
 		resp, err := s.store.api().Txn(attempt).If(clientv3.Compare(clientv3.Version(dedup.key), "=", dedup.version)).
@@ -123,42 +125,34 @@ func (s *session) checkCommit(dedup dedupKey, seen int64, resp *clientv3.TxnResp
 
 // finishEnter determines the new entry's revisions and predecessor from the reply to Enter's transaction. If an earlier
 // attempt created the entry, finding the predecessor takes another read.
-func (s *session) finishEnter(ctx context.Context, own driver.Entry, resp *clientv3.TxnResponse, crowded bool) (driver.Entry, *driver.Entry, error) {
+func (s *session) finishEnter(ctx context.Context, own driver.Entry, resp *clientv3.TxnResponse, form enterForm) (driver.Entry, *driver.Entry, error) {
 	h := own.Handle.(*handle)
 	s.store.observeRevision(resp.Header.Revision) // so that the next read rejects a lagging member
-	read := resp.Responses[0].GetResponseRange()
+	h.wroteTail = form != formShort
 	if !resp.Succeeded {
-		if len(read.Kvs) == 0 {
+		kvs := resp.Responses[0].GetResponseRange().Kvs
+		if len(kvs) == 0 {
 			return own, nil, driver.ErrGone // created by an earlier attempt, and since removed
 		}
-		s.recordCreated(&own, read.Kvs[0].CreateRevision, read.Kvs[0].ModRevision)
+		s.recordCreated(&own, kvs[0].CreateRevision, kvs[0].ModRevision)
 		ahead, err := s.aheadWithRetry(ctx, own)
 		return own, ahead, err
 	}
 	s.recordCreated(&own, resp.Header.Revision, resp.Header.Revision)
-	if crowded {
-		if last := s.store.tailEntry(read, own.Queue); last != nil {
-			return own, last, nil
-		}
-		ahead, err := s.aheadWithRetry(ctx, own)
-		return own, ahead, err
-	}
-	last := s.store.tailEntry(replacedTail(resp), own.Queue)
-	rest := resp.Responses[1].GetResponseRange()
-	known, ahead := s.store.scanEntries(append(read.Kvs, rest.Kvs...), own.Queue)
-	s.recordLength(strings.TrimSuffix(h.key, own.ID), last == nil && len(read.Kvs)+len(rest.Kvs) < readLimit)
+	view := readQueueView(form, resp.Responses)
+	last := s.store.tailEntry(view.tail, own.Queue)
+	known, ahead := s.store.scanEntries(view.kvs, own.Queue)
+	s.recordLength(strings.TrimSuffix(h.key, own.ID), view.complete && len(view.kvs) < minCrowdedLen)
 	switch {
-	case !read.More && !rest.More:
-		h.ahead, h.knowsAhead, h.dropTail = known, true, ahead == nil && last != nil
+	case view.complete:
+		h.ahead, h.knowsAhead, h.wroteTail = known, true, view.tail != nil
+		h.foundShort.Store(true)
 		own.Alone = ahead == nil
 		return own, ahead, nil
-	case last != nil && ahead != nil: // with no entry ahead, the queue may consist of foreign keys
+	case last != nil && (ahead != nil || view.kvs == nil): // with no entry ahead, the queue may consist of foreign keys
 		return own, last, nil
 	}
 	ahead, err := s.aheadWithRetry(ctx, own)
-	if err == nil && own.Queue.Raw == "" {
-		s.createTail(ctx, own)
-	}
 	return own, ahead, err
 }
 
@@ -309,6 +303,7 @@ func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, e
 			}
 		}
 		if !resp.More {
+			h.foundShort.Store(true) // if entries are behind, the next one to join sorts the queue once
 			return nil, nil
 		}
 		resp, err = s.store.read(ctx, s.store.seen.Load(), prefix, opts...) // a foreign key is ahead, so read all keys
@@ -399,10 +394,10 @@ func (s *session) remove(ctx context.Context, own driver.Entry) error {
 	ctx, cancel := s.store.attemptContext(ctx)
 	defer cancel()
 	switch {
-	case h.dropTail || own.Session != s.ID():
-		return s.deleteIfSame(ctx, own)
 	case s.shouldNotify(h):
 		return s.deleteAndNotify(ctx, own)
+	case h.dropsTail() || own.Session != s.ID():
+		return s.deleteIfSame(ctx, own)
 	}
 	return s.deleteEntry(ctx, h)
 }
@@ -429,7 +424,7 @@ func (s *session) checkDeleted(ctx context.Context, revision, deleted int64) err
 func (s *session) deleteIfSame(ctx context.Context, own driver.Entry) error {
 	h := own.Handle.(*handle)
 	ops := []clientv3.Op{clientv3.OpDelete(h.key)}
-	if h.dropTail {
+	if h.dropsTail() {
 		ops = append(ops, clientv3.OpDelete(s.store.tailKey(own.Queue)))
 	}
 	resp, err := s.store.api().Txn(ctx).

@@ -51,7 +51,7 @@ func (s *session) Renew(ctx context.Context) error {
 			s.verifySoon()
 		}
 		r.failed, r.seen = false, s.store.seen.Load()
-		s.store.health.observeTerm(resp.Header)
+		s.store.health.observeTerm(resp.Header.GetRaftTerm())
 		err = s.awaitLagCheck(ctx, lagCheck)
 		r.failed = err != nil
 	case err != nil && ctx.Err() != nil:

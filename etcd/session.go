@@ -35,10 +35,10 @@ type session struct {
 	waiters  waiters
 	own      ownWatches
 
-	hasKey     atomic.Bool                  // the session's key has been created
-	shortQueue atomic.Pointer[string]       // prefix of the last queue entered, if it was short; see wasShort
-	longQueue  atomic.Pointer[string]       // prefix of the last queue that a survey found to be long
-	crowded    atomic.Pointer[crowdedQueue] // see takeCrowded
+	hasKey    atomic.Bool                 // the session's key has been created
+	short     atomic.Pointer[recentQueue] // see recordLength
+	longQueue atomic.Pointer[string]      // prefix of the last queue that a survey found to be long
+	crowded   atomic.Pointer[recentQueue] // see takeCrowded
 
 	verifications atomic.Int64 // requested but not completed; see verifySoon
 	grantedFirst  atomic.Bool  // Extend has called grantFirst for this session

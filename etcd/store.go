@@ -8,13 +8,15 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// requestTimeout bounds each attempt of a request. If a member fails, the attempt usually ends sooner (see health.go).
+// requestTimeout bounds each attempt of a request. If a member fails, the attempt usually ends sooner (see health.go). If the
+// cluster is slow, it can take longer (see overload.go).
 const requestTimeout = 3 * time.Second
 
 // store implements driver.Store.
@@ -42,9 +44,11 @@ type store struct {
 	notifyDelay      time.Duration
 	maxReplay        uint64
 	pageTurn         chan struct{}         // held while a page of a large listing is read
+	reads            inflight.Window       // see read
 	seen             atomic.Int64          // the latest revision that etcd has reported; see read
 	stream           atomic.Int64          // number of the current watch stream; see rotateStream
 	cannotLogIn      atomic.Bool           // the client cannot replace an expired auth token
+	fewTxnOps        atomic.Bool           // --max-txn-ops is too low for formUnknown
 	proxied          atomic.Bool           // see detectProxy
 	lastError        atomic.Pointer[error] // see recordError
 	tlsAlert         atomic.Pointer[error] // see tlsCredentials
@@ -93,13 +97,18 @@ func (s *store) cleanUp(f func(context.Context)) {
 }
 
 // withRetry retries request until it succeeds or fails permanently, or ctx is done. Each attempt requires the
-// member to have a leader. The first attempts are short so that several fit in ConnectTimeout, because a user-supplied
-// client can hit the same unresponsive member twice.
+// member to have a leader. A user-supplied client with several members can hit the same unresponsive one twice, so its first
+// attempts are short enough for several to fit in ConnectTimeout.
 func (s *store) withRetry(ctx context.Context, request func(context.Context) error) error {
-	return s.retryFrom(ctx, s.requestTimeout/4, request)
+	limit := s.attemptTimeout()
+	if limit == s.requestTimeout && s.usesAllMembers() {
+		limit /= 4
+	}
+	return s.retryFrom(ctx, limit, request)
 }
 
-// retryFrom is withRetry with the given timeout for the first attempt. The timeout doubles twice.
+// retryFrom is withRetry with the given timeout for the first attempt. The timeout doubles twice, and further if
+// the cluster is slow.
 func (s *store) retryFrom(ctx context.Context, limit time.Duration, request func(context.Context) error) error {
 	if err := s.checkOpen(); err != nil {
 		return err
@@ -109,7 +118,7 @@ func (s *store) retryFrom(ctx context.Context, limit time.Duration, request func
 	var backoff retry.Backoff
 	for {
 		attempt, cancel := s.limit(clientv3.WithRequireLeader(ctx), limit)
-		limit = min(2*limit, maxLimit)
+		limit = min(2*limit, max(maxLimit, s.attemptTimeout()))
 		err := s.mapError(request(attempt))
 		cancel()
 		switch {
@@ -122,7 +131,7 @@ func (s *store) retryFrom(ctx context.Context, limit time.Duration, request func
 		default:
 			return err
 		}
-		backoff.Wait(ctx)
+		s.backOff(ctx, &backoff)
 	}
 }
 
@@ -172,7 +181,7 @@ func (s *store) revoke(ctx context.Context, lease clientv3.LeaseID) error {
 
 // attemptContext returns the context for one attempt of a request: it has a timeout and requires a leader.
 func (s *store) attemptContext(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := s.limit(clientv3.WithRequireLeader(ctx), s.requestTimeout)
+	ctx, cancel := s.limit(clientv3.WithRequireLeader(ctx), s.attemptTimeout())
 	return noDeadline{ctx}, cancel
 }
 
@@ -195,8 +204,15 @@ func (noDeadline) Deadline() (time.Time, bool) { return time.Time{}, false }
 
 // read reads key at revision or later. It first tries a serializable read, which any member can serve, even one without
 // a leader. If that member is lagging, it falls back to a linearizable read.
+//
+// It limits the reads in flight, because all of a client's waiters wake up at once if they wait for the same session.
 func (s *store) read(ctx context.Context, revision int64, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
-	limited, cancel := s.limit(ctx, s.requestTimeout)
+	slot, err := s.reads.Acquire(ctx, nil)
+	if err != nil {
+		return nil, s.mapError(err)
+	}
+	defer slot.Release(nil) // waiters retry through an outage
+	limited, cancel := s.limit(ctx, s.attemptTimeout())
 	defer cancel()
 	ctx = noDeadline{limited}
 	local := append([]clientv3.OpOption{clientv3.WithSerializable()}, opts...)

@@ -117,7 +117,9 @@ func (s *session) readFirst(ctx context.Context, own driver.Entry) (first bool, 
 	if err != nil || len(resp.Kvs) == 0 || string(resp.Kvs[0].Key) != own.Handle.(*handle).key {
 		return false, err
 	}
-	if own.Queue.Raw == "" && len(resp.Kvs) >= minCrowdedLen {
+	if len(resp.Kvs) < minCrowdedLen {
+		own.Handle.(*handle).foundShort.Store(true)
+	} else if own.Queue.Raw == "" {
 		s.setSuccessors(own, entryIDs(resp.Kvs[1:], prefix, own.Queue))
 	}
 	return true, nil

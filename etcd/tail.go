@@ -1,80 +1,136 @@
 package etcd
 
 import (
-	"context"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A long queue has a tail key that holds the ID of its last entry, so that the cost of Enter does not grow with the
-// length of the queue. The tail is only a hint, and may be outdated: a waiter that waits for the wrong entry reads the
-// queue once that entry is gone.
-//
-// Enter's transaction depends on what the session last knew about the queue:
-//
-//	nothing   Read the queue, and replace the tail if there is one.
-//	short     Only read the queue, which saves etcd about 10% of the work. If the queue has gained a tail in the
-//	          meantime, the tail stays outdated until the next Enter.
-//	crowded   Only replace the tail. A read would scan every key that has existed since the last compaction.
+// A contended queue has a tail key that holds the ID of its last entry, so that Enter need not sort a long queue to find its
+// predecessor. The tail is only a hint, and may be outdated: a waiter that waits for the wrong entry reads the queue once that
+// entry is gone. An entry that finds its queue short deletes the tail when it leaves, because the key would otherwise last as
+// long as the session.
+
+// An enterForm is the way in which Enter's transaction reads the queue. It depends on what the session last knew about that queue.
+type enterForm int
+
+const (
+	// formUnknown lets etcd decide, because in a burst, thousands of clients join before the first has its reply. It writes
+	// the tail unless the queue is empty, and reads the queue unless the tail shows that it is long.
+	formUnknown enterForm = iota
+	// formShort only reads the queue, which saves etcd about 10% of the work. A tail stays outdated until the next Enter.
+	formShort
+	// formCrowded only replaces the tail. A read would scan every key that has existed since the last compaction.
+	formCrowded
+)
 
 // minCrowdedLen is the minimum length of a crowded queue, measured when a waiter becomes first.
 const minCrowdedLen = 8
 
-// A crowdedQueue records when a queue was found to be crowded.
-type crowdedQueue struct {
+// longTailVersion is the number of writes to a tail key beyond which its queue is probably too long to be read whole.
+const longTailVersion = 2 * readLimit
+
+// A recentQueue records when a queue was found to be short or crowded.
+type recentQueue struct {
 	prefix string
 	seen   time.Time
 }
 
-// swapTail returns the operations that read the tail key and set it to id.
-func (s *session) swapTail(q driver.Queue, id string) []clientv3.Op {
-	tail := s.store.tailKey(q)
-	return []clientv3.Op{clientv3.OpGet(tail), clientv3.OpPut(tail, id, clientv3.WithLease(s.lease))}
+// is reports whether q, which may be nil, is the queue with the given prefix, and was seen within maxAge.
+func (q *recentQueue) is(prefix string, maxAge time.Duration) bool {
+	return q != nil && q.prefix == prefix && time.Since(q.seen) < maxAge
 }
 
-// replaceTail is like swapTail, but does nothing if the queue has no tail key.
-func (s *session) replaceTail(q driver.Queue, id string) clientv3.Op {
-	return clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(s.store.tailKey(q)), ">", 0)}, s.swapTail(q, id), nil)
+// chooseForm returns the form of the next Enter of q, which has the given prefix.
+func (s *session) chooseForm(q driver.Queue, prefix string) enterForm {
+	switch {
+	case q.Raw != "":
+		return formShort // other programs don't maintain a tail
+	case s.takeCrowded(prefix):
+		return formCrowded
+	case s.short.Load().is(prefix, s.store.contentionWindow) || s.store.fewTxnOps.Load():
+		return formShort
+	}
+	return formUnknown
 }
 
-// wasShort reports whether the queue is the last one that the session entered, and was short at that time.
-func (s *session) wasShort(prefix string) bool {
-	short := s.shortQueue.Load()
-	return short != nil && *short == prefix
+// queueOps returns the operations that read own's queue and make own its tail, as far as the form requires.
+func (s *session) queueOps(form enterForm, own driver.Entry, first uint64) []clientv3.Op {
+	reads := s.names.readOps(s.store.prefix(own.Queue), first)
+	if form == formShort {
+		return reads
+	}
+	tail := s.store.tailKey(own.Queue)
+	get, put := clientv3.OpGet(tail), clientv3.OpPut(tail, own.ID, clientv3.WithLease(s.lease))
+	if form == formCrowded {
+		return []clientv3.Op{get, put}
+	}
+	// To compare a range, etcd loads all of its keys. It stops at the first false comparison, so a tail prevents that.
+	unused := []clientv3.Cmp{clientv3.Compare(clientv3.Version(tail), "=", 0)}
+	for _, read := range reads {
+		unused = append(unused, rangeIsEmpty(read))
+	}
+	long := []clientv3.Cmp{clientv3.Compare(clientv3.Version(tail), ">", longTailVersion)}
+	return []clientv3.Op{get, clientv3.OpTxn(long, []clientv3.Op{put}, []clientv3.Op{clientv3.OpTxn(unused, nil, append(reads, put))})}
 }
+
+// rangeIsEmpty returns the condition that a read would find no keys.
+func rangeIsEmpty(read clientv3.Op) clientv3.Cmp {
+	return clientv3.Compare(clientv3.Version(string(read.KeyBytes())), "=", 0).WithRange(string(read.RangeBytes()))
+}
+
+// A queueView is what the operations of queueOps have found.
+type queueView struct {
+	tail     *pb.RangeResponse  // the former tail; nil if it was not read
+	kvs      []*mvccpb.KeyValue // keys ahead of the new entry; nil if the queue is empty or was not read
+	complete bool               // kvs has all of them
+}
+
+// readQueueView decodes the responses to queueOps.
+func readQueueView(form enterForm, responses []*pb.ResponseOp) (v queueView) {
+	if form != formShort {
+		v.tail = responses[0].GetResponseRange()
+		long := responses[1].GetResponseTxn()
+		if form == formCrowded || long.Succeeded {
+			return v
+		}
+		unused := long.Responses[0].GetResponseTxn()
+		if unused.Succeeded {
+			return queueView{complete: true}
+		}
+		responses = unused.Responses
+	}
+	front, back := responses[0].GetResponseRange(), responses[1].GetResponseRange()
+	v.kvs, v.complete = append(front.Kvs, back.Kvs...), !front.More && !back.More
+	return v
+}
+
+// dropsTail reports whether Leave deletes the queue's tail key.
+func (h *handle) dropsTail() bool { return h.wroteTail && h.foundShort.Load() }
 
 // recordLength records whether a queue was short when the session entered it.
 func (s *session) recordLength(prefix string, short bool) {
-	switch was := s.wasShort(prefix); {
-	case short && !was:
-		s.shortQueue.Store(&prefix)
-	case !short && was:
-		s.shortQueue.Store(nil)
+	if short {
+		s.short.Store(&recentQueue{prefix, time.Now()})
+	} else if q := s.short.Load(); q != nil && q.prefix == prefix {
+		s.short.Store(nil)
 	}
 }
 
 // markCrowded records that a queue was crowded when the session became first in it.
 func (s *session) markCrowded(prefix string) {
-	s.crowded.Store(&crowdedQueue{prefix, time.Now()})
+	s.crowded.Store(&recentQueue{prefix, time.Now()})
 	s.recordLength(prefix, false)
 }
 
 // takeCrowded reports whether the queue was recently marked as crowded, and clears the mark.
 func (s *session) takeCrowded(prefix string) bool {
-	c := s.crowded.Load()
-	return c != nil && c.prefix == prefix && s.crowded.CompareAndSwap(c, nil) && time.Since(c.seen) < s.store.contentionWindow
-}
-
-// replacedTail returns what replaceTail read, or nil if there was no tail key or Enter did not call replaceTail.
-func replacedTail(resp *clientv3.TxnResponse) *pb.RangeResponse {
-	if len(resp.Responses) < 4 || !resp.Responses[3].GetResponseTxn().GetSucceeded() {
-		return nil
-	}
-	return resp.Responses[3].GetResponseTxn().Responses[0].GetResponseRange()
+	q := s.crowded.Load()
+	return q.is(prefix, s.store.contentionWindow) && s.crowded.CompareAndSwap(q, nil)
 }
 
 // tailEntry returns the entry that a tail key names, without reading it. It returns nil if the key is missing or
@@ -85,17 +141,8 @@ func (s *store) tailEntry(tail *pb.RangeResponse, q driver.Queue) *driver.Entry 
 	}
 	kv := tail.Kvs[0]
 	h := &handle{key: s.prefix(q) + string(kv.Value)}
-	if kv.Version > 1 { // version 1 may come from createTail, which runs after the entry is created
+	if kv.Version > 1 { // earlier versions of the driver create the tail after the entry
 		h.created = kv.ModRevision
 	}
 	return &driver.Entry{Queue: q, ID: string(kv.Value), Handle: h}
-}
-
-// createTail creates the tail key of a queue that has turned out to be long. It is best effort.
-func (s *session) createTail(ctx context.Context, own driver.Entry) {
-	ctx, cancel := s.store.attemptContext(ctx)
-	defer cancel()
-	tail := s.store.tailKey(own.Queue)
-	_, _ = s.store.api().Txn(ctx).If(clientv3.Compare(clientv3.CreateRevision(tail), "=", 0)).
-		Then(clientv3.OpPut(tail, own.ID, clientv3.WithLease(s.lease))).Commit()
 }

@@ -146,7 +146,7 @@ func reportSnapshot(ctx context.Context, pages *pager, at driver.Position, timeo
 		}
 	}
 	send := func(ctx context.Context, get getFunc) (*clientv3.GetResponse, error) {
-		watchdog.Reset(*timeout)
+		watchdog.Reset(*timeout + pages.store.extraTimeout())
 		defer watchdog.Stop() // time spent in the sink or behind other listings must not count as a timeout
 		return get(ctx)
 	}

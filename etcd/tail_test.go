@@ -1,0 +1,141 @@
+package etcd_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/suite"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// TestBurstFindsPredecessorsWithoutReads delays every reply until all sessions have joined. Each has used the lock before.
+func TestBurstFindsPredecessorsWithoutReads(t *testing.T) {
+	t.Parallel()
+	const n = 100
+	var bursting atomic.Bool
+	var reads, keysRead atomic.Int64
+	var applied sync.WaitGroup
+	shared := newEtcdClient(t, etcdtest.Start(t).Addr(),
+		func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			err := invoke(ctx, method, req, reply, cc, opts...)
+			if r, ok := req.(*pb.RangeRequest); ok && !r.CountOnly && bursting.Load() {
+				reads.Add(1)
+			}
+			if txn, ok := reply.(*pb.TxnResponse); ok && bursting.Load() {
+				keysRead.Add(countKeys(txn))
+				applied.Done()
+				applied.Wait()
+			}
+			return err
+		})
+	var sessions []driver.Session
+	for range n {
+		store := etcd.NewStore(shared, "/test", quiet.TTL, quiet.Timeout)
+		etcd.SetContentionWindow(store, 0) // that use was long ago
+		session := connectStore(t, store)
+		own, _ := enter(t, session)
+		require.NoError(t, session.Leave(testwait.Context(t), own))
+		sessions = append(sessions, session)
+	}
+	applied.Add(n)
+	bursting.Store(true)
+	var burst sync.WaitGroup
+	var predecessors, created sync.Map // by revision
+	for _, session := range sessions {
+		burst.Go(func() {
+			own, ahead, err := session.Enter(testwait.Context(t), driver.Queue{Space: driver.SpaceLock, Name: "job"}, []byte("{}"))
+			assert.NoError(t, err)
+			if created.Store(own.Revision, own.ID); ahead != nil {
+				predecessors.Store(own.Revision, ahead.ID)
+			}
+		})
+	}
+	burst.Wait()
+	bursting.Store(false)
+	require.Zero(t, reads.Load())
+	require.Less(t, keysRead.Load(), int64(10*n), "once the queue is long, an entry reads only the tail")
+	for revision := range created.Range {
+		want, _ := created.Load(revision.(uint64) - 1)
+		got, _ := predecessors.Load(revision)
+		require.Equal(t, want, got)
+	}
+}
+
+// countKeys returns the number of keys that a transaction has read.
+func countKeys(txn *pb.TxnResponse) (n int64) {
+	for _, r := range txn.GetResponses() {
+		n += int64(len(r.GetResponseRange().GetKvs())) + countKeys(r.GetResponseTxn())
+	}
+	return n
+}
+
+// Enter skips its reads if two comparisons find the queue empty, one for each side of the session's own keys.
+func TestEnterSeesEntriesOfOlderAndNewerSessions(t *testing.T) {
+	t.Parallel()
+	for holder := range 2 {
+		raw := etcdtest.Start(t).Client(t)
+		sessions := []driver.Session{connect(t, raw), connect(t, raw)}
+		held, _ := enter(t, sessions[holder])
+		own, ahead := enter(t, sessions[1-holder])
+		require.False(t, own.Alone)
+		require.NotNil(t, ahead)
+		require.Equal(t, held.ID, ahead.ID)
+	}
+}
+
+// A service that locks each order would otherwise keep one key for every order that was ever contended.
+func TestDrainedQueueLeavesNoTail(t *testing.T) {
+	t.Parallel()
+	for _, waiters := range []int{1, 10, 60} {
+		t.Run(fmt.Sprint(waiters), func(t *testing.T) {
+			t.Parallel()
+			server := etcdtest.Start(t)
+			r := newRing(t, server, 1+waiters)
+			require.Len(t, keys(t, server, "/test/tail/"), 1)
+			for len(r.queue) > 0 {
+				r.leave()
+			}
+			require.Empty(t, keys(t, server, "/test/tail/"))
+		})
+	}
+}
+
+func TestStaleTailOfALongQueueIsRemoved(t *testing.T) {
+	t.Parallel()
+	server := etcdtest.Start(t)
+	raw := server.Client(t)
+	m := mutex(t, newClientWithWindow(t, raw, 0), "job")
+	for _, acquire := range []func(context.Context) (*recipes.Hold, error){m.Lock, m.TryLock} {
+		for range 50 {
+			put(t, raw, "/test/tail/lock/job", "1-1")
+		}
+		unlock(t, locktest.Lock(t, acquire))
+		require.Empty(t, keys(t, server, "/test/tail/"))
+	}
+}
+
+func TestLockWorksWithFewTxnOps(t *testing.T) {
+	t.Parallel()
+	addr := etcdtest.StartInstalled(t, "--max-txn-ops", "6")
+	a, b := newClientWithWindow(t, newEtcdClient(t, addr), time.Minute), newClientWithWindow(t, newEtcdClient(t, addr), time.Minute)
+	hold := lock(t, a, "job")
+	waiter := lockAsync(testwait.Context(t), mutex(t, b, "job"))
+	suite.WaitForEntries(t, a, "job", 2)
+	unlock(t, hold)
+	unlock(t, waiter.Granted(t))
+}
