@@ -2,9 +2,11 @@ package etcd
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
@@ -70,6 +72,18 @@ func (s *store) attemptTimeout() time.Duration {
 
 // extraTimeout returns by how much overload currently extends a timeout.
 func (s *store) extraTimeout() time.Duration { return s.attemptTimeout() - s.requestTimeout }
+
+// readPatiently is like read, but retries a timeout while that makes the next one longer. It is for cheap reads whose failure
+// would make the caller sort a queue.
+func (s *store) readPatiently(ctx context.Context, revision int64, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
+	for {
+		timeout := s.attemptTimeout()
+		resp, err := s.read(ctx, revision, key, opts...)
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || s.attemptTimeout() <= timeout {
+			return resp, err
+		}
+	}
+}
 
 // backOff waits before a retry, or until ctx is done. The long wait after a rejection ends if the client leaves that member.
 func (s *store) backOff(ctx context.Context, backoff *retry.Backoff) {

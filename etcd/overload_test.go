@@ -21,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tier"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 func isCheck(req any) bool {
@@ -61,14 +62,20 @@ func TestSlowServerGetsLongerTimeouts(t *testing.T) {
 	const timeout = 300 * time.Millisecond
 	var attempts atomic.Int64
 	server := startIntercepted(t, func(ctx context.Context, req any) error {
-		if _, ok := req.(*pb.TxnRequest); ok {
-			attempts.Add(1)
-			return retry.Sleep(ctx, 2*timeout)
+		if _, ok := req.(*pb.LeaseGrantRequest); ok || isCheck(req) {
+			return nil
 		}
-		return nil
+		attempts.Add(1)
+		return retry.Sleep(ctx, 2*timeout)
 	})
-	enter(t, connectStore(t, etcd.NewStore(server.Client(t), "/test", quiet.TTL, timeout)))
+	newSession := func() driver.Session {
+		return connectStore(t, etcd.NewStore(server.Client(t), "/test", quiet.TTL, timeout))
+	}
+	holder := newSession()
+	held, _ := enter(t, holder)
 	require.LessOrEqual(t, attempts.Load(), int64(3))
+	require.NoError(t, holder.Leave(testwait.Context(t), held))
+	require.NoError(t, newSession().Await(testwait.Context(t), held), "after an error, a waiter would sort the queue")
 }
 
 func TestRejectedWriteWaitsBeforeItsRetry(t *testing.T) {

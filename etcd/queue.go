@@ -135,6 +135,9 @@ func (s *session) finishEnter(ctx context.Context, own driver.Entry, resp *clien
 			return own, nil, driver.ErrGone // created by an earlier attempt, and since removed
 		}
 		s.recordCreated(&own, kvs[0].CreateRevision, kvs[0].ModRevision)
+		if last := s.formerTail(ctx, own); last != nil {
+			return own, last, nil
+		}
 		ahead, err := s.aheadWithRetry(ctx, own)
 		return own, ahead, err
 	}
@@ -270,7 +273,7 @@ func (s *session) unchanged(ctx context.Context, other driver.Entry, revision in
 	if !anyVersion {
 		opts = append(opts, clientv3.WithKeysOnly()) // this also omits the lease
 	}
-	resp, err := s.store.read(ctx, revision, other.Handle.(*handle).key, opts...)
+	resp, err := s.store.readPatiently(ctx, revision, other.Handle.(*handle).key, opts...)
 	if err != nil || len(resp.Kvs) == 0 {
 		return false, err
 	}

@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"context"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -131,6 +132,20 @@ func (s *session) markCrowded(prefix string) {
 func (s *session) takeCrowded(prefix string) bool {
 	q := s.crowded.Load()
 	return q.is(prefix, s.store.contentionWindow) && s.crowded.CompareAndSwap(q, nil)
+}
+
+// formerTail returns the entry that the tail of a long queue named just before own was created, or nil if there is none or that is
+// unknown. In a burst, many replies to Enter time out, and etcd could not sort the queue for each of them.
+func (s *session) formerTail(ctx context.Context, own driver.Entry) *driver.Entry {
+	h := own.Handle.(*handle)
+	if !h.wroteTail {
+		return nil
+	}
+	resp, err := s.store.readPatiently(ctx, h.created, s.store.tailKey(own.Queue), clientv3.WithRev(h.created-1))
+	if err != nil || len(resp.Kvs) == 0 || resp.Kvs[0].Version <= longTailVersion {
+		return nil // the caller reads the queue, and reports any lasting error
+	}
+	return s.store.tailEntry((*pb.RangeResponse)(resp), own.Queue)
 }
 
 // tailEntry returns the entry that a tail key names, without reading it. It returns nil if the key is missing or

@@ -76,6 +76,20 @@ func TestBurstFindsPredecessorsWithoutReads(t *testing.T) {
 	}
 }
 
+func TestLostReplyInALongQueueSortsNothing(t *testing.T) {
+	runBare(t, map[string]func(*testing.T, *bareDriver){"Enter": func(t *testing.T, d *bareDriver) {
+		var last driver.Entry
+		for range 50 {
+			last = d.connectRival().enter()
+		}
+		d.inject(methodTxn, loseReply())
+		_, ahead, err := d.session.Enter(d.ctx, jobQueue, nil)
+		require.NoError(t, err)
+		require.Equal(t, last.ID, ahead.ID)
+		require.Zero(t, ahead.Revision, "it comes from the tail")
+	}})
+}
+
 // countKeys returns the number of keys that a transaction has read.
 func countKeys(txn *pb.TxnResponse) (n int64) {
 	for _, r := range txn.GetResponses() {
