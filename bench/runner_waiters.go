@@ -86,13 +86,10 @@ func openWaitersRunner(n int, newOpen func(r *waitersRunner) (sessionOpener, err
 	newEnqueue func(ctx context.Context, r *waitersRunner) (func(context.Context) (time.Duration, error), error),
 ) func(ctx context.Context, env benchEnv) (runner, error) {
 	return func(ctx context.Context, env benchEnv) (runner, error) {
-		r := &waitersRunner{
-			env: env, eventMetrics: events,
-			clients: make([]*recipes.Client, n), mutexes: make([]*recipes.Mutex, n), granted: make(chan grant, n+1),
-		}
+		r := newWaitersRunner(env, n, events)
 		open, err := newOpen(r)
 		if err == nil {
-			err = r.startWaiters(ctx, open)
+			err = r.startWaiters(ctx, open, maxInFlight)
 		}
 		if err == nil && newEnqueue != nil {
 			r.timeEnqueue, err = newEnqueue(ctx, r)
@@ -105,8 +102,15 @@ func openWaitersRunner(n int, newOpen func(r *waitersRunner) (sessionOpener, err
 	}
 }
 
-// startWaiters opens the sessions, adds each to the wait queue, and waits for the first grant.
-func (r *waitersRunner) startWaiters(ctx context.Context, open sessionOpener) error {
+func newWaitersRunner(env benchEnv, n int, events []string) *waitersRunner {
+	return &waitersRunner{
+		env: env, eventMetrics: events,
+		clients: make([]*recipes.Client, n), mutexes: make([]*recipes.Mutex, n), granted: make(chan grant, n+1),
+	}
+}
+
+// startWaiters opens the sessions, atOnce at a time, adds each to the wait queue, and waits for the first grant.
+func (r *waitersRunner) startWaiters(ctx context.Context, open sessionOpener, atOnce int) error {
 	var cancel context.CancelFunc
 	r.waitCtx, cancel = context.WithCancel(context.Background())
 	r.closers = append(r.closers, func() error {
@@ -123,7 +127,7 @@ func (r *waitersRunner) startWaiters(ctx context.Context, open sessionOpener) er
 	})
 	before, _ := memoryUsage()
 	g, openCtx := errgroup.WithContext(ctx)
-	g.SetLimit(maxInFlight)
+	g.SetLimit(atOnce)
 	for i := range r.clients {
 		g.Go(func() (err error) {
 			if r.clients[i], err = open(openCtx); err != nil {
@@ -161,12 +165,13 @@ func (r *waitersRunner) enqueue(i int) {
 func (r *waitersRunner) awaitFullQueue(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*cycleTimeout)
 	defer cancel()
+	pause := max(100*time.Millisecond, time.Duration(len(r.clients))*100*time.Microsecond) // each listing loads the server
 	for {
 		lock, err := r.clients[0].Inspect(ctx, r.env.name)
 		if err != nil || len(lock.Entries) >= len(r.clients) {
 			return err
 		}
-		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
+		if err := retry.Sleep(ctx, pause); err != nil {
 			return fmt.Errorf("only %d of %d sessions joined the wait queue: %w", len(lock.Entries), len(r.clients), err)
 		}
 	}

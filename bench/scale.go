@@ -12,9 +12,10 @@ func etcdScaleScenarios() []scenario {
 	return []scenario{
 		// A release sends two events, both to the successor.
 		waitersScenario("10,000", []contender{
-			{ours, report.Ours, openWaitersRunner(manyWaiters, sharedEtcdConns, etcdEvents(), etcdEnqueueTimer)},
+			{ours, report.Ours, openStampedeRunner(manyWaiters)},
 			{oursFewWaiting, report.Floor, openWaitersRunner(fewWaiters, sharedEtcdConns, etcdEvents(), etcdEnqueueTimer)},
-		}, report.AtMostCount(3, msToEnqueue, oursFewWaiting), report.CountsAtMost(report.Count{Name: eventsPerRelease, Value: 2})),
+		}, report.AtMostCount(3, msToEnqueue, oursFewWaiting),
+			report.CountsAtMost(report.Count{Name: eventsPerRelease, Value: 2}, report.Count{Name: requestsToJoin, Value: 8})),
 		consoleScenario(contender{ours, report.Ours, openConsoleRunner(consoleLocks, dialEtcdClient, etcdURL, etcdWatchers)}),
 		browserScenario(contender{ours, report.Ours, openBrowserRunner(browserLocks, browserViewers, dialEtcdClient, etcdURL)}),
 		heldScenario("100,000", manyLocks, dialEtcdClient, etcdSessions),

@@ -62,11 +62,13 @@ func runScaledDown(t *testing.T, start func(ctx context.Context, w *workspace, n
 
 func TestWaitersRunnerOnEtcd(t *testing.T) {
 	t.Parallel()
-	latencies, stats := runScaledDown(t, startEtcd, openWaitersRunner(20, sharedEtcdConns, etcdEvents(), etcdEnqueueTimer))
+	latencies, stats := runScaledDown(t, startEtcd, openStampedeRunner(20))
 	require.NotEmpty(t, latencies)
 	// On a busy machine, the count can include an event for the write in which a holder records its acquisition.
 	require.Contains(t, []float64{1, 2, 3}, stats[eventsPerRelease], "a release sends the successor a deletion and a notification, and wakes no other waiter")
 	require.Positive(t, stats[msToEnqueue])
+	require.InDelta(t, 6.5, stats[requestsToJoin], 1.5)
+	require.Contains(t, stats, secondsToDrain)
 	require.Contains(t, stats, kibPerWaiter) // the value is meaningless while parallel tests share the heap
 }
 

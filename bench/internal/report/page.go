@@ -59,8 +59,9 @@ locks, for comparison.
 
 **Many waiters (waiters-N).** All waiters run in one process, each with its own session. They share eight connections
 on etcd, and have one connection each on ZooKeeper. A handoff is timed from the unlock call to the next grant. The
-previous holder then rejoins the wait queue.
+previous holder then rejoins the wait queue. On etcd, all clients first start at the same moment and drain the queue once.
 
+- *Requests to join* are those of one client from its start until it waits, apart from its three watches and its renewals.
 - *ms to enqueue* is the median time from the lock call to the watch event for the new queue entry.
 - *Events per release* is the highest number of watch events that the server sent after one release, to all clients.
 - *KiB per waiter* counts the process's live heap and stacks.
