@@ -55,6 +55,9 @@ func WithoutKeepalive(o Options) *Options {
 // ObserveRevision makes a store from NewStore believe that the cluster has reached revision.
 func ObserveRevision(s driver.Store, revision int64) { s.(*store).observeRevision(revision) }
 
+// RestartWatches interrupts the waits of a store from NewStore, as a reconnect does.
+func RestartWatches(s driver.Store) { s.(*store).health.restartWatches() }
+
 // WatchesOwnEntries reports whether a watch that Verify started is still running.
 func WatchesOwnEntries(s driver.Session) bool { return !s.(*session).own.empty() }
 

@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -74,9 +75,15 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 			return nil, err
 		}
 	}
+	if !h.knowsAhead {
+		h.awaited.Store(ahead.Handle.(*handle))
+	}
 	gone, err := s.awaitOne(ctx, prefix, own, ahead, waiter.notified)
 	if !gone && err == nil {
 		err = s.await(ctx, ahead, isDetachable(ahead))
+	}
+	if errors.Is(err, errWatchMoved) {
+		return s.Ahead(ctx, own)
 	}
 	if err != nil {
 		return nil, err

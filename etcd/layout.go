@@ -28,10 +28,11 @@ type handle struct {
 	// ahead holds the keys ahead of the entry as of its creation. It is valid only if knowsAhead is set.
 	ahead      []string
 	knowsAhead bool
-	wroteTail  bool        // Enter may have written the tail key
-	foundShort atomic.Bool // the queue was short at some point, so Leave deletes that key
-	verified   atomic.Bool // a read has found the key, and a watch would see its deletion
-	successors *successors // set when the entry becomes first in a crowded queue
+	wroteTail  bool                   // Enter may have written the tail key
+	foundShort atomic.Bool            // the queue was short at some point, so Leave deletes that key
+	awaited    atomic.Pointer[handle] // the last predecessor that Advance has waited for; nil if the queue was short
+	verified   atomic.Bool            // a read has found the key, and a watch would see its deletion
+	successors *successors            // set when the entry becomes first in a crowded queue
 }
 
 // prefix returns the common prefix of a queue's keys.

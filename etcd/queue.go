@@ -197,10 +197,16 @@ func (s *session) aheadWithRetry(ctx context.Context, own driver.Entry) (*driver
 // Await watches the entry's key from the current revision, because etcd serves watches that need to catch up only every
 // 100 ms. It then reads the key at that revision or later, so either the read or the watch sees the deletion.
 func (s *session) Await(ctx context.Context, other driver.Entry) error {
-	return s.await(ctx, other, false)
+	if err := s.await(ctx, other, false); !errors.Is(err, errWatchMoved) {
+		return err
+	}
+	return nil
 }
 
-// await is Await. If skipUpdates is set, it returns only once the entry is gone.
+// errWatchMoved ends a wait whose watch has to start over. The entry is probably unchanged.
+var errWatchMoved = errors.New("the watch has moved")
+
+// await is like Await, but can return errWatchMoved. If skipUpdates is set, it returns nil only once the entry is gone.
 func (s *session) await(ctx context.Context, other driver.Entry, skipUpdates bool) error {
 	stream := s.store.stream.Load()
 	err := s.awaitOn(ctx, stream, other, skipUpdates)
@@ -230,7 +236,7 @@ func (s *session) awaitOn(ctx context.Context, stream int64, other driver.Entry,
 		case watch = <-created:
 			responded()
 		case <-moved.Done():
-			return nil
+			return errWatchMoved
 		case <-ctx.Done():
 			return ctx.Err()
 		case resp, ok := <-watch:
@@ -285,8 +291,11 @@ func (s *session) unchanged(ctx context.Context, other driver.Entry, revision in
 	return kv.CreateRevision == other.Handle.(*handle).created && uint64(kv.ModRevision) == other.Version, nil
 }
 
-// Ahead reads the queue backward, starting from own.
+// Ahead reads the queue backward, starting from own, unless stillAhead has the answer.
 func (s *session) Ahead(ctx context.Context, own driver.Entry) (*driver.Entry, error) {
+	if ahead, err := s.stillAhead(ctx, own); ahead != nil || err != nil {
+		return ahead, err
+	}
 	h := own.Handle.(*handle)
 	prefix, opts := s.store.prefix(own.Queue), []clientv3.OpOption{
 		clientv3.WithPrefix(), clientv3.WithMaxCreateRev(h.created),

@@ -148,6 +148,28 @@ func (s *session) formerTail(ctx context.Context, own driver.Entry) *driver.Entr
 	return s.store.tailEntry((*pb.RangeResponse)(resp), own.Queue)
 }
 
+// stillAhead returns the entry for which own last waited in a long queue, provided that both still exist. An election or a
+// reconnect interrupts every waiter, and etcd could not sort the queue for each of them.
+func (s *session) stillAhead(ctx context.Context, own driver.Entry) (*driver.Entry, error) {
+	h := own.Handle.(*handle)
+	awaited := h.awaited.Load()
+	if awaited == nil {
+		return nil, nil
+	}
+	resp, err := s.store.read(ctx, s.store.seen.Load(), awaited.key)
+	if err != nil || len(resp.Kvs) == 0 {
+		return nil, err
+	}
+	ahead, ok := s.store.entry(resp.Kvs[0], own.Queue)
+	if !ok || ahead.Revision >= own.Revision { // other programs reuse their keys
+		return nil, nil
+	}
+	if exists, err := s.unchanged(ctx, own, s.store.seen.Load(), true); !exists {
+		return nil, err
+	}
+	return &ahead, nil
+}
+
 // tailEntry returns the entry that a tail key names, without reading it. It returns nil if the key is missing or
 // malformed, because another program may have written it.
 func (s *store) tailEntry(tail *pb.RangeResponse, q driver.Queue) *driver.Entry {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
@@ -88,6 +89,48 @@ func TestLostReplyInALongQueueSortsNothing(t *testing.T) {
 		require.Equal(t, last.ID, ahead.ID)
 		require.Zero(t, ahead.Revision, "it comes from the tail")
 	}})
+}
+
+func TestInterruptedWaiterInALongQueueSortsNothing(t *testing.T) {
+	t.Parallel()
+	server, ctx := etcdtest.Start(t), testwait.Context(t)
+	admin := server.Client(t)
+	var last driver.Entry
+	for range 50 {
+		last, _ = enter(t, connect(t, admin))
+	}
+	var store driver.Store
+	var sorted atomic.Int64
+	store = etcd.NewStore(newEtcdClient(t, server.Addr(),
+		func(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+			if r, ok := req.(*pb.RangeRequest); ok && r.SortTarget == pb.RangeRequest_CREATE {
+				sorted.Add(1)
+			} else if ok {
+				etcd.RestartWatches(store)
+			}
+			return invoke(ctx, method, req, reply, cc, opts...)
+		}), "/test", quiet.TTL, quiet.Timeout)
+	session := connectStore(t, store)
+	own, ahead := enter(t, session)
+	ahead, err := session.(driver.Advancer).Advance(ctx, own, *ahead)
+	require.NoError(t, err)
+	require.Equal(t, last.ID, ahead.ID)
+	require.Zero(t, sorted.Load())
+
+	t.Log("the predecessor's key is created again, behind the waiter")
+	key := "/test/lock/job/" + last.ID
+	deleted, err := admin.Delete(ctx, key, clientv3.WithPrevKV())
+	require.NoError(t, err)
+	put(t, admin, key, "{}", clientv3.WithLease(clientv3.LeaseID(deleted.PrevKvs[0].Lease)))
+	ahead, err = session.Ahead(ctx, own)
+	require.NoError(t, err)
+	require.Less(t, ahead.Revision, last.Revision)
+
+	t.Log("the waiter's own entry is removed")
+	_, err = admin.Delete(ctx, "/test/lock/job/"+own.ID)
+	require.NoError(t, err)
+	_, err = session.(driver.Advancer).Advance(ctx, own, *ahead)
+	require.ErrorIs(t, err, driver.ErrGone)
 }
 
 // countKeys returns the number of keys that a transaction has read.
