@@ -2,6 +2,7 @@ package etcd_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -13,10 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
@@ -94,6 +97,26 @@ func TestRejectedWriteWaitsBeforeItsRetry(t *testing.T) {
 	_, err := etcd.NewStore(server.Client(t), "/test", quiet.TTL, 3*time.Second).Connect(ctx)
 	require.ErrorIs(t, err, rpctypes.ErrTooManyRequests)
 	require.Equal(t, int64(1), attempts.Load())
+}
+
+func TestRefusedRenewalWaitsBeforeItsRetry(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	o := etcdtest.Options()
+	o.GRPC = []grpc.ServerOption{grpc.ChainStreamInterceptor(func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
+		return rpctypes.ErrGRPCTimeoutWaitAppliedIndex
+	})}
+	session, refusals := connect(t, etcdtest.StartWith(t, o).Client(t)), 0
+	for start := time.Now(); refusals == 0 || time.Since(start) < time.Second; {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		err := session.Renew(ctx)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			require.ErrorIs(t, err, rpctypes.ErrTimeoutWaitAppliedIndex)
+			refusals++
+		}
+	}
+	require.LessOrEqual(t, refusals, 2)
 }
 
 // TestWakeupsAreLimited ends a session for which another client waits in many queues.

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
 // A renewer renews a lease over a long-lived stream. Neither of the client library's methods is suitable. KeepAlive
@@ -23,8 +26,17 @@ type renewer struct {
 	seen   int64 // the store's latest revision at the last renewal
 }
 
-// Renew sends one renewal.
+// Renew sends one renewal. A leader that is a second behind in applying writes refuses it. Renew then takes about as long as
+// a timeout would, because the quick retries of thousands of sessions would keep that leader from catching up.
 func (s *session) Renew(ctx context.Context) error {
+	err := s.renewOnce(ctx)
+	if deadline, ok := ctx.Deadline(); ok && errors.Is(err, rpctypes.ErrTimeoutWaitAppliedIndex) {
+		_ = retry.Sleep(ctx, retry.Jitter(max(0, time.Until(deadline)))) // err is the better explanation
+	}
+	return err
+}
+
+func (s *session) renewOnce(ctx context.Context) error {
 	r := &s.renewer
 	select {
 	case r.sem <- struct{}{}:
