@@ -445,6 +445,8 @@ func (s *session) deleteIfSame(ctx context.Context, own driver.Entry) error {
 	switch err = s.store.mapError(err); {
 	case errors.Is(err, rpctypes.ErrNoSpace) && (own.Session == s.ID() || hasUniqueKey(own)):
 		return s.deleteDespiteNoSpace(ctx, h)
+	case errors.Is(err, rpctypes.ErrPermissionDenied) && h.dropsTail() && own.Session == s.ID():
+		return s.deleteEntry(ctx, h) // older servers may have allowed Enter's nested write of the tail unchecked
 	case err != nil:
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
@@ -88,6 +89,17 @@ func TestLostReplyInALongQueueSortsNothing(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, last.ID, ahead.ID)
 		require.Zero(t, ahead.Revision, "it comes from the tail")
+	}})
+}
+
+func TestReleaseNeedsNoPermissionForTheTail(t *testing.T) {
+	runBare(t, map[string]func(*testing.T, *bareDriver){"Leave": func(t *testing.T, d *bareDriver) {
+		d.connectRival().enter()
+		own := d.enter() // writes the tail
+		d.inject(methodTxn, refuse(rpctypes.ErrGRPCPermissionDenied))
+		require.NoError(t, d.session.Leave(d.ctx, own))
+		require.Len(t, d.list(), 1)
+		require.NoError(t, d.session.Leave(d.ctx, d.enter()))
 	}})
 }
 
