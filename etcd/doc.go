@@ -58,7 +58,8 @@
 // A client from [Dial] is connected to one member at a time. When a request has waited for 500 ms, the driver checks
 // that member, and moves to the next one if it has no leader or stays silent for another second while another
 // member responds. A request that was lost in an election is retried as soon as there is a new leader. A client from
-// [Open] uses all members, and the driver routes its requests and watches around one that is silent or lags.
+// [Open] uses all members, and the driver routes its requests and watches around one that is silent or lags. While it can
+// reach no member, the driver resets its gRPC connection backoff, at most once per second.
 //
 // While etcd is slow but responds, the checks back off, and the timeout of a request grows from 3 s to at most 24 s. Clients
 // from [Open] that use the same etcd client, root and TTL share their checks.

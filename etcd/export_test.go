@@ -89,3 +89,6 @@ func ReadMemberClock(t *testing.T, url string) (time.Time, bool) {
 	defer func() { require.NoError(t, s.Close()) }()
 	return s.clock.now(t.Context())
 }
+
+// ReconnectNow resets the connection backoff of a caller-supplied client.
+var ReconnectNow = reconnectNow

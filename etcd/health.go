@@ -360,6 +360,7 @@ func (h *healthChecker) checkIdleWatches() {
 // checkAllMembers checks a caller-supplied client. The router then avoids the silent members, and everything that may be
 // waiting on one of them starts over. It reports whether a member is silent.
 func (h *healthChecker) checkAllMembers() (faulty bool) {
+	reconnectNow(h.store.client.ActiveConnection())
 	cutoff := time.Now()
 	round := h.sharedRound(h.ctx)
 	if round == nil {
