@@ -91,7 +91,7 @@ package etcd
 //	  connection.go moves the connection from one member to the next
 //	  health.go     finds out why requests are stalled; check.go sends its reads, and check_shared.go shares them
 //	  overload.go   lengthens timeouts and pauses while etcd is slow
-//	  router.go     keeps a caller-supplied client away from silent members
+//	  router.go     keeps a caller-supplied client away from silent members; reconnect.go resets its backoff
 //	queue.go        a session's queue operations, from Enter to Leave
 //	  dedup.go      makes Enter idempotent
 //	  names.go      lets Enter skip the session's deleted keys
