@@ -53,7 +53,7 @@ var layers = []string{
 	"recipes/internal",
 	// Helpers.
 	"internal/yamlfile",
-	"internal/detach internal/dispatch internal/input internal/server",
+	"internal/batch internal/detach internal/dispatch internal/input internal/server",
 	"internal/concurrency internal/text recipes/driver",
 }
 

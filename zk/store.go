@@ -40,6 +40,7 @@ type store struct {
 	timeout         atomic.Int64 // the session timeout to request, as a time.Duration
 	warnedShortened atomic.Bool
 	watchWarnings   sync.Map // has each wire.Code, and wire.ErrHungUp, that was reported for a watch
+	requestLimit    *requestLimit
 	clock           serverClock
 	versions        versionLog
 	presence        presenceCache
@@ -49,6 +50,7 @@ var errAllRefused = errors.New("no server accepts connections")
 
 func newStore(userConn *conn, servers []string, o Options) *store {
 	s := &store{opts: o, userConn: userConn, servers: servers, orderServers: shuffled, openSem: make(chan struct{}, 1)}
+	s.requestLimit = newRequestLimit(&o)
 	s.timeout.Store(int64(o.TTL))
 	if userConn != nil {
 		userConn.budget = joinBudget(userConn.lib) // until Close
