@@ -218,6 +218,13 @@ func (s *session) markContended(prefix string) {
 	}
 }
 
+// isContended reports whether the session has recently waited in a queue and become first.
+func (s *session) isContended(prefix string) bool {
+	s.removals.mu.Lock()
+	defer s.removals.mu.Unlock()
+	return s.removals.byPrefix[prefix] != nil
+}
+
 // removalWatchLocked returns the watch for prefix, adding an unstarted one if needed. s.removals.mu must be held.
 func (s *session) removalWatchLocked(prefix string) *removalWatch {
 	if s.removals.byPrefix == nil {

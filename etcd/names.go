@@ -50,6 +50,16 @@ func (n *entryNames) nextMarked(prefix, mark string) (id string, first uint64) {
 	return id, p.first
 }
 
+// first returns the lowest sequence number that the session may have in a queue.
+func (n *entryNames) first(prefix string) uint64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if p, ok := n.present[prefix]; ok {
+		return p.first
+	}
+	return n.last + 1
+}
+
 // markRemoved records that an entry does not exist and never will. It is idempotent, and ignores entries of other
 // sessions.
 func (n *entryNames) markRemoved(prefix, id string) {

@@ -37,12 +37,11 @@ func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []b
 	}
 	prefix := s.store.prefix(q)
 	id, first := s.names.nextMarked(prefix, mark)
-	h := &handle{key: prefix + id, enteredAt: time.Now(), lease: s.lease}
+	own, h := s.newEntry(q, prefix, id, value)
 	if mark != "" {
 		h.owner = s
 		s.store.clock.prefetch() // for Extend
 	}
-	own := driver.Entry{Queue: q, ID: id, Session: s.ID(), Value: value, Handle: h}
 	form := s.chooseForm(q, prefix)
 	resp, err := s.commitOnce(ctx, h.key, s.enterOps(form, own, first))
 	if form == formUnknown && errors.Is(err, rpctypes.ErrTooManyOps) {
@@ -54,11 +53,25 @@ func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []b
 		return own, nil, err
 	}
 	own, ahead, err := s.finishEnter(ctx, own, resp, form)
-	if errors.Is(err, driver.ErrGone) {
-		s.names.markRemoved(prefix, id)
-	}
+	s.forgetIfGone(own, err)
 	return own, ahead, err
 }
+
+// newEntry returns an entry that is about to be created, and its handle.
+func (s *session) newEntry(q driver.Queue, prefix, id string, value []byte) (driver.Entry, *handle) {
+	h := &handle{key: prefix + id, enteredAt: time.Now(), lease: s.lease}
+	return driver.Entry{Queue: q, ID: id, Session: s.ID(), Value: value, Handle: h}, h
+}
+
+// forgetIfGone records the removal of own if err reports it.
+func (s *session) forgetIfGone(own driver.Entry, err error) {
+	if errors.Is(err, driver.ErrGone) {
+		s.forget(own)
+	}
+}
+
+// forget records that own does not exist and never will.
+func (s *session) forget(own driver.Entry) { s.names.markRemoved(s.store.prefix(own.Queue), own.ID) }
 
 // enterOps returns the operations that read the queue in the given form, and then create own. first is from entryNames.next.
 func (s *session) enterOps(form enterForm, own driver.Entry, first uint64) []clientv3.Op {
@@ -68,59 +81,6 @@ func (s *session) enterOps(form enterForm, own driver.Entry, first uint64) []cli
 		ops = append(ops, s.putKeyOp())
 	}
 	return ops
-}
-
-// commitOnce applies the operations that create an entry exactly once (see dedup.go), retrying until the outcome is
-// known. If an earlier attempt applied them, the reply's Succeeded is false and its first response is a read of key.
-func (s *session) commitOnce(ctx context.Context, key string, ops []clientv3.Op) (*clientv3.TxnResponse, error) {
-	dedup, seen := s.dedup.take(), s.store.seen.Load()
-	ops = append(ops, clientv3.OpPut(dedup.key, "", clientv3.WithLease(s.lease)))
-	unsettled := false // an earlier attempt may have been applied, or may still be
-	for backoff := (retry.Backoff{}); ; s.store.backOff(ctx, &backoff) {
-		start := time.Now()
-		attempt, cancel := s.store.attemptContext(ctx)
-		resp, err := s.store.api().Txn(attempt).If(clientv3.Compare(clientv3.Version(dedup.key), "=", dedup.version)).
-			Then(ops...).Else(clientv3.OpGet(key), clientv3.OpGet(dedup.key)).Commit()
-		cancel()
-		err = s.store.mapError(err)
-		if isAny(err, rpctypes.ErrNoSpace) {
-			// The client library may have retried an attempt that was about to time out.
-			unsettled = unsettled || time.Since(start) > s.store.requestTimeout/2
-			var checkErr error
-			if resp, checkErr = s.recheckCommit(ctx, key, dedup); checkErr != nil || !resp.Succeeded {
-				err, unsettled = checkErr, true
-			}
-		}
-		switch {
-		case err == nil:
-			s.store.health.observeQuorum(resp.Header)
-			return resp, s.checkCommit(dedup, seen, resp)
-		case isAny(err, rpctypes.ErrNoSpace) && !unsettled:
-			return nil, asRefusal(err)
-		case isAny(err, driver.ErrSessionOver, driver.ErrClosed), isPermanent(err) && !unsettled, ctx.Err() != nil:
-			return nil, s.store.explainDenied(err, key, "session", "tail")
-		}
-		unsettled = true
-	}
-}
-
-// checkCommit validates commitOnce's reply against seen, the latest revision known before the request.
-func (s *session) checkCommit(dedup dedupKey, seen int64, resp *clientv3.TxnResponse) error {
-	if resp.Succeeded {
-		s.dedup.reuse(dedup)
-		return s.store.checkRevision(seen, resp.Header.Revision-1) // the transaction itself added one revision
-	}
-	kvs := resp.Responses[1].GetResponseRange().Kvs
-	switch err := s.store.checkRevision(seen, resp.Header.Revision); {
-	case err != nil:
-		return err
-	case len(kvs) == 0:
-		return driver.ErrSessionOver // the key was deleted with the lease
-	case kvs[0].Version != dedup.version+1:
-		return errRestored
-	}
-	s.dedup.reuse(dedup)
-	return nil
 }
 
 // finishEnter determines the new entry's revisions and predecessor from the reply to Enter's transaction. If an earlier
@@ -142,7 +102,12 @@ func (s *session) finishEnter(ctx context.Context, own driver.Entry, resp *clien
 		return own, ahead, err
 	}
 	s.recordCreated(&own, resp.Header.Revision, resp.Header.Revision)
-	view := readQueueView(form, resp.Responses)
+	return s.locate(ctx, own, readQueueView(form, resp.Responses))
+}
+
+// locate returns a new entry and its predecessor, given what the transaction that created it has read.
+func (s *session) locate(ctx context.Context, own driver.Entry, view queueView) (driver.Entry, *driver.Entry, error) {
+	h := own.Handle.(*handle)
 	last := s.store.tailEntry(view.tail, own.Queue)
 	known, ahead := s.store.scanEntries(view.kvs, own.Queue)
 	s.recordLength(strings.TrimSuffix(h.key, own.ID), view.complete && len(view.kvs) < minCrowdedLen)
@@ -396,7 +361,7 @@ func (s *session) ifUnchanged(ctx context.Context, own driver.Entry, op clientv3
 func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 	err := s.remove(ctx, own)
 	if err == nil || errors.Is(err, driver.ErrGone) {
-		s.names.markRemoved(s.store.prefix(own.Queue), own.ID)
+		s.forget(own)
 	}
 	return err
 }

@@ -43,7 +43,7 @@ type store struct {
 	contentionWindow time.Duration
 	notifyDelay      time.Duration
 	maxReplay        uint64
-	pageTurn         chan struct{}         // held while a page of a large listing is read
+	pageTurn         chan struct{} // held while a page of a large listing is read
 	txnLimit         txnLimit
 	reads            inflight.Window       // see read
 	seen             atomic.Int64          // the latest revision that etcd has reported; see read

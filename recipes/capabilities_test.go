@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -36,9 +37,11 @@ type (
 		driver.Journal
 		driver.Reaper
 	}
-	fullSession struct {
+	batchSession = batch.Session
+	fullSession  struct {
 		driver.Session
 		driver.Advancer
+		batchSession
 		dispatch.Dispatcher
 		driver.Claimer
 		driver.DetachableEnterer

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -89,7 +90,7 @@ func (i *interceptor) report(ctx context.Context, start time.Time, op, name stri
 // isOutcome reports whether err is a normal result of a request, and not a failure.
 func isOutcome(err error) bool {
 	return errors.Is(err, driver.ErrGone) || errors.Is(err, driver.ErrConflict) || errors.Is(err, driver.ErrTaken) ||
-		errors.Is(err, driver.ErrOccupied) || errors.Is(err, dispatch.ErrUnsupported)
+		errors.Is(err, driver.ErrOccupied) || errors.Is(err, dispatch.ErrUnsupported) || errors.Is(err, batch.ErrDeclined)
 }
 
 // replace replaces a capability with its wrapper, unless the driver lacks it.

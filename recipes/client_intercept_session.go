@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -17,6 +18,7 @@ type interceptedSession struct {
 func (d *storeSession) intercept(i interceptor) {
 	w := &interceptedSession{*d, &i}
 	d.Session = w
+	replace[batch.Session](&d.batcher, w)
 	replace[driver.Claimer](&d.claimer, w)
 	replace[driver.DetachableEnterer](&d.detachable, w)
 	replace[dispatch.Dispatcher](&d.dispatcher, w)
@@ -30,6 +32,7 @@ func (w *interceptedSession) Joined(own driver.Entry) (driver.Entry, bool) {
 	return w.joiner.Joined(own)
 }
 func (w *interceptedSession) OnLeaseLost(f func(driver.Entry)) { w.joiner.OnLeaseLost(f) }
+func (w *interceptedSession) Batches(q driver.Queue) bool      { return w.batcher.Batches(q) }
 func (w *interceptedSession) NoticeDelay() time.Duration       { return w.joiner.NoticeDelay() }
 func (w *interceptedSession) Watches(own driver.Entry) bool    { return w.verifier.Watches(own) }
 
@@ -65,6 +68,18 @@ func (w *interceptedSession) EnterDetachable(ctx context.Context, q driver.Queue
 	return send2(ctx, w.i.in(laneDirect), "enter", displayName(q), func() (driver.Entry, *driver.Entry, error) {
 		return w.detachable.EnterDetachable(ctx, q, value, mark)
 	})
+}
+
+func (w *interceptedSession) CountEmpty(ctx context.Context, queues []driver.Queue) (int, error) {
+	return send(ctx, w.i, "list", "", func() (int, error) { return w.batcher.CountEmpty(ctx, queues) })
+}
+
+func (w *interceptedSession) EnterBatch(ctx context.Context, entries []driver.Entry) ([]batch.Entered, error) {
+	return send(ctx, w.i.in(laneDirect), "enter", "", func() ([]batch.Entered, error) { return w.batcher.EnterBatch(ctx, entries) })
+}
+
+func (w *interceptedSession) LeaveBatch(ctx context.Context, own []driver.Entry) ([]error, error) {
+	return send(ctx, w.i.in(laneUpkeep), "leave", "", func() ([]error, error) { return w.batcher.LeaveBatch(ctx, own) })
 }
 
 func (w *interceptedSession) Peek(ctx context.Context, seen driver.Entry) (driver.Entry, error) {

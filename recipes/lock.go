@@ -117,7 +117,7 @@ func (qe *queueEntry) admit(ctx context.Context) (*Freeze, error) {
 }
 
 // takeTurn lets the caller take its turn among the goroutines that share the lock; see lock_local.go. It returns an
-// entry if one was handed off or retained.
+// entry if one was handed off or retained. An entry that a Multi has created needs no turn.
 func (a *acquisition) takeTurn(ctx context.Context) (qe *queueEntry, err error) {
 	l, mine := a.lock, false
 	if err := l.checkReentry(ctx); err != nil {
@@ -125,6 +125,9 @@ func (a *acquisition) takeTurn(ctx context.Context) (qe *queueEntry, err error) 
 	}
 	if err := l.prepareFreezeCheck(ctx); err != nil {
 		return nil, err
+	}
+	if qe, err = multiCallOf(ctx).entryFor(ctx, a); qe != nil || err != nil {
+		return qe, err
 	}
 	if a.waits {
 		qe, mine, err = l.local.awaitTurn(ctx)
@@ -245,6 +248,9 @@ func (qe *queueEntry) sendEnter(value []byte) (driver.Entry, *driver.Entry, erro
 	if enterer := qe.session.queues.detachable; qe.lock.mark != "" && qe.lock.queue.Space == driver.SpaceLock && enterer != nil {
 		return enterer.EnterDetachable(qe.session.ctx, qe.lock.queue, value, qe.lock.mark)
 	}
+	if b := qe.session.batcher; b.mayEnter(qe) {
+		return b.enter(qe.lock.queue, value)
+	}
 	return qe.session.queues.Enter(qe.session.ctx, qe.lock.queue, value)
 }
 
@@ -296,21 +302,34 @@ func (l *lockable) enterWithSession(ctx context.Context, s *session, value []byt
 		}
 		return qe, nil
 	case <-ctx.Done():
-		qe.markRemoving()
-		s.client.spawn(func() { // if the client is closed, the entry disappears with the session
-			if err := <-replied; err == nil {
-				_ = qe.remove(false) // the caller has already returned
-			}
-		})
-		return nil, fmt.Errorf("%s: %w", l.describe(),
-			errdetail.Errorf(ErrUnavailable, "no reply to the request to join the wait queue: %w", ctx.Err()))
+		qe.removeOnceCreated(func() error { return <-replied })
+		return nil, l.noReplyError(ctx)
 	}
+}
+
+// removeOnceCreated abandons an entry whose creation is in flight. await waits for the result of create.
+func (qe *queueEntry) removeOnceCreated(await func() error) {
+	qe.markRemoving()
+	qe.session.client.spawn(func() { // if the client is closed, the entry disappears with the session
+		if await() == nil {
+			_ = qe.remove(false) // the caller has already returned
+		}
+	})
+}
+
+// noReplyError returns the error for a caller whose ctx was done before the store confirmed its entry.
+func (l *lockable) noReplyError(ctx context.Context) error {
+	return fmt.Errorf("%s: %w", l.describe(), errdetail.Errorf(ErrUnavailable, "no reply to the request to join the wait queue: %w", ctx.Err()))
 }
 
 // create sends the request that adds the entry to the queue.
 func (qe *queueEntry) create(value []byte, send enterFunc) error {
+	return qe.created(send(qe, appendTTL(value, qe.session.displayedTTL(qe.lock.queue))))
+}
+
+// created handles the results of that request.
+func (qe *queueEntry) created(entry driver.Entry, ahead *driver.Entry, err error) error {
 	s, name := qe.session, qe.lock.name
-	entry, ahead, err := send(qe, appendTTL(value, s.displayedTTL(qe.lock.queue)))
 	if err == nil {
 		if qe.lock.queue.Space == driver.SpaceLock { // only locks receive notices
 			s.watchInbox()
@@ -433,7 +452,7 @@ func (qe *queueEntry) remove(retried bool) error {
 		if s.ended() { // the driver's session may already be closed
 			return qe.lock.annotate(s.lossError(name))
 		}
-		err := qe.removeOnce(s.ctx)
+		err := qe.removeOnce(s.ctx, retried)
 		switch {
 		case err == nil, retried && errors.Is(err, driver.ErrGone):
 			return nil
@@ -451,12 +470,22 @@ func (qe *queueEntry) remove(retried bool) error {
 	}
 }
 
-// removeOnce sends one removal request. The request is canceled when ctx is done or the session ends.
-func (qe *queueEntry) removeOnce(ctx context.Context) error {
-	reqCtx, cancel := context.WithTimeout(qe.session.ctx, qe.session.ttl()/renewDivisor)
+// removeOnce sends one removal request. The request is canceled when ctx is done or the session ends. A retry is never part of a
+// batch, which could fail in the same way again.
+func (qe *queueEntry) removeOnce(ctx context.Context, retried bool) error {
+	s, own := qe.session, qe.snapshot()
+	reqCtx, cancel := s.removalContext()
 	defer cancel()
 	defer context.AfterFunc(ctx, cancel)()
-	return qe.session.drv.Leave(reqCtx, qe.snapshot())
+	if !retried && s.batcher.mayLeave(own) {
+		return s.batcher.leave(reqCtx, own)
+	}
+	return s.drv.Leave(reqCtx, own)
+}
+
+// removalContext returns the context of one request to remove entries.
+func (s *session) removalContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
 }
 
 // retryRemove keeps trying to remove an entry after the store rejected the removal. Permissions can be restored,
@@ -464,7 +493,7 @@ func (qe *queueEntry) removeOnce(ctx context.Context) error {
 func (qe *queueEntry) retryRemove() {
 	for ctx := qe.session.ctx; ctx.Err() == nil; {
 		retry.Sleep(ctx, retry.Jitter(2*retry.DefaultMax))
-		err := qe.removeOnce(ctx)
+		err := qe.removeOnce(ctx, true)
 		if err == nil || errors.Is(err, driver.ErrGone) || errors.Is(err, driver.ErrSessionOver) || errors.Is(err, driver.ErrClosed) {
 			return
 		}

@@ -91,6 +91,13 @@ func (s *session) pendingRemovals(q driver.Queue) (removals []chan struct{}) {
 	return removals
 }
 
+// entriesIn returns the number of entries that the session has or may have in q.
+func (s *session) entriesIn(q driver.Queue) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.entries[q])
+}
+
 // owns reports whether s, which may be nil, keeps track of a listed entry, or may be about to.
 func (s *session) owns(e driver.Entry) bool {
 	if s == nil {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -216,20 +217,7 @@ func (h *Hold) Unlock(ctx context.Context) error {
 		defer cancel()
 		ctx = bounded
 	}
-	inline := false
-	h.releaseOnce.Do(func() {
-		if h.lock.local.reuse(h) {
-			h.traceEnd()
-			return
-		}
-		after := h.lock.minHold - time.Since(h.granted)
-		if h.entry.session.drv.Prompt() && after <= 0 && ctx.Err() == nil {
-			inline = h.beginRelease(errReleaseCause)
-		} else {
-			h.end(errReleaseCause, after)
-		}
-	})
-	if inline {
+	if h.startRelease(h.entry.session.drv.Prompt() && ctx.Err() == nil) {
 		h.removeInline(ctx)
 	}
 	if h.released == nil {
@@ -252,6 +240,23 @@ func (h *Hold) Unlock(ctx context.Context) error {
 		}
 		return fmt.Errorf("unlock %q: not confirmed yet, continuing in the background: %w", h.lock.name, ctx.Err())
 	}
+}
+
+// startRelease ends the hold, unless it has ended. If the caller offers to remove the entry, and that is due now, it returns
+// true, and the caller must call finishRemoval. Otherwise, any removal runs in the background.
+func (h *Hold) startRelease(offered bool) (mustRemove bool) {
+	h.releaseOnce.Do(func() {
+		if h.lock.local.reuse(h) {
+			h.traceEnd()
+			return
+		}
+		if after := h.lock.minHold - time.Since(h.granted); offered && after <= 0 {
+			mustRemove = h.beginRelease(errReleaseCause)
+		} else {
+			h.end(errReleaseCause, after)
+		}
+	})
+	return mustRemove
 }
 
 // unlockAsync releases the hold in the background.
@@ -319,16 +324,22 @@ func (h *Hold) beginRelease(cause error) bool {
 // removeInline tries to remove the entry in the caller's goroutine. If the request fails or ctx is done, the
 // removal continues in the background.
 func (h *Hold) removeInline(ctx context.Context) {
-	qe, err := h.entry, error(nil)
 	if !h.lock.client.runInline(func() {
-		qe.markRemoving()
-		if err = qe.removeOnce(ctx); err == nil {
-			qe.session.untrack(qe)
-			h.finishRelease(nil)
-		}
-	}) || err != nil {
-		h.removeAfter(errReleaseCause, 0, !errors.Is(err, driver.ErrGone))
+		h.entry.markRemoving()
+		h.finishRemoval(h.entry.removeOnce(ctx, false))
+	}) {
+		h.finishRemoval(driver.ErrClosed)
 	}
+}
+
+// finishRemoval handles the result of the first request to remove the entry. After a failure, it retries in the background.
+func (h *Hold) finishRemoval(err error) {
+	if err != nil {
+		h.removeAfter(errReleaseCause, 0, !errors.Is(err, driver.ErrGone) && !errors.Is(err, batch.ErrDeclined))
+		return
+	}
+	h.entry.session.untrack(h.entry)
+	h.finishRelease(nil)
 }
 
 // removeAfter removes the entry in the background after a delay. See queueEntry.remove for retried.

@@ -42,6 +42,9 @@ type handoff struct {
 	err   error
 }
 
+// retains reports whether the lock has MutexOptions.Retain.
+func (q *localQueue) retains() bool { return q != nil && q.retain > 0 }
+
 // awaitTurn blocks until it is the caller's turn, and returns the entry that comes with the turn, if any. If there
 // is none, the caller must create one and then call setEntry or enterFailed. The turn ends with vacate, handOff or
 // reuse.

@@ -17,8 +17,8 @@ import (
 )
 
 // A Multi acquires several locks as a unit: the caller gets all of them or none. The locks can be of any kind
-// and can belong to different backends. They are acquired sequentially, so the cost is the sum of their
-// costs.
+// and can belong to different backends. In general, they are acquired sequentially, so the cost is the sum of
+// their costs. On etcd and ZooKeeper, one commit acquires up to 60 mutexes of one client if they are free.
 //
 // Create a Multi with [NewMulti]. It does not contact a backend until it is used, does not need to be closed,
 // and is safe for concurrent use.
@@ -40,6 +40,8 @@ import (
 type Multi struct {
 	names []string // sorted
 	locks map[string]Locker[*Hold]
+
+	batchable []*lockable // see batchableLocks
 }
 
 // NewMulti returns a [Multi] for the given locks. The map keys determine the acquisition order and need not
@@ -59,7 +61,8 @@ func NewMulti(locks map[string]Locker[*Hold]) (*Multi, error) {
 			return nil, &InvalidError{Field: "locks", Problem: fmt.Sprintf("contains a nil lock for %q", name)}
 		}
 	}
-	return &Multi{names: slices.Sorted(maps.Keys(locks)), locks: maps.Clone(locks)}, nil
+	names := slices.Sorted(maps.Keys(locks))
+	return &Multi{names: names, locks: maps.Clone(locks), batchable: batchableLocks(names, locks)}, nil
 }
 
 // isNil reports whether lock is nil or contains a nil pointer.
@@ -105,8 +108,9 @@ func (m *Multi) attempt(ctx context.Context, lock lockMethod) (*MultiHold, error
 	waitCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	multi := &MultiHold{names: m.names}
-	call := &multiCall{outer: enclosingHold(ctx), multi: multi}
+	call := &multiCall{outer: enclosingHold(ctx), multi: multi, batch: multiBatch{locks: m.batchable}}
 	defer call.ended.Store(true)
+	defer call.batch.abandon()
 	values := context.WithValue(ctx, multiCallKey{}, call)
 	values = context.WithValue(values, poolCallKey{}, nil) // the first lock must not keep a pool's turn while the next one waits
 	for _, name := range m.names {
@@ -128,7 +132,7 @@ func (m *Multi) attempt(ctx context.Context, lock lockMethod) (*MultiHold, error
 			err = cmp.Or(cause, err)
 		}
 		if err != nil {
-			multi.unlockAsync()
+			releaseTogether(multi.holds)
 			return nil, fmt.Errorf("multi-lock: acquire %q: %w", name, err)
 		}
 	}
@@ -172,6 +176,7 @@ func retake(ctx context.Context, lock Locker[*Hold]) (*Hold, error) {
 type multiCall struct {
 	outer          *Hold // the caller's innermost hold, or nil
 	multi          *MultiHold
+	batch          multiBatch
 	gaveWay, ended atomic.Bool
 }
 
@@ -188,7 +193,8 @@ func multiCallOf(ctx context.Context) *multiCall {
 // giveWay releases the locks that the call has acquired so far. c may be nil.
 func (c *multiCall) giveWay() {
 	if c != nil && !c.gaveWay.Swap(true) {
-		c.multi.unlockAsync()
+		c.batch.abandon()
+		releaseTogether(c.multi.holds)
 	}
 }
 
@@ -266,7 +272,7 @@ func (h *MultiHold) Holds() map[string]*Hold {
 // any lock was lost.
 func (h *MultiHold) Unlock(ctx context.Context) error {
 	h.cancel(errReleaseCause)
-	h.unlockAsync()
+	releaseTogether(h.holds)
 	var errs []error
 	for _, hold := range h.holds {
 		errs = append(errs, hold.Unlock(ctx))
@@ -282,13 +288,4 @@ func (h *MultiHold) lost() error {
 		}
 	}
 	return nil
-}
-
-// unlockAsync starts releasing all holds in the background.
-func (h *MultiHold) unlockAsync() {
-	canceled, cancel := context.WithCancel(context.Background())
-	cancel()
-	for _, hold := range slices.Backward(h.holds) {
-		_ = hold.Unlock(canceled) // a later Unlock returns the result
-	}
 }

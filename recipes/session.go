@@ -38,6 +38,7 @@ type session struct {
 	queues   *storeSession
 	gates    *permitGates
 	entering *throttle.EnterSlots
+	batcher  *lockBatcher // also nil if the driver has no batches
 
 	quarantine quarantine
 
@@ -106,6 +107,7 @@ func startStoreSession(slot *sessionSlot, drv *storeSession, start time.Time, re
 	if !slot.private {
 		s.entering = &throttle.EnterSlots{Releases: slot.client.entering.Releases}
 	}
+	s.batcher = newLockBatcher(s)
 	s.gates = &permitGates{byQueue: map[driver.Queue]*permitGate{}}
 	if drv.verifier == nil {
 		drv.verifier = &awaitVerifier{session: s}

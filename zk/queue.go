@@ -48,24 +48,33 @@ func (s *session) enter(ctx context.Context, q driver.Queue, value []byte, form 
 		if err != nil {
 			return zero, nil, fmt.Errorf("enter queue: %w", markRefused(err))
 		}
-		own := driver.Entry{Queue: q, ID: path.Base(created.path), Session: s.ID(), Value: value, Handle: &ownNode{path: created.path}}
-		var ahead *driver.Entry
-		err = retryUntilReply(ctx, func() (err error) {
-			ahead, err = locate(ctx, dir, &own, created)
-			return err
-		})
-		switch {
-		case err == nil:
-			return own, ahead, nil
-		case errors.Is(err, driver.ErrGone): // not listed; no caller has seen the entry, so start over
-			if err = s.removeUnlisted(ctx, created.path, &backoff); err == nil {
-				continue
-			}
-		case ctx.Err() == nil: // the queue is unreadable, so remove the node; if that fails, Close removes it
-			_ = retryUntilReply(ctx, func() error { return s.remove(ctx, created.path) })
+		own, ahead, err := s.finishEnter(ctx, driver.Entry{Queue: q, Value: value}, created, locate, &backoff)
+		if !errors.Is(err, errUnlisted) {
+			return own, ahead, err
 		}
-		return zero, nil, fmt.Errorf("enter queue: %w", err)
 	}
+}
+
+// errUnlisted means that a new node was missing from its queue, and no longer exists. No caller has seen it, so Enter can start over.
+var errUnlisted = errors.New("the new node was not listed")
+
+// finishEnter completes an entry, of which only Queue and Value are set, once its node has been created.
+func (s *session) finishEnter(ctx context.Context, own driver.Entry, created createResult, locate locateFunc, backoff *retry.Backoff) (driver.Entry, *driver.Entry, error) {
+	own.ID, own.Session, own.Handle = path.Base(created.path), s.ID(), &ownNode{path: created.path}
+	var ahead *driver.Entry
+	err := retryUntilReply(ctx, func() (err error) {
+		ahead, err = locate(ctx, path.Dir(created.path), &own, created)
+		return err
+	})
+	switch {
+	case err == nil:
+		return own, ahead, nil
+	case errors.Is(err, driver.ErrGone):
+		err = cmp.Or(s.removeUnlisted(ctx, created.path, backoff), errUnlisted)
+	case ctx.Err() == nil: // the queue is unreadable, so remove the node; if that fails, Close removes it
+		_ = retryUntilReply(ctx, func() error { return s.remove(ctx, created.path) })
+	}
+	return driver.Entry{}, nil, fmt.Errorf("enter queue: %w", err)
 }
 
 // maxDirMissing is how many times a newly created queue node may be missing before create switches servers.

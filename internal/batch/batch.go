@@ -18,26 +18,32 @@ var ErrDeclined = errors.New("the call cannot be combined with others")
 // MaxEntries is the largest number of entries that the methods of a [Session] receive at once.
 const MaxEntries = 60
 
-// A Session is a driver.Session that can create or remove several entries in one commit. The entries belong to distinct queues in
-// driver.SpaceLock. A Session is neither a driver.LeaseJoiner nor a driver.FailoverDetector, so an entry without a predecessor
-// has nothing else to wait for.
+// A Session is a driver.Session that can create or remove several entries in one commit. The entries belong to queues in
+// driver.SpaceLock that Batches has accepted. A Session is neither a driver.LeaseJoiner nor a driver.FailoverDetector, so an entry
+// without a predecessor has nothing else to wait for.
 type Session interface {
-	// EnterBatch is like Enter for the Queue and the Value of each entry. It returns an outcome for each member of a prefix that is
-	// not empty. The new entries share a revision.
-	EnterBatch(ctx context.Context, entries []driver.Entry) []Entered
+	// Batches reports whether an entry of q should be part of a batch. It sends no request.
+	Batches(q driver.Queue) bool
 
-	// LeaveBatch is like Leave for entries of this session. It returns the result of Leave, or ErrDeclined, for each member of a
-	// prefix that is not empty.
-	LeaveBatch(ctx context.Context, own []driver.Entry) []error
+	// CountEmpty returns how many of the first queues are empty. The result may be outdated or too low.
+	CountEmpty(ctx context.Context, queues []driver.Queue) (int, error)
+
+	// EnterBatch is like Enter for the Queue and the Value of each entry. The queues are distinct, because the new entries may
+	// share a revision. It returns an outcome for each member of a prefix that is not empty. An error, which is that of Enter or
+	// ErrDeclined, applies to all entries.
+	EnterBatch(ctx context.Context, entries []driver.Entry) ([]Entered, error)
+
+	// LeaveBatch is like EnterBatch, but removes entries of this session. An outcome is the result of Leave, or ErrDeclined.
+	LeaveBatch(ctx context.Context, own []driver.Entry) ([]error, error)
 }
 
 // An Entered completes one member of EnterBatch, and returns the results of Enter or ErrDeclined. It must be called exactly once.
 // It sends any requests that only this member needs, so that they don't delay the others.
 type Entered func(ctx context.Context) (own driver.Entry, ahead *driver.Entry, err error)
 
-// Declined is the outcome of a member that must be sent alone.
-func Declined(context.Context) (driver.Entry, *driver.Entry, error) {
-	return driver.Entry{}, nil, ErrDeclined
+// Failed returns the outcome of a member that has no entry.
+func Failed(err error) Entered {
+	return func(context.Context) (driver.Entry, *driver.Entry, error) { return driver.Entry{}, nil, err }
 }
 
 // Fit returns the longest prefix of members whose sizes add up to at most limit, but at least one member, and its size.

@@ -2,11 +2,12 @@ package txstore
 
 import (
 	"context"
-	"errors"
+
+	"github.com/lockctl/lockctl/internal/batch"
 )
 
 // ErrDeclined means that a Combiner has not executed a call, which must therefore be sent alone.
-var ErrDeclined = errors.New("the call cannot be combined with others")
+var ErrDeclined = batch.ErrDeclined
 
 // MaxCombined is the largest number of calls that a Combiner receives at once.
 const MaxCombined = 8

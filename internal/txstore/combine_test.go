@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -52,7 +53,7 @@ func (o *echoOps) Combine(ctx context.Context, calls []Call) ([]Result, error) {
 func TestCombine(t *testing.T) {
 	// Each letter is a concurrent call. D is declined, Q times out in the queue, and F times out in flight. A space waits for
 	// the earlier calls.
-	timeouts := map[rune]time.Duration{'Q': maxCombineDelay / 2, 'F': time.Second / 2}
+	timeouts := map[rune]time.Duration{'Q': batch.MaxDelay / 2, 'F': time.Second / 2}
 	for name, tc := range map[string]struct {
 		calls string
 		err   error
@@ -61,18 +62,18 @@ func TestCombine(t *testing.T) {
 	}{
 		"two callers never wait":      {"ab", nil, []int{1, 1}, time.Second},
 		"many callers share requests": {"abcdefghijklmnopqrst", nil, []int{1, 1, 4, 6, 8}, time.Second},
-		"the delay is limited":        {"abcd", nil, []int{1, 1, 2}, time.Second + maxCombineDelay},
-		"an abandoned call is unsent": {"abQcd", nil, []int{1, 1, 2}, time.Second + maxCombineDelay},
+		"the delay is limited":        {"abcd", nil, []int{1, 1, 2}, time.Second + batch.MaxDelay},
+		"an abandoned call is unsent": {"abQcd", nil, []int{1, 1, 2}, time.Second + batch.MaxDelay},
 		"a timeout affects one call":  {"abFcde", nil, []int{1, 1, 4}, time.Second},
 		"a declined call is resent":   {"abDcde", nil, []int{1, 1, 4, 1}, 2 * time.Second},
-		"a declined request pauses":   {"abcd efgh", ErrDeclined, []int{1, 1, 2, 1, 1, 1, 1, 1, 1}, 3*time.Second + maxCombineDelay},
+		"a declined request pauses":   {"abcd efgh", ErrDeclined, []int{1, 1, 2, 1, 1, 1, 1, 1, 1}, 3*time.Second + batch.MaxDelay},
 		"a lost reply is not resent":  {"abLLLL", errNoReply, []int{1, 1, 4}, time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ops, start := &echoOps{err: tc.err}, time.Now()
 				s := &Store{ops: ops, timeout: time.Minute, tasks: newTasks()}
-				s.calls.store, s.calls.combiner = s, ops
+				s.combineCalls(ops)
 				defer s.tasks.stop()
 				var wg sync.WaitGroup
 				for _, letter := range tc.calls {

@@ -98,8 +98,7 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 		s.slots = make(chan struct{}, max(1, pooled.PoolSize()-1)) // one connection is reserved for renewals
 	}
 	s.hub = &hub{notifier: b.Notifier, tasks: s.tasks, topics: map[string]*topic{}}
-	s.calls.store = s
-	s.calls.combiner, _ = b.Ops.(Combiner)
+	s.combineCalls(b.Ops)
 	if ops, ok := b.Ops.(EnqueueOps); ok {
 		s.enqueuer = &enqueuer{store: s, ops: ops}
 	}

@@ -86,6 +86,11 @@ func Children(path string) *Request {
 	return &Request{op: opGetChildren2, body: append(appendString(nil, path), 0)} // no watch
 }
 
+// Exists returns a request for a node's stat. Its result is [Request.Stat].
+func Exists(path string) *Request {
+	return &Request{op: opExists, body: append(appendString(nil, path), 0)} // no watch
+}
+
 // Get returns a request that reads a node. Its result is [Request.Node].
 func Get(path string) *Request {
 	return &Request{op: opGetData, body: append(appendString(nil, path), 0)} // no watch
