@@ -71,14 +71,18 @@ func concurrencyMutex(_ context.Context, c *clientSet, env benchEnv) (cycleFunc,
 	if err != nil {
 		return nil, err
 	}
-	mutex := concurrency.NewMutex(session, "/concurrency/"+env.name)
+	return concurrencyCycle(session, env.name), nil
+}
+
+func concurrencyCycle(session *concurrency.Session, name string) cycleFunc {
+	mutex := concurrency.NewMutex(session, "/concurrency/"+name)
 	return func(ctx context.Context, granted func()) error {
 		if err := mutex.Lock(ctx); err != nil {
 			return err
 		}
 		granted()
 		return mutex.Unlock(ctx)
-	}, nil
+	}
 }
 
 // commandRunner returns a runner with one client that runs a command repeatedly. Each exit counts as a grant.

@@ -53,12 +53,16 @@ func goZooKeeperLock(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc
 	if err != nil {
 		return nil, err
 	}
-	lock := gozk.NewLock(conn, "/go/"+env.name, gozk.WorldACL(gozk.PermAll))
+	return goZooKeeperCycle(conn, env.name), nil
+}
+
+func goZooKeeperCycle(conn *gozk.Conn, name string) cycleFunc {
+	lock := gozk.NewLock(conn, "/go/"+name, gozk.WorldACL(gozk.PermAll))
 	return func(_ context.Context, granted func()) error {
 		if err := lock.Lock(); err != nil {
 			return err
 		}
 		granted()
 		return lock.Unlock()
-	}, nil
+	}
 }

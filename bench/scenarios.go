@@ -36,6 +36,8 @@ func groups(nodes []int) []group {
 		onEtcd, onZK := etcdScenarios(), append(zkScenarios(), zkRecipeScenarios()...)
 		if n == 1 { // the scale scenarios stress the client and a single server
 			onEtcd, onZK = append(onEtcd, etcdScaleScenarios()...), append(onZK, zkScaleScenarios()...)
+			onEtcd = append(onEtcd, ordersScenario(lockctlOrdersOnEtcd, etcdMutex, concurrencyOrders, 1.5))
+			onZK = append(onZK, ordersScenario(lockctlOrdersOnZK, zkLock, goZooKeeperOrders, 2))
 		}
 		all = append(all,
 			group{"etcd" + suffix, "etcd" + title, n, startEtcd, onEtcd},
@@ -59,6 +61,7 @@ func scenarioNames(groups []group) []string {
 const (
 	ours         = "lockctl"
 	etcdMutex    = "concurrency.Mutex"
+	zkLock       = "go-zookeeper Lock"
 	bare         = "bare client"
 	sameCommits  = "same commits"
 	sameRequests = "same requests"
@@ -140,7 +143,7 @@ func etcdScenarios() []scenario {
 func zkScenarios() []scenario {
 	contenders := []contender{
 		{ours, report.Ours, inProcess(lockctlOnZK)},
-		{"go-zookeeper Lock", report.Peer, inProcess(goZooKeeperLock)},
+		{zkLock, report.Peer, inProcess(goZooKeeperLock)},
 		{"Curator InterProcessMutex", report.Peer, curator("CuratorMutex")},
 		{"kazoo Lock", report.Peer, kazoo("kazoo_lock.py")},
 		{bare, report.Floor, inProcess(bareZK)},

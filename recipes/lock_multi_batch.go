@@ -90,21 +90,22 @@ func enterFree(ctx context.Context, locks []*lockable, since time.Time) ([]*queu
 	if !ok {
 		return nil, nil
 	}
-	entries, replied := s.trackEach(locks), make(chan []error, 1)
+	entries, replied := s.trackEach(locks), make(chan struct{})
+	var errs []error // set before replied is closed
 	if !s.client.spawn(func() {
 		defer slot.Release()
-		replied <- s.batcher.createEach(entries, since)
+		defer close(replied)
+		errs = s.batcher.createEach(entries, since)
 	}) {
 		slot.Release()
 		return nil, ErrClosed // the entries are forgotten with the session
 	}
 	select {
-	case errs := <-replied:
+	case <-replied:
 		return keepUpToFirstWait(entries, errs), nil
 	case <-ctx.Done():
-		await := sync.OnceValue(func() []error { return <-replied })
 		for i, qe := range entries {
-			qe.removeOnceCreated(func() error { return await()[i] })
+			qe.removeOnceCreated(func() error { <-replied; return errs[i] })
 		}
 		return nil, first.noReplyError(ctx)
 	}

@@ -90,6 +90,7 @@ const (
 	Election    = "election"
 	Detached    = "detached" // a detached hold, which lasts until Until even if its process exits
 	Combined    = "combined" // a lock that is acquired in every way; each operation has the kind of its hold
+	Batch       = "batch"    // mutexes that are acquired in bursts and by a Multi; each operation has the kind Mutex
 	Queue       = "queue"
 	Limiter     = "limiter"
 	Counter     = "counter"

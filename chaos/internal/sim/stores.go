@@ -25,8 +25,8 @@ func (s store) path(name string) string { return name + " on " + string(s) }
 // Paths returns the names of the driver calls that a Cycle of seeds must run on particular stores.
 func Paths() (paths []string) {
 	for s, names := range map[store][]string{
-		etcd:      {"Advance", "Verify", "Extend", "Reap of a hold", "ReadStopwatch", "CreateEntry", "RemoveIdle"},
-		zooKeeper: {"Advance", "Verify", "Extend", "Reap of a hold", "Reap of a waiter", "RemoveIdle"},
+		etcd:      {"Advance", "Verify", "Extend", "Reap of a hold", "ReadStopwatch", "CreateEntry", "RemoveIdle", "CountEmpty", "EnterBatch", "LeaveBatch"},
+		zooKeeper: {"Advance", "Verify", "Extend", "Reap of a hold", "Reap of a waiter", "RemoveIdle", "CountEmpty", "EnterBatch", "LeaveBatch"},
 		bare:      {"Extend"},
 		txStore:   {"Combine"},
 	} {

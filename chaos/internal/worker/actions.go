@@ -23,6 +23,8 @@ func (p *Process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGrou
 		return p.newMutexAction(spec)
 	case history.Combined:
 		return p.newCombinedAction(spec)
+	case history.Batch:
+		return p.newBatchAction(spec.Name)
 	case history.Writer:
 		m, err := p.client.RWMutex(spec.Name, nil)
 		return func(ctx context.Context, l *loop) { l.readOrWrite(ctx, m) }, err
@@ -145,6 +147,11 @@ func (l *loop) limitWait(ctx context.Context, wait time.Duration) (context.Conte
 
 // recordFailure records a Failed event and backs off briefly.
 func (l *loop) recordFailure(ctx context.Context, e history.Event, err error) {
+	l.logFailure(ctx, e, err)
+	l.pause(ctx, 20*time.Millisecond, 100*time.Millisecond)
+}
+
+func (l *loop) logFailure(ctx context.Context, e history.Event, err error) {
 	e.Type, e.Err, e.Abandoned = history.Failed, l.errorText(err), ctx.Err() != nil || time.Until(l.giveUpAt) <= 0
 	if superseded := (*recipes.SupersededError)(nil); errors.As(err, &superseded) {
 		e.Name, e.Newer = superseded.Name, superseded.Newer
@@ -153,7 +160,6 @@ func (l *loop) recordFailure(ctx context.Context, e history.Event, err error) {
 		e.Until = l.log.Now() - overdue
 	}
 	l.log.Add(e)
-	l.pause(ctx, 20*time.Millisecond, 100*time.Millisecond)
 }
 
 // errClasses lists the sentinel errors that a worker can encounter.
@@ -191,15 +197,24 @@ func (l *loop) recordGrant(held context.Context, e history.Event) (stop func()) 
 
 // release calls unlock, and records an event before and after the call.
 func (l *loop) release(e history.Event, unlock func(ctx context.Context) error) {
-	e.Type = history.Release
-	l.log.Add(e)
+	l.releaseAll([]history.Event{e}, unlock)
+}
+
+// releaseAll is like release, for a call that ends several operations.
+func (l *loop) releaseAll(ops []history.Event, unlock func(ctx context.Context) error) {
+	for _, e := range ops {
+		e.Type = history.Release
+		l.log.Add(e)
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), unlockTimeout)
 	defer cancel()
-	if err := unlock(ctx); err != nil {
-		e.Err = l.errorText(err)
+	err := unlock(ctx)
+	for _, e := range ops {
+		if e.Type = history.Released; err != nil {
+			e.Err = l.errorText(err)
+		}
+		l.log.Add(e)
 	}
-	e.Type = history.Released
-	l.log.Add(e)
 }
 
 // work simulates work until it is finished or held is canceled. The work is usually brief, but occasionally long enough

@@ -13,12 +13,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A Server is a running backend. Its stores must implement [driver.Detacher], [driver.Reaper] and [driver.BatchDeleter], and
-// their sessions [driver.Advancer], [driver.Claimer], [driver.Verifier] and [driver.DetachableEnterer].
+// their sessions [driver.Advancer], [driver.Claimer], [driver.Verifier], [driver.DetachableEnterer] and [batch.Session].
 type Server interface {
 	// OpenStore returns a store in a namespace, and closes it when the test ends. The store's connection calls before ahead of
 	// each request, except heartbeats, and injects the fault that it returns.
@@ -48,6 +49,11 @@ func Run(t *testing.T, server Server) {
 		"DetachableToken":      testDetachableToken,
 		"Close":                testClose,
 		"FaultyEnter":          testFaultyEnter,
+		"EnterBatch":           testEnterBatch,
+		"EnterBatchRaces":      testEnterBatchRaces,
+		"LeaveBatch":           testLeaveBatch,
+		"FaultyEnterBatch":     testFaultyEnterBatch,
+		"FaultyLeaveBatch":     testFaultyLeaveBatch,
 		"FaultyWait":           testFaultyWait,
 		"FaultyClaim":          testFaultyClaim,
 		"FaultyReap":           testFaultyReap,
@@ -94,6 +100,7 @@ type session interface {
 	driver.Claimer
 	driver.Verifier
 	driver.DetachableEnterer
+	batch.Session
 }
 
 func newFixture(t *testing.T, server Server) *fixture {
@@ -165,7 +172,12 @@ func (f *fixture) race(call, rival func()) {
 
 func (f *fixture) enter(c *client) driver.Entry {
 	f.t.Helper()
-	own, _, err := c.session.Enter(f.ctx, f.queue, []byte("{}"))
+	return f.enterAt(c, f.queue)
+}
+
+func (f *fixture) enterAt(c *client, q driver.Queue) driver.Entry {
+	f.t.Helper()
+	own, _, err := c.session.Enter(f.ctx, q, []byte("{}"))
 	require.NoError(f.t, err)
 	return own
 }
