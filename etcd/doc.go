@@ -94,6 +94,7 @@ package etcd
 //	  router.go     keeps a caller-supplied client away from silent members; reconnect.go resets its backoff
 //	queue.go        a session's queue operations, from Enter to Leave
 //	  dedup.go      makes Enter idempotent
+//	  batch.go      enters or leaves many queues in one transaction; txnlimit.go learns how many
 //	  names.go      lets Enter skip the session's deleted keys
 //	  tail.go       lets Enter avoid reading a long queue
 //	  handoff.go    reuses watches, and avoids reads, under continuous contention

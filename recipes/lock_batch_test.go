@@ -161,7 +161,7 @@ func TestConcurrentLocksShareRequests(t *testing.T) {
 			require.Empty(b, b.occupied())
 		},
 		"a declined member is sent alone": func(b batchTest) {
-			b.declined = names[29]
+			b.declined = names[15]
 			require.Empty(b, locktest.Burst(b, b.client, names))
 			require.Empty(b, b.occupied())
 		},
@@ -273,11 +273,19 @@ func TestMultiEntersFreeLocksTogether(t *testing.T) {
 			locktest.Lock(b, locktest.Multi(b, b.client, names).Lock)
 			require.Equal(b, names, b.occupied())
 		},
-		"one is broken before the release": func(b batchTest) {
+		"two are broken before the release": func(b batchTest) {
 			hold := locktest.Lock(b, locktest.Multi(b, b.client, names).Lock)
+			b.declined = names[4]
 			b.server.Remove("/lockctl", names[3])
-			err := hold.Unlock(b.Context())
-			require.Equal(b, names[3], locktest.RequireLost(b, err, recipes.LostBroken).Name)
+			b.server.Remove("/lockctl", names[4])
+			require.ErrorIs(b, hold.Unlock(b.Context()), recipes.ErrLost)
+			for name, h := range hold.Holds() {
+				if name == names[3] || name == names[4] {
+					locktest.RequireLost(b, h.Unlock(b.Context()), recipes.LostBroken)
+				} else {
+					locktest.Unlock(b, h)
+				}
+			}
 			require.Empty(b, b.occupied())
 		},
 	})

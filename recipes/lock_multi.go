@@ -109,8 +109,7 @@ func (m *Multi) attempt(ctx context.Context, lock lockMethod) (*MultiHold, error
 	defer cancel(nil)
 	multi := &MultiHold{names: m.names}
 	call := &multiCall{outer: enclosingHold(ctx), multi: multi, batch: multiBatch{locks: m.batchable}}
-	defer call.ended.Store(true)
-	defer call.batch.abandon()
+	defer call.end()
 	values := context.WithValue(ctx, multiCallKey{}, call)
 	values = context.WithValue(values, poolCallKey{}, nil) // the first lock must not keep a pool's turn while the next one waits
 	for _, name := range m.names {
@@ -188,6 +187,12 @@ func multiCallOf(ctx context.Context) *multiCall {
 		return call
 	}
 	return nil
+}
+
+// end removes the entries that the call no longer needs.
+func (c *multiCall) end() {
+	c.batch.abandon()
+	c.ended.Store(true)
 }
 
 // giveWay releases the locks that the call has acquired so far. c may be nil.

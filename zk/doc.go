@@ -122,6 +122,7 @@ package zk
 //	session.go            driver.Session; renew.go and activity.go prove that the session is alive
 //	  queue.go            wait queue operations, from Enter to Leave
 //	  resolve.go          recovery from a lost reply to a create request
+//	  batch.go            enters or leaves many queues in one transaction; requestlimit.go learns how many
 //	  release.go          marks releases for observers
 //	  handoff.go          saves a listing on contended locks and for new leaders
 //	  budget.go           limits the total size of a session's ephemeral paths
