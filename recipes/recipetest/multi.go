@@ -164,3 +164,34 @@ func testMultiOrder(t *testing.T, env *testEnv) {
 	}
 	wg.Wait()
 }
+
+// testMultiOfMany checks that observers and operators see separate holds, although a store may create and remove them in batches.
+func testMultiOfMany(t *testing.T, env *testEnv) {
+	ctx, names := testContext(t), locktest.Names("account/", 8)
+	c, operator := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "operator"})
+	p, _ := Follow(t, operator, recipes.Position{})
+	hold := locktest.Lock(t, locktest.Multi(t, c, names).Lock)
+	for _, name := range names {
+		p.Shows(t, name, "mutex a holds")
+		require.Equal(t, hold.Tokens()[name], env.entry(t, operator, name, 0).Token)
+	}
+	next := lockAsync(ctx, mutex(t, operator, names[2]))
+	env.waitForEntries(t, operator, names[2], 2)
+	locktest.Unlock(t, hold)
+	require.Greater(t, next.Granted(t).Token(), hold.Tokens()[names[2]])
+	ending := recipes.EndReleased
+	if !env.reportsEndings(p) {
+		ending = recipes.EndUnknown
+	}
+	for _, name := range names[3:] {
+		p.Shows(t, name, "mutex a holds, "+string(ending))
+	}
+
+	hold = locktest.Lock(t, locktest.Multi(t, c, names[3:]).Lock)
+	context.AfterFunc(hold.Context(), func() { _ = hold.Unlock(ctx) }) // the result is checked below
+	require.NoError(t, operator.Break(ctx, names[5], env.entry(t, operator, names[5], 0), "stuck"))
+	require.Equal(t, names[5], locktest.RequireLost(t, hold.Unlock(ctx), recipes.LostBroken).Name)
+	for _, name := range names[3:] {
+		env.waitForEntries(t, operator, name, 0)
+	}
+}

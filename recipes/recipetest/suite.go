@@ -193,6 +193,7 @@ var sharedTests = []testCase{
 	{"MultiAllOrNothing", testMultiAllOrNothing},
 	{"MultiLost", testMultiLost},
 	{"MultiOrder", testMultiOrder},
+	{"MultiOfMany", testMultiOfMany},
 	{"WaitReports", testWaitReports},
 	{"Probe", testProbe},
 	{"Freeze", testFreeze},
