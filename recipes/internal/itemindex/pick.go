@@ -44,7 +44,7 @@ type rival struct {
 func (r *rivals) addClaims(session string, n int, now time.Time) {
 	s := r.sessions[session]
 	if s == nil {
-		s = &rival{hash: hashSession(session)}
+		s = &rival{hash: hashText(session)}
 		r.sessions[session] = s
 	}
 	s.claims, s.activeAt, r.claims = s.claims+n, now, r.claims+n
@@ -113,7 +113,7 @@ func (x *Index) PickInOrder(session string, now time.Time) (id string) {
 
 // choose returns the ready item that the session should claim. There must be at least one.
 func (x *Index) choose(session string, now time.Time) *indexedItem {
-	own, others := hashSession(session), x.rivals.active(session, now)
+	own, others := hashText(session), x.rivals.active(session, now)
 	head := x.head(x.rivals.spread(session, now))
 	if len(others) == 0 { // any other workers have only just started, or the watch does not report sessions
 		return head[rand.N(len(head))]
@@ -124,9 +124,10 @@ func (x *Index) choose(session string, now time.Time) *indexedItem {
 		if item.passedAt.IsZero() {
 			item.passedAt = now
 		}
-		rank, weight := -int(now.Sub(item.passedAt)/rankPatience), itemWeight(item, own)
+		hash := hashItem(item)
+		rank, weight := -int(now.Sub(item.passedAt)/rankPatience), itemWeight(hash, own)
 		for _, other := range others {
-			if itemWeight(item, other) > weight {
+			if itemWeight(hash, other) > weight {
 				rank++
 			}
 		}
@@ -149,14 +150,15 @@ func (x *Index) LostRace(now time.Time) {
 	}
 }
 
-// hashSession returns a hash that is the same in every process.
-func hashSession(session string) uint64 {
+// hashText returns a hash that is the same in every process.
+func hashText(text string) uint64 {
 	h := fnv.New64a()
-	_, _ = h.Write([]byte(session)) // never fails
+	_, _ = h.Write([]byte(text)) // never fails
 	return h.Sum64()
 }
 
+// hashItem includes the ID, because the items of one commit can have the same position.
+func hashItem(item *indexedItem) uint64 { return splitmix.Hash(item.First ^ hashText(item.id)) }
+
 // itemWeight returns a session's weight for an item. The session with the highest weight ranks first.
-func itemWeight(item *indexedItem, session uint64) uint64 {
-	return splitmix.Hash(splitmix.Hash(item.First) ^ session)
-}
+func itemWeight(item, session uint64) uint64 { return splitmix.Hash(item ^ session) }

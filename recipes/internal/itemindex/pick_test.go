@@ -13,9 +13,10 @@ import (
 
 // A pickSimulation runs workers on a backlog in simulated time. Each worker's view lags behind the store.
 type pickSimulation struct {
-	work []time.Duration // the mean time per item, by worker
-	lag  time.Duration
-	stop int // the number of deliveries after which the first worker stops; 0 for never
+	work  []time.Duration // the mean time per item, by worker
+	lag   time.Duration
+	stop  int // the number of deliveries after which the first worker stops; 0 for never
+	batch int // the number of consecutive items that share a position, if more than 1
 }
 
 // run returns the number of lost races per item, including those of the simultaneous start, and the longest time that
@@ -28,12 +29,13 @@ func (s pickSimulation) run(t *testing.T) (lost float64, longestFirst time.Durat
 		busyTo  time.Time
 		item    string
 	}
+	idOf := func(n int) string { return fmt.Sprintf("%04d", n) }
 	random, now := rand.New(rand.NewPCG(1, 2)), time.Now()
 	workers := make([]*worker, len(s.work))
 	for i := range workers {
 		workers[i] = &worker{index: New(), session: fmt.Sprintf("694d9b5f%08x", i)}
 		for n := range size {
-			workers[i].index.PutItem(fmt.Sprint(n), Version{EntryID: "value", Revision: 1, First: uint64(n)}, false, now)
+			workers[i].index.PutItem(idOf(n), Version{EntryID: "value", Revision: 1, First: uint64(n / max(s.batch, 1))}, false, now)
 		}
 	}
 	events := map[int64][]func(){} // by millisecond
@@ -73,7 +75,7 @@ func (s pickSimulation) run(t *testing.T) (lost float64, longestFirst time.Durat
 			w.busyTo = now.Add(s.work[i]/2 + time.Duration(random.Int64N(int64(s.work[i]))))
 			publish(func(x *Index) { x.PutClaim(item.id, w.session, w.session, now) })
 		}
-		for ; taken[fmt.Sprint(first)]; first++ {
+		for ; taken[idOf(first)]; first++ {
 			longestFirst, firstSince = max(longestFirst, now.Sub(firstSince)), now
 		}
 	}
@@ -97,6 +99,7 @@ func TestBusyWorkersRarelyPickTheSameItem(t *testing.T) {
 		"no lag":          {pickSimulation{work: workers(8, 10*ms), lag: ms}, 0.1},
 		"lag":             {pickSimulation{work: workers(8, 20*ms), lag: 50 * ms}, 0.2},
 		"lag, fast work":  {pickSimulation{work: workers(8, 10*ms), lag: 50 * ms}, 0.35},
+		"lag, batches":    {pickSimulation{work: workers(8, 20*ms), lag: 50 * ms, batch: 128}, 0.2},
 		"long lag":        {pickSimulation{work: workers(8, 50*ms), lag: 150 * ms}, 0.45},
 		"two workers":     {pickSimulation{work: workers(2, 5*ms), lag: 50 * ms}, 0.2},
 		"many workers":    {pickSimulation{work: workers(40, 200*ms), lag: 50 * ms}, 0.4},
