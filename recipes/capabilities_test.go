@@ -18,10 +18,12 @@ import (
 
 // Every call to these drivers panics, after a traced one has deferred its report.
 type (
+	swapper   = batch.Store // driver.Store has the same name
 	fullStore struct {
 		driver.Store
 		driver.AdaptiveStore
 		driver.BatchCreator
+		swapper
 		dispatch.Inspector
 		driver.BatchDeleter
 		driver.Stopwatch

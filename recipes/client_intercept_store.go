@@ -1,9 +1,12 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -34,6 +37,7 @@ func (d *storeDriver) intercept(i interceptor) {
 	replace[detach.Keeper](&d.keeper, w)
 	replace[driver.Reaper](&d.reaper, w)
 	replace[driver.Stopwatch](&d.stopwatch, w)
+	replace[batch.Store](&d.swapper, w)
 }
 
 func (w *interceptedStore) TTLRange() (shortest, longest time.Duration) { return w.adaptive.TTLRange() }
@@ -73,6 +77,22 @@ func (w *interceptedStore) ReadStopwatch(ctx context.Context) (driver.Reading, e
 
 func (w *interceptedStore) CreateBatch(ctx context.Context, items []driver.Entry) ([]bool, error) {
 	return send(ctx, w.i, "swap", firstName(items), func() ([]bool, error) { return w.batcher.CreateBatch(ctx, items) })
+}
+
+func (w *interceptedStore) SwapBatch(ctx context.Context, swaps []batch.Swap) ([]bool, error) {
+	var name string
+	if len(swaps) > 0 {
+		name = displayName(swaps[0].Old.Queue)
+	}
+	var declined error // not a failure of the request
+	applied, err := send(ctx, w.i, "swap", name, func() ([]bool, error) {
+		applied, err := w.swapper.SwapBatch(ctx, swaps)
+		if errors.Is(err, batch.ErrDeclined) || errors.Is(err, errors.ErrUnsupported) {
+			declined, err = err, nil
+		}
+		return applied, err
+	})
+	return applied, cmp.Or(err, declined)
 }
 
 func (w *interceptedStore) TallyItems(ctx context.Context, name string, prefix bool) ([]dispatch.Tally, error) {

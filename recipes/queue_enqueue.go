@@ -45,14 +45,14 @@ func (p *bulkPut[T]) stage(ctx context.Context, tx any) error {
 
 func (p *bulkPut[T]) allBatches() (batches [][]dispatch.NewItem) {
 	for {
-		indexes, entries := p.nextBatch()
-		if len(entries) == 0 {
+		g := p.nextGroup()
+		if len(g.swaps) == 0 {
 			return batches
 		}
-		batch := make([]dispatch.NewItem, len(entries))
-		for k, e := range entries {
-			batch[k] = dispatch.NewItem{Register: e.Queue, Value: e.Value, Generated: p.generated(indexes[k])}
+		batch := make([]dispatch.NewItem, len(g.swaps))
+		for k, s := range g.swaps {
+			batch[k] = dispatch.NewItem{Register: s.Old.Queue, Value: s.Value, Generated: p.generated(g.indexes[k])}
 		}
-		batches, p.next = append(batches, batch), indexes[len(indexes)-1]+1
+		batches, p.next = append(batches, batch), g.indexes[len(batch)-1]+1
 	}
 }

@@ -199,33 +199,47 @@ func (q *Queue[T]) replace(ctx context.Context, id string, rec itemRecord) (PutR
 		if err != nil {
 			return result, err
 		}
-		result.Found, rec.First, rec.After = nil, 0, ""
-		if old.ID != "" {
-			if result.Found, err = q.itemInfo(ctx, old); err != nil {
-				return result, err
-			}
-			switch found := result.Found; {
-			case found.Worker != nil: // the claim stays, so the new value is not delivered until it ends
-				rec.After = found.claim
-			case found.Dead == "":
-				rec.First = found.first
-			}
-		} else if err := q.reserve(ctx); err != nil {
+		if result.Found = nil; old.ID != "" {
+			result.Found, err = q.itemInfo(ctx, old)
+		} else {
+			err = q.reserve(ctx)
+		}
+		if err != nil {
 			return result, err
 		}
-		present, err := q.client.swap(ctx, old, rec.encode(), rec.samePut, false)
-		if errors.Is(err, errOutcomeUnknown) && old.ID != "" {
-			if was := readRecord(old); was.samePut(present) { // a worker rewrote the old value, so this write failed
-				err = driver.ErrConflict
-			}
-		}
-		if !errors.Is(err, driver.ErrConflict) {
-			if err != nil && !notApplied(err) {
-				err = unconfirmedError{err}
-			}
-			result.Added = err == nil
+		rec.supersede(result.Found)
+		if result.Added, err = q.overwrite(ctx, old, rec.encode(), &rec, false); result.Added || err != nil {
 			return result, err
 		}
+	}
+}
+
+// supersede sets what r inherits from the item that it replaces, which is nil if there is none.
+func (r *itemRecord) supersede(found *ItemInfo) {
+	switch r.First, r.After = 0, ""; {
+	case found == nil:
+	case found.Worker != nil: // the claim stays, so the new value is not delivered until it ends
+		r.After = found.claim
+	case found.Dead == "":
+		r.First = found.first
+	}
+}
+
+// overwrite replaces old with data, which encodes rec. It returns false without an error if the item has changed and rec was
+// never stored. retried indicates that an earlier request may have written the same data.
+func (q *Queue[T]) overwrite(ctx context.Context, old driver.Entry, data []byte, rec *itemRecord, retried bool) (bool, error) {
+	switch present, err := q.client.swap(ctx, old, data, rec.samePut, retried); {
+	case errors.Is(err, errOutcomeUnknown): // it can also match driver.ErrConflict, if a retry found the item changed
+		if was := readRecord(old); old.ID != "" && was.samePut(present) { // a worker rewrote the old value, so this write failed
+			return false, nil
+		}
+		return false, err
+	case errors.Is(err, driver.ErrConflict):
+		return false, nil
+	case err == nil, notApplied(err):
+		return err == nil, err
+	default:
+		return false, unconfirmedError{err}
 	}
 }
 
@@ -235,12 +249,17 @@ func (q *Queue[T]) itemInfo(ctx context.Context, e driver.Entry) (*ItemInfo, err
 	if err != nil {
 		return nil, err
 	}
+	return describeItem(e, claims), nil
+}
+
+// describeItem returns the description of the item in e, given the claims on it.
+func describeItem(e driver.Entry, claims []driver.Entry) *ItemInfo {
 	rec := readRecord(e)
 	info := rec.info(itemID(e.Queue.Name))
 	if len(claims) > 0 {
 		info.setWorker(readEntry(claims[0]))
 	}
-	return info, nil
+	return info
 }
 
 // newPutID returns a random ID for one call of Put. It only has to differ from other calls with the same item ID.

@@ -9,8 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -71,13 +73,15 @@ func (e *PutItemError) Unwrap() error { return e.Err }
 // no duplicate, unless an unknown item has already been acknowledged. If the queue reaches QueueOptions.MaxItems, PutMany
 // adds the items that fit and returns [ErrFull]. Other errors are those of [Queue.Put].
 //
-// With a [driver.BatchCreator], one commit adds up to 500 items, and concurrent producers can each exceed MaxItems by
-// that many. With other drivers, and with PutOptions.Replace, each item costs as much as a Put.
+// One commit writes up to 500 items, and concurrent producers can each exceed MaxItems by that many. On etcd and ZooKeeper,
+// new items share a commit only while their IDs ascend, as generated IDs do. An ID that repeats with PutOptions.Replace starts
+// a new commit. An item needs its own commit if it replaces another on MySQL, if the client is from zk.Open, or if a
+// third-party driver is not a [driver.BatchCreator].
 func (q *Queue[T]) PutMany(ctx context.Context, items []PutItem[T]) ([]PutOutcome, error) {
-	p := &bulkPut[T]{queue: q, items: items, creator: q.client.store.batcher}
+	p := &bulkPut[T]{queue: q, items: items, creator: q.client.store.batcher, swapper: q.client.store.swapper}
 	err := p.prepare()
 	for err == nil && p.next < len(items) {
-		if err = cmp.Or(context.Cause(q.client.ctx), ctx.Err()); err == nil {
+		if err = p.interrupted(ctx); err == nil {
 			err = p.advance(ctx)
 		}
 	}
@@ -90,13 +94,15 @@ func (q *Queue[T]) PutMany(ctx context.Context, items []PutItem[T]) ([]PutOutcom
 // A bulkPut is one call of PutMany. Its slices have one element per item.
 type bulkPut[T any] struct {
 	queue    *Queue[T]
-	creator  driver.BatchCreator // nil if each item needs its own request
+	creator  driver.BatchCreator // nil if the driver has none, or has declined
+	swapper  batch.Store         // likewise
 	items    []PutItem[T]
 	values   []json.RawMessage // nil for an item that is skipped because an earlier one has its ID
 	outcomes []PutOutcome
-	next     int // the items before this index are added or skipped
+	repeats  map[int]int // for a replacement, the index of the last earlier item that writes the same ID
+	next     int         // the items before this index are added or skipped
 
-	putID string // shared by the items, whose IDs differ
+	putID string // shared by the items; see replacementTag
 	now   time.Time
 }
 
@@ -110,17 +116,20 @@ func (p *bulkPut[T]) prepare() error {
 			p.outcomes[i].ID = fmt.Sprintf("%s%08d", prefix, i)
 		}
 	}
-	seen := map[string]bool{}
+	written := map[string]int{}
+	p.repeats = map[int]int{}
 	for i, item := range p.items {
 		value, err := item.encode()
 		if err != nil {
 			return &PutItemError{i, err}
 		}
-		if !seen[item.Options.ID] || item.Options.Replace {
-			p.values[i] = value
+		if earlier, ok := written[item.Options.ID]; ok && !item.Options.Replace {
+			continue
+		} else if ok {
+			p.repeats[i] = earlier
 		}
-		if !p.generated(i) {
-			seen[item.Options.ID] = true
+		if p.values[i] = value; !p.generated(i) {
+			written[item.Options.ID] = i
 		}
 	}
 	return nil
@@ -130,29 +139,46 @@ func (p *bulkPut[T]) prepare() error {
 func (p *bulkPut[T]) generated(i int) bool { return p.items[i].Options.ID == "" }
 
 func (p *bulkPut[T]) record(i int) itemRecord {
-	return p.queue.newRecord(p.putID, p.now, p.values[i], &p.items[i].Options)
+	return p.queue.newRecord(p.replacementTag(i)+p.putID, p.now, p.values[i], &p.items[i].Options)
 }
 
-// advance puts the next item, or the next batch.
+// replacementTag gives a replacement its own put ID, so that it does not mistake an earlier item of this call for its own write.
+func (p *bulkPut[T]) replacementTag(i int) string {
+	if !p.items[i].Options.Replace {
+		return ""
+	}
+	return strconv.Itoa(i) + "-"
+}
+
+// advance puts the next item, or the next group of items.
 func (p *bulkPut[T]) advance(ctx context.Context) (err error) {
 	switch {
 	case p.values[p.next] == nil:
 		p.outcomes[p.next].Status = PutSkipped
-	case p.creator == nil || p.items[p.next].Options.Replace:
-		err = p.putOne(ctx)
+	case !p.batches():
+		err = p.putOne(ctx, p.next)
 	default:
-		err = p.putBatch(ctx)
+		err = p.putGroup(ctx, p.nextGroup())
 	}
-	for p.next < len(p.items) && (p.outcomes[p.next].Status == PutAdded || p.outcomes[p.next].Status == PutSkipped) {
+	for p.next < len(p.items) && p.done(p.next) {
 		p.next++
 	}
 	return err
 }
 
-func (p *bulkPut[T]) putOne(ctx context.Context) error {
-	outcome, rec := &p.outcomes[p.next], p.record(p.next)
-	rec.Write = newPutID() // a replacement must not mistake an earlier item of this call for its own write
-	result, err := p.queue.store(ctx, outcome.ID, rec, p.items[p.next].Options.Replace, false)
+func (p *bulkPut[T]) batches() bool { return p.creator != nil || p.swapper != nil }
+
+func (p *bulkPut[T]) done(i int) bool {
+	return p.outcomes[i].Status == PutAdded || p.outcomes[i].Status == PutSkipped
+}
+
+func (p *bulkPut[T]) interrupted(ctx context.Context) error {
+	return cmp.Or(context.Cause(p.queue.client.ctx), ctx.Err())
+}
+
+func (p *bulkPut[T]) putOne(ctx context.Context, i int) error {
+	outcome, rec := &p.outcomes[i], p.record(i)
+	result, err := p.queue.store(ctx, outcome.ID, rec, p.items[i].Options.Replace, false)
 	switch {
 	case result.Added:
 		outcome.Status = PutAdded
@@ -164,98 +190,34 @@ func (p *bulkPut[T]) putOne(ctx context.Context) error {
 	return err
 }
 
-func (p *bulkPut[T]) putBatch(ctx context.Context) error {
-	indexes, entries := p.nextBatch()
-	room, err := p.queue.reserveUpTo(ctx, len(entries))
-	if errors.Is(err, ErrFull) {
-		return p.skipExisting(ctx, indexes, err)
-	} else if err != nil {
-		return err
-	}
-	created, err := p.creator.CreateBatch(ctx, entries[:room])
-	switch {
-	case errors.Is(err, errors.ErrUnsupported):
-		p.queue.limit.refund(room)
-		p.creator = nil
-		return nil
-	case notApplied(err):
-		return err
-	case err != nil:
-		return p.resolve(ctx, indexes[:room], err)
-	}
-	for k, i := range indexes[:room] {
-		if p.outcomes[i].Status = PutAdded; !created[k] && !p.generated(i) {
-			p.outcomes[i].Status = PutSkipped
-			p.queue.limit.refund(1)
-		}
-	}
-	return nil
-}
-
-// nextBatch returns the next items that fit into one request.
-func (p *bulkPut[T]) nextBatch() (indexes []int, entries []driver.Entry) {
+// nextGroup returns the next items that have distinct IDs and are within the limits of driver.BatchCreator. It encodes those
+// that replace nothing.
+func (p *bulkPut[T]) nextGroup() (g putGroup) {
 	most := min(len(p.items)-p.next, driver.MaxCreated)
-	indexes, entries = make([]int, 0, most), make([]driver.Entry, 0, most)
+	g.indexes, g.swaps = make([]int, 0, most), make([]batch.Swap, 0, most)
 	var header []byte // a record up to its value; encoding it for each item would dominate the cost
 	var last PutOptions
-	for i, size := p.next, 0; i < len(p.items) && len(entries) < most && !p.items[i].Options.Replace; i++ {
+	for i, size := p.next, 0; i < len(p.items) && len(g.swaps) < most; i++ {
 		if p.values[i] == nil {
 			continue
 		}
-		if o := p.items[i].Options; header == nil || o.Priority != last.Priority || o.Delay != last.Delay {
-			rec := p.record(i)
-			rec.Value = nil
-			header, last = bytes.TrimSuffix(rec.encode(), []byte("null}")), o
-		}
-		e := driver.Entry{Queue: p.queue.itemKey(p.outcomes[i].ID), Value: slices.Concat(header, p.values[i], []byte("}"))}
-		if size += len(e.Queue.Name) + len(e.Value); size > driver.MaxCreatedBytes && len(entries) > 0 {
+		if earlier, ok := p.repeats[i]; ok && earlier >= p.next {
 			break
 		}
-		indexes, entries = append(indexes, i), append(entries, e)
-	}
-	return indexes, entries
-}
-
-// skipExisting skips the items that a full queue already has, and returns full at the first other one.
-func (p *bulkPut[T]) skipExisting(ctx context.Context, indexes []int, full error) error {
-	for _, i := range indexes {
-		if _, err := p.queue.insertIntoFull(ctx, p.outcomes[i].ID, false, full); err != nil {
-			return err
+		o := p.items[i].Options
+		if header == nil || o.Priority != last.Priority || o.Delay != last.Delay {
+			rec := p.queue.newRecord(p.putID, p.now, nil, &o)
+			header, last = bytes.TrimSuffix(rec.encode(), []byte("null}")), o
 		}
-		p.outcomes[i].Status = PutSkipped
-	}
-	return nil
-}
-
-// resolve looks up the items of a batch that got no reply, and returns noReply if the outcome remains unknown. It does not
-// resend the batch, which would repeat the items that workers have finished since.
-func (p *bulkPut[T]) resolve(ctx context.Context, indexes []int, noReply error) error {
-	for _, i := range indexes {
-		p.outcomes[i].Status = PutUnknown
-	}
-	applied := false                             // a batch is atomic, so one item proves it
-	for _, i := range slices.Backward(indexes) { // workers remove the last item last
-		if applied && p.generated(i) {
-			continue
+		swap := batch.Swap{Old: driver.Entry{Queue: p.queue.itemKey(p.outcomes[i].ID)}}
+		size += len(swap.Old.Queue.Name) + len(header) + len(p.replacementTag(i)) + len(p.values[i]) + len("}")
+		if size > driver.MaxCreatedBytes && len(g.swaps) > 0 {
+			break
 		}
-		present, err := p.queue.client.readValue(ctx, p.queue.itemKey(p.outcomes[i].ID))
-		switch rec := p.record(i); {
-		case err != nil:
-			return noReply
-		case rec.samePut(present):
-			applied = true
-		case present.ID != "":
-			p.outcomes[i].Status = PutSkipped
+		if !o.Replace {
+			swap.Value = slices.Concat(header, p.values[i], []byte("}"))
 		}
+		g.indexes, g.swaps = append(g.indexes, i), append(g.swaps, swap)
 	}
-	for _, i := range indexes {
-		if p.outcomes[i].Status != PutUnknown {
-			continue
-		}
-		if !applied {
-			return noReply
-		}
-		p.outcomes[i].Status = PutAdded // if it is missing, a worker has finished it
-	}
-	return nil
+	return g
 }

@@ -3,6 +3,7 @@ package memory
 import (
 	"context"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -29,4 +30,30 @@ func (s *Server) deleteBatch(root string, old []driver.Entry) []bool {
 		}
 	}
 	return deleted
+}
+
+// SwapBatch implements batch.Store. The items share a revision, as on etcd and ZooKeeper.
+func (s *store) SwapBatch(ctx context.Context, swaps []batch.Swap) ([]bool, error) {
+	swaps = batch.Ascending(swaps)
+	var applied []bool
+	if err := s.link.call(ctx, func() { applied = s.server.swapBatch(s.root, swaps) }); err != nil {
+		return make([]bool, len(swaps)), err
+	}
+	return applied, nil
+}
+
+func (s *Server) swapBatch(root string, swaps []batch.Swap) []bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.version++
+	s.counts.Commits++
+	return batch.InOrder(swaps, func(i int) bool {
+		key := queueKey{root, swaps[i].Old.Queue}
+		current := s.register(key)
+		if before, _ := swaps[i].Old.Handle.(*entry); current != before {
+			return false
+		}
+		s.replace(key, current, swaps[i].Value)
+		return true
+	})
 }

@@ -1,6 +1,7 @@
 package recipetest
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
@@ -50,6 +51,62 @@ func testQueuePutMany(t *testing.T, env *testEnv) {
 		ack(t, item)
 	}
 	require.Equal(t, outcomes[0].ID, listItems(t, q)[0].ID)
+}
+
+// testQueuePutManyOrder checks items that may share a revision: their order, and a cursor between them.
+func testQueuePutManyOrder(t *testing.T, env *testEnv) {
+	q := workQueue[int](t, env.client(t, Options{}), nil)
+	items := make([]recipes.PutItem[int], 30)
+	for i := range items {
+		items[i].Value, items[i].Options.ID = i, fmt.Sprintf("%d-%d", 9-i/10, i%10) // three ascending runs
+	}
+	_, err := q.PutMany(testContext(t), items)
+	require.NoError(t, err)
+	for i, cursor := 0, ""; i < len(items); {
+		found, err := q.Find(testContext(t), &recipes.FindOptions[int]{Limit: 4, Cursor: cursor})
+		require.NoError(t, err)
+		require.NotEmpty(t, found.Items)
+		for _, item := range found.Items {
+			require.Equal(t, i, item.Value)
+			i++
+		}
+		cursor = found.Next
+	}
+	require.NoError(t, take(t, q).Return(testContext(t), 0)) // a rewrite keeps the position
+	eventually(t, "the claim to end", func() bool { return listItems(t, q)[0].Worker == nil })
+	q = workQueue[int](t, env.client(t, Options{}), nil) // has no outdated view
+	for i := range items {
+		item := take(t, q)
+		require.Equal(t, i, item.Value)
+		ack(t, item)
+	}
+}
+
+// testQueuePutManyReplace replaces items in every state with one call.
+func testQueuePutManyReplace(t *testing.T, env *testEnv) {
+	q := workQueue[string](t, env.client(t, Options{}), &recipes.QueueOptions{MaxAttempts: 1})
+	put(t, q, "old", &recipes.PutOptions{ID: "dead"})
+	require.NoError(t, take(t, q).Return(testContext(t), 0))
+	put(t, q, "old", &recipes.PutOptions{ID: "claimed"})
+	claimed := take(t, q)
+	for _, id := range []string{"waiting 2", "waiting 1"} {
+		put(t, q, "old", &recipes.PutOptions{ID: id})
+	}
+	var items []recipes.PutItem[string]
+	for i, id := range []string{"new 2", "waiting 1", "dead", "new 1", "waiting 2", "claimed", "new 2", "new 3"} {
+		items = append(items, recipes.PutItem[string]{Value: strconv.Itoa(i), Options: recipes.PutOptions{ID: id, Replace: true}})
+	}
+	outcomes, err := q.PutMany(testContext(t), items)
+	require.NoError(t, err)
+	require.Equal(t, len(items), strings.Count(statuses(outcomes), "added"))
+
+	ack(t, claimed) // fails unless the new value names the claim
+	var values []string
+	for _, item := range listItems(t, q) {
+		require.Zero(t, item.Attempts)
+		values = append(values, item.Value)
+	}
+	require.Equal(t, []string{"4", "1", "6", "2", "3", "5", "7"}, values)
 }
 
 // testQueuePutManyLimit uses items that don't fit into one request.

@@ -246,6 +246,8 @@ var sharedTests = []testCase{
 	{"QueueClose", testQueueClose},
 	{"QueueCloseSettles", testQueueCloseSettles},
 	{"QueuePutMany", testQueuePutMany},
+	{"QueuePutManyOrder", testQueuePutManyOrder},
+	{"QueuePutManyReplace", testQueuePutManyReplace},
 	{"QueuePutManyLimit", testQueuePutManyLimit},
 	{"QueuePutManyLostReply", testQueuePutManyLostReply},
 	{"QueueWorkResults", testQueueWorkResults},

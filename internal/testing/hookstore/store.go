@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -40,6 +41,7 @@ type memoryStore interface {
 	driver.BatchDeleter
 	driver.Counter
 	driver.AdaptiveStore
+	batch.Store
 }
 
 // New returns a store for one client of server.
@@ -119,6 +121,15 @@ func (s *Store) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool, er
 		deleted = make([]bool, len(old))
 	}
 	return deleted, err
+}
+
+// SwapBatch implements [batch.Store].
+func (s *Store) SwapBatch(ctx context.Context, swaps []batch.Swap) ([]bool, error) {
+	applied, err := call(ctx, &s.Hooks, "SwapBatch", driver.SpaceItem, func() ([]bool, error) { return s.memoryStore.SwapBatch(ctx, swaps) })
+	if err != nil {
+		applied = make([]bool, len(batch.Ascending(swaps)))
+	}
+	return applied, err
 }
 
 // Count implements [driver.Counter].
