@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -60,6 +61,23 @@ func (o *ops) createItems(ctx context.Context, items []txstore.Write, quiet bool
 		rows[i].Version, rows[i].Created = uint64(versions.number()), now
 	}
 	return rows, *r.err
+}
+
+func (o *ops) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) (applied []bool, _ error) {
+	o.node.warnIfEvicting(ctx)
+	args := append(make([]string, 0, 1+4*len(swaps)), flag(quiet))
+	for _, s := range swaps {
+		w := txstore.ItemWrite(s, quiet)
+		args = append(args, queueMember(w.Register), decimal(w.Old), flag(s.InPlace), string(w.Value))
+	}
+	r, outcome := o.run(ctx, swapItemsScript, o.keys, args...)
+	if outcome == "declined" {
+		return nil, dispatch.ErrUnsupported
+	}
+	for list := r.list(); list.more(); {
+		applied = append(applied, list.flag())
+	}
+	return applied, *r.err
 }
 
 func (o *ops) TakeItems(ctx context.Context, t txstore.Take) ([]txstore.TakenRows, error) {

@@ -162,6 +162,7 @@ var (
 
 	createItemScript    = newRecipeScript("create_item")
 	createItemsScript   = newRecipeScript("create_items")
+	swapItemsScript     = newIndexedScript("swap_items")
 	takeItemsScript     = newRecipeScript("take_items")
 	completeItemsScript = newRecipeScript("complete_items")
 	peekItemsScript     = newReadScript("peek_items")

@@ -5,11 +5,15 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-var _ driver.BatchCreator = (*Store)(nil)
+var (
+	_ driver.BatchCreator = (*Store)(nil)
+	_ batch.Store         = (*Store)(nil)
+)
 
 // CreateBatch implements driver.BatchCreator.
 func (s *Store) CreateBatch(ctx context.Context, items []driver.Entry) (created []bool, err error) {
@@ -29,4 +33,26 @@ func (s *Store) CreateBatch(ctx context.Context, items []driver.Entry) (created 
 	}
 	s.wroteMany(items[0].Queue, len(items), Added, false)
 	return created, nil
+}
+
+// SwapBatch implements batch.Store.
+func (s *Store) SwapBatch(ctx context.Context, swaps []batch.Swap) (applied []bool, err error) {
+	swaps = swaps[:min(len(swaps), MaxSwapped)]
+	quiet := s.quiet(swaps[0].Old.Queue, false)
+	err = s.send(ctx, func(ctx context.Context) (err error) {
+		applied, err = s.ops.SwapItems(ctx, swaps, quiet)
+		return err
+	})
+	switch {
+	case errors.Is(err, dispatch.ErrUnsupported):
+		return nil, fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
+	case err != nil:
+		return make([]bool, len(swaps)), err
+	}
+	for i, ok := range applied {
+		if w := ItemWrite(swaps[i], quiet); ok {
+			s.wrote(w.Register, w.hint(), quiet)
+		}
+	}
+	return applied, nil
 }

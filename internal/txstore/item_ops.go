@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -41,6 +42,10 @@ type ItemOps interface {
 	// hint.
 	CreateItems(ctx context.Context, items []Write) (created []bool, err error)
 
+	// SwapItems implements [batch.Store] for at most MaxSwapped swaps, with increasing versions and the hints of Swap. It handles
+	// the prefix that [batch.InOrder] does.
+	SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) (applied []bool, err error)
+
 	// TallyItems implements [dispatch.Inspector] without reading the items' values. Like the next two operations, it works
 	// for a client that may only read.
 	TallyItems(ctx context.Context, name string, prefix bool, now time.Time) ([]dispatch.Tally, error)
@@ -52,6 +57,14 @@ type ItemOps interface {
 
 	// ReadExcept is like Read, but skips the items of the given queues, at a cost that does not depend on their number.
 	ReadExcept(ctx context.Context, scope driver.Scope, queues []string) (Snapshot, error)
+}
+
+// MaxSwapped limits ItemOps.SwapItems, which delays other clients for longer per item than CreateItems does.
+const MaxSwapped = 128
+
+// ItemWrite returns the Write for a member of ItemOps.SwapItems.
+func ItemWrite(s batch.Swap, quiet bool) Write {
+	return Write{Register: s.Old.Queue, Old: s.Old.Revision, Value: s.Value, Quiet: quiet}
 }
 
 // Take is the request of ItemOps.TakeItems.

@@ -1,10 +1,12 @@
 -- Several operations in one script. For each operation, ARGV has its name, the number of its arguments and the arguments.
 -- KEYS has the three keys of a lock for each enter and leave.
 
+-- accepts_writes makes a write that changes nothing. It fails on a replica and at maxmemory, where each operation has its own rules.
+local function accepts_writes() return type(try('SET', base .. 'none', '', 'XX')) ~= 'table' end
+
 -- run_each returns a reply or an error for each operation.
 local function run_each(run)
-	-- This write changes nothing. It fails on a replica and at maxmemory, where each operation has its own rules.
-	if type(try('SET', base .. 'none', '', 'XX')) == 'table' then return {'declined'} end
+	if not accepts_writes() then return {'declined'} end
 	local replies, i, arguments = {'ok'}, 2, ARGV
 	combined = true
 	while arguments[i] do

@@ -65,6 +65,24 @@ local function create_item(member, _, quiet, _, value)
 	return {'ok', tonumber(revision), micros}
 end
 
+-- swap_items takes a member, a version, an in-place flag and a value for each item. It stops where batch.InOrder does.
+local function swap_items(quiet, ...)
+	if not accepts_writes() then return {'declined'} end
+	local swaps, applied, blocked = {...}, {}, false
+	for i = 1, #swaps, 4 do
+		if blocked and swaps[i + 2] ~= '1' then break end
+		local old = get_row(swaps[i])
+		local matches = version_of(old) == swaps[i + 1]
+		if matches then
+			begin('item')
+			write(swaps[i], old, swaps[i + 3], quiet, '0')
+		end
+		applied[#applied + 1], blocked = matches and 1 or 0, blocked or not matches and swaps[i + 1] ~= '0'
+	end
+	if revision then store_heads() end
+	return {'ok', applied}
+end
+
 -- promote_due makes a page of due items ready, and reports whether it was the last. Their pointers stay valid.
 local function promote_due(start, due_by)
 	local slots, ready = call('ZRANGEBYLEX', item_index, '[' .. start .. 'w', '(' .. start .. 'w' .. due_by .. '\255', 'LIMIT', '0', '1024'), {}

@@ -68,6 +68,8 @@ func (c *caller) statement(routine string, parameters int) string {
 	switch routine {
 	case "take", "peek", "ack", "put", "tally", "page", "read_except", "repair":
 		statement = "SELECT * FROM " + call
+	case "swap_items":
+		statement = swapItemsStatement(c.table)
 	case "combine": // the only function that does not declare its columns
 		statement += " AS (tag text, e " + c.table + "_entries, n bigint, s text)"
 	}

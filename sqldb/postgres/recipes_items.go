@@ -23,7 +23,7 @@ func newRecipeOps(ops *routines.Ops, db *sql.DB, owned bool, table string) recip
 	missing := func(err error) bool { return sqlState(err) == "42883" }
 	return recipeOps{
 		routines.CombiningOps{Ops: ops},
-		routines.Items{Base: ops, Missing: missing, IndexRemedy: itemIndexRemedy(table)},
+		routines.Items{Base: ops, Missing: missing, IndexRemedy: itemIndexRemedy(table), CanSwap: true},
 		enqueueOps{ops, db, owned, table},
 	}
 }
@@ -64,6 +64,25 @@ func itemMacros(table string) []string {
 		"{claims}", entries + ` WHERE space = 'claim' AND name > p_queue || '\x00'::bytea AND name < p_queue || '\x01'::bytea`,
 		"{taken_result}", "RETURNS TABLE (tag text, name bytea, revision bigint, id text, version bigint, value bytea, created bigint)",
 	}
+}
+
+// swapItemsStatement returns the query for "swap_items", which calls the function swap for each item and therefore needs no
+// function of its own. It first locks all names in their usual order. Each step of the recursion is one swap, and blocked has the
+// same meaning as in batch.InOrder. OFFSET 0 keeps the planner from calling swap before it has checked that.
+func swapItemsStatement(table string) string {
+	return fmt.Sprintf(`WITH RECURSIVE list AS (
+	SELECT $1::text::jsonb AS swaps, set_config('lock_timeout', '5s', true) OFFSET 0 -- as the functions for clients do
+), steps (i, tag, blocked) AS (
+	SELECT 0, '', false FROM list, %[1]slock_all(ARRAY(SELECT decode(k->>'name', 'hex') FROM jsonb_array_elements(swaps) k))
+	UNION ALL
+	SELECT i + 1, s.tag, blocked OR s.tag <> 'written' AND k->>'old' <> '0'
+	FROM (
+		SELECT i, blocked, swaps->i AS k FROM steps, list
+		WHERE i < jsonb_array_length(swaps) AND (NOT blocked OR (swaps->i->>'in_place')::boolean) OFFSET 0
+	) due, %[1]sswap('item', decode(k->>'name', 'hex'), (k->>'old')::bigint,
+		substring($2::bytea FROM (k->>'start')::integer FOR (k->>'size')::integer), $3::boolean) s
+)
+SELECT CASE tag WHEN 'written' THEN tag ELSE 'mismatch' END AS tag FROM (SELECT tag FROM steps WHERE i > 0 ORDER BY i) handled`, table+functionPrefix)
 }
 
 // buildItemIndex creates the index, unless it is usable, without blocking clients. It waits for older transactions.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -116,4 +117,18 @@ func (op *operation) createItems(items []txstore.Write) []bool {
 		}
 	}
 	return created
+}
+
+// SwapItems implements txstore.ItemOps.
+func (o *ops) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) ([]bool, error) {
+	return transact(ctx, o, access{write: true, create: true}, func(op *operation) ([]bool, error) {
+		return batch.InOrder(swaps, func(i int) bool {
+			w := txstore.ItemWrite(swaps[i], quiet)
+			matches := op.version(w.Register) == w.Old
+			if matches {
+				op.store(w, op.nextRevision())
+			}
+			return matches
+		}), nil
+	})
 }

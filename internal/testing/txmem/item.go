@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -138,6 +139,20 @@ func (db *DB) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, e
 		}
 		db.announce(items[0].Register.Name, txstore.Added)
 		return created, nil
+	})
+}
+
+// SwapItems implements txstore.ItemOps.
+func (db *DB) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) ([]bool, error) {
+	return query(ctx, db, func() ([]bool, error) {
+		return batch.InOrder(swaps, func(i int) bool {
+			w := txstore.ItemWrite(swaps[i], quiet)
+			matches := db.matches(w)
+			if matches {
+				db.store(w, db.nextRevision())
+			}
+			return matches
+		}), nil
 	})
 }
 

@@ -43,6 +43,8 @@ func tests(d Database) (all []suite.Test) {
 		"ItemStates":                 testItemStates,
 		"ItemRequestsRepeated":       testItemRequestsRepeated,
 		"ItemChangesAreLogged":       testItemChangesAreLogged,
+		"ItemSwaps":                  testItemSwaps,
+		"PutManyCommits":             testPutManyCommits,
 		"ItemHeaders":                testItemHeaders,
 		"CombinedCalls":              testCombinedCalls,
 		"CombinedContention":         testCombinedContention,

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -156,6 +157,10 @@ func (i intercepted) CompleteItems(ctx context.Context, items []txstore.Completi
 
 func (i intercepted) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, error) {
 	return through(ctx, i.around, "CreateItems", true, func(ctx context.Context) ([]bool, error) { return i.ops.CreateItems(ctx, items) })
+}
+
+func (i intercepted) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) ([]bool, error) {
+	return through(ctx, i.around, "SwapItems", true, func(ctx context.Context) ([]bool, error) { return i.ops.SwapItems(ctx, swaps, quiet) })
 }
 
 func (i intercepted) TallyItems(ctx context.Context, name string, prefix bool, now time.Time) ([]dispatch.Tally, error) {

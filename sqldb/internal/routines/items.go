@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -24,6 +25,8 @@ type Items struct {
 	Missing func(error) bool
 	// IndexRemedy explains how to create the index of items.
 	IndexRemedy string
+	// CanSwap means that the Caller provides "swap_items". A stored routine that commits its own transaction cannot be part of it.
+	CanSwap bool
 }
 
 var _ txstore.ItemOps = Items{}
@@ -141,6 +144,31 @@ func (o Items) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, 
 		created[i] = err == nil && !exists[w.Register.Name]
 	}
 	return created, err
+}
+
+// A listedSwap is like a listedItem, for SwapItems.
+type listedSwap struct {
+	listedItem
+	Old     uint64 `json:"old"`
+	InPlace bool   `json:"in_place"`
+}
+
+// SwapItems implements txstore.ItemOps. The result has a row for each swap that was handled, in order: "written" or "mismatch".
+func (o Items) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) (applied []bool, err error) {
+	if !o.CanSwap {
+		return nil, dispatch.ErrUnsupported
+	}
+	list, values := make([]listedSwap, len(swaps)), []byte{}
+	for i, s := range swaps {
+		w := txstore.ItemWrite(s, quiet)
+		list[i] = listedSwap{listedItem{hexName(w.Register.Name), len(values) + 1, len(w.Value)}, w.Old, s.InPlace}
+		values = append(values, w.Value...)
+	}
+	r, err := o.call(ctx, "swap_items", jsonList(list), values, quiet)
+	for _, rec := range r {
+		applied = append(applied, rec.tag == "written")
+	}
+	return applied, err
 }
 
 // itemRange returns the half-open range of the names of a queue's items.
