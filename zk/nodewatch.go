@@ -44,6 +44,8 @@ type nodeWatcher struct {
 	queues  map[string]*queueState // by path
 	pending int                    // workers that have not sent their first report
 	synced  bool
+
+	arrivals []*arrival // oldest first
 }
 
 // A spaceList is a listing of the root or of a space.
@@ -65,6 +67,7 @@ type queueState struct {
 	entries    map[string]uint64 // versions, by ID
 	reported   bool              // the worker has reported
 	stopped    bool              // the worker has exited
+	arrival    *arrival          // holds back the queue's updates, if not nil
 	generation int               // the last generation of its space that listed the queue
 }
 
@@ -114,7 +117,7 @@ func (w *nodeWatcher) loop(ctx context.Context) error {
 		case l := <-w.lists:
 			w.applyList(ctx, l)
 		case u := <-w.updates:
-			w.applyUpdate(u)
+			w.receiveUpdate(u)
 		case err := <-w.failed:
 			return err
 		case <-ticker.C:
@@ -166,6 +169,7 @@ func (w *nodeWatcher) startQueues(ctx context.Context, l spaceList, space *space
 		space.queues = make(map[string]*queueState, len(l.names))
 	}
 	space.generation++
+	var added []*queueState
 	for _, name := range l.names {
 		queue, known := space.queues[name]
 		if !known || queue != nil && queue.stopped {
@@ -177,7 +181,13 @@ func (w *nodeWatcher) startQueues(ctx context.Context, l spaceList, space *space
 		}
 		if queue != nil {
 			queue.generation = space.generation
+			if !queue.reported && queue.arrival == nil {
+				added = append(added, queue)
+			}
 		}
+	}
+	if w.synced && l.space == driver.SpaceItem {
+		w.holdUntilRead(added)
 	}
 }
 
