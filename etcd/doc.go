@@ -108,6 +108,7 @@ package etcd
 //	  detach_expiry.go enforces their expiry after an election, using a member's clock from clock.go
 //	store.go        operations that need no session, along with register.go, count.go, watch.go and follow.go
 //	  list.go       reads a scope in pages
+//	  register_batch.go writes many work items in one transaction
 //	  stopwatch.go  measures elapsed time
 //	layout.go       key names
 //	errors.go       maps etcd's errors to those of package driver

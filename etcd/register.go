@@ -18,16 +18,23 @@ const registerID = "value"
 
 // Swap compares the key's mod revision, which is unique to each value of the register. On a mismatch, the same
 // transaction reads the current value.
-//
-// Swap resends the transaction while the member has no leader or is a learner. It returns those errors before it proposes the
-// transaction, so the rejected copy can never be applied. Each copy is a separate attempt, which the end of the election
+func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (entry driver.Entry, err error) {
+	err = s.untilProposed(ctx, func() error {
+		entry, err = s.swapOnce(ctx, old, value)
+		return err
+	})
+	return entry, err
+}
+
+// untilProposed resends a write while the member has no leader or is a learner. The member returns those errors before it
+// proposes the write, so the rejected copy can never be applied. Each copy is a separate attempt, which the end of the election
 // does not abort.
-func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
+func (s *store) untilProposed(ctx context.Context, write func() error) error {
 	backoff := retry.Backoff{Max: readRetryDelay}
 	for start := time.Now(); ; {
-		entry, err := s.swapOnce(ctx, old, value)
+		err := write()
 		if !errors.Is(err, rpctypes.ErrNoLeader) && !isLearner(err) || time.Since(start) > s.requestTimeout || retry.Sleep(ctx, backoff.Next()) != nil {
-			return entry, err
+			return err
 		}
 	}
 }

@@ -51,7 +51,7 @@ func TestConformanceEnsemble(t *testing.T) {
 var userConnTests = []string{
 	"Exclusion", "Close", "NothingLeft", "Names", "ExpireWhileHolding", "ExpireWhileWaiting", "UnlockAfterLoss",
 	"RenewalKeeps", "SlowConnect", "LossComesFirst", "LostReplyToLock", "LostReplyToUnlock", "CancelOnStalledLink", "CutWhileWaiting",
-	"Watch", "RetainEnds", "RegisterLostReply", "Break", "Guard", "GroupLoss", "QueueClose", "QueueLostReply", "PartitionClose",
+	"Watch", "RetainEnds", "RegisterLostReply", "Break", "Guard", "GroupLoss", "QueueClose", "QueueLostReply", "QueuePutManyReplace", "PartitionClose",
 	"WatchThroughRestart", "CostOfCycle", "CostOfIdling", "CostOfSemaphore",
 }
 

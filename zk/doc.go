@@ -128,6 +128,7 @@ package zk
 //	  budget.go           limits the total size of a session's ephemeral paths
 //	store.go              driver.Store: opens ZooKeeper sessions, and closes the unclaimed ones
 //	  list.go, register.go  List and Swap; reader.go reads queues for them and for Watch
+//	  register_swap_batch.go  writes many work items in one transaction, within requestlimit.go and register_swap_quota.go
 //	  detach.go, find.go  detached holds; reap.go removes them, and expiry.go decides when
 //	  bulk.go             List for many queues; window.go limits the reads on the session's connection
 //	  watch.go            Watch: tree.go and treecache.go use a recursive watch, and nodewatch.go one watch per node

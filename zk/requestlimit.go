@@ -30,6 +30,9 @@ func newRequestLimit(o *Options) *requestLimit {
 	return l
 }
 
+// most returns an upper bound for batchRoom.
+func (l *requestLimit) most() int { return int(max(l.accepted.Load(), l.ceiling.Load())) }
+
 // batchRoom returns the size in bytes that the operations of a batch may have. It tries to make that at least want.
 func (s *store) batchRoom(ctx context.Context, z *zkSession, want int) (int, error) {
 	l := s.requestLimit

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -26,6 +27,7 @@ type (
 		driver.BatchDeleter
 		driver.Counter
 		driver.Detacher
+		batch.Store
 	}
 	memorySession interface {
 		driver.Session

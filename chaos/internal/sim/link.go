@@ -177,7 +177,7 @@ func (l *link) roundTrip(op string, write bool, request func(context.Context) (a
 	}
 	reply, err := request(context.Background())
 	// Drivers never resend a Swap that may have been applied, because a copy could recreate a register that was deleted.
-	if write && op != "Swap" && op != "CreateItems" && l.hits(duplicates) {
+	if write && op != "Swap" && op != "SwapBatch" && op != "CreateItems" && op != "SwapItems" && l.hits(duplicates) {
 		deliverLate()
 	}
 	if op == "Renew" && err == nil {

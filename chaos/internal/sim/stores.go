@@ -34,5 +34,5 @@ func Paths() (paths []string) {
 			paths = append(paths, s.path(name))
 		}
 	}
-	return paths
+	return append(paths, itemPaths()...)
 }

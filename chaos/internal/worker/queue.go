@@ -50,9 +50,12 @@ func (l *loop) put(ctx context.Context, q *recipes.Queue[int], n int) {
 	defer cancel()
 	var err error
 	outcomes := make([]recipes.PutOutcome, n)
-	if n > 1 || l.oneIn(4) {
+	switch {
+	case l.oneIn(4):
+		outcomes, err = l.replaceDrafts(ctx, q, items, events)
+	case n > 1 || l.oneIn(4):
 		outcomes, err = q.PutMany(ctx, items)
-	} else {
+	default:
 		_, err = q.Put(ctx, items[0].Value, &items[0].Options)
 	}
 	for i, e := range events {
@@ -61,6 +64,23 @@ func (l *loop) put(ctx context.Context, q *recipes.Queue[int], n int) {
 		}
 		l.log.Add(e)
 	}
+}
+
+// draftSuffix distinguishes a draft from the item that replaces it. The history treats a draft as an item whose put was not confirmed.
+const draftSuffix = "-draft"
+
+// replaceDrafts puts a draft, which has a negative value, for most items. The same call then puts the items with Replace.
+func (l *loop) replaceDrafts(ctx context.Context, q *recipes.Queue[int], items []recipes.PutItem[int], events []history.Event) ([]recipes.PutOutcome, error) {
+	var drafts []recipes.PutItem[int]
+	for i, e := range events {
+		if items[i].Options.Replace = true; i == 0 || !l.oneIn(3) {
+			drafts = append(drafts, recipes.PutItem[int]{Value: -1, Options: recipes.PutOptions{ID: e.ID}})
+			e.ID += draftSuffix
+			l.log.Add(e)
+		}
+	}
+	outcomes, err := q.PutMany(ctx, append(drafts, items...))
+	return outcomes[len(drafts):], err
 }
 
 // itemDelay returns an occasional delay, unless a shifted clock could turn it into a day.
@@ -84,6 +104,9 @@ func (l *loop) consume(ctx context.Context, q *recipes.Queue[int]) int64 {
 		return 0
 	}
 	e.ID, e.Token, e.N = item.ID(), item.Token(), item.Attempt()
+	if item.Value < 0 {
+		e.ID += draftSuffix
+	}
 	defer l.recordGrant(item.Context(), e)()
 	l.work(item.Context())
 	if l.oneIn(10) {

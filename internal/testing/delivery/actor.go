@@ -61,6 +61,7 @@ var verbs = map[string]func(a *actor, arg string){
 	"release":    func(a *actor, _ string) { a.releaseItem() },
 	"put":        (*actor).put,
 	"putmany":    func(a *actor, _ string) { a.putMany() },
+	"replace":    func(a *actor, _ string) { a.replaceMany() },
 	"set":        func(a *actor, _ string) { a.set() },
 	"delete":     func(a *actor, _ string) { a.deleteBatch() },
 	"upgrade":    func(a *actor, _ string) { a.upgrade() },
@@ -200,6 +201,17 @@ func (a *actor) putMany() {
 		if outcome.Status == recipes.PutAdded {
 			a.run.recordItem(outcome.ID)
 		}
+	}
+}
+
+// replaceMany puts the items "x" and "y" with Replace. It records only "y", because "x" may supersede a recorded item.
+func (a *actor) replaceMany() {
+	outcomes, err := a.recipes().queue.PutMany(a.run.ctx, []recipes.PutItem[string]{
+		{Value: "latest", Options: recipes.PutOptions{ID: "x", Replace: true}}, {Value: "latest", Options: recipes.PutOptions{ID: "y", Replace: true}},
+	})
+	a.report("replace", err)
+	if outcomes[1].Status == recipes.PutAdded {
+		a.run.recordItem("y")
 	}
 }
 

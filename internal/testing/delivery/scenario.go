@@ -141,6 +141,11 @@ var scenarios = []scenario{
 		grants: "A B",
 	},
 	{
+		name:   "replace many",
+		script: "A put x; S replace; A take; B take; A ack; B ack",
+		grants: "A B",
+	},
+	{
 		name:   "delete a register",
 		script: "A set; S delete",
 	},
