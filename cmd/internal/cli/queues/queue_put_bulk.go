@@ -167,11 +167,8 @@ func (b *bulkPut) send(ctx context.Context, chunk []line) error {
 	}
 	start := time.Now()
 	outcomes, err := b.queue.PutMany(ctx, items)
-	if time.Since(start) > chunkDuration {
-		b.chunkSize = max(b.chunkSize/2, 1)
-	} else {
-		b.chunkSize = min(b.chunkSize*2, driver.MaxCreated)
-	}
+	perItem := max(time.Since(start)/time.Duration(len(items)), 1)
+	b.chunkSize = int(min(max(chunkDuration/perItem, 1), driver.MaxCreated))
 	var writeErr error
 	for i, outcome := range outcomes {
 		b.counts[outcome.Status]++
