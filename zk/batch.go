@@ -43,13 +43,14 @@ func (s *session) CountEmpty(ctx context.Context, queues []driver.Queue) (int, e
 	return len(stats), err
 }
 
-// statEach reads the stats of nodes in one round trip. The stat of a missing node is nil, and that of an unreadable one is zero.
-func (z *zkSession) statEach(ctx context.Context, paths []string) ([]*gozk.Stat, error) {
+// statEach reads the stats of nodes in one round trip, which it shares with the other requests. The stat of a missing node is nil,
+// and that of an unreadable one is zero.
+func (z *zkSession) statEach(ctx context.Context, paths []string, others ...*wire.Request) ([]*gozk.Stat, error) {
 	requests, stats := make([]*wire.Request, len(paths)), make([]*gozk.Stat, len(paths))
 	for i, p := range paths {
 		requests[i] = wire.Exists(p)
 	}
-	if err := z.sendAll(ctx, requests...); err != nil {
+	if err := z.sendAll(ctx, slices.Concat(requests, others)...); err != nil {
 		return nil, err
 	}
 	for i, r := range requests {
@@ -88,6 +89,7 @@ type newcomer struct {
 	attempt
 	entry   driver.Entry
 	outcome batch.Entered // nil unless a node may exist
+	lastOp  int           // the index of the operation that creates the node
 	listing *wire.Request // follows the transaction; nil if that creates the container
 }
 
@@ -132,46 +134,64 @@ func (s *session) enterOps(m *newcomer, prefix string, withDir bool) (ops []any)
 // enterTogether sends one transaction for members, and sets their outcomes unless it was certainly not applied. In that case, it
 // returns the members that are worth another attempt.
 func (s *session) enterTogether(ctx context.Context, members []*newcomer) (again []*newcomer) {
-	dirs := make([]string, len(members))
-	for i, m := range members {
-		dirs[i] = m.dir
-	}
-	stats, err := s.zk.statEach(ctx, dirs)
-	if err != nil {
+	members, ops := s.planEnter(ctx, members)
+	if len(members) == 0 {
 		return nil
 	}
-	var ops []any
-	var listings []*wire.Request
-	lastOps := make([]int, len(members))
-	for i, m := range members {
-		ops = append(ops, s.enterOps(m, m.nextPrefix(), stats[i] == nil)...)
-		if lastOps[i], m.listing = len(ops)-1, nil; stats[i] != nil {
-			m.listing = wire.Children(m.dir)
-			listings = append(listings, m.listing)
+	txn, result := wire.Multi(ops), wire.Outcome{Failed: -1}
+	requests := []*wire.Request{txn}
+	for _, m := range members {
+		if m.listing != nil {
+			requests = append(requests, m.listing)
 		}
 	}
 	// A server that has lost the containers' parent never replies, as in create.
 	defer time.AfterFunc(s.TTL()/2, func() { s.switchServer() }).Stop()
-	txn, result := wire.Multi(ops), wire.Outcome{Failed: -1}
-	if err = s.zk.sendAll(ctx, append([]*wire.Request{txn}, listings...)...); err == nil {
+	err := s.zk.sendAll(ctx, requests...)
+	if err == nil {
 		result, err = txn.Outcome()
 	}
 	if result.Failed >= 0 && isRefused(err) {
-		culprit, _ := slices.BinarySearch(lastOps, result.Failed)
+		culprit := slices.IndexFunc(members, func(m *newcomer) bool { return m.lastOp >= result.Failed })
 		return s.afterRefusal(ctx, members, culprit, err)
 	}
 	if errors.Is(err, batch.ErrDeclined) || isRefused(err) {
 		return nil
 	}
 	applied := s.zk.checkReply(err) == nil
-	for i, m := range members {
+	for _, m := range members {
 		var created createResult
 		if applied {
-			created = m.result(result.Paths[lastOps[i]], txn.Zxid())
+			created = m.result(result.Paths[m.lastOp], txn.Zxid())
 		}
 		m.outcome = func(ctx context.Context) (driver.Entry, *driver.Entry, error) { return s.finishMember(ctx, m, created) }
 	}
 	return nil
+}
+
+// planEnter reads the members' containers, and returns the members that fit into the quotas and their operations. It returns none
+// if the read fails.
+func (s *session) planEnter(ctx context.Context, members []*newcomer) (_ []*newcomer, ops []any) {
+	dirs, quotas := make([]string, len(members)), quotaRequests(s.store.spacePath(driver.SpaceLock))
+	for i, m := range members {
+		dirs[i] = m.dir
+	}
+	stats, err := s.zk.statEach(ctx, dirs, quotas...)
+	if err != nil {
+		return nil, nil
+	}
+	room := readHeadroom(quotas)
+	for i, m := range members {
+		own := s.enterOps(m, m.nextPrefix(), stats[i] == nil)
+		if !room.take(len(own), len(m.entry.Value)) {
+			return members[:i], ops
+		}
+		ops = append(ops, own...)
+		if m.lastOp, m.listing = len(ops)-1, nil; stats[i] != nil {
+			m.listing = wire.Children(m.dir)
+		}
+	}
+	return members, ops
 }
 
 // afterRefusal returns the members to send again after an operation of members[culprit] has failed.

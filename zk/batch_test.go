@@ -83,3 +83,13 @@ func testOpenSendsNoBatches(t *testing.T, s *zkserver.Server) {
 	require.Empty(t, locktest.Burst(t, c, locktest.Names("order", 20)))
 	locktest.Unlock(t, locktest.Lock(t, locktest.Multi(t, c, locktest.Names("account", 10)).Lock))
 }
+
+func testMultiRespectsQuota(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t)
+	c := dial(t, urlFor(s, root), nil)
+	held := locktest.Lock(t, locktest.Multi(t, c, locktest.Names("held", 5)).Lock)
+	s.SetQuota(t, root, "countHardLimit=30")
+	_, err := locktest.Multi(t, c, locktest.Names("new", 50)).Lock(testCtx(t))
+	require.ErrorContains(t, err, "quota exceeded")
+	locktest.Unlock(t, held)
+}

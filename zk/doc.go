@@ -122,13 +122,14 @@ package zk
 //	session.go            driver.Session; renew.go and activity.go prove that the session is alive
 //	  queue.go            wait queue operations, from Enter to Leave
 //	  resolve.go          recovery from a lost reply to a create request
-//	  batch.go            enters or leaves many queues in one transaction; requestlimit.go learns how many
+//	  batch.go            enters or leaves many queues in one transaction
 //	  release.go          marks releases for observers
 //	  handoff.go          saves a listing on contended locks and for new leaders
 //	  budget.go           limits the total size of a session's ephemeral paths
 //	store.go              driver.Store: opens ZooKeeper sessions, and closes the unclaimed ones
 //	  list.go, register.go  List and Swap; reader.go reads queues for them and for Watch
-//	  register_swap_batch.go  writes many work items in one transaction, within requestlimit.go and register_swap_quota.go
+//	  register_swap_batch.go  writes many work items in one transaction
+//	  requestlimit.go     keeps all batches below jute.maxbuffer, and headroom.go within hard quotas
 //	  detach.go, find.go  detached holds; reap.go removes them, and expiry.go decides when
 //	  bulk.go             List for many queues; window.go limits the reads on the session's connection
 //	  watch.go            Watch: tree.go and treecache.go use a recursive watch, and nodewatch.go one watch per node

@@ -21,6 +21,7 @@ func TestFullQuota(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *zkserver.Server){
 		"Break":               testBreakUnderFullQuota,
 		"RefusalsLeaveNoNode": testRefusalsLeaveNoNode,
+		"Multi":               testMultiRespectsQuota,
 		"Doctor":              testDoctorReportsQuotas,
 		"RemovalIsReported":   testRemovalIsReported,
 	} {

@@ -138,7 +138,7 @@ func (s *store) listBatch(ctx context.Context, z *zkSession, swaps []batch.Swap,
 		}
 		name, intact := valueName(list.Names)
 		members[i].hasDir, members[i].matches = err == nil, name == swaps[i].Old.ID
-		switch fits := !members[i].matches || room.take(swaps[i]); {
+		switch fits := !members[i].matches || room.takeSwap(swaps[i]); {
 		case !fits && i == 0:
 			return nil, wire.QuotaExceeded
 		case !fits, !intact:

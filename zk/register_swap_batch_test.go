@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/drivertest"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/puttest"
 	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
@@ -143,8 +144,8 @@ func testIdleWorkerKeepsOrder(t *testing.T, s *zkserver.Server) {
 	}
 }
 
-// TestPutManyHonorsMaxBuffer uses an ensemble, because the limit also applies to the leader's proposals.
-func TestPutManyHonorsMaxBuffer(t *testing.T) {
+// TestBatchesHonorMaxBuffer uses an ensemble, because the limit also applies to the leader's proposals.
+func TestBatchesHonorMaxBuffer(t *testing.T) {
 	t.Parallel()
 	e := zkserver.StartEnsemble(t, "-Djute.maxbuffer=40000")
 	for name, c := range map[string]struct {
@@ -174,6 +175,7 @@ func TestPutManyHonorsMaxBuffer(t *testing.T) {
 			for _, replace := range []bool{false, true} {
 				puttest.Add(t, q, puttest.Items(200, strings.Repeat("x", 200), replace))
 			}
+			locktest.Unlock(t, locktest.Lock(t, locktest.Multi(t, client, locktest.Names(strings.Repeat("x", 300), 60)).Lock))
 			require.NoError(t, hold.Context().Err())
 			require.Equal(t, c.warnings, warnings.Load())
 			require.GreaterOrEqual(t, st.requestLimit.accepted.Load(), c.batch)

@@ -64,6 +64,9 @@ func NewScenario(seed uint64) Scenario {
 	for _, name := range combinedNames[:len(combinedNames)-1] {
 		s.combined = append(s.combined, worker.Loop{Kind: history.Operator, Name: name, Redial: pick(r, true, true, true, false), Pause: pick(r, 5*time.Second, 15*time.Second)})
 	}
+	if s.store == etcd || s.store == zooKeeper { // only they have batches
+		s.others = append(s.others, worker.BatchLoop())
+	}
 	s.batches = pick(r, true, true, false)
 	s.skewsClient = (s.store == etcd || s.store == zooKeeper) && pick(r, true, false)
 	return s
@@ -79,14 +82,14 @@ func (s Scenario) pipelines() (loops []worker.Loop) {
 	return loops
 }
 
-// workloadGroup returns one part of the default workloads, without the freezer. Workloads with the same name stay together.
+// workloadGroup returns one part of the default workloads, without the freezer and the batches. Workloads with the same name stay together.
 func workloadGroup(group int) (loops []worker.Loop) {
 	var names []string
 	for _, l := range worker.DefaultLoops() {
 		if !slices.Contains(names, l.Name) {
 			names = append(names, l.Name)
 		}
-		if l.Kind != history.Freezer && slices.Index(names, l.Name)%workloadGroups == group {
+		if l.Kind != history.Freezer && l.Kind != history.Batch && slices.Index(names, l.Name)%workloadGroups == group {
 			loops = append(loops, l)
 		}
 	}

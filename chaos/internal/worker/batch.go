@@ -20,6 +20,9 @@ const (
 	burstPeriod = 1500 * time.Millisecond
 )
 
+// BatchLoop returns the workload whose requests share commits.
+func BatchLoop() Loop { return Loop{Kind: history.Batch, Name: "batch/", Times: 6} }
+
 // newBatchAction returns an action that acquires one lock or several at the same instant as the loop's other goroutines, so that
 // their requests share commits.
 func (p *Process) newBatchAction(prefix string) (action, error) {

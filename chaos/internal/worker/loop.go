@@ -75,7 +75,7 @@ func DefaultLoops() []Loop {
 		{Kind: history.Mutex, Name: history.FrozenPrefix + "kept", Times: 2, Retain: 200 * time.Millisecond, Pause: 600 * time.Millisecond},
 		{Kind: history.Semaphore, Name: history.FrozenPrefix + "sem", Pause: 600 * time.Millisecond},
 		{Kind: history.Nested, Name: "nested/", Times: 2},
-		{Kind: history.Batch, Name: "batch/", Times: 6},
+		BatchLoop(),
 	}
 }
 

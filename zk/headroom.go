@@ -41,10 +41,16 @@ func readHeadroom(requests []*wire.Request) headroom {
 	return h
 }
 
-// take subtracts the most that a swap can add, and reports whether it fits.
-func (h *headroom) take(swap batch.Swap) bool {
-	if h.bytes -= int64(len(swap.Value)); !swap.Replaces() {
-		h.nodes -= registerNodes
-	}
+// take subtracts what a member of a batch adds, and reports whether it fits.
+func (h *headroom) take(nodes, bytes int) bool {
+	h.nodes, h.bytes = h.nodes-int64(nodes), h.bytes-int64(bytes)
 	return h.nodes >= 0 && h.bytes >= 0
+}
+
+// takeSwap is take for the most that a swap can add.
+func (h *headroom) takeSwap(swap batch.Swap) bool {
+	if swap.Replaces() {
+		return h.take(0, len(swap.Value))
+	}
+	return h.take(registerNodes, len(swap.Value))
 }
