@@ -94,6 +94,8 @@ test-core: setup ## run the tests of the recipes, etcd and ZooKeeper that "make 
 	SKIP="^TestDelivery\$$|$$(./tools/essential.sh --pattern)" $(TESTS) -exec "'$(CURDIR)/tools/remaining.sh'" $(CORE)
 
 check: lint lint-scripts generated modules api ## run the static checks, and test the tools
+	@# Build it first: two tests that did so at once could run the binary while it is being written.
+	$(GO) -C tools tool -n gotestsum >/dev/null
 	$(GO) -C tools test -count 1 ./stages ./versions ./jsondoc ./scripts ./mutate
 
 test-stores: setup ## run every test of the drivers and the CLI
