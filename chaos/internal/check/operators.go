@@ -49,9 +49,16 @@ func (t *timeline) isTarget(o *op, b *breakAttempt) bool {
 		return false
 	}
 	if o.kind == history.Lease { // the next lease can have a token that an entry would have issued
-		return b.Token == o.token
+		return b.Token == o.token || t.lostGrant(o, b)
 	}
 	return t.entryIssues(b.Token, o.token) || t.jointTokens && b.Token < o.token && o.called < b.T && b.T < o.granted && t.leaseBetween(o.name, b.Token, o.token)
+}
+
+// lostGrant reports whether b was aimed at a lease that o was granted without receiving the reply. All attempts of a call have the
+// same lease ID, by which a break removes it.
+func (t *timeline) lostGrant(o *op, b *breakAttempt) bool {
+	return o.called < b.T && b.T < o.granted && o.granted <= b.gone &&
+		!slices.ContainsFunc(t.ops, func(p *op) bool { return p.name == o.name && p.token == b.Token })
 }
 
 // leaseBetween reports whether a lease client may have held a lock with a token between from and to.
