@@ -39,6 +39,8 @@ type detachedRequest struct {
 
 	slot     *sessionSlot // provides the sessions for the wait; nil for a lease client
 	seenFree bool         // the queues were empty when the call last read them
+	// earlierCancellations is the total of the cancellations before the wait, or nil if it was not read.
+	earlierCancellations *uint64
 }
 
 func (s detachedHolds) newRequest(names []string, d time.Duration, opts *DetachedOptions) (*detachedRequest, error) {
@@ -93,7 +95,9 @@ func (s detachedHolds) acquireQueued(ctx context.Context, r *detachedRequest) (h
 	newLock := func(name string) (*lockable, error) {
 		l, err := c.newLockable(name, &MutexOptions{Label: r.Label, OverrideFreeze: r.OverrideFreeze, Build: r.Build, Rollback: r.Rollback})
 		l.makeDetachable(r)
-		l.sessions = r.slot
+		if l.sessions = r.slot; r.ID != "" {
+			l.checkCanceled = func(ctx context.Context) error { return s.checkCanceled(ctx, r, errEntryRemoved) }
+		}
 		return &l, err
 	}
 	if r.mayCreate(c) {

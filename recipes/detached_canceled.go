@@ -15,6 +15,7 @@ import (
 
 // A waiter that is paused or disconnected misses the notice of its eviction. It would take the loss of its session for an outage,
 // and acquire a lock that no step is left to release. CancelDetached therefore also records the ID, and such a waiter checks that.
+// So does one that replaces an entry that it has lost.
 
 // maxCancellations is the number of cancellations that the store keeps.
 const maxCancellations = 256
@@ -59,40 +60,55 @@ func (s detachedHolds) recordCancellation(ctx context.Context, id string, names 
 
 // acquireUnlessCanceled is acquire for a request with an ID.
 func (s detachedHolds) acquireUnlessCanceled(ctx context.Context, r *detachedRequest, lock Locker[*Hold]) (DetachedHold, error) {
-	var before *cancellations // nil until it has been read
-	hold, err := s.acquireOnce(ctx, r, lock, func() {
-		if before != nil || s.queues == nil {
-			return
-		}
-		limited, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
-		defer cancel()
-		log, _ := cancellationLog(s.client).Get(limited) // without it, an earlier cancellation of the ID counts too
-		before = &log.Value
-	})
+	hold, err := s.acquireOnce(ctx, r, lock)
 	lost, ok := errors.AsType[*LostError](err)
-	if !ok || lost.Reason == LostBroken || lost.Reason == LostClosed || s.queues == nil || r.Try {
+	if !ok || lost.Reason == LostBroken || lost.Reason == LostClosed || r.Try {
 		return hold, err
 	}
-	if s.wasCanceled(ctx, r, cmp.Or(before, &cancellations{}).Total, err) {
-		err = &LostError{Name: cmp.Or(lost.Name, r.names[0]), Reason: LostBroken, Why: cancellationReason(r.ID)}
-	}
-	return hold, err
+	return hold, cmp.Or(s.checkCanceled(ctx, r, err), err)
 }
 
-// wasCanceled reports whether the request's ID is among the cancellations after the first skip. It waits for the end of an
-// outage, and reports that with cause.
-func (s detachedHolds) wasCanceled(ctx context.Context, r *detachedRequest, skip uint64, cause error) bool {
+// skipEarlierCancellations makes checkCanceled ignore the cancellations so far, unless it has been called before. Otherwise, and
+// after a failed read, an earlier cancellation of the ID counts too.
+func (s detachedHolds) skipEarlierCancellations(ctx context.Context, r *detachedRequest) {
+	if r.earlierCancellations != nil || s.queues == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
+	defer cancel()
+	log, _ := cancellationLog(s.client).Get(ctx)
+	r.earlierCancellations = &log.Value.Total
+}
+
+var errEntryRemoved = errors.New("another client may have removed the waiter's entry")
+
+// checkCanceled returns a *LostError if the request's ID is known to have been canceled. Unless the request is a try, it waits for
+// the end of an outage, and reports that with cause.
+func (s detachedHolds) checkCanceled(ctx context.Context, r *detachedRequest, cause error) error {
+	if s.queues == nil {
+		return nil
+	}
+	if r.Try {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
+		defer cancel()
+	}
 	var log Versioned[cancellations]
 	var warn sync.Once
-	_ = s.retry(ctx, func(attempt context.Context) (err error) { // the caller already has an error to return
+	_ = s.retry(ctx, func(attempt context.Context) (err error) { // the caller's next request reports a lasting error
 		if log, err = cancellationLog(s.client).Get(attempt); Retryable(err) && ctx.Err() == nil {
 			warn.Do(func() { s.client.Warn(ctx, fmt.Errorf("%w; waiting for the backend", cause)) })
 		}
 		return err
 	})
 	recent := log.Value.Hashes
-	if added := log.Value.Total - skip; added < uint64(len(recent)) {
+	if added := log.Value.Total - *cmp.Or(r.earlierCancellations, new(uint64)); added < uint64(len(recent)) {
 		recent = recent[len(recent)-int(added):]
 	}
-	return slices.ContainsFunc(r.names, func(name string) bool { return slices.Contains(recent, cancellationHash(r.ID, name)) })
+	for _, name := range r.names {
+		if slices.Contains(recent, cancellationHash(r.ID, name)) {
+			return &LostError{Name: name, Reason: LostBroken, Why: cancellationReason(r.ID)}
+		}
+	}
+	return nil
 }

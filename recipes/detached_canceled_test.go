@@ -6,10 +6,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/hookstore"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 func TestDisconnectedWaiterLearnsOfItsCancellation(t *testing.T) {
@@ -46,6 +49,37 @@ func TestDisconnectedWaiterLearnsOfItsCancellation(t *testing.T) {
 				require.True(f, waiter.Waiting(), "it cannot know yet")
 				f.store.Intercept(nil)
 				locktest.RequireLost(f, waiter.Wait(f).Err, tc.want)
+			})
+		})
+	}
+}
+
+func TestCanceledWaiterDoesNotReplaceItsEntry(t *testing.T) {
+	for name, tc := range map[string]struct {
+		method string
+		hook   func(cancel func()) hookstore.Hook
+	}{
+		"before_the_extension": {"Extend", hookstore.Before},
+		"with_its_session": {"Enter", func(cancel func()) hookstore.Hook {
+			return func(_ context.Context, apply func() error) error {
+				_ = apply()
+				cancel()
+				return driver.ErrSessionOver
+			}
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(f faultTest) {
+				f.disconnectable()() // it misses the notice
+				f.store.Once(f, tc.method, driver.SpaceLock, tc.hook(func() {
+					_, evicted, err := f.other.CancelDetached(f.Context(), "run", "x")
+					assert.NoError(f, err)
+					assert.Equal(f, 1, evicted)
+				}))
+				_, err := f.client.AcquireDetached(f.Context(), "x", time.Hour, &recipes.DetachedOptions{ID: "run"})
+				require.Contains(f, locktest.RequireLost(f, err, recipes.LostBroken).Why, `ID "run"`)
+				synctest.Wait()
+				require.Empty(f, f.entries("x"))
 			})
 		})
 	}

@@ -104,14 +104,19 @@ func (s detachedHolds) findEntryByID(ctx context.Context, id string, names []str
 // errTwin ends an attempt because a twin has acquired a lock.
 var errTwin = errors.New("another call with the same ID has acquired the lock")
 
-// acquireOnce acquires a lock unless a twin does. It calls beforeWait before each attempt that is likely to wait.
-func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock Locker[*Hold], beforeWait func()) (DetachedHold, error) {
+// acquireOnce acquires a lock unless a twin does.
+func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock Locker[*Hold]) (DetachedHold, error) {
 	for backoff, evictions := (retry.Backoff{}), 0; ; backoff.Wait(ctx) {
 		if hold, err := s.reuse(ctx, r); !errors.Is(err, ErrLost) {
 			return hold, err
 		}
+		if evictions > 0 {
+			if err := s.checkCanceled(ctx, r, errEntryRemoved); err != nil {
+				return DetachedHold{}, err
+			}
+		}
 		if !r.seenFree && !r.Try {
-			beforeWait()
+			s.skipEarlierCancellations(ctx, r)
 		}
 		waitCtx, stop := s.abortOnTwin(ctx, r)
 		h, err := r.lock(waitCtx, lock)

@@ -246,10 +246,8 @@ func (w *detachedWait) explainAbsence(ctx context.Context) error {
 	if w.entry == nil { // a call that starts after a withdrawal or a lapse begins a new wait
 		return nil
 	}
-	if lapsed := (&LostError{Name: name, Reason: LostSession}); !w.holds.wasCanceled(ctx, w.request, 0, lapsed) {
-		return lapsed
-	}
-	return &LostError{Name: name, Reason: LostBroken, Why: cancellationReason(w.request.ID)}
+	var lapsed error = &LostError{Name: name, Reason: LostSession}
+	return cmp.Or(w.holds.checkCanceled(ctx, w.request, lapsed), lapsed)
 }
 
 // arrive creates the waiter. Like parkOnArrival, it parks unless that would overtake waiters that are still in the queue.

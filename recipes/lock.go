@@ -266,6 +266,12 @@ func (l *lockable) enterVia(ctx context.Context, value []byte, send enterFunc) (
 		if lost := (*LostError)(nil); errors.As(err, &lost) && lost.Reason == LostSession && attempt < enterAttempts {
 			continue
 		}
+		if err == nil && l.checkCanceled != nil && (attempt > 1 || qe.snapshot().Repeated) {
+			if err := l.checkCanceled(ctx); err != nil {
+				qe.removeAsync()
+				return nil, err
+			}
+		}
 		return qe, err
 	}
 }

@@ -129,8 +129,9 @@ type lockConfig struct {
 	rollback        string
 
 	// For a hold that will be detached; see makeDetachable.
-	mark, holdID string
-	sessions     *sessionSlot // nil for the client's slot
+	mark, holdID  string
+	sessions      *sessionSlot                // nil for the client's slot
+	checkCanceled func(context.Context) error // called if an entry may replace one that was evicted; nil without an ID
 }
 
 // newTemplate returns the metadata template for the lock's entries.

@@ -40,7 +40,7 @@ func (s *session) enter(ctx context.Context, q driver.Queue, value []byte, form 
 	}
 	defer s.entering.End()
 	backoff := retry.Backoff{Max: maxBackoff}
-	for {
+	for unlisted := false; ; unlisted = true {
 		created, err := s.create(ctx, dir, value, form)
 		if errors.Is(err, driver.ErrSessionFull) {
 			return zero, nil, err
@@ -48,7 +48,7 @@ func (s *session) enter(ctx context.Context, q driver.Queue, value []byte, form 
 		if err != nil {
 			return zero, nil, fmt.Errorf("enter queue: %w", markRefused(err))
 		}
-		own, ahead, err := s.finishEnter(ctx, driver.Entry{Queue: q, Value: value}, created, locate, &backoff)
+		own, ahead, err := s.finishEnter(ctx, driver.Entry{Queue: q, Value: value, Repeated: unlisted || created.repeated}, created, locate, &backoff)
 		if !errors.Is(err, errUnlisted) {
 			return own, ahead, err
 		}
@@ -58,7 +58,7 @@ func (s *session) enter(ctx context.Context, q driver.Queue, value []byte, form 
 // errUnlisted means that a new node was missing from its queue, and no longer exists. No caller has seen it, so Enter can start over.
 var errUnlisted = errors.New("the new node was not listed")
 
-// finishEnter completes an entry, of which only Queue and Value are set, once its node has been created.
+// finishEnter completes an entry, of which at most Queue, Value and Repeated are set, once its node has been created.
 func (s *session) finishEnter(ctx context.Context, own driver.Entry, created createResult, locate locateFunc, backoff *retry.Backoff) (driver.Entry, *driver.Entry, error) {
 	own.ID, own.Session, own.Handle = path.Base(created.path), s.ID(), &ownNode{path: created.path}
 	var ahead *driver.Entry
@@ -87,7 +87,7 @@ func (s *session) create(ctx context.Context, dir string, value []byte, form nod
 	if err := budget.reserve(a, s.store.opts.MaxSessionBytes); err != nil {
 		return createResult{}, err
 	}
-	dirMissing := 0
+	dirMissing, repeated := 0, false
 	backoff := retry.Backoff{Max: maxBackoff}
 	for {
 		c, err := s.sendCreate(ctx, a, value)
@@ -100,6 +100,7 @@ func (s *session) create(ctx context.Context, dir string, value []byte, form nod
 			return createResult{}, err
 		case err == nil && c.err == nil:
 			budget.commit(a, s, c.path)
+			c.repeated = repeated
 			return c, nil
 		case errors.Is(c.err, gozk.ErrNoNode) && dirMissing == maxDirMissing:
 			dirMissing = 0 // another client keeps deleting the queue's node, or this server has diverged
@@ -131,8 +132,9 @@ func (s *session) create(ctx context.Context, dir string, value []byte, form nod
 			return createResult{}, err
 		case path != "":
 			budget.commit(a, s, path)
-			return createResult{path: path, resolved: true}, nil
+			return createResult{path: path, resolved: true, repeated: repeated}, nil
 		}
+		repeated = true
 	}
 }
 
@@ -144,6 +146,7 @@ type createResult struct {
 	czxid    uint64       // 0 if unknown
 	list     wire.Listing // the queue right after the create; empty if it was not listed
 	resolved bool         // the reply was lost, and resolve found the node
+	repeated bool         // an earlier reply was lost, and resolve found no node
 }
 
 // sendCreate sends one create request. It returns an error only if it did not wait for the reply; the request's own

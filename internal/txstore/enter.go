@@ -27,7 +27,7 @@ func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []b
 
 func (p Position) own() driver.Entry {
 	own := p.Own.entry()
-	own.Alone = p.Ahead == nil && p.Last
+	own.Alone, own.Repeated = p.Ahead == nil && p.Last, p.repeated
 	return own
 }
 
@@ -83,7 +83,7 @@ func (s *session) enter(ctx context.Context, request Enter, mark string) (positi
 		}
 	}()
 	failovers := s.store.backend.Failovers.current()
-	for backoff, unknown := (retry.Backoff{}), false; ; {
+	for backoff, unknown, repeated := (retry.Backoff{}), false, false; ; {
 		if !unknown {
 			s.roster.forget(request.ID)
 			request.ID, request.Sequence = s.newEntryID()
@@ -93,7 +93,7 @@ func (s *session) enter(ctx context.Context, request Enter, mark string) (positi
 		position, err = s.store.call(ctx, Call{Op: OpEnter, Enter: new(request)})
 		switch {
 		case err == nil:
-			position.Own.Value = request.Value
+			position.Own.Value, position.repeated = request.Value, repeated
 			s.roster.set(request.Queue, request.ID, failovers, true)
 			s.members.record(position.Own, position.Lease)
 			s.store.wrote(request.Queue, Added, request.Quiet)
@@ -105,6 +105,7 @@ func (s *session) enter(ctx context.Context, request Enter, mark string) (positi
 			return position, s.check(err)
 		}
 		unknown = !errors.Is(err, ErrDuplicate) // otherwise the entry was already removed, so start over
+		repeated = repeated || !unknown
 		if retry.Sleep(ctx, backoff.Next()) != nil {
 			return position, fmt.Errorf("%w: %w", err, ctx.Err())
 		}

@@ -204,6 +204,8 @@ type Position struct {
 	Ahead *Row   // the predecessor, or nil
 	Last  bool   // no entry is behind Own; only Enter needs to set it
 	Lease string // the ID of the lock's lease, even if it has expired; "" if it has none or the queue is not a lock's
+
+	repeated bool // see driver.Entry.Repeated
 }
 
 // Expiries describes the sessions of a backend at one instant.

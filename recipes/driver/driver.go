@@ -335,6 +335,9 @@ type Entry struct {
 	// removed and added while the reply was in transit.
 	Alone bool
 
+	// Repeated is set by Enter if an earlier request of the same call may have created an entry that another client has removed.
+	Repeated bool
+
 	// Handle holds private data of the driver that returned the entry.
 	Handle any
 }

@@ -49,6 +49,7 @@ func Run(t *testing.T, server Server) {
 		"DetachableToken":      testDetachableToken,
 		"Close":                testClose,
 		"FaultyEnter":          testFaultyEnter,
+		"RemovedBeforeReply":   testRemovedBeforeReply,
 		"EnterBatch":           testEnterBatch,
 		"EnterBatchRaces":      testEnterBatchRaces,
 		"LeaveBatch":           testLeaveBatch,

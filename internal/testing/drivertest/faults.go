@@ -3,11 +3,13 @@ package drivertest
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -60,6 +62,32 @@ func testFaultyEnter(t *testing.T, server Server) {
 			require.Equal(f.t, ids(first, own), ids(f.list(f.queue)...))
 		})
 	})
+}
+
+// testRemovedBeforeReply loses the reply to Enter, and removes the entry before the client's next request.
+func testRemovedBeforeReply(t *testing.T, server Server) {
+	f := newFixture(t, server)
+	f.leave(f.subject, f.enter(f.subject)) // the next entry needs only one write
+	f.enter(f.rival)
+	var requests atomic.Int64
+	var removal sync.Once
+	hook := func() Fault {
+		if requests.Add(1) == 1 {
+			return LoseReply
+		}
+		removal.Do(func() {
+			testwait.Eventually(t, "the entry", func() bool { return len(f.list(f.queue)) == 2 })
+			f.leave(f.rival, f.list(f.queue)[1])
+		})
+		return Deliver
+	}
+	f.subject.hook.Store(&hook)
+	if own, _, err := f.subject.session.Enter(f.ctx, f.queue, []byte("{}")); !errors.Is(err, driver.ErrGone) {
+		require.NoError(t, err)
+		require.True(t, own.Repeated)
+	}
+	f.subject.hook.Store(nil)
+	require.False(t, f.enter(f.subject).Repeated)
 }
 
 // testFaultyWait checks that a failed read is not mistaken for a missing entry.

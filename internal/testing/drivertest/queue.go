@@ -175,6 +175,8 @@ func testRemovedWaiter(t *testing.T, server Server) {
 			require.ErrorIs(t, err, driver.ErrGone, f.queue.Name)
 		} else if slices.Contains(ids(removed...), own.ID) {
 			require.NotNil(t, ahead, "%s: a removed entry counts as first", f.queue.Name)
+		} else if len(removed) > 0 {
+			require.True(t, own.Repeated, "%s: the entry replaces a removed one", f.queue.Name)
 		}
 	})
 }
