@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -16,8 +17,9 @@ import (
 type lockBatcher struct {
 	session *session
 	drv     batch.Session
-	enters  batch.Combiner[driver.Entry, batch.Entered]
-	leaves  batch.Combiner[driver.Entry, error]
+	// The Do methods of two combiners. Fields of a generic type would slow down the build of every importer; see registerRef.
+	combineEnter func(ctx context.Context, e driver.Entry, alone func() batch.Entered) (batch.Entered, error)
+	combineLeave func(ctx context.Context, e driver.Entry, alone func() error) (error, error)
 }
 
 // newLockBatcher returns nil if the session's driver has no batches.
@@ -26,9 +28,16 @@ func newLockBatcher(s *session) *lockBatcher {
 		return nil
 	}
 	b := &lockBatcher{session: s, drv: s.queues.batcher}
-	b.enters.Max, b.enters.Go, b.enters.Send = batch.MaxEntries, s.client.spawn, b.sendEnters
-	b.leaves.Max, b.leaves.Go, b.leaves.Send = batch.MaxEntries, s.client.spawn, b.sendLeaves
+	b.combineEnter, b.combineLeave = newEntryCombiner(s.client, b.enterAll).Do, newEntryCombiner(s.client, b.leaveAll).Do
 	return b
+}
+
+// newEntryCombiner returns a combiner that passes the entries of concurrent calls to send.
+func newEntryCombiner[T any](c *Client, send func(entries []driver.Entry, report func(i int, outcome T))) *batch.Combiner[driver.Entry, T] {
+	return &batch.Combiner[driver.Entry, T]{Max: batch.MaxEntries, Go: c.spawn, Send: func(calls []*batch.Call[driver.Entry, T]) {
+		calls, entries := batch.Waiting(calls)
+		send(entries, func(i int, outcome T) { calls[i].Finish(outcome) })
+	}}
 }
 
 // accepts reports whether the requests for q may be part of a batch. b may be nil.
@@ -49,7 +58,7 @@ func (b *lockBatcher) mayLeave(own driver.Entry) bool { return own.Alone && b.ac
 func (b *lockBatcher) enter(q driver.Queue, value []byte) (driver.Entry, *driver.Entry, error) {
 	s := b.session
 	// The wait can't be abandoned, because the outcome must be completed. The end of the session interrupts the request.
-	entered, err := b.enters.Do(context.Background(), driver.Entry{Queue: q, Value: value}, func() batch.Entered {
+	entered, err := b.combineEnter(context.Background(), driver.Entry{Queue: q, Value: value}, func() batch.Entered {
 		own, ahead, err := s.queues.Enter(s.ctx, q, value)
 		return func(context.Context) (driver.Entry, *driver.Entry, error) { return own, ahead, err }
 	})
@@ -65,27 +74,12 @@ func (b *lockBatcher) enter(q driver.Queue, value []byte) (driver.Entry, *driver
 
 // leave is driver.Line.Leave for an entry that mayLeave accepts.
 func (b *lockBatcher) leave(ctx context.Context, own driver.Entry) error {
-	result, err := b.leaves.Do(ctx, own, func() error { return b.session.drv.Leave(ctx, own) })
-	if err != nil {
-		return err
+	alone := func() error { return b.session.drv.Leave(ctx, own) }
+	result, err := b.combineLeave(ctx, own, alone)
+	if errors.Is(result, batch.ErrDeclined) {
+		return alone()
 	}
-	return result
-}
-
-func (b *lockBatcher) sendEnters(calls []*batch.Call[driver.Entry, batch.Entered]) {
-	calls, entries := batch.Waiting(calls)
-	b.enterAll(entries, func(i int, entered batch.Entered) { calls[i].Finish(entered) })
-}
-
-func (b *lockBatcher) sendLeaves(calls []*batch.Call[driver.Entry, error]) {
-	calls, own := batch.Waiting(calls)
-	b.leaveAll(own, func(i int, err error) {
-		if errors.Is(err, batch.ErrDeclined) {
-			calls[i].Decline()
-		} else {
-			calls[i].Finish(err)
-		}
-	})
+	return cmp.Or(err, result)
 }
 
 // enterAll creates entries in as few commits as possible, and reports each outcome as soon as it is known.
