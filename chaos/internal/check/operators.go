@@ -58,7 +58,7 @@ func (t *timeline) isTarget(o *op, b *breakAttempt) bool {
 // same lease ID, by which a break removes it.
 func (t *timeline) lostGrant(o *op, b *breakAttempt) bool {
 	return o.called < b.T && b.T < o.granted && o.granted <= b.gone &&
-		!slices.ContainsFunc(t.ops, func(p *op) bool { return p.name == o.name && p.token == b.Token })
+		!slices.ContainsFunc(t.ops, func(p *op) bool { return p.kind != history.Operator && p.name == o.name && p.token == b.Token })
 }
 
 // leaseBetween reports whether a lease client may have held a lock with a token between from and to.

@@ -141,3 +141,24 @@ func TestOnlyAnExpiredLeaseMayAppearFree(t *testing.T) {
 		"held without a clock step": {[]string{"asked"}, lease},
 	})
 }
+
+func TestBreakOfALeaseWhoseReplyWasLost(t *testing.T) {
+	t.Parallel()
+	const overlap = `
+		10 a.1 2 called lease m
+		11 c.1 1 called operator m
+		20 a.1 2 granted lease m token=8192
+		21 b.1 1 called lease m
+		22 b.1 1 granted lease m token=12288
+		30 a.1 2 ended lease m
+	`
+	const inFlight = "12 c.1 1 breaking operator m token=4096 id=a.1\n25 c.1 1 granted operator m token=4096\n"
+	const earlierHold = "1 a.1 1 called lease m\n2 a.1 1 granted lease m token=4096\n3 a.1 1 release lease m\n4 a.1 1 released lease m\n"
+	violated := []string{"exclusion", "model"}
+	runHistoryTests(t, map[string]historyTest{
+		"may remove the call's next grant": {nil, overlap + inFlight},
+		"finished before the grant":        {violated, overlap + "12 c.1 1 breaking operator m token=4096 id=a.1\n13 c.1 1 granted operator m token=4096"},
+		"started after the grant":          {violated, overlap + "21 c.1 1 breaking operator m token=4096 id=a.1\n25 c.1 1 granted operator m token=4096"},
+		"aimed at another call":            {violated, earlierHold + overlap + inFlight},
+	})
+}
