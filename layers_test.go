@@ -54,7 +54,7 @@ var layers = []string{
 	// Helpers.
 	"internal/yamlfile",
 	"internal/batch internal/detach internal/dispatch internal/input internal/server",
-	"internal/concurrency internal/text recipes/driver",
+	"internal/concurrency internal/overlap internal/text recipes/driver",
 }
 
 const (

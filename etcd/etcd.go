@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/connect/reload"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
+	"github.com/lockctl/lockctl/internal/overlap"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -216,6 +217,7 @@ func open(ctx context.Context, s *store, o Options, service reach.Service) (*rec
 			err = s.dial(ctx, service.Servers, o)
 		}
 		if err = cmp.Or(err, ctx.Err()); err == nil {
+			overlap.Start(ctx)
 			err = s.probe(ctx)
 		}
 		return s.explainConnectError(err)

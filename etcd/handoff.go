@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/internal/overlap"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -88,6 +89,7 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 	if err != nil {
 		return nil, err
 	}
+	overlap.Start(ctx)
 	next, err := s.aheadAfterWait(ctx, own, waiter)
 	if err == nil && next == nil {
 		s.markContended(prefix)

@@ -38,6 +38,9 @@ const (
 type getFunc func(context.Context) (*clientv3.GetResponse, error)
 
 func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	if kvs := s.takeHandoff(scope); kvs != nil {
+		return s.appendEntries(nil, kvs, scope), nil
+	}
 	if scope.First && !scope.Prefix {
 		resp, err := s.getWithRetry(ctx, func(ctx context.Context) (*clientv3.GetResponse, error) {
 			if scope.ID != "" { // to find the first key, etcd loads all
@@ -62,6 +65,15 @@ func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, e
 			return nil, err
 		}
 	}
+}
+
+// takeHandoff returns the whole queue as of when readFirst found the entry scope.Behind to be first, or nil. It does so only once.
+func (s *store) takeHandoff(scope driver.Scope) []*mvccpb.KeyValue {
+	resp := s.lastHandoff.Load()
+	if resp == nil || string(resp.Kvs[0].Key) != s.scopePrefix(scope)+scope.Behind || !s.lastHandoff.CompareAndSwap(resp, nil) {
+		return nil
+	}
+	return resp.Kvs
 }
 
 // getWithRetry bounds each attempt, like withRetry. A large reply can be slow, so the timeout doubles after each

@@ -53,6 +53,8 @@ type store struct {
 	proxied          atomic.Bool           // see detectProxy
 	lastError        atomic.Pointer[error] // see recordError
 	tlsAlert         atomic.Pointer[error] // see tlsCredentials
+
+	lastHandoff atomic.Pointer[clientv3.GetResponse] // see takeHandoff
 }
 
 func newStore(o Options) *store {

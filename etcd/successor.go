@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/internal/overlap"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -109,13 +110,22 @@ func (s *session) notifiedFirst(ctx context.Context, own driver.Entry, w *waiter
 	return true, nil
 }
 
-// readFirst reports whether own is first in its queue. It reads only keys, which etcd 3.7 serves from its index.
+// readFirst reports whether own is first in its queue. It reads only keys, which etcd 3.7 serves from its index, unless the
+// caller lists the waiters next.
 func (s *session) readFirst(ctx context.Context, own driver.Entry) (first bool, err error) {
-	prefix := s.store.prefix(own.Queue)
-	resp, err := s.store.read(ctx, s.store.seen.Load(), prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly(),
-		clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithLimit(1+maxSuccessors))
+	prefix, listsWaiters := s.store.prefix(own.Queue), overlap.Of(ctx).ListsWaiters
+	opts := []clientv3.OpOption{
+		clientv3.WithPrefix(), clientv3.WithSort(clientv3.SortByCreateRevision, clientv3.SortAscend), clientv3.WithLimit(1 + maxSuccessors),
+	}
+	if !listsWaiters {
+		opts = append(opts, clientv3.WithKeysOnly())
+	}
+	resp, err := s.store.read(ctx, s.store.seen.Load(), prefix, opts...)
 	if err != nil || len(resp.Kvs) == 0 || string(resp.Kvs[0].Key) != own.Handle.(*handle).key {
 		return false, err
+	}
+	if listsWaiters && !resp.More {
+		s.store.lastHandoff.Store(resp)
 	}
 	if len(resp.Kvs) < minCrowdedLen {
 		own.Handle.(*handle).foundShort.Store(true)

@@ -63,6 +63,9 @@ func (c *Client) prefetchFreezes() {
 	}
 }
 
+// overlapsFreezeReads reports whether prefetchFreezes is free. On a database, a concurrent request can open a second connection.
+func (c *Client) overlapsFreezeReads() bool { return c.bridge == nil }
+
 // startFreezeRead returns a read that is newer than seen, which may be nil. It starts one unless one is in flight, or
 // has finished since the caller loaded seen.
 func (c *Client) startFreezeRead(seen *freezeRead) *freezeRead {

@@ -42,7 +42,7 @@ func (l *lockable) prepareFreezeCheck(ctx context.Context) error {
 	case c.freezes.latest.Load() != nil:
 		c.prefetchFreezes()
 		return nil
-	case c.bridge == nil: // on a database, a concurrent request would open a second connection
+	case c.overlapsFreezeReads():
 		c.prefetchFreezes()
 	}
 	s, err := l.slot().session(ctx)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lockctl/lockctl/internal/overlap"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -74,9 +75,13 @@ func (qe *queueEntry) wait(ctx context.Context) error {
 		return nil
 	}
 	return qe.keepWaiting(ctx, func(ctx context.Context) (bool, error) {
+		ctx = qe.lock.withGrantHints(ctx)
 		updated, err := qe.awaitPredecessor(ctx)
 		if err != nil && (isPermanent(err) || ctx.Err() != nil) {
 			return false, err
+		}
+		if err == nil && !updated {
+			overlap.Start(ctx)
 		}
 		// Read the queue even if the watch failed, so that the waiter falls back to polling.
 		if err != nil || !updated {
@@ -89,6 +94,15 @@ func (qe *queueEntry) wait(ctx context.Context) error {
 		}
 		return false, err
 	})
+}
+
+// withGrantHints describes the requests that follow a handoff. After a long wait, the cache of the freezes has expired.
+func (l *lockable) withGrantHints(ctx context.Context) context.Context {
+	hints := overlap.Hints{ListsWaiters: l.kind == KindElection}
+	if l.freezable() && l.client.overlapsFreezeReads() {
+		hints.Requests = l.client.prefetchFreezes
+	}
+	return overlap.With(ctx, hints)
 }
 
 // findBlocker returns an entry that would block a new entry, or nil if there is none.

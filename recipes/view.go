@@ -139,7 +139,7 @@ func (c *Client) Inspect(ctx context.Context, name string) (Object, error) {
 }
 
 // Waiters returns the waiters behind an exclusive hold, in order. It is intended for recipes in other
-// packages. On ZooKeeper it is cheaper than [Client.Inspect], but may miss waiters that arrived after this
+// packages. It can be cheaper than [Client.Inspect], because the first call may miss waiters that arrived after this
 // client acquired the lock. On lease stores it always returns nil. Errors are those of Client.Inspect.
 func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
 	if h.entry.session.queues == nil {

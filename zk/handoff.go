@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/overlap"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
@@ -35,6 +36,9 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 		next, known = s.updatedPredecessor(ctx, dir, own, ahead)
 	}
 	if !known {
+		if w, watched := ahead.Handle.(*watch); !watched || w.deleted.Load() { // a reconnect also wakes every waiter
+			overlap.Start(ctx)
+		}
 		next, err = s.Ahead(ctx, own)
 	}
 	if err == nil && next == nil {

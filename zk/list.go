@@ -24,8 +24,8 @@ const (
 // List implements driver.Store.
 func (s *store) List(ctx context.Context, scope driver.Scope) (entries []driver.Entry, err error) {
 	err = retryUntilReply(ctx, func() error {
-		if scope.First && !scope.Prefix && scope.Behind == "" {
-			entries, err = s.listFirst(ctx, driver.Queue{Space: scope.Space, Name: scope.Name, Raw: scope.Raw}, scope.IDsOnly)
+		if !scope.Prefix && scope.Behind == "" {
+			entries, err = s.listOne(ctx, scope)
 			return asInterrupted(err)
 		}
 		var z *zkSession
@@ -43,14 +43,15 @@ func (s *store) List(ctx context.Context, scope driver.Scope) (entries []driver.
 	return entries, err
 }
 
-// listFirst returns the first entry of one queue. An empty queue takes one round trip.
-func (s *store) listFirst(ctx context.Context, q driver.Queue, idsOnly bool) ([]driver.Entry, error) {
+// listOne is List for one queue. An empty queue takes one round trip.
+func (s *store) listOne(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	q := driver.Queue{Space: scope.Space, Name: scope.Name, Raw: scope.Raw}
 	dir, err := s.dir(q)
 	if err != nil {
 		return nil, err
 	}
 	r := newQueueReader(nil, q, dir)
-	r.firstOnly, r.idsOnly = true, idsOnly
+	r.firstOnly, r.idsOnly = scope.First, scope.IDsOnly
 	err = s.withConnectTimeout(ctx, func(ctx context.Context) error {
 		return retryUntilReply(ctx, func() (err error) {
 			if r.zk, err = s.zkSession(ctx, false); err == nil {

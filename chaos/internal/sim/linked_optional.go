@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/overlap"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -66,6 +67,7 @@ func (s *fullSession) Advance(ctx context.Context, own, ahead driver.Entry) (*dr
 	case err != nil:
 		return nil, err
 	case !first:
+		overlap.Start(ctx)
 		return s.Ahead(ctx, own)
 	}
 	s.link.ran("Advance")
