@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -32,8 +33,14 @@ func (s *session) Enter(ctx context.Context, q driver.Queue, value []byte) (driv
 
 // EnterDetachable implements driver.DetachableEnterer.
 func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []byte, mark string) (driver.Entry, *driver.Entry, error) {
+	own, ahead, _, err := s.enter(ctx, q, value, mark, nil)
+	return own, ahead, err
+}
+
+// enter is EnterDetachable with additional reads in its transaction. It returns their replies, unless those were lost.
+func (s *session) enter(ctx context.Context, q driver.Queue, value []byte, mark string, reads []clientv3.Op) (_ driver.Entry, _ *driver.Entry, replies []*pb.ResponseOp, _ error) {
 	if err := s.store.checkOpen(); err != nil {
-		return driver.Entry{}, nil, err
+		return driver.Entry{}, nil, nil, err
 	}
 	prefix := s.store.prefix(q)
 	id, first := s.names.nextMarked(prefix, mark)
@@ -43,18 +50,22 @@ func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []b
 		s.store.clock.prefetch() // for Extend
 	}
 	form := s.chooseForm(q, prefix)
-	resp, err := s.commitOnce(ctx, h.key, s.enterOps(form, own, first))
+	ops := s.enterOps(form, own, first)
+	resp, err := s.commitOnce(ctx, h.key, append(ops, reads...))
 	if form == formUnknown && errors.Is(err, rpctypes.ErrTooManyOps) {
 		s.store.fewTxnOps.Store(true)
-		form = formShort
-		resp, err = s.commitOnce(ctx, h.key, s.enterOps(form, own, first))
+		form, ops = formShort, s.enterOps(formShort, own, first)
+		resp, err = s.commitOnce(ctx, h.key, append(ops, reads...))
 	}
 	if err != nil {
-		return own, nil, err
+		return own, nil, nil, err
+	}
+	if resp.Succeeded {
+		replies = resp.Responses[len(ops):][:len(reads)]
 	}
 	own, ahead, err := s.finishEnter(ctx, own, resp, form)
 	s.forgetIfGone(own, err)
-	return own, ahead, err
+	return own, ahead, replies, err
 }
 
 // newEntry returns an entry that is about to be created, and its handle.

@@ -23,6 +23,7 @@ func (d *storeSession) intercept(i interceptor) {
 	replace[driver.DetachableEnterer](&d.detachable, w)
 	replace[dispatch.Dispatcher](&d.dispatcher, w)
 	replace[driver.LeaseJoiner](&d.joiner, w)
+	replace[batch.Recorder](&d.recorder, w)
 	replace[driver.Surveyor](&d.surveyor, w)
 	replace[driver.VariableSession](&d.variable, w)
 	replace[driver.Verifier](&d.verifier, w)
@@ -80,6 +81,20 @@ func (w *interceptedSession) EnterBatch(ctx context.Context, entries []driver.En
 
 func (w *interceptedSession) LeaveBatch(ctx context.Context, own []driver.Entry) ([]error, error) {
 	return send(ctx, w.i.in(laneUpkeep), "leave", "", func() ([]error, error) { return w.batcher.LeaveBatch(ctx, own) })
+}
+
+func (w *interceptedSession) EnterAndCheck(
+	ctx context.Context, q driver.Queue, value []byte, registers []driver.Queue,
+) (own driver.Entry, ahead *driver.Entry, empty []bool, err error) {
+	err = w.i.in(laneDirect).do(ctx, "enter", displayName(q), func() (err error) {
+		own, ahead, empty, err = w.recorder.EnterAndCheck(ctx, q, value, registers)
+		return err
+	})
+	return own, ahead, empty, err
+}
+
+func (w *interceptedSession) CreateAndLeave(ctx context.Context, register driver.Queue, value []byte, own driver.Entry) error {
+	return w.i.in(laneUpkeep).do(ctx, "leave", displayName(own.Queue), func() error { return w.recorder.CreateAndLeave(ctx, register, value, own) })
 }
 
 func (w *interceptedSession) Peek(ctx context.Context, seen driver.Entry) (driver.Entry, error) {

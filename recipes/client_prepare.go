@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/overlap"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 )
 
@@ -26,10 +28,20 @@ const (
 // With ClientOptions.AllowUnavailable, Prepare returns nil instead of [ErrUnavailable], and repeats setup in the
 // background. The client sends no requests until setup has succeeded.
 func (c *Client) Prepare(ctx context.Context, setup func(context.Context) error) error {
+	if overlap.Of(ctx).Locks && !c.opts.AllowUnavailable {
+		ctx = overlap.With(ctx, overlap.Hints{Requests: sync.OnceFunc(c.anticipateLock)})
+	}
 	if err := c.prepare(ctx, setup, c.installGate); err != nil {
 		return oneline.Join(err, c.Close())
 	}
 	return nil
+}
+
+// anticipateLock starts the requests that precede a client's first acquisition, while setup checks the backend. They fail
+// silently, because setup explains the cause, and the acquisition repeats them.
+func (c *Client) anticipateLock() {
+	c.sessions.connectEarly()
+	c.readFreezesEarly()
 }
 
 // Prepare is intended for driver authors. See [Client.Prepare].

@@ -37,8 +37,9 @@ type freezeCache struct {
 
 // A freezeRead is one read of the freezes. Concurrent callers share it.
 type freezeRead struct {
-	sent time.Time
-	done chan struct{} // closed when the remaining fields are set
+	sent  time.Time
+	early bool          // see readFreezesEarly
+	done  chan struct{} // closed when the remaining fields are set
 
 	table  freezeTable
 	stored driver.Entry
@@ -78,13 +79,25 @@ func (c *Client) startFreezeRead(seen *freezeRead) *freezeRead {
 	if cache.inFlight != nil {
 		return cache.inFlight
 	}
-	r := &freezeRead{sent: time.Now(), done: make(chan struct{})}
+	return c.sendFreezeReadLocked(false)
+}
+
+// readFreezesEarly starts the first read before the backend has been checked. It fails rather than warns, because the client
+// may have no access at all.
+func (c *Client) readFreezesEarly() {
+	c.freezes.mu.Lock()
+	defer c.freezes.mu.Unlock()
+	c.sendFreezeReadLocked(true)
+}
+
+func (c *Client) sendFreezeReadLocked(early bool) *freezeRead {
+	r := &freezeRead{sent: time.Now(), early: early, done: make(chan struct{})}
 	if !c.spawn(func() { c.readFreezes(r) }) {
 		r.err = ErrClosed
 		close(r.done)
 		return r
 	}
-	cache.inFlight = r
+	c.freezes.inFlight = r
 	return r
 }
 
@@ -100,6 +113,9 @@ func (c *Client) readFreezes(r *freezeRead) {
 		problem, r.err = fmt.Errorf("this client ignores freezes, because it cannot read %s/ under its root: %w", driver.SpaceFreeze, r.err), nil
 	case r.err == nil:
 		r.table, problem = readFreezeTable(r.stored)
+	}
+	if r.early && problem != nil {
+		r.err, problem = problem, nil
 	}
 	if r.warned = problem != nil; r.warned {
 		if previous := c.freezes.latest.Load(); previous == nil || !previous.warned {
@@ -119,6 +135,9 @@ func (c *Client) awaitFreezeRead(ctx context.Context, seen *freezeRead) (*freeze
 	r := c.startFreezeRead(seen)
 	select {
 	case <-r.done:
+		if r.early && r.err != nil {
+			return c.awaitFreezeRead(ctx, seen)
+		}
 		return r, r.err
 	case <-ctx.Done():
 		return nil, errdetail.Errorf(ErrUnavailable, "no reply to the request to check for a freeze: %w", ctx.Err())

@@ -227,7 +227,7 @@ type queueEntry struct {
 	holdCount    uint64             // the number of holds granted so far
 	firstGranted time.Time          // when the first hold was granted
 	noReuse      bool               // the current hold must be the last
-	completing   bool               // a request other than Leave may have removed the entry; see Item.complete
+	completing   bool               // a request other than Leave may have removed the entry; see beginCompleting
 	removed      chan struct{}      // nil until removal starts; closed when the entry is gone
 }
 

@@ -146,6 +146,14 @@ func (qe *queueEntry) snapshot() driver.Entry {
 	return qe.stored
 }
 
+// beginCompleting is like snapshot, for a request other than Leave that removes the entry. Its removal then doesn't count as a loss.
+func (qe *queueEntry) beginCompleting() driver.Entry {
+	qe.session.mu.Lock()
+	defer qe.session.mu.Unlock()
+	qe.completing = true
+	return qe.stored
+}
+
 // lossError returns the reason that the entry was lost, or nil.
 func (qe *queueEntry) lossError() error {
 	qe.session.mu.Lock()

@@ -40,8 +40,8 @@ var ErrKeyReused = errors.New("the key was already used for a different request"
 //
 // # Costs
 //
-// A recorded key costs one read. A new key costs three reads and three commits, or about twice that on ZooKeeper,
-// regardless of the number of keys.
+// With OnceOptions.Retention, a recorded key costs one read. A new key costs one read and two commits on etcd and ZooKeeper,
+// and three reads and three commits elsewhere or while other callers wait for it. The number of keys makes no difference.
 // Clients that retain by age also delete expired results in the background. If no such client is running, expired
 // results are ignored, but take up space until one starts or until [Client.Remove].
 type Once[T any] struct {
@@ -53,6 +53,8 @@ type Once[T any] struct {
 type oncePolicy interface {
 	// peek looks up the key without its lock. It may miss a result.
 	peek(ctx context.Context, call *onceCall) (*onceRecord, error)
+	// checks returns the registers to check while the key's lock is acquired, or nil; see once_combined.go.
+	checks(key string) []driver.Queue
 	// admit looks up the key under its lock. If it returns neither a record nor an error, the operation may run.
 	admit(ctx context.Context, call *onceCall) (*onceRecord, error)
 	// record stores r unless the key already has a result, and returns the result that ends up recorded.
@@ -68,6 +70,7 @@ type onceCall struct {
 	key         string
 	fingerprint []byte // a digest, or nil
 	hold        *Hold  // the key's lock, once it is acquired
+	found       onceFindings
 	// The ledger's results register before the caller acquired the lock, and afterward. unlocked may be nil.
 	unlocked, locked *onceView
 	// vacant is the key's record as read under the lock, if it is missing or expired.
@@ -142,7 +145,7 @@ func (o *Once[T]) do(ctx context.Context, call *onceCall, f func(context.Context
 	var result T
 	var recorded bool // result is the recorded result
 	var recordErr error
-	lock := func(ctx context.Context) (*Hold, error) { return o.lock(ctx, mutex) }
+	lock := func(ctx context.Context) (*Hold, error) { return o.lock(ctx, mutex, call) }
 	err = do(ctx, lock, o.ledger.client.opts.CloseTimeout, func(ctx context.Context, hold *Hold) (err error) {
 		call.hold = hold
 		if found, err = policy.admit(ctx, call); found != nil || err != nil {
@@ -190,9 +193,10 @@ func (o *Once[T]) keyMutex(key string) (*Mutex, error) {
 }
 
 // lock acquires a key's mutex. If the session is full, it first frees the locks that are kept for pending results.
-func (o *Once[T]) lock(ctx context.Context, mutex *Mutex) (*Hold, error) {
+func (o *Once[T]) lock(ctx context.Context, mutex *Mutex, call *onceCall) (*Hold, error) {
+	contender := onceContender{&mutex.mutexMode, o.ledger.policy.checks(call.key), &call.found}
 	for {
-		hold, err := mutex.Lock(ctx)
+		hold, err := mutex.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return mutex.lock(ctx, contender) })
 		if !errors.Is(err, ErrSessionFull) {
 			return hold, err
 		}

@@ -162,6 +162,9 @@ func (p *agePolicy) save(ctx context.Context, call *onceCall, r onceRecord) (*on
 	if call.locked.Version != 0 {
 		return p.saveToBoth(ctx, call, r)
 	}
+	if p.records.createAndUnlock(ctx, call, r) {
+		return &r, nil
+	}
 	return p.records.create(ctx, call.vacant, r)
 }
 

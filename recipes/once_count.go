@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
@@ -26,6 +27,8 @@ func (p *countPolicy) peek(ctx context.Context, call *onceCall) (*onceRecord, er
 	}
 	return &onceRecord{Value: value}, nil
 }
+
+func (p *countPolicy) checks(string) []driver.Queue { return nil }
 
 func (p *countPolicy) admit(ctx context.Context, call *onceCall) (*onceRecord, error) {
 	value, found, err := p.ledger.lookup(ctx, call)

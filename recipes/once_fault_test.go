@@ -54,6 +54,8 @@ var onceSetups = map[string]func(faultTest) (own, other *payments){
 	"age": func(f faultTest) (own, other *payments) {
 		return newPayments(f.client, byAge), newPayments(f.other, byAge)
 	},
+	"combined":           func(f faultTest) (own, other *payments) { return combinedPayments(f), newPayments(f.other, byAge) },
+	"combined migration": func(f faultTest) (own, other *payments) { return combinedPayments(f), newPayments(f.other, nil) },
 	"journal": func(f faultTest) (own, other *payments) {
 		own, other = newPayments(f.client, nil), newPayments(f.other, nil)
 		other.startJournal("other")

@@ -21,7 +21,7 @@ type recordCount struct {
 
 // reserve returns ErrFull if there is no room for the caller's record.
 func (p *agePolicy) reserve(ctx context.Context, call *onceCall) error {
-	if err := p.sweeper.announce(ctx); err != nil {
+	if err := p.sweeper.announce(ctx, call.found.announced); err != nil {
 		return err
 	}
 	if call.vacant.Version != 0 {

@@ -20,6 +20,10 @@ import (
 
 // lookupLedger returns the key's result in the ledger, or nil. It sets call.locked.
 func (p *agePolicy) lookupLedger(ctx context.Context, call *onceCall) (_ *onceRecord, err error) {
+	if cache := &p.ledger.results; call.found.noLedger {
+		call.locked = cache.remember(cache.register.Empty())
+		return nil, nil //nolint:nilnil // a missing result is not an error
+	}
 	if call.locked, err = p.ledger.results.current(ctx); err != nil || call.locked.Version == 0 {
 		return nil, err
 	}

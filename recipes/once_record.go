@@ -84,6 +84,10 @@ func (rs onceRecords) expired(s Snapshot[onceRecord], age recordAge) bool {
 // lookup returns the record of a caller that holds the key's lock. If there is none, or it has expired, lookup returns
 // nil and sets call.vacant. A record whose age cannot be measured is returned along with the error.
 func (rs onceRecords) lookup(ctx context.Context, call *onceCall) (*onceRecord, error) {
+	if call.found.noResult {
+		call.vacant = rs.register(call.key).Empty()
+		return nil, nil //nolint:nilnil // a missing record is not an error
+	}
 	s, err := rs.read(ctx, call.key)
 	if call.vacant = s; err != nil || s.Version == 0 {
 		return nil, err

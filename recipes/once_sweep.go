@@ -81,10 +81,19 @@ func (s *onceSweeper) read(ctx context.Context) (Snapshot[retentionState], reten
 	return stored, state, err
 }
 
-// announce stores the state if it is missing. The first call also updates its options.
-func (s *onceSweeper) announce(ctx context.Context) error {
+// announcementDue reports whether it is time to check the stored state.
+func (s *onceSweeper) announcementDue() bool {
 	last := s.announced.Load()
-	if last != nil && time.Since(*last) < announceInterval {
+	return last == nil || time.Since(*last) >= announceInterval
+}
+
+// announce stores the state if it is missing. The first call also updates its options. exists means that the caller has just seen it.
+func (s *onceSweeper) announce(ctx context.Context, exists bool) error {
+	last := s.announced.Load()
+	if last != nil && exists {
+		s.announced.Store(new(time.Now()))
+	}
+	if !s.announcementDue() {
 		return nil
 	}
 	stored, state, err := s.read(ctx)

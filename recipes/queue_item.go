@@ -276,10 +276,7 @@ func (i *Item[T]) complete() (done, inDoubt bool) {
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
 	defer cancel()
-	s.mu.Lock()
-	i.hold.entry.completing = true
-	s.mu.Unlock()
-	err := claimer.Complete(ctx, i.hold.entry.snapshot(), i.entry)
+	err := claimer.Complete(ctx, i.hold.entry.beginCompleting(), i.entry)
 	return err == nil, err != nil && !errors.Is(err, driver.ErrConflict)
 }
 

@@ -28,6 +28,7 @@ type connectCall struct {
 	done    chan struct{} // closed when session and err are set
 	session *session
 	err     error
+	early   bool // it started before the backend was known to be reachable, so a failure may be outdated
 }
 
 // newPrivateSlot returns a new slot. The caller must call closeSlot, even if the client is closed first.
@@ -75,16 +76,14 @@ func (slot *sessionSlot) session(ctx context.Context) (*session, error) {
 		slot.current.users.Add(1)
 		return slot.current, nil
 	}
-	call := slot.connecting
-	if call == nil {
-		call = &connectCall{done: make(chan struct{})}
-		slot.connecting = call
-		c.wg.Go(func() { slot.connect(call) })
-	}
+	call := slot.connectLocked(false)
 	c.mu.Unlock()
 
 	select {
 	case <-call.done:
+		if call.early && call.err != nil {
+			return slot.session(ctx)
+		}
 		if call.session != nil {
 			call.session.users.Add(1)
 		}
@@ -92,6 +91,23 @@ func (slot *sessionSlot) session(ctx context.Context) (*session, error) {
 	case <-ctx.Done():
 		return nil, errdetail.Errorf(ErrUnavailable, "gave up waiting for a session to open: %w", ctx.Err())
 	}
+}
+
+// connectLocked returns the attempt in flight, and starts one if there is none. The caller must hold client.mu.
+func (slot *sessionSlot) connectLocked(early bool) *connectCall {
+	if slot.connecting == nil {
+		call := &connectCall{done: make(chan struct{}), early: early}
+		slot.connecting = call
+		slot.client.wg.Go(func() { slot.connect(call) })
+	}
+	return slot.connecting
+}
+
+// connectEarly starts opening the first session of a client that has not been used yet.
+func (slot *sessionSlot) connectEarly() {
+	slot.client.mu.Lock()
+	defer slot.client.mu.Unlock()
+	slot.connectLocked(true)
 }
 
 func (slot *sessionSlot) closedLocked() bool { return slot.client.closed || slot.ctx.Err() != nil }

@@ -46,10 +46,7 @@ func (s *session) CountEmpty(ctx context.Context, queues []driver.Queue) (int, e
 // statEach reads the stats of nodes in one round trip, which it shares with the other requests. The stat of a missing node is nil,
 // and that of an unreadable one is zero.
 func (z *zkSession) statEach(ctx context.Context, paths []string, others ...*wire.Request) ([]*gozk.Stat, error) {
-	requests, stats := make([]*wire.Request, len(paths)), make([]*gozk.Stat, len(paths))
-	for i, p := range paths {
-		requests[i] = wire.Exists(p)
-	}
+	requests, stats := existsRequests(paths), make([]*gozk.Stat, len(paths))
 	if err := z.sendAll(ctx, slices.Concat(requests, others)...); err != nil {
 		return nil, err
 	}
@@ -62,6 +59,14 @@ func (z *zkSession) statEach(ctx context.Context, paths []string, others ...*wir
 		}
 	}
 	return stats, nil
+}
+
+func existsRequests(paths []string) []*wire.Request {
+	requests := make([]*wire.Request, len(paths))
+	for i, p := range paths {
+		requests[i] = wire.Exists(p)
+	}
+	return requests
 }
 
 // sendAll sends requests in one write, and waits for their replies. It returns batch.ErrDeclined if there is no pipeline.
@@ -101,7 +106,7 @@ func (s *session) EnterBatch(ctx context.Context, entries []driver.Entry) ([]bat
 		members[i] = &newcomer{attempt: attempt{dir: dir, marking: true}, entry: e}
 	}
 	anyPrefix := newPrefix()
-	members, err := fitBatch(ctx, s, members, func(m *newcomer) []any { return s.enterOps(m, anyPrefix, true) })
+	members, err := fitBatch(ctx, s, members, func(m *newcomer) []any { return s.enterOps(&m.attempt, anyPrefix, m.entry.Value, true) })
 	if err != nil {
 		return nil, err
 	}
@@ -122,13 +127,13 @@ func (s *session) EnterBatch(ctx context.Context, entries []driver.Entry) ([]bat
 	return outcomes, nil
 }
 
-// enterOps returns the operations that create a member's node, which is the last of them.
-func (s *session) enterOps(m *newcomer, prefix string, withDir bool) (ops []any) {
+// enterOps returns the operations that create an attempt's node, which is the last of them.
+func (s *session) enterOps(a *attempt, prefix string, value []byte, withDir bool) (ops []any) {
 	acl := s.store.opts.ACL
 	if withDir {
-		ops = append(ops, &gozk.CreateRequest{Path: m.dir, Acl: acl, Flags: gozk.FlagContainer})
+		ops = append(ops, &gozk.CreateRequest{Path: a.dir, Acl: acl, Flags: gozk.FlagContainer})
 	}
-	return append(ops, &gozk.CreateRequest{Path: m.dir + "/" + prefix, Data: m.entry.Value, Acl: acl, Flags: m.flags()})
+	return append(ops, &gozk.CreateRequest{Path: a.dir + "/" + prefix, Data: value, Acl: acl, Flags: a.flags()})
 }
 
 // enterTogether sends one transaction for members, and sets their outcomes unless it was certainly not applied. In that case, it
@@ -182,7 +187,7 @@ func (s *session) planEnter(ctx context.Context, members []*newcomer) (_ []*newc
 	}
 	room := readHeadroom(quotas)
 	for i, m := range members {
-		own := s.enterOps(m, m.nextPrefix(), stats[i] == nil)
+		own := s.enterOps(&m.attempt, m.nextPrefix(), m.entry.Value, stats[i] == nil)
 		if !room.take(len(own), len(m.entry.Value)) {
 			return members[:i], ops
 		}
@@ -207,11 +212,11 @@ func (s *session) afterRefusal(ctx context.Context, members []*newcomer, culprit
 
 // result returns what an applied transaction shows about the member.
 func (m *newcomer) result(node string, zxid int64) createResult {
-	c := createResult{path: node, czxid: uint64(zxid), list: wire.Listing{Names: []string{path.Base(node)}}}
-	if m.listing != nil {
-		c.list, _ = m.listing.Listing() // on failure, locate lists the queue again
+	if m.listing == nil {
+		return createdWithDir(node, zxid)
 	}
-	return c
+	list, _ := m.listing.Listing() // on failure, locate lists the queue again
+	return createResult{path: node, czxid: uint64(zxid), list: list}
 }
 
 // finishMember is the outcome of a member whose transaction was sent. created is zero if the reply was lost.
@@ -277,6 +282,7 @@ func (s *session) LeaveBatch(ctx context.Context, own []driver.Entry) ([]error, 
 		}
 		for _, m := range members {
 			outcomes[m.index] = s.removed(m.node, nil)
+			s.recordLeft(own[m.index])
 		}
 		break
 	}

@@ -49,9 +49,10 @@ func (s *session) Advance(ctx context.Context, own, ahead driver.Entry) (*driver
 
 // An ownNode is the Handle of an entry that Enter created.
 type ownNode struct {
-	path    string
-	version atomic.Int32 // the last known version of the node's data
-	watch   *watch       // set only if the lock is contended and a single entry is ahead
+	path       string
+	createdDir bool         // the entry's transaction also created the queue's container
+	version    atomic.Int32 // the last known version of the node's data
+	watch      *watch       // set only if the lock is contended and a single entry is ahead
 
 	verified atomic.Pointer[watch] // the watch that Verify set, or nil
 }

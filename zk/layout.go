@@ -137,6 +137,8 @@ func newTaggedPrefix(tag uint32) string {
 type nodeForm struct {
 	tag  uint32 // see newTaggedPrefix
 	mark string // follows the UUID of a detachable entry; see detach.go
+
+	thenStat []string // nodes to read after the create, in the same round trip; see createResult.childless
 }
 
 func (f nodeForm) newPrefix() string {

@@ -60,7 +60,7 @@ var errUnlisted = errors.New("the new node was not listed")
 
 // finishEnter completes an entry, of which at most Queue, Value and Repeated are set, once its node has been created.
 func (s *session) finishEnter(ctx context.Context, own driver.Entry, created createResult, locate locateFunc, backoff *retry.Backoff) (driver.Entry, *driver.Entry, error) {
-	own.ID, own.Session, own.Handle = path.Base(created.path), s.ID(), &ownNode{path: created.path}
+	own.ID, own.Session, own.Handle = path.Base(created.path), s.ID(), &ownNode{path: created.path, createdDir: created.withDir}
 	var ahead *driver.Entry
 	err := retryUntilReply(ctx, func() (err error) {
 		ahead, err = locate(ctx, path.Dir(created.path), &own, created)
@@ -89,8 +89,8 @@ func (s *session) create(ctx context.Context, dir string, value []byte, form nod
 	}
 	dirMissing, repeated := 0, false
 	backoff := retry.Backoff{Max: maxBackoff}
-	for {
-		c, err := s.sendCreate(ctx, a, value)
+	for send := s.sendGuessingDir; ; send = s.sendCreate {
+		c, err := send(ctx, a, value)
 		if err == nil && !isRefused(c.err) {
 			err = s.zk.checkReply(c.err)
 		}
@@ -147,6 +147,9 @@ type createResult struct {
 	list     wire.Listing // the queue right after the create; empty if it was not listed
 	resolved bool         // the reply was lost, and resolve found the node
 	repeated bool         // an earlier reply was lost, and resolve found no node
+	withDir  bool         // the same transaction created the queue's container
+
+	childless []bool // for each node in nodeForm.thenStat; nil if unknown
 }
 
 // sendCreate sends one create request. It returns an error only if it did not wait for the reply; the request's own
@@ -156,10 +159,11 @@ func (s *session) sendCreate(ctx context.Context, a *attempt, value []byte) (cre
 	// ZooKeeper processes a connection's requests in order, so a pipelined listing includes the new node.
 	if p := s.zk.conn.pipeline(); p != nil { // create and list in one round trip
 		create, list := wire.Create(path, value, a.flags(), s.store.opts.ACL), wire.Children(a.dir)
-		if err := s.zk.await(ctx, p.Send(&s.zk.conn.calls, create, list)); err != nil {
+		stats := existsRequests(a.thenStat)
+		if err := s.zk.await(ctx, p.Send(&s.zk.conn.calls, append([]*wire.Request{create, list}, stats...)...)); err != nil {
 			return createResult{}, err
 		}
-		c := createResult{czxid: uint64(create.Zxid())}
+		c := createResult{czxid: uint64(create.Zxid()), childless: childless(stats)}
 		c.path, c.err = create.Path()
 		c.list, _ = list.Listing() // on failure, locate lists the queue again
 		return c, nil
@@ -460,7 +464,11 @@ func (s *session) Leave(ctx context.Context, own driver.Entry) error {
 		err := s.zk.multiAndRemoveDir(ctx, dir, []any{&gozk.DeleteRequest{Path: node, Version: anyVersion}})
 		return s.removed(node, opError("delete", node, err))
 	}
-	return s.remove(ctx, node)
+	if err := s.remove(ctx, node); err != nil {
+		return err
+	}
+	s.recordLeft(own)
+	return nil
 }
 
 func (s *session) remove(ctx context.Context, path string) error {

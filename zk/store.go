@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/overlap"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
@@ -219,6 +220,7 @@ func (s *store) probe(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		overlap.Start(ctx)
 		err = retryUntilReply(ctx, func() error {
 			_, err := z.children(ctx, s.opts.Root)
 			return ignoreNoNode(err)

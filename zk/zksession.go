@@ -26,12 +26,13 @@ type zkSession struct {
 	ctx    context.Context // canceled, with a driver error as the cause, when the session ends
 	cancel context.CancelCauseFunc
 
-	watches  watchSet
-	handoffs handoffCache
-	windows  readWindows
-	activity activityLog
-	redials  redialLog
-	claimed  bool // a driver.Session uses this session; guarded by store.openSem
+	watches    watchSet
+	handoffs   handoffCache
+	containers containerLog
+	windows    readWindows
+	activity   activityLog
+	redials    redialLog
+	claimed    bool // a driver.Session uses this session; guarded by store.openSem
 
 	// present means that the session's presence node exists. The loss of an entry clears it, because another client may have
 	// deleted that node, and every later waiter would then be reaped too.
@@ -52,9 +53,51 @@ func formatSessionID(id int64) string { return fmt.Sprintf("0x%x", uint64(id)) }
 
 // open waits until the connection has a session that was alive at some point during the call, and starts monitoring it.
 func (z *zkSession) open(ctx context.Context, o *Options) error {
+	open := z.openOwn
+	if z.conn.transport == nil {
+		open = z.openShared
+	}
+	fired, err := open(ctx, o)
+	switch {
+	case err == nil:
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	default:
+		return err
+	}
+	z.windows = newReadWindows(z.ttl)
+	dials := z.dials() // must be read before callers can set watches
+	z.redials.dials = dials
+	if !z.conn.calls.Go(func() { z.monitor(dials, o) }) || !z.conn.calls.Go(func() { z.keepExpiryWatch(fired) }) {
+		return driver.ErrClosed
+	}
+	if z.conn.transport != nil {
+		z.conn.calls.Go(z.watches.keepRemovingUnused)
+	}
+	return nil
+}
+
+// openOwn waits for the session of a connection from Dial. That is new, so openOwn sends no request to verify it, and leaves
+// the expiry watch to the background.
+func (z *zkSession) openOwn(ctx context.Context, o *Options) (<-chan gozk.Event, error) {
+	err := retryUntilReply(ctx, func() error { return z.authorize(ctx, o.digestUser(), o.password.Current()) })
+	if err == nil {
+		err = z.await(ctx, z.conn.transport.Established())
+	}
+	if err != nil {
+		return nil, err
+	}
+	z.id, z.ttl = z.conn.lib.SessionID(), effectiveTTL(z.conn.transport.SessionTimeout())
+	if z.id == 0 {
+		return nil, fmt.Errorf("%w: it expired at once", driver.ErrSessionOver)
+	}
+	return nil, nil
+}
+
+// openShared finds the current session of a user's connection, and returns its expiry watch.
+func (z *zkSession) openShared(ctx context.Context, o *Options) (fired <-chan gozk.Event, err error) {
 	z.ttl = effectiveTTL(o.TTL)
-	var fired <-chan gozk.Event
-	err := retryUntilReply(ctx, func() (err error) {
+	err = retryUntilReply(ctx, func() (err error) {
 		z.id = 0
 		if err = z.authorize(ctx, o.digestUser(), o.password.Current()); err != nil {
 			return err
@@ -66,35 +109,9 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 		z.activity.reset(start)
 		z.id = z.conn.lib.SessionID()
 		fired, err = z.setExpiryWatch(ctx) // fails if the session ID has changed
-		if z.conn.transport == nil {
-			err = asInterrupted(err) // a user's connection starts a new session, so retry
-		}
-		return err
+		return asInterrupted(err)          // the connection starts a new session, so retry
 	})
-	switch {
-	case err == nil:
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	default:
-		return err
-	}
-	var loss <-chan struct{}
-	if t := z.conn.transport; t != nil {
-		z.ttl = effectiveTTL(t.SessionTimeout())
-		if o.DisconnectIsLoss {
-			loss = t.Lost()
-		}
-	}
-	z.windows = newReadWindows(z.ttl)
-	dials := z.dials() // must be read before callers can set watches
-	z.redials.dials = dials
-	if !z.conn.calls.Go(func() { z.monitor(fired, loss, dials, o.Warn) }) {
-		return driver.ErrClosed
-	}
-	if z.conn.transport != nil {
-		z.conn.calls.Go(z.watches.keepRemovingUnused)
-	}
-	return nil
+	return fired, err
 }
 
 // authorize adds digest credentials to the connection once; go-zookeeper resends them on each reconnect. Servers accept
@@ -121,18 +138,48 @@ func (z *zkSession) setExpiryWatch(ctx context.Context) (<-chan gozk.Event, erro
 	return fired, opError("watch", path, err)
 }
 
-// monitor cancels z.ctx when the session ends. It relies on the expiry watch, because go-zookeeper drops session events
-// when their channel is full, and the channel of a user's connection belongs to the user. loss, if not nil, is closed
-// on a disconnect that must end the session.
-//
-// monitor also polls for reconnects, starting from the given dial count, and fires all watches after each one.
-func (z *zkSession) monitor(fired <-chan gozk.Event, loss <-chan struct{}, dials int, warn func(string)) {
+// keepExpiryWatch cancels z.ctx when go-zookeeper ends the expiry watch, which it sets unless fired is the watch. Session events
+// would not do, because go-zookeeper drops them when their channel is full, and the channel of a user's connection belongs to the
+// user. The watch also makes every reconnect count as activity; see activityLog.
+func (z *zkSession) keepExpiryWatch(fired <-chan gozk.Event) {
+	for first := true; ; first, fired = false, nil {
+		err := retryUntilReply(z.ctx, func() (err error) {
+			if fired == nil {
+				fired, err = z.setExpiryWatch(z.ctx)
+			}
+			return err
+		})
+		if err != nil {
+			if !first && (errors.Is(err, driver.ErrDenied) || isRefused(err)) { // the server has accepted this request before
+				err = fmt.Errorf("%w: %w", driver.ErrSessionOver, err)
+			}
+			z.cancel(err)
+			return
+		}
+		select {
+		case ev := <-fired:
+			if ev.Type == gozk.EventNotWatching {
+				z.cancel(fmt.Errorf("connection: %w", mapError(ev.Err)))
+				return
+			}
+		case <-z.ctx.Done():
+			return
+		}
+	}
+}
+
+// monitor cancels z.ctx when the transport of a connection from Dial reports the end of the session. On any connection, it polls
+// for reconnects, starting from the given dial count, and fires all watches after each one.
+func (z *zkSession) monitor(dials int, o *Options) {
 	ticker := time.NewTicker(connCheckInterval)
 	defer ticker.Stop()
 	defer z.watches.fireAll() // the connection may outlast the session
 	denied := context.Background()
+	var expired, loss <-chan struct{}
 	if t := z.conn.transport; t != nil {
-		denied = t.Denied()
+		if denied, expired = t.Denied(), t.Expired(); o.DisconnectIsLoss {
+			loss = t.Lost()
+		}
 	}
 	disconnected := false
 	for {
@@ -146,34 +193,20 @@ func (z *zkSession) monitor(fired <-chan gozk.Event, loss <-chan struct{}, dials
 				z.redials.age(dials)
 				z.watches.fireAll()
 			}
-			continue
-		case ev := <-fired:
-			if ev.Type == gozk.EventNotWatching {
-				z.cancel(fmt.Errorf("connection: %w", mapError(ev.Err)))
-				return
-			}
+		case <-expired: // the expiry watch may not be set yet
+			z.cancel(fmt.Errorf("connection: %w", mapError(gozk.ErrSessionExpired)))
+			return
 		case <-denied.Done(): // only the next session reports ErrDenied, because the credentials may be valid by then
 			problem := "cannot reconnect to ZooKeeper: " + context.Cause(denied).Error()
 			z.cancel(fmt.Errorf("%w: %s", driver.ErrSessionOver, problem))
-			if warn != nil { // holders learn only that the session has ended
-				warn(problem)
+			if o.Warn != nil { // holders learn only that the session has ended
+				o.Warn(problem)
 			}
 			return
 		case <-loss:
 			z.cancel(fmt.Errorf("%w: disconnected", driver.ErrSessionOver))
 			return
 		case <-z.ctx.Done():
-			return
-		}
-		err := retryUntilReply(z.ctx, func() (err error) {
-			fired, err = z.setExpiryWatch(z.ctx)
-			return err
-		})
-		if err != nil {
-			if errors.Is(err, driver.ErrDenied) || isRefused(err) { // a conforming server never rejects this request
-				err = fmt.Errorf("%w: %w", driver.ErrSessionOver, err)
-			}
-			z.cancel(err)
 			return
 		}
 	}

@@ -1,5 +1,7 @@
 package sim
 
+import "slices"
+
 // A store is what a run simulates.
 type store string
 
@@ -34,5 +36,5 @@ func Paths() (paths []string) {
 			paths = append(paths, s.path(name))
 		}
 	}
-	return append(paths, itemPaths()...)
+	return slices.Concat(paths, itemPaths(), oncePaths())
 }

@@ -19,7 +19,8 @@ import (
 )
 
 // A Server is a running backend. Its stores must implement [driver.Detacher], [driver.Reaper] and [driver.BatchDeleter], and
-// their sessions [driver.Advancer], [driver.Claimer], [driver.Verifier], [driver.DetachableEnterer] and [batch.Session].
+// their sessions [driver.Advancer], [driver.Claimer], [driver.Verifier], [driver.DetachableEnterer], [batch.Session] and
+// [batch.Recorder].
 type Server interface {
 	// OpenStore returns a store in a namespace, and closes it when the test ends. The store's connection calls before ahead of
 	// each request, except heartbeats, and injects the fault that it returns.
@@ -55,6 +56,11 @@ func Run(t *testing.T, server Server) {
 		"LeaveBatch":           testLeaveBatch,
 		"FaultyEnterBatch":     testFaultyEnterBatch,
 		"FaultyLeaveBatch":     testFaultyLeaveBatch,
+		"EnterAndCheck":        testEnterAndCheck,
+		"CheckRacesWithHolder": testCheckRacesWithHolder,
+		"CreateAndLeave":       testCreateAndLeave,
+		"FaultyEnterAndCheck":  testFaultyEnterAndCheck,
+		"FaultyCreateAndLeave": testFaultyCreateAndLeave,
 		"FaultyWait":           testFaultyWait,
 		"FaultyClaim":          testFaultyClaim,
 		"FaultyReap":           testFaultyReap,
@@ -102,6 +108,7 @@ type session interface {
 	driver.Verifier
 	driver.DetachableEnterer
 	batch.Session
+	batch.Recorder
 }
 
 func newFixture(t *testing.T, server Server) *fixture {

@@ -24,6 +24,8 @@ type Store struct {
 	Prompt           bool
 	RenewalInterval  time.Duration
 	PredatesFailover func(own driver.Entry) bool
+	// Records makes new sessions implement [batch.Recorder].
+	Records bool
 	// Done replaces the sessions' method. By default, a session learns of its end only from a request.
 	Done func() <-chan struct{}
 	// Filter reports whether a watch of the given space receives an event. By default, it receives all.
@@ -90,6 +92,9 @@ func (s *Store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Sessi
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.sessions = append(s.sessions, opened.ID())
+	if s.Records {
+		return recorderSession{session{opened.(memorySession), s}}, nil
+	}
 	return session{opened.(memorySession), s}, nil
 }
 

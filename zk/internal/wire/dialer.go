@@ -46,12 +46,13 @@ type dialer struct {
 	release chan struct{} // closed when the connect loop may exit
 	exited  chan struct{} // closed when the connect loop has exited
 
-	refused   chan struct{}
-	lost      chan struct{}
-	expired   chan struct{}
-	confirmed chan struct{} // closed when the server has confirmed the close of the session
-	denied    context.Context
-	deny      context.CancelCauseFunc
+	refused     chan struct{}
+	established chan struct{}
+	lost        chan struct{}
+	expired     chan struct{}
+	confirmed   chan struct{} // closed when the server has confirmed the close of the session
+	denied      context.Context
+	deny        context.CancelCauseFunc
 
 	mu       sync.Mutex
 	dials    int
@@ -72,7 +73,8 @@ func newDialer(servers []string, timeout time.Duration, secure *tlsconfig.Loader
 	d := &dialer{
 		servers: servers, tls: secure, timeout: timeout,
 		parked: make(chan struct{}), release: make(chan struct{}), exited: make(chan struct{}),
-		refused: make(chan struct{}), lost: make(chan struct{}), expired: make(chan struct{}), confirmed: make(chan struct{}),
+		refused: make(chan struct{}), established: make(chan struct{}),
+		lost: make(chan struct{}), expired: make(chan struct{}), confirmed: make(chan struct{}),
 	}
 	d.ctx, d.stop = context.WithCancel(context.Background())
 	d.denied, d.deny = context.WithCancelCause(context.Background())
@@ -119,9 +121,10 @@ func (d *dialer) Next() (server string, retryStart bool) {
 	return server, isClosed(d.release)
 }
 
-func (d *dialer) Refused() <-chan struct{} { return d.refused }
-func (d *dialer) Lost() <-chan struct{}    { return d.lost }
-func (d *dialer) Expired() <-chan struct{} { return d.expired }
+func (d *dialer) Refused() <-chan struct{}     { return d.refused }
+func (d *dialer) Established() <-chan struct{} { return d.established }
+func (d *dialer) Lost() <-chan struct{}        { return d.lost }
+func (d *dialer) Expired() <-chan struct{}     { return d.expired }
 
 func (d *dialer) Dials() int {
 	d.mu.Lock()
@@ -301,12 +304,16 @@ func (d *dialer) sessionEnded() bool {
 
 // handleEvent is go-zookeeper's event callback. The event channel is unsuitable, because it drops events when full.
 func (d *dialer) handleEvent(ev gozk.Event) {
-	if ev.Type != gozk.EventSession || ev.State != gozk.StateDisconnected {
+	if ev.Type != gozk.EventSession {
 		return
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.granted.session != 0 && !isClosed(d.lost) {
+	switch {
+	case ev.State == gozk.StateHasSession && !isClosed(d.established):
+		d.current.pipeline.start()
+		close(d.established)
+	case ev.State == gozk.StateDisconnected && d.granted.session != 0 && !isClosed(d.lost):
 		close(d.lost)
 	}
 }

@@ -41,6 +41,8 @@ type Transport interface {
 	Dials() int
 	// LastErr summarizes the latest failure of each server since the last successful attempt, or returns nil.
 	LastErr() error
+	// Established returns a channel that is closed once go-zookeeper has the session.
+	Established() <-chan struct{}
 	// Refused returns a channel that is closed if every server refuses the first attempt to connect.
 	Refused() <-chan struct{}
 	// Denied returns a context that is canceled, with the reason as its cause, when the transport stops connecting

@@ -33,6 +33,9 @@ type Pipeline struct {
 // maxInlineBacklog is how many bytes every operating system buffers for a connection without blocking the writer.
 const maxInlineBacklog = 4 << 10
 
+// xidOffset is the distance between the pipeline's xid and those of go-zookeeper.
+const xidOffset = 1 << 30
+
 // A watchKey identifies a watch on the server, which has one table for watches on children and one for all others.
 type watchKey struct {
 	path     string
@@ -55,6 +58,14 @@ type batch struct {
 
 func newPipeline(conn net.Conn) *Pipeline {
 	return &Pipeline{conn: conn, watches: map[watchKey][]*watcher{}}
+}
+
+// start makes the pipeline of a session's first connection ready. go-zookeeper has no credentials to resend on it, and its
+// xids start at 1.
+func (p *Pipeline) start() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.ready, p.xid = true, xidOffset
 }
 
 func (p *Pipeline) usable() bool {
@@ -123,7 +134,7 @@ func (p *Pipeline) forward(xid, op int32, packet []byte) (int, error) {
 	defer p.writeMu.Unlock()
 	p.mu.Lock()
 	if xid >= 0 && op != opSetAuth {
-		p.ready, p.xid = true, (xid+1<<30)&math.MaxInt32
+		p.ready, p.xid = true, (xid+xidOffset)&math.MaxInt32
 	}
 	p.inFlight++
 	p.backlog += len(packet)

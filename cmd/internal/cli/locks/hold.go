@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
 	"github.com/lockctl/lockctl/cmd/internal/output"
 	"github.com/lockctl/lockctl/cmd/internal/runner"
+	"github.com/lockctl/lockctl/internal/overlap"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -98,7 +99,7 @@ func NewHoldCommand(env *cmdutil.Env) *cobra.Command {
 // exit code. If the command failed, the error carries the command's exit code. It sets member to the lock that it got.
 func runHold(ctx context.Context, env *cmdutil.Env, o holdOptions, member *string) (err error) {
 	o.Options.Features = o.LockOptions.Features()
-	r, err := runner.Start(ctx, env, o.Options, backend.NoFeatures)
+	r, err := runner.Start(overlap.With(ctx, overlap.Hints{Locks: true}), env, o.Options, backend.NoFeatures)
 	if err != nil {
 		return err
 	}
