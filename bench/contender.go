@@ -165,8 +165,11 @@ func (c *clientSet) close() error {
 	return first
 }
 
+// A newClientFunc connects one client, and adds its closer to c.
+type newClientFunc = func(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error)
+
 // newClientSet returns a clientSet with env.clients clients, each created by newClient.
-func newClientSet(ctx context.Context, env benchEnv, newClient func(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error)) (runner, error) {
+func newClientSet(ctx context.Context, env benchEnv, newClient newClientFunc) (runner, error) {
 	c := &clientSet{}
 	for range env.clients {
 		t, err := newClient(ctx, c, env)
@@ -180,6 +183,6 @@ func newClientSet(ctx context.Context, env benchEnv, newClient func(ctx context.
 }
 
 // inProcess returns an open function for a contender whose clients run in this process.
-func inProcess(newClient func(ctx context.Context, c *clientSet, env benchEnv) (cycleFunc, error)) func(context.Context, benchEnv) (runner, error) {
+func inProcess(newClient newClientFunc) func(context.Context, benchEnv) (runner, error) {
 	return func(ctx context.Context, env benchEnv) (runner, error) { return newClientSet(ctx, env, newClient) }
 }

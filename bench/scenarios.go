@@ -36,8 +36,10 @@ func groups(nodes []int) []group {
 		onEtcd, onZK := etcdScenarios(), append(zkScenarios(), zkRecipeScenarios()...)
 		if n == 1 { // the scale scenarios stress the client and a single server
 			onEtcd, onZK = append(onEtcd, etcdScaleScenarios()...), append(onZK, zkScaleScenarios()...)
-			onEtcd = append(onEtcd, ordersScenario(lockctlOrdersOnEtcd, etcdMutex, concurrencyOrders, 1.5))
-			onZK = append(onZK, ordersScenario(lockctlOrdersOnZK, zkLock, goZooKeeperOrders, 2))
+			onEtcd = append(onEtcd, ordersScenario(lockctlOrdersOnEtcd, etcdMutex, concurrencyOrders, 1.5),
+				longWaitScenario(lockctlOnEtcd, etcdMutex, concurrencyMutex))
+			onZK = append(onZK, ordersScenario(lockctlOrdersOnZK, zkLock, goZooKeeperOrders, 2),
+				longWaitScenario(lockctlOnZK, zkLock, goZooKeeperLock))
 		}
 		all = append(all,
 			group{"etcd" + suffix, "etcd" + title, n, startEtcd, onEtcd},

@@ -15,7 +15,7 @@ mkdir -p $out
 
 bench -nodes 1,3 -duration 700ms -o $out/locks.md \
 	-run '/(cycle|handoff-16)$|^(etcd|zookeeper)/(handoff-2|inside|retained|command|election|queue)'
-bench -duration 700ms -run '/(held|browsed)-|/waiters|/orders' -o $out/scale.md
+bench -duration 700ms -run '/(held|browsed)-|/waiters|/orders|/long-wait' -o $out/scale.md
 bench recipes -run '/(lock|contention|queue.*)$|^redis/' -o $out/recipes.md
 bench rates -duration 5s -run '^(million|strict|paced-[0-9]+-90)/8/' -o $out/rates.md
 bench growth -run '^(queue|semaphore|once|limiter|ls)/' -o $out/growth.md
