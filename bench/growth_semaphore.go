@@ -30,12 +30,26 @@ func measureSemaphore(ctx context.Context, env growthEnv) ([]report.Count, error
 			break
 		}
 		err = withSemaphores(ctx, env, fmt.Sprint("load-", percent), semaphoreClients, func(s []*recipes.Semaphore) error {
-			inUse, err := measureUtilization(ctx, env, s, env.size*percent/100)
-			m.add(fmt.Sprintf("Users at %d%% of the limit: %% of the possible permits in use", percent), inUse)
-			return err
+			return measureLoad(ctx, env, s, percent, &m)
 		})
 	}
 	return m, err
+}
+
+// measureLoad measures a busy semaphore, whose number of users is the given percentage of its limit. Utilization depends
+// on the machine's speed, so it also reports what an acquisition costs the clients, including its release.
+func measureLoad(ctx context.Context, env growthEnv, semaphores []*recipes.Semaphore, percent int, m *measurements) error {
+	var inUse, acquisitions float64
+	total, err := env.measure(ctx, 1, func() (err error) {
+		inUse, acquisitions, err = measureUtilization(ctx, env, semaphores, env.size*percent/100)
+		return err
+	})
+	load := fmt.Sprintf("Users at %d%% of the limit: ", percent)
+	m.add(load+"% of the possible permits in use", inUse)
+	m.add(load+"requests per acquisition", total.requests/acquisitions)
+	m.add(load+"KB received per acquisition", total.received/1e3/acquisitions)
+	m.add(load+"client CPU ms per acquisition", total.cpuMillis/acquisitions)
+	return err
 }
 
 // withSemaphores calls f with n handles of one semaphore, each with its own client.
@@ -91,14 +105,16 @@ func measureHandoffs(ctx context.Context, env growthEnv, holder, waiter *recipes
 }
 
 // measureUtilization has users repeatedly hold a permit for a sixth of the window on average. After a warm-up, it
-// measures how many permits are in use, as a percentage of the number that these users could hold.
-func measureUtilization(ctx context.Context, env growthEnv, semaphores []*recipes.Semaphore, users int) (float64, error) {
+// measures how many permits are in use, as a percentage of the number that these users could hold. The number of
+// acquisitions includes the warm-up.
+func measureUtilization(ctx context.Context, env growthEnv, semaphores []*recipes.Semaphore, users int) (inUse, acquisitions float64, err error) {
 	meanHold := env.window / 6
 	start, warmUp := time.Now(), 3*meanHold
 	end := warmUp + env.window
 	waitCtx, cancel := context.WithTimeout(ctx, end)
 	defer cancel()
 	var held atomic.Int64 // nanoseconds within the window
+	var acquired atomic.Int64
 	var g errgroup.Group
 	for user := range users {
 		g.Go(func() error {
@@ -110,6 +126,7 @@ func measureUtilization(ctx context.Context, env growthEnv, semaphores []*recipe
 				if err != nil {
 					return err
 				}
+				acquired.Add(1)
 				from := time.Since(start)
 				_ = retry.Sleep(waitCtx, meanHold/2+rand.N(meanHold)) // the window's end cuts the hold short
 				held.Add(int64(max(0, min(time.Since(start), end)-max(from, warmUp))))
@@ -119,6 +136,6 @@ func measureUtilization(ctx context.Context, env growthEnv, semaphores []*recipe
 			}
 		})
 	}
-	err := g.Wait()
-	return 100 * float64(held.Load()) / float64(env.window) / float64(min(users, env.size)), err
+	err = g.Wait()
+	return 100 * float64(held.Load()) / float64(env.window) / float64(min(users, env.size)), float64(max(1, acquired.Load())), err
 }
