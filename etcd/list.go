@@ -70,9 +70,10 @@ func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, e
 // takeHandoff returns the whole queue as of when readFirst found the entry scope.Behind to be first, or nil. It does so only once.
 func (s *store) takeHandoff(scope driver.Scope) []*mvccpb.KeyValue {
 	resp := s.lastHandoff.Load()
-	if resp == nil || string(resp.Kvs[0].Key) != s.scopePrefix(scope)+scope.Behind || !s.lastHandoff.CompareAndSwap(resp, nil) {
+	if resp == nil || string(resp.Kvs[0].Key) != s.scopePrefix(scope)+scope.Behind {
 		return nil
 	}
+	s.lastHandoff.CompareAndSwap(resp, nil)
 	return resp.Kvs
 }
 

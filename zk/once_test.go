@@ -26,3 +26,8 @@ func TestBusyOnceFitsSmallSession(t *testing.T) {
 		require.NoError(t, err, "key %d", i)
 	}
 }
+
+func TestUnansweredReadIsNoEmptyRegister(t *testing.T) {
+	t.Parallel()
+	require.Nil(t, childless(existsRequests([]string{"/unanswered"})))
+}
