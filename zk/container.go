@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"path"
-	"slices"
 	"sync"
 	"time"
 
@@ -28,6 +27,7 @@ const (
 	generationTime = 15 * time.Second
 	// singleUseChanges is how often the children of a container change for one entry and its release marker.
 	singleUseChanges = 4
+	containerSample  = 8 // see removeContainers
 )
 
 // A containerLog is what a session knows about containers. It is safe for concurrent use.
@@ -156,28 +156,52 @@ func (s *session) recordUse(dir string, disposable bool) {
 	}
 }
 
-// removeContainers deletes the containers that are empty and have had only one entry. Any other is likely to be used again.
+// removeContainers deletes the containers that are empty and have had only one entry. Any other is likely to be used again. To
+// check each would slow down the client's locks by a quarter, so a sample decides until a deletion fails.
 func (s *session) removeContainers(ctx context.Context, dirs []string) error {
-	stats, err := s.zk.statEach(ctx, dirs)
-	var ops []any
-	for i, stat := range stats {
-		if stat != nil && stat.NumChildren == 0 && stat.Cversion > 0 && stat.Cversion <= singleUseChanges {
-			ops = append(ops, &gozk.DeleteRequest{Path: dirs[i], Version: anyVersion})
-		}
+	sample := dirs[:min(len(dirs), containerSample)]
+	usedOnce, err := s.filterUsedOnce(ctx, sample)
+	if err == nil && len(usedOnce) == len(sample) {
+		dirs, err = s.deleteUntilRefused(ctx, dirs)
 	}
-	for failures := 0; err == nil && len(ops) > 0 && failures < maxBatchAttempts; {
-		// These are not worth a trial of a larger request, which can cost a reconnect.
-		members, _ := batch.Fit(ops, int(s.store.requestLimit.accepted.Load()), func(op any) int { return wire.Size([]any{op}) })
-		txn := wire.Multi(members)
-		if err = s.zk.sendAll(ctx, txn); err != nil {
-			break
-		}
-		var result wire.Outcome
-		if result, err = txn.Outcome(); result.Failed >= 0 { // a client or the server was faster
-			ops, err, failures = slices.Delete(ops, result.Failed, result.Failed+1), nil, failures+1
-		} else {
-			ops = ops[len(members):]
+	for try := 0; try < maxBatchAttempts && len(dirs) > 0 && err == nil; try++ {
+		if dirs, err = s.filterUsedOnce(ctx, dirs); err == nil {
+			dirs, err = s.deleteUntilRefused(ctx, dirs)
 		}
 	}
 	return err
+}
+
+// filterUsedOnce returns the containers that are empty and have had exactly one entry.
+func (s *session) filterUsedOnce(ctx context.Context, dirs []string) (usedOnce []string, err error) {
+	stats, err := s.zk.statEach(ctx, dirs)
+	for i, stat := range stats {
+		if stat != nil && stat.NumChildren == 0 && stat.Cversion > 0 && stat.Cversion <= singleUseChanges {
+			usedOnce = append(usedOnce, dirs[i])
+		}
+	}
+	return usedOnce, err
+}
+
+// deleteUntilRefused deletes nodes in few transactions. If the server refuses one, it returns the nodes that remain.
+func (s *session) deleteUntilRefused(ctx context.Context, nodes []string) (rest []string, err error) {
+	ops := make([]any, len(nodes))
+	for i, node := range nodes {
+		ops[i] = &gozk.DeleteRequest{Path: node, Version: anyVersion}
+	}
+	for len(ops) > 0 {
+		// They are not worth a trial of a larger request, which can cost a reconnect.
+		members, _ := batch.Fit(ops, int(s.store.requestLimit.accepted.Load()), func(op any) int { return wire.Size([]any{op}) })
+		txn := wire.Multi(members)
+		if err := s.zk.sendAll(ctx, txn); err != nil {
+			return nil, err
+		}
+		if _, err := txn.Applied(); isRefused(err) {
+			return nodes[len(nodes)-len(ops):], nil
+		} else if err != nil {
+			return nil, err
+		}
+		ops = ops[len(members):]
+	}
+	return nil, nil
 }

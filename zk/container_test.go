@@ -57,6 +57,21 @@ func TestContainers(t *testing.T) {
 		}
 		require.NoError(t, sess.removeContainers(testCtx(t), dirs))
 		require.ElementsMatch(t, []string{"twice", "new"}, containers(t, root))
+		require.NoError(t, sess.removeContainers(testCtx(t), dirs[2:]))
+		require.ElementsMatch(t, []string{"twice", "new"}, containers(t, root))
+	})
+
+	t.Run("a container in use protects no other", func(t *testing.T) {
+		root := rootFor(t)
+		sess := newSession(t, s, root, quiet.TTL)
+		var dirs []string
+		for _, name := range locktest.Names("order", 2*containerSample) {
+			require.NoError(t, sess.Leave(testCtx(t), enter(t, sess, lockQueue(name), nil)))
+			dirs = append(dirs, queueDir(root, name))
+		}
+		enter(t, sess, lockQueue("held"), nil)
+		require.NoError(t, sess.removeContainers(testCtx(t), append(dirs, queueDir(root, "held"))))
+		require.Equal(t, []string{"held"}, containers(t, root))
 	})
 
 	t.Run("a wrong guess costs one commit", func(t *testing.T) {

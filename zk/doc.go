@@ -14,7 +14,8 @@
 //
 // The server assigns sequence numbers to entries, and the first entry holds the lock. Each entry has a new UUID, so
 // the driver can find a node whose creation was not acknowledged, and a delayed request cannot affect another
-// entry. The server deletes a container some time after it becomes empty.
+// entry. The server deletes a container some time after it becomes empty. By default, it deletes at most 10,000 per minute,
+// so a client from [Dial] that keeps using new names deletes their containers itself.
 // The UUID of a semaphore's or reader's entry has version 8 and starts with a tag, which saves reading the entry.
 // A UUID with the variant digit "e" announces that a release creates and deletes the node <entry>-released in the same
 // transaction, which lets Client.Follow distinguish it from a lost session.
@@ -35,6 +36,8 @@
 // # Costs
 //
 // An uncontended Lock and Unlock cost two writes and one read. A handoff costs one watch event and one read.
+// The first entry of a queue also creates its container, in the same write. The client guesses from its recent calls whether
+// the container exists, and a wrong guess costs a round trip and a write. With [Open], a missing container costs two of each.
 // Renewing or releasing a detached hold takes two round trips and one write, or more round trips with [Open].
 //
 // Work queues, partitions and most calls to Client.Watch watch many nodes at once. They use recursive watches on an
@@ -123,6 +126,8 @@ package zk
 //	  queue.go            wait queue operations, from Enter to Leave
 //	  resolve.go          recovery from a lost reply to a create request
 //	  batch.go            enters or leaves many queues in one transaction
+//	  container.go        creates and deletes the containers of queues
+//	  once.go             combines the requests for a key of a Once
 //	  release.go          marks releases for observers
 //	  handoff.go          saves a listing on contended locks and for new leaders
 //	  budget.go           limits the total size of a session's ephemeral paths
