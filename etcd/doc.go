@@ -34,6 +34,9 @@
 // holds, the next waiter receives a second event instead of making that read, and one waiter reads the queue on
 // behalf of up to 32 waiters.
 //
+// After a long wait, the client reads the freezes at the same time. A candidate's read also has the other candidates' priorities.
+// A Once with a retention looks up a new key in the transaction that locks it, and unlocks it in the one that records its result.
+//
 // A hold that is older than an eighth of the TTL costs one read and one watch. While a client has such holds, each
 // renewal includes one read. With several endpoints, a client from [Open] also reads from each member at every renewal.
 //
@@ -95,6 +98,7 @@ package etcd
 //	queue.go        a session's queue operations, from Enter to Leave
 //	  dedup.go      makes Enter idempotent
 //	  batch.go      enters or leaves many queues in one transaction; txnlimit.go learns how many
+//	  once.go       combines the requests for a key of a Once
 //	  names.go      lets Enter skip the session's deleted keys
 //	  tail.go       lets Enter avoid reading a long queue
 //	  handoff.go    reuses watches, and avoids reads, under continuous contention
