@@ -44,6 +44,7 @@ type (
 		driver.Session
 		driver.Advancer
 		batchSession
+		batch.Recorder
 		dispatch.Dispatcher
 		driver.Claimer
 		driver.DetachableEnterer

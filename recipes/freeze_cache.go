@@ -22,7 +22,8 @@ import (
 const (
 	freezeValidity = 4 * time.Second
 	freezeDelay    = freezeValidity + freezeValidity/marginDivisor
-	freezeRefresh  = freezeValidity / 2 // the age at which a client that uses locks reads again
+	freezeRefresh  = freezeValidity / 2                // the age at which a client that uses locks reads again
+	freezeExpiring = freezeValidity - freezeValidity/8 // the age at which a read may expire during another request
 )
 
 // A freezeCache holds a client's latest read of the freezes.
@@ -58,8 +59,13 @@ func (r *freezeRead) youngerThan(d time.Duration) bool {
 }
 
 // prefetchFreezes starts a read if the cache is getting old, so that it overlaps with the caller's next request.
-func (c *Client) prefetchFreezes() {
-	if latest := c.freezes.latest.Load(); !latest.youngerThan(freezeRefresh) {
+func (c *Client) prefetchFreezes() { c.refreshFreezesAt(freezeRefresh) }
+
+// prefetchFreezesForGrant is like prefetchFreezes, for a grant that is only one request away.
+func (c *Client) prefetchFreezesForGrant() { c.refreshFreezesAt(freezeExpiring) }
+
+func (c *Client) refreshFreezesAt(age time.Duration) {
+	if latest := c.freezes.latest.Load(); !latest.youngerThan(age) {
 		c.startFreezeRead(latest)
 	}
 }

@@ -100,7 +100,7 @@ func (qe *queueEntry) wait(ctx context.Context) error {
 func (l *lockable) withGrantHints(ctx context.Context) context.Context {
 	hints := overlap.Hints{ListsWaiters: l.kind == KindElection}
 	if l.freezable() && l.client.overlapsFreezeReads() {
-		hints.Requests = l.client.prefetchFreezes
+		hints.Requests = l.client.prefetchFreezesForGrant
 	}
 	return overlap.With(ctx, hints)
 }

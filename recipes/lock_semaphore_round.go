@@ -45,7 +45,7 @@ func (r *permitRound) run(ctx context.Context, interrupt context.CancelFunc, wat
 	if ctx.Err() != nil {
 		err = nil // interrupted
 	} else if c := r.gate.session.client; err == nil && (watch || waiting) && c.overlapsFreezeReads() {
-		c.prefetchFreezes() // the next round may end a long wait
+		c.prefetchFreezesForGrant() // the next round may end a long wait
 	}
 	return !waiting, err
 }

@@ -47,11 +47,15 @@ func TestLockRepeatsEarlyRequestsThatFail(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		noError(f.other.Freeze(f.Context(), "a", &recipes.FreezeOptions{Reason: "test"}))
 		f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
-			if r.N > 1 || r.Method != "Connect" && r.Space != driver.SpaceFreeze {
+			delay := map[hookstore.Request]time.Duration{
+				{Method: "Connect", N: 1}:                         time.Second,
+				{Method: "List", Space: driver.SpaceFreeze, N: 1}: 2 * time.Second,
+			}[r]
+			if delay == 0 {
 				return nil
 			}
 			return func(context.Context, func() error) error {
-				time.Sleep(map[string]time.Duration{"Connect": time.Second, "List": 2 * time.Second}[r.Method])
+				time.Sleep(delay)
 				return errReset
 			}
 		})
