@@ -40,8 +40,8 @@ var ErrKeyReused = errors.New("the key was already used for a different request"
 //
 // # Costs
 //
-// With OnceOptions.Retention, a recorded key costs one read. A new key costs one read and two commits on etcd and ZooKeeper,
-// and three reads and three commits elsewhere or while other callers wait for it. The number of keys makes no difference.
+// With OnceOptions.Retention, a recorded key costs one read. A new key costs one read and two commits on etcd and with zk.Dial,
+// and otherwise three reads and at least three commits. It can cost more while other callers wait for it. The number of keys makes no difference.
 // Clients that retain by age also delete expired results in the background. If no such client is running, expired
 // results are ignored, but take up space until one starts or until [Client.Remove].
 type Once[T any] struct {

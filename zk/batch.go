@@ -6,7 +6,6 @@ import (
 	"errors"
 	"path"
 	"slices"
-	"time"
 
 	gozk "github.com/go-zookeeper/zk"
 
@@ -150,8 +149,7 @@ func (s *session) enterTogether(ctx context.Context, members []*newcomer) (again
 			requests = append(requests, m.listing)
 		}
 	}
-	// A server that has lost the containers' parent never replies, as in create.
-	defer time.AfterFunc(s.TTL()/2, func() { s.switchServer() }).Stop()
+	defer s.switchIfUnanswered().Stop()
 	err := s.zk.sendAll(ctx, requests...)
 	if err == nil {
 		result, err = txn.Outcome()

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"time"
 
 	gozk "github.com/go-zookeeper/zk"
 
@@ -111,8 +110,7 @@ func (s *session) sendClaim(ctx context.Context, a *attempt, swap []any, claim [
 	ops := append(swap[:len(swap):len(swap)],
 		&gozk.CreateRequest{Path: a.dir, Acl: acl, Flags: gozk.FlagContainer},
 		&gozk.CreateRequest{Path: node, Data: claim, Acl: acl, Flags: gozk.FlagEphemeral})
-	// A server that has lost the container's parent never replies, as in create.
-	defer time.AfterFunc(s.TTL()/2, func() { s.switchServer() }).Stop()
+	defer s.switchIfUnanswered().Stop()
 	return s.awaitCreate(ctx, a, func() createResult {
 		results, err := s.zk.conn.lib.Multi(ops...)
 		// The swap's last operation has a stat only if the whole transaction was applied. The error can't show that,

@@ -111,15 +111,16 @@ func (s *session) sendGuessingDir(ctx context.Context, a *attempt, value []byte)
 		}
 	}
 	s.zk.containers.learn(a.dir, c.withDir || errors.Is(c.err, gozk.ErrNoNode))
-	s.recordUse(a.dir, c.withDir) // the release of a detached hold has no session
+	if path.Dir(a.dir) != s.store.spacePath(driver.SpaceOnce) { // a key's container is deleted with its last entry
+		s.recordUse(a.dir, c.withDir) // recordLeft misses detached holds, whose release has no session
+	}
 	return c, err
 }
 
 // sendCreateWithDir is like sendCreate, but creates the queue's container in the same transaction. That needs the pipeline.
 func (s *session) sendCreateWithDir(ctx context.Context, a *attempt, value []byte) (createResult, error) {
 	txn, stats := wire.Multi(s.enterOps(a, a.nextPrefix(), value, true)), existsRequests(a.thenStat)
-	// A server that has lost the container's parent never replies, as in create.
-	defer time.AfterFunc(s.TTL()/2, func() { s.switchServer() }).Stop()
+	defer s.switchIfUnanswered().Stop()
 	switch err := s.zk.sendAll(ctx, append([]*wire.Request{txn}, stats...)...); {
 	case errors.Is(err, batch.ErrDeclined):
 		return s.sendCreate(ctx, a, value)

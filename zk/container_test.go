@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 func TestContainers(t *testing.T) {
@@ -91,6 +92,15 @@ func TestContainers(t *testing.T) {
 			require.Equal(t, step.first, ahead == nil, step.name)
 			require.Equal(t, step.commits, s.Zxid(t)-before, step.name)
 		}
+	})
+
+	t.Run("a key's container is not tracked", func(t *testing.T) {
+		sess, key := newSession(t, s, rootFor(t), quiet.TTL), driver.Queue{Space: driver.SpaceOnce, Name: "key"}
+		require.NoError(t, sess.Leave(testCtx(t), enter(t, sess, key, nil)))
+		before := s.Zxid(t)
+		enter(t, sess, key, nil)
+		require.EqualValues(t, 1, s.Zxid(t)-before)
+		require.Empty(t, sess.zk.containers.current, "there is nothing to delete later")
 	})
 
 	t.Run("the client may only use existing containers", func(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"path"
 	"slices"
-	"time"
 
 	gozk "github.com/go-zookeeper/zk"
 
@@ -57,8 +56,7 @@ func (s *session) CreateAndLeave(ctx context.Context, register driver.Queue, val
 	ops := []any{&gozk.CreateRequest{Path: registerDir, Acl: s.store.opts.ACL, Flags: gozk.FlagContainer}}
 	ops = append(ops, s.store.swapOps(registerDir, "", newName(valueMarker)+firstSequence, value)...)
 	ops = withDirRemoval(append(ops, &gozk.DeleteRequest{Path: node, Version: anyVersion}), dir)
-	// A server that has lost the container's parent never replies, as in create.
-	defer time.AfterFunc(s.TTL()/2, func() { s.switchServer() }).Stop()
+	defer s.switchIfUnanswered().Stop()
 	for madeParent := false; ; {
 		txn := wire.Multi(ops)
 		if err := s.zk.sendAll(ctx, txn); err != nil {

@@ -108,6 +108,12 @@ func (s *session) switchServer() bool {
 	return true
 }
 
+// switchIfUnanswered switches servers unless the timer is stopped in time. A server that has lost a node never replies to a
+// transaction that creates a container below it.
+func (s *session) switchIfUnanswered() *time.Timer {
+	return time.AfterFunc(s.TTL()/2, func() { s.switchServer() })
+}
+
 // sweep removes any node that an attempt created on the user's connection, even if the connection has a new session. It
 // first waits for the reply to the attempt's last request, after which the attempt can create no more nodes.
 func (s *store) sweep(ctx context.Context, a *attempt) error {

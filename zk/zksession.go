@@ -88,9 +88,6 @@ func (z *zkSession) openOwn(ctx context.Context, o *Options) (<-chan gozk.Event,
 		return nil, err
 	}
 	z.id, z.ttl = z.conn.lib.SessionID(), effectiveTTL(z.conn.transport.SessionTimeout())
-	if z.id == 0 {
-		return nil, fmt.Errorf("%w: it expired at once", driver.ErrSessionOver)
-	}
 	return nil, nil
 }
 
