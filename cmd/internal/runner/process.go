@@ -12,7 +12,9 @@ import (
 type Process struct {
 	Args []string // starting with the path of the executable
 	Dir  string   // the working directory
-	Env  []string // variables that override the inherited ones, as "name=value"
+	// Env returns the variables that override the inherited ones, as "name=value". It is called for each run, so that the jobs
+	// of a crontab need not keep a copy each. It may be nil.
+	Env func() []string
 	// User is nil for lockctl's own user. Another user's process inherits no variables, because they may hold credentials.
 	User *syscall.Credential
 }

@@ -154,7 +154,10 @@ func (r *Runner) commandEnv(l Lease) []string {
 	if r.process.User == nil {
 		env = setVariables(slices.Clone(r.Env.Environ), r.Conn.Backend.Exports()...)
 	}
-	env = slices.DeleteFunc(setVariables(env, r.process.Env...), func(e string) bool {
+	if r.process.Env != nil {
+		env = setVariables(env, r.process.Env()...)
+	}
+	env = slices.DeleteFunc(env, func(e string) bool {
 		name, _, _ := strings.Cut(e, "=")
 		return slices.Contains(leaseVariables, name) || (name == pidsVariable || name == sessionsVariable) && !unlimited
 	})

@@ -5,7 +5,6 @@ package crontab
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -32,14 +31,14 @@ type File struct {
 
 // An Entry is a line that schedules a command.
 type Entry struct {
-	Line     int               // starting at 1
-	Name     string            // unique in the file
-	Schedule string            // five fields or a shorthand, without a time zone
-	User     string            // "" without a user column
-	Command  string            // for the shell
-	Input    string            // the command's standard input
-	Env      map[string]string // the variables that earlier lines have set
-	Settings []string          // the words of the "# lockctl:" comment, except for the name
+	Line     int      // starting at 1
+	Name     string   // unique in the file
+	Schedule string   // five fields or a shorthand, without a time zone
+	User     string   // "" without a user column
+	Command  string   // for the shell
+	Input    string   // the command's standard input
+	Env      Env      // the variables that earlier lines have set
+	Settings []string // the words of the "# lockctl:" comment, except for the name
 }
 
 // A Problem is something in a crontab that is invalid or cannot be honored.
@@ -71,7 +70,7 @@ type parser struct {
 	File
 	userColumn bool
 	line       int
-	env        map[string]string
+	env        *variables
 	settings   []string // from the comments directly above the current line
 	disabled   int      // the last line that is a commented-out job with settings
 	unusedZone int      // the line of a CRON_TZ that no job has followed yet
@@ -79,7 +78,7 @@ type parser struct {
 
 // Parse parses a crontab. With userColumn, a user name precedes each command, as in /etc/cron.d.
 func Parse(text string, userColumn bool) *File {
-	p := &parser{userColumn: userColumn, env: map[string]string{}}
+	p := &parser{userColumn: userColumn, env: &variables{history: map[string][]definition{}}}
 	switch {
 	case len(text) > MaxSize:
 		p.Errorf(0, "the file is larger than 1 MiB; split it")
@@ -91,7 +90,7 @@ func Parse(text string, userColumn bool) *File {
 			if err := p.parseLine(strings.TrimLeft(strings.TrimRight(line, "\r"), blanks+"\ufeff")); err != nil {
 				p.Errorf(p.line, "%v", err)
 			}
-			if len(p.Entries) > maxEntries || len(p.env) > maxVariables {
+			if len(p.Entries) > maxEntries || len(p.env.history) > maxVariables {
 				p.Errorf(p.line, "the file has more than %d jobs or %d variables; split it", maxEntries, maxVariables)
 				break
 			}
@@ -99,6 +98,9 @@ func Parse(text string, userColumn bool) *File {
 	}
 	if p.unusedZone > 0 && len(p.Entries) > 0 {
 		p.Warnf(p.unusedZone, "CRON_TZ has no effect, because it applies only to the jobs below it")
+	}
+	if len(p.Entries) > 0 {
+		p.env.finish(p.Entries[0].Line)
 	}
 	p.assignNames()
 	p.convertSchedules()
@@ -136,7 +138,7 @@ func (p *parser) parseLine(line string) error {
 }
 
 func (p *parser) parseEntry(line string, settings []string) (err error) {
-	e := Entry{Line: p.line, Env: maps.Clone(p.env), Settings: settings}
+	e := Entry{Line: p.line, Env: Env{p.env, p.line}, Settings: settings}
 	if e.Schedule, line, err = cutSchedule(strings.TrimPrefix(line, "-")); err != nil { // "-" only disables cronie's logging
 		return err
 	}

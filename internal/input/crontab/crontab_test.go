@@ -2,6 +2,7 @@ package crontab
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 
@@ -40,8 +41,8 @@ func TestVariablesApplyToLaterLines(t *testing.T) {
 	t.Parallel()
 	f := Parse("A = a b \nB=' x '\n\"C\"=\"\"\n@daily web one\nA=c=d\n@daily db two\nD=1", true)
 	require.Empty(t, f.Problems)
-	require.Equal(t, map[string]string{"A": "a b", "B": " x ", "C": ""}, f.Entries[0].Env)
-	require.Equal(t, map[string]string{"A": "c=d", "B": " x ", "C": ""}, f.Entries[1].Env)
+	require.Equal(t, map[string]string{"A": "a b", "B": " x ", "C": ""}, maps.Collect(f.Entries[0].Env.All()))
+	require.Equal(t, map[string]string{"A": "c=d", "B": " x ", "C": ""}, maps.Collect(f.Entries[1].Env.All()))
 	require.Equal(t, "db two", f.Entries[1].User+" "+f.Entries[1].Command)
 }
 

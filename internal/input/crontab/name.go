@@ -82,10 +82,7 @@ func (p *parser) numberRepeats(entries []*Entry) {
 		}
 	}
 	slices.SortStableFunc(entries, func(a, b *Entry) int {
-		if !maps.Equal(a.Env, b.Env) {
-			return cmp.Compare(fmt.Sprintf("%q", a.Env), fmt.Sprintf("%q", b.Env)) // fmt sorts the keys
-		}
-		return cmp.Or(cmp.Compare(keys[a], keys[b]), slices.Compare(a.Settings, b.Settings))
+		return cmp.Or(a.Env.compare(b.Env), cmp.Compare(keys[a], keys[b]), slices.Compare(a.Settings, b.Settings))
 	})
 	for i, e := range entries[1:] {
 		e.Name += fmt.Sprintf("-%d", i+2)

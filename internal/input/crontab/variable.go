@@ -49,6 +49,6 @@ func (p *parser) setVariable(name, value string) error {
 	case expansion().MatchString(value):
 		p.Warnf(p.line, "as in cron, $ and ~ are not expanded in the value of %s", name)
 	}
-	p.env[name] = value
+	p.env.set(p.line, name, value)
 	return nil
 }

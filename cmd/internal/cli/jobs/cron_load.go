@@ -139,7 +139,7 @@ func (l *cronLoader) jobOptions(e crontab.Entry) (o jobOptions, err error) {
 			return o, err
 		}
 	}
-	o.Name, o.job.Cron, o.location = l.prefix+e.Name, e.Schedule, cmp.Or(e.Env["CRON_TZ"], o.location)
+	o.Name, o.job.Cron, o.location = l.prefix+e.Name, e.Schedule, cmp.Or(e.Env.Get("CRON_TZ"), o.location)
 	if strings.HasPrefix(e.Schedule, "@every ") {
 		o.location = ""
 	}
@@ -165,7 +165,7 @@ func (l *cronLoader) noteSchedule(j cronJob) {
 	if l.notedZone || j.options.location != "" {
 		return
 	}
-	fromFile := func(name string) string { return cmp.Or(j.Env[name], l.env.Getenv(name)) }
+	fromFile := func(name string) string { return cmp.Or(j.Env.Get(name), l.env.Getenv(name)) }
 	if note := cmp.Or(zoneNote(fields, time.Local, l.env.Getenv), zoneNote(fields, time.Local, fromFile)); note != "" {
 		l.notedZone = true
 		l.Warnf(j.Line, "without CRON_TZ, every job %s", note)

@@ -44,28 +44,40 @@ func (l *cronLoader) process(e crontab.Entry) (p runner.Process, err error) {
 	if p.User == nil {
 		env["PATH"] = cmp.Or(l.env.Getenv("PATH"), cronPath)
 	}
-	maps.Copy(env, e.Env)
-	env["SHELL"] = cmp.Or(env["SHELL"], cronShell)
+	for name := range env {
+		if value, ok := e.Env.Lookup(name); ok {
+			env[name] = value
+		}
+	}
+	env["SHELL"] = cmp.Or(e.Env.Get("SHELL"), cronShell)
 	shell := findProgram(env["SHELL"], env["PATH"])
 	if shell == "" {
 		return p, fmt.Errorf("SHELL is %q, which is not a program on this host", env["SHELL"])
 	}
 	p.Args, p.Dir = []string{shell, "-c", e.Command}, env["HOME"]
 	if info, err := os.Stat(p.Dir); err != nil || !info.IsDir() {
-		if e.Env["HOME"] != "" {
+		if e.Env.Get("HOME") != "" {
 			return p, fmt.Errorf("HOME is %q, which is not a directory on this host", p.Dir)
 		}
 		l.Warnf(e.Line, "the command runs in /, because the home directory %q does not exist; set HOME to choose a directory", p.Dir)
 		p.Dir = "/"
 	}
 	env["PWD"] = p.Dir
-	for _, name := range slices.Sorted(maps.Keys(env)) {
-		p.Env = append(p.Env, name+"="+env[name])
-	}
+	p.Env = func() []string { return cronEnviron(e.Env, env) }
 	if l.guessed {
 		err = checkNoUserColumn(e.Command, env["PATH"])
 	}
 	return p, err
+}
+
+// cronEnviron returns the variables of a crontab line and those that override them, as "name=value".
+func cronEnviron(line crontab.Env, overrides map[string]string) (environ []string) {
+	env := maps.Collect(line.All())
+	maps.Copy(env, overrides)
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		environ = append(environ, name+"="+env[name])
+	}
+	return environ
 }
 
 // account returns the named user, or lockctl's own for "".
