@@ -111,8 +111,14 @@ func (w *interceptedSession) Complete(ctx context.Context, own, old driver.Entry
 	return w.i.in(laneUpkeep).do(ctx, "leave", displayName(own.Queue), func() error { return w.claimer.Complete(ctx, own, old) })
 }
 
-func (w *interceptedSession) TakeItems(ctx context.Context, queue string, limit int, claim []byte) ([]dispatch.Taken, error) {
-	return send(ctx, w.i, "enter", queue, func() ([]dispatch.Taken, error) { return w.dispatcher.TakeItems(ctx, queue, limit, claim) })
+func (w *interceptedSession) TakeItems(ctx context.Context, queue string, limit int, claim []byte, acks []dispatch.Ack) ([]dispatch.Taken, []bool, error) {
+	i := w.i
+	if len(acks) > 0 {
+		i = i.in(laneUpkeep)
+	}
+	return send2(ctx, i, "enter", queue, func() ([]dispatch.Taken, []bool, error) {
+		return w.dispatcher.TakeItems(ctx, queue, limit, claim, acks)
+	})
 }
 
 func (w *interceptedSession) PeekItems(ctx context.Context, queue string) (dispatch.Outlook, error) {

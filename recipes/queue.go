@@ -90,7 +90,8 @@ const (
 //   - On ZooKeeper, Put and a later attempt may cost additional commits, which create parent nodes.
 //
 // On SQL databases and Redis, the server chooses the items, so a worker's time and memory don't depend on the backlog.
-// Up to 64 concurrent calls of Take on one Queue share a commit, and so do those of Ack. Nothing is prefetched.
+// Up to 64 concurrent calls of Take on one Queue share a commit, and so do those of Ack. Nothing is prefetched. With a
+// backlog, Work is faster than those calls: except on MySQL, one commit acknowledges an item and takes the next.
 //
 // On other stores, and with an outdated SQL schema, each active worker mirrors the queue: it reads all items, and then
 // watches them until shortly after its last Take. That needs about 500 bytes per item, and one or two reads per Take.
@@ -198,17 +199,17 @@ func (q *Queue[T]) scope(space string) driver.Scope {
 // Take returns the context's error if ctx is done first, and [ErrUnavailable] if no session can be opened or
 // the item's state cannot be read. Other errors are [ErrDenied], [ErrSessionFull] and [ErrClosed].
 func (q *Queue[T]) Take(ctx context.Context) (*Item[T], error) {
-	return q.traceTake(ctx, false)
+	return q.traceTake(ctx, newTaker(false))
 }
 
 // traceTake calls take, and reports the wait and its outcome to the client's Trace.
-func (q *Queue[T]) traceTake(ctx context.Context, draining bool) (*Item[T], error) {
+func (q *Queue[T]) traceTake(ctx context.Context, first *taker) (*Item[T], error) {
 	t := q.client.opts.Trace
 	if t == nil {
-		return q.take(ctx, draining)
+		return q.take(ctx, first)
 	}
 	w := t.wait(ctx, HoldInfo{Engine: q.client.Engine(), Kind: KindQueue, Name: q.name, Owner: q.client.opts.Owner})
-	item, err := q.take(ctx, draining)
+	item, err := q.take(ctx, first)
 	if err != nil {
 		w.gaveUp(err)
 		return nil, err
@@ -218,13 +219,13 @@ func (q *Queue[T]) traceTake(ctx context.Context, draining bool) (*Item[T], erro
 	return item, nil
 }
 
-// take implements Take and, if draining is set, TakeRemaining. It starts again after a lost session.
-func (q *Queue[T]) take(ctx context.Context, draining bool) (*Item[T], error) {
-	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
-		item, err := q.fetch(ctx, draining)
+// take implements Take and TakeRemaining. It starts again after a lost session.
+func (q *Queue[T]) take(ctx context.Context, t *taker) (*Item[T], error) {
+	for backoff := (retry.Backoff{}); ; t = newTaker(t.draining) {
+		item, err := q.fetch(ctx, t)
 		switch {
 		case !errors.Is(err, dispatch.ErrUnsupported):
-		case draining:
+		case t.draining:
 			item, err = q.drainMirror(ctx)
 		default:
 			item, err = q.takeFromMirror(ctx, ctx)
@@ -239,6 +240,7 @@ func (q *Queue[T]) take(ctx context.Context, draining bool) (*Item[T], error) {
 		case !errors.As(err, &lost) || lost.Reason == LostClosed:
 			return nil, fmt.Errorf("take from queue %q: %w", q.name, err)
 		}
+		backoff.Wait(ctx)
 	}
 }
 

@@ -31,7 +31,7 @@ var (
 //
 // Unlike with Take, every idle worker watches the queue. Before it stops, it recounts the remaining items.
 func (q *Queue[T]) TakeRemaining(ctx context.Context) (*Item[T], error) {
-	return q.traceTake(ctx, true)
+	return q.traceTake(ctx, newTaker(true))
 }
 
 // drainMirror is like takeFromMirror, for TakeRemaining.

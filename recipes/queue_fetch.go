@@ -27,21 +27,25 @@ type itemFetcher struct {
 
 	wake        chan struct{} // makes an idle fetcher check the queue
 	dispatching atomic.Bool   // the fetcher holds the dispatch lock
-	busy        *session      // the session whose last request found a backlog, or nil; used only by run
 	warning     string        // the last Outlook.Warning; used only by run
 
 	mu          sync.Mutex
 	takers      []*taker           // in order of arrival
+	busy        *session           // the session whose last request found a backlog, or nil; written only by run
 	running     bool               // run has been started and has not finished
 	cancel      context.CancelFunc // ends the current round of run; nil before the first
 	mirrorUntil time.Time
 }
 
-// A taker is a waiting call of Take or TakeRemaining.
+// A taker is one wait of a call of Take or TakeRemaining.
 type taker struct {
 	draining bool         // the call is TakeRemaining
+	added    bool         // the wait has started; used only by the call
 	result   chan fetched // receives one value when the fetcher removes the taker from its list
+	ack      *sharedAck   // nil unless it has yet to be sent; guarded by itemFetcher.mu
 }
+
+func newTaker(draining bool) *taker { return &taker{draining: draining, result: make(chan fetched, 1)} }
 
 // fetched is an item with its claim, which the receiver must grant or give back, or an error.
 type fetched struct {
@@ -51,9 +55,9 @@ type fetched struct {
 }
 
 // fetch takes an item that the server chooses. It returns dispatch.ErrUnsupported if the caller must mirror the queue.
-func (q *Queue[T]) fetch(ctx context.Context, draining bool) (*Item[T], error) {
-	for ctx.Err() == nil {
-		got := q.fetcher.await(ctx, draining)
+func (q *Queue[T]) fetch(ctx context.Context, t *taker) (*Item[T], error) {
+	for ; ctx.Err() == nil || t.added; t = newTaker(t.draining) {
+		got := q.fetcher.await(ctx, t)
 		if got.err != nil {
 			return nil, got.err
 		}
@@ -65,8 +69,7 @@ func (q *Queue[T]) fetch(ctx context.Context, draining bool) (*Item[T], error) {
 }
 
 // await blocks until the fetcher has a result for the caller, or ctx is done.
-func (f *itemFetcher) await(ctx context.Context, draining bool) fetched {
-	t := &taker{draining: draining, result: make(chan fetched, 1)}
+func (f *itemFetcher) await(ctx context.Context, t *taker) fetched {
 	if err := f.add(t); err != nil {
 		return fetched{err: err}
 	}
@@ -82,16 +85,36 @@ func (f *itemFetcher) await(ctx context.Context, draining bool) fetched {
 func (f *itemFetcher) add(t *taker) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if !t.added {
+		if err := f.addLocked(t); err != nil {
+			return err
+		}
+	}
+	if t.draining || !f.dispatching.Load() {
+		f.wakeUp()
+	}
+	return nil
+}
+
+func (f *itemFetcher) addLocked(t *taker) error {
 	switch {
 	case f.client.store.inspector == nil || time.Now().Before(f.mirrorUntil):
 		return dispatch.ErrUnsupported
 	case !f.running && !f.client.spawn(f.run):
 		return ErrClosed
-	case t.draining || !f.dispatching.Load():
-		f.wakeUp()
 	}
-	f.running, f.takers = true, append(f.takers, t)
+	t.added, f.running, f.takers = true, true, append(f.takers, t)
 	return nil
+}
+
+// setBusy records which session has found a backlog. If it is nil, the next take may be far off.
+func (f *itemFetcher) setBusy(s *session) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.busy = s
+	for _, t := range f.takers {
+		t.declineAck()
+	}
 }
 
 func (f *itemFetcher) wakeUp() {
@@ -131,6 +154,7 @@ func (f *itemFetcher) deliver(items []fetched) []fetched {
 
 func (f *itemFetcher) finishLocked(i int, result fetched) {
 	f.takers[i].result <- result
+	f.takers[i].declineAck()
 	if f.takers = slices.Delete(f.takers, i, i+1); len(f.takers) == 0 && f.cancel != nil {
 		f.cancel()
 	}
@@ -187,19 +211,13 @@ func (f *itemFetcher) serve(ctx context.Context) error {
 			return err
 		}
 	}
-	f.busy = nil
+	f.setBusy(nil)
 	return f.awaitItems(ctx, s)
 }
 
 // take claims an item for each taker, and reports how many it got, and whether there were enough. Takers that give up
 // don't interrupt the request, whose claims would then be unknown.
 func (f *itemFetcher) take(s *session) (n int, full bool, err error) {
-	f.mu.Lock()
-	limit := min(len(f.takers), dispatch.MaxTake)
-	f.mu.Unlock()
-	if limit == 0 {
-		return 0, true, nil
-	}
 	if err := s.checkRoom(f.dispatch); err != nil {
 		return 0, false, err
 	}
@@ -207,7 +225,12 @@ func (f *itemFetcher) take(s *session) (n int, full bool, err error) {
 		return 0, false, ErrClosed
 	}
 	defer f.client.endSettlement()
-	taken, err := s.queues.dispatcher.TakeItems(s.ctx, f.name, limit, f.template.encode(time.Now()))
+	limit, acks := f.nextRequest()
+	if limit == 0 {
+		return 0, true, nil
+	}
+	taken, acked, err := s.queues.dispatcher.TakeItems(s.ctx, f.name, limit, f.template.encode(time.Now()), acks.request())
+	defer acks.report(acked) // after the items, so that a worker that then stops finds its item and releases it
 	if err != nil {
 		return 0, false, f.mapError(s, err)
 	}

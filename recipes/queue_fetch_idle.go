@@ -69,7 +69,7 @@ func (w *idleWait) loop(ctx context.Context) error {
 		}
 		n, full, err := w.take(w.session)
 		if full && !w.joined {
-			w.busy = w.session
+			w.setBusy(w.session)
 		}
 		if full || err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -30,6 +31,7 @@ type Item[T any] struct {
 	mu      sync.Mutex
 	settled bool        // Ack, Return or Release has succeeded
 	pending *settlement // nil unless one of them is in progress
+	shared  *sharedAck  // set before a settlement starts, which then owns the field; usually nil
 }
 
 // A settlement is an in-progress Ack, Return or Release. It continues if its caller stops waiting, because a leftover
@@ -271,12 +273,18 @@ func (i *Item[T]) write(rec *itemRecord) error {
 func (i *Item[T]) complete() (done, inDoubt bool) {
 	s := i.hold.entry.session
 	claimer := s.queues.claimer
-	if claimer == nil || s.ended() {
+	if claimer == nil {
 		return false, false
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
 	defer cancel()
-	err := claimer.Complete(ctx, i.hold.entry.beginCompleting(), i.entry)
+	err := i.shared.await(ctx)
+	if i.shared = nil; errors.Is(err, batch.ErrDeclined) {
+		if s.ended() {
+			return false, false
+		}
+		err = claimer.Complete(ctx, i.hold.entry.beginCompleting(), i.entry)
+	}
 	return err == nil, err != nil && !errors.Is(err, driver.ErrConflict)
 }
 

@@ -70,7 +70,7 @@ func (w *workPool[T]) run(ctx context.Context) error {
 	handling, abort := context.WithCancel(context.Background())
 	w.handling = handling
 	for range w.opts.Concurrency {
-		w.slots.Go(w.runSlot)
+		w.startSlot(newTaker(w.opts.Drain))
 	}
 	<-w.taking.Done()
 	var timer sync.WaitGroup
@@ -84,18 +84,19 @@ func (w *workPool[T]) run(ctx context.Context) error {
 	return context.Cause(w.taking)
 }
 
-func (w *workPool[T]) runSlot() {
+func (w *workPool[T]) startSlot(next *taker) { w.slots.Go(func() { w.runSlot(next) }) }
+
+func (w *workPool[T]) runSlot(next *taker) {
+	more := func() bool { return w.taking.Err() == nil || next.added } // an acknowledgment may have taken an item
 	defer func() {
-		if w.taking.Err() == nil { // the handler called runtime.Goexit
-			w.slots.Go(w.runSlot)
+		if more() { // the handler called runtime.Goexit
+			w.startSlot(next)
 		}
 	}()
-	take := w.queue.Take
-	if w.opts.Drain {
-		take = w.queue.TakeRemaining
-	}
-	for backoff := (retry.Backoff{}); w.taking.Err() == nil; {
-		switch item, err := take(w.taking); {
+	for backoff := (retry.Backoff{}); more(); {
+		current := next
+		next = newTaker(w.opts.Drain)
+		switch item, err := w.queue.traceTake(w.taking, current); {
 		case err == nil && w.taking.Err() != nil:
 			if err := w.settle(item, item.Release); err != nil {
 				w.queue.client.Warn(w.taking, err)
@@ -103,7 +104,7 @@ func (w *workPool[T]) runSlot() {
 		case err == nil:
 			backoff.Reset()
 			w.reportOutage(WorkEvent{Kind: WorkRecovered})
-			w.process(item)
+			w.process(item, next)
 		case w.taking.Err() != nil:
 		case isFatal(err):
 			w.stop(err)

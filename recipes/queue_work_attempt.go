@@ -16,8 +16,8 @@ const stuckAfter = 10 * time.Second
 
 var errHandlerExited = errors.New("the handler called runtime.Goexit")
 
-// process calls the handler and settles the item.
-func (w *workPool[T]) process(item *Item[T]) {
+// process calls the handler and settles the item. It may start the wait of next.
+func (w *workPool[T]) process(item *Item[T], next *taker) {
 	ctx, release := w.handlerContext(item)
 	result := errHandlerExited
 	defer func() {
@@ -26,7 +26,7 @@ func (w *workPool[T]) process(item *Item[T]) {
 		if p := recover(); p != nil { // a panic uses an attempt even during a shutdown
 			result, cause = WithOutput(fmt.Errorf("panic: %v", p), panicStack()), nil
 		}
-		w.finish(item, w.decide(item, result, cause))
+		w.finish(item, w.decide(item, result, cause), next)
 	}()
 	result = w.handler(ctx, item)
 	_ = errors.Is(result, errHandlerExited) // unwrapping a typed nil pointer panics, which must happen here and not in decide
@@ -107,11 +107,14 @@ func (w *workPool[T]) decide(item *Item[T], result, cause error) WorkEvent {
 }
 
 // finish stores and reports the outcome of an attempt.
-func (w *workPool[T]) finish(item *Item[T], e WorkEvent) {
+func (w *workPool[T]) finish(item *Item[T], e WorkEvent, next *taker) {
 	byHandler := item.settling() // the calls below then only wait for that settlement
 	e.Err = w.settle(item, func(ctx context.Context) error {
 		switch e.Kind {
 		case WorkDone:
+			if w.taking.Err() == nil {
+				return item.ackAndTake(ctx, next)
+			}
 			return item.Ack(ctx)
 		case WorkPostponed:
 			return item.postpone(ctx, e.Delay)

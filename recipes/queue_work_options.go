@@ -27,8 +27,8 @@ type WorkOptions struct {
 	// Drain makes Work return when there is nothing left to wait for, as described for [Queue.TakeRemaining].
 	Drain bool
 	// Notify receives the outcome of each attempt, and reports of outages. It must be safe for concurrent use, and it
-	// blocks the goroutine that would take the next item. If it is nil, failed attempts and outages are reported as
-	// described for [Trace].Warned.
+	// blocks the goroutine that processes the next item, which may already be claimed. If it is nil, failed attempts and
+	// outages are reported as described for [Trace].Warned.
 	Notify func(WorkEvent)
 }
 

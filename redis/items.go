@@ -80,9 +80,12 @@ func (o *ops) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) (ap
 	return applied, *r.err
 }
 
-func (o *ops) TakeItems(ctx context.Context, t txstore.Take) ([]txstore.TakenRows, error) {
-	r := o.write(ctx, takeItemsScript, o.keys, t.Session, strconv.Itoa(t.Lane), decimal(t.Sequence), escape(t.Queue), strconv.Itoa(t.Limit),
-		dueKey(t.Now), t.ID, string(t.Value), flag(t.Quiet))
+func (o *ops) TakeItems(ctx context.Context, t txstore.Take) ([]txstore.TakenRows, []bool, error) {
+	args := []string{
+		t.Session, strconv.Itoa(t.Lane), decimal(t.Sequence), escape(t.Queue), strconv.Itoa(t.Limit), dueKey(t.Now), t.ID, string(t.Value), flag(t.Quiet),
+	}
+	r := o.write(ctx, takeItemsScript, o.keys, appendCompletions(args, t.Completions)...)
+	completed, _ := r.flags(len(t.Completions)) // r keeps the error
 	taken := slices.Grow([]txstore.TakenRows(nil), len(r.elements)/4)
 	for r.more() {
 		n, member := r.number(), fields{r.text(), r.err}
@@ -91,18 +94,23 @@ func (o *ops) TakeItems(ctx context.Context, t txstore.Take) ([]txstore.TakenRow
 		item := r.row(queueMember(driver.Queue{Space: driver.SpaceItem, Name: claim.Queue.Name}))
 		taken = append(taken, txstore.TakenRows{Claim: claim, Item: item.Row})
 	}
-	return taken, *r.err
+	return taken, completed, *r.err
 }
 
 func (o *ops) CompleteItems(ctx context.Context, items []txstore.Completion, quiet bool) ([]bool, error) {
 	if len(items) == 0 {
 		return nil, nil
 	}
-	args := append(make([]string, 0, 2+3*len(items)), workQueue(items[0].Claim.Queue), flag(quiet))
+	args := appendCompletions([]string{workQueue(items[0].Claim.Queue), flag(quiet)}, items)
+	return o.write(ctx, completeItemsScript, o.keys, args...).flags(len(items))
+}
+
+func appendCompletions(args []string, items []txstore.Completion) []string {
+	args = slices.Grow(args, 3*len(items))
 	for _, item := range items {
 		args = append(args, memberOf(item.Claim), item.Claim.ID, decimal(item.Version))
 	}
-	return o.write(ctx, completeItemsScript, o.keys, args...).flags(len(items))
+	return args
 }
 
 // PeekItems never uses a replica, because a worker may exit if it finds the queue empty.

@@ -68,10 +68,10 @@ func (e *itemEnv) put(first, n int, header string) {
 	}
 }
 
-func (e *itemEnv) take(limit int) (claims []txstore.Completion) {
+func (e *itemEnv) take(limit int, done ...txstore.Completion) (claims []txstore.Completion) {
 	e.sequence++
-	taken, err := e.TakeItems(e.t.Context(), txstore.Take{
-		Session: itemSession, Sequence: e.sequence, Queue: itemQueue, Limit: limit, Now: itemNow, ID: fmt.Sprint("c", e.sequence),
+	taken, _, err := e.TakeItems(e.t.Context(), txstore.Take{
+		Session: itemSession, Sequence: e.sequence, Queue: itemQueue, Limit: limit, Now: itemNow, ID: fmt.Sprint("c", e.sequence), Completions: done,
 	})
 	require.NoError(e.t, err)
 	for _, rows := range taken {
@@ -186,7 +186,7 @@ func (e *itemEnv) randomWrite(random *rand.Rand) {
 			claim = c.Key
 		}
 	}
-	switch op := random.IntN(12); {
+	switch op := random.IntN(14); {
 	case op == 0:
 		e.take(2)
 	case op == 1:
@@ -203,6 +203,8 @@ func (e *itemEnv) randomWrite(random *rand.Rand) {
 	case op == 6 && claim.ID != "gone":
 		_, _, err = e.EndSession(ctx, itemSession, false)
 		require.NoError(e.t, e.OpenSession(ctx, itemSession, time.Hour))
+	case op == 7:
+		e.take(2, txstore.Completion{Claim: claim, Version: w.Old})
 	default:
 		_, err = e.Swap(ctx, w)
 	}
@@ -307,4 +309,14 @@ func TestItemsOfManyQueuesArePaged(t *testing.T) {
 	snapshot, err := e.ReadExcept(t.Context(), driver.Scope{Prefix: true}, queues[10:])
 	require.NoError(t, err)
 	require.Len(t, snapshot.Rows, 10)
+}
+
+func TestAcknowledgmentDuringARebuild(t *testing.T) {
+	t.Parallel()
+	e := newItemEnv(t)
+	e.put(0, 2100, "") // the rebuild needs several steps
+	claims := e.take(1)
+	e.deleteKey("items")
+	require.Empty(t, e.take(1, claims...))
+	require.Len(t, e.drain(), 2099)
 }

@@ -34,7 +34,7 @@ func (r *reply) number() int64 { return nextElement[int64](r) }
 func (r *reply) flag() bool    { return r.number() != 0 }
 func (r *reply) list() *reply  { return &reply{nextElement[[]any](r), r.err} }
 
-// flags reads a list of n flags that ends the reply.
+// flags reads a list of n flags.
 func (r *reply) flags(n int) ([]bool, error) {
 	list, flags := r.list(), make([]bool, n)
 	for i := range flags {

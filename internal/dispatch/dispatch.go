@@ -24,7 +24,10 @@ const MaxTake = 64
 type Dispatcher interface {
 	// TakeItems claims up to limit available items in delivery order, with entries that have the value claim. It may
 	// return fewer than are available, and returns none while the queue has a pause. It resolves lost replies as Enter does.
-	TakeItems(ctx context.Context, queue string, limit int, claim []byte) ([]Taken, error)
+	//
+	// Its first request also has up to MaxTake acknowledgments, each with the effect of [driver.Claimer.Complete]. acked reports
+	// which of their items matched. It is nil if that is unknown, and the request may then still take effect.
+	TakeItems(ctx context.Context, queue string, limit int, claim []byte, acks []Ack) (taken []Taken, acked []bool, err error)
 
 	// PeekItems describes a queue, after it has removed the claims of expired sessions.
 	PeekItems(ctx context.Context, queue string) (Outlook, error)
@@ -33,6 +36,9 @@ type Dispatcher interface {
 	// It reports whether a notification suggests that an item was added. The caller must call stop.
 	WatchItems(queue string, interrupt <-chan struct{}) (wait func(ctx context.Context, timeout time.Duration) (added bool), stop func())
 }
+
+// An Ack acknowledges an item that the session has claimed.
+type Ack struct{ Claim, Item driver.Entry }
 
 // Taken is a claimed item.
 type Taken struct {

@@ -29,7 +29,10 @@ type ItemOps interface {
 	// Its cost must not depend on the number of ready, delayed or dead items. It always stores the Sequence, as Enter does.
 	// If that is not higher, it changes nothing, and returns those of the
 	// request's claims that still exist, with the current rows of their items.
-	TakeItems(ctx context.Context, request Take) ([]TakenRows, error)
+	//
+	// It also executes Take.Completions as CompleteItems does, in the same commit if it can. After an error, including
+	// dispatch.ErrUnsupported, their outcome is unknown.
+	TakeItems(ctx context.Context, request Take) (taken []TakenRows, completed []bool, err error)
 
 	// PeekItems describes a queue, as cheaply as TakeItems. It makes no commit while the queue is unchanged.
 	PeekItems(ctx context.Context, queue string, now time.Time) (Peeked, error)
@@ -78,6 +81,8 @@ type Take struct {
 	ID       string // see ClaimID
 	Value    []byte // of each claim
 	Quiet    bool   // otherwise, one Progress hint announces all claims
+
+	Completions []Completion // of items in Queue; usually empty
 }
 
 // ClaimID returns the ID of the request's nth claim, starting at 1.

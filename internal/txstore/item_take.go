@@ -13,11 +13,10 @@ import (
 
 var _ dispatch.Dispatcher = (*session)(nil)
 
-// TakeItems repeats a request until its outcome is known.
-func (s *session) TakeItems(ctx context.Context, queue string, limit int, claim []byte) ([]dispatch.Taken, error) {
+func (s *session) TakeItems(ctx context.Context, queue string, limit int, claim []byte, acks []dispatch.Ack) ([]dispatch.Taken, []bool, error) {
 	lane, err := s.lanes.acquire(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer s.lanes.release(lane)
 	items, failovers := ItemRegister(queue, ""), s.store.backend.Failovers.current()
@@ -25,21 +24,18 @@ func (s *session) TakeItems(ctx context.Context, queue string, limit int, claim 
 	request.ID, request.Sequence = s.newEntryID()
 	s.roster.set(items, request.ID, failovers, false)
 	defer s.roster.forget(request.ID) // renewals then remove any claim that was not confirmed
+	for _, ack := range acks {
+		s.roster.leaving(ack.Claim.ID) // as in Complete
+		request.Completions = append(request.Completions, Completion{Claim: keyOf(ack.Claim), Version: ack.Item.Revision})
+	}
 
-	var rows []TakenRows
-	for backoff := (retry.Backoff{}); ; {
-		err := s.store.send(ctx, func(ctx context.Context) (err error) {
-			rows, err = s.store.ops.TakeItems(ctx, request)
-			return err
-		})
-		if err == nil {
-			break
-		}
-		if isFinal(err) {
-			return nil, s.check(err)
-		}
-		if retry.Sleep(ctx, backoff.Next()) != nil {
-			return nil, fmt.Errorf("%w: %w", err, ctx.Err())
+	rows, acked, err := s.sendTake(ctx, request)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i, completed := range acked {
+		if completed {
+			s.roster.forget(acks[i].Claim.ID)
 		}
 	}
 	taken := make([]dispatch.Taken, len(rows))
@@ -49,10 +45,31 @@ func (s *session) TakeItems(ctx context.Context, queue string, limit int, claim 
 		s.roster.set(r.Claim.Queue, r.Claim.ID, failovers, true)
 		taken[i] = dispatch.Taken{Claim: r.Claim.entry(), Item: r.Item.entry()}
 	}
-	if len(rows) > 0 {
-		s.store.wroteMany(items, len(rows), Progress, request.Quiet)
+	if n := len(rows) + len(acked); n > 0 {
+		s.store.wroteMany(items, n, Progress, request.Quiet)
 	}
-	return taken, nil
+	return taken, acked, nil
+}
+
+// sendTake repeats a request until its claims are known. Only the first attempt has the completions, because a later one
+// could not tell whether a missing item was removed by this session.
+func (s *session) sendTake(ctx context.Context, request Take) (rows []TakenRows, completed []bool, _ error) {
+	for backoff := (retry.Backoff{}); ; request.Completions = nil {
+		err := s.store.send(ctx, func(ctx context.Context) (err error) {
+			rows, completed, err = s.store.ops.TakeItems(ctx, request)
+			return err
+		})
+		switch {
+		case err == nil && request.Completions == nil:
+			return rows, nil, nil
+		case err == nil:
+			return rows, completed, nil
+		case isFinal(err):
+			return nil, nil, s.check(err)
+		case retry.Sleep(ctx, backoff.Next()) != nil:
+			return nil, nil, fmt.Errorf("%w: %w", err, ctx.Err())
+		}
+	}
 }
 
 func (s *session) PeekItems(ctx context.Context, queue string) (dispatch.Outlook, error) {

@@ -93,89 +93,18 @@ local function promote_due(start, due_by)
 	return #slots < 1024
 end
 
--- taken_before returns the reply to a repeated take_items.
-local function taken_before(session, request, limit)
-	local reply = {'ok'}
-	for n = 1, tonumber(limit) do
-		local id = request .. '.' .. n
-		local member = referenced(first_with_prefix(index, reference(session, id)) or '')
-		local row = member and entry_row(member, id)
-		if row then
-			push_pair(reply, n, member)
-			push_pair(reply, match(row, '^%d+ (%d+)'), get_row('item' .. sub(member, 6, -17)) or '')
-		end
-	end
-	return reply
-end
-
--- take_items returns the number, member and creation time of each claim, and the row of its item.
-local function take_items(session, lane, sequence, queue, limit, due_by, request, value, quiet)
-	local refusal = replica_error()
-	if refusal then return refusal end
-	lane = '~' .. session .. ' ' .. lane
-	local current, fields = begin_items('~' .. session, lane, 'claim ' .. queue .. '%00 ')
-	if not live_session(fields[2]) then return {'over'} end
-	if fields[3] and tonumber(fields[3]) >= tonumber(sequence) then return taken_before(session, request, limit) end
-	local start = '+' .. queue .. ' '
-	local slots = (current or catch_up()) and not fields[4] and promote_due(start, due_by)
-		and call('ZRANGEBYLEX', item_index, '[' .. start .. 'r', '(' .. start .. 's', 'LIMIT', '0', limit) or {}
-
-	-- The lists start with room for one item, because growing a table is slow.
-	local reply, rows, members = {'ok', nil, nil, nil, nil}, {lane, sequence, nil, nil, nil, nil}, {nil, nil, nil, nil}
-	local removed, added, n, bytes, item_head = {nil, nil}, {nil, nil}, 0, 0, heads.item
-	for i = 1, #slots do
-		local slot = slots[i]
-		local rank_end = find(slot, ' ', #start + 1, true)
-		local id = sub(slot, rank_end + 1)
-		local register = 'item ' .. queue .. '%00' .. id
-		local row = call('HGET', data, register) or ''
-		local version, value_at = match(row, '^(%d+) %d+ %d+ ()')
-		if version then
-			if n > 0 then begin() end
-			n = n + 1
-			local claim, member = format('%s.%d', request, n), 'claim ' .. queue .. '%00' .. id .. sub('000000000000000', #revision) .. revision
-			local entry = revision .. ' ' .. clock .. ' 0 ' .. session .. ' ' .. claim .. '  0  ' .. value
-			log_batch(n == 1, 'claim', revision .. '-0', member, 'put', '0', entry)
-			logged = 1
-			push_pair(rows, member, entry)
-			local text = header_text(row, value_at)
-			if text and not header_field(text, ',"first":') and not header_field(text, ',"attempts":') then
-				row = revision .. ' ' .. clock .. ' 0 ' .. text .. ',"first":' .. version .. ',"attempts":1' .. sub(row, value_at + #text)
-				log_item(heads.item == item_head, revision .. '-1', register, version, row)
-				push_pair(rows, register, row)
-			end
-			local due = text and header_field(text, ',"due":')
-			push_pair(removed, slot, pointer_for(queue, id, version, sub(slot, #start + 2, rank_end - 1), due and due_key(due)))
-			local k = 4 * n
-			members[k - 3], members[k - 2], members[k - 1], members[k] = '0', member, '0', reference(session, claim) .. member
-			reply[k - 2], reply[k - 1], reply[k], reply[k + 1] = n, member, clock, row
-			added[2 * n - 1], added[2 * n] = '0', start .. 'c ' .. id
-		else -- the row was edited without a log record
-			call('ZREM', item_index, slot)
-			reindex(queue, id, '0')
-		end
-		bytes = bytes + #row
-		if bytes > 4 * MAX_BYTES then break end
-	end
-	if n == 0 then
-		call('HSET', data, lane, sequence)
-		return reply
-	end
-	call('ZADD', index, unpack(members))
-	store_heads(unpack(rows))
-	save_index(removed, added)
-	if quiet ~= '1' then hint_queue(queue, '{progress}') end
-	return reply
-end
-
--- complete_items takes the member and ID of each claim, and the version of its item.
-local function complete_items(queue, quiet, ...)
-	local refusal = replica_error()
-	if refusal then return refusal end
-	local claims, members = {...}, {nil, nil}
+-- claimed_members returns the members of each item and its claim. claims has the member and ID of each claim, and the version of
+-- its item.
+local function claimed_members(claims)
+	local members = {nil, nil, nil, nil, nil}
 	for i = 1, #claims, 3 do push_pair(members, 'item' .. sub(claims[i], 6, -17), claims[i]) end
-	local current, rows = begin_items(unpack(members))
-	local completed, seen, deleted, refs, removed = {}, {}, {nil, nil, nil}, {}, {nil, nil, nil}
+	return members
+end
+
+-- remove_items deletes the items that match, and their claims. rows is from begin_items. It returns a flag for each item, the
+-- slots that the caller must remove, or nil if nothing matched, and whether those are all.
+local function remove_items(queue, claims, members, rows)
+	local completed, seen, deleted, refs, removed, exact = {}, {}, {nil, nil, nil}, {}, {nil, nil, nil, nil}, true
 	local tombstone = revision .. ' ' .. clock .. ' 0 '
 	for i = 1, #claims / 3 do
 		local register, member, row, entry, version = members[2 * i - 1], members[2 * i], rows[2 * i], rows[2 * i + 1], claims[3 * i]
@@ -190,18 +119,116 @@ local function complete_items(queue, quiet, ...)
 				deleted[#deleted + 1], refs[#refs + 1] = member, reference(session, claim) .. member
 				local id = sub(register, #queue + 9)
 				push_pair(removed, '+' .. queue .. ' c ' .. id, find(row, ',"dead":"', 1, true) and '+' .. queue .. ' d ' .. id)
-				current = current and id ~= ' '
+				exact = exact and id ~= ' '
 			else
-				current = false -- the item may have any slot
+				exact = false -- the item may have any slot
 			end
 		end
 	end
-	if not deleted[1] then return {'ok', completed} end
+	if not deleted[1] then return completed, nil, true end
 	call('HDEL', data, unpack(deleted))
 	for _, ref in ipairs(refs) do deleted[#deleted + 1] = ref end
 	call('ZREM', index, unpack(deleted))
+	return completed, removed, exact
+end
+
+-- complete_items takes the arguments of claimed_members.
+local function complete_items(queue, quiet, ...)
+	local refusal = replica_error()
+	if refusal then return refusal end
+	local claims = {...}
+	local members = claimed_members(claims)
+	local current, rows = begin_items(unpack(members))
+	local completed, removed, exact = remove_items(queue, claims, members, rows)
+	if not removed then return {'ok', completed} end
 	store_heads()
-	if current then save_index(removed, {}) else catch_up() end
+	if current and exact then save_index(removed, {}) else catch_up() end
 	if quiet ~= '1' then hint_queue(queue, '{progress}') end
 	return {'ok', completed}
+end
+
+-- taken_before returns the reply to a repeated take_items.
+local function taken_before(session, request, limit, completions)
+	local reply = {'ok', {}}
+	for i = 1, completions do reply[2][i] = 0 end
+	for n = 1, tonumber(limit) do
+		local id = request .. '.' .. n
+		local member = referenced(first_with_prefix(index, reference(session, id)) or '')
+		local row = member and entry_row(member, id)
+		if row then
+			push_pair(reply, n, member)
+			push_pair(reply, match(row, '^%d+ (%d+)'), get_row('item' .. sub(member, 6, -17)) or '')
+		end
+	end
+	return reply
+end
+
+-- take_items also does the work of complete_items, whose list of claims follows its own arguments. It returns the same flags,
+-- followed by the number, member and creation time of each new claim, and the row of its item.
+local function take_items(session, lane, sequence, queue, limit, due_by, request, value, quiet, ...)
+	local refusal = replica_error()
+	if refusal then return refusal end
+	lane = '~' .. session .. ' ' .. lane
+	local claims = {...}
+	local wanted = claimed_members(claims)
+	local last = #wanted + 3
+	wanted[last - 2], wanted[last - 1], wanted[last] = '~' .. session, lane, 'claim ' .. queue .. '%00 '
+	local current, fields = begin_items(unpack(wanted))
+	local session_row, highest, pause = unpack(fields, last - 1)
+	if not live_session(session_row) then return {'over'} end
+	if highest and tonumber(highest) >= tonumber(sequence) then return taken_before(session, request, limit, #claims / 3) end
+	local item_head, claim_head = heads.item, heads.claim
+	local completed, vacated, exact = {}, nil, true
+	if claims[1] then completed, vacated, exact = remove_items(queue, claims, wanted, fields) end
+	current = current and exact or catch_up()
+	local start = '+' .. queue .. ' '
+	local slots = current and not pause and promote_due(start, due_by)
+		and call('ZRANGEBYLEX', item_index, '[' .. start .. 'r', '(' .. start .. 's', 'LIMIT', '0', limit) or {}
+
+	-- The lists start with room for one item, because growing a table is slow.
+	local reply, rows, members = {'ok', completed, nil, nil, nil, nil}, {lane, sequence, nil, nil, nil, nil}, {nil, nil, nil, nil}
+	local removed, added, n, bytes = vacated or {nil, nil}, {nil, nil}, 0, 0
+	for i = 1, #slots do
+		local slot = slots[i]
+		local rank_end = find(slot, ' ', #start + 1, true)
+		local id = sub(slot, rank_end + 1)
+		local register = 'item ' .. queue .. '%00' .. id
+		local row = call('HGET', data, register) or ''
+		local version, value_at = match(row, '^(%d+) %d+ %d+ ()')
+		if version then
+			if n > 0 or vacated then begin() end
+			n = n + 1
+			local claim, member = format('%s.%d', request, n), 'claim ' .. queue .. '%00' .. id .. sub('000000000000000', #revision) .. revision
+			local entry = revision .. ' ' .. clock .. ' 0 ' .. session .. ' ' .. claim .. '  0  ' .. value
+			log_batch(heads.claim == claim_head, 'claim', revision .. '-0', member, 'put', '0', entry)
+			logged = 1
+			push_pair(rows, member, entry)
+			local text = header_text(row, value_at)
+			if text and not header_field(text, ',"first":') and not header_field(text, ',"attempts":') then
+				row = revision .. ' ' .. clock .. ' 0 ' .. text .. ',"first":' .. version .. ',"attempts":1' .. sub(row, value_at + #text)
+				log_item(heads.item == item_head, revision .. '-1', register, version, row)
+				push_pair(rows, register, row)
+			end
+			local due = text and header_field(text, ',"due":')
+			push_pair(removed, slot, pointer_for(queue, id, version, sub(slot, #start + 2, rank_end - 1), due and due_key(due)))
+			local k = 4 * n
+			members[k - 3], members[k - 2], members[k - 1], members[k] = '0', member, '0', reference(session, claim) .. member
+			reply[k - 1], reply[k], reply[k + 1], reply[k + 2] = n, member, clock, row
+			added[2 * n - 1], added[2 * n] = '0', start .. 'c ' .. id
+		else -- the row was edited without a log record
+			call('ZREM', item_index, slot)
+			reindex(queue, id, '0')
+		end
+		bytes = bytes + #row
+		if bytes > 4 * MAX_BYTES then break end
+	end
+	if n == 0 and not vacated then
+		call('HSET', data, lane, sequence)
+		return reply
+	end
+	if n > 0 then call('ZADD', index, unpack(members)) end
+	store_heads(unpack(rows))
+	if current then save_index(removed, added) end
+	if quiet ~= '1' then hint_queue(queue, '{progress}') end
+	return reply
 end

@@ -73,9 +73,10 @@ func (q *testQueue) writeOld(fields string, ids ...string) {
 
 func (q *testQueue) tryTake(limit int) ([]txstore.TakenRows, error) {
 	q.sequence++
-	return q.items.TakeItems(testwait.Context(q.t), txstore.Take{
+	taken, _, err := q.items.TakeItems(testwait.Context(q.t), txstore.Take{
 		Session: "worker", Sequence: q.sequence, Queue: "q", Limit: limit, Now: time.Now(), ID: fmt.Sprint("worker-", q.sequence),
 	})
+	return taken, err
 }
 
 func (q *testQueue) take(limit int) (ids []string) {

@@ -24,11 +24,12 @@ func itemOf(claim txstore.Key) driver.Queue {
 }
 
 // TakeItems implements txstore.ItemOps.
-func (o *ops) TakeItems(ctx context.Context, request txstore.Take) ([]txstore.TakenRows, error) {
+func (o *ops) TakeItems(ctx context.Context, request txstore.Take) (_ []txstore.TakenRows, completed []bool, _ error) {
 	taken, err := inSession(ctx, o, access{write: true}, func(op *operation) (taken []txstore.TakenRows, _ error) {
 		if _, err := op.session(request.Session); err != nil {
 			return nil, err
 		}
+		completed = op.completeItems(request.Completions)
 		if op.advanceLane(request.Session, request.Lane, request.Sequence) {
 			return op.takeItems(request), nil
 		}
@@ -38,7 +39,7 @@ func (o *ops) TakeItems(ctx context.Context, request txstore.Take) ([]txstore.Ta
 		}
 		return taken, nil
 	})
-	return taken, explainIndex(err)
+	return taken, completed, explainIndex(err)
 }
 
 func (op *operation) takeItems(request txstore.Take) (taken []txstore.TakenRows) {
@@ -93,15 +94,17 @@ func (o *ops) PeekItems(ctx context.Context, queue string, now time.Time) (txsto
 
 // CompleteItems implements txstore.ItemOps.
 func (o *ops) CompleteItems(ctx context.Context, items []txstore.Completion, _ bool) ([]bool, error) {
-	return transact(ctx, o, access{write: true, create: true}, func(op *operation) ([]bool, error) {
-		completed := make([]bool, len(items))
-		for i, c := range items {
-			if completed[i] = op.deleteIfMatches(txstore.Write{Register: itemOf(c.Claim), Old: c.Version}); completed[i] {
-				op.remove(c.Claim, txstore.Delete)
-			}
+	return transact(ctx, o, access{write: true, create: true}, func(op *operation) ([]bool, error) { return op.completeItems(items), nil })
+}
+
+func (op *operation) completeItems(items []txstore.Completion) []bool {
+	completed := make([]bool, len(items))
+	for i, c := range items {
+		if completed[i] = op.deleteIfMatches(txstore.Write{Register: itemOf(c.Claim), Old: c.Version}); completed[i] {
+			op.remove(c.Claim, txstore.Delete)
 		}
-		return completed, nil
-	})
+	}
+	return completed
 }
 
 // CreateItems implements txstore.ItemOps.

@@ -57,12 +57,13 @@ func (db *DB) isAwaited(w txstore.Write) bool {
 }
 
 // TakeItems implements txstore.ItemOps.
-func (db *DB) TakeItems(ctx context.Context, request txstore.Take) ([]txstore.TakenRows, error) {
-	return query(ctx, db, func() (taken []txstore.TakenRows, _ error) {
+func (db *DB) TakeItems(ctx context.Context, request txstore.Take) (_ []txstore.TakenRows, completed []bool, _ error) {
+	taken, err := query(ctx, db, func() (taken []txstore.TakenRows, _ error) {
 		s, err := db.liveSession(request.Session)
 		if err != nil {
 			return nil, err
 		}
+		completed = db.complete(request.Completions, request.Quiet)
 		if request.Sequence > s.lanes[request.Lane] {
 			s.lanes[request.Lane] = request.Sequence
 			db.take(s, request)
@@ -74,6 +75,7 @@ func (db *DB) TakeItems(ctx context.Context, request txstore.Take) ([]txstore.Ta
 		}
 		return taken, nil
 	})
+	return taken, completed, err
 }
 
 func (db *DB) take(s *session, request txstore.Take) {
@@ -113,19 +115,21 @@ func (db *DB) PeekItems(ctx context.Context, queue string, now time.Time) (txsto
 
 // CompleteItems implements txstore.ItemOps.
 func (db *DB) CompleteItems(ctx context.Context, items []txstore.Completion, quiet bool) ([]bool, error) {
-	return query(ctx, db, func() (completed []bool, _ error) {
-		for _, c := range items {
-			matches := db.deleteIfMatches(txstore.Write{Register: itemOf(c.Claim.Queue), Old: c.Version, Quiet: true})
-			if e, _ := db.find(c.Claim); e != nil && matches {
-				db.remove(e, txstore.Delete, true)
-			}
-			completed = append(completed, matches)
+	return query(ctx, db, func() ([]bool, error) { return db.complete(items, quiet), nil })
+}
+
+func (db *DB) complete(items []txstore.Completion, quiet bool) (completed []bool) {
+	for _, c := range items {
+		matches := db.deleteIfMatches(txstore.Write{Register: itemOf(c.Claim.Queue), Old: c.Version, Quiet: true})
+		if e, _ := db.find(c.Claim); e != nil && matches {
+			db.remove(e, txstore.Delete, true)
 		}
-		if !quiet {
-			db.announce(items[0].Claim.Queue.Name, txstore.Progress)
-		}
-		return completed, nil
-	})
+		completed = append(completed, matches)
+	}
+	if !quiet && len(items) > 0 {
+		db.announce(items[0].Claim.Queue.Name, txstore.Progress)
+	}
+	return completed
 }
 
 // CreateItems implements txstore.ItemOps.

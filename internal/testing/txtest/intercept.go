@@ -137,10 +137,14 @@ func (i intercepted) Prune(ctx context.Context) error {
 	return i.around.write(ctx, "Prune", i.ops.Prune)
 }
 
-func (i intercepted) TakeItems(ctx context.Context, request txstore.Take) ([]txstore.TakenRows, error) {
-	return through(ctx, i.around, "TakeItems", true, func(ctx context.Context) ([]txstore.TakenRows, error) {
-		return i.ops.TakeItems(ctx, request)
+// A takeReply has the claims and the outcomes of the completions.
+type takeReply = pair[[]txstore.TakenRows, []bool]
+
+func (i intercepted) TakeItems(ctx context.Context, request txstore.Take) ([]txstore.TakenRows, []bool, error) {
+	p, err := through(ctx, i.around, "TakeItems", true, func(ctx context.Context) (takeReply, error) {
+		return pairOf(i.ops.TakeItems(ctx, request))
 	})
+	return p.a, p.b, err
 }
 
 func (i intercepted) PeekItems(ctx context.Context, queue string, now time.Time) (txstore.Peeked, error) {

@@ -68,14 +68,17 @@ func (x *itemTest) request(limit int) txstore.Take {
 // send checks that a request returns the items with the given IDs, in that order.
 func (x *itemTest) send(request txstore.Take, want ...string) []txstore.TakenRows {
 	x.t.Helper()
-	taken, err := x.ops.TakeItems(x.ctx, request)
+	taken, _, err := x.ops.TakeItems(x.ctx, request)
 	require.NoError(x.t, err)
-	var got []string
-	for _, rows := range taken {
-		got = append(got, idOf(rows.Claim))
-	}
-	require.Equal(x.t, want, got)
+	require.Equal(x.t, want, idsOf(taken))
 	return taken
+}
+
+func idsOf(taken []txstore.TakenRows) (ids []string) {
+	for _, rows := range taken {
+		ids = append(ids, idOf(rows.Claim))
+	}
+	return ids
 }
 
 func (x *itemTest) take(limit int, want ...string) []txstore.TakenRows {
@@ -84,11 +87,7 @@ func (x *itemTest) take(limit int, want ...string) []txstore.TakenRows {
 }
 
 func (x *itemTest) complete(taken ...txstore.TakenRows) []bool {
-	var items []txstore.Completion
-	for _, rows := range taken {
-		items = append(items, txstore.Completion{Claim: rows.Claim.Key, Version: rows.Item.Version})
-	}
-	completed, err := x.ops.CompleteItems(x.ctx, items, false)
+	completed, err := x.ops.CompleteItems(x.ctx, completionsOf(taken), false)
 	require.NoError(x.t, err)
 	return completed
 }
@@ -216,7 +215,7 @@ func testItemRequestsRepeated(t *testing.T, e env) {
 
 		_, _, err := x.ops.EndSession(x.ctx, itemSession, false)
 		require.NoError(t, err)
-		_, err = x.ops.TakeItems(x.ctx, x.request(1))
+		_, _, err = x.ops.TakeItems(x.ctx, x.request(1))
 		require.ErrorIs(t, err, driver.ErrSessionOver)
 		require.True(t, x.peek().Ready && !x.peek().Claimed)
 		require.Equal(t, []string{"c", "b", "a"}, x.list(dispatch.Ready))
@@ -231,13 +230,14 @@ func testItemChangesAreLogged(t *testing.T, e env) {
 		snapshot, err := x.ops.Read(x.ctx, scope)
 		require.NoError(t, err)
 		var writes []txstore.Write
-		for _, id := range []string{"z", "old", "a"} {
+		for _, id := range []string{"z", "old", "a", "b", "c", "d", "e"} {
 			writes = append(writes, txstore.Write{Register: txstore.ItemRegister(itemQueue, id), Value: []byte(storedItem(""))})
 		}
 		created, err := x.ops.CreateItems(x.ctx, writes)
 		require.NoError(t, err)
-		require.Equal(t, []bool{true, false, true}, created)
-		x.complete(x.take(3, "z", "a")...)
+		require.Equal(t, []bool{true, false, true, true, true, true, true}, created)
+		x.complete(x.send(x.exchange(x.take(2, "z", "a")...), "b", "c")...)
+		x.complete(x.send(x.exchange(x.take(1, "d")...), "e")...) // a backend may treat a single item differently
 
 		batch, err := x.ops.Changes(x.ctx, scope, snapshot.Cursor)
 		require.NoError(t, err)
@@ -252,7 +252,7 @@ func testItemChangesAreLogged(t *testing.T, e env) {
 			}
 		}
 		life := []string{"put item", "put claim", "put item", "delete item", "delete claim"}
-		require.Equal(t, map[string][]string{"z": life, "a": life}, steps)
+		require.Equal(t, map[string][]string{"z": life, "a": life, "b": life, "c": life, "d": life, "e": life}, steps)
 	})
 }
 

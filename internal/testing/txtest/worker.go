@@ -124,7 +124,7 @@ func testCanceledTakeUsesNoAttempt(t *testing.T, e env) {
 	returned := make(chan struct{})
 	c, q := e.worker(t, func(ctx context.Context, op string, _ bool, send func(context.Context) (any, error)) (any, error) {
 		reply, err := send(ctx)
-		if taken, _ := reply.([]txstore.TakenRows); op == "TakeItems" && len(taken) > 0 {
+		if taken, _ := reply.(takeReply); op == "TakeItems" && len(taken.a) > 0 {
 			cancel()
 			<-returned
 		}

@@ -50,7 +50,7 @@ func footprint(routine string, args []any) (targets []target, writes bool) {
 		return []target{named(1, 2)}, true
 	case "complete":
 		return []target{named(1, 2), named(0, 2)}, true
-	case "take", "ack", "put", "swap_items":
+	case "take", "ack", "ack_and_take", "put", "swap_items":
 		return []target{wholeSpace(driver.SpaceClaim), wholeSpace(driver.SpaceItem)}, true
 	case "combine":
 		return []target{wholeSpace(driver.SpaceLock)}, true

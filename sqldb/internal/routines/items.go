@@ -27,6 +27,8 @@ type Items struct {
 	IndexRemedy string
 	// CanSwap means that the Caller provides "swap_items". A stored routine that commits its own transaction cannot be part of it.
 	CanSwap bool
+	// AckAndTake is nil unless the database may have the routine "ack_and_take".
+	AckAndTake *Optional
 }
 
 var _ txstore.ItemOps = Items{}
@@ -53,20 +55,6 @@ func jsonList[T any](list []T) string {
 }
 
 func hexName(name string) string { return hex.EncodeToString([]byte(name)) }
-
-// TakeItems implements txstore.ItemOps. The result has a row "claim" for each item, with the claim's name, revision, ID and
-// time, and the item's version and value.
-func (o Items) TakeItems(ctx context.Context, t txstore.Take) (taken []txstore.TakenRows, err error) {
-	r, err := o.call(ctx, "take", t.Session, int64(t.Lane), int64(t.Sequence), []byte(t.Queue), int64(t.Limit), t.Now.UnixMicro(),
-		t.ID, nonNull(t.Value), t.Quiet)
-	for _, row := range r.rows("claim") {
-		row.Queue.Space = driver.SpaceClaim
-		taken = append(taken, txstore.TakenRows{
-			Claim: txstore.Row{Key: row.Key, Created: row.Created}, Item: txstore.Row{Version: row.Version, Value: row.Value},
-		})
-	}
-	return taken, err
-}
 
 // PeekItems implements txstore.ItemOps. The result has the expiries, and those of these rows that apply: "ready"; "due", whose
 // number is the time; "pause", whose number is its age; an "entry" for each session that has claims; and "inaccessible",
@@ -104,13 +92,17 @@ type listedClaim struct {
 	Version  uint64 `json:"version"` // of the item
 }
 
-// CompleteItems implements txstore.ItemOps. The result has a row "applied" for each match, whose number is its index.
-func (o Items) CompleteItems(ctx context.Context, items []txstore.Completion, quiet bool) ([]bool, error) {
+func listClaims(items []txstore.Completion) string {
 	list := make([]listedClaim, len(items))
 	for i, c := range items {
 		list[i] = listedClaim{i, hexName(c.Claim.Queue.Name), c.Claim.Revision, c.Claim.ID, c.Version}
 	}
-	r, err := o.call(ctx, "ack", jsonList(list), quiet)
+	return jsonList(list)
+}
+
+// CompleteItems implements txstore.ItemOps. The result has a row "applied" for each match, whose number is its index.
+func (o Items) CompleteItems(ctx context.Context, items []txstore.Completion, quiet bool) ([]bool, error) {
+	r, err := o.call(ctx, "ack", listClaims(items), quiet)
 	completed := make([]bool, len(items))
 	for _, rec := range r {
 		completed[rec.number] = true

@@ -1,5 +1,5 @@
 // Package routines implements [txstore.Ops] for databases in which each operation is one call of a stored routine. The
-// routines have the same names, parameters and results in every such database; ops.go and items.go list them.
+// routines have the same names, parameters and results in every such database; ops.go, items.go and item_take.go list them.
 package routines
 
 import (

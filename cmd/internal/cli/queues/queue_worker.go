@@ -75,7 +75,14 @@ func (w *queueWorker) work() error {
 		}
 		w.session = w.Conn.SessionID()
 	}
-	return w.queue.Work(w.ctx, w.handle, &recipes.WorkOptions{
+	taking, stopTaking := context.WithCancel(w.ctx)
+	defer stopTaking()
+	return w.queue.Work(taking, func(_ context.Context, i *item) error {
+		if w.o.single() {
+			stopTaking() // the acknowledgment must not take another item
+		}
+		return w.handle(i)
+	}, &recipes.WorkOptions{
 		Concurrency: w.o.concurrency, Drain: w.o.drain, Backoff: w.o.retry.backoff(), Notify: w.report,
 		ShutdownTimeout: math.MaxInt64, // Runner.Attempt applies --finish and --max-run, by sending signals
 	})
@@ -118,8 +125,8 @@ func (w *queueWorker) signal(sig os.Signal) (noneLeft bool) {
 	return w.ctx.Err() != nil && len(w.commands) == 0
 }
 
-// handle is the handler of recipes.Queue.Work.
-func (w *queueWorker) handle(_ context.Context, i *item) error {
+// handle processes an item for recipes.Queue.Work.
+func (w *queueWorker) handle(i *item) error {
 	signals := make(chan os.Signal, 16)
 	w.mu.Lock()
 	w.endIdle()
