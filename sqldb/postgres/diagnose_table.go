@@ -91,6 +91,9 @@ func (s server) checkRecipes(ctx context.Context) {
 	routines.ReportSchema(s.Scope, cmp.Or(err, unread), found.version < routines.Version)
 	if err == nil && found.version >= routines.Version {
 		s.checkItemIndex(ctx)
+		if found.version < schemaVersion {
+			s.Add(checkup.LockTable, checkup.Info, routines.SchemaRemedy, "work queues with many clients are faster with version %d of the schema for recipes", schemaVersion)
+		}
 	}
 }
 

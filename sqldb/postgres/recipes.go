@@ -20,7 +20,7 @@ import (
 //
 // Unless Options.Existing is set, DialRecipes creates what [MigrateRecipes] creates, if that is missing. Otherwise it
 // returns [recipes.ErrNoStore]. Options.AllowMissing has no effect. If the schema is of an earlier version, DialRecipes
-// upgrades it, or else calls Options.Warn and uses it as it is.
+// upgrades it. If it cannot, it uses the schema as it is, and calls Options.Warn if that lacks fixes.
 //
 // The client uses one connection while it is idle and at most Options.MaxConns, plus one that listens while it waits or
 // watches.

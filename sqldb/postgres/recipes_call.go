@@ -66,7 +66,7 @@ func (c *caller) statement(routine string, parameters int) string {
 	statement := `SELECT tag, (e).space, (e).name, (e).revision, (e).id, (e).version, (e).token, (e).session, (e).lease, (e).value,
 	(date_part('epoch', (e).created_at) * 1000000)::bigint, n, s FROM ` + call
 	switch routine {
-	case "take", "peek", "ack", "put", "tally", "page", "read_except", "repair":
+	case "take", "ack_and_take", "peek", "ack", "put", "tally", "page", "read_except", "repair":
 		statement = "SELECT * FROM " + call
 	case "swap_items":
 		statement = swapItemsStatement(c.table)

@@ -23,7 +23,7 @@ func newRecipeOps(ops *routines.Ops, db *sql.DB, owned bool, table string) recip
 	missing := func(err error) bool { return sqlState(err) == "42883" }
 	return recipeOps{
 		routines.CombiningOps{Ops: ops},
-		routines.Items{Base: ops, Missing: missing, IndexRemedy: itemIndexRemedy(table), CanSwap: true},
+		routines.Items{Base: ops, Missing: missing, IndexRemedy: itemIndexRemedy(table), CanSwap: true, AckAndTake: new(routines.Optional)},
 		enqueueOps{ops, db, owned, table},
 	}
 }

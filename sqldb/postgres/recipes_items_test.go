@@ -50,7 +50,7 @@ func (q *itemQueue) put(t *testing.T, fields string, ids ...string) {
 func (q *itemQueue) take(t *testing.T, limit int) string {
 	t.Helper()
 	q.sequence++
-	taken, err := q.TakeItems(t.Context(), txstore.Take{
+	taken, _, err := q.TakeItems(t.Context(), txstore.Take{
 		Session: "s", Sequence: q.sequence, Queue: "q", Limit: limit, Now: time.Now(), ID: fmt.Sprint(q.sequence),
 	})
 	assert.NoError(t, err)
@@ -73,6 +73,9 @@ func TestItemIndex(t *testing.T) {
 		"grants":        testItemGrants,
 		"housekeeping":  testItemHousekeeping,
 		"many due":      testManyDueItems,
+		"commits":       testItemCommits,
+		"last ack":      testLastAckIsDurable,
+		"hints":         testConcurrentItemHints,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -164,7 +167,7 @@ func testOldItems(t *testing.T, q *itemQueue) {
 func testMissingItemParts(t *testing.T, q *itemQueue) {
 	for _, object := range []string{"INDEX distributed_locks_by_order", "FUNCTION distributed_locks_v1_take"} {
 		exec(t, q.db, "DROP "+object)
-		_, err := q.TakeItems(t.Context(), txstore.Take{Session: "s", Sequence: 1, Queue: "q", Limit: 1})
+		_, _, err := q.TakeItems(t.Context(), txstore.Take{Session: "s", Sequence: 1, Queue: "q", Limit: 1})
 		require.ErrorIs(t, err, dispatch.ErrUnsupported)
 		require.ErrorContains(t, err, "lockctl schema")
 		q.put(t, "", object)

@@ -55,6 +55,7 @@ func MigrateRecipes(ctx context.Context, db *sql.DB, opts *Options) error {
 type installation struct {
 	version    int  // 0 if any object is missing, or if the functions refer to the former name of their schema
 	hasEntries bool // the table of entries exists
+	upgradable bool // the user owns the functions, and may create more
 }
 
 // installationQuery reads the catalogs, because calling a missing function would put an error into the server's log. The
@@ -72,11 +73,13 @@ const installationQuery = `SELECT COALESCE((
 		SELECT FROM unnest(` + suffixes + `) suffix
 		WHERE NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = c.relnamespace AND relname = (c.relname || suffix)::name))), 0),
 	EXISTS (SELECT FROM pg_class e JOIN pg_attribute a ON a.attrelid = e.oid
-		WHERE e.relnamespace = c.relnamespace AND e.relname = (c.relname || '_entries')::name AND a.attname = 'lease')
+		WHERE e.relnamespace = c.relnamespace AND e.relname = (c.relname || '_entries')::name AND a.attname = 'lease'),
+	EXISTS (SELECT FROM pg_proc p WHERE p.pronamespace = c.relnamespace AND p.proname = (c.relname || '` + functionPrefix + `open')::name
+		AND pg_has_role(p.proowner, 'USAGE') AND has_schema_privilege(c.relnamespace, 'CREATE') AND NOT pg_is_in_recovery())
 FROM (SELECT to_regclass($1) AS oid) given LEFT JOIN pg_class c ON c.oid = given.oid`
 
 func readInstallation(ctx context.Context, q querier, table string) (i installation, err error) {
-	err = q.QueryRowContext(ctx, installationQuery, table).Scan(&i.version, &i.hasEntries)
+	err = q.QueryRowContext(ctx, installationQuery, table).Scan(&i.version, &i.hasEntries, &i.upgradable)
 	return i, err
 }
 
@@ -93,7 +96,7 @@ func createRecipes(ctx context.Context, db *sql.DB, table string, policy publica
 		return err
 	}
 	before, err := readInstallation(ctx, tx, table)
-	if err != nil || before.version >= routines.Version {
+	if err != nil || before.version >= schemaVersion {
 		return err
 	}
 	switch _, err := tx.ExecContext(ctx, recipesScript(table)); {
@@ -144,8 +147,24 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 		return routines.InUse(err)
 	case errors.Is(err, recipes.ErrNoStore): // a single function is missing
 		return cmp.Or(checkRestore(ctx, db, table), checkUnused(ctx, db, table), err)
-	case err != nil, found.version >= routines.Version:
+	case err != nil, found.version >= schemaVersion:
 		return err
+	}
+	upgradeRecipes(ctx, db, o, found)
+	return nil
+}
+
+// upgradeRecipes upgrades a usable schema if the client may, and warns if it lacks fixes.
+func upgradeRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options, found installation) {
+	table, _ := o.TableName() // the caller has checked it
+	if found.version >= routines.Version {
+		if o.Existing || !found.upgradable { // doctor reports it
+			return
+		}
+		if err := createRecipes(ctx, db, table, dialPolicy(o)); err != nil && o.Warn != nil {
+			o.Warn(fmt.Sprintf("work queues are slower until the schema for recipes is upgraded to version %d, which failed: %s", schemaVersion, serverMessage(err)))
+		}
+		return
 	}
 	if o.Existing {
 		routines.WarnOutdated(o, nil)
@@ -154,7 +173,6 @@ func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	} else if err := sortOldItems(ctx, db, table); err != nil && o.Warn != nil {
 		o.Warn("the next worker will index the existing work items, because the upgrade could not: " + serverMessage(err))
 	}
-	return nil
 }
 
 // completeRecipes creates the missing objects, or returns the reason why the client cannot use them.

@@ -22,6 +22,9 @@ var schema embed.FS
 // version: an upgrade replaces them in one transaction, so that older clients get the fixes too.
 const functionPrefix = "_v1_"
 
+// schemaVersion is the version that this package creates. Version 3 only makes work queues faster than routines.Version.
+const schemaVersion = 3
+
 // versionMarker precedes the schema's version in the source of the function "open". Unlike a row or a COMMENT, it stays true
 // after a partial restore, and after the script of an older version has run.
 const versionMarker = "lockctl schema version "
@@ -112,7 +115,7 @@ func recipesScript(given string) string {
 		"{columns}", strings.Join(columns, ",\n\t\t"),
 		"{name_taken}", nameTaken,
 		"{suffixes}", suffixes,
-		"{version_marker}", versionMarker+strconv.Itoa(routines.Version),
+		"{version_marker}", versionMarker+strconv.Itoa(schemaVersion),
 		"{server}", "date_part('epoch', pg_postmaster_start_time())",
 		"{encoding}", "getdatabaseencoding()", // like a lease client's names, which the server does not convert
 		"{clock}", clockToken,

@@ -57,12 +57,16 @@ type database struct {
 	cli, releasedCLI string
 }
 
-// firstSchemaRelease is the commit of v0.0.3, which introduced version 1 of the schema.
-const firstSchemaRelease = "1f72a4b6"
+// The commits that introduced each released version of the schema.
+const (
+	firstSchemaRelease  = "1f72a4b6" // v0.0.3
+	secondSchemaRelease = "28c0d92a" // v0.1.0
+)
 
 func TestOperations(t *testing.T) {
 	tier.Long(t)
-	cli, releasedCLI := buildCLIs(t)
+	worktree.Track(t)
+	cli, releasedCLI, secondCLI := buildCLI(t, checkout), buildRelease(t, firstSchemaRelease), buildRelease(t, secondSchemaRelease)
 	t.Parallel()
 	const all, servers, withSQL, sqlServers = "PostgreSQL MySQL SQLite Redis", "PostgreSQL MySQL Redis", "PostgreSQL MySQL SQLite", "PostgreSQL MySQL"
 	scenarios := map[string]struct {
@@ -88,6 +92,7 @@ func TestOperations(t *testing.T) {
 		"SecondRole":     {servers, testSecondRole},
 		"Upgrade":        {all, testUpgrade},
 		"PrintedUpgrade": {sqlServers, testPrintedUpgrade},
+		"SecondSchema":   {"PostgreSQL", func(t *testing.T, d database) { d.releasedCLI = secondCLI; testSecondSchema(t, d) }},
 		"Downgrade":      {sqlServers, testReleaseOnNewSchema},
 		"ClockSetBack":   {all, testClockSetBack},
 		"Connections":    {sqlServers, testConnections},
@@ -116,19 +121,20 @@ func TestOperations(t *testing.T) {
 	}
 }
 
-func buildCLIs(t *testing.T) (current, released string) {
-	const checkout = "../../.."
-	worktree.Track(t)
-	tree, err := exec.Command("sh", checkout+"/tools/checkout.sh", firstSchemaRelease).Output()
+const checkout = "../../.."
+
+func buildCLI(t *testing.T, tree string) string {
+	program := filepath.Join(t.TempDir(), "lockctl")
+	command(t, "", "go", "-C", tree, "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "./cmd/lockctl")
+	return program
+}
+
+func buildRelease(t *testing.T, commit string) string {
+	tree, err := exec.Command("sh", checkout+"/tools/checkout.sh", commit).Output()
 	if err != nil {
-		tier.Missing(t, fmt.Errorf("the released commit %s is unavailable: %w", firstSchemaRelease, err))
+		tier.Missing(t, fmt.Errorf("the released commit %s is unavailable: %w", commit, err))
 	}
-	build := func(tree string) string {
-		program := filepath.Join(t.TempDir(), "lockctl")
-		command(t, "", "go", "-C", tree, "build", "-buildvcs=false", "-ldflags=-s -w", "-o", program, "./cmd/lockctl")
-		return program
-	}
-	return build(checkout), build(strings.TrimSpace(string(tree)))
+	return buildCLI(t, strings.TrimSpace(string(tree)))
 }
 
 // command runs a program, and returns its standard output.

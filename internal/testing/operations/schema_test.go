@@ -86,6 +86,32 @@ func testPrintedUpgrade(t *testing.T, d database) {
 	})
 }
 
+// testSecondSchema upgrades schema 2 and rolls it back. That schema is only slower, so clients must not warn about it.
+func testSecondSchema(t *testing.T, d database) {
+	const advice = "faster with version 3"
+	doctor := func() string {
+		out, _ := exec.Command(d.cli, "--backend", d.url, "doctor").CombinedOutput() // the test server has other findings
+		return string(out)
+	}
+	var url string
+	drain := func(program string) {
+		command(t, "1\n2\n3\n", program, "--backend", url, "queue", "put", "batch", "--lines", "-")
+		require.Equal(t, "123", strings.Join(strings.Fields(lockctl(t, program, url, 0, "queue take batch --drain -q -- cat")), ""))
+	}
+	underReleasedLoad(t, d, func() {
+		url = d.role("restricted", true)
+		drain(d.cli)
+		require.Contains(t, doctor(), advice)
+		require.Empty(t, dial(t, d.url, 0).warnings)
+		require.NotContains(t, doctor(), advice)
+		drain(d.cli)
+		drain(d.releasedCLI)
+	})
+	d.shell(lockctl(t, d.releasedCLI, d.url, 0, "schema"))
+	require.Contains(t, doctor(), advice)
+	drain(d.cli)
+}
+
 // testReleaseOnNewSchema checks that the released version can use a schema that it has not created, and could not create.
 func testReleaseOnNewSchema(t *testing.T, d database) {
 	dial(t, d.url, 0).freeze(t)

@@ -16,8 +16,9 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// Version is the version of the schema. Increment it with any change. Clients must keep working with the routines of
-// earlier and later versions, so a change can add rows to a result, but cannot alter parameters or columns.
+// Version is the version of the schema below which clients warn. Any change needs a new version, but one that only makes a
+// database faster belongs to its driver. Clients must keep working with the routines of earlier and later versions, so a
+// change can add rows to a result, but cannot alter parameters or columns.
 const Version = 2
 
 const upgradeRemedy = `as its owner, run the SQL that "lockctl schema" prints, or call MigrateRecipes`
@@ -40,15 +41,17 @@ func Incomplete(table, example string) error {
 	return fmt.Errorf("%w: recipes are in use next to table %s, but %w, as after %s: %s", recipes.ErrInvalid, table, txstore.ErrIncomplete, example, sqldb.SchemaAdvice)
 }
 
+// SchemaRemedy is the remedy in a finding about the schema for recipes.
+const SchemaRemedy = `as the owner of the tables, run the SQL that "lockctl schema" prints`
+
 // ReportSchema adds a finding if the schema for recipes is incomplete or outdated. err is the result of dialing with
 // Options.Existing. Other checks report the other errors.
 func ReportSchema(s checkup.Scope, err error, outdated bool) {
-	const remedy = `as the owner of the tables, run the SQL that "lockctl schema" prints`
 	switch {
 	case errors.Is(err, txstore.ErrIncomplete):
-		s.Add(checkup.LockTable, checkup.Critical, remedy, "the schema for recipes is incomplete, so clients fail unless they may repair it")
+		s.Add(checkup.LockTable, checkup.Critical, SchemaRemedy, "the schema for recipes is incomplete, so clients fail unless they may repair it")
 	case err == nil && outdated:
-		s.Add(checkup.LockTable, checkup.Info, remedy, "the schema for recipes lacks the fixes of version %d", Version)
+		s.Add(checkup.LockTable, checkup.Info, SchemaRemedy, "the schema for recipes lacks the fixes of version %d", Version)
 	}
 }
 

@@ -43,6 +43,13 @@ BEGIN
 	END IF;
 END $$;
 
+-- Reports whether no concurrent transaction has a hint of the same kind for a work queue. Transactions that notify commit one
+-- at a time, so the hints of many clients would limit the queue to one write per flush. The other hint covers this
+-- transaction, because listeners keep polling for a while after it.
+CREATE OR REPLACE FUNCTION {fn}may_hint(p_kind text, p_queue bytea) RETURNS boolean LANGUAGE sql AS $$
+	SELECT pg_try_advisory_xact_lock(hashtextextended(p_kind || encode(p_queue, 'hex'), {lock_class}))
+$$;
+
 -- Creates, replaces or deletes a stored value if it has the version p_old. The caller has locked the name.
 CREATE OR REPLACE FUNCTION {fn}write(p_space text, p_name bytea, p_old bigint, p_version bigint, p_at timestamptz, p_value bytea,
 	p_quiet boolean) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -69,8 +76,8 @@ BEGIN
 	IF NOT FOUND THEN
 		RETURN false;
 	END IF;
-	IF p_space = 'item' AND p_old = 0 AND p_quiet THEN
-		p_quiet := NOT {fn}awaited(p_name);
+	IF p_space = 'item' AND p_old = 0 THEN
+		p_quiet := (p_quiet OR NOT {fn}may_hint('+', {fn}queue(p_name))) AND NOT {fn}awaited(p_name);
 	END IF;
 	e.revision := p_old;
 	IF length(p_value) > {max_logged_value} THEN

@@ -89,7 +89,10 @@ BEGIN
 	{require_read_committed}
 	IF cardinality(p_names) = 1 THEN
 		PERFORM pg_advisory_xact_lock({lock_class}, {fn}stripe(p_names[1]));
-	ELSIF cardinality(p_names) > 1 THEN
+	ELSIF cardinality(p_names) = 2 THEN -- an acknowledgment and the next item; this saves a query
+		PERFORM pg_advisory_xact_lock({lock_class}, LEAST({fn}stripe(p_names[1]), {fn}stripe(p_names[2])));
+		PERFORM pg_advisory_xact_lock({lock_class}, GREATEST({fn}stripe(p_names[1]), {fn}stripe(p_names[2])));
+	ELSIF cardinality(p_names) > 2 THEN
 		PERFORM count(pg_advisory_xact_lock({lock_class}, stripe))
 		FROM (SELECT DISTINCT {fn}stripe(name) AS stripe FROM unnest(p_names) name ORDER BY 1) stripes;
 	END IF;
