@@ -9,12 +9,16 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// produceAndConsume processes one item, and puts more once it has acknowledged as many as it has put. The queue thus has
+// produceAndConsume processes one or a few items, and puts more once it has acknowledged as many as it has put. The queue thus has
 // about two items per loop.
 func (l *loop) produceAndConsume(ctx context.Context, q *recipes.Queue[int]) {
 	if l.itemsAhead == 0 {
 		l.itemsAhead = 1 + l.rand.IntN(3)
 		l.put(ctx, q, l.itemsAhead)
+	}
+	if l.itemsAhead > 1 && l.oneIn(3) {
+		l.itemsAhead -= l.consumeWithWork(ctx, q, l.itemsAhead)
+		return
 	}
 	switch outcome := l.consume(ctx, q); {
 	case outcome == Acknowledged:
@@ -103,10 +107,7 @@ func (l *loop) consume(ctx context.Context, q *recipes.Queue[int]) int64 {
 		l.recordFailure(ctx, e, err)
 		return 0
 	}
-	e.ID, e.Token, e.N = item.ID(), item.Token(), item.Attempt()
-	if item.Value < 0 {
-		e.ID += draftSuffix
-	}
+	e = describeItem(e, item)
 	defer l.recordGrant(item.Context(), e)()
 	l.work(item.Context())
 	if l.oneIn(10) {
@@ -118,6 +119,15 @@ func (l *loop) consume(ctx context.Context, q *recipes.Queue[int]) int64 {
 	e.Value = Acknowledged
 	l.release(e, item.Ack)
 	return Acknowledged
+}
+
+// describeItem adds a claimed item to an event.
+func describeItem(e history.Event, item *recipes.Item[int]) history.Event {
+	e.ID, e.Token, e.N = item.ID(), item.Token(), item.Attempt()
+	if item.Value < 0 {
+		e.ID += draftSuffix
+	}
+	return e
 }
 
 // The outcomes of processing an item, which are stored in the Value of [history.Release] and

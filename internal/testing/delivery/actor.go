@@ -55,6 +55,7 @@ var verbs = map[string]func(a *actor, arg string){
 	"acquire":    func(a *actor, _ string) { a.acquire(permit, asHeld(a.recipes().semaphore.Lock)) },
 	"tryacquire": func(a *actor, _ string) { a.try(permit, asHeld(a.recipes().semaphore.TryLock)) },
 	"take":       func(a *actor, _ string) { a.acquire(exclusive, a.recipes().take) },
+	"work":       func(a *actor, _ string) { a.acquire(exclusive, a.work) },
 	"unlock":     func(a *actor, _ string) { a.unlock() }, // or cancel the wait
 	"ack":        func(a *actor, _ string) { a.unlock() },
 	"return":     func(a *actor, _ string) { a.returnItem() },

@@ -120,6 +120,12 @@ var scenarios = []scenario{
 		grants: "S S B",
 	},
 	{
+		// On SQL databases and Redis, one request acknowledges the first item and takes the second.
+		name:   "work through a backlog",
+		script: "A put; A put; A put; S work; S await; B take; S ack; B ack",
+		grants: "S S B",
+	},
+	{
 		// On ZooKeeper, the second Take finds the container of the first claim.
 		name:   "take and release",
 		script: "A put; S take; S release; S take; S ack",
