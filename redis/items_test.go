@@ -316,7 +316,8 @@ func TestAcknowledgmentDuringARebuild(t *testing.T) {
 	e := newItemEnv(t)
 	e.put(0, 2100, "") // the rebuild needs several steps
 	claims := e.take(1)
+	e.put(9999, 1, `,"priority":1`) // the last step finds it
 	e.deleteKey("items")
 	require.Empty(t, e.take(1, claims...))
-	require.Len(t, e.drain(), 2099)
+	require.Equal(t, e.expected()[dispatch.Ready], e.drain())
 }
