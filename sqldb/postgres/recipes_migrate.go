@@ -58,8 +58,8 @@ type installation struct {
 	upgradable bool // the user owns the functions, and may create more
 }
 
-// installationQuery reads the catalogs, because calling a missing function would put an error into the server's log. The
-// functions are created together. A schema that only lacks the means to stage items counts as version 1.
+// installationQuery reads the catalogs, because calling a missing function would put an error into the server's log. A
+// schema that only lacks the means to stage items counts as version 1. $2 is the result of functionNames.
 const installationQuery = `SELECT COALESCE((
 	SELECT max(CASE WHEN EXISTS (SELECT FROM pg_class s JOIN pg_trigger ON tgrelid = s.oid AND tginitdeferred AND tgenabled <> 'D'
 		WHERE s.relnamespace = c.relnamespace AND s.relname = (c.relname || '_staged')::name)
@@ -75,11 +75,17 @@ const installationQuery = `SELECT COALESCE((
 	EXISTS (SELECT FROM pg_class e JOIN pg_attribute a ON a.attrelid = e.oid
 		WHERE e.relnamespace = c.relnamespace AND e.relname = (c.relname || '_entries')::name AND a.attname = 'lease'),
 	EXISTS (SELECT FROM pg_proc p WHERE p.pronamespace = c.relnamespace AND p.proname = (c.relname || '` + functionPrefix + `open')::name
-		AND pg_has_role(p.proowner, 'USAGE') AND has_schema_privilege(c.relnamespace, 'CREATE') AND NOT pg_is_in_recovery())
+		AND pg_has_role(p.proowner, 'USAGE') AND has_schema_privilege(c.relnamespace, 'CREATE') AND NOT pg_is_in_recovery()),
+	EXISTS (SELECT FROM unnest(string_to_array($2, ',')) f WHERE NOT EXISTS (
+		SELECT FROM pg_proc WHERE pronamespace = c.relnamespace AND proname = (c.relname || '` + functionPrefix + `' || f)::name))
 FROM (SELECT to_regclass($1) AS oid) given LEFT JOIN pg_class c ON c.oid = given.oid`
 
 func readInstallation(ctx context.Context, q querier, table string) (i installation, err error) {
-	err = q.QueryRowContext(ctx, installationQuery, table).Scan(&i.version, &i.hasEntries, &i.upgradable)
+	var lacksFunction bool
+	err = q.QueryRowContext(ctx, installationQuery, table, functionNames()).Scan(&i.version, &i.hasEntries, &i.upgradable, &lacksFunction)
+	if lacksFunction && i.version == schemaVersion { // other versions have other functions
+		i.version = 0
+	}
 	return i, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/internal/txstore"
@@ -56,6 +57,15 @@ func template() string {
 	// Only these encodings reject some UTF-8 bytes, and an entry's value must never keep it from being removed.
 	return textMacro().ReplaceAllString(text, "CASE WHEN left({encoding}, 3) IN ('EUC', 'MUL') THEN encode($1, 'escape') ELSE convert_from($1, {encoding}) END")
 }
+
+// functionNames returns the names of the functions without their prefix, separated by commas.
+var functionNames = sync.OnceValue(func() string {
+	names := strings.Split(routines.Template(schema), "CREATE OR REPLACE FUNCTION {fn}")[1:]
+	for i, definition := range names {
+		names[i], _, _ = strings.Cut(definition, "(")
+	}
+	return strings.Join(names, ",")
+})
 
 // RecipesDDL returns the SQL script that [MigrateRecipes] executes for the given table name, which must be valid as
 // Options.Table. It creates the lock table, six more tables, a sequence and functions, all named after the lock table.

@@ -93,6 +93,8 @@ func TestOperations(t *testing.T) {
 		"Upgrade":        {all, testUpgrade},
 		"PrintedUpgrade": {sqlServers, testPrintedUpgrade},
 		"SecondSchema":   {"PostgreSQL", func(t *testing.T, d database) { d.releasedCLI = secondCLI; testSecondSchema(t, d) }},
+		"AdminUpgrade":   {"PostgreSQL", testUpgradeByAdministrator},
+		"LostFunction":   {"PostgreSQL", testOneMissingFunction},
 		"Downgrade":      {sqlServers, testReleaseOnNewSchema},
 		"ClockSetBack":   {all, testClockSetBack},
 		"Connections":    {sqlServers, testConnections},

@@ -112,6 +112,24 @@ func testSecondSchema(t *testing.T, d database) {
 	drain(d.cli)
 }
 
+// testUpgradeByAdministrator checks that the owner can still run the script after a superuser's client has added objects.
+func testUpgradeByAdministrator(t *testing.T, d database) {
+	d.exec(t, "CREATE ROLE schema_owner", "GRANT CREATE ON SCHEMA public TO schema_owner")
+	d.shell("SET ROLE schema_owner;\n" + lockctl(t, d.releasedCLI, d.url, 0, "schema"))
+	require.Empty(t, dial(t, d.url, 0).warnings)
+	d.shell("SET ROLE schema_owner;\n" + lockctl(t, d.cli, d.url, 0, "schema"))
+	require.Zero(t, query[int](t, d.admin, "SELECT count(*) FROM pg_tables WHERE schemaname = 'public' AND tableowner <> 'schema_owner'"))
+}
+
+func testOneMissingFunction(t *testing.T, d database) {
+	dial(t, d.url, 0).put(t, "first")
+	d.exec(t, "DROP FUNCTION distributed_locks_v1_finish_one")
+	require.Contains(t, lockctl(t, d.cli, d.url, 64, "queue ls mail"), "the schema is incomplete")
+	out, _ := exec.Command(d.cli, "--backend", d.url, "doctor").CombinedOutput() // fails
+	require.Contains(t, string(out), "the schema for recipes is incomplete")
+	require.Contains(t, lockctl(t, d.cli, d.url, 0, "queue take mail --drain -- cat"), "first")
+}
+
 // testReleaseOnNewSchema checks that the released version can use a schema that it has not created, and could not create.
 func testReleaseOnNewSchema(t *testing.T, d database) {
 	dial(t, d.url, 0).freeze(t)

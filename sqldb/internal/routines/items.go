@@ -37,7 +37,7 @@ func (o Items) call(ctx context.Context, routine string, args ...any) (result, e
 	r, err := o.Base.call(ctx, routine, args...)
 	switch {
 	case err != nil && o.Missing(err):
-		return nil, fmt.Errorf("%w: the schema lacks the routines of version %d: %s", dispatch.ErrUnsupported, Version, upgradeRemedy)
+		return nil, fmt.Errorf("%w: the schema lacks a routine for work queues: %s", dispatch.ErrUnsupported, upgradeRemedy)
 	case err != nil:
 		return nil, err
 	case r.find("unindexed").tag != "":

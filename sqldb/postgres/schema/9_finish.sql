@@ -44,6 +44,28 @@ BEGIN
 	END LOOP;
 END $$;
 
+-- If an administrator upgrades the schema, its owner must still be able to run the next upgrade.
+DO $$
+DECLARE
+	old oid[] := current_setting('lockctl.old_functions');
+	statement text;
+BEGIN
+	FOR statement IN
+		SELECT format('ALTER FUNCTION %s OWNER TO %s', added.oid::regprocedure, existing.proowner::regrole)
+		FROM pg_proc existing JOIN pg_proc added USING (pronamespace)
+		WHERE existing.oid = '{fn}expiries'::regproc AND added.oid <> ALL (old) AND added.proowner <> existing.proowner
+			AND starts_with(added.proname::text, lower('{fn}'))
+		UNION ALL
+		SELECT format('ALTER TABLE %s OWNER TO %s', added.oid::regclass, existing.relowner::regrole)
+		FROM pg_class existing, pg_class added
+		WHERE existing.oid = '{table}_entries'::regclass AND added.relowner <> existing.relowner
+			AND added.oid = ANY (current_setting('lockctl.new_objects')::regclass[])
+	LOOP
+		EXECUTE statement;
+	END LOOP;
+EXCEPTION WHEN insufficient_privilege THEN -- the owner may not create objects, so it could not upgrade anyway
+END $$;
+
 -- The remaining statements block clients, so they come last, and fail instead of waiting for a dump.
 SET LOCAL lock_timeout = '500ms';
 
