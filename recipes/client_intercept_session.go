@@ -111,13 +111,13 @@ func (w *interceptedSession) Complete(ctx context.Context, own, old driver.Entry
 	return w.i.in(laneUpkeep).do(ctx, "leave", displayName(own.Queue), func() error { return w.claimer.Complete(ctx, own, old) })
 }
 
-func (w *interceptedSession) TakeItems(ctx context.Context, queue string, limit int, claim []byte, acks []dispatch.Ack) ([]dispatch.Taken, []bool, error) {
+func (w *interceptedSession) TakeItems(ctx context.Context, request dispatch.Take) ([]dispatch.Taken, []bool, error) {
 	i := w.i
-	if len(acks) > 0 {
+	if len(request.Acks) > 0 {
 		i = i.in(laneUpkeep)
 	}
-	return send2(ctx, i, "enter", queue, func() ([]dispatch.Taken, []bool, error) {
-		return w.dispatcher.TakeItems(ctx, queue, limit, claim, acks)
+	return send2(ctx, i, "enter", request.Queue, func() ([]dispatch.Taken, []bool, error) {
+		return w.dispatcher.TakeItems(ctx, request)
 	})
 }
 

@@ -229,7 +229,11 @@ func (f *itemFetcher) take(s *session) (n int, full bool, err error) {
 	if limit == 0 {
 		return 0, true, nil
 	}
-	taken, acked, err := s.queues.dispatcher.TakeItems(s.ctx, f.name, limit, f.template.encode(time.Now()), acks.request())
+	now := time.Now()
+	patience := min(s.currentDeadline().Sub(now), f.client.opts.CloseTimeout) // the reply is useless after a loss or a shutdown
+	taken, acked, err := s.queues.dispatcher.TakeItems(s.ctx, dispatch.Take{
+		Queue: f.name, Limit: limit, Claim: f.template.encode(now), Acks: acks.request(), Deadline: now.Add(patience / 2),
+	})
 	defer acks.report(acked) // after the items, so that a worker that then stops finds its item and releases it
 	if err != nil {
 		return 0, false, f.mapError(s, err)

@@ -83,6 +83,7 @@ func (o *ops) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) (ap
 func (o *ops) TakeItems(ctx context.Context, t txstore.Take) ([]txstore.TakenRows, []bool, error) {
 	args := []string{
 		t.Session, strconv.Itoa(t.Lane), decimal(t.Sequence), escape(t.Queue), strconv.Itoa(t.Limit), dueKey(t.Now), t.ID, string(t.Value), flag(t.Quiet),
+		strconv.FormatInt(t.UntilMicros(), 10),
 	}
 	r := o.write(ctx, takeItemsScript, o.keys, appendCompletions(args, t.Completions)...)
 	completed, _ := r.flags(len(t.Completions)) // r keeps the error

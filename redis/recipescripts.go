@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -40,6 +41,7 @@ var (
 var luaConstants = strings.NewReplacer(
 	"{joint}", driver.JointLeasePrefix, "{releases}", channelPrefix, "{hints}", hintPrefix, "{progress}", string(txstore.Progress),
 	"{tokens}", strconv.Itoa(driver.JointTokens), "{max_lanes}", strconv.Itoa(txstore.MaxLanes),
+	"{max_take}", strconv.Itoa(dispatch.MaxTake),
 	"{max_changes}", strconv.Itoa(txstore.MaxChanges), "{max_logged_value}", strconv.Itoa(txstore.MaxLoggedValue),
 )
 

@@ -22,12 +22,11 @@ const MaxTake = 64
 
 // A Dispatcher is a [driver.Session] whose server chooses items. Due times are compared with the caller's clock.
 type Dispatcher interface {
-	// TakeItems claims up to limit available items in delivery order, with entries that have the value claim. It may
-	// return fewer than are available, and returns none while the queue has a pause. It resolves lost replies as Enter does.
+	// TakeItems claims available items in delivery order. It may return fewer than are available, and returns none while the
+	// queue has a pause. It resolves lost replies as Enter does.
 	//
-	// Its first request also has up to MaxTake acknowledgments, each with the effect of [driver.Claimer.Complete]. acked reports
-	// which of their items matched. It is nil if that is unknown, and the request may then still take effect.
-	TakeItems(ctx context.Context, queue string, limit int, claim []byte, acks []Ack) (taken []Taken, acked []bool, err error)
+	// acked reports which items of Take.Acks matched. It is nil if that is unknown, and they may then still take effect.
+	TakeItems(ctx context.Context, request Take) (taken []Taken, acked []bool, err error)
 
 	// PeekItems describes a queue, after it has removed the claims of expired sessions.
 	PeekItems(ctx context.Context, queue string) (Outlook, error)
@@ -35,6 +34,19 @@ type Dispatcher interface {
 	// WatchItems returns a function that blocks until the queue may have changed, interrupt is ready or timeout has passed.
 	// It reports whether a notification suggests that an item was added. The caller must call stop.
 	WatchItems(queue string, interrupt <-chan struct{}) (wait func(ctx context.Context, timeout time.Duration) (added bool), stop func())
+}
+
+// Take is the request of Dispatcher.TakeItems.
+type Take struct {
+	Queue string
+	Limit int    // from 1 to MaxTake
+	Claim []byte // the value of each claim
+
+	// Acks has up to MaxTake acknowledgments, each with the effect of [driver.Claimer.Complete]. They follow work of any length,
+	// during which the server may have stalled. The request therefore claims nothing if it is executed after Deadline: nobody
+	// might receive the items, which would lose an attempt.
+	Acks     []Ack
+	Deadline time.Time // by the caller's clock; unused without Acks
 }
 
 // An Ack acknowledges an item that the session has claimed.

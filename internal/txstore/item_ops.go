@@ -30,7 +30,8 @@ type ItemOps interface {
 	// If that is not higher, it changes nothing, and returns those of the
 	// request's claims that still exist, with the current rows of their items.
 	//
-	// It also executes Take.Completions as CompleteItems does, in the same commit if it can. After an error, including
+	// It also executes Take.Completions as CompleteItems does, even if the session is over, which it then need not
+	// report. It may do so in a commit of their own, and then ignores Take.Until. After an error, including
 	// dispatch.ErrUnsupported, their outcome is unknown.
 	TakeItems(ctx context.Context, request Take) (taken []TakenRows, completed []bool, err error)
 
@@ -76,14 +77,21 @@ type Take struct {
 	Lane     int
 	Sequence uint64
 	Queue    string // the work queue's name
-	Limit    int    // from 1 to dispatch.MaxTake
+	Limit    int    // from 0 to dispatch.MaxTake
 	Now      time.Time
 	ID       string // see ClaimID
 	Value    []byte // of each claim
 	Quiet    bool   // otherwise, one Progress hint announces all claims
 
 	Completions []Completion // of items in Queue; usually empty
+	Until       time.Time    // with Completions, the server's time after which it takes nothing; zero means never
 }
+
+// Late reports whether a server must take nothing at the given time.
+func (t Take) Late(now time.Time) bool { return !t.Until.IsZero() && now.After(t.Until) }
+
+// UntilMicros returns Until in microseconds since the Unix epoch, or 0 if it is zero.
+func (t Take) UntilMicros() int64 { return max(t.Until.UnixMicro(), 0) }
 
 // ClaimID returns the ID of the request's nth claim, starting at 1.
 func (t Take) ClaimID(n int) string { return t.ID + "." + strconv.Itoa(n) }

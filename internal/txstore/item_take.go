@@ -13,34 +13,43 @@ import (
 
 var _ dispatch.Dispatcher = (*session)(nil)
 
-func (s *session) TakeItems(ctx context.Context, queue string, limit int, claim []byte, acks []dispatch.Ack) ([]dispatch.Taken, []bool, error) {
+// A claimTime relates the server's clock to the client's. A slow reply only makes converted times earlier.
+type claimTime struct{ created, received time.Time }
+
+func (s *session) TakeItems(ctx context.Context, t dispatch.Take) ([]dispatch.Taken, []bool, error) {
 	lane, err := s.lanes.acquire(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer s.lanes.release(lane)
-	items, failovers := ItemRegister(queue, ""), s.store.backend.Failovers.current()
-	request := Take{Session: s.id, Lane: lane, Queue: queue, Limit: limit, Now: time.Now(), Value: claim, Quiet: s.store.quiet(items, true)}
+	items, failovers := ItemRegister(t.Queue, ""), s.store.backend.Failovers.current()
+	request := Take{Session: s.id, Lane: lane, Queue: t.Queue, Limit: t.Limit, Now: time.Now(), Value: t.Claim, Quiet: s.store.quiet(items, true)}
 	request.ID, request.Sequence = s.newEntryID()
 	s.roster.set(items, request.ID, failovers, false)
 	defer s.roster.forget(request.ID) // renewals then remove any claim that was not confirmed
-	for _, ack := range acks {
+	for _, ack := range t.Acks {
 		s.roster.leaving(ack.Claim.ID) // as in Complete
 		request.Completions = append(request.Completions, Completion{Claim: keyOf(ack.Claim), Version: ack.Item.Revision})
+	}
+	if last := s.lastClaim.Load(); last != nil && len(t.Acks) > 0 {
+		request.Until = last.created.Add(t.Deadline.Sub(last.received))
 	}
 
 	rows, acked, err := s.sendTake(ctx, request)
 	if err != nil {
 		return nil, nil, err
 	}
+	if len(rows) > 0 {
+		s.lastClaim.Store(&claimTime{rows[0].Claim.Created, time.Now()})
+	}
 	for i, completed := range acked {
 		if completed {
-			s.roster.forget(acks[i].Claim.ID)
+			s.roster.forget(t.Acks[i].Claim.ID)
 		}
 	}
 	taken := make([]dispatch.Taken, len(rows))
 	for i, r := range rows {
-		r.Claim.Version, r.Claim.Session, r.Claim.Value = r.Claim.Revision, s.id, claim
+		r.Claim.Version, r.Claim.Session, r.Claim.Value = r.Claim.Revision, s.id, t.Claim
 		r.Item.Queue = driver.Queue{Space: driver.SpaceItem, Name: r.Claim.Queue.Name}
 		s.roster.set(r.Claim.Queue, r.Claim.ID, failovers, true)
 		taken[i] = dispatch.Taken{Claim: r.Claim.entry(), Item: r.Item.entry()}
@@ -51,10 +60,10 @@ func (s *session) TakeItems(ctx context.Context, queue string, limit int, claim 
 	return taken, acked, nil
 }
 
-// sendTake repeats a request until its claims are known. Only the first attempt has the completions, because a later one
-// could not tell whether a missing item was removed by this session.
+// sendTake repeats a request until its claims are known. If it has completions, later attempts only read its claims: they
+// could not tell whether a missing item was removed by this session, and not every routine obeys Take.Until.
 func (s *session) sendTake(ctx context.Context, request Take) (rows []TakenRows, completed []bool, _ error) {
-	for backoff := (retry.Backoff{}); ; request.Completions = nil {
+	for backoff := (retry.Backoff{}); ; {
 		err := s.store.send(ctx, func(ctx context.Context) (err error) {
 			rows, completed, err = s.store.ops.TakeItems(ctx, request)
 			return err
@@ -68,6 +77,8 @@ func (s *session) sendTake(ctx context.Context, request Take) (rows []TakenRows,
 			return nil, nil, s.check(err)
 		case retry.Sleep(ctx, backoff.Next()) != nil:
 			return nil, nil, fmt.Errorf("%w: %w", err, ctx.Err())
+		case request.Completions != nil:
+			request.Completions, request.Limit = nil, 0
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/txmem"
+	"github.com/lockctl/lockctl/internal/testing/txtest"
+	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -69,4 +71,68 @@ func TestAckDoesNotWaitForAnIdleWorker(t *testing.T) {
 		}, &recipes.WorkOptions{Concurrency: 2, Notify: func(recipes.WorkEvent) { cancel() }}), context.Canceled)
 		require.Equal(t, time.Second, time.Since(start))
 	})
+}
+
+// TestStallUsesNoAttemptOfTheNextItem stalls the server during a handler. Afterwards, the server executes the requests that it has
+// received, although their sender has stopped waiting.
+func TestStallUsesNoAttemptOfTheNextItem(t *testing.T) {
+	for stall := time.Second; stall < 25*time.Second; stall += time.Second {
+		for _, shutdown := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				db := txmem.New()
+				var resumeAt atomic.Pointer[time.Time]
+				backend := db.Backend()
+				backend.Ops = txtest.Intercept(backend.Ops, stalledUntil(&resumeAt))
+				c, err := txstore.NewClient(backend, nil)
+				require.NoError(t, err)
+				q, err := recipes.NewQueue[int](c, "q", nil)
+				require.NoError(t, err)
+				_, err = q.PutMany(t.Context(), []recipes.PutItem[int]{{Value: 1}, {Value: 2}})
+				require.NoError(t, err)
+
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+				var attempts []int // of the second item
+				handle := func(_ context.Context, item *recipes.Item[int]) error {
+					if item.Value == 2 {
+						attempts = append(attempts, item.Attempt())
+					} else if resumeAt.CompareAndSwap(nil, new(time.Now().Add(stall))) && shutdown {
+						time.AfterFunc(time.Millisecond, stop)
+					}
+					return nil
+				}
+				options := &recipes.WorkOptions{Drain: true, ShutdownTimeout: -1, Notify: func(recipes.WorkEvent) {}}
+				require.ErrorIs(t, q.Work(ctx, handle, options), ctx.Err())
+				_ = c.Close() // may fail during the stall
+
+				time.Sleep(time.Minute)
+				q, err = recipes.NewQueue[int](openWithHook(t, db, passAll), "q", nil)
+				require.NoError(t, err)
+				require.NoError(t, q.Work(t.Context(), handle, options))
+				require.Equal(t, []int{1}, attempts, "stall of %v, shutdown: %v", stall, shutdown)
+			})
+		}
+	}
+}
+
+func stalledUntil(resumeAt *atomic.Pointer[time.Time]) txtest.Interceptor {
+	return func(ctx context.Context, _ string, _ bool, send func(context.Context) (any, error)) (any, error) {
+		at := resumeAt.Load()
+		if at == nil || !time.Now().Before(*at) {
+			return send(ctx)
+		}
+		var reply any
+		done := make(chan error, 1)
+		time.AfterFunc(time.Until(*at), func() {
+			var err error
+			reply, err = send(context.WithoutCancel(ctx))
+			done <- err
+		})
+		select {
+		case err := <-done:
+			return reply, err
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 }

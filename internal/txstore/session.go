@@ -31,6 +31,8 @@ type session struct {
 	updates atomic.Uint64 // numbers the updates
 	lanes   lanes
 
+	lastClaim atomic.Pointer[claimTime] // of the last item that the server chose
+
 	roster         roster
 	removingStrays atomic.Bool
 	members        members

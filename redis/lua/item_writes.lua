@@ -148,10 +148,10 @@ local function complete_items(queue, quiet, ...)
 end
 
 -- taken_before returns the reply to a repeated take_items.
-local function taken_before(session, request, limit, completions)
+local function taken_before(session, request, completions)
 	local reply = {'ok', {}}
 	for i = 1, completions do reply[2][i] = 0 end
-	for n = 1, tonumber(limit) do
+	for n = 1, {max_take} do
 		local id = request .. '.' .. n
 		local member = referenced(first_with_prefix(index, reference(session, id)) or '')
 		local row = member and entry_row(member, id)
@@ -165,7 +165,7 @@ end
 
 -- take_items also does the work of complete_items, whose list of claims follows its own arguments. It returns the same flags,
 -- followed by the number, member and creation time of each new claim, and the row of its item.
-local function take_items(session, lane, sequence, queue, limit, due_by, request, value, quiet, ...)
+local function take_items(session, lane, sequence, queue, limit, due_by, request, value, quiet, until_micros, ...)
 	local refusal = replica_error()
 	if refusal then return refusal end
 	lane = '~' .. session .. ' ' .. lane
@@ -175,14 +175,15 @@ local function take_items(session, lane, sequence, queue, limit, due_by, request
 	wanted[last - 2], wanted[last - 1], wanted[last] = '~' .. session, lane, 'claim ' .. queue .. '%00 '
 	local current, fields = begin_items(unpack(wanted))
 	local session_row, highest, pause = unpack(fields, last - 1)
-	if not live_session(session_row) then return {'over'} end
-	if highest and tonumber(highest) >= tonumber(sequence) then return taken_before(session, request, limit, #claims / 3) end
+	if not live_session(session_row) then return claims[1] and complete_items(queue, quiet, ...) or {'over'} end
+	if highest and tonumber(highest) >= tonumber(sequence) then return taken_before(session, request, #claims / 3) end
 	local item_head, claim_head = heads.item, heads.claim
 	local completed, vacated, exact = {}, nil, true
 	if claims[1] then completed, vacated, exact = remove_items(queue, claims, wanted, fields) end
 	current = current and exact or catch_up()
 	local start = '+' .. queue .. ' '
-	local slots = current and not pause and promote_due(start, due_by)
+	local late = until_micros ~= '0' and micros > tonumber(until_micros)
+	local slots = current and not pause and not late and promote_due(start, due_by)
 		and call('ZRANGEBYLEX', item_index, '[' .. start .. 'r', '(' .. start .. 's', 'LIMIT', '0', limit) or {}
 
 	-- The lists start with room for one item, because growing a table is slow.

@@ -24,7 +24,7 @@ var largeServer = []string{"--max-connections=1500", "--innodb-buffer-pool-size=
 func describeRecipes(t testing.TB, server *mariaserver.Server, database string) txtest.Database {
 	db := openAsRoot(t, server, database)
 	return txtest.Database{
-		Addr: server.Addr(),
+		Addr: server.Addr(), TwoCommitsPerExchange: true,
 		Create: func(t testing.TB, table string) {
 			require.NoError(t, mysql.MigrateRecipes(context.Background(), db, &sqldb.Options{Table: table}))
 		},

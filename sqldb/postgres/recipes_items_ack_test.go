@@ -48,7 +48,7 @@ func testLastAckIsDurable(t *testing.T, q *itemQueue) {
 		'version', version)) FROM distributed_locks_entries WHERE space = 'claim'`).Scan(&claims))
 	for i, want := range []string{"on", "off"} {
 		tx := begin(t, q.db, "SET LOCAL synchronous_commit = on")
-		_, err := tx.Exec(`SELECT distributed_locks_v1_ack_and_take('s', 0, $1, 'q', 1, 0, 'x', '', true, $2)`, 10+i, claims)
+		_, err := tx.Exec(`SELECT distributed_locks_v1_ack_and_take('s', 0, $1, 'q', 1, 0, 'x', '', true, $2, 0)`, 10+i, claims)
 		require.NoError(t, err)
 		var got string
 		require.NoError(t, tx.QueryRow("SHOW synchronous_commit").Scan(&got))

@@ -26,10 +26,12 @@ func itemOf(claim txstore.Key) driver.Queue {
 // TakeItems implements txstore.ItemOps.
 func (o *ops) TakeItems(ctx context.Context, request txstore.Take) (_ []txstore.TakenRows, completed []bool, _ error) {
 	taken, err := inSession(ctx, o, access{write: true}, func(op *operation) (taken []txstore.TakenRows, _ error) {
-		if _, err := op.session(request.Session); err != nil {
+		completed = op.completeItems(request.Completions)
+		if _, err := op.session(request.Session); err != nil && len(completed) > 0 {
+			return nil, nil // an error would roll back the completions
+		} else if err != nil {
 			return nil, err
 		}
-		completed = op.completeItems(request.Completions)
 		if op.advanceLane(request.Session, request.Lane, request.Sequence) {
 			return op.takeItems(request), nil
 		}
@@ -43,7 +45,7 @@ func (o *ops) TakeItems(ctx context.Context, request txstore.Take) (_ []txstore.
 }
 
 func (op *operation) takeItems(request txstore.Take) (taken []txstore.TakenRows) {
-	if op.version(txstore.PauseRegister(request.Queue)) != 0 {
+	if request.Limit == 0 || request.Late(op.now) || op.version(txstore.PauseRegister(request.Queue)) != 0 {
 		return nil
 	}
 	prefix := prefixOf(request.Queue)

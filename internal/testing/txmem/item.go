@@ -59,11 +59,11 @@ func (db *DB) isAwaited(w txstore.Write) bool {
 // TakeItems implements txstore.ItemOps.
 func (db *DB) TakeItems(ctx context.Context, request txstore.Take) (_ []txstore.TakenRows, completed []bool, _ error) {
 	taken, err := query(ctx, db, func() (taken []txstore.TakenRows, _ error) {
+		completed = db.complete(request.Completions, request.Quiet)
 		s, err := db.liveSession(request.Session)
 		if err != nil {
 			return nil, err
 		}
-		completed = db.complete(request.Completions, request.Quiet)
 		if request.Sequence > s.lanes[request.Lane] {
 			s.lanes[request.Lane] = request.Sequence
 			db.take(s, request)
@@ -80,7 +80,7 @@ func (db *DB) TakeItems(ctx context.Context, request txstore.Take) (_ []txstore.
 
 func (db *DB) take(s *session, request txstore.Take) {
 	ready := db.items(request.Queue, request.Now)[dispatch.Ready]
-	if len(ready) == 0 || db.registers[txstore.PauseRegister(request.Queue)].Version != 0 {
+	if len(ready) == 0 || request.Late(db.now()) || db.registers[txstore.PauseRegister(request.Queue)].Version != 0 {
 		return
 	}
 	for i, it := range ready[:min(request.Limit, len(ready))] {

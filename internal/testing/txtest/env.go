@@ -40,6 +40,7 @@ func tests(d Database) (all []suite.Test) {
 		"LargeQueueIsPaged":           testLargeQueueIsPaged,
 		"WatchSummarizes":             testWatchSummarizes,
 		"ItemsAcknowledgedWithTake":   testItemsAcknowledgedWithTake,
+		"ItemsAcknowledgedLate":       testItemsAcknowledgedLate,
 		"WorkNeedsOneRequestPerItem":  testWorkNeedsOneRequestPerItem,
 		"WorkResolvesSharedRequest":   testWorkResolvesSharedRequest,
 		"WorkStopsAfterSharedRequest": testWorkStopsAfterSharedRequest,

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -14,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // These tests cover the requests that acknowledge items and take the next ones.
@@ -71,6 +73,40 @@ func testItemsAcknowledgedWithTake(t *testing.T, e env) {
 	})
 }
 
+// testItemsAcknowledgedLate covers a request that a stalled server executes when its sender may have given up.
+func testItemsAcknowledgedLate(t *testing.T, e env) {
+	e.withItems(t, func(x *itemTest) {
+		x.fill(5)
+		taken := x.take(1, "0")
+		request := x.exchange(taken...)
+		request.Until = taken[0].Claim.Created.Add(time.Hour)
+		taken = x.sendExchange(request, []bool{true}, "1")
+		request.Completions, request.Limit = nil, 0
+		x.send(request, "1")
+		x.take(0)
+
+		request = x.exchange(taken...)
+		request.Until = taken[0].Claim.Created.Add(-time.Second)
+		if e.TwoCommitsPerExchange {
+			x.sendExchange(request, []bool{true}, "2")
+			taken = x.take(1, "3")
+		} else {
+			x.sendExchange(request, []bool{true})
+			taken = x.take(2, "2", "3")[1:]
+		}
+
+		request = x.exchange(taken...)
+		request.Session = "fedcba9876543210"
+		taken, _, err := x.ops.TakeItems(x.ctx, request)
+		if err != nil {
+			require.ErrorIs(t, err, driver.ErrSessionOver)
+		}
+		require.Empty(t, taken)
+		require.Equal(t, []string{"2"}, x.list(dispatch.Claimed), "the work was done, although the session is over")
+		require.Equal(t, []string{"4"}, x.list(dispatch.Ready))
+	})
+}
+
 // work runs Queue.Work with one slot until the queue is drained or ctx is done. It returns the values that the handler got.
 func work(ctx context.Context, t *testing.T, q *recipes.Queue[int], notify func(recipes.WorkEvent)) (values []int) {
 	err := q.Work(ctx, func(_ context.Context, item *recipes.Item[int]) error {
@@ -109,8 +145,15 @@ func testWorkResolvesSharedRequest(t *testing.T, e env) {
 			x.fill(3)
 			var takes atomic.Int64
 			_, q := e.worker(t, func(ctx context.Context, op string, _ bool, send func(context.Context) (any, error)) (reply any, err error) {
-				if op != "TakeItems" || takes.Add(1) != 2 {
+				if op != "TakeItems" {
 					return send(ctx)
+				}
+				if n := takes.Add(1); n != 2 {
+					reply, err = send(ctx)
+					if taken, ok := reply.(takeReply); ok && n == 3 && !applied {
+						assert.Empty(t, taken.a, "the repetition only looks for claims")
+					}
+					return reply, err
 				}
 				if applied {
 					_, err = send(ctx)

@@ -40,6 +40,8 @@ type Database struct {
 	Guard func(t testing.TB, namespace string, holds ...*recipes.Hold) (commit func(), err error)
 	// GuardBlocksWrites means that a guarded transaction blocks every other write to the database.
 	GuardBlocksWrites bool
+	// TwoCommitsPerExchange means that the database acknowledges items before it takes the next ones, and ignores Take.Until.
+	TwoCommitsPerExchange bool
 	// InProcess means that the database does no I/O. Each test then gets its own, and runs in simulated time.
 	InProcess bool
 }

@@ -28,12 +28,12 @@ func (o *Optional) present() bool {
 // TakeItems implements txstore.ItemOps. The result has a row "claim" for each item, with the claim's name, revision, ID and
 // time, and the item's version and value.
 //
-// The routine "ack_and_take" also takes the list of "ack" as its last argument. Its result has an additional row "applied" for
+// The routine "ack_and_take" also takes the list of "ack", and Take.UntilMicros. Its result has an additional row "applied" for
 // each match, whose version is its index. Without that routine, TakeItems makes two calls.
 func (o Items) TakeItems(ctx context.Context, t txstore.Take) (_ []txstore.TakenRows, completed []bool, err error) {
 	args := []any{t.Session, int64(t.Lane), int64(t.Sequence), []byte(t.Queue), int64(t.Limit), t.Now.UnixMicro(), t.ID, nonNull(t.Value), t.Quiet}
 	if len(t.Completions) > 0 && o.AckAndTake.present() {
-		r, err := o.call(ctx, "ack_and_take", append(args, listClaims(t.Completions))...)
+		r, err := o.call(ctx, "ack_and_take", append(args, listClaims(t.Completions), t.UntilMicros())...)
 		if !errors.Is(err, dispatch.ErrUnsupported) {
 			completed = make([]bool, len(t.Completions))
 			for _, row := range r.rows("applied") {

@@ -147,7 +147,7 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION {fn}ack_and_take(p_session text, p_lane bigint, p_sequence bigint, p_queue bytea, p_limit bigint, p_now bigint,
-	p_id text, p_value bytea, p_quiet boolean, p_claims text) {taken_result} LANGUAGE plpgsql {settings} AS $$
+	p_id text, p_value bytea, p_quiet boolean, p_claims text, p_until bigint) {taken_result} LANGUAGE plpgsql {settings} AS $$
 #variable_conflict use_column
 DECLARE
 	topic text := encode(p_queue, 'hex');
@@ -155,6 +155,7 @@ DECLARE
 	acked bytea[] := {fn}claim_names(claims);
 	applied integer[] := '{}';
 	paused boolean;
+	idle boolean := true; -- nothing may be claimed
 	unsorted bytea[];
 	names bytea[] := '{}';
 	taken bigint := 0;
@@ -175,14 +176,16 @@ BEGIN
 
 	INSERT INTO {table}_lanes AS l SELECT id, p_lane, p_sequence FROM {table}_sessions WHERE id = p_session AND expires_at > clock_timestamp()
 	ON CONFLICT (session, lane) DO UPDATE SET sequence = p_sequence WHERE l.sequence < p_sequence;
-	IF NOT FOUND THEN
-		IF NOT {alive} THEN
-			{fail 'over'}
-		END IF;
+	IF FOUND THEN
+		v_now := clock_timestamp();
+		idle := paused OR p_until > 0 AND {micros v_now} > p_until;
+	ELSIF {alive} THEN
 		RETURN QUERY SELECT 'claim', k.name, k.revision, k.id, r.version, r.value, {micros k.created_at}
 		FROM {table}_entries k LEFT JOIN {item_of_k} r ON true
 		WHERE k.session = p_session AND k.id > p_id || '.' AND k.id < p_id || '/' ORDER BY k.revision;
 		RETURN;
+	ELSIF acked = '{}' THEN
+		{fail 'over'}
 	END IF;
 
 	IF acked <> '{}' THEN
@@ -195,9 +198,10 @@ BEGIN
 	IF unsorted <> '{}' THEN
 		PERFORM {fn}sort(unsorted, p_now);
 		-- After a full batch, an item of higher priority may be among the rest. Waiting for it would stall the queue.
-		names := CASE WHEN paused THEN '{}' ELSE {fn}reserve('r' || topic, p_limit) END;
+		names := CASE WHEN idle THEN '{}' ELSE {fn}reserve('r' || topic, p_limit) END;
 	END IF;
 	FOR round IN 1..16 LOOP
+		EXIT WHEN idle;
 		FOR i IN 1..cardinality(names) LOOP -- waiting for further names could deadlock
 			CONTINUE WHEN pg_try_advisory_xact_lock({lock_class}, {fn}stripe(names[i]));
 			names := names[:i - 1];
@@ -239,7 +243,7 @@ END $$;
 CREATE OR REPLACE FUNCTION {fn}take(p_session text, p_lane bigint, p_sequence bigint, p_queue bytea, p_limit bigint, p_now bigint,
 	p_id text, p_value bytea, p_quiet boolean) {taken_result} LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
 BEGIN
-	RETURN QUERY SELECT * FROM {fn}ack_and_take(p_session, p_lane, p_sequence, p_queue, p_limit, p_now, p_id, p_value, p_quiet, '[]');
+	RETURN QUERY SELECT * FROM {fn}ack_and_take(p_session, p_lane, p_sequence, p_queue, p_limit, p_now, p_id, p_value, p_quiet, '[]', 0);
 END $$;
 
 CREATE OR REPLACE FUNCTION {fn}ack(p_claims text, p_quiet boolean) RETURNS TABLE (tag text, number bigint) LANGUAGE plpgsql {settings} AS $$
