@@ -110,8 +110,11 @@ func (s *session) sendGuessingDir(ctx context.Context, a *attempt, value []byte)
 			c, err = s.sendCreate(ctx, a, value)
 		}
 	}
-	s.zk.containers.learn(a.dir, c.withDir || errors.Is(c.err, gozk.ErrNoNode))
-	if path.Dir(a.dir) != s.store.spacePath(driver.SpaceOnce) { // a key's container is deleted with its last entry
+	space := path.Dir(a.dir)
+	if space != s.store.spacePath(driver.SpaceShard) { // shards are new only once, and later move together
+		s.zk.containers.learn(a.dir, c.withDir || errors.Is(c.err, gozk.ErrNoNode))
+	}
+	if space != s.store.spacePath(driver.SpaceOnce) { // a key's container is deleted with its last entry
 		s.recordUse(a.dir, c.withDir) // recordLeft misses detached holds, whose release has no session
 	}
 	return c, err

@@ -45,6 +45,15 @@ func TestContainers(t *testing.T) {
 		locktest.Unlock(t, hold)
 	})
 
+	t.Run("shards are expected to have one", func(t *testing.T) {
+		root := rootFor(t)
+		sess := newSession(t, s, root, quiet.TTL)
+		for space, missing := range map[string]bool{driver.SpaceLock: true, driver.SpaceShard: false} {
+			enter(t, sess, driver.Queue{Space: space, Name: "first"}, nil)
+			require.Equal(t, missing, sess.zk.containers.probablyMissing(root+"/"+space+"/second"), space)
+		}
+	})
+
 	t.Run("a container that was used twice stays", func(t *testing.T) {
 		root := rootFor(t)
 		sess := newSession(t, s, root, quiet.TTL)
