@@ -83,7 +83,7 @@ func (r *run) recoveryTimeout(loop string) time.Duration {
 	if strings.HasPrefix(loop, history.Job+"/") {
 		d += time.Duration(r.options.Workers)*worker.TickEvery + jobClockCheck
 	}
-	if strings.Contains(loop, history.FrozenPrefix) {
+	if strings.Contains(loop, history.FrozenPrefix) || strings.HasPrefix(loop, history.Batch+"/") { // some of its locks are frozen too
 		d += worker.FreezePeriod / 2
 	}
 	return d
