@@ -14,13 +14,14 @@ import (
 // An actor is one client in a scenario. It runs its steps in order in its own goroutine, so that the other actors
 // continue while it is stalled. It has at most one hold or wait at a time.
 type actor struct {
-	run      *run
-	name     string
-	client   client
-	steps    chan step
-	busy     atomic.Int32 // steps that are queued or running
-	renewals atomic.Int32 // successful renewals
-	current  atomic.Pointer[acquisition]
+	run       *run
+	name      string
+	client    client
+	steps     chan step
+	overtaken chan struct{} // closed after the subject's await step, of which a script has at most one
+	busy      atomic.Int32  // steps that are queued or running
+	renewals  atomic.Int32  // successful renewals
+	current   atomic.Pointer[acquisition]
 
 	published   atomic.Pointer[publication]
 	brokenToken atomic.Uint64 // the token of the actor's last entry whose break was confirmed

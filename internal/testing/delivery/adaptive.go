@@ -39,8 +39,13 @@ func (a *actor) adapt(multiple string) {
 	a.awaitRenewal()
 }
 
-// awaitAcquisition blocks until the actor's current acquisition has ended.
-func (a *actor) awaitAcquisition() { <-a.current.Load().done }
+// awaitAcquisition blocks until the actor's current acquisition has ended, or the script has moved on without the actor.
+func (a *actor) awaitAcquisition() {
+	select {
+	case <-a.current.Load().done:
+	case <-a.overtaken:
+	}
+}
 
 func (c *leaseClient) setTargetTTL(ttl time.Duration) {
 	c.Client.(interface{ SetTargetTTL(ttl time.Duration) }).SetTargetTTL(ttl)

@@ -2,6 +2,8 @@ package delivery
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/testing/detachtest"
@@ -47,10 +49,20 @@ func (c attachingClient[H]) attach(ctx context.Context, key recipes.HoldKey) (re
 // An attachedWork may be relied on until its context ends, even if another client releases the hold.
 type attachedWork struct {
 	recipes.Held
-	key recipes.HoldKey
+	hold *detachedHold
 }
 
-func (w attachedWork) holdKey() recipes.HoldKey { return w.key }
+func (w attachedWork) holdKey() recipes.HoldKey { return w.hold.key }
+
+// Unlock accepts the loss of a hold that its owner has released while a fault delayed the call.
+func (w attachedWork) Unlock(ctx context.Context) error {
+	if err := w.Held.Unlock(ctx); !errors.Is(err, recipes.ErrLost) || !w.hold.ending.Load() {
+		return err
+	}
+	return nil
+}
+
+var errTooLate = errors.New("the hold has been released")
 
 // attach attaches work to the detached hold of owner. That may fail if a fault delays it until the hold has been released.
 func (a *actor) attach(owner string) {
@@ -61,7 +73,10 @@ func (a *actor) attach(owner string) {
 	c, _ := a.client.detacher()
 	a.acquire(exclusive, func(ctx context.Context) (recipes.Held, error) {
 		work, err := c.(attacher).attach(ctx, h.key)
-		return attachedWork{work, h.key}, err
-	})
+		if errors.Is(err, recipes.ErrLost) && h.ending.Load() {
+			err = fmt.Errorf("%w: %w", errTooLate, err)
+		}
+		return attachedWork{work, h}, err
+	}, errTooLate)
 	<-a.current.Load().done
 }

@@ -24,7 +24,7 @@ type detachedHold struct {
 	key          recipes.HoldKey
 	firstExpires time.Time
 	expires      atomic.Pointer[time.Time]
-	ending       atomic.Bool // another client has started to release it
+	ending       atomic.Bool // a client has started to release it
 }
 
 func (h *detachedHold) Context() context.Context { return context.Background() }
@@ -34,6 +34,7 @@ func (h *detachedHold) Token() uint64            { return h.key.Token() }
 func (h *detachedHold) holdKey() recipes.HoldKey { return h.key }
 
 func (h *detachedHold) Unlock(ctx context.Context) error {
+	h.ending.Store(true)
 	_, err := h.client.ReleaseDetached(ctx, h.key)
 	return err
 }
@@ -76,6 +77,10 @@ func (a *actor) resumeWait() {
 		for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 			wait := &detach.Wait{Since: time.Now(), Until: time.Now().Add(time.Hour)}
 			hold, err := c.AcquireDetached(detach.WithWait(ctx, wait), name, time.Hour, &recipes.DetachedOptions{ID: "run"})
+			if err != nil && ctx.Err() != nil { // the waiter outlives the call
+				_, _, cancelErr := c.CancelDetached(a.run.ctx, "run", name)
+				a.report("cancel", cancelErr)
+			}
 			if !recipes.Retryable(err) || ctx.Err() != nil {
 				h := &detachedHold{client: c, key: hold.Key, firstExpires: hold.Expires}
 				h.expires.Store(&hold.Expires)

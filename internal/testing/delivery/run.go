@@ -61,7 +61,7 @@ func newRun(t *testing.T, sc scenario, target target, p plan) *run {
 	for _, s := range sc.steps() {
 		require.Contains(t, verbs, s.verb)
 		if r.actors[s.actor] == nil {
-			a := &actor{run: r, name: s.actor, steps: make(chan step, len(sc.steps()))}
+			a := &actor{run: r, name: s.actor, steps: make(chan step, len(sc.steps())), overtaken: make(chan struct{})}
 			a.client = r.open(a.name, &recipes.Trace{SessionRenewed: func(renewal recipes.SessionInfo) {
 				if renewal.Err == nil {
 					a.renewals.Add(1)
@@ -126,6 +126,9 @@ func (r *run) play() {
 		r.gate.startStep(i)
 		r.actors[s.actor].enqueue(s)
 		r.settle()
+		if s.verb == "await" && s.actor == subject { // after a stall, it may have to wait for an actor of a later step
+			close(r.actors[subject].overtaken)
+		}
 		if s.verb == "await" && s.actor != subject && r.gate.severed() {
 			testwait.Eventually(r.t, s.actor+" to be granted the lock while the subject is cut off", func() bool { return r.actors[s.actor].busy.Load() == 0 })
 		}
