@@ -219,15 +219,21 @@ func process(f *fixture) func() {
 }
 
 func once(f *fixture, key string) func() {
-	o, err := recipes.NewOnce[string](f.dial(f.ctx), f.name, &recipes.OnceOptions{Retention: 24 * time.Hour})
-	require.NoError(f.t, err)
-	run := func(key string) {
-		result, err := o.Do(f.ctx, key, func(context.Context, *recipes.Hold) (string, error) { return key, nil })
+	open := func(c *recipes.Client) (run func(key string)) {
+		o, err := recipes.NewOnce[string](c, f.name, &recipes.OnceOptions{Retention: 24 * time.Hour})
 		require.NoError(f.t, err)
-		require.Equal(f.t, key, result)
+		return func(key string) {
+			result, err := o.Do(f.ctx, key, func(context.Context, *recipes.Hold) (string, error) { return key, nil })
+			require.NoError(f.t, err)
+			require.Equal(f.t, key, result)
+		}
 	}
+	first := f.dial(f.ctx)
+	open(first)("0")
+	require.NoError(f.t, first.Close()) // waits for the first sweep, whose commit would otherwise be counted
+	run := open(f.dial(f.ctx))
 	for i := range 3 {
-		run(fmt.Sprint(i))
+		run(fmt.Sprint(i + 1))
 	}
 	return func() { run(key) }
 }
