@@ -89,24 +89,33 @@ func TestClientLeavesDegradedMember(t *testing.T) {
 func TestLargeReplyKeepsConnection(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
-	f := startFronted(t, etcdtest.Start(t))
-	putItems(t, f.Client(t), "/lockctl", "work", 8, 128<<10)
-	c := dial(t, f.url(), &etcd.Options{TTL: time.Minute})
-	for _, link := range f.links {
-		link.Throttle(256 << 10)
+	for name, bytesPerSecond := range map[string]int{
+		"arrives between checks": 512 << 10,
+		"delays several checks":  192 << 10,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			f := startFronted(t, etcdtest.Start(t))
+			putItems(t, f.Client(t), "/lockctl", "work", 8, 128<<10)
+			c, checking := etcd.DialWithCheckState(t, f.url(), &etcd.Options{TTL: time.Minute})
+			for _, link := range f.links {
+				link.Throttle(bytesPerSecond)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := c.Objects(ctx, recipes.Filter{})
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			eventually(t, "the page to arrive", func() bool { return f.links[f.latest.Load()].Buffered() == 0 })
+			eventually(t, "the checks to end", func() bool { return !checking() })
+			_, err = c.Inspect(testwait.Context(t), "job")
+			require.NoError(t, err)
+			used := 0
+			for range f.connections.Range {
+				used++
+			}
+			require.Equal(t, 1, used)
+		})
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-	defer cancel()
-	_, err := c.Objects(ctx, recipes.Filter{})
-	require.ErrorIs(t, err, context.DeadlineExceeded)
-	eventually(t, "the page to arrive", func() bool { return f.links[f.latest.Load()].Buffered() == 0 })
-	_, err = c.Inspect(testwait.Context(t), "job")
-	require.NoError(t, err)
-	used := 0
-	for range f.connections.Range {
-		used++
-	}
-	require.Equal(t, 1, used)
 }
 
 // TestSwapAfterElectionIsNotAborted rejects a write until the driver has seen the new term. No copy was lost in the

@@ -37,6 +37,22 @@ func DialPatiently(ctx context.Context, url string, opts *Options) (*recipes.Cli
 	return open(ctx, s, o, reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"})
 }
 
+// DialWithCheckState is like Dial, and also returns a function that reports whether health checks are running.
+func DialWithCheckState(t *testing.T, url string, opts *Options) (_ *recipes.Client, checking func() bool) {
+	u, o, err := resolveURL(url, opts)
+	require.NoError(t, err)
+	o.Client.ConnectTimeout, o.Client.CloseTimeout = quiet.Timeout, quiet.Timeout
+	s := newStore(o)
+	c, err := open(t.Context(), s, o, reach.Service{Servers: u.Servers})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, c.Close()) })
+	return c, func() bool {
+		s.health.mu.Lock()
+		defer s.health.mu.Unlock()
+		return s.health.checking
+	}
+}
+
 // SetMaxReplay overrides maxReplay for a store from NewStore.
 func SetMaxReplay(s driver.Store, revisions uint64) { s.(*store).maxReplay = revisions }
 

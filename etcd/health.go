@@ -290,6 +290,8 @@ func (h *healthChecker) checkConnection(overdue time.Time) (faulty bool) {
 	timedOut := grpcCode(err) == codes.DeadlineExceeded
 	// A slow check can be due to the network, and a check that timed out can be queued behind a large reply.
 	networkIsSlow := time.Since(start) >= h.stallAfter() && (!timedOut || conn.receivedBulkSince(start))
+	// So can an overdue request, although that reply may be complete by now.
+	requestIsStuck := overdue.After(conn.createdAt) && !conn.receivedBulkSince(overdue)
 	noLeader := errors.Is(err, rpctypes.ErrNoLeader)
 	if !noLeader {
 		h.leaderless = time.Time{}
@@ -309,7 +311,7 @@ func (h *healthChecker) checkConnection(overdue time.Time) (faulty bool) {
 	case !c.hasAlternatives():
 	case isRejection(err):
 		c.leave(conn, "rejects requests")
-	case (timedOut || overdue.After(conn.createdAt)) && !networkIsSlow && time.Since(h.leftSlow) > problemMemory:
+	case (timedOut || requestIsStuck) && !networkIsSlow && time.Since(h.leftSlow) > problemMemory:
 		h.leaveStuck(conn)
 	}
 	return c.current() != conn || noLeader || isLearner(err)
