@@ -290,7 +290,7 @@ func (h *healthChecker) checkConnection(overdue time.Time) (faulty bool) {
 	timedOut := grpcCode(err) == codes.DeadlineExceeded
 	// A slow check can be due to the network, and a check that timed out can be queued behind a large reply.
 	networkIsSlow := time.Since(start) >= h.stallAfter() && (!timedOut || conn.receivedBulkSince(start))
-	// So can an overdue request, although that reply may be complete by now.
+	// An overdue request may have been queued behind a large reply that is complete by now.
 	requestIsStuck := overdue.After(conn.createdAt) && !conn.receivedBulkSince(overdue)
 	noLeader := errors.Is(err, rpctypes.ErrNoLeader)
 	if !noLeader {

@@ -92,7 +92,7 @@ const (
 // On SQL databases and Redis, the server chooses the items, so a worker's time and memory don't depend on the backlog.
 // Up to 64 concurrent calls of Take on one Queue share a commit, and so do those of Ack. No item is taken for a busy
 // worker. With a backlog, Work takes the next item as it acknowledges the previous one, before it calls WorkOptions.Notify.
-// Except on MySQL, that needs only one commit.
+// That needs only one commit, except on MySQL and before PostgreSQL's schema 3.
 //
 // On other stores, and with an outdated SQL schema, each active worker mirrors the queue: it reads all items, and then
 // watches them until shortly after its last Take. That needs about 500 bytes per item, and one or two reads per Take.
