@@ -84,3 +84,34 @@ func TestCanceledWaiterDoesNotReplaceItsEntry(t *testing.T) {
 		})
 	}
 }
+
+// CancelDetached finds a hold and no waiter, so it records no cancellation.
+func TestHoldThatIsCanceledBeforeItsReplyStaysReleased(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		f.store.Once(f, "Extend", driver.SpaceLock, hookstore.After(func() {
+			released, _, err := f.other.CancelDetached(f.Context(), "run", "x")
+			assert.NoError(f, err)
+			assert.Equal(f, []string{"x"}, released)
+			time.Sleep(2 * ttl) // the caller notices the removal before the reply arrives
+		}))
+		_, err := f.client.AcquireDetached(f.Context(), "x", time.Hour, &recipes.DetachedOptions{ID: "run"})
+		require.ErrorIs(f, err, recipes.ErrLost)
+		synctest.Wait()
+		require.Empty(f, f.entries("x"))
+	})
+}
+
+func TestCanceledWaiterDoesNotJoinALaterCall(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		opts := &recipes.DetachedOptions{ID: "run"}
+		f.disconnectable()() // it misses the notice
+		f.store.Once(f, "Extend", driver.SpaceLock, hookstore.Before(func() {
+			_, _, err := f.other.CancelDetached(f.Context(), "run", "x")
+			assert.NoError(f, err)
+			_, err = f.other.AcquireDetached(f.Context(), "x", time.Hour, opts)
+			assert.NoError(f, err)
+		}))
+		_, err := f.client.AcquireDetached(f.Context(), "x", time.Hour, opts)
+		locktest.RequireLost(f, err, recipes.LostBroken)
+	})
+}

@@ -110,11 +110,6 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock
 		if hold, err := s.reuse(ctx, r); !errors.Is(err, ErrLost) {
 			return hold, err
 		}
-		if evictions > 0 {
-			if err := s.checkCanceled(ctx, r, errEntryRemoved); err != nil {
-				return DetachedHold{}, err
-			}
-		}
 		if !r.seenFree && !r.Try {
 			s.skipEarlierCancellations(ctx, r)
 		}
@@ -124,6 +119,9 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock
 			if err = s.checkTwins(ctx, r, h); err == nil {
 				hold, err := s.detachOrRelease(ctx, h, r.duration)
 				if evictions++; !mayBeEviction(err) || evictions == enterAttempts || ctx.Err() != nil {
+					return hold, err
+				}
+				if err := s.checkEvictedByTwin(ctx, r, err); err != nil {
 					return hold, err
 				}
 				continue
@@ -193,6 +191,18 @@ func (seen stalledTwins) evict(ctx context.Context, c *Client, r *detachedReques
 func mayBeEviction(err error) bool {
 	lost, ok := errors.AsType[*LostError](err)
 	return ok && (lost.Reason == LostSession || lost.Reason == LostUnknown || lost.Reason == LostBroken && lost.By == Owner{})
+}
+
+// checkEvictedByTwin returns nil if the caller may try again after the given loss. That requires a twin, because the entry may
+// also have been detached and then released by CancelDetached, which records no cancellation for a hold.
+func (s detachedHolds) checkEvictedByTwin(ctx context.Context, r *detachedRequest, lost error) error {
+	limited, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
+	defer cancel()
+	holds, waiters, _ := s.collect(limited, r.ID, r.names) // after an error, the loss is reported
+	if len(holds)+len(waiters) > 0 {
+		lost = nil
+	}
+	return cmp.Or(s.checkCanceled(ctx, r, errEntryRemoved), lost)
 }
 
 // awaitTwin reports whether a twin has detached a hold or given up a lock. It waits briefly for one that is about to.
