@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
@@ -132,6 +133,8 @@ type Client struct {
 	// entering limits the concurrent requests of all private slots to join a queue. Those to open a session count as the zero queue.
 	entering throttle.EnterSlots
 	inboxes  inboxRelay
+
+	pendingJoins atomic.Int32 // see introspect.PendingJoins
 
 	sweeper     holdSweeper
 	recentLocks recentLocks

@@ -279,6 +279,8 @@ func (l *lockable) enterVia(ctx context.Context, value []byte, send enterFunc) (
 // enterWithSession adds an entry that belongs to s. ctx limits only the wait for the reply: if ctx is done first,
 // the request continues and the entry is removed once it is confirmed. The driver resolves lost replies.
 func (l *lockable) enterWithSession(ctx context.Context, s *session, value []byte, send enterFunc) (*queueEntry, error) {
+	s.client.pendingJoins.Add(1)
+	defer s.client.pendingJoins.Add(-1)
 	qe := &queueEntry{lock: l, session: s}
 	replied := make(chan error, 1)
 	if err := s.track(qe); err != nil {

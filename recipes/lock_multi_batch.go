@@ -86,6 +86,8 @@ func enterFree(ctx context.Context, locks []*lockable, since time.Time) ([]*queu
 	if locks = s.batcher.freePrefix(ctx, locks); len(locks) < minMultiBatch {
 		return nil, nil
 	}
+	s.client.pendingJoins.Add(1)
+	defer s.client.pendingJoins.Add(-1)
 	slot, ok := s.entering.Acquire(ctx, s.ctx.Done(), first.queue)
 	if !ok {
 		return nil, nil

@@ -75,6 +75,7 @@ func testMultiAllOrNothing(t *testing.T, env *testEnv) {
 	require.Equal(t, "second", held.Name)
 	require.Equal(t, "a", held.Holder.Label)
 	env.waitForEntries(t, a, "first", 0)
+	env.waitForEntries(t, a, "second", 1)
 
 	waiting, cancel := context.WithCancel(ctx)
 	waiter := locktest.Async(waiting, m.Lock)

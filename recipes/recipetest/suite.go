@@ -15,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/simtime"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/internal/introspect"
 )
 
 const (
@@ -425,13 +426,14 @@ func (env *testEnv) waitForEntries(t testing.TB, c *recipes.Client, name string,
 	})
 }
 
-// flushRequests makes a few round trips on c, so that a concurrent Lock call on c has started waiting.
+// flushRequests waits until every call on c whose entry is visible has started waiting. It then makes a few round trips, which
+// give those calls time to set their watches.
 //
-// Other clients can see an entry before its owner has received all the replies that it needs. During that window, a
-// session expiry makes Lock enqueue again, and a cancellation is reported as ErrUnavailable. A client receives
-// replies in order, so later round trips close the window.
+// Other clients can see an entry before its owner has received the reply. During that window, a session expiry makes Lock
+// enqueue again, and a cancellation is reported as ErrUnavailable. Later requests can overtake that reply.
 func (env *testEnv) flushRequests(t testing.TB, c *recipes.Client) {
 	t.Helper()
+	eventually(t, "the replies to the requests to join a queue", func() bool { return introspect.PendingJoins(c) == 0 })
 	for range 3 {
 		unlock(t, lock(t, mutex(t, c, "entered")))
 	}
