@@ -37,6 +37,7 @@ func TestServer(t *testing.T) {
 		"OpenBarrierLeavesNoWatch":        testOpenBarrierLeavesNoWatch,
 		"RefusedWatchIsReported":          testRefusedWatchIsReported,
 		"UnwatchFiresEarlierWatch":        testUnwatchFiresEarlierWatch,
+		"SkippedReplyShiftsNoOther":       testSkippedReplyShiftsNoOther,
 		"DoctorFindsUnenforcedQuota":      testDoctorFindsUnenforcedQuota,
 		"DialOutlivesItsFirstSession":     testDialOutlivesItsFirstSession,
 		"WatchRetriesAfterHangUps":        testWatchRetriesAfterHangUps,

@@ -28,7 +28,7 @@ type tappedConn struct {
 func newTappedConn(conn net.Conn, d *dialer, server string, handshakeTimeout time.Duration) *tappedConn {
 	now := time.Now()
 	c := &tappedConn{Conn: conn, dialer: d, server: server, deadline: now.Add(handshakeTimeout), liveness: liveness{opened: now}}
-	c.pipeline, c.replies.whole = newPipeline(conn), true
+	c.pipeline, c.replies.whole = newPipeline(conn, &d.xids), true
 	c.in = bufio.NewReader(readerFunc(c.tap))
 	return c
 }
@@ -68,7 +68,9 @@ func (c *tappedConn) handlePacket(packet []byte) {
 		c.established.Store(true)
 		return
 	}
-	c.pipeline.handlePacket(packet)
+	if !c.pipeline.handlePacket(packet) {
+		_ = c.Close()            // fails the requests without a reply, and makes go-zookeeper reconnect
+	}
 	if xid := c.closing.Load(); xid != 0 && len(packet) >= 4 && int64(binary.BigEndian.Uint32(packet)) == xid-1 {
 		if c.closing.Swap(0) != 0 {
 			close(c.dialer.confirmed)

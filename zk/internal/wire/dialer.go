@@ -39,6 +39,7 @@ type dialer struct {
 	sasl    sasl.Mechanism    // nil without SASL
 	timeout time.Duration     // the requested session timeout
 	lib     *gozk.Conn        // nil in a TreeDialer
+	xids    xidSequence
 
 	ctx     context.Context // canceled by shutdown
 	stop    context.CancelFunc

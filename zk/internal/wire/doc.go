@@ -22,7 +22,7 @@
 //	code.go                Identify newer error codes, such as an exceeded quota: it returns them only as text.
 //	userdialer.go          The handshake timeout and packet checks from above, for a connection that the user creates.
 //
-// request.go encodes and decodes the messages for pipeline.go and tree.go.
+// request.go encodes and decodes the messages for pipeline.go and tree.go, and xid.go numbers those of pipeline.go.
 package wire
 
 import (

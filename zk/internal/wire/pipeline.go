@@ -3,7 +3,6 @@ package wire
 import (
 	"encoding/binary"
 	"errors"
-	"math"
 	"net"
 	"sync"
 
@@ -14,16 +13,16 @@ import (
 
 // A Pipeline writes requests directly to a network connection of go-zookeeper, between the library's own requests.
 //
-// The server replies in order. go-zookeeper reads the pipeline's replies too. It records their zxids, so it never
-// reconnects to a server that is behind them, and then discards them.
+// go-zookeeper reads the pipeline's replies too. It records their zxids, so it never reconnects to a server that is behind
+// them, and then discards them.
 type Pipeline struct {
 	conn    net.Conn
+	xids    *xidSequence
 	writeMu sync.Mutex // keeps packets whole and in the order of pending; acquired before mu
 
 	mu       sync.Mutex
 	ready    bool // go-zookeeper has sent its credentials
 	closed   bool
-	xid      int32 // for pipelined requests; as far as possible from go-zookeeper's xids
 	pending  []*batch
 	watches  map[watchKey][]*watcher
 	inFlight int // requests without a reply, including go-zookeeper's
@@ -32,9 +31,6 @@ type Pipeline struct {
 
 // maxInlineBacklog is how many bytes every operating system buffers for a connection without blocking the writer.
 const maxInlineBacklog = 4 << 10
-
-// xidOffset is the distance between the pipeline's xid and those of go-zookeeper.
-const xidOffset = 1 << 30
 
 // A watchKey identifies a watch on the server, which has one table for watches on children and one for all others.
 type watchKey struct {
@@ -51,21 +47,19 @@ type watcher struct {
 
 // A batch is a group of requests that are sent in one write.
 type batch struct {
-	xid  int32
 	rest []*Request // requests without a reply
 	done chan struct{}
 }
 
-func newPipeline(conn net.Conn) *Pipeline {
-	return &Pipeline{conn: conn, watches: map[watchKey][]*watcher{}}
+func newPipeline(conn net.Conn, xids *xidSequence) *Pipeline {
+	return &Pipeline{conn: conn, xids: xids, watches: map[watchKey][]*watcher{}}
 }
 
-// start makes the pipeline of a session's first connection ready. go-zookeeper has no credentials to resend on it, and its
-// xids start at 1.
+// start makes the pipeline of a session's first connection ready. go-zookeeper has no credentials to resend on it.
 func (p *Pipeline) start() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.ready, p.xid = true, xidOffset
+	p.ready = true
 }
 
 func (p *Pipeline) usable() bool {
@@ -113,10 +107,10 @@ func (p *Pipeline) write(b *batch) {
 		b.fail(gozk.ErrConnectionClosed)
 		return
 	}
-	b.xid = p.xid
 	var packets []byte
 	for _, r := range b.rest {
-		packets = append(packets, encodeRequest(b.xid, r.op, r.body)...)
+		r.xid = p.xids.next()
+		packets = append(packets, encodeRequest(r.xid, r.op, r.body)...)
 	}
 	p.pending = append(p.pending, b)
 	p.inFlight += len(b.rest)
@@ -134,7 +128,8 @@ func (p *Pipeline) forward(xid, op int32, packet []byte) (int, error) {
 	defer p.writeMu.Unlock()
 	p.mu.Lock()
 	if xid >= 0 && op != opSetAuth {
-		p.ready, p.xid = true, (xid+xidOffset)&math.MaxInt32
+		p.ready = true
+		p.xids.avoid(xid)
 	}
 	p.inFlight++
 	p.backlog += len(packet)
@@ -143,20 +138,23 @@ func (p *Pipeline) forward(xid, op int32, packet []byte) (int, error) {
 }
 
 // handlePacket processes a reply or event of at least replyHeaderLen bytes. It may retain packet.
-func (p *Pipeline) handlePacket(packet []byte) {
+//
+// It returns false if the server has skipped a reply, and the caller must then close the connection. A server does that when the
+// session has moved to another server: it omits the reply to the rejected write, but may still send later ones.
+func (p *Pipeline) handlePacket(packet []byte) (inOrder bool) {
 	xid := int32(binary.BigEndian.Uint32(packet))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if xid == xidEvent {
 		d := decoder{rest: packet[replyHeaderLen:]}
 		p.handleEvent(d.event())
-		return
+		return true
 	}
 	if p.inFlight--; p.inFlight == 0 {
 		p.backlog = 0
 	}
-	if len(p.pending) == 0 || p.pending[0].xid != xid {
-		return
+	if len(p.pending) == 0 || p.pending[0].rest[0].xid != xid {
+		return !p.xids.contains(xid)
 	}
 	b := p.pending[0]
 	r := b.rest[0]
@@ -173,6 +171,7 @@ func (p *Pipeline) handlePacket(packet []byte) {
 		p.pending[0], p.pending = nil, p.pending[1:]
 		close(b.done)
 	}
+	return true
 }
 
 // handleEvent fires the watches that an event has consumed on the server. The caller must hold p.mu.

@@ -28,7 +28,7 @@ func eventOf(kind gozk.EventType, path string) []byte {
 }
 
 func TestPipelineMatchesRepliesToRequests(t *testing.T) {
-	p := newPipeline(discardConn{})
+	p := newPipeline(discardConn{}, new(xidSequence))
 	forward := func(xid, op int32) {
 		_, err := p.forward(xid, op, encodeRequest(xid, op, nil))
 		require.NoError(t, err)
@@ -39,12 +39,12 @@ func TestPipelineMatchesRepliesToRequests(t *testing.T) {
 	require.True(t, p.usable())
 
 	first, second, third := Get("/a"), Get("/b"), Get("/c")
-	done, ours := p.Send(new(lifetime.Group), first, second, third), p.xid
+	done := p.Send(new(lifetime.Group), first, second, third)
 	forward(8, opSync)
-	p.handlePacket(replyOf(7, 40, 0))
-	p.handlePacket(replyOf(ours, 41, 0))
-	p.handlePacket(replyOf(xidPing, 41, 0))
-	p.handlePacket(replyOf(ours, 42, NoNode))
+	require.True(t, p.handlePacket(replyOf(7, 40, 0)))
+	require.True(t, p.handlePacket(replyOf(first.xid, 41, 0)))
+	require.True(t, p.handlePacket(replyOf(xidPing, 41, 0)))
+	require.True(t, p.handlePacket(replyOf(second.xid, 42, NoNode)))
 	require.False(t, isClosed(done))
 	require.NoError(t, p.close())
 	require.True(t, isClosed(done))
@@ -60,14 +60,14 @@ func TestPipelineMatchesRepliesToRequests(t *testing.T) {
 }
 
 func TestPipelineFiresEachWatchOnce(t *testing.T) {
-	p := newPipeline(discardConn{})
+	p := newPipeline(discardConn{}, new(xidSequence))
 	var fired []string
 	for path, code := range map[string]Code{"/gone": 0, "/changed": 0, "/quiet": 0, "/absent": NoNode} {
 		p.Send(new(lifetime.Group), Watch(path, func(Node, error) {}, func(deleted bool) {
 			fired = append(fired, fmt.Sprint(path, " ", deleted))
 		}))
 		p.handlePacket(eventOf(gozk.EventNodeDataChanged, path)) // belongs to an earlier watch
-		p.handlePacket(replyOf(p.xid, 1, code))
+		p.handlePacket(replyOf(p.xids.last, 1, code))
 	}
 	p.handlePacket(eventOf(gozk.EventNodeChildrenChanged, "/quiet"))
 	p.handlePacket(eventOf(gozk.EventNodeDataChanged, "/changed"))
@@ -86,7 +86,7 @@ func TestPipelineDoesNotBlock(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
 	require.NoError(t, conn.(*net.TCPConn).SetWriteBuffer(16<<10))
-	p, body := newPipeline(conn), make([]byte, 2<<10)
+	p, body := newPipeline(conn, new(xidSequence)), make([]byte, 2<<10)
 	var writers lifetime.Group
 	var all []<-chan struct{}
 	for range 1000 {

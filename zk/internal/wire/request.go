@@ -54,6 +54,7 @@ type Request struct {
 	watch   *watcher  // nil unless the request sets a watch
 	unwatch *watchKey // nil unless the request removes a watch
 
+	xid   int32
 	zxid  int64
 	reply decoder
 	err   error // as go-zookeeper would return it
