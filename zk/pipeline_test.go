@@ -22,8 +22,10 @@ func testSkippedReplyShiftsNoOther(t *testing.T, s *zkserver.Server) {
 			binary.BigEndian.PutUint32(request, unusedXid)
 		}
 	})
-	z := newSessionAt(t, []string{proxy}, rootFor(t), quiet.TTL).zk
-	before, skipped, after := wire.Get("/"), wire.Get("/skipped"), wire.Get("/")
+	sess := newSessionAt(t, []string{proxy}, rootFor(t), quiet.TTL)
+	enter(t, sess, lockQueue("a"), nil) // creates the root
+	z := sess.zk
+	before, skipped, after := wire.Get(z.root), wire.Get(z.root+"/skipped"), wire.Get(z.root)
 	testwait.Await(t, z.conn.pipeline().Send(&z.conn.calls, before, skipped, after), "the end of the requests")
 
 	_, err := before.Node()
@@ -33,7 +35,7 @@ func testSkippedReplyShiftsNoOther(t *testing.T, s *zkserver.Server) {
 		require.ErrorIs(t, err, gozk.ErrConnectionClosed)
 	}
 	require.NoError(t, retryUntilReply(testCtx(t), func() error {
-		_, err := z.get(testCtx(t), "/")
+		_, err := z.get(testCtx(t), z.root)
 		return err
 	}), "the session continues on a new connection")
 }

@@ -69,7 +69,7 @@ func (c *tappedConn) handlePacket(packet []byte) {
 		return
 	}
 	if !c.pipeline.handlePacket(packet) {
-		_ = c.Close()            // fails the requests without a reply, and makes go-zookeeper reconnect
+		_ = c.Close() // fails the requests without a reply, and makes go-zookeeper reconnect
 	}
 	if xid := c.closing.Load(); xid != 0 && len(packet) >= 4 && int64(binary.BigEndian.Uint32(packet)) == xid-1 {
 		if c.closing.Swap(0) != 0 {
