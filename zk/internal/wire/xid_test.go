@@ -26,6 +26,15 @@ func TestXidsStayAwayFromTheLibrary(t *testing.T) {
 	}
 }
 
+func TestPipelineFollowsTheLibrarysXids(t *testing.T) {
+	const library = 1 << 30
+	p := newPipeline(discardConn{}, new(xidSequence))
+	_, err := p.forward(library, opSync, nil)
+	require.NoError(t, err)
+	require.True(t, p.handlePacket(replyOf(library, 1, 0)))
+	require.True(t, farApart(p.xids.next(), library))
+}
+
 func TestConnectionsOfASessionShareNoXid(t *testing.T) {
 	d := newDialer(nil, 0, nil)
 	first, second := newTappedConn(discardConn{}, d, "", 0), newTappedConn(discardConn{}, d, "", 0)
