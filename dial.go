@@ -58,10 +58,11 @@ func Dial(ctx context.Context, url string, opts *recipes.ClientOptions) (*recipe
 	}
 	o := *cmp.Or(opts, &recipes.ClientOptions{})
 	return dial(ctx, url, o, func(problem string) {
+		w := &recipes.Warning{Level: slog.LevelWarn, Message: "backend is misconfigured", Err: errors.New(problem)}
 		if ctx := context.WithoutCancel(ctx); o.Trace != nil && o.Trace.Warned != nil {
-			o.Trace.Warned(ctx, errors.New(problem))
+			o.Trace.Warned(ctx, w)
 		} else {
-			slog.WarnContext(ctx, "lockctl needs attention", "error", problem)
+			slog.Log(ctx, w.Level, "lockctl: "+w.Message, "error", problem)
 		}
 	})
 }

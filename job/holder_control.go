@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
@@ -40,7 +41,10 @@ func (h *holder) loadControl(ctx context.Context) error {
 		switch {
 		case errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrDenied):
 			if !h.ordersBlind {
-				h.client.Warn(ctx, fmt.Errorf("job %q ignores pauses and manual runs, because it cannot read job-control/ under its root: %w", h.name, err))
+				h.client.Warn(ctx, &recipes.Warning{
+					Level: slog.LevelError, Message: "job ignores pauses and manual runs",
+					Err: fmt.Errorf("job %q ignores pauses and manual runs, because it cannot read job-control/ under its root: %w", h.name, err),
+				})
 			}
 			v.Value, err, h.ordersBlind = control{}, nil, true
 		case err == nil:
@@ -144,7 +148,7 @@ func isRejection(err error) bool {
 // refuse removes a request that cannot be served. If it may not, it ignores the request from now on.
 func (h *holder) refuse(ctx context.Context, r *request, reason string) error {
 	h.refused, h.ordersStale = r.ID, true
-	h.client.Warn(ctx, fmt.Errorf("job %q: refused the run that %s requested: %s", h.name, r.By, reason))
+	h.client.Warn(ctx, &recipes.Warning{Level: slog.LevelWarn, Message: "manual run refused", Err: fmt.Errorf("job %q: refused the run that %s requested: %s", h.name, r.By, reason)})
 	return h.retrying(ctx, func() error {
 		_, err := h.control.Update(ctx, func(ctl control) (control, error) {
 			if pending := ctl.pending(); pending == nil || pending.ID != r.ID {
@@ -194,7 +198,7 @@ func (h *holder) audit(ctx context.Context, r *request, f *recipes.Freeze) error
 	note := func() error { return h.client.NoteAct(ctx, act) }
 	err := h.retrying(ctx, note)
 	if isRejection(err) && f == nil { // only an override depends on its entry
-		h.client.Warn(ctx, fmt.Errorf("a manual run is missing from the audit log: %w", err))
+		h.client.Warn(ctx, &recipes.Warning{Level: slog.LevelWarn, Message: "cannot write an audit entry", Err: fmt.Errorf("a manual run is missing from the audit log: %w", err)})
 		err = nil
 	}
 	if err != nil || f == nil {

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -48,7 +49,10 @@ func (r *request) abandoned(ctx context.Context, c *recipes.Client, name string)
 	}
 	present, err := c.IsPresent(ctx, name, r.ID)
 	if errors.Is(err, recipes.ErrDenied) {
-		c.Warn(ctx, fmt.Errorf("job %q: cannot check whether the requester of a run is still waiting: %w", name, err))
+		c.Warn(ctx, &recipes.Warning{
+			Level: slog.LevelWarn, Message: "cannot check the requester of a manual run",
+			Err: fmt.Errorf("job %q: cannot check whether the requester of a run is still waiting: %w", name, err),
+		})
 		return false, nil
 	}
 	return err == nil && !present, err
@@ -119,7 +123,10 @@ func RunNow(ctx context.Context, c *recipes.Client, name string, opts *RunOption
 	}
 	switch leave, err := c.MarkPresent(ctx, name, r.request.ID); {
 	case errors.Is(err, recipes.ErrDenied):
-		c.Warn(ctx, fmt.Errorf("job %q: the request will remain if this process is killed, because it cannot write to wait/: %w", name, err))
+		c.Warn(ctx, &recipes.Warning{
+			Level: slog.LevelWarn, Message: "cannot track a manual run request",
+			Err: fmt.Errorf("job %q: the request will remain if this process is killed, because it cannot write to wait/: %w", name, err),
+		})
 	case err != nil:
 		return Attempt{}, fmt.Errorf("job %q: request a run: %w", name, err)
 	default:

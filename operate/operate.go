@@ -85,8 +85,8 @@ func (c *Client) audit(ctx context.Context, write func(context.Context) error) {
 	case c.Unnoted != nil:
 		c.Unnoted(err)
 	case c.Recipes != nil:
-		c.Recipes.Warn(ctx, err)
+		c.Recipes.Warn(ctx, &recipes.Warning{Level: slog.LevelWarn, Message: "cannot write an audit entry", Err: err})
 	default:
-		slog.WarnContext(ctx, "lockctl: an action is missing from the audit log", "error", err)
+		slog.WarnContext(ctx, "lockctl: cannot write an audit entry", "error", err)
 	}
 }

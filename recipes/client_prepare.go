@@ -61,7 +61,8 @@ func (c *Client) prepare(ctx context.Context, setup func(context.Context) error,
 	gate := &setupGate{closed: c.ctx.Done()}
 	gate.update(err)
 	install(gate)
-	c.Warn(ctx, fmt.Errorf("starting without the backend, and connecting in the background: %w", err))
+	c.warn(ctx, slog.LevelWarn, "starting without the backend",
+		fmt.Errorf("starting without the backend, and connecting in the background: %w", err))
 	c.spawn(func() { c.retrySetup(setup, gate, err) })
 	return nil
 }
@@ -85,7 +86,7 @@ func (c *Client) retrySetup(setup func(context.Context) error, gate *setupGate, 
 		switch {
 		case err == nil:
 			if t := c.opts.Trace; t == nil || t.Warned == nil { // the warning went to the same logger
-				slog.Info("lockctl connected to the backend", "store", c.Engine(), "after", time.Since(start).Round(time.Millisecond))
+				slog.Info("lockctl: connected to the backend", "store", c.Engine(), "after", time.Since(start).Round(time.Millisecond))
 			}
 			return
 		case isOutage(err):
@@ -95,7 +96,8 @@ func (c *Client) retrySetup(setup func(context.Context) error, gate *setupGate, 
 		}
 		if isOutage(err) != isOutage(reported) || err.Error() != reported.Error() && time.Since(reportedAt) >= rewarnInterval {
 			reported, reportedAt = err, time.Now()
-			c.Warn(c.ctx, fmt.Errorf("still cannot use the backend, and retrying in the background: %w", err))
+			c.warn(c.ctx, slog.LevelWarn, "still not connected to the backend",
+				fmt.Errorf("still cannot use the backend, and retrying in the background: %w", err))
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -37,7 +38,8 @@ func (a *attachment) announce(ctx context.Context) (announcement, error) {
 		qe, err := c.sendAnnouncement(ctx, a.entry)
 		switch err = cause.explain(ctx, err); {
 		case errors.Is(err, ErrDenied): // permissions that predate attachments must keep working
-			c.Warn(ctx, fmt.Errorf("a break or a release will not wait for this work to stop: %w", err))
+			c.warn(ctx, slog.LevelWarn, "cannot announce work under a detached hold",
+				fmt.Errorf("a break or a release will not wait for this work to stop: %w", err))
 			return inboxAnnouncement{}, nil
 		case ctx.Err() != nil && errors.Is(err, ErrLost): // the session was lost, and not the hold
 			return nil, mapError(ctx.Err())

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -159,7 +160,8 @@ func (a *attachment) monitor(s *session) {
 		}
 	})
 	if s.ctx.Err() == nil && c.ctx.Err() == nil {
-		c.Warn(s.ctx, fmt.Errorf("lock %q: cannot watch the hold, so only a renewal will detect its loss: %w", a.key.name, mapError(err)))
+		c.warn(s.ctx, slog.LevelWarn, "cannot watch a detached hold",
+			fmt.Errorf("lock %q: cannot watch the hold, so only a renewal will detect its loss: %w", a.key.name, mapError(err)))
 	}
 }
 

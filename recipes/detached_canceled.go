@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 
@@ -54,7 +55,8 @@ func (s detachedHolds) recordCancellation(ctx context.Context, id string, names 
 		return log, nil
 	})
 	if err != nil && (hasWaiters || !errors.Is(err, ErrDenied) && !errors.Is(err, ErrNoStore)) {
-		s.client.Warn(ctx, fmt.Errorf("a paused or disconnected waiter with the ID %q may still acquire the lock: %w", id, err))
+		s.client.warn(ctx, slog.LevelWarn, "cannot record a cancellation",
+			fmt.Errorf("a paused or disconnected waiter with the ID %q may still acquire the lock: %w", id, err))
 	}
 }
 
@@ -97,7 +99,9 @@ func (s detachedHolds) checkCanceled(ctx context.Context, r *detachedRequest, ca
 	var warn sync.Once
 	_ = s.retry(ctx, func(attempt context.Context) (err error) { // the caller's next request reports a lasting error
 		if log, err = cancellationLog(s.client).Get(attempt); Retryable(err) && ctx.Err() == nil {
-			warn.Do(func() { s.client.Warn(ctx, fmt.Errorf("%w; waiting for the backend", cause)) })
+			warn.Do(func() {
+				s.client.warn(ctx, slog.LevelWarn, "cannot check for a cancellation", fmt.Errorf("%w; waiting for the backend", cause))
+			})
 		}
 		return err
 	})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -147,7 +148,8 @@ func (s detachedHolds) stopWork(ctx context.Context, key HoldKey, seal *seal, no
 			return fmt.Errorf("cannot tell the work under the hold to stop, so stop it yourself or break the lock: %w",
 				cmp.Or(err, mapError(fmt.Errorf("%w: the backend is out of space", driver.ErrRefused))))
 		case err != nil:
-			s.client.Warn(ctx, fmt.Errorf("cannot notify the work under lock %q, which may notice the release later: %w", key.name, err))
+			s.client.warn(ctx, slog.LevelWarn, "cannot announce a release",
+				fmt.Errorf("cannot notify the work under lock %q, which may notice the release later: %w", key.name, err))
 		}
 		return nil
 	})

@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -71,8 +72,9 @@ func (s *reapingSession) monitorEntry(ctx context.Context, e driver.Entry) (stop
 	name := displayName(e.Queue)
 	return s.client.store.monitor(ctx, e, 0, func(err error) {
 		s.warned.Do(func() {
-			s.client.Warn(ctx, fmt.Errorf("lock %q: this client cannot expire the detached hold that it waits for; "+
-				"if the wait continues, list the lock as a user with write access: %w", name, mapError(err)))
+			s.client.warn(ctx, slog.LevelWarn, "cannot expire a detached hold",
+				fmt.Errorf("lock %q: this client cannot expire the detached hold that it waits for; "+
+					"if the wait continues, list the lock as a user with write access: %w", name, mapError(err)))
 		})
 	})
 }

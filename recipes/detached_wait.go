@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -373,7 +374,8 @@ func (w *detachedWait) giveUp(ctx context.Context) bool {
 	defer cancel()
 	granted, err := w.holds.withdrawWithRetries(limited, w.entry.Entry)
 	if err != nil && ctx.Err() == nil {
-		c.Warn(ctx, fmt.Errorf("%s: a waiter that has timed out stays in the wait queue for up to %v: %w", w.lock.describe(), detach.WaiterTTL, err))
+		c.warn(ctx, slog.LevelWarn, "cannot leave the wait queue",
+			fmt.Errorf("%s: a waiter that has timed out stays in the wait queue for up to %v: %w", w.lock.describe(), detach.WaiterTTL, err))
 	}
 	w.outdated = granted
 	return !granted

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 )
@@ -47,7 +48,7 @@ func (c *Client) Explain(ctx context.Context, name string) (Explanation, error) 
 	}
 	freezes, err := c.Freezes(ctx)
 	if errors.Is(err, ErrConflict) {
-		c.Warn(ctx, err)
+		c.warn(ctx, slog.LevelError, "cannot read freezes", err)
 	} else if err != nil {
 		return x, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -227,7 +228,7 @@ func (c *Client) UnfreezeFunc(ctx context.Context, target, reason string, match 
 	for _, f := range ended {
 		switch err := c.NoteAct(ctx, Act{Do: ActUnfreeze, Kind: KindLock, Name: target, Before: f.String(), Reason: reason}); {
 		case errors.Is(err, driver.ErrRefused):
-			c.Warn(ctx, err)
+			c.warn(ctx, slog.LevelWarn, "cannot write an audit entry", err)
 		case err != nil:
 			return ended, fmt.Errorf("unfreeze %q: the freeze has ended, but: %w", target, err)
 		}

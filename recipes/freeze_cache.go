@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -125,7 +126,7 @@ func (c *Client) readFreezes(r *freezeRead) {
 	}
 	if r.warned = problem != nil; r.warned {
 		if previous := c.freezes.latest.Load(); previous == nil || !previous.warned {
-			c.Warn(ctx, problem)
+			c.warn(ctx, slog.LevelError, "cannot read freezes", problem)
 		}
 	}
 	c.freezes.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -103,7 +104,8 @@ func (c *Client) replaceFreezes(ctx context.Context, match func(Freeze) bool, ne
 		}
 		if err = c.writeFreezes(ctx, old, table, next == nil); !errors.Is(err, ErrConflict) {
 			if err == nil && malformed != nil {
-				c.Warn(ctx, errors.New("the stored freezes were malformed, and have been repaired; check for freezes that are missing or have lost their expiry"))
+				c.warn(ctx, slog.LevelWarn, "malformed freezes repaired",
+					errors.New("the stored freezes were malformed, and have been repaired; check for freezes that are missing or have lost their expiry"))
 			}
 			return removed, err
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -113,7 +114,8 @@ func (c *Client) breakWithoutNotice(ctx context.Context, target driver.Entry, n 
 	if c.NoteAct(audit, n.act()) != nil { // most likely for the same reason
 		unrecorded = ", and the audit log has no entry"
 	}
-	c.Warn(ctx, fmt.Errorf("removed %s, but %w, so it had no time to stop%s: %w", n.Target, ErrNotNotified, unrecorded, refusal))
+	c.warn(ctx, slog.LevelWarn, "holder removed without notice",
+		fmt.Errorf("removed %s, but %w, so it had no time to stop%s: %w", n.Target, ErrNotNotified, unrecorded, refusal))
 	return nil
 }
 
@@ -241,7 +243,7 @@ func (c *Client) auditOrWarn(ctx context.Context, act Act) {
 	limited, cancel := context.WithTimeout(ctx, max(c.opts.BreakGrace, defaultBreakGrace))
 	defer cancel()
 	if err := c.NoteAct(limited, act); err != nil {
-		c.Warn(ctx, err)
+		c.warn(ctx, slog.LevelWarn, "cannot write an audit entry", err)
 	}
 }
 

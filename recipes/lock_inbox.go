@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -91,8 +92,9 @@ func (s *session) watchInbox() {
 func (c *Client) startInboxWatch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) {
 	c.spawn(func() {
 		if err := c.reader.Watch(ctx, scope, sink); errors.Is(err, driver.ErrDenied) {
-			c.Warn(ctx, fmt.Errorf("this client cannot read inbox/ under its root, so it notices a break only after it has lost "+
-				"the lock, misses release requests, and appears unresponsive: %w", mapError(err)))
+			c.warn(ctx, slog.LevelWarn, "cannot read the inbox",
+				fmt.Errorf("this client cannot read inbox/ under its root, so it notices a break only after it has lost "+
+					"the lock, misses release requests, and appears unresponsive: %w", mapError(err)))
 		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -61,8 +62,9 @@ func (p *countPolicy) replace(ctx context.Context, old *onceView, added, next on
 		newest = max(newest, r.At)
 	}
 	if age := time.Since(time.Unix(newest, 0)); age < recentResult && p.warnings.Allow(onceWarningInterval) {
-		p.ledger.client.Warn(ctx, fmt.Errorf("once %q: evicted a result after only %v, so a retry would run its operation again; "+
-			"set OnceOptions.Retention to keep results by age", p.ledger.name, max(age.Truncate(time.Second), time.Second)))
+		p.ledger.client.warn(ctx, slog.LevelWarn, "idempotency result evicted early",
+			fmt.Errorf("once %q: evicted a result after only %v, so a retry would run its operation again; "+
+				"set OnceOptions.Retention to keep results by age", p.ledger.name, max(age.Truncate(time.Second), time.Second)))
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package recipes
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"math"
 	"time"
 
@@ -91,8 +92,9 @@ func (p *agePolicy) count(ctx context.Context) (int, error) {
 		}
 	}
 	if err == nil && n >= nearlyFull && p.warnings.Allow(onceWarningInterval) {
-		p.ledger.client.Warn(ctx, fmt.Errorf("once %q has %s, and refuses new keys at %d; raise OnceOptions.MaxKeys or lower Retention",
-			p.ledger.name, pluralize(n, "result"), limit))
+		p.ledger.client.warn(ctx, slog.LevelWarn, "idempotency keys are near their limit",
+			fmt.Errorf("once %q has %s, and refuses new keys at %d; raise OnceOptions.MaxKeys or lower Retention",
+				p.ledger.name, pluralize(n, "result"), limit))
 	}
 	return n, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -176,7 +177,7 @@ func (s *onceSweeper) flushTimeline(ctx context.Context) {
 func (s *onceSweeper) warn(err error) (reported bool) {
 	client := s.state.client
 	if reported = oncesOf(client).sweepWarnings.Allow(time.Minute); reported {
-		client.Warn(client.ctx, err)
+		client.warn(client.ctx, slog.LevelWarn, "cannot delete expired idempotency results", err)
 	}
 	return reported
 }

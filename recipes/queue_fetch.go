@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 	"slices"
 	"sync"
@@ -192,7 +193,8 @@ func (f *itemFetcher) fallBack(cause error) {
 	f.mirrorUntil = time.Now().Add(mirrorPeriod)
 	f.mu.Unlock()
 	if first {
-		f.client.Warn(f.client.ctx, fmt.Errorf("each worker reads all of queue %q: %w", f.name, cause))
+		f.client.warn(f.client.ctx, slog.LevelWarn, "workers read the whole queue",
+			fmt.Errorf("each worker reads all of queue %q: %w", f.name, cause))
 	}
 	f.fail(cause, f.waiting()...)
 }

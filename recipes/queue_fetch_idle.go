@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -191,7 +192,7 @@ func (w *idleWait) checkOnce(ctx context.Context) (delay time.Duration, err erro
 // reportWarning reports a warning of the server, unless the previous check had it too.
 func (w *idleWait) reportWarning(ctx context.Context, warning string) {
 	if warning != "" && warning != w.warning {
-		w.client.Warn(ctx, fmt.Errorf("queue %q: %s", w.name, warning))
+		w.client.warn(ctx, slog.LevelWarn, "work queue is degraded", fmt.Errorf("queue %q: %s", w.name, warning))
 	}
 	w.warning = warning
 }

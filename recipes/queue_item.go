@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -220,7 +221,8 @@ func (i *Item[T]) runSettlement(s *settlement, rec *itemRecord) {
 	i.mu.Unlock()
 	close(s.done)
 	if s.err != nil && s.unattended.Load() && !errors.Is(s.err, ErrClosed) { // Close reports what it interrupts
-		i.queue.client.Warn(i.hold.ctx, fmt.Errorf("cannot store the outcome of item %s of queue %q, so the work may be repeated: %w", i.id, i.queue.name, s.err))
+		i.queue.client.warn(i.hold.ctx, slog.LevelWarn, "outcome of a work item is unconfirmed",
+			fmt.Errorf("cannot store the outcome of item %s of queue %q, so the work may be repeated: %w", i.id, i.queue.name, s.err))
 	}
 }
 

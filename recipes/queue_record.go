@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -122,7 +123,8 @@ func (c *Client) swapItemWithRetry(ctx context.Context, old driver.Entry, next *
 		case !errors.Is(err, ErrUnavailable):
 			return err
 		case errors.Is(err, driver.ErrRefused) && !warned: // the caller would only see its own timeout
-			c.Warn(ctx, fmt.Errorf("cannot store the outcome of an item of queue %q, retrying: %w", displayName(old.Queue), err))
+			c.warn(ctx, slog.LevelWarn, "backend refused the outcome of a work item",
+				fmt.Errorf("cannot store the outcome of an item of queue %q, retrying: %w", displayName(old.Queue), err))
 			warned = true
 		}
 		retried = true

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 
@@ -99,7 +100,7 @@ func (w *workPool[T]) runSlot(next *taker) {
 		switch item, err := w.queue.traceTake(w.taking, current); {
 		case err == nil && w.taking.Err() != nil:
 			if err := w.settle(item, item.Release); err != nil {
-				w.queue.client.Warn(w.taking, err)
+				w.queue.client.warn(w.taking, slog.LevelWarn, "cannot return a work item", err)
 			}
 		case err == nil:
 			backoff.Reset()

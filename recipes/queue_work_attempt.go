@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 	"strings"
 	"time"
@@ -48,8 +49,9 @@ func (w *workPool[T]) handlerContext(item *Item[T]) (_ context.Context, release 
 		case <-time.After(stuckAfter):
 		}
 		if !item.settling() {
-			w.queue.client.Warn(ctx, fmt.Errorf("item %s of queue %q is still being processed %v after it was canceled: %w",
-				item.id, w.queue.name, stuckAfter, context.Cause(ctx)))
+			w.queue.client.warn(ctx, slog.LevelWarn, "handler ignores cancellation",
+				fmt.Errorf("item %s of queue %q is still being processed %v after it was canceled: %w",
+					item.id, w.queue.name, stuckAfter, context.Cause(ctx)))
 		}
 		<-returned
 	})
@@ -132,7 +134,8 @@ func (w *workPool[T]) finish(item *Item[T], e WorkEvent, next *taker) {
 		}
 		w.notify(e)
 	case e.Result != nil:
-		w.queue.client.Warn(w.taking, fmt.Errorf("the handler failed after it had settled item %s of queue %q: %w", item.id, w.queue.name, e.Result))
+		w.queue.client.warn(w.taking, slog.LevelWarn, "handler failed after settling its item",
+			fmt.Errorf("the handler failed after it had settled item %s of queue %q: %w", item.id, w.queue.name, e.Result))
 	}
 }
 

@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"fmt"
+	"log/slog"
 	"time"
 )
 
@@ -78,21 +79,26 @@ func (e WorkEvent) warning(queue string) error {
 	if e.Output != "" {
 		result = fmt.Errorf("%w\n%s", result, tail(e.Output, maxOutput))
 	}
+	w := &Warning{Level: slog.LevelWarn}
 	switch e.Kind {
 	case WorkFailed:
-		return fmt.Errorf("item %s of queue %q will be retried in %v: attempt %d failed: %w", e.ID, queue, e.Delay.Round(time.Millisecond), e.Attempt, result)
+		w.Level, w.Message = slog.LevelInfo, "work item will be retried"
+		w.Err = fmt.Errorf("item %s of queue %q will be retried in %v: attempt %d failed: %w", e.ID, queue, e.Delay.Round(time.Millisecond), e.Attempt, result)
 	case WorkDead:
-		return fmt.Errorf("item %s of queue %q is now a dead letter: attempt %d failed: %w", e.ID, queue, e.Attempt, result)
+		w.Level, w.Message = slog.LevelError, "work item became a dead letter"
+		w.Err = fmt.Errorf("item %s of queue %q is now a dead letter: attempt %d failed: %w", e.ID, queue, e.Attempt, result)
 	case WorkReplaced:
-		return fmt.Errorf("item %s of queue %q was replaced by a newer value: attempt %d failed: %w", e.ID, queue, e.Attempt, result)
+		w.Level, w.Message = slog.LevelInfo, "failed work item was replaced"
+		w.Err = fmt.Errorf("item %s of queue %q was replaced by a newer value: attempt %d failed: %w", e.ID, queue, e.Attempt, result)
 	case WorkUnsettled:
+		w.Message, w.Err = "outcome of a work item is unconfirmed", fmt.Errorf("%w; the item may be delivered again", e.Err)
 		if result != nil {
-			return fmt.Errorf("%w; attempt %d failed: %w", e.Err, e.Attempt, result)
+			w.Err = fmt.Errorf("%w; attempt %d failed: %w", e.Err, e.Attempt, result)
 		}
-		return fmt.Errorf("%w; the item may be delivered again", e.Err)
 	case WorkUnavailable:
-		return fmt.Errorf("%w; retrying", e.Err)
+		w.Message, w.Err = "worker cannot reach the backend", fmt.Errorf("%w; retrying", e.Err)
 	default:
 		return nil
 	}
+	return w
 }

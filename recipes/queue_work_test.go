@@ -64,6 +64,23 @@ func TestWorkSurvivesBadHandlers(t *testing.T) {
 	})
 }
 
+func TestWorkWarningsHaveTheirOwnLevels(t *testing.T) {
+	withWorkFixture(t, func(t *testing.T, f *workFixture) {
+		require.ErrorIs(t, f.Work(t.Context(), func(_ context.Context, item *recipes.Item[int]) error {
+			if item.Attempt() == 1 {
+				return errReset
+			}
+			return recipes.NoRetry(errReset)
+		}, &recipes.WorkOptions{Drain: true}), recipes.ErrDeadLetters)
+		for _, want := range []string{"INFO work item will be retried", "ERROR work item became a dead letter"} {
+			var w *recipes.Warning
+			require.ErrorAs(t, <-f.warnings, &w)
+			require.ErrorIs(t, w, errReset)
+			require.Equal(t, want, w.Level.String()+" "+w.Message)
+		}
+	})
+}
+
 func TestWorkReportsReplacedItem(t *testing.T) {
 	withWorkFixture(t, func(t *testing.T, f *workFixture) {
 		require.NoError(t, f.Work(t.Context(), func(ctx context.Context, item *recipes.Item[int]) error {

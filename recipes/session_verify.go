@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -82,7 +83,8 @@ func (s *session) verifyHolds() bool {
 		for batch := range slices.Chunk(entries, driver.MaxBatch) {
 			err := s.keepVerifying(batch)
 			if errors.Is(err, driver.ErrDenied) && !s.verifyDenied.Swap(true) {
-				s.client.Warn(s.ctx, fmt.Errorf("cannot check whether this client still holds its locks: %w", mapError(err)))
+				s.client.warn(s.ctx, slog.LevelWarn, "cannot verify held locks",
+					fmt.Errorf("cannot check whether this client still holds its locks: %w", mapError(err)))
 			}
 		}
 	})

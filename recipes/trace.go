@@ -63,8 +63,8 @@ type Trace struct {
 	// until something changes. The duration excludes any wait for the client's limit on requests in flight.
 	Requested func(ctx context.Context, request RequestInfo)
 
-	// Warned is called for a problem that does not fail a call but needs an operator's attention: freezes or a job's
-	// pause that the client cannot read, or an audit entry that it cannot write. A lasting problem is reported once.
+	// Warned is called with a [*Warning] for a problem that does not fail a call, such as a work item that will be retried,
+	// freezes that the client cannot read, or an audit entry that it cannot write. A lasting problem is reported once.
 	// If Warned is nil, the problem is logged with the default logger of log/slog.
 	Warned func(ctx context.Context, err error)
 }
@@ -109,12 +109,13 @@ type ScheduleInfo struct {
 
 // A DecisionInfo describes a rate limiter's decision to a [Trace].
 type DecisionInfo struct {
-	Engine   string
-	Name     string // the name of the limiter
-	Key      string // the key, or "" for the limiter's own budget
-	Tokens   int64  // the number of rate-limit tokens requested
-	OK       bool   // whether the request was admitted
-	Degraded bool   // whether the decision was made without the backend
+	Engine       string
+	Name         string // the name of the limiter
+	Key          string // the key, or "" for the limiter's own budget
+	Tokens       int64  // the number of rate-limit tokens requested
+	OK           bool   // whether the request was admitted
+	Degraded     bool   // whether the decision was made without the backend
+	ShadowDenied bool   // whether the request was admitted only because the limiter is in shadow mode
 
 	Waited time.Duration // the duration of the call
 	Err    error         // the error that prevented a decision, or nil

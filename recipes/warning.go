@@ -2,8 +2,25 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 )
+
+// A Warning is a problem that does not fail a call. [Trace].Warned receives one as its error.
+type Warning struct {
+	// Level is Info for a routine event such as a retry, Error if work or a safeguard has stopped, and otherwise Warn.
+	Level slog.Level
+	// Message names the kind of problem, such as "work item will be retried". It contains no names or other variable text.
+	Message string
+	// Err has the details, and is not nil.
+	Err error
+}
+
+// Error returns the text of w.Err.
+func (w *Warning) Error() string { return w.Err.Error() }
+
+// Unwrap returns w.Err.
+func (w *Warning) Unwrap() error { return w.Err }
 
 type warningsKey struct{}
 
@@ -17,7 +34,7 @@ func WithWarnings(ctx context.Context, report func(error)) context.Context {
 }
 
 // Warn reports a problem that does not fail a call, as described for [Trace].Warned. It is intended for recipes in
-// other packages.
+// other packages, and err should be a [*Warning].
 func (c *Client) Warn(ctx context.Context, err error) {
 	if report, _ := ctx.Value(warningsKey{}).(func(error)); report != nil {
 		report(err)
@@ -27,5 +44,14 @@ func (c *Client) Warn(ctx context.Context, err error) {
 		t.Warned(ctx, err)
 		return
 	}
-	slog.WarnContext(ctx, "lockctl needs attention", "error", err)
+	w := &Warning{Level: slog.LevelWarn, Message: "warning"}
+	errors.As(err, &w)
+	slog.Log(ctx, w.Level, "lockctl: "+w.Message, "error", err)
 }
+
+func (c *Client) warn(ctx context.Context, level slog.Level, message string, err error) {
+	c.Warn(ctx, &Warning{Level: level, Message: message, Err: err})
+}
+
+// Warn is like [Client.Warn].
+func (c *LeaseClient) Warn(ctx context.Context, err error) { c.client.Warn(ctx, err) }

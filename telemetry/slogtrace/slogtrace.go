@@ -7,11 +7,13 @@
 // without a long wait and then released produces no output:
 //
 //   - Warn: a hold or session was lost, an acquisition failed unexpectedly, a renewal or job run failed, a
-//     request took at least [Options.Slow], a rate limiter could not reach the backend, a job's
-//     holder has another schedule, or the client has a warning for operators (see [recipes.Trace].Warned).
+//     request took at least [Options.Slow], a rate limiter could not reach the backend, or a job's
+//     holder has another schedule.
 //   - Info: a process gained or gave up the leadership of an election or job, a call waited at least
 //     [Options.Slow], a job run completed, a session was opened or closed, or an adaptive TTL changed.
 //   - Debug: all other waits and holds, and failed requests, whose errors are returned to the caller.
+//
+// Each [recipes.Warning] has its own message and level.
 //
 // User-supplied text appears only in attributes, never in the message. The attributes are engine, kind, name,
 // item, owner, token, waited, held, took, reason and error, where they apply. Durations are strings such as
@@ -79,7 +81,9 @@ type tracer struct {
 }
 
 func (tr *tracer) warned(ctx context.Context, err error) {
-	tr.logger.WarnContext(ctx, "client needs attention", "error", err.Error())
+	w := &recipes.Warning{Level: slog.LevelWarn, Message: "warning"}
+	errors.As(err, &w)
+	tr.logger.Log(ctx, w.Level, w.Message, "error", err.Error())
 }
 
 func (tr *tracer) requested(ctx context.Context, r recipes.RequestInfo) {
@@ -124,6 +128,9 @@ func (tr *tracer) decided(ctx context.Context, d recipes.DecisionInfo) {
 	a.text("key", d.Key)
 	a.add(slog.Int64("tokens", d.Tokens))
 	a.add(slog.Bool("ok", d.OK))
+	if d.ShadowDenied {
+		a.add(slog.Bool("shadow_denied", true))
+	}
 	a.duration("waited", d.Waited)
 	a.error(d.Err)
 	tr.logger.LogAttrs(ctx, level, message, a.list()...)
