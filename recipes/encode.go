@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -21,13 +22,14 @@ func marshal(value any) ([]byte, error) {
 // A rawEncoder produces its own JSON. A json.Marshaler would not do, because encoding/json compacts its output.
 type rawEncoder interface{ encodeRaw() json.RawMessage }
 
-// encodeValue encodes a caller's value for storage. It rejects JSON that strict parsers could not read.
+// encodeValue encodes a caller's value for storage. It rejects a value that encoding would alter, and JSON that strict parsers
+// could not read.
 func encodeValue(field string, value any, limit int) (json.RawMessage, error) {
 	data, err := encodeLimited(field, value, limit)
 	if err != nil {
 		return nil, err
 	}
-	if problem := strictjson.Problem(data); problem != "" {
+	if problem := cmp.Or(strictjson.Problem(data), strictjson.AlteredString(value, data)); problem != "" {
 		return nil, &InvalidError{Field: field, Problem: problem}
 	}
 	return data, nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -119,4 +120,34 @@ func TestStringValueDecodesAsOtherType(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, mail{"ann"}, item.Value)
 	require.NoError(t, item.Ack(t.Context()))
+}
+
+// TestInvalidUTF8IsNeverStored passes every recipe a string that encoding/json would alter.
+func TestInvalidUTF8IsNeverStored(t *testing.T) {
+	const latin1 = "M\xfcller"
+	ctx, c := t.Context(), open(t, memory.NewServer(), nil)
+	defer c.Close()
+	refused := func(_ any, err error) {
+		t.Helper()
+		require.ErrorIs(t, err, recipes.ErrInvalid)
+		require.ErrorContains(t, err, "not valid UTF-8")
+	}
+	r, err := recipes.NewRegister[string](c, "r")
+	require.NoError(t, err)
+	refused(r.CompareAndSwap(ctx, 0, latin1))
+	_, err = r.CompareAndSwap(ctx, 0, "M\ufffdller")
+	require.NoError(t, err)
+
+	q, err := recipes.NewQueue[[]string](c, "q", nil)
+	require.NoError(t, err)
+	refused(q.Put(ctx, []string{latin1}, nil))
+	g, err := c.Group("g")
+	require.NoError(t, err)
+	refused(g.Join(ctx, latin1))
+	refused(c.Mutex("m", &recipes.MutexOptions{Publish: latin1}))
+
+	o, err := recipes.NewOnce[string](c, "o", &recipes.OnceOptions{Retention: time.Hour})
+	require.NoError(t, err)
+	refused(o.Do(ctx, "key", func(context.Context, *recipes.Hold) (string, error) { return latin1, nil }))
+	refused(o.Do(ctx, "key", func(context.Context, *recipes.Hold) (string, error) { return "ran again", nil }))
 }

@@ -308,6 +308,11 @@ func (r *Register[T]) encode(value T, old driver.Entry) (envelope, []byte, error
 	if err != nil {
 		return envelope{}, nil, err
 	}
+	if r.queue.Space == driver.SpaceRegister { // the strings in a recipe's own state are only for display
+		if problem := strictjson.AlteredString(value, encoded); problem != "" {
+			return envelope{}, nil, &InvalidError{Field: "value", Problem: problem}
+		}
+	}
 	if _, prechecked := any(value).(rawEncoder); !prechecked {
 		if problem := strictjson.Problem(encoded); problem != "" && !violatesStrictJSON(old) {
 			return envelope{}, nil, &InvalidError{Field: "value", Problem: problem}
