@@ -92,7 +92,8 @@ func NewOnce[T any](c *Client, name string, opts *OnceOptions) (*Once[T], error)
 func (o *Once[T]) Name() string { return o.ledger.name }
 
 // Do returns the result recorded for key. If there is none, it calls f and records the result as JSON of at
-// most 64 KiB. The name and key together can be at most 511 bytes long.
+// most 64 KiB. The name and key together can be at most 511 bytes long. Later callers decode the JSON, so they get
+// only the fields that encoding/json stores.
 //
 // Callers with the same key are serialized by a lock, in FIFO order. The context passed to f is canceled when
 // ctx is done or that lock is lost, and f should then stop.
@@ -104,8 +105,8 @@ func (o *Once[T]) Name() string { return o.ledger.name }
 //   - If f fails, Do records nothing and returns f's error.
 //   - If the backend does not accept f's result within the client's CloseTimeout, Do returns the result together with
 //     [ErrUnavailable], [ErrDenied] or [ErrClosed]. The client keeps the lock and retries until it is closed.
-//   - If f's result is too large or cannot be encoded, Do returns it together with [ErrInvalid]. Later callers with
-//     the key receive that error without running f.
+//   - If f's result is too large, cannot be encoded, or has a string that is not valid UTF-8, Do returns it together
+//     with [ErrInvalid]. Later callers with the key receive that error without running f.
 //
 // Do returns [ErrFull] without calling f if there is no room for a new key, and [ErrConflict] if the recorded result
 // cannot be decoded as a T. Other errors are those of [Mutex.Lock].
@@ -130,7 +131,7 @@ func (o *Once[T]) DoWithFingerprint(
 
 func (o *Once[T]) do(ctx context.Context, call *onceCall, f func(context.Context, *Hold) (T, error)) (T, error) {
 	var none T
-	mutex, err := o.keyMutex(call.key)
+	mutex, err := o.ledger.keyMutex(call.key)
 	if err != nil {
 		return none, err
 	}
@@ -176,8 +177,7 @@ func (o *Once[T]) do(ctx context.Context, call *onceCall, f func(context.Context
 }
 
 // keyMutex returns the mutex that serializes the callers with the given key.
-func (o *Once[T]) keyMutex(key string) (*Mutex, error) {
-	l := o.ledger
+func (l *onceLedger) keyMutex(key string) (*Mutex, error) {
 	problem := textProblem(key, max(0, driver.MaxName-len(l.name)-len(driver.PartSeparator)))
 	if key == "" {
 		problem = "is empty"

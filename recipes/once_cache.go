@@ -17,6 +17,10 @@ type onceCache struct {
 	reading *onceRead // the read in flight, or nil
 }
 
+func resultsRegister(c *Client, name string) *Register[onceResults] {
+	return &Register[onceResults]{client: c, name: name, queue: driver.Queue{Space: driver.SpaceResult, Name: name}}
+}
+
 // A onceRead is one read of the register. Concurrent callers share its result.
 type onceRead struct {
 	done     chan struct{} // closed when the other fields are set

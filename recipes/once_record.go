@@ -73,7 +73,7 @@ func (rs onceRecords) read(ctx context.Context, key string) (Snapshot[onceRecord
 }
 
 func malformedResult(name, key string) error {
-	return fmt.Errorf("once %q: %w: the result for key %q is malformed; remove the object to start over without any results", name, ErrConflict, key)
+	return fmt.Errorf("once %q: %w: the result for key %q is malformed; remove it with: lockctl rm NAME --key KEY", name, ErrConflict, key)
 }
 
 // expired reports whether a record's retention has passed.

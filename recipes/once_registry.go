@@ -8,7 +8,6 @@ import (
 	"weak"
 
 	"github.com/lockctl/lockctl/internal/text/oneline"
-	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
@@ -34,7 +33,7 @@ func (r *onceRegistry) ledger(c *Client, config onceConfig) *onceLedger {
 	if l := r.ledgers[config].Value(); l != nil {
 		return l
 	}
-	results := &Register[onceResults]{client: c, name: config.name, queue: driver.Queue{Space: driver.SpaceResult, Name: config.name}}
+	results := resultsRegister(c, config.name)
 	l := &onceLedger{
 		client: c, onceConfig: config, results: onceCache{register: results},
 		closing: r.closing, folds: foldQueue{unretired: map[*pendingResult]struct{}{}},

@@ -58,3 +58,34 @@ func TestRemovedOnceIsNoLongerSwept(t *testing.T) {
 		}
 	})
 }
+
+func TestRemoveOnceResultFromTheJournal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := memory.NewServer()
+		u, other := newOnceUser(t, server, 1000), newOnceUser(t, server, 1000)
+		u.startJournal()
+		u.do("wrong", "paid")
+		u.do("right", "paid")
+		u.crash(server)
+		removed, err := other.client.RemoveOnceResult(t.Context(), "pay", "wrong")
+		require.NoError(t, err)
+		require.True(t, removed)
+		require.Equal(t, "again", other.do("wrong", "again"))
+		require.Equal(t, "paid", other.do("right", "again"))
+	})
+}
+
+func TestRemoveOnceResultSparesARunningOperation(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		once, err := recipes.NewOnce[int](f.client, "pay", &recipes.OnceOptions{Retention: time.Hour})
+		require.NoError(f, err)
+		_, err = once.Do(f.Context(), "key", func(context.Context, *recipes.Hold) (int, error) {
+			_, err := f.other.RemoveOnceResult(f.Context(), "pay", "key")
+			require.ErrorIs(f, err, recipes.ErrHeld)
+			return 1, nil
+		})
+		require.NoError(f, err)
+		_, err = f.other.RemoveOnceResult(f.Context(), "pay", "")
+		require.ErrorIs(f, err, recipes.ErrInvalid)
+	})
+}

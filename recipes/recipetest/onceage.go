@@ -91,3 +91,25 @@ func testOnceSwitch(t *testing.T, env *testEnv) {
 		require.Equal(t, "age", resultOf(t, byCount, "age-0", "again"))
 	}
 }
+
+// testOnceRemoveResult removes a result that is retained by age, and then one that both kinds of retention have stored.
+func testOnceRemoveResult(t *testing.T, env *testEnv) {
+	ctx, operator := context.Background(), env.client(t, Options{})
+	byAge := onceWith(t, env.client(t, Options{}), recipes.OnceOptions{Retention: time.Hour})
+	for i, o := range []*recipes.Once[string]{byAge, once(t, env.client(t, Options{}), 10)} {
+		wrong, right := fmt.Sprint("wrong-", i), fmt.Sprint("right-", i)
+		resultOf(t, o, right, "first")
+		resultOf(t, o, wrong, "first")
+		if o != byAge { // the first new key of a client imports the results
+			resultOf(t, onceWith(t, operator, recipes.OnceOptions{Retention: time.Hour}), "new", "first")
+		}
+		for _, want := range []bool{true, false} {
+			removed, err := operator.RemoveOnceResult(ctx, "payments", wrong)
+			require.NoError(t, err)
+			require.Equal(t, want, removed)
+		}
+		require.Equal(t, "second", resultOf(t, o, wrong, "second"))
+		require.Equal(t, "second", resultOf(t, byAge, wrong, "third"))
+		require.Equal(t, "first", resultOf(t, o, right, "second"))
+	}
+}

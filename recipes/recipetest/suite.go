@@ -227,6 +227,7 @@ var sharedTests = []testCase{
 	{"OnceByAge", testOnceByAge},
 	{"OnceExpiry", testOnceExpiry},
 	{"OnceSwitch", testOnceSwitch},
+	{"OnceRemoveResult", testOnceRemoveResult},
 	{"OnceLoss", testOnceLoss},
 	{"OnceBusy", testOnceBusy},
 	{"QueueWorkers", testQueueWorkers},
