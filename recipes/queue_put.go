@@ -105,6 +105,9 @@ func (o *PutOptions) validate() error {
 		return &InvalidError{Field: "PutOptions.Delay", Problem: "must not be negative"}
 	}
 	if problem := textProblem(o.ID, maxItemID); problem != "" {
+		if len(o.ID) > maxItemID {
+			problem += "; use a SHA-256 digest of the ID, in hex"
+		}
 		return &InvalidError{Field: "PutOptions.ID", Problem: problem}
 	}
 	if o.Replace && o.ID == "" {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -83,8 +84,8 @@ func (a *api) enqueue(ctx context.Context, key string, body []byte, mail Mail) (
 		return a.emails.Put(ctx, mail, nil)
 	}
 	return a.requests.DoWithFingerprint(ctx, key, body, func(ctx context.Context, _ *recipes.Hold) (string, error) {
-		// Pass the key on, in case this process crashes before the result is recorded.
-		return a.emails.Put(ctx, mail, &recipes.PutOptions{ID: key})
+		// Pass the key on, in case this process crashes before the result is recorded. An item ID has at most 64 bytes.
+		return a.emails.Put(ctx, mail, &recipes.PutOptions{ID: fmt.Sprintf("%x", sha256.Sum256([]byte(key)))})
 	})
 }
 

@@ -142,6 +142,19 @@ func TestRepeatedRequestAddsNoSecondMail(t *testing.T) {
 	})
 }
 
+func TestLongIdempotencyKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFleet(t)
+		s, stop := f.start(time.Second)
+		for _, to := range []string{"ann", "bob", "ann"} {
+			require.Equal(t, http.StatusAccepted, post(s, to, strings.Repeat("k", 252)+to))
+		}
+		time.Sleep(time.Minute)
+		stop()
+		require.Equal(t, map[string]int{"ann": 1, "bob": 1}, f.sentCounts())
+	})
+}
+
 func TestSyncsDoNotOverlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, statuses := newFleet(t), make(chan int)
