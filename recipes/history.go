@@ -75,7 +75,7 @@ const (
 	EndDone     Ending = "done"     // a queue item was acknowledged, or a job run completed
 	EndReturned Ending = "returned" // a queue item was returned to the queue
 	EndDead     Ending = "dead"     // a queue item became a dead letter
-	EndFailed   Ending = "failed"   // a job run failed; see HoldRecord.Reason
+	EndFailed   Ending = "failed"   // a job run failed, or a leader was unhealthy; see HoldRecord.Reason
 	EndUnknown  Ending = "unknown"  // the end was not observed, or the store does not report the cause
 )
 

@@ -351,6 +351,8 @@ func (h *historyBuilder) remove(ev driver.Event) {
 	record.Ended = h.moment(laterOf(hold.earliestGrant(), hold.since))
 	switch {
 	case record.End == EndBroken:
+	case hold.attrs.Value().failure != "":
+		record.End, record.Reason = EndFailed, hold.attrs.Value().failure
 	case ev.SessionOver:
 		record.End = EndSession
 	case ev.Released, h.complete && !hold.attrs.Value().plain:

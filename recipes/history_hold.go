@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"bytes"
 	"strings"
 	"time"
 	"unique"
@@ -48,7 +49,8 @@ type holdAttrs struct {
 	waiter         bool // a detached waiter, which has no hold even if it is first
 	unconfirmed    bool // the owner records its acquisition after a wait, and has not done so
 	withdrawn      withdrawal
-	expires        int64 // see Entry
+	expires        int64  // see Entry
+	failure        string // see Hold.NoteFailure
 }
 
 // A holdOutcome is what is known in advance about how a hold will end.
@@ -67,8 +69,18 @@ func newTrackedHold(e driver.Entry) trackedHold {
 		attrs: unique.Make(holdAttrs{
 			identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared, e.Plain, e.Pending, entry.IsDetachedWaiter(),
 			entry.current && !e.Plain && entry.acquired.Equal(entry.Since), entry.withdrawn, entry.deployment().expires,
+			readFailure(e),
 		}),
 	}
+}
+
+// readFailure returns what Hold.NoteFailure has stored. Few entries have that, so an Entry has no room for it.
+func readFailure(e driver.Entry) string {
+	if !bytes.Contains(e.Value, []byte(`"failure":`)) {
+		return ""
+	}
+	meta, _ := decodeMeta(e.Value)
+	return meta.Failure
 }
 
 type holdKeyer struct{}

@@ -44,6 +44,7 @@ type acquisition struct {
 	since     time.Time   // when the caller first joined the queue or parked
 	parked    *queueEntry // the caller's waitRecord, or nil; see lock_park.go
 	parkedBy  *Freeze     // the freeze that the record names; nil if that is unknown
+	wasParked bool
 }
 
 // lock blocks until it acquires the lock.
@@ -89,6 +90,7 @@ func (a *acquisition) queueUp(ctx context.Context) (*Hold, error) {
 			poolCallOf(ctx).yield()
 			qe, err = a.rejoin(ctx, qe)
 		default:
+			qe.thawed = a.wasParked
 			hold, err := qe.grant(ctx)
 			if err == nil {
 				a.contender.granted(hold)
@@ -217,6 +219,7 @@ type queueEntry struct {
 	predecessor *driver.Entry // the last known entry that blocks this one; nil if there is none
 	leaseHolder *driver.Entry // the last known plain lease that blocks this one; see lock_join.go
 	shared      bool          // shared entries do not block each other
+	thawed      bool          // the caller was parked before its latest hold
 	joined      time.Time     // the Since in the entry's metadata; zero if the caller does not wait
 
 	// Guarded by session.mu.

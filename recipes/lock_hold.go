@@ -60,6 +60,8 @@ type Hold struct {
 
 	// changingMode is set from the start of a Downgrade or Upgrade until an Upgrade has succeeded.
 	changingMode atomic.Bool
+	// unused is set if a Multi releases the hold before any work has run under it. MinHold then does not apply.
+	unused atomic.Bool
 
 	lockCtx context.Context // the context passed to Lock; only its values are used
 	ctx     context.Context
@@ -250,7 +252,11 @@ func (h *Hold) startRelease(offered bool) (mustRemove bool) {
 			h.traceEnd()
 			return
 		}
-		if after := h.lock.minHold - time.Since(h.granted); offered && after <= 0 {
+		after := h.lock.minHold - time.Since(h.granted)
+		if h.unused.Load() {
+			after = 0
+		}
+		if offered && after <= 0 {
 			mustRemove = h.beginRelease(errReleaseCause)
 		} else {
 			h.end(errReleaseCause, after)

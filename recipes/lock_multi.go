@@ -29,6 +29,7 @@ import (
 //     locks and acquire them only through a Multi.
 //   - The combined hold is lost as soon as any of its locks is lost.
 //   - If one lock is lost while Lock is waiting for another, Lock fails.
+//   - MutexOptions.MinHold applies only once all locks are acquired.
 //   - While Lock waits for a freeze to end, it holds none of the locks. It keeps its place among the
 //     waiters of the frozen lock, unless the locks that it gave up stay busy for a second after its turn has come.
 //
@@ -131,7 +132,7 @@ func (m *Multi) attempt(ctx context.Context, lock lockMethod) (*MultiHold, error
 			err = cmp.Or(cause, err)
 		}
 		if err != nil {
-			releaseTogether(multi.holds)
+			multi.abandon()
 			return nil, fmt.Errorf("multi-lock: acquire %q: %w", name, err)
 		}
 	}
@@ -199,7 +200,7 @@ func (c *multiCall) end() {
 func (c *multiCall) giveWay() {
 	if c != nil && !c.gaveWay.Swap(true) {
 		c.batch.abandon()
-		releaseTogether(c.multi.holds)
+		c.multi.abandon()
 	}
 }
 
@@ -283,6 +284,14 @@ func (h *MultiHold) Unlock(ctx context.Context) error {
 		errs = append(errs, hold.Unlock(ctx))
 	}
 	return oneline.Join(errs...)
+}
+
+// abandon releases the holds of an incomplete acquisition, in the background.
+func (h *MultiHold) abandon() {
+	for _, hold := range h.holds {
+		hold.unused.Store(true)
+	}
+	releaseTogether(h.holds)
 }
 
 // lost returns the cause of the first hold that has ended, or nil.

@@ -81,7 +81,7 @@ func (a *acquisition) park(ctx context.Context, f *Freeze) (err error) {
 	a.parked, err = a.lock.publishWait(ctx, a.newRecord(f))
 	switch {
 	case err == nil:
-		a.parkedBy = f
+		a.parkedBy, a.wasParked = f, true
 		a.parked.session.watchInbox()
 		observerOf(ctx, a.lock).setEntry(a.parked)
 	case ctx.Err() != nil:
@@ -152,6 +152,17 @@ func (a *acquisition) updateRecord(ctx context.Context, f *Freeze) error {
 		return err
 	}
 	return nil
+}
+
+// parkedWaiters returns the records of the lock's parked waiters, in order.
+func (l *lockable) parkedWaiters(ctx context.Context) (parked []waitRecord, err error) {
+	entries, err := l.client.list(ctx, driver.Scope{Space: driver.SpaceWait, Name: l.name})
+	for _, e := range entries {
+		if w, _ := readWaitRecord(e); w.Frozen != nil {
+			parked = append(parked, w)
+		}
+	}
+	return parked, err
 }
 
 // parkedAhead returns the record of the waiter that must rejoin the queue directly before qe's, or nil. It reads only

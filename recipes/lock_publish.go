@@ -31,3 +31,10 @@ func (h *Hold) Publish(ctx context.Context, value any) error {
 	}
 	return h.updateMeta(ctx, "publish to lock", func(meta *entryMeta) { meta.Published = published })
 }
+
+// NoteFailure makes the history show the hold as [EndFailed] with the given reason, once it has ended. The reason is
+// escaped and truncated as described for [Owner]. NoteFailure is intended for recipes in other packages. It has the cost
+// and the errors of [Hold.Publish].
+func (h *Hold) NoteFailure(ctx context.Context, reason string) error {
+	return h.updateMeta(ctx, "note a failure under lock", func(meta *entryMeta) { meta.Failure = sanitize(reason) })
+}

@@ -115,6 +115,8 @@ type entryMeta struct {
 	Upgrading   bool `json:"upgrading,omitempty"`    // the entry excludes new readers, but earlier ones may still hold
 	ExactFreeze bool `json:"exact_freeze,omitempty"` // see MutexOptions.ExactFreezeOnly
 
+	Failure string `json:"failure,omitempty"` // see Hold.NoteFailure
+
 	TTL string `json:"adaptive_ttl,omitempty"` // a Go duration; see Entry.TTL
 
 	Published json.RawMessage `json:"published,omitempty"` // see Hold.Publish

@@ -140,13 +140,21 @@ func (c *Client) Inspect(ctx context.Context, name string) (Object, error) {
 
 // Waiters returns the waiters behind an exclusive hold, in order. It is intended for recipes in other
 // packages. It can be cheaper than [Client.Inspect], because the first call may miss waiters that arrived after this
-// client acquired the lock. On lease stores it always returns nil. Errors are those of Client.Inspect.
+// client acquired the lock. If the hold has waited for a freeze, the last waiters are those that have not rejoined the
+// queue yet; see [Entry.Frozen]. On lease stores it always returns nil. Errors are those of Client.Inspect.
 func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
 	if h.entry.session.queues == nil {
 		return nil, nil
 	}
 	own, scope := h.entry.snapshot(), h.lock.scope()
-	scope.Behind = own.ID
+	var parked []waitRecord
+	if scope.Behind = own.ID; h.entry.thawed { // read them first, because they move from there to the queue
+		var err error
+		if parked, err = h.lock.parkedWaiters(ctx); err != nil {
+			return nil, fmt.Errorf("inspect %s: %w", h.lock.describe(), err)
+		}
+		scope.Behind = ""
+	}
 	entries, err := h.lock.client.list(ctx, scope)
 	if err != nil {
 		return nil, fmt.Errorf("inspect %s: %w", h.lock.describe(), err)
@@ -158,7 +166,9 @@ func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
 			lock.put(e, "")
 		}
 	}
-	return lock.snapshot(h.lock.name).Waiters(), nil
+	o := lock.snapshot(h.lock.name)
+	o.addWaits(parked)
+	return o.Waiters(), nil
 }
 
 // Lock returns the state of the named lock. Despite its name, it does not acquire the lock.

@@ -37,15 +37,23 @@ func (c *Client) MarkPresent(ctx context.Context, name, id string) (leave func()
 // IsPresent reports whether a [Client.MarkPresent] of any client is in effect. It costs one read, and returns the errors
 // of [Client.Inspect].
 func (c *Client) IsPresent(ctx context.Context, name, id string) (bool, error) {
+	ids, err := c.Presences(ctx, name)
+	return slices.Contains(ids, id), err
+}
+
+// Presences is like [Client.IsPresent], but returns all IDs that are present. Treat them as untrusted text.
+func (c *Client) Presences(ctx context.Context, name string) (ids []string, err error) {
 	if err := validateName(name); err != nil {
-		return false, err
+		return nil, err
 	}
 	entries, err := c.list(ctx, driver.Scope{Space: driver.SpaceWait, Name: name})
 	if err != nil {
-		return false, fmt.Errorf("list the waits for lock %q: %w", name, err)
+		return nil, fmt.Errorf("list the waits for lock %q: %w", name, err)
 	}
-	return slices.ContainsFunc(entries, func(e driver.Entry) bool {
-		var p presence
-		return json.Unmarshal(e.Value, &p) == nil && p.ID == id && id != ""
-	}), nil
+	for _, e := range entries {
+		if p := (presence{}); json.Unmarshal(e.Value, &p) == nil && p.ID != "" {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids, nil
 }
