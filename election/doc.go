@@ -40,6 +40,7 @@
 //     as the leader until its session expires.
 //   - A slow observer receives the latest leader and may skip intermediate ones. It never misses the final
 //     state.
+//   - Go cannot terminate a goroutine. If the work of an unhealthy leader ignores its context, the process must exit.
 //   - A candidate with a higher priority does not preempt the current leader.
 //   - Values and owners are written by other processes. Treat them as untrusted text.
 //
@@ -54,7 +55,7 @@
 //
 // # Errors
 //
-// This package returns the errors of package recipes, and [ErrNoLeader]. Closing the client ends its
+// This package returns the errors of package recipes, [ErrNoLeader] and [ErrUnhealthy]. Closing the client ends its
 // leadership immediately, even if work is still draining, so resign first.
 //
 // [recipes.ClientOptions.Trace] receives every campaign and term, including the reason for a loss.

@@ -1,6 +1,7 @@
 package election
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,9 +13,6 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes"
 )
-
-// retryDelay is the delay before retrying a failed read.
-const retryDelay = 100 * time.Millisecond
 
 // maxValueLen is the maximum size of a proclaimed value, in bytes.
 const maxValueLen = 8 << 10
@@ -54,10 +52,11 @@ type mutex interface {
 
 type lockFunc = func(ctx context.Context) (*recipes.Hold, error)
 
-// client is the subset of recipes.Client and recipes.LeaseClient that an election uses for reads.
+// client is the subset of recipes.Client and recipes.LeaseClient that an election uses.
 type client interface {
 	Inspect(ctx context.Context, name string) (recipes.Object, error)
 	Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error]
+	Warn(ctx context.Context, err error)
 }
 
 // New returns the election with the given name, which follows the rules of [recipes.Client.Mutex]. A nil
@@ -195,22 +194,20 @@ func (e *Election) campaign(ctx context.Context, value string, lock lockFunc) (*
 	}
 }
 
-// outranked reports whether a candidate with a higher priority is waiting. It retries temporary errors until the hold
-// ends or ctx is done.
+// outranked reports whether a candidate with a higher priority is in the wait queue. It waits for one that is returning to the queue
+// after a freeze, and retries temporary errors, until the hold ends or ctx is done.
 func (e *Election) outranked(ctx context.Context, hold *recipes.Hold) (bool, error) {
-	for {
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		waiters, err := hold.Waiters(ctx)
+		first := slices.IndexFunc(waiters, func(waiter recipes.Entry) bool { return readCandidacy(waiter).Priority > e.priority })
 		switch {
-		case err == nil:
-			return slices.ContainsFunc(waiters, func(waiter recipes.Entry) bool {
-				return readCandidacy(waiter).Priority > e.priority
-			}), nil
+		case err == nil && (first < 0 || waiters[first].Frozen() == nil):
+			return first >= 0, nil
 		case hold.Context().Err() != nil:
 			return false, context.Cause(hold.Context())
-		case ctx.Err() != nil || !recipes.Retryable(err):
-			return false, err
+		case ctx.Err() != nil || err != nil && !recipes.Retryable(err):
+			return false, cmp.Or(err, ctx.Err())
 		}
-		retry.Sleep(ctx, retryDelay)
 	}
 }
 

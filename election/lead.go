@@ -35,7 +35,8 @@ func newLead(e *Election, hold *recipes.Hold) *Lead {
 }
 
 // Context returns a context that is canceled when Resign is called or when leadership is lost, before
-// another candidate can be elected. [context.Cause] then returns [ErrResigned] or a [*recipes.LostError].
+// another candidate can be elected. [context.Cause] then returns [ErrResigned] or a [*recipes.LostError],
+// or [ErrUnhealthy] under [Run].
 // The context carries the values of the context passed to Campaign, but not its deadline or cancellation.
 func (l *Lead) Context() context.Context { return l.ctx }
 

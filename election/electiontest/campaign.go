@@ -2,6 +2,7 @@ package electiontest
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -401,6 +402,30 @@ func testPriority(t *testing.T, env *suite.Env) {
 	for i := range 2 { // acquiring the lock only to yield it is not traced as a term
 		events[i].Expect(t, "waiting: election e/1", "session opened: true", "granted: election e/1", "released: election e/1 (span of e/1)")
 	}
+}
+
+// testPriorityAfterFreeze checks that the first candidate to return from a freeze yields to those that have yet to return.
+func testPriorityAfterFreeze(t *testing.T, env *suite.Env) {
+	ctx, operator := testwait.Context(t), env.Client(t, recipetest.Options{})
+	_, err := operator.Freeze(ctx, name, nil)
+	require.NoError(t, err)
+	var waiting []*campaign
+	for i, priority := range []int{0, 1, 0, 0, 10} {
+		e := newElection(t, env.Client(t, recipetest.Options{}), &election.Options{Priority: priority, Label: "replica"})
+		waiting = append(waiting, startCampaign(ctx, e, "address"))
+		testwait.Eventually(t, "the candidate to wait for the freeze", func() bool {
+			objects, err := operator.Objects(ctx, recipes.Filter{Name: name})
+			return err == nil && len(objects) == 1 && len(objects[0].Entries) == i+1 && objects[0].Entries[0].Frozen() != nil
+		})
+	}
+	_, err = operator.Unfreeze(ctx, name, "")
+	require.NoError(t, err)
+	testwait.Eventually(t, "a leader", func() bool { return slices.ContainsFunc(waiting, func(c *campaign) bool { return !c.Waiting() }) })
+	require.False(t, waiting[4].Waiting(), "the highest priority should be elected")
+	leader := currentLeader(t, newElection(t, operator, nil))
+	require.Equal(t, "replica address", leader.Owner.Label+" "+leader.Value)
+	resign(t, waiting[4].Granted(t))
+	waiting[1].Granted(t)
 }
 
 func testInvalid(t *testing.T, env *suite.Env) {

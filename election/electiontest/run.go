@@ -3,16 +3,19 @@ package electiontest
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/recipetest"
 )
 
 func testRun(t *testing.T, env *suite.Env) {
@@ -138,4 +141,35 @@ func testRunLost(t *testing.T, env *suite.Env) {
 	}
 	_, err = a.Leader(testwait.Context(t))
 	require.ErrorIs(t, err, recipes.ErrClosed)
+}
+
+// testRunUnhealthy checks that the history has the reason why a leader resigned.
+func testRunUnhealthy(t *testing.T, env *suite.Env) {
+	e := newElection(t, env.Client(t, recipetest.Options{Trace: &recipes.Trace{Warned: func(context.Context, error) {}}}), nil)
+	ctx := testwait.Context(t)
+	var sick atomic.Bool
+	var run *locktest.Attempt[any]
+	for event, err := range env.Client(t, recipetest.Options{}).Follow(ctx, recipes.Position{}) {
+		require.NoError(t, err)
+		switch h := event.Hold; {
+		case event.Type == recipes.EventSynced && run == nil:
+			run = locktest.Async(ctx, func(ctx context.Context) (any, error) {
+				return nil, election.Run(ctx, e, func(ctx context.Context, _ *election.Lead) error {
+					sick.Store(true)
+					<-ctx.Done()
+					return nil
+				}, &election.RunOptions{HealthInterval: 10 * time.Millisecond, HealthRetries: 1, HealthCheck: func(context.Context) error {
+					if sick.Load() {
+						return errors.New("disk\nfull")
+					}
+					return nil
+				}})
+			})
+		case event.Type == recipes.EventHold && !h.Ended.IsZero():
+			require.Equal(t, []any{recipes.EndFailed, `unhealthy: disk\nfull`}, []any{h.End, h.Reason})
+			require.ErrorIs(t, run.Wait(t).Err, election.ErrUnhealthy)
+			return
+		}
+	}
+	t.Fatal("the term did not end")
 }

@@ -42,6 +42,7 @@ var tests = []suite.Test{
 	{Name: "DrainInTheBackground", Run: testDrainInTheBackground},
 	{Name: "SameProcess", Run: testSameProcess},
 	{Name: "Priority", Run: testPriority},
+	{Name: "PriorityAfterFreeze", Run: testPriorityAfterFreeze},
 	{Name: "Invalid", Run: testInvalid},
 	{Name: "Observe", Run: testObserve},
 	{Name: "ObserveUngranted", Run: testObserveUngranted},
@@ -50,6 +51,7 @@ var tests = []suite.Test{
 	{Name: "Run", Run: testRun},
 	{Name: "RunAgain", Run: testRunAgain},
 	{Name: "RunDrains", Run: testRunDrains},
+	{Name: "RunUnhealthy", Run: testRunUnhealthy},
 	{Name: "RunLost", Run: testRunLost},
 }
 

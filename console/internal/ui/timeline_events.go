@@ -111,6 +111,8 @@ func failureTitle(h *recipes.HoldRecord) string {
 		return "Waiter removed"
 	case h.End == recipes.EndBroken:
 		return "Lock broken"
+	case h.End == recipes.EndFailed && h.Kind == recipes.KindElection:
+		return "Leader unhealthy"
 	case h.End == recipes.EndFailed:
 		return "Run failed"
 	case h.End == recipes.EndDead:

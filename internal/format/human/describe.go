@@ -69,6 +69,8 @@ func HoldOutcome(h recipes.HoldRecord) string {
 		return "session ended, probably while waiting"
 	case h.End == recipes.EndSession:
 		return "session ended"
+	case h.End == recipes.EndFailed && h.Kind != recipes.KindJob && h.Reason != "":
+		return "failed: " + h.Reason
 	case h.End == recipes.EndDead:
 		return "dead letter"
 	}
