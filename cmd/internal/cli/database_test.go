@@ -50,7 +50,7 @@ var databaseBackends = map[string]func(t *testing.T) scriptBackend{
 // recipeScripts returns the core scripts for a database. The short run covers the main recipes, because package txtest
 // covers their behavior. The other core scripts expire sessions, plant entries or use --path.
 func recipeScripts() (scripts []string) {
-	for _, name := range strings.Fields(soak.Or("job kinds register shared drain why", "why freeze freeze_rules job_operate ask barrier break contend drain group hold interrupt "+
+	for _, name := range strings.Fields(soak.Or("job kinds register shared drain why health", "health why freeze freeze_rules job_operate ask barrier break contend drain group hold interrupt "+
 		"job killed kinds latch limit names pause processes queue queue_limit register rm semaphore several shared view watch")) {
 		scripts = append(scripts, "core/"+name)
 	}

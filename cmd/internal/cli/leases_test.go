@@ -31,7 +31,7 @@ func TestSQLite(t *testing.T) {
 	s := scriptBackend{customURL: func(dir, _ string) string {
 		return "sqlite:" + filepath.Join(dir, "locks.db")
 	}}
-	runScripts(t, s, "core/hold", "core/names", "detached/pipelines", "leases/*")
+	runScripts(t, s, "core/hold", "core/names", "core/health", "detached/pipelines", "leases/*")
 }
 
 // specialPassword contains characters that are special in URLs and shells.

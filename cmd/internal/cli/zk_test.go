@@ -20,7 +20,7 @@ import (
 func TestZooKeeper(t *testing.T) {
 	t.Parallel()
 	server := zkserver.Start(t, 1)
-	quick := []string{"core/hold", "core/names", "core/view", "core/kinds", "core/lost", "core/places", "core/blocked"}
+	quick := []string{"core/hold", "core/names", "core/view", "core/kinds", "core/lost", "core/places", "core/blocked", "core/health"}
 	runScripts(t, scriptBackend{scheme: "zk", addr: server.Addrs()[0]}, append(soak.Or(quick, []string{"core/*"}), "detached/pipelines", "detached/ids", "zk/*")...)
 }
 

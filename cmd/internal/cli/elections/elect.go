@@ -31,6 +31,9 @@ interrupted. With --observe, print the current leader and every change instead o
 If leadership cannot be renewed, the command and its child processes receive SIGTERM, and then
 SIGKILL before another candidate can be elected.
 
+With --health-cmd or --health-url, a leader that fails its health check terminates the command
+and then resigns. Without a command, a candidate campaigns only while the check passes.
+
 ` + cmdrun.StdioHelp + `
 
 The command receives these environment variables:
@@ -43,11 +46,12 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
    64  invalid input
    69  backend unavailable
    75  not elected within --timeout, or an operator removed this candidate
-   76  leadership lost
+   76  leadership lost, or the leader was unhealthy
    77  access denied
   126  command cannot be run
   127  command not found`,
 		Example: `  lockctl elect scheduler --value 10.0.0.7:8080 -- ./scheduler
+  lockctl elect scheduler --health-url http://127.0.0.1:8080/healthz -- ./scheduler
   lockctl elect scheduler --backend k8s:// --again --listen :8701
   lockctl elect scheduler --observe
   lockctl elect scheduler --observe -o json | jq -r .value`,
@@ -76,6 +80,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 	flags.BoolVar(&o.again, "again", false, "campaign again whenever leadership ends, for use as a sidecar; not allowed with a command")
 	flags.StringVar(&o.listen, "listen", "", "`ADDRESS` on which to serve /leader, /healthz and /resign, such as :8701")
 	flags.StringVar(&o.podLabel, "pod-label", "", "`KEY=VALUE`: Kubernetes label to set on the leader's pod so that a Service can select it")
+	o.health.addFlags(flags)
 	cmdrun.AddStdioFlag(flags, &o.Options)
 	cmdline.AddWaitFlags(flags, &o.Timeout)
 	cmdline.AddRunFlags(flags, &o.Options, "`DURATION` after which a crashed leader is replaced")
@@ -92,6 +97,7 @@ type electOptions struct {
 	again    bool
 	listen   string
 	podLabel string
+	health   healthOptions
 
 	releaseWhenAsked bool
 }
@@ -106,6 +112,9 @@ func (o *electOptions) parse(args []string, dash int, isSet func(flag string) bo
 	if err := cmdline.ParseRunArgs(&o.Options, "elect NAME", "election", args, dash, isSet); err != nil {
 		return err
 	}
+	if err := o.health.validate(isSet); err != nil {
+		return err
+	}
 	switch {
 	case o.again && len(o.Command) > 0:
 		return cmdutil.UsageErrorf("--again does not take a command: let your service manager restart lockctl instead")
@@ -118,7 +127,9 @@ func (o *electOptions) parse(args []string, dash int, isSet func(flag string) bo
 	case !o.observe:
 		return nil
 	}
-	for _, flag := range []string{"value", "priority", "release-when-asked", "timeout", "quiet", "ttl", "label", "link", "again", "listen", "pod-label"} {
+	for _, flag := range []string{
+		"value", "priority", "release-when-asked", "timeout", "quiet", "ttl", "label", "link", "again", "listen", "pod-label", "health-cmd", "health-url",
+	} {
 		if isSet(flag) {
 			return cmdutil.UsageErrorf("--observe and --%s are mutually exclusive", flag)
 		}
@@ -135,7 +146,7 @@ func (o *electOptions) parse(args []string, dash int, isSet func(flag string) bo
 //   - "elected": This candidate became the leader. Fields: "term", "value", "owner", "session", "deadline".
 //   - "asked": This leader received a release request. Fields: "term", "by", "reason".
 //   - "resigned": This leader resigned. Printed only with "--again". Fields: "term".
-//   - "lost": The leadership was lost. Fields: "term", "error".
+//   - "lost": The leadership was lost, or the leader is unhealthy and about to resign. Fields: "term", "error".
 //   - "waiting": This candidate is not the leader. Returned only by the "/leader" endpoint of "--listen".
 //   - "leader": With "--observe", the current leader. Printed again if its value changes. Fields: "term", "value",
 //     "owner", "session", "since".

@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/runner"
 	"github.com/lockctl/lockctl/cmd/internal/runner/podlabel"
 	"github.com/lockctl/lockctl/election"
+	"github.com/lockctl/lockctl/internal/concurrency/health"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
@@ -29,6 +30,7 @@ type candidate struct {
 	*runner.Runner
 	o        electOptions
 	podLabel *podlabel.Label               // nil without --pod-label
+	health   *health.Monitor               // nil without a health check
 	leading  atomic.Pointer[election.Lead] // nil unless the candidate is the leader
 
 	roundMu     sync.Mutex
@@ -45,12 +47,16 @@ func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error)
 		defer cancel()
 	}
 	o.Features = backend.Elections | backend.Priorities.If(o.priority != 0) | backend.ReleaseRequests.If(o.releaseWhenAsked)
+	monitor, err := o.health.monitor(env, o.Name)
+	if err != nil {
+		return err
+	}
 	r, err := runner.Start(ctx, env, o.Options, backend.NoFeatures)
 	if err != nil {
 		return err
 	}
 	defer r.Close(&err)
-	c := &candidate{Runner: r, o: o}
+	c := &candidate{Runner: r, o: o, health: monitor}
 	if o.podLabel != "" {
 		if c.podLabel, err = r.OpenPodLabel(ctx, o.podLabel); err != nil {
 			return err
@@ -69,9 +75,12 @@ func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error)
 		err := c.runRound(round)
 		switch {
 		case !o.again:
+			c.delayExit(ctx)
 			return err
 		case ctx.Err() != nil:
 			return nil
+		case errors.Is(err, election.ErrUnhealthy):
+			r.Env.Logf("resigned from election %q", c.Name)
 		case recipes.Retryable(err) || runner.IsLost(err):
 			r.Env.Logf("%v; campaigning again", err)
 		case err != nil:
@@ -112,7 +121,7 @@ func (c *candidate) runRound(ctx context.Context) error {
 	defer close(c.roundDone)
 	defer c.cancelRound(nil)
 	waiting, stop := interrupt.OnSignal(ctx, c.Signals)
-	lead, err := campaign(waiting, c.Runner, c.o)
+	lead, err := c.campaign(waiting)
 	stop()
 	switch {
 	case err != nil && resigned(ctx):
@@ -132,7 +141,11 @@ func resigned(round context.Context) bool {
 }
 
 // campaign blocks until the candidate is elected.
-func campaign(ctx context.Context, r *runner.Runner, o electOptions) (*election.Lead, error) {
+func (c *candidate) campaign(ctx context.Context) (*election.Lead, error) {
+	r, o, gate := c.Runner, c.o, c.health
+	if len(o.Command) > 0 { // there is nothing to check until the command runs
+		gate = nil
+	}
 	e, err := r.Conn.Election(o.Name, &election.Options{Priority: o.priority})
 	if err != nil {
 		return nil, err
@@ -146,13 +159,18 @@ func campaign(ctx context.Context, r *runner.Runner, o electOptions) (*election.
 		}
 	}
 	what := fmt.Sprintf("election %q", o.Name)
-	var held *recipes.HeldError // from the last attempt
-	lead, err := runner.Acquire(ctx, r, what, func(ctx context.Context) (*election.Lead, error) {
-		lead, err := e.Campaign(ctx, o.value)
-		held = explain.AsHeld(err)
-		return lead, err
+	var last error // of the last attempt
+	lead, err := runner.Acquire(ctx, r, what, func(ctx context.Context) (lead *election.Lead, _ error) {
+		last = gate.Campaign(ctx, func(ctx context.Context) (err error) {
+			lead, err = e.Campaign(ctx, o.value)
+			return err
+		})
+		return lead, last
 	})
-	if held != nil && cmdutil.IsContended(err) {
+	switch held := explain.AsHeld(last); {
+	case errors.Is(last, election.ErrUnhealthy) && errors.Is(last, context.DeadlineExceeded):
+		err = explain.TimeoutError(r, what, "this candidate is unhealthy")
+	case held != nil && cmdutil.IsContended(err):
 		err = explain.TimeoutError(r, what, leaderText(ctx, r, held))
 	}
 	return lead, err
@@ -160,25 +178,46 @@ func campaign(ctx context.Context, r *runner.Runner, o electOptions) (*election.
 
 // lead runs the command or, if there is none, waits for a signal.
 func (c *candidate) lead(ctx context.Context, lead *election.Lead) error {
-	if c.podLabel != nil {
-		defer c.LabelPod(lead.Context(), c.podLabel)()
-	}
 	c.leading.Store(lead)
 	defer c.leading.Store(nil)
-	relayed, stop := c.WatchRequests([]runner.Requestable{lead}, c.o.releaseWhenAsked, c.reportResignRequest)
-	defer stop()
+	checked := c.checkHealth(lead)
+	defer func() { _ = checked.stop() }() // the reason is also the cause of its context
+	if c.podLabel != nil {
+		defer c.LabelPod(checked.Context(), c.podLabel)()
+	}
 	term := statejson.Token(lead.Term())
 	l := runner.Lease{Lease: lead, What: fmt.Sprintf("election %q", c.Name), Env: []string{"LOCKCTL_NAME=" + c.Name, "LOCKCTL_TERM=" + term}}
 	if len(c.Command) > 0 {
-		defer context.AfterFunc(ctx, func() {
-			if resigned(ctx) {
-				_ = syscall.Kill(os.Getpid(), syscall.SIGTERM) // the runner forwards it to the command
-			}
-		})()
-		c.Verbosef("leading %s in term %s", l.What, term)
-		_, err := relayed.Run(l)
-		return err
+		return c.runCommand(ctx, checked, l)
 	}
+	l.Lease = checked
+	return c.awaitEnd(ctx, lead, l)
+}
+
+// runCommand runs the command until it exits, or has been terminated because of a loss or the health check.
+func (c *candidate) runCommand(ctx context.Context, lead *checkedLead, l runner.Lease) error {
+	abortable, stopAbort := c.AbortOn(lead.unhealthy, lead.suspend) // a command that shuts down is expected to fail its check
+	defer stopAbort()
+	relayed, stop := abortable.WatchRequests([]runner.Requestable{lead.Lead}, c.o.releaseWhenAsked, c.reportResignRequest)
+	defer stop()
+	defer context.AfterFunc(ctx, func() {
+		if resigned(ctx) {
+			_ = syscall.Kill(os.Getpid(), syscall.SIGTERM) // the runner forwards it to the command
+		}
+	})()
+	c.Verbosef("leading %s in term %s", l.What, statejson.Token(lead.Term()))
+	_, err := relayed.Run(l)
+	if unhealthy := lead.stop(); unhealthy != nil && !runner.IsLost(err) {
+		return l.LostError(unhealthy, fmt.Sprintf("; the command was terminated (exit code %d)", cmdutil.ExitCode(err)))
+	}
+	return err
+}
+
+// awaitEnd reports the term of a candidate without a command, and waits until it ends.
+func (c *candidate) awaitEnd(ctx context.Context, lead *election.Lead, l runner.Lease) error {
+	relayed, stop := c.WatchRequests([]runner.Requestable{lead}, c.o.releaseWhenAsked, c.reportResignRequest)
+	defer stop()
+	term := statejson.Token(lead.Term())
 	if !c.Env.JSON() {
 		c.Env.Logf("leading %s in term %s until interrupted", l.What, term)
 	} else if err := output.WriteJSON(c.Env, c.electedEvent(lead)); err != nil {
@@ -194,6 +233,7 @@ func (c *candidate) lead(ctx context.Context, lead *election.Lead) error {
 	}
 	event.Type, event.Error = "lost", lost.Error()
 	defer relayed.AwaitParent(ctx, lost)
+	defer c.awaitApplication(ctx, relayed, lost)
 	return cmp.Or(output.WriteIfJSON(c.Env, event), l.LostError(lost, ""))
 }
 

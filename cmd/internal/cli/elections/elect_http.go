@@ -43,7 +43,9 @@ func (c *candidate) serveLeader(w http.ResponseWriter, _ *http.Request) {
 	event, status := c.event("waiting"), http.StatusServiceUnavailable
 	// After the process has been paused, this handler can run before the timer that cancels the context.
 	if lead := c.leading.Load(); lead != nil && lead.Context().Err() == nil && time.Now().Before(lead.Deadline()) {
-		event, status = c.electedEvent(lead), http.StatusOK
+		if elected := c.electedEvent(lead); c.leading.Load() == lead { // an unhealthy leader must not promise a later deadline
+			event, status = elected, http.StatusOK
+		}
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")

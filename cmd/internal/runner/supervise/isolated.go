@@ -115,7 +115,7 @@ func startSupervisor(c Command) (_ *os.Process, requests, replies *os.File, err 
 	defer out.Close()
 	process, err := os.StartProcess(self, []string{os.Args[0], IsolatedArg}, &os.ProcAttr{
 		Files: append([]*os.File{c.Stdin, c.Stdout, c.Stderr, in, out}, make([]*os.File, inheritedFiles())...),
-		Sys:   &syscall.SysProcAttr{Setsid: true},
+		Sys:   &syscall.SysProcAttr{Setsid: !c.Auxiliary},
 	})
 	if err != nil {
 		return nil, nil, nil, errors.Join(err, requests.Close(), replies.Close())

@@ -36,6 +36,10 @@ type Command struct {
 	// then has no controlling terminal. See [IsolatedArg].
 	Isolated bool
 
+	// Auxiliary lets an Isolated command overlap with one that is not. Its supervisor process stays in this process's group, whose
+	// members and their descendants Run ignores.
+	Auxiliary bool
+
 	// Stdin, Stdout and Stderr are passed directly to the command.
 	Stdin, Stdout, Stderr *os.File
 
@@ -111,7 +115,8 @@ const (
 // Run starts the command and waits until it and its descendants have exited. It returns an error, as from
 // [os.StartProcess], only if the command could not be started or its supervisor process died.
 //
-// Run reaps the orphans that this process inherits, so calls must not overlap unless all of them set Command.Isolated.
+// Run reaps the orphans that this process inherits, so calls must not overlap unless all of them set Command.Isolated,
+// or all but one set Command.Auxiliary too.
 // It does not reap children in this process's own group, because the Kubernetes and AWS clients run credential helpers
 // and need their exit codes.
 func Run(lease Lease, c Command) (Result, error) {
