@@ -22,7 +22,7 @@
 //     than one first attempt across the fleet, regardless of clock skew, process pauses and expired
 //     sessions. With [AtMostOnce], there are no further attempts.
 //   - With [AtLeastOnce], a tick is retried if its run fails or its process dies or loses the lock, up to
-//     MaxAttempts attempts in total. An attempt counts as soon as it starts.
+//     MaxAttempts attempts in total. An attempt counts as soon as it starts, unless it fails during a shutdown.
 //   - A run's context is canceled before another process can start any run of the job. The lock is not
 //     released until the work function returns, even during shutdown.
 //   - The outcome of a run is recorded only if its process holds the lock and no other process has handled

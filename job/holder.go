@@ -251,6 +251,9 @@ func (h *holder) perform(a Attempt) (err error) {
 		if stack != "" {
 			a.Output = withStack(a.Output, stack)
 		}
+		if h.runCtx.Err() != nil && outcome != nil && stack == "" && !errors.Is(outcome, ErrMaxRun) {
+			a.Interrupted++
+		}
 		err = h.finish(a, outcome, stack)
 	}()
 	ctx, ended := h.traceTick(ctx, a)

@@ -72,7 +72,8 @@ type Options struct {
 	// Delivery determines whether an incomplete run is retried. Defaults to AtMostOnce.
 	Delivery Delivery
 	// MaxAttempts is the maximum number of attempts per tick with AtLeastOnce, from 1 to 1000. An attempt
-	// counts as soon as it starts, so a run that crashes its process is not retried forever. Defaults to 3.
+	// counts as soon as it starts, so a run that crashes its process is not retried forever. An attempt that
+	// returns an error during a shutdown does not count. Defaults to 3.
 	MaxAttempts int
 	// RetryPause is the delay between a failed attempt and the next one. There is no delay if the previous
 	// attempt's process died. Defaults to 10 seconds.

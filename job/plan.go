@@ -46,6 +46,7 @@ func (p *plan) step(r record, now time.Time, self Attempt) step {
 func (p *plan) resume(r record, now time.Time, self Attempt) step {
 	c := *r.Current
 	next := c.Attempt + 1
+	self.Interrupted = c.Interrupted
 	again := p.canRetry(c) && c.Tick.After(r.Settled) // a tick claimed with AtMostOnce is already settled
 	switch {
 	case c.Outcome == Running: // its process is gone, because a holder never plans during its own run
@@ -115,7 +116,7 @@ func (p *plan) claim(s step, r record, tick time.Time, attempt, missed int, now 
 
 // canRetry reports whether an attempt that did not complete may be retried.
 func (p *plan) canRetry(a Attempt) bool {
-	return p.delivery == AtLeastOnce && a.Attempt < p.maxAttempts && a.Manual == nil
+	return p.delivery == AtLeastOnce && a.Attempt < min(p.maxAttempts+a.Interrupted, attemptsLimit) && a.Manual == nil
 }
 
 // end returns the record and the event for an attempt whose work function returned err.

@@ -113,6 +113,9 @@ type Attempt struct {
 	Tick    time.Time `json:"tick"`
 	Attempt int       `json:"attempt"`          // starts at 1
 	Missed  int       `json:"missed,omitempty"` // see Run.Missed
+	// Interrupted is how many of the tick's attempts so far have failed during a shutdown. They do not count toward
+	// Options.MaxAttempts.
+	Interrupted int `json:"interrupted,omitempty"`
 	// Token and Session are the fencing token and session ID of the hold under which the attempt ran.
 	Token   uint64        `json:"token,string"`
 	Session string        `json:"session"`

@@ -2,6 +2,7 @@ package jobtest
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"strconv"
@@ -355,6 +356,25 @@ func testShutdown(t *testing.T, env *suite.Env) {
 	c.cancel()
 	c.expire()
 	require.ErrorIs(t, <-cause, recipes.ErrLost, "a loss should cancel the run despite Options.Finish")
+}
+
+// testShutdownUsesNoAttempt interrupts a tick's only attempt twice. A failure must then still exhaust the attempts.
+func testShutdownUsesNoAttempt(t *testing.T, env *suite.Env) {
+	f := newFleet(t, env)
+	opts := job.Options{Delivery: job.AtLeastOnce, MaxAttempts: 1, RetryPause: time.Second}
+	for _, label := range []string{"a", "b"} {
+		p := f.start(label, opts, func(ctx context.Context, _ *job.Run) error {
+			<-ctx.Done()
+			return ctx.Err()
+		}).waitHolding(1)
+		f.advanceMinutes(1)
+		p.waitEvents(job.Started, 1)
+		p.stop()
+	}
+	c := f.start("c", opts, func(context.Context, *job.Run) error { return errors.New("declined") }).waitHolding(1)
+	f.advanceMinutes(1)
+	ended := c.waitEvents(job.Ended, 1)[0]
+	require.Equal(t, []any{tick(1), 3, 2, false}, []any{ended.Attempt.Tick, ended.Attempt.Attempt, ended.Attempt.Interrupted, ended.Again})
 }
 
 // testShutdownAtTheTick cancels Run while a tick's claim is being written. The claim must be withdrawn, so that the

@@ -50,6 +50,7 @@ var tests = []suite.Test{
 	{Name: "Broken", Run: testBroken},
 	{Name: "ReleaseRequest", Run: testReleaseRequest},
 	{Name: "Shutdown", Run: testShutdown},
+	{Name: "ShutdownUsesNoAttempt", Run: testShutdownUsesNoAttempt},
 	{Name: "ShutdownAtTheTick", Run: testShutdownAtTheTick},
 	{Name: "State", Run: testState},
 	{Name: "Reset", Run: testReset},

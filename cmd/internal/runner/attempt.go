@@ -19,6 +19,13 @@ import (
 // killAfter is how long a command may take to exit after --max-run has sent it SIGTERM.
 const killAfter = 5 * time.Second
 
+// A service manager may signal every process, so a command can fail before lockctl has received the signal itself. A failure
+// therefore waits for that signal, and waits longer if the exit code names one.
+const (
+	shutdownLag         = 50 * time.Millisecond
+	signaledShutdownLag = time.Second
+)
+
 // AttemptOptions configure each execution of a command that runs repeatedly, as in "job" and "queue take".
 type AttemptOptions struct {
 	Finish time.Duration // how long to delay a shutdown signal; 0 forwards it immediately
@@ -33,6 +40,9 @@ type Result struct {
 	TimedOut  bool      // the command exceeded --max-run
 }
 
+// Interrupted reports whether a shutdown may have caused the failure of the attempt, which then does not count.
+func (r Result) Interrupted() bool { return r.Err != nil && r.Shutdown != nil && !r.TimedOut }
+
 // Attempt is like Run, but also applies --finish and --max-run, which decide when the command receives signals. If
 // the command fails while lockctl's standard output or error is closed, cmdutil.IsBrokenPipe matches the result's error.
 // The caller should then stop, because further attempts would fail too.
@@ -40,7 +50,7 @@ func (r *Runner) Attempt(l Lease, o AttemptOptions) Result {
 	ctx, cancel := context.WithCancelCause(l.Context())
 	defer cancel(nil)
 	a := &attempt{
-		AttemptOptions: o, runner: r, what: l.What, signals: make(chan os.Signal, 16),
+		AttemptOptions: o, runner: r, what: l.What, signals: make(chan os.Signal, 16), stopping: make(chan struct{}),
 		kill: func() { cancel(fmt.Errorf("the command exceeded --max-run %v", o.MaxRun)) },
 	}
 	l.Lease = cancelableLease{l.Lease, ctx}
@@ -48,6 +58,9 @@ func (r *Runner) Attempt(l Lease, o AttemptOptions) Result {
 	a.wg.Go(func() { a.relaySignals(done) })
 
 	forwarded, err := r.WithSignals(a.signals).Run(l)
+	if err != nil && forwarded == nil && !IsLost(err) { // --max-run forwards a signal too
+		a.awaitShutdown(err)
+	}
 	close(done)
 	a.wg.Wait()
 	result := a.result(forwarded, err)
@@ -64,11 +77,12 @@ func (r *Runner) Attempt(l Lease, o AttemptOptions) Result {
 // An attempt is one run of the command, for an item or a tick.
 type attempt struct {
 	AttemptOptions
-	runner  *Runner
-	what    string         // describes the lease in messages
-	signals chan os.Signal // forwarded to the command
-	kill    func()
-	wg      sync.WaitGroup
+	runner   *Runner
+	what     string         // describes the lease in messages
+	signals  chan os.Signal // forwarded to the command
+	kill     func()
+	stopping chan struct{} // closed when shutdown is set
+	wg       sync.WaitGroup
 
 	// These fields may be read only after wg.Wait.
 
@@ -93,7 +107,10 @@ func (a *attempt) relaySignals(done <-chan struct{}) {
 	for {
 		select {
 		case sig := <-a.runner.Signals:
-			first := a.shutdown == nil
+			first := a.shutdown == nil && !IsCommandSignal(sig)
+			if first {
+				close(a.stopping)
+			}
 			switch {
 			case IsCommandSignal(sig):
 				a.send(sig)
@@ -116,6 +133,20 @@ func (a *attempt) relaySignals(done <-chan struct{}) {
 		case <-done:
 			return
 		}
+	}
+}
+
+// awaitShutdown waits briefly for a shutdown signal that may have caused the command to fail with err.
+func (a *attempt) awaitShutdown(err error) {
+	lag := shutdownLag
+	switch syscall.Signal(cmdutil.ExitCode(err) - cmdutil.ExitSignal) {
+	case syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM:
+		lag = signaledShutdownLag
+	default:
+	}
+	select {
+	case <-a.stopping:
+	case <-time.After(lag):
 	}
 }
 

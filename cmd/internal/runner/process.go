@@ -12,8 +12,8 @@ import (
 type Process struct {
 	Args []string // starting with the path of the executable
 	Dir  string   // the working directory
-	// Env returns the variables that override the inherited ones, as "name=value". It is called for each run, so that the jobs
-	// of a crontab need not keep a copy each. It may be nil.
+	// Env returns the variables that override the inherited ones, as "name=value". It is a function, so that checking a crontab
+	// need not build them for every job. It may be nil.
 	Env func() []string
 	// User is nil for lockctl's own user. Another user's process inherits no variables, because they may hold credentials.
 	User *syscall.Credential

@@ -13,7 +13,7 @@ var (
 	publicEntry   = allow[recipes.Entry]("ID", "Session", "Kind", "Part", "Permits", "Owner", "Since", "Token", "TTL", "Shared")
 	publicItem    = allow[recipes.ItemInfo]("ID", "Priority", "Attempts", "By", "At", "Due", "Worker", "Follows")
 	publicAct     = allow[recipes.Act]("Do", "Kind", "Name", "Part", "Reason", "By", "At")
-	publicAttempt = allow[job.Attempt]("Tick", "Attempt", "Missed", "Token", "Session", "By", "Started", "Ended", "Outcome", "Manual")
+	publicAttempt = allow[job.Attempt]("Tick", "Attempt", "Missed", "Interrupted", "Token", "Session", "By", "Started", "Ended", "Outcome", "Manual")
 	publicHold    = allow[recipes.HoldRecord]("Kind", "Name", "Part", "ID", "Session", "Owner", "Token", "Shared", "Permits",
 		"Since", "Granted", "Ended", "End", "By")
 )

@@ -46,7 +46,7 @@ func (w *queueWorker) process(i *item, signals <-chan os.Signal) error {
 	switch {
 	case r.Err == nil:
 		w.WarnIfInterrupted(l.What, r)
-	case r.Forwarded != nil, runner.FailedToStart(r.Err), cmdutil.IsBrokenPipe(r.Err): // the item did not cause the failure
+	case r.Interrupted(), runner.FailedToStart(r.Err), cmdutil.IsBrokenPipe(r.Err): // the item did not cause the failure
 		return uncounted{r.Err, 0}
 	case cmdutil.IsSilent(r.Err) && !r.TimedOut:
 		r.Err = w.o.retry.classify(r.Err)
