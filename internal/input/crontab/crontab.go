@@ -162,6 +162,7 @@ func (p *parser) parseEntry(line string, settings []string) (err error) {
 	case strings.Contains(e.Command, "# lockctl:"):
 		return errors.New(`a "# lockctl:" comment must be on its own line, directly above its job`)
 	}
+	p.warnAboutDifferences(e.Command)
 	p.Entries = append(p.Entries, e)
 	return nil
 }

@@ -27,7 +27,7 @@ func TestEntries(t *testing.T) {
 		"0 3 31 2 1 A=1 a":                           "0 3 31 2 1|A=1 a|",
 		"-@DAILY -n a":                               "@daily|a|",
 		"@every 30s a":                               "@every 30s|a|",
-		`@daily date +\%F \; \\%x%%y\%`:              `@daily|date +%F \; \\|x` + "\n\ny%\n",
+		`@daily date +\%F \;%x%%y\%`:                 `@daily|date +%F \;|x` + "\n\ny%\n",
 		"# lockctl: name=x\n#@daily old\n\n@daily a": "@daily|a|",
 		"~/20 2~4 ~ * * a":                           "12-59/20 4 9 * *|a|", // must never change, or versions would disagree
 	} {
@@ -55,6 +55,10 @@ var problems = map[string]string{
 	"A=1 # one":                       "1 true .*comment",
 	"0 0 31 2 * u a":                  "1 true .*never",
 	"@daily u date +%F":               "1 true .*percent",
+	`@daily u find -exec rm {} \\;`:   "1 true .*one backslash",
+	"@daily u nohup a >log 2>&1 &":    "1 true .*background",
+	"@daily u (a &) # start":          "1 true .*background",
+	"@daily u a & echo $! >pid":       "1 true .*background",
 	"0 3 */2 * 1 u a":                 "1 false cron combines",
 	"0 0 3 * * * u a":                 "1 false .*another time field",
 	"0 0 3 * * MON u a":               "1 false .*another time field",
@@ -87,6 +91,29 @@ func TestProblems(t *testing.T) {
 			assert.Regexp(t, "^"+want, fmt.Sprintf("%d %v %s", got[0].Line, got[0].Warning, got[0].Text))
 		}
 	}
+}
+
+func TestCommandsThatStayInTheForeground(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{
+		"a && b", "a >log 2>&1", "a &>log", "a |& b", "a <&-", `curl 'x?a&b' "y?\"&b" z?a\&b`, "a # R & D", "a & b & wait", "setsid a &",
+	} {
+		only(t, "@daily "+command)
+	}
+}
+
+func TestDoubleBackslashReachesTheShell(t *testing.T) {
+	t.Parallel()
+	e := Parse(`@daily a \\%x`, false).Entries[0]
+	require.Equal(t, `a \\|x`+"\n", e.Command+"|"+e.Input)
+}
+
+func TestDigest(t *testing.T) {
+	t.Parallel()
+	digest := Parse("APP=shop\n@daily a\n@daily b", false).Digest()
+	require.Equal(t, digest, Parse("# note\r\nAPP = 'shop'\r\n@hourly b\r\n@daily a\r\n", false).Digest())
+	require.NotEqual(t, digest, Parse("APP=blog\n@daily a\n@daily b", false).Digest())
+	require.NotEqual(t, digest, Parse("APP=shop\n@daily a\n@daily c", false).Digest())
 }
 
 // TestDerivedNames pins the names, which all versions must agree on.

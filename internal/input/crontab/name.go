@@ -36,6 +36,25 @@ func deriveName(e *Entry) string {
 	return fmt.Sprintf("%s-%x", name, sum[:4])
 }
 
+// Digest returns a hash of the variables and commands, which ignores comments, schedules and the order of the jobs. It is too
+// short to confirm a guess at a secret.
+func (f *File) Digest() string {
+	var parts []string
+	for _, e := range f.Entries {
+		parts = append(parts, fmt.Sprintf("%q", []string{e.Name, e.User, e.Command, e.Input}))
+	}
+	if len(f.Entries) > 0 {
+		for name, definitions := range f.Entries[0].Env.file.history {
+			for _, d := range definitions {
+				parts = append(parts, name+"="+d.quoted)
+			}
+		}
+	}
+	slices.Sort(parts)
+	sum := sha256.Sum256([]byte(strings.Join(parts, "\n")))
+	return fmt.Sprintf("%x", sum[:2])
+}
+
 // assignNames names every entry, independently of the order of the lines.
 func (p *parser) assignNames() {
 	derived := map[string][]*Entry{}

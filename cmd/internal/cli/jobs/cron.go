@@ -34,9 +34,9 @@ can set the name, and the policy flags of "lockctl job":
   # lockctl: name=backup missed=once max-run=1h
   30 2 * * * /usr/local/bin/backup
 
-SIGHUP reloads the file without interrupting any run. If the file has an error, the previous jobs
-continue. Shutdown signals are forwarded to the running commands; see --finish. If the backend is
-unreachable at startup, lockctl keeps retrying.
+SIGHUP or SIGUSR2 reloads the file without interrupting any run. If the file has an error, the
+previous jobs continue. Shutdown signals are forwarded to the running commands; see --finish. If
+the backend is unreachable at startup, lockctl keeps retrying.
 
 lockctl exits with 0 when interrupted, or:
    64  invalid input, including an error in the file at startup
@@ -53,8 +53,11 @@ type cronOptions struct {
 	userColumn bool
 	guessed    bool   // neither a flag nor the path determines userColumn
 	spoolUser  string // the user that the file belongs to, if it is in cron's spool directory
-	terminated bool   // the file ended with a newline when it was last loaded
+	loaded     loadedCrontab
 }
+
+// reloadSignals are those of cron and of supercronic.
+var reloadSignals = []os.Signal{syscall.SIGHUP, syscall.SIGUSR2}
 
 // NewCronCommand returns "lockctl cron".
 func NewCronCommand(env *cmdutil.Env) *cobra.Command {
@@ -113,7 +116,7 @@ func (o *cronOptions) parse(file string, isSet func(flag string) bool) (err erro
 
 func runCron(ctx context.Context, env *cmdutil.Env, o cronOptions) (err error) {
 	reloads := make(chan os.Signal, 1)
-	signal.Notify(reloads, syscall.SIGHUP) // unlike the runner's handler, this one also works under nohup
+	signal.Notify(reloads, reloadSignals...) // unlike the runner's handler, this one also works under nohup
 	defer signal.Stop(reloads)
 	jobs, err := loadCrontab(env, &o)
 	if err != nil {

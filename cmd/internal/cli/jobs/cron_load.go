@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -15,7 +16,6 @@ import (
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdline"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
-	"github.com/lockctl/lockctl/cmd/internal/runner"
 	"github.com/lockctl/lockctl/internal/input/cronexpr"
 	"github.com/lockctl/lockctl/internal/input/crontab"
 	"github.com/lockctl/lockctl/job"
@@ -27,7 +27,6 @@ import (
 type cronJob struct {
 	crontab.Entry
 	options jobOptions
-	process runner.Process
 }
 
 // schedule returns the job's cron expression, including its time zone.
@@ -36,6 +35,13 @@ func (j cronJob) schedule() string {
 		return j.Schedule
 	}
 	return "CRON_TZ=" + j.options.location + " " + j.Schedule
+}
+
+// A loadedCrontab describes the file as of its last successful load.
+type loadedCrontab struct {
+	terminated bool            // it ended with a newline
+	digest     string          // see crontab.File.Digest
+	users      map[string]bool // the users that its lines name
 }
 
 // A cronLoader turns the entries of a crontab into jobs, and adds the problems that depend on the host or the flags.
@@ -59,26 +65,46 @@ func loadCrontab(env *cmdutil.Env, o *cronOptions) (jobs []cronJob, err error) {
 	}
 	defer l.offline.Close()
 	l.checkFile(info)
-	terminated := strings.HasSuffix(text, "\n")
-	if o.terminated && !terminated { // a truncated command can do harm
+	loaded := loadedCrontab{terminated: strings.HasSuffix(text, "\n"), digest: l.Digest(), users: map[string]bool{}}
+	if o.loaded.terminated && !loaded.terminated { // a truncated command can do harm
 		l.Errorf(0, "the file no longer ends with a newline, so it may be truncated; if it is complete, add one")
 	}
 	for _, e := range l.Entries {
 		e.User = cmp.Or(e.User, o.spoolUser)
-		j := cronJob{Entry: e}
-		if j.options, err = l.jobOptions(e); err == nil {
-			l.noteSchedule(j)
-			j.process, err = l.process(e)
+		loaded.users[e.User] = true
+		if j, ok := l.load(e); ok {
 			jobs = append(jobs, j)
-		}
-		if err != nil {
-			l.Errorf(e.Line, "%v", err)
 		}
 	}
 	if err = l.report(); err == nil {
-		o.terminated = terminated
+		o.loaded = loaded
 	}
 	return jobs, err
+}
+
+// load returns an entry's job, unless its options are invalid or its user has been deleted.
+func (l *cronLoader) load(e crontab.Entry) (j cronJob, ok bool) {
+	options, err := l.jobOptions(e)
+	if err != nil {
+		l.Errorf(e.Line, "%v", err)
+		return j, false
+	}
+	j = cronJob{e, options}
+	l.noteSchedule(j)
+	_, err = cronProcess(l.env, e, func(warning string) { l.Warnf(e.Line, "%s", warning) })
+	if err == nil && l.guessed {
+		err = checkNoUserColumn(e.Command, searchPath(l.env, e, true))
+	}
+	switch unknown := errors.Is(err, errUnknownUser); {
+	case unknown && l.loaded.users[e.User]:
+		l.Warnf(e.Line, "skipping this line, because %v", err)
+		return j, false
+	case unknown:
+		l.Errorf(e.Line, "%v; if the file has no user column, use --user-column=false", err)
+	case err != nil:
+		l.Errorf(e.Line, "%v", err)
+	}
+	return j, true
 }
 
 func readCrontab(path string) (string, os.FileInfo, error) {

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/runner"
 	"github.com/lockctl/lockctl/internal/input/crontab"
 	"github.com/lockctl/lockctl/internal/text/lazyregexp"
@@ -31,19 +32,18 @@ const (
 // userLike matches a command that also reads as a user name followed by a command.
 var userLike = lazyregexp.New(`^(\w[\w.@:-]*)[ \t]+(\S)`)
 
-// process returns the process that cron(8) would start for an entry.
-func (l *cronLoader) process(e crontab.Entry) (p runner.Process, err error) {
-	account, err := l.account(e.User)
+var errUnknownUser = errors.New("does not exist on this host")
+
+// cronProcess returns the process that cron(8) would start for an entry now. Call it for each run, because users and groups change.
+func cronProcess(own *cmdutil.Env, e crontab.Entry, warn func(string)) (p runner.Process, err error) {
+	account, err := lookupAccount(own, e.User)
 	if err != nil {
 		return p, err
 	}
 	if p.User, err = credential(account, os.Geteuid()); err != nil {
 		return p, err
 	}
-	env := map[string]string{"HOME": account.HomeDir, "LOGNAME": account.Username, "USER": account.Username, "PATH": cronPath}
-	if p.User == nil {
-		env["PATH"] = cmp.Or(l.env.Getenv("PATH"), cronPath)
-	}
+	env := map[string]string{"HOME": account.HomeDir, "LOGNAME": account.Username, "USER": account.Username, "PATH": searchPath(own, e, p.User == nil)}
 	for name := range env {
 		if value, ok := e.Env.Lookup(name); ok {
 			env[name] = value
@@ -59,15 +59,23 @@ func (l *cronLoader) process(e crontab.Entry) (p runner.Process, err error) {
 		if e.Env.Get("HOME") != "" {
 			return p, fmt.Errorf("HOME is %q, which is not a directory on this host", p.Dir)
 		}
-		l.Warnf(e.Line, "the command runs in /, because the home directory %q does not exist; set HOME to choose a directory", p.Dir)
+		warn(fmt.Sprintf("the command runs in /, because the home directory %q does not exist; set HOME to choose a directory", p.Dir))
 		p.Dir = "/"
 	}
 	env["PWD"] = p.Dir
 	p.Env = func() []string { return cronEnviron(e.Env, env) }
-	if l.guessed {
-		err = checkNoUserColumn(e.Command, env["PATH"])
+	return p, nil
+}
+
+// searchPath returns an entry's PATH. Only lockctl's own user inherits that variable.
+func searchPath(own *cmdutil.Env, e crontab.Entry, ownUser bool) string {
+	switch path, set := e.Env.Lookup("PATH"); {
+	case set:
+		return path
+	case ownUser:
+		return cmp.Or(own.Getenv("PATH"), cronPath)
 	}
-	return p, err
+	return cronPath
 }
 
 // cronEnviron returns the variables of a crontab line and those that override them, as "name=value".
@@ -80,20 +88,20 @@ func cronEnviron(line crontab.Env, overrides map[string]string) (environ []strin
 	return environ
 }
 
-// account returns the named user, or lockctl's own for "".
-func (l *cronLoader) account(name string) (*user.User, error) {
+// lookupAccount returns the named user, or lockctl's own for "".
+func lookupAccount(env *cmdutil.Env, name string) (*user.User, error) {
 	if name == "" {
 		uid := strconv.Itoa(os.Geteuid())
 		own := user.User{Uid: uid, Username: uid}
 		if listed, err := user.LookupId(uid); err == nil { // a container's user often has no account
 			own = *listed
 		}
-		own.HomeDir = cmp.Or(l.env.Getenv("HOME"), own.HomeDir)
+		own.HomeDir = cmp.Or(env.Getenv("HOME"), own.HomeDir)
 		return &own, nil
 	}
 	account, err := user.Lookup(name)
 	if errors.As(err, new(user.UnknownUserError)) {
-		return nil, fmt.Errorf("user %q does not exist on this host; if the file has no user column, use --user-column=false", name)
+		return nil, fmt.Errorf("user %q %w", name, errUnknownUser)
 	}
 	return account, err
 }

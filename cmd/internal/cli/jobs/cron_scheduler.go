@@ -1,21 +1,18 @@
 package jobs
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"math"
 	"os"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/runner"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
-	"github.com/lockctl/lockctl/recipes"
 )
 
 // cronRestartDelay is the delay before restarting a job that needs an operator, for example to grant a permission.
@@ -30,7 +27,7 @@ type cronScheduler struct {
 	wanted    map[string]cronJob     // by name; nil during shutdown
 	workers   map[string]*cronWorker // by name, including those that are finishing their last run
 	exited    chan *cronWorker
-	stopCheck func() // stops warnAboutOtherFiles
+	stopCheck func() // stops the clashDetector
 }
 
 // A cronWorker is a worker with the crontab line that it was started for.
@@ -53,7 +50,7 @@ func (s *cronScheduler) run(ctx context.Context, jobs []cronJob, reloads <-chan 
 		case <-reloads:
 			s.reload(ctx)
 		case sig := <-s.Signals:
-			if sig != syscall.SIGHUP {
+			if !slices.Contains(reloadSignals, sig) {
 				s.signal(sig)
 			}
 		case <-canceled:
@@ -140,15 +137,15 @@ func (s *cronScheduler) apply(ctx context.Context, jobs []cronJob) {
 			w.cancel()
 		}
 	}
-	s.wanted = wanted
-	s.stopCheck = cmdutil.Go(ctx, func(ctx context.Context) { s.warnAboutOtherFiles(ctx, wanted) })
+	clashes, reloaded := &clashDetector{Runner: s.Runner, options: s.options, jobs: wanted}, s.wanted != nil
+	s.wanted, s.stopCheck = wanted, cmdutil.Go(ctx, func(ctx context.Context) { clashes.run(ctx, reloaded) })
 	s.Env.NotifyStatus(fmt.Sprintf("running %s (jobs: %d)", s.options.file, len(jobs)))
 }
 
 func (s *cronScheduler) command(j cronJob) *jobCommand {
-	r := s.WithProcess(j.process)
+	r := *s.Runner
 	r.Name = j.options.Name
-	return &jobCommand{r, j.Input}
+	return &jobCommand{&r, j.Input, func() (runner.Process, error) { return cronProcess(s.Env, j.Entry, func(string) {}) }}
 }
 
 // start starts a worker, which is sent to s.exited after it has been stopped.
@@ -173,31 +170,4 @@ func (s *cronScheduler) start(ctx context.Context, j cronJob) {
 		}
 		s.exited <- w
 	}()
-}
-
-const cronLabelPrefix = "crontab "
-
-// cronLabel returns the default of --label.
-func cronLabel(path string) string {
-	const maxPath = 120 // bytes
-	return cronLabelPrefix + strings.ToValidUTF8(path[max(0, len(path)-maxPath):], "")
-}
-
-// warnAboutOtherFiles warns if a crontab with another path, or an unlabeled program, has one of the jobs. Names omit the
-// directory, which may differ between hosts or releases, so unrelated files with the same name can collide.
-func (s *cronScheduler) warnAboutOtherFiles(ctx context.Context, jobs map[string]cronJob) {
-	objects, err := s.Conn.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindJob}, Prefix: s.options.prefix})
-	if err != nil {
-		return // the workers report problems with the backend
-	}
-	for _, o := range objects {
-		for _, e := range o.Entries {
-			path, isCron := strings.CutPrefix(e.Owner.Label, cronLabelPrefix)
-			if j, ok := jobs[o.Name]; ok && (isCron || path == "") && e.Owner.Label != cronLabel(s.options.path) {
-				s.Env.Logf("%s:%d: warning: job %q is shared with %s on %s, so only one of them runs it; if they are unrelated, use --prefix",
-					s.options.file, j.Line, o.Name, cmp.Or(path, e.Owner.Program), cmp.Or(e.Owner.Host, "another host"))
-				return
-			}
-		}
-	}
 }

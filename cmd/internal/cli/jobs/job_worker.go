@@ -44,6 +44,20 @@ type jobWorker struct {
 type jobCommand struct {
 	*runner.Runner
 	input string // the command's standard input
+	// process returns the process for a run. It is nil if the Runner has the command.
+	process func() (runner.Process, error)
+}
+
+// prepare returns the Runner for one run.
+func (c *jobCommand) prepare() (*runner.Runner, error) {
+	if c.process == nil {
+		return c.Runner, nil
+	}
+	p, err := c.process()
+	if err != nil {
+		return nil, err
+	}
+	return c.WithProcess(p), nil
 }
 
 // newJobWorker returns a worker. cancel must cancel the context that is passed to its run method.
@@ -115,6 +129,10 @@ func (w *jobWorker) stop(result error) {
 // exit code. If the command fails with its output closed, lockctl exits so that another process can take over.
 func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
 	command := w.command.Load()
+	prepared, err := command.prepare()
+	if err != nil {
+		return err
+	}
 	stdin, closeStdin, err := runner.OpenInput(command.input)
 	if err != nil {
 		return err
@@ -142,7 +160,7 @@ func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
 	tail := runner.NewStderrTail(stdout, w.Env.Stderr)
 	l.Stdout, l.Stderr = tail.Files()
 	l.Stdout = cmp.Or(l.Stdout, stdout)
-	r := command.WithSignals(forward).Attempt(l, w.attempts)
+	r := prepared.WithSignals(forward).Attempt(l, w.attempts)
 	run.Report(commandExitCode(r.Err), w.tails.Finish(tail))
 	if !w.setForward(nil) || cmdutil.IsBrokenPipe(r.Err) {
 		w.stop(r.Err)
