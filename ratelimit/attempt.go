@@ -88,7 +88,7 @@ func (s *syncer) buildReport() update {
 	unspent, returned, spentAt := b.tokens.report(s.replica.moment)
 	return update{
 		id: s.id, owner: b.l.owner, seq: s.seq, unspent: unspent, returned: returned, spentAt: spentAt,
-		denied: b.denied.Load(), admitted: b.admitted.Load(), degraded: b.rounds.storeDown.Load(),
+		denied: b.denied.Load(), shadowDenied: b.shadowDenied.Load(), admitted: b.admitted.Load(), degraded: b.rounds.storeDown.Load(),
 	}
 }
 
@@ -107,7 +107,7 @@ func (s *syncer) leadTime(c Config) time.Duration {
 // A client may spend half a window's tokens, and the other half exactly one window later. Latency can put both bursts
 // in one window, which then has no room for leases. The calls wait briefly for the first burst to expire.
 func (s *syncer) postponement(a *attempt) time.Duration {
-	if a.record.Policy != Window || a.record.Mode == Exact || s.replica.known.Value.Scarce > a.record.T {
+	if a.record.Policy != Window || a.record.Mode == Exact || a.record.Shadow || s.replica.known.Value.Scarce > a.record.T {
 		return 0
 	}
 	var refused int64
@@ -132,6 +132,9 @@ func (s *syncer) needsWrite(a *attempt) bool {
 	if a.record.Parent != known.Value.Parent { // another limiter's key would keep draining the budget
 		return true
 	}
+	if s.oneShot && a.record.Shadow { // no later write could count the request
+		return true
+	}
 	before, wasListed := known.Value.Procs[u.id]
 	after, isListed := a.record.Procs[u.id]
 	if !wasListed || !isListed {
@@ -146,6 +149,7 @@ func (s *syncer) needsWrite(a *attempt) bool {
 func (s *syncer) applyWritten(a *attempt) {
 	b, u, g := s.b, a.update, a.grant
 	b.denied.Add(-u.denied)
+	b.shadowDenied.Add(-u.shadowDenied)
 	b.admitted.Add(-u.admitted)
 	b.tokens.confirmReturned(u.returned)
 	if g.lost {
@@ -171,7 +175,11 @@ func (s *syncer) applyWritten(a *attempt) {
 // applyUnwritten applies an attempt that needed no write.
 func (s *syncer) applyUnwritten(a *attempt) {
 	for _, n := range a.update.calls {
-		s.b.denied.Add(n)
+		if a.record.Shadow { // the view is not updated yet
+			s.b.shadowDenied.Add(min(n, maxTokens))
+		} else {
+			s.b.denied.Add(n)
+		}
 	}
 	s.b.rounds.lowWater.Store(0) // renewing early would not help
 	s.finish(a)

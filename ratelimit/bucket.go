@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // A bucket is this process's handle on one key's budget. Allow does the first of these that applies:
@@ -23,16 +25,17 @@ type bucket struct {
 	key  string
 	name string // the name of the key's register
 
-	tokens      tokens               // leased by this process
-	usage       usage                // sizes the lease
-	view        atomic.Pointer[view] // a summary of the last record seen
-	rounds      rounds               // schedules requests to the store
-	syncer      syncer               // performs those requests
-	requestedAt atomic.Int64         // the moment of the last request that the lease did not cover
-	denied      atomic.Int64         // tokens refused since the last write
-	admitted    atomic.Int64         // tokens admitted without the store since the last write
-	refused     atomic.Int64         // tokens refused and not yet published; see refused.go
-	active      atomic.Bool          // maintenance checks the bucket; see maintenance.go
+	tokens                      tokens               // leased by this process
+	usage                       usage                // sizes the lease
+	view                        atomic.Pointer[view] // a summary of the last record seen
+	rounds                      rounds               // schedules requests to the store
+	syncer                      syncer               // performs those requests
+	requestedAt                 atomic.Int64         // the moment of the last request that the lease did not cover
+	denied                      atomic.Int64         // tokens refused since the last write
+	admitted                    atomic.Int64         // tokens admitted without the store since the last write
+	refused                     atomic.Int64         // tokens refused and not yet published; see refused.go
+	shadowDenied, shadowRefused atomic.Int64         // like denied and refused, in shadow mode
+	active                      atomic.Bool          // maintenance checks the bucket; see maintenance.go
 
 	mu      sync.Mutex
 	closed  bool           // the key was evicted or the limiter was closed
@@ -70,13 +73,21 @@ func (l *Limiter) AllowN(ctx context.Context, key string, n int64) (d Decision, 
 		if left, now, ok := b.spend(n); ok {
 			return b.view.Load().decision(true, left, now), nil
 		}
-		if d, err := b.allowSlow(ctx, n); !errors.Is(err, errEvicted) {
-			if err == nil && !d.OK {
-				b.refused.Add(n)
-				b.activate()
-			}
+		if d, err := b.allow(ctx, n); !errors.Is(err, errEvicted) {
 			return d, err
 		}
+	}
+}
+
+// allow is like allowSlow, but applies shadow mode.
+func (b *bucket) allow(ctx context.Context, n int64) (Decision, error) {
+	switch d, err := b.allowSlow(ctx, n); {
+	case err == nil:
+		return b.conclude(d, n), nil
+	case errors.Is(err, recipes.ErrFull) && b.shadow():
+		return b.shadowDenial(n), nil
+	default:
+		return Decision{}, err
 	}
 }
 
@@ -101,7 +112,9 @@ func (b *bucket) allowSlow(ctx context.Context, n int64) (Decision, error) {
 		return Decision{}, permErr
 	case v.known && n > v.config.Limit() && now-v.seenAt < int64(maintenanceInterval):
 		d := v.decision(false, b.tokens.free.Load(), now)
-		d.RetryAfter = Never
+		if d.RetryAfter = Never; b.shadow() {
+			b.countDenied(n)
+		}
 		return d, nil
 	}
 	unreachable, refuses := b.rounds.unreachable(now), b.refusesLocally(n, now)
@@ -135,7 +148,7 @@ func (b *bucket) refusesLocally(n, now int64) bool {
 
 // refuse refuses a call without contacting the store.
 func (b *bucket) refuse(n int64) Decision {
-	b.denied.Add(n)
+	b.countDenied(n)
 	v, now := b.view.Load(), b.l.now()
 	d := v.decision(false, b.tokens.free.Load(), now)
 	d.RetryAfter = b.l.opts.Timeout
@@ -152,7 +165,7 @@ func (l *Limiter) Wait(ctx context.Context, key string) (Decision, error) {
 
 // WaitN blocks until n tokens are available in a key's budget, and takes them. Within a process, waiters are
 // served in FIFO order and before calls to AllowN. While the backend is unreachable, [Options.OnUnavailable]
-// applies; with [FailClosed], WaitN keeps waiting.
+// applies; with [FailClosed], WaitN keeps waiting. With [Config.Shadow], it behaves like AllowN.
 //
 // WaitN returns the same errors as [Limiter.AllowN]. It also returns [ErrTooMany] if n exceeds
 // [Config.Limit], including when the limit is lowered during the wait. If ctx is done first, no tokens are
@@ -209,8 +222,13 @@ func (l *Limiter) reserve(ctx context.Context, key string, n int64) (*Reservatio
 // reserve queues a reservation for n tokens, and grants it immediately if the lease covers it.
 func (b *bucket) reserve(ctx context.Context, n int64) (*Reservation, error) {
 	if v := b.view.Load(); !v.known || n > v.config.Limit() {
-		if err := b.loadLimit(ctx); err != nil {
+		if err := b.loadLimit(ctx); err != nil && (!errors.Is(err, recipes.ErrFull) || !b.shadow()) {
 			return nil, err
+		}
+	}
+	if b.shadow() {
+		if r, err := b.reserveInShadow(ctx, n); r != nil || err != nil {
+			return r, err
 		}
 	}
 	if v := b.view.Load(); v.known && n > v.config.Limit() {

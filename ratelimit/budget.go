@@ -148,6 +148,7 @@ func (s *record) configure(c Config, own bool) {
 		s.Part = 0
 	}
 	s.Config, s.Own = c, own
+	s.markShadow()
 	if c.Policy == Bucket {
 		s.Level = min(s.Level, c.Burst)
 	}

@@ -42,17 +42,17 @@ const unbounded = math.MinInt64
 
 // reset initializes the clock of the process that creates the record.
 func (c *clock) reset(s *record, moment int64) {
-	*c = clock{incarnation: s.Incarnation, base: s.Base, off: moment - s.T, minOff: moment - s.T, sent: unknown}
+	*c = clock{incarnation: s.born(), base: s.Base, off: moment - s.T, minOff: moment - s.T, sent: unknown}
 }
 
 // tracks reports whether the clock refers to the record's base.
-func (c *clock) tracks(s *record) bool { return c.incarnation == s.Incarnation && c.base == s.Base }
+func (c *clock) tracks(s *record) bool { return c.incarnation == s.born() && c.base == s.Base }
 
 // observe updates the clock with a version that was received at the given moment.
 func (c *clock) observe(s *record, received int64) {
 	switch off := received - s.T; {
-	case c.incarnation != s.Incarnation:
-		*c = clock{incarnation: s.Incarnation, base: s.Base, off: off, minOff: unbounded, sent: unknown}
+	case c.incarnation != s.born():
+		*c = clock{incarnation: s.born(), base: s.Base, off: off, minOff: unbounded, sent: unknown}
 	case c.base != s.Base:
 		c.base, c.off, c.minOff = s.Base, off, unbounded
 	default:
@@ -78,7 +78,7 @@ func (c *clock) observe(s *record, received int64) {
 
 // wrote updates the clock with the process's own write.
 func (c *clock) wrote(s *record, computed, received int64) {
-	if c.incarnation == s.Incarnation && c.base != s.Base {
+	if c.incarnation == s.born() && c.base != s.Base {
 		c.base = s.Base
 		c.set(s.T, computed)
 	}

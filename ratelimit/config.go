@@ -182,6 +182,20 @@ type Config struct {
 	// Period is how far ahead a process leases tokens, from 10 ms to 10 seconds. The effective period is
 	// shorter if Burst + Slack is less than three periods' worth of tokens. Defaults to 1 second.
 	Period time.Duration `json:"period,omitempty"`
+	// Shadow admits every request, so that a limit can be tried before it is enforced. A request that would have been
+	// rejected, or would have had to wait, spends no tokens, and is counted separately; see [Decision.ShadowDenied].
+	// Processes of v0.1.0 and earlier enforce the limit regardless. Defaults to false.
+	Shadow bool `json:"shadow,omitempty"`
+}
+
+// WithRate returns c with another rate. A burst that equals the default for the old rate becomes the default for the new
+// one, and any other burst is kept.
+func (c Config) WithRate(r Rate) Config {
+	if r != c.Rate && c.Burst == (Config{Rate: c.Rate}).Limit() {
+		c.Burst = 0
+	}
+	c.Rate = r
+	return c
 }
 
 // Validate returns [recipes.ErrInvalid] if a field is out of range.

@@ -10,7 +10,7 @@ import (
 
 // A Decision reports whether a request is admitted. Remaining and ResetAfter are this process's estimates.
 type Decision struct {
-	// OK reports whether the request was admitted and its tokens were spent.
+	// OK reports whether the request was admitted. Its tokens were then spent, unless ShadowDenied is set.
 	OK bool
 	// Limit is the limiter's capacity; see [Config.Limit].
 	Limit int64
@@ -27,7 +27,10 @@ type Decision struct {
 	RetryAfter time.Duration
 	// Degraded reports whether the backend was unreachable or refused writes, so that Options.OnUnavailable made the decision.
 	Degraded bool
-	// Rate and Policy come from the configuration that was applied.
+	// ShadowDenied reports whether the request was admitted only because of [Config.Shadow].
+	ShadowDenied bool
+	// Shadow, Rate and Policy come from the configuration that was applied.
+	Shadow bool
 	Rate   Rate
 	Policy Policy
 

@@ -65,6 +65,8 @@
 //   - A process that is using the limiter applies a new configuration within a second, and returns any tokens
 //     that exceed its new share.
 //
+// With [Config.Shadow], these bounds apply to the requests without [Decision.ShadowDenied].
+//
 // # Limitations
 //
 //   - In Leased mode, once usage exceeds half the limit, a request may be rejected while another process holds

@@ -22,14 +22,14 @@ type floor struct {
 func (f *floor) observe(s *record, moment int64) {
 	level, part := f.at(s, moment)
 	*f = floor{
-		incarnation: s.Incarnation, config: s.Config, moment: moment,
+		incarnation: s.born(), config: s.Config, moment: moment,
 		level: level, part: part, maxLevel: s.Level + s.room(), taken: s.Admitted + s.leased(),
 	}
 }
 
 // at returns a lower bound on the record's level at the given moment.
 func (f *floor) at(s *record, moment int64) (level, part int64) {
-	if s.Policy != Bucket || f.incarnation != s.Incarnation || f.config != s.Config {
+	if s.Policy != Bucket || f.incarnation != s.born() || f.config != s.Config {
 		return s.Level, s.Part
 	}
 	level, part = s.Rate.tokensIn(max(moment-f.moment, 0), f.part)

@@ -21,7 +21,7 @@ func (s *record) markScarce() { s.Scarce = s.T + int64(s.leaseTTL()) }
 
 // grant serves an update whose report has already been applied.
 func (s *record) grant(u update) grant {
-	if u.denied > 0 && !u.degraded || u.need > s.free() {
+	if u.denied+u.shadowDenied > 0 && !u.degraded || u.need > s.free() {
 		s.markScarce()
 	}
 	own, listed := s.Procs[u.id]
@@ -70,7 +70,7 @@ func (s *record) needsEntry(u update) bool {
 	if _, listed := s.Procs[u.id]; listed {
 		others--
 	}
-	return others > 0 && s.scarce() && (u.denied > 0 || len(u.calls) > 0 && u.calls[0] > s.free())
+	return others > 0 && s.scarce() && (u.denied+u.shadowDenied > 0 || len(u.calls) > 0 && u.calls[0] > s.free())
 }
 
 // grantWithoutLease serves a process that needs no entry, or for which the record has no room.
@@ -118,7 +118,11 @@ func (s *record) grantCalls(u update, g *grant, shares map[string]float64) (spen
 	g.calls = make([]bool, len(u.calls))
 	for i, n := range u.calls {
 		if n > free-spent {
-			s.Denied += n
+			if s.Shadow {
+				s.ShadowDenied += min(n, maxTokens)
+			} else {
+				s.Denied += n
+			}
 			if n <= s.Limit() {
 				s.markScarce()
 				refused = n

@@ -151,7 +151,7 @@ func (b *bucket) hasLease() bool { return b.syncer.outstanding.Load() || b.token
 
 // hasUnreported reports whether refusals are missing from the record's counter and can currently be written.
 func (b *bucket) hasUnreported() bool {
-	return b.denied.Load() > 0 && !b.rounds.storeDown.Load() && b.rounds.permErr.Load() == nil
+	return b.denied.Load()+b.shadowDenied.Load() > 0 && !b.rounds.storeDown.Load() && b.rounds.permErr.Load() == nil
 }
 
 // releaseAll returns the lease and writes the counters. The bucket must be closed and have no running round.

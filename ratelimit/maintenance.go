@@ -102,10 +102,10 @@ func (b *bucket) maintain(now int64) bool {
 		if idle > v.config.period() {
 			b.rounds.requestLocked(releaseLease)
 		}
-	case b.refused.Load() == 0:
+	case !b.hasUnlisted():
 		b.scheduleDeletion()
 		b.active.Store(false)
-		if b.lastUsed() != used || b.refused.Load() > 0 { // that caller may have found the bucket still active
+		if b.lastUsed() != used || b.hasUnlisted() { // that caller may have found the bucket still active
 			b.activate()
 		}
 		return false

@@ -2,6 +2,7 @@ package ratelimit
 
 import (
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"weak"
@@ -48,8 +49,11 @@ func (o *overrideLog) update(key overrideKey, stored Config) bool {
 // warnIfOverridden is the default of Options.OnChange.
 func (l *Limiter) warnIfOverridden(_ string, stored Config) {
 	if reportedOverrides.update(overrideKey{weak.Make(l.client), l.name, l.opts.Config}, stored) {
-		l.client.Warn(l.ctx, fmt.Errorf(`limiter %q uses its stored settings instead of Options.Config: %s; `+
-			`change them with "lockctl limit set", or update the program`, l.name, describeOverride(stored, l.opts.Config)))
+		l.client.Warn(l.ctx, &recipes.Warning{
+			Level: slog.LevelWarn, Message: "stored rate limit overrides the program",
+			Err: fmt.Errorf(`limiter %q uses its stored settings instead of Options.Config: %s; `+
+				`change them with "lockctl limit set", or update the program`, l.name, describeOverride(stored, l.opts.Config)),
+		})
 	}
 }
 
@@ -67,5 +71,6 @@ func describeOverride(stored, configured Config) string {
 	compare("policy", stored.Policy, configured.Policy)
 	compare("mode", stored.Mode, configured.Mode)
 	compare("period", stored.Period, configured.Period)
+	compare("shadow", stored.Shadow, configured.Shadow)
 	return strings.Join(differences, ", ")
 }

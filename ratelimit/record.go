@@ -11,7 +11,8 @@ import (
 )
 
 // A record is the stored state of one limiter or key. Older releases read and rewrite it too, and drop the fields
-// they don't know (Epoch, Skewed, Excess, Scarce, Log, Exclusive and proc.Waiting), so a record must be safe without them.
+// they don't know (Epoch, Skewed, Excess, Scarce, Log, Exclusive, Shadow, ShadowDenied and proc.Waiting), so a record must be
+// safe without them.
 type record struct {
 	Config
 	// Own reports that the configuration was set for this key rather than inherited from its limiter.
@@ -20,7 +21,7 @@ type record struct {
 	Parent string `json:"of,omitempty"`
 	// Exclusive reports that only Parent has used the record. It is set only where that matters; see collision.go.
 	Exclusive bool `json:"exclusive,omitempty"`
-	// Incarnation distinguishes this record from earlier ones that were removed from the same register.
+	// Incarnation distinguishes this record from earlier ones that were removed from the same register. See shadowSuffix.
 	Incarnation string `json:"born"`
 
 	// T is the logical time, Base counts its restarts, and Lag bounds how far it is behind. See clock.
@@ -48,9 +49,10 @@ type record struct {
 	Procs map[string]proc `json:"procs,omitempty"`
 	// Marks are the latest writes that decided calls: one per process, oldest first.
 	Marks []mark `json:"marks,omitempty"`
-	// Admitted and Denied count tokens since the record was created.
-	Admitted int64 `json:"admitted,omitempty"`
-	Denied   int64 `json:"denied,omitempty"`
+	// These fields count tokens since the record was created.
+	Admitted     int64 `json:"admitted,omitempty"`
+	Denied       int64 `json:"denied,omitempty"`
+	ShadowDenied int64 `json:"shadow_denied,omitempty"`
 }
 
 // A mark identifies a write, so that a process whose reply was lost can recognize it.
@@ -103,6 +105,7 @@ func newRecord(c Config, incarnation string) *record {
 	if c.Policy == Bucket {
 		s.Level = c.Burst
 	}
+	s.markShadow()
 	return s
 }
 
@@ -123,6 +126,7 @@ func (s *record) DecodeJSON(data strictjson.Unchecked) error {
 	if err := json.Unmarshal(data, (*plain)(s)); err != nil {
 		return err
 	}
+	s.Shadow = s.born() != s.Incarnation
 	if c, err := s.withDefaults(); err != nil {
 		return err
 	} else if c != s.Config {

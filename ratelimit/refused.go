@@ -35,6 +35,8 @@ type Refused struct {
 	Key string
 	// Tokens is the number of tokens rejected since the key entered the list of most-rejected keys.
 	Tokens int64
+	// Shadow reports whether [Config.Shadow] admitted these tokens. A key can have an entry of each kind.
+	Shadow bool
 
 	slot              int64 // the latest slot with a refusal
 	current, previous int64 // tokens refused in that slot and in the one before it
@@ -72,11 +74,17 @@ type storedRefused struct {
 	Slot   int64  `json:"slot"`
 	Now    int64  `json:"now"`
 	Before int64  `json:"before,omitempty"`
+	// Shadow has the counts of shadow mode, so that older releases do not show them as rejections.
+	Shadow *storedRefused `json:"shadow,omitempty"`
 }
 
 // MarshalJSON implements json.Marshaler.
 func (r Refused) MarshalJSON() ([]byte, error) {
-	return json.Marshal(storedRefused{r.Key, r.Tokens, r.slot, r.current, r.previous})
+	s := storedRefused{Key: r.Key, Tokens: r.Tokens, Slot: r.slot, Now: r.current, Before: r.previous}
+	if r.Shadow {
+		return json.Marshal(storedRefused{Key: r.Key, Shadow: &s})
+	}
+	return json.Marshal(s)
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
@@ -85,8 +93,12 @@ func (r *Refused) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, &s); err != nil {
 		return err
 	}
+	shadow := s.Shadow != nil
+	if shadow {
+		s = *s.Shadow
+	}
 	bounded := func(n int64) int64 { return min(max(n, 0), maxCount) }
-	*r = Refused{s.Key, bounded(s.Tokens), bounded(s.Slot), bounded(s.Now), bounded(s.Before)}
+	*r = Refused{s.Key, bounded(s.Tokens), shadow, bounded(s.Slot), bounded(s.Now), bounded(s.Before)}
 	return nil
 }
 
@@ -134,26 +146,32 @@ func TopRefused(ctx context.Context, c *recipes.Client, name string) ([]Refused,
 //
 // NoteRefused costs one read and one commit, and returns the errors of [recipes.Register.Update].
 func NoteRefused(ctx context.Context, c *recipes.Client, name, key string, n int64) error {
-	return addRefused(ctx, c, name, map[string]int64{key: n})
+	return addRefused(ctx, c, name, []Refused{{Key: key, Tokens: n}})
 }
 
-func addRefused(ctx context.Context, c *recipes.Client, name string, tokens map[string]int64) error {
+func addRefused(ctx context.Context, c *recipes.Client, name string, counts []Refused) error {
 	r, err := recipes.NewRegisterIn[[]Refused](c, driver.SpaceRefused, name)
 	if err != nil {
 		return fmt.Errorf("limiter: %w", err)
 	}
 	_, err = r.Update(ctx, func(all []Refused) ([]Refused, error) {
 		now := time.Now()
-		all = slices.Clone(all)
-		for key, n := range tokens {
-			key = strings.TrimPrefix(strings.TrimPrefix(registerName(name, key), name), "/")
-			at := slices.IndexFunc(all, func(r Refused) bool { return r.Key == key })
-			if at < 0 {
-				at, all = len(all), append(all, Refused{Key: key})
+		byShadow := map[bool][]Refused{}
+		for _, r := range all {
+			if r.Tokens > 0 { // an older release may have dropped the counts of shadow mode
+				byShadow[r.Shadow] = append(byShadow[r.Shadow], r)
 			}
-			all[at].add(n, slotOf(now))
 		}
-		return keepTop(all, now), nil
+		for _, count := range counts {
+			key, list := strings.TrimPrefix(strings.TrimPrefix(registerName(name, count.Key), name), "/"), byShadow[count.Shadow]
+			at := slices.IndexFunc(list, func(r Refused) bool { return r.Key == key })
+			if at < 0 {
+				at, list = len(list), append(list, Refused{Key: key, Shadow: count.Shadow})
+			}
+			list[at].add(count.Tokens, slotOf(now))
+			byShadow[count.Shadow] = list
+		}
+		return append(keepTop(byShadow[false], now), keepTop(byShadow[true], now)...), nil
 	})
 	return err
 }
@@ -176,26 +194,28 @@ func deleteRefused(ctx context.Context, c *recipes.Client, name string) error {
 
 // flushRefused stores the refusals since the last flush, for the most-refused of the given buckets.
 func (l *Limiter) flushRefused(ctx context.Context, all []*bucket) {
-	type count struct {
-		bucket *bucket
-		n      int64
-	}
-	var counts []count
-	for _, b := range all {
-		if n := b.refused.Swap(0); n > 0 {
-			counts = append(counts, count{b, n})
+	var counts []Refused
+	for _, shadow := range []bool{false, true} {
+		var top []Refused
+		for _, b := range all {
+			counter := &b.refused
+			if shadow {
+				counter = &b.shadowRefused
+			}
+			if n := counter.Swap(0); n > 0 {
+				top = append(top, Refused{Key: b.key, Tokens: n, Shadow: shadow})
+			}
 		}
+		slices.SortFunc(top, func(a, b Refused) int { return cmp.Compare(b.Tokens, a.Tokens) })
+		counts = append(counts, top[:min(2*topKeys, len(top))]...)
 	}
 	if len(counts) == 0 {
 		return
 	}
-	slices.SortFunc(counts, func(a, b count) int { return cmp.Compare(b.n, a.n) })
-	counts = counts[:min(2*topKeys, len(counts))]
-	tokens := map[string]int64{}
-	for _, c := range counts {
-		tokens[c.bucket.key] = c.n
-	}
 	ctx, cancel := context.WithTimeout(ctx, l.opts.Timeout)
 	defer cancel()
-	_ = addRefused(ctx, l.client, l.name, tokens)
+	_ = addRefused(ctx, l.client, l.name, counts)
 }
+
+// hasUnlisted reports whether the bucket has refusals for flushRefused.
+func (b *bucket) hasUnlisted() bool { return b.refused.Load() > 0 || b.shadowRefused.Load() > 0 }

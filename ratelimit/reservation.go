@@ -18,9 +18,10 @@ type Reservation struct {
 
 	// Guarded by b.mu.
 	granted    bool
-	finished   bool   // spent, failed or canceled
-	generation uint64 // the generation of the reserved tokens
-	degraded   bool   // admitted without the store, so no tokens are reserved
+	finished   bool      // spent, failed or canceled
+	generation uint64    // the generation of the reserved tokens
+	degraded   bool      // admitted without the store, so no tokens are reserved
+	decided    *Decision // made in shadow mode, so no tokens are reserved; otherwise nil
 	err        error
 	readyAt    time.Time // when the tokens were granted; zero until then
 
@@ -141,6 +142,9 @@ func (r *Reservation) trySpend() (Decision, bool, error) {
 		return Decision{}, true, r.err
 	case !r.granted && !r.finished: // a concurrent Wait has already requeued the reservation
 		return Decision{}, false, nil
+	case r.decided != nil:
+		r.finished = true
+		return *r.decided, true, nil
 	}
 	now := b.l.now()
 	if !r.finished && !r.degraded && !b.tokens.spendReserved(r.n, r.generation, now) {
@@ -164,7 +168,7 @@ func (r *Reservation) trySpend() (Decision, bool, error) {
 }
 
 // Cancel cancels the reservation, after which Wait returns an error. All reserved tokens become available to
-// this process again, unless they have expired. Cancel does nothing if Wait has already succeeded or the
+// this process again, unless they have expired or were taken in shadow mode. Cancel does nothing if Wait has already succeeded or the
 // reservation is already canceled.
 func (r *Reservation) Cancel() {
 	if err := r.cancel(); err != nil {
@@ -183,7 +187,7 @@ func (r *Reservation) cancel() error {
 	if i := slices.Index(b.waiters, r); i >= 0 {
 		b.waiters = slices.Delete(b.waiters, i, i+1)
 		close(r.ready)
-	} else if !r.degraded {
+	} else if !r.degraded && r.decided == nil {
 		b.tokens.unreserve(r.n, r.generation, b.l.now())
 	}
 	r.finished, r.err = true, fmt.Errorf("limiter %q: the reservation was canceled", b.name)
@@ -202,6 +206,12 @@ func (b *bucket) serveWaiters() {
 
 // serveWaiter grants or fails the first waiter's reservation. It reports false if the waiter must keep waiting.
 func (b *bucket) serveWaiter(r *Reservation) (served bool) {
+	if b.shadow() { // the waiter predates the switch
+		if d := b.shadowDenial(r.n); d.OK {
+			r.decide(d)
+			return true
+		}
+	}
 	if v := b.view.Load(); v.known && r.n > v.config.Limit() {
 		r.finish(b.errTooMany(v))
 		return true

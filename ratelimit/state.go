@@ -21,6 +21,8 @@ type State struct {
 	// Own reports whether the configuration was set explicitly for this key rather than inherited from its
 	// limiter.
 	Own bool
+	// Parent is the name of the limiter, if a process has used this name as one of its keys.
+	Parent string
 	// Level is the number of available tokens as of the last write.
 	Level int64
 	// Processes lists the processes that currently or recently leased tokens, sorted by owner.
@@ -28,6 +30,8 @@ type State struct {
 	// Admitted and Denied are the numbers of tokens admitted and rejected since the limiter was created.
 	// They exclude the decisions that each process has made since its last write.
 	Admitted, Denied int64
+	// ShadowDenied is like Denied, for the requests that [Config.Shadow] has admitted. The other counters exclude them.
+	ShadowDenied int64
 	// ClockSkew reports whether the wall clocks of the limiter's processes were recently found to disagree. The
 	// limiter then behaves as with Options.Strict.
 	ClockSkew bool
@@ -110,7 +114,7 @@ func newState(r *record, w recipes.Written) State {
 	}
 	s := State{
 		Config: r.Config, Set: true, Own: r.Own, Level: r.free(), Admitted: r.Admitted, Denied: r.Denied, Version: w.Version, At: w.At,
-		ClockSkew: r.Skewed > r.T,
+		ClockSkew: r.Skewed > r.T, Parent: r.Parent, ShadowDenied: r.ShadowDenied,
 	}
 	for id, p := range r.Procs {
 		s.Processes = append(s.Processes, Process{ID: id, Who: p.Who, Out: p.Out, Demand: p.Demand, Degraded: p.Degraded})
@@ -133,6 +137,9 @@ func Summary(o recipes.Object) string {
 		text += fmt.Sprintf(" burst %d", s.Config.Burst)
 	} else {
 		text += " sliding window"
+	}
+	if s.Config.Shadow {
+		text += ", shadow mode"
 	}
 	text += fmt.Sprintf(", %d available", s.Level)
 	if n := len(s.Processes); n > 0 {
@@ -211,8 +218,8 @@ func Remove(ctx context.Context, c *recipes.Client, name string) error {
 // Take makes a single decision without a [Limiter]. It takes n tokens from a key of the named limiter if they
 // are available. The key "" is the limiter's own budget.
 //
-// Admitting the request costs one commit, and rejecting it writes nothing. On ZooKeeper, checking the wall clock
-// can cost a second commit. Take never deletes the key's stored state, but on Redis it expires; see [Prune].
+// Admitting the request costs one commit, and rejecting it writes nothing, or two commits in shadow mode. On
+// ZooKeeper, checking the wall clock can cost a second commit. Take never deletes the key's stored state, but on Redis it expires; see [Prune].
 //
 // Take returns [ErrUnset] if no configuration is stored and opts does not provide one, and
 // [recipes.ErrUnavailable] if the backend is unreachable.
@@ -243,5 +250,11 @@ func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opt
 	if err := b.syncer.run(ctx, takeTokens, 0); err != nil {
 		return Decision{}, err
 	}
-	return one.decision, one.err
+	if one.err != nil || one.decision.OK || !one.decision.Shadow {
+		return one.decision, one.err
+	}
+	l.cancel() // no maintenance is needed
+	d = b.conclude(one.decision, n)
+	l.flushRefused(ctx, []*bucket{b})
+	return d, nil
 }

@@ -166,7 +166,7 @@ func (s *syncer) read(ctx context.Context, task task) error {
 func (s *syncer) resolveLostWrite() {
 	sent, current := s.inDoubt, &s.replica.known.Value
 	s.inDoubt = nil
-	if sent != nil && current.Incarnation == sent.record.Incarnation && current.includes(sent.update) && !s.overdue(sent) {
+	if sent != nil && current.born() == sent.record.born() && current.includes(sent.update) && !s.overdue(sent) {
 		s.applyWritten(sent)
 	}
 }
@@ -231,7 +231,8 @@ func (s *syncer) release(ctx context.Context, next *record) error {
 	b.tokens.returnAll()
 	b.usage.lastFree = 0
 	u := s.buildReport()
-	if r.known.Version == 0 || !r.ageKnown || !s.listed() && u.denied+u.admitted == 0 {
+	if r.known.Version == 0 || !r.ageKnown || !s.listed() && u.denied+u.shadowDenied+u.admitted == 0 {
+		b.shadowDenied.Add(-u.shadowDenied)
 		b.denied.Add(-u.denied) // counters alone don't justify recreating a record or learning the store's time
 		return nil
 	}

@@ -29,6 +29,7 @@ func (t *tracer) report(ctx context.Context, key string, n int64, waited time.Du
 		return
 	}
 	t.decided(ctx, recipes.DecisionInfo{
-		Engine: t.client.Engine(), Name: t.name, Key: key, Tokens: n, OK: d.OK, Degraded: d.Degraded, Waited: waited, Err: err,
+		Engine: t.client.Engine(), Name: t.name, Key: key, Tokens: n, OK: d.OK, Degraded: d.Degraded, ShadowDenied: d.ShadowDenied,
+		Waited: waited, Err: err,
 	})
 }

@@ -32,7 +32,7 @@ func (b *bucket) decideDegradedLocked(n int64) Decision {
 		b.admitted.Add(n)
 		return d
 	}
-	b.denied.Add(n)
+	b.countDenied(n)
 	d.Remaining, d.outage = 0, b.rounds.outage
 	d.RetryAfter = max(time.Duration(b.rounds.next.Load()-b.l.now()), time.Millisecond)
 	return d

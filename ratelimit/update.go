@@ -11,12 +11,13 @@ type update struct {
 	id, owner string
 	seq       uint64
 
-	unspent  int64 // leased tokens that the process keeps
-	returned int64 // leased tokens that the process returns; the rest of the lease was spent
-	spentAt  int64 // the moment when the process last spent a token
-	admitted int64 // tokens admitted without the store
-	denied   int64 // tokens refused since the last write
-	degraded bool  // the store was unreachable
+	unspent      int64 // leased tokens that the process keeps
+	returned     int64 // leased tokens that the process returns; the rest of the lease was spent
+	spentAt      int64 // the moment when the process last spent a token
+	admitted     int64 // tokens admitted without the store
+	denied       int64 // tokens refused since the last write
+	shadowDenied int64 // the same in shadow mode
+	degraded     bool  // the store was unreachable
 
 	need   int64   // tokens missing for the first waiter
 	queued int64   // tokens missing for all waiters
@@ -68,6 +69,7 @@ func (s *record) apply(u update, c *clock, moment int64) grant {
 	}
 	s.Admitted += u.admitted
 	s.Denied += u.denied
+	s.ShadowDenied += u.shadowDenied
 	g := s.grant(u)
 	g.lost = lost
 	s.summarize()

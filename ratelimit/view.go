@@ -10,6 +10,7 @@ import (
 type view struct {
 	config Config
 	known  bool  // a record was seen; otherwise config comes from Options
+	own    bool  // the key does not inherit config
 	seenAt int64 // the moment that the record describes
 
 	free, leased int64         // tokens in the store and in leases
@@ -30,7 +31,7 @@ type expiry struct {
 // observe updates the view from a record.
 func (b *bucket) observe(s *record, share float64, moment int64, roundTime time.Duration) {
 	next := view{
-		config: s.Config, known: true, seenAt: moment, free: s.free(), leased: s.leased(), phase: s.sinceLastToken(),
+		config: s.Config, known: true, own: s.Own, seenAt: moment, free: s.free(), leased: s.leased(), phase: s.sinceLastToken(),
 		share: share, evenShare: s.Rate.perSecond() / float64(max(len(s.Procs), 1)), roundTime: roundTime,
 	}
 	total := int64(0)
@@ -43,7 +44,7 @@ func (b *bucket) observe(s *record, share float64, moment int64, roundTime time.
 
 // decision describes the budget at the moment now. leased is the number of tokens that this process holds.
 func (v *view) decision(ok bool, leased, now int64) Decision {
-	d := Decision{OK: ok, Limit: v.config.Limit(), Rate: v.config.Rate, Policy: v.config.Policy}
+	d := Decision{OK: ok, Limit: v.config.Limit(), Rate: v.config.Rate, Policy: v.config.Policy, Shadow: v.config.Shadow}
 	free := v.free
 	if v.config.Policy == Bucket && v.known {
 		// An estimate is not worth a 128-bit division.

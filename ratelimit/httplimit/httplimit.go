@@ -106,7 +106,7 @@ func New(next http.Handler, limiter *ratelimit.Limiter, opts *Options) (http.Han
 }
 
 // Admit reports whether a request may proceed, and sets the rate-limit headers unless the request
-// is exempt. If Admit returns false, it has already written the response.
+// is exempt or the limiter is in shadow mode. If Admit returns false, it has already written the response.
 func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
 	if l.opts.Exempt != nil && l.opts.Exempt(r) {
 		return true
@@ -122,7 +122,9 @@ func (l *Limit) Admit(w http.ResponseWriter, r *http.Request) bool {
 		writeUnavailable(w)
 		return false
 	}
-	l.SetHeader(w.Header(), d)
+	if !d.Shadow { // clients would slow down by themselves
+		l.SetHeader(w.Header(), d)
+	}
 	if !d.OK {
 		l.opts.Refuse(w, r, d)
 	}

@@ -264,3 +264,14 @@ func TestOutageIsNotAnExceededLimit(t *testing.T) {
 		require.Equal(t, http.StatusTeapot, serve(t, h, "192.0.2.1:1", "/").Code)
 	})
 }
+
+func TestShadowModeIsInvisibleToClients(t *testing.T) {
+	limiter := newLimiter(t, ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Shadow: true})
+	h, err := httplimit.New(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), limiter, nil)
+	require.NoError(t, err)
+	for range 3 {
+		response := serve(t, h, "192.0.2.1:1", "/")
+		require.Equal(t, http.StatusOK, response.Code)
+		require.Empty(t, response.Header())
+	}
+}

@@ -104,6 +104,8 @@ func (m *metrics) decided(ctx context.Context, d recipes.DecisionInfo) {
 	switch {
 	case d.Err != nil:
 		l.outcome = "failed"
+	case d.ShadowDenied:
+		l.outcome = "shadow_refused"
 	case d.OK:
 		l.outcome = "admitted"
 	}

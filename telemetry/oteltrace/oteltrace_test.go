@@ -214,7 +214,7 @@ func TestMetrics(t *testing.T) {
 	trace.Lost(background, holdWith(func(h *recipes.HoldInfo) { h.Err = &recipes.LostError{Reason: recipes.LostExpired} }))
 	trace.TickEnded(background, recipes.TickInfo{Engine: "etcd", Name: "reports", Took: time.Minute})
 	trace.TickEnded(background, recipes.TickInfo{Engine: "etcd", Name: "reports", Took: time.Second, Err: errors.New("no space")})
-	for _, d := range []recipes.DecisionInfo{{OK: true}, {OK: true, Degraded: true}, {}, {Err: recipes.ErrDenied}} {
+	for _, d := range []recipes.DecisionInfo{{OK: true, ShadowDenied: true}, {OK: true}, {OK: true, Degraded: true}, {}, {Err: recipes.ErrDenied}} {
 		d.Engine, d.Name, d.Key = "etcd", "api", "ann"
 		trace.Decided(background, d)
 	}
@@ -240,6 +240,7 @@ func TestMetrics(t *testing.T) {
 		"limiter.decisions engine=etcd group=/ outcome=admitted":               "1",
 		"limiter.decisions degraded=true engine=etcd group=/ outcome=admitted": "1",
 		"limiter.decisions engine=etcd group=/ outcome=refused":                "1",
+		"limiter.decisions engine=etcd group=/ outcome=shadow_refused":         "1",
 		"limiter.decisions engine=etcd group=/ outcome=failed":                 "1",
 		"session.count engine=etcd":                                            "1",
 		"session.losses engine=etcd reason=session":                            "1",

@@ -60,6 +60,8 @@ func (t *tracer) decided(_ context.Context, d recipes.DecisionInfo) {
 	switch {
 	case d.Err != nil:
 		l.failed.Inc()
+	case d.ShadowDenied:
+		l.shadowRefused.Inc()
 	case d.OK:
 		l.admitted.Inc()
 	default:

@@ -116,16 +116,17 @@ func (m *metrics) lock(key lockKey) *lockMetrics {
 type limiterKey struct{ engine, group string }
 
 // limiterMetrics holds the series for a group of rate limiters.
-type limiterMetrics struct{ admitted, refused, failed, degraded prometheus.Counter }
+type limiterMetrics struct{ admitted, refused, shadowRefused, failed, degraded prometheus.Counter }
 
 func (m *metrics) limiter(key limiterKey) *limiterMetrics {
 	return m.limiters.Get(key, func(key limiterKey) *limiterMetrics {
 		engine := validUTF8(key.engine)
 		return &limiterMetrics{
-			admitted: m.decisions.WithLabelValues(engine, key.group, "admitted"),
-			refused:  m.decisions.WithLabelValues(engine, key.group, "refused"),
-			failed:   m.decisions.WithLabelValues(engine, key.group, "failed"),
-			degraded: m.degraded.WithLabelValues(engine, key.group),
+			admitted:      m.decisions.WithLabelValues(engine, key.group, "admitted"),
+			refused:       m.decisions.WithLabelValues(engine, key.group, "refused"),
+			shadowRefused: m.decisions.WithLabelValues(engine, key.group, "shadow_refused"),
+			failed:        m.decisions.WithLabelValues(engine, key.group, "failed"),
+			degraded:      m.degraded.WithLabelValues(engine, key.group),
 		}
 	})
 }

@@ -11,7 +11,7 @@
 //	lockctl_holds                             gauge      engine, kind, group
 //	lockctl_holds_lost_total                  counter    engine, kind, group, reason
 //	lockctl_job_tick_duration_seconds         histogram  engine, group, outcome: completed, failed
-//	lockctl_limiter_decisions_total           counter    engine, group, outcome: admitted, refused, failed
+//	lockctl_limiter_decisions_total           counter    engine, group, outcome: admitted, refused, shadow_refused, failed
 //	lockctl_limiter_degraded_decisions_total  counter    engine, group
 //	lockctl_sessions                          gauge      engine
 //	lockctl_sessions_lost_total               counter    engine, reason

@@ -99,7 +99,7 @@ func TestJobLimiterSessionAndRequestMetrics(t *testing.T) {
 	trace := newTrace(t, reg, nil)
 	trace.TickEnded(ctx, recipes.TickInfo{Engine: "etcd", Name: "reports", Took: time.Minute})
 	trace.TickEnded(ctx, recipes.TickInfo{Engine: "etcd", Name: "reports", Took: time.Second, Err: errors.New("no space")})
-	for _, d := range []recipes.DecisionInfo{{OK: true}, {OK: true, Degraded: true}, {Degraded: true}, {Err: recipes.ErrDenied}} {
+	for _, d := range []recipes.DecisionInfo{{OK: true, ShadowDenied: true}, {OK: true}, {OK: true, Degraded: true}, {Degraded: true}, {Err: recipes.ErrDenied}} {
 		d.Engine, d.Name, d.Key = "etcd", "api", "ann"
 		trace.Decided(ctx, d)
 	}
@@ -119,6 +119,7 @@ func TestJobLimiterSessionAndRequestMetrics(t *testing.T) {
 		"limiter_decisions_total{engine=etcd,group=/,outcome=admitted} 2",
 		"limiter_decisions_total{engine=etcd,group=/,outcome=failed} 1",
 		"limiter_decisions_total{engine=etcd,group=/,outcome=refused} 1",
+		"limiter_decisions_total{engine=etcd,group=/,outcome=shadow_refused} 1",
 		"limiter_degraded_decisions_total{engine=etcd,group=/} 2",
 		"request_duration_seconds{engine=etcd,op=enter,outcome=answered} 1/2s",
 		"request_duration_seconds{engine=etcd,op=enter,outcome=unavailable} 1/1s",
