@@ -40,6 +40,9 @@ func (c *Console) parseAction(ec echo.Context) (*action.Request, error) {
 	r.Form, r.Now, r.BackendURL = ec.Request().Form, c.opts.Now(), backend.url()
 	r.Freezes, _ = user.pages.Freezes(r.Backend)
 	r.DeniedReason, r.SeesValues = user.checkAction(r), user.may(access.SeeValues, r.Backend.Name, r.Object.Name)
+	if r.SeesValues { // otherwise, the key may have settings that the user cannot see
+		user.pages.Model.View(func(tx live.Tx) { _, r.Inherited = tx.LimiterOf(r.Backend.Name, r.Object) })
+	}
 	r.Connect = func(ctx context.Context) (*operate.Client, error) { return c.connect(ctx, backend, user.owner()) }
 	target := *r // Run may update r while a task checks the permission
 	r.StillAllowed = func() bool { return user.reauthenticated().checkAction(&target) == "" }

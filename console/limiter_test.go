@@ -3,9 +3,13 @@ package console
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/ratelimit"
+	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -30,4 +34,38 @@ func TestLimiterPageShowsUsage(t *testing.T) {
 	})
 	s.emit(t, putValue(driver.SpaceRate, "api", 60, "7", appOn("api-1")), driver.Event{Type: driver.Delete, Entry: putValue(driver.SpaceRate, "api", 50, "", appOn("")).Entry})
 	viewer.waitForText("The stored state of this limiter is malformed.")
+}
+
+func TestIdleKeyHasAPageAndInheritsSettings(t *testing.T) {
+	t.Parallel()
+	ctx, s := t.Context(), newFixture(t, &Options{AllowChanges: true})
+	config := ratelimit.Config{Rate: ratelimit.Rate{Tokens: 100, Per: time.Hour}, Policy: ratelimit.Window, Mode: ratelimit.Exact}
+	must(ratelimit.Set(ctx, s.client, "api", config))
+	s.waitForObject(recipes.KindLimiter, "api", hasState)
+	_, page := get(t, s.url+"/object?backend=mem&kind=limiter&name=api/acme")
+	require.Contains(t, textOf(page), "Limit 100/h, sliding window Available 100 Inherited from api This key is idle.")
+	_, page = get(t, s.url+"/object?backend=mem&kind=limiter&name=other/acme")
+	require.NotContains(t, page, "idle")
+
+	viewer := subscribe(t, s.url, "view=object&backend=mem&kind=limiter&name=api/acme")
+	viewer.next()
+	config.Slack = 3
+	must(ratelimit.Set(ctx, s.client, "api", config))
+	viewer.waitForText("100/h, sliding window, slack 3")
+
+	form := s.loadForm("limit", recipes.KindLimiter, "api/acme")
+	require.Equal(t, "100/h", form.Get("rate"))
+	form.Set("rate", "1000/h")
+	form.Set("shadow", "true")
+	s.submit(form)
+	stored := must(ratelimit.Inspect(ctx, s.client, "api/acme")).Config
+	require.Equal(t, "exact 1000/h, sliding window, slack 3, shadow mode", string(stored.Mode)+" "+operate.Allows(stored))
+
+	require.True(t, must(ratelimit.Take(ctx, s.client, "api", "acme", 2000, nil)).ShadowDenied)
+	viewer.waitForText("Shadow mode admitted 2000 more that would have been rejected.")
+	form.Del("shadow") // as from an older script
+	s.submit(form)
+	require.True(t, must(ratelimit.Inspect(ctx, s.client, "api/acme")).Config.Shadow)
+	_, metrics := get(t, s.url+"/metrics")
+	require.Regexp(t, `limiter_tokens_total\{.*outcome="shadow_refused"\} 2000\n`, metrics)
 }

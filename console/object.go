@@ -65,6 +65,7 @@ func (c *Console) newViewer(ec echo.Context, v ui.View) *ui.Viewer {
 	default:
 		options.HiddenOutput = "The errors and the output of runs are hidden. " + refusal
 	}
+	options.HidesKeys = user.policy != nil && options.HiddenOutput != ""
 	if c.opts.Record != nil {
 		options.History = func() ([]recipes.HoldRecord, error) { return c.recentHolds(ctx, user, v) }
 	}

@@ -148,18 +148,19 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 			c.Note(ctx, recipes.Act{Name: "x"})
 			return err
 		},
-		"Pause":       func() error { return c.Pause(ctx, "q", recipes.PauseOptions{}) },
-		"PauseJob":    func() error { return c.PauseJob(ctx, "j", job.PauseOptions{}) },
-		"ResumeJob":   func() error { _, err := c.ResumeJob(ctx, "j", ""); return err },
-		"RunJob":      func() error { _, err := c.RunJob(ctx, "j", job.RunOptions{}); return err },
-		"Remove":      func() error { return c.Remove(ctx, lock, "") },
-		"RemoveLatch": func() error { return c.RemoveLatch(ctx, "l", "") },
-		"Resume":      func() error { _, err := c.Resume(ctx, "q", ""); return err },
-		"SetBarrier":  func() error { return c.SetBarrier(ctx, "b", true, "") },
-		"SetLimit":    func() error { _, _, err := c.SetLimit(ctx, "api", nil, ""); return err },
-		"SetPermits":  func() error { return c.SetPermits(ctx, "s", 2, "") },
-		"SetValue":    func() error { _, err := c.SetValue(ctx, "r", json.RawMessage("1"), nil, ""); return err },
-		"Sweep":       func() error { _, _, err := c.Sweep(ctx, "q", recipes.ActRemove, []string{"1"}, ""); return err },
+		"Pause":            func() error { return c.Pause(ctx, "q", recipes.PauseOptions{}) },
+		"PauseJob":         func() error { return c.PauseJob(ctx, "j", job.PauseOptions{}) },
+		"ResumeJob":        func() error { _, err := c.ResumeJob(ctx, "j", ""); return err },
+		"RunJob":           func() error { _, err := c.RunJob(ctx, "j", job.RunOptions{}); return err },
+		"Remove":           func() error { return c.Remove(ctx, lock, "") },
+		"RemoveOnceResult": func() error { _, err := c.RemoveOnceResult(ctx, "o", "key", ""); return err },
+		"RemoveLatch":      func() error { return c.RemoveLatch(ctx, "l", "") },
+		"Resume":           func() error { _, err := c.Resume(ctx, "q", ""); return err },
+		"SetBarrier":       func() error { return c.SetBarrier(ctx, "b", true, "") },
+		"SetLimit":         func() error { _, _, err := c.SetLimit(ctx, "api", nil, ""); return err },
+		"SetPermits":       func() error { return c.SetPermits(ctx, "s", 2, "") },
+		"SetValue":         func() error { _, err := c.SetValue(ctx, "r", json.RawMessage("1"), nil, ""); return err },
+		"Sweep":            func() error { _, _, err := c.Sweep(ctx, "q", recipes.ActRemove, []string{"1"}, ""); return err },
 	}
 	for method := range reflect.TypeOf(c).Methods() {
 		if _, ofService := reflect.TypeFor[operate.Service]().MethodByName(method.Name); ofService || method.Name == "Break" || method.Name == "InspectEntry" {

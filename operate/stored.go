@@ -4,12 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/format/human"
-	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -28,6 +26,22 @@ func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string)
 	}
 	c.Note(ctx, act)
 	return err
+}
+
+// RemoveOnceResult deletes the result of one key; see [recipes.Client.RemoveOnceResult]. A removal that may be incomplete is
+// logged too.
+func (c *Client) RemoveOnceResult(ctx context.Context, name, key, reason string) (removed bool, err error) {
+	if err := c.requireRecipes("stored objects"); err != nil {
+		return false, err
+	}
+	act := recipes.Act{Do: recipes.ActRemove, Kind: recipes.KindOnce, Name: name, Part: key, Reason: reason}
+	if removed, err = c.Recipes.RemoveOnceResult(ctx, name, key); err != nil {
+		act.After = "interrupted; the result may remain"
+	}
+	if removed {
+		c.Note(ctx, act)
+	}
+	return removed, err
 }
 
 // MayBePartial reports whether [Client.Remove] may have deleted some items of a queue, or results of a Once,
@@ -77,44 +91,6 @@ func (c *Client) SetBarrier(ctx context.Context, name string, set bool, reason s
 	}
 	c.Note(ctx, act)
 	return nil
-}
-
-// SetLimit changes the configuration of a rate limiter. It calls next with the limiter's current state and
-// stores the configuration that next returns. It returns the states before and after the change.
-func (c *Client) SetLimit(
-	ctx context.Context, name string, next func(ratelimit.State) (ratelimit.Config, error), reason string,
-) (before, after ratelimit.State, err error) {
-	if err := c.requireRecipes("rate limits"); err != nil {
-		return before, after, err
-	}
-	if before, err = ratelimit.Inspect(ctx, c.Recipes, name); err != nil {
-		return before, after, err
-	}
-	config, err := next(before)
-	if err != nil {
-		return before, after, err
-	}
-	if after, err = ratelimit.Set(ctx, c.Recipes, name, config); err != nil {
-		return before, after, err
-	}
-	act := recipes.Act{Do: recipes.ActLimit, Kind: recipes.KindLimiter, Name: name, After: Allows(after.Config), Reason: reason}
-	if before.Set {
-		act.Before = Allows(before.Config)
-	}
-	c.Note(ctx, act)
-	return before, after, nil
-}
-
-// Allows returns a human-readable description of a rate limit, such as "100/s, burst 20".
-func Allows(c ratelimit.Config) string {
-	text := fmt.Sprintf("%s, burst %d", c.Rate, c.Burst)
-	if c.Policy == ratelimit.Window {
-		text = c.Rate.String() + ", sliding window"
-	}
-	if c.Slack > 0 {
-		text += fmt.Sprintf(", slack %d", c.Slack)
-	}
-	return text
 }
 
 // SetValue writes the value of a register if the register is still at the given version; see

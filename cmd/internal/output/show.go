@@ -61,7 +61,7 @@ func writeObject(w io.Writer, b backend.Backend, o recipes.Object, now time.Time
 		}
 	case recipes.LimiterState:
 		if limiter, err := ratelimit.StateOf(o); err == nil {
-			tables = []termtext.Table{processesTable(limiter), rejectedKeysTable(limiter, now)}
+			tables = []termtext.Table{processesTable(limiter), rejectedKeysTable(limiter, false), rejectedKeysTable(limiter, true)}
 		}
 	default:
 		tables = []termtext.Table{entriesTable(o, o.Entries)}

@@ -13,6 +13,16 @@ type Input struct {
 	Verbatim          bool // the browser must not correct the text
 }
 
+// A Choice is a drop-down list.
+type Choice struct {
+	Name, Label, Hint string
+	Default           string // its value until the form is submitted
+	Options           []Option
+}
+
+// An Option is one entry of a Choice.
+type Option struct{ Value, Label string }
+
 // A Document is a multi-line input for editing a versioned value.
 type Document struct {
 	Name, Label string
@@ -48,6 +58,7 @@ type Hidden struct{ Name, Value string }
 
 func (Hidden) field()        {}
 func (Input) field()         {}
+func (Choice) field()        {}
 func (Document) field()      {}
 func (Participants) field()  {}
 func (CurrentState) field()  {}

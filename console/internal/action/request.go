@@ -18,6 +18,7 @@ import (
 	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -31,6 +32,8 @@ type Request struct {
 	Stale  bool // Object may be out of date
 	Form   url.Values
 	Now    time.Time
+	// Inherited is the configuration of the limiter that Object is a key of, unless the key has its own.
+	Inherited ratelimit.Config
 	// Freezes lists the backend's active freezes that the user may see.
 	Freezes []recipes.Freeze
 

@@ -14,28 +14,14 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockctl/lockctl/console/access"
-	"github.com/lockctl/lockctl/internal/format/human"
-	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/operate"
-	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 // stateActions are the actions on stored state, other than that of queues and semaphores.
 var stateActions = []*Action{
-	{
-		Name: "limit", Label: "Change limit", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindLimiter},
-		Params:   []string{"rate", "burst"},
-		Describe: fixed[*Request]("All processes that use the limiter apply the new limit within a second."),
-		Fields:   limitFields,
-		Run:      setLimit,
-		Command: func(r *Request) string {
-			return r.command("limit set", append(r.withReason("--rate", cmp.Or(r.value("rate"), "RATE")), r.optionalFlag("burst")...))
-		},
-		Done:  fixed[Outcome]("The limit was changed."),
-		Audit: map[recipes.Action]string{recipes.ActLimit: "changed the limit"},
-	},
+	limitAction,
 	{
 		Name: "lift", Label: "Lift barrier", Permission: access.Configure, Kinds: []recipes.Kind{recipes.KindBarrier},
 		Unavailable: func(o recipes.Object, _ time.Time) string { return unless(o.State != nil, "This barrier is not set.") },
@@ -103,40 +89,6 @@ var stateActions = []*Action{
 		Done:  fixed[Outcome]("The stored state was removed."),
 		Audit: map[recipes.Action]string{recipes.ActRemove: "removed"},
 	},
-}
-
-func limitFields(r *Request) []Field {
-	rate := Input{Name: "rate", Label: "Rate", Hint: "For example 100/s, 5/10m or 1000/h.", Size: "12", Required: true}
-	burst := Input{
-		Name: "burst", Label: "Burst", Min: "1",
-		Hint: "Maximum number of tokens that can be taken at once. Defaults to one second's worth.",
-	}
-	if s, err := ratelimit.StateOf(r.Object); err == nil && s.Set {
-		rate.Default, burst.Default = s.Config.Rate.String(), strconv.FormatInt(s.Config.Burst, 10)
-		if s.Config.Policy == ratelimit.Window {
-			return []Field{rate}
-		}
-	}
-	return []Field{rate, burst}
-}
-
-func setLimit(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
-	rate, err := ratelimit.ParseRate(r.value("rate"))
-	if err != nil {
-		return Outcome{}, invalid("rate", "“%s” is not a valid rate. Use a value such as 100/s, 5/10m or 1000/h.", human.Escape(r.Form.Get("rate"), human.Short))
-	}
-	burst := int64(0)
-	if text := r.value("burst"); text != "" {
-		if burst, err = parse.Int64(text); err != nil || burst < 1 {
-			return Outcome{}, invalid("burst", "The burst must be a whole number of at least 1.")
-		}
-	}
-	_, _, err = c.SetLimit(ctx, r.Object.Name, func(before ratelimit.State) (ratelimit.Config, error) {
-		next := before.Config
-		next.Rate, next.Burst = rate, burst
-		return next, next.Validate()
-	}, r.reason())
-	return Outcome{}, err
 }
 
 // editableValue returns a register's value as indented JSON, with invisible characters written as JSON escapes.

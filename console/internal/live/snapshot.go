@@ -108,7 +108,7 @@ func hasRecentRefusals(o recipes.Object, now time.Time) bool {
 		return false
 	}
 	s, _ := ratelimit.StateOf(o) // a malformed state has no refusals
-	return slices.ContainsFunc(s.Refused, func(r ratelimit.Refused) bool { return r.Lately(now) > 0 })
+	return slices.ContainsFunc(s.Refused, func(r ratelimit.Refused) bool { return !r.Shadow && r.Lately(now) > 0 })
 }
 
 // Key identifies an object across all backends. All kinds of lock with the same name have the same key.

@@ -91,7 +91,11 @@ func (c *Counters) countTokens(backend string, before, after recipes.Object) {
 		a = ratelimit.State{} // the limiter was recreated
 	}
 	key := c.key(backend, &after)
-	for outcome, n := range map[string]int64{"admitted": b.Admitted - a.Admitted, "refused": b.Denied - a.Denied} {
+	increases := map[string]int64{"admitted": b.Admitted - a.Admitted, "refused": b.Denied - a.Denied}
+	if b.Config.Shadow || b.ShadowDenied > 0 {
+		increases["shadow_refused"] = b.ShadowDenied - a.ShadowDenied
+	}
+	for outcome, n := range increases {
 		if 0 <= n && n < maxTokens {
 			c.tokens.WithLabelValues(key.labels(outcome)...).Add(float64(n))
 		}

@@ -8,22 +8,23 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
 )
 
 // limitText describes a limiter's configured limit.
-func (v objectView) limitText() string {
-	c := v.limiter.Config
-	text := c.Rate.String()
-	if c.Policy == ratelimit.Window {
-		return text + ", sliding window"
+func (v objectView) limitText() string { return operate.Allows(v.limiter.Config) }
+
+// idleKey returns the limiter and its settings if the view shows a key that has no stored state. Otherwise it returns nil.
+func (v View) idleKey(tx live.Tx) (*live.Snapshot, ratelimit.Config) {
+	if v.Object.Kind != recipes.KindLimiter || v.Viewer == nil || v.Viewer.HidesKeys {
+		return nil, ratelimit.Config{}
 	}
-	text += ", burst " + strconv.FormatInt(c.Burst, 10)
-	if c.Slack > 0 {
-		text += ", slack " + strconv.FormatInt(c.Slack, 10)
+	if s := tx.Object(v.Backend, v.Object); !s.Object.Gone() || s.Stale {
+		return nil, ratelimit.Config{}
 	}
-	return text
+	return tx.LimiterOf(v.Backend, v.Object)
 }
 
 // level returns a limiter's available tokens as a percentage of its limit.
@@ -39,7 +40,7 @@ func (v objectView) level() meter {
 // rejectedRecently reports whether the limiter's list of rejected keys has recent entries. Unlike its counters, the list
 // includes the rejections by ratelimit.Take.
 func (v objectView) rejectedRecently(now time.Time) bool {
-	return slices.ContainsFunc(v.limiter.Refused, func(r ratelimit.Refused) bool { return r.Lately(now) > 0 })
+	return slices.ContainsFunc(v.limiter.Refused, func(r ratelimit.Refused) bool { return !r.Shadow && r.Lately(now) > 0 })
 }
 
 // keyed reports whether the limiter's trend includes the traffic of its keys, which its own counters do not.
@@ -103,9 +104,12 @@ type rejectedKeyView struct {
 	Recent, Total string
 }
 
-func (m detailModel) rejectedKeys() []rejectedKeyView {
+func (m detailModel) rejectedKeys(shadow bool) []rejectedKeyView {
 	var views []rejectedKeyView
 	for _, r := range m.limiter.Refused {
+		if r.Shadow != shadow {
+			continue
+		}
 		object := recipes.Object{Kind: recipes.KindLimiter, Name: ratelimit.KeyName(m.Object.Name, r.Key)}
 		views = append(views, rejectedKeyView{
 			Key: newText(r.Key), RowKey: "refused-" + live.EscapeKey(r.Key), Href: "?" + objectQuery(m.Backend.Name, object),

@@ -193,6 +193,7 @@ func newLimiterRow(row flowRow) limiterRow {
 	r.measured = r.measured && r.view.limiter.Set
 	r.flagIf(!r.view.limiter.Set, urgencyProblem, "malformed", "tag-dead")
 	r.flagIf(r.view.limiter.Degraded(), urgencyProblem, "degraded", "tag-dead")
+	r.flagIf(r.view.limiter.Config.Shadow, urgencyFlagged, "shadow mode", "tag-paused")
 	r.flagIf(r.measured && r.failed > 0, urgencyFlagged, "rejecting", "tag-paused")
 	r.flagIf(r.failed == 0 && r.view.rejectedRecently(r.view.now), urgencyFlagged, "rejected recently", "tag-paused")
 	return r

@@ -247,6 +247,8 @@ func (m detailModel) describeLimiter() (s sentence) {
 		return nil
 	}
 	switch admitted, denied := m.recentRates(); {
+	case m.limiter.Config.Shadow:
+		return s.text("The limit is in shadow mode, so requests that exceed it are counted and admitted.")
 	case m.limiter.Degraded():
 		return s.text("Some processes cannot reach the backend and are making rate-limit decisions locally.")
 	case denied != "0":

@@ -21,7 +21,8 @@ type hint struct {
 func (r Renderer) newHint(v View) (h *hint) {
 	var all []*live.Snapshot
 	r.Pages.Model.View(func(tx live.Tx) {
-		if _, unseen := tx.Unseen(v.Backend, v.Object); unseen {
+		limiter, _ := v.idleKey(tx)
+		if _, unseen := tx.Unseen(v.Backend, v.Object); unseen && limiter == nil {
 			h, all = &hint{}, tx.All()
 		}
 	})

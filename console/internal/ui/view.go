@@ -30,6 +30,9 @@ func (v View) rowLimit() int {
 
 // objectPart returns the body of an object's page. It must be called from within read.
 func (p *Pages) objectPart(tx live.Tx, v View) *Part {
+	if limiter, config := v.idleKey(tx); limiter != nil {
+		return newPart("object", tx.Revision, idleKeyDetail(newText(v.Object.Name), limiter, config))
+	}
 	if since, unseen := tx.Unseen(v.Backend, v.Object); unseen {
 		return newPart("object", tx.Revision, unseenDetail(newText(v.Object.Name), newKindView(v.Object.Kind), since))
 	}

@@ -15,6 +15,8 @@ type ViewerOptions struct {
 	Refusal func(*action.Action) string
 	// HiddenOutput explains why the user may not see the output of a job's runs. It is "" if the user may see values.
 	HiddenOutput string
+	// HidesKeys reports whether the keys of limiters appear to be absent, because the user may not see them.
+	HidesKeys bool
 	// History reads the object's latest holds and waits, newest first. It is nil if history is disabled.
 	History func() ([]recipes.HoldRecord, error)
 	Leaders *live.PastLeaders

@@ -3,10 +3,8 @@ package limits
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -47,19 +45,21 @@ func newLimitSetCommand(env *cmdutil.Env) *cobra.Command {
 		Short: "Create a limiter or change its settings",
 		Long: `Create a limiter or change its settings. Running processes apply the change within a second.
 
-Settings that you omit keep their current values, except that changing --rate without --burst
-resets the burst to one second's worth of tokens.
+Settings that you omit keep their current values. Only a burst that equals its default, one second's
+worth of tokens, follows a change of --rate.
 
-To override the limit for one key, use NAME/KEY as the name. A key follows the settings of limiter NAME
-until you override them. If you set --rate for a key that has no
-override and has not been used recently, omitted settings take the defaults
-listed below, not the values of limiter NAME.`,
+To override the limit for one key, use NAME/KEY as the name. The override starts from the settings of
+limiter NAME, and no longer follows them.
+
+With --shadow, every request is admitted without waiting, and "limit show" counts those that would
+have been rejected. --shadow=false enforces the limit.`,
 		Example: `  lockctl limit set api --rate 100/s --burst 20
   lockctl limit set api --rate 200/s
+  lockctl limit set api --rate 50/s --shadow
   lockctl limit set sms --rate 17/30s --policy window`,
 		Args: cmdline.NameArgs(1, 1),
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
-			if !o.isSet(limitFlags...) {
+			if !o.isSet(limitFlags...) && !o.isSet("shadow") {
 				return cmdutil.UsageErrorf("specify at least one setting, such as --rate; see %s --help", cmd.CommandPath())
 			}
 			if o.isSet("rate") {
@@ -68,37 +68,40 @@ listed below, not the values of limiter NAME.`,
 			return err
 		},
 		RunE: cmdrun.WithConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
-			inherited := ""
 			before, s, err := cmdrun.NewOperator(env, c).SetLimit(ctx, args[0], func(before ratelimit.State) (ratelimit.Config, error) {
-				if before.Set || o.isSet("rate") {
-					return o.apply(before.Config)
+				if before.Config == (ratelimit.Config{}) && !o.isSet("rate") {
+					return before.Config, cmdutil.UsageErrorf("limiter %q does not exist; specify --rate to create it", args[0])
 				}
-				// An unused key has no stored state, but it inherits the limit of its limiter.
-				parent, config, err := parentLimiter(ctx, c.Recipes, args[0])
-				switch {
-				case err != nil:
-					return config, err
-				case parent == "":
-					return config, cmdutil.UsageErrorf("limiter %q does not exist; specify --rate to create it", args[0])
-				}
-				inherited = parent
-				return o.apply(config)
+				return o.apply(before.Config)
 			}, reason)
 			if err != nil {
 				return err
 			}
-			if inherited != "" {
-				env.Logf("limiter %q now has its own limit (%s) and will not follow changes to limiter %q", args[0], operate.Allows(s.Config), inherited)
-			}
-			if oldBurst, newBurst := before.Config.Burst, s.Config.Burst; newBurst < oldBurst && s.Config.Policy == ratelimit.Bucket && !o.isSet("burst") {
-				env.Logf("limiter %q: the burst was reduced from %d to %d; add --burst %d to keep the previous burst", args[0], oldBurst, newBurst, oldBurst)
-			}
+			o.explainChange(env, args[0], before, s.Config)
 			return output.WriteIfJSON(env, output.NewLimiterJSON(output.NewHeader(c, args[0]), s))
 		}),
 	}
 	o.addFlags(cmd.Flags(), "", "bucket")
+	cmd.Flags().BoolVar(&o.shadow, "shadow", false, "admit every request, and count those that the limit would reject")
 	cmdline.AddReasonFlag(cmd.Flags(), &reason)
 	return cmd
+}
+
+// explainChange logs the effects of "limit set" that its flags do not show.
+func (o *limitOptions) explainChange(env *cmdutil.Env, name string, before ratelimit.State, after ratelimit.Config) {
+	switch {
+	case before.Parent != "" && !before.Own:
+		env.Logf("limiter %q now has its own limit (%s) and will not follow changes to limiter %q", name, operate.Allows(after), before.Parent)
+	case after.Shadow && !o.isSet("shadow"):
+		env.Logf("limiter %q is still in shadow mode; enforce the limit with --shadow=false", name)
+	}
+	switch old := before.Config; {
+	case after.Policy != ratelimit.Bucket || o.isSet("burst"):
+	case after.Burst < old.Burst:
+		env.Logf("limiter %q: the burst was reduced from %d to %d; add --burst %d to keep the previous burst", name, old.Burst, after.Burst, old.Burst)
+	case after.Rate != old.Rate && after.Burst != (ratelimit.Config{Rate: after.Rate}).Limit():
+		env.Logf("limiter %q: the burst remains %d; change it with --burst", name, after.Burst)
+	}
 }
 
 func newLimitShowCommand(env *cmdutil.Env) *cobra.Command {
@@ -141,34 +144,18 @@ func inspectLimiter(ctx context.Context, client *recipes.Client, name string) (r
 	return s, err
 }
 
-// parentLimiter returns the name and configuration of the limiter that name would be a key of: the longest stored
-// prefix of name that ends before a slash. The returned name is empty if there is no such limiter.
-func parentLimiter(ctx context.Context, client *recipes.Client, name string) (string, ratelimit.Config, error) {
-	for at := strings.LastIndex(name, "/"); at > 0; at = strings.LastIndex(name[:at], "/") {
-		switch s, err := ratelimit.Inspect(ctx, client, name[:at]); {
-		case errors.Is(err, recipes.ErrInvalid), errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrDenied):
-			// This prefix is not a limiter that the caller can use.
-		case err != nil:
-			return "", ratelimit.Config{}, err
-		case s.Set:
-			return name[:at], s.Config, nil
-		}
-	}
-	return "", ratelimit.Config{}, nil
-}
-
 // noStateError returns the error for a name without stored state. For a key of an existing limiter, it does not suggest
 // setting a limit, because the key would then stop following the limiter's settings.
 func noStateError(ctx context.Context, client *recipes.Client, name string) error {
-	parent, config, err := parentLimiter(ctx, client, name)
+	s, err := operate.InspectLimit(ctx, client, name)
 	switch {
 	case err != nil:
 		return err
-	case parent == "":
+	case s.Parent == "":
 		return unsetLimitError(name)
 	}
 	return cmdutil.Errorf(cmdutil.ExitNotAcquired, "limiter %q: key %q has no stored state, so all of its tokens are available (%s)",
-		parent, name[len(parent)+1:], operate.Allows(config))
+		s.Parent, name[len(s.Parent)+1:], operate.Allows(s.Config))
 }
 
 func unsetLimitError(name string) error {

@@ -27,6 +27,7 @@ type limitOptions struct {
 	policy  string
 	mode    string
 	period  time.Duration
+	shadow  bool                   // only for limit set
 	changed func(flag string) bool // the flag set's Changed method
 }
 
@@ -57,10 +58,7 @@ func (o *limitOptions) apply(c ratelimit.Config) (ratelimit.Config, error) {
 		if err != nil {
 			return c, limitFlagError(err)
 		}
-		if c.Rate != rate && !o.isSet("burst") {
-			c.Burst = 0
-		}
-		c.Rate = rate
+		c = c.WithRate(rate)
 	}
 	if o.isSet("policy") {
 		c.Policy = ratelimit.Policy(o.policy)
@@ -71,6 +69,7 @@ func (o *limitOptions) apply(c ratelimit.Config) (ratelimit.Config, error) {
 	for flag, set := range map[string]func(){
 		"burst": func() { c.Burst = o.burst }, "slack": func() { c.Slack = o.slack },
 		"mode": func() { c.Mode = ratelimit.Mode(o.mode) }, "period": func() { c.Period = o.period },
+		"shadow": func() { c.Shadow = o.shadow },
 	} {
 		if o.isSet(flag) {
 			set()

@@ -128,7 +128,7 @@ func runLimitTake(ctx context.Context, env *cmdutil.Env, name string, o tokenOpt
 // decisionJSON is the JSON output of "lockctl limit take".
 type decisionJSON struct {
 	output.Header
-	OK         bool    `json:"ok"`          // true if the tokens were taken
+	OK         bool    `json:"ok"`          // true if the request was admitted
 	Tokens     int64   `json:"tokens"`      // the tokens requested
 	Limit      int64   `json:"limit"`       // the maximum number of tokens that can be available at once
 	Remaining  int64   `json:"remaining"`   // the tokens still available
@@ -136,11 +136,13 @@ type decisionJSON struct {
 	// RetryAfter is the number of seconds to wait before retrying. It is present only if the request was rejected and a
 	// retry can succeed.
 	RetryAfter float64 `json:"retry_after,omitempty"`
+	// ShadowDenied is true if the request was admitted only because the limiter is in shadow mode.
+	ShadowDenied bool `json:"shadow_denied,omitempty"`
 }
 
 func newDecisionJSON(header output.Header, n int64, d ratelimit.Decision) decisionJSON {
 	out := decisionJSON{
-		Header: header, OK: d.OK, Tokens: n, Limit: d.Limit, Remaining: d.Remaining, ResetAfter: d.ResetAfter.Seconds(),
+		Header: header, OK: d.OK, Tokens: n, Limit: d.Limit, Remaining: d.Remaining, ResetAfter: d.ResetAfter.Seconds(), ShadowDenied: d.ShadowDenied,
 	}
 	if d.RetryAfter != ratelimit.Never {
 		out.RetryAfter = d.RetryAfter.Seconds()
