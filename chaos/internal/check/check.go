@@ -107,7 +107,7 @@ func Run(events []history.Event, o Options) Result {
 	c.checkIDs()
 	c.checkCanceledHolds()
 	c.checkRemaining()
-	c.countSearches()
+	c.countSelfChecked()
 	c.checkSurvival()
 	if o.Simulated {
 		c.checkCauses()
@@ -256,6 +256,21 @@ func (c *checker) checkSelfReported() {
 			}
 		case reportsBreak(e.Err):
 			c.violation("broken", e.T, "%v reported a break that matches no operator action: %s", o, e.Err)
+		}
+	}
+}
+
+// countSelfChecked counts the cases whose violations the workers report themselves. A search for deadlocks counts only if it had
+// several nested waits to consider.
+func (c *checker) countSelfChecked() {
+	for _, e := range c.events {
+		switch {
+		case e.Type == history.Searched && e.N > 1:
+			c.countCase("deadlock")
+		case e.Type == history.Unhealthy:
+			c.countCase("health")
+		case e.Type == history.Shadowed:
+			c.countCase("shadow")
 		}
 	}
 }

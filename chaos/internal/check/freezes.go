@@ -72,13 +72,3 @@ func (c *checker) checkNotFrozen(windows []freezeWindow, o *op, verb string, fro
 		c.violation("freeze", to, "%v was %s %v after the freeze of %q had taken effect", o, verb, to-windows[i].from, windows[i].Target)
 	}
 }
-
-// countSearches counts the searches for deadlocks that had several nested waits to consider. The workers report the
-// violations themselves.
-func (c *checker) countSearches() {
-	for _, e := range c.events {
-		if e.Type == history.Searched && e.N > 1 {
-			c.countCase("deadlock")
-		}
-	}
-}

@@ -53,7 +53,9 @@ const (
 	Putting EventType = "putting" // item ID is about to be put into a queue
 	Put     EventType = "put"     // the put returned; Err is set if its outcome is uncertain
 
-	SawLeader EventType = "saw" // an observer saw the leader of term Token
+	SawLeader EventType = "saw"       // an observer saw the leader of term Token
+	Unhealthy EventType = "unhealthy" // failed health checks have canceled the work of term Token
+	Shadowed  EventType = "shadowed"  // shadow mode has admitted a request for N tokens
 
 	Started  EventType = "started" // the process started, with the given PID
 	Session  EventType = "session" // the process opened session ID

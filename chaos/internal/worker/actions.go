@@ -41,6 +41,9 @@ func (p *Process) newAction(ctx context.Context, spec Loop, loops *sync.WaitGrou
 		if err == nil {
 			loops.Go(func() { p.observe(ctx, e) })
 		}
+		if spec.Name == CheckedElection {
+			return func(ctx context.Context, l *loop) { l.leadUntilSick(ctx, e) }, err
+		}
 		return func(ctx context.Context, l *loop) {
 			l.campaign(ctx, e, func(lead *election.Lead, op history.Event) { l.useExclusively(ctx, lead.Context(), op) })
 		}, err
@@ -308,42 +311,6 @@ func (l *loop) fencedWrite(held context.Context, e history.Event) {
 	}
 	_ = l.vault.Write(e, register, e.Token, value+1) // the history records the outcome
 }
-
-// ExactLimiter is the name of the limiter that uses exact mode, in which decisions are committed to the backend.
-const ExactLimiter = "exact"
-
-// LimiterConfig returns the configuration of the named limiter. A process that starts with an incorrect clock
-// can add tokens unless its limiter is strict, so workers use strict limiters.
-func LimiterConfig(name string) ratelimit.Config {
-	config := ratelimit.Config{Rate: ratelimit.PerSecond(40), Burst: 20}
-	if name == ExactLimiter {
-		config.Mode = ratelimit.Exact
-	}
-	return config
-}
-
-// spend requests tokens from a limiter. It usually doesn't wait, so that the time of spending is known precisely.
-func (l *loop) spend(ctx context.Context, limiter *ratelimit.Limiter) {
-	n := 1 + l.rand.IntN(3)
-	e, waitCtx, cancel := l.begin(ctx, history.Event{Kind: history.Limiter, Name: limiter.Name(), N: n})
-	defer cancel()
-	decide := limiter.AllowN
-	if l.oneIn(4) {
-		decide = limiter.WaitN
-	}
-	decision, err := decide(waitCtx, "", int64(n))
-	switch {
-	case err != nil:
-		l.recordFailure(ctx, e, err)
-	case !decision.OK:
-		l.recordFailure(ctx, e, errRateLimited)
-	default:
-		e.Type = history.Granted
-		l.log.Add(e)
-	}
-}
-
-var errRateLimited = errors.New("rejected by the rate limiter")
 
 // readOrWrite holds a read-write lock as a reader, as a writer, or as a writer that downgrades.
 func (l *loop) readOrWrite(ctx context.Context, m *recipes.RWMutex) {

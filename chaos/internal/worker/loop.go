@@ -58,6 +58,8 @@ func DefaultLoops() []Loop {
 		{Kind: history.Queue, Name: "work", Times: 3},
 		{Kind: history.Limiter, Name: "leased"},
 		{Kind: history.Limiter, Name: ExactLimiter},
+		{Kind: history.Limiter, Name: TrialLimiter},
+		{Kind: history.Election, Name: CheckedElection},
 		{Kind: history.Counter, Name: "visits"},
 		{Kind: history.Once, Name: "pay"},
 		{Kind: history.Once, Name: history.AgedOnce},
