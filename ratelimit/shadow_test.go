@@ -100,7 +100,7 @@ func TestShadowNeverWaits(t *testing.T) {
 		client := clientOf(t, newStore(t, memory.NewServer(), &memory.Options{Link: link}))
 		defer client.Close()
 		l := mustNew(t, client, &Options{Config: config, MaxIdleKeys: 1, OnChange: func(string, Config) {}})
-		defer l.Close(t.Context())
+		defer func() { require.NoError(t, l.Close(t.Context())) }()
 		requireShadowed := func(key string, n int64, within time.Duration) {
 			t.Helper()
 			start := time.Now()

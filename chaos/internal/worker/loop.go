@@ -58,8 +58,6 @@ func DefaultLoops() []Loop {
 		{Kind: history.Queue, Name: "work", Times: 3},
 		{Kind: history.Limiter, Name: "leased"},
 		{Kind: history.Limiter, Name: ExactLimiter},
-		{Kind: history.Limiter, Name: TrialLimiter},
-		{Kind: history.Election, Name: CheckedElection},
 		{Kind: history.Counter, Name: "visits"},
 		{Kind: history.Once, Name: "pay"},
 		{Kind: history.Once, Name: history.AgedOnce},
@@ -78,6 +76,8 @@ func DefaultLoops() []Loop {
 		{Kind: history.Semaphore, Name: history.FrozenPrefix + "sem", Pause: 600 * time.Millisecond},
 		{Kind: history.Nested, Name: "nested/", Times: 2},
 		BatchLoop(),
+		{Kind: history.Limiter, Name: TrialLimiter},
+		{Kind: history.Election, Name: CheckedElection},
 	}
 }
 

@@ -23,7 +23,7 @@ func TestKubernetes(t *testing.T) {
 	server := kubeserver.Start(t)
 	runScripts(t, scriptBackend{customURL: func(_, _ string) string {
 		return server.URL(t, server.Addr, server.Namespace(t))
-	}}, leaseScripts()...)
+	}}, append(leaseScripts(), "core/health")...)
 	t.Run("OIDC", func(t *testing.T) { testOIDCKubeconfig(t, server) })
 	for name, test := range map[string]func(*testing.T, *namespace){
 		"InitProcess": testInitProcess, "Sidecar": testSidecar, "BadLabels": testBadLabels, "Migration": testMigration, "CronJob": testCronJob,
