@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -82,8 +83,30 @@ func (o *healthOptions) monitor(env *cmdutil.Env, name string) (_ *health.Monito
 			return nil, fmt.Errorf("--health-cmd: %w; use --health-url", err)
 		}
 	}
-	check.Report = func(_ slog.Level, _ string, err error) { env.Logf("election %q: %v", name, err) }
+	logf := withTimeout(env.Logf, time.Second)
+	check.Report = func(_ slog.Level, _ string, err error) { logf("election %q: %v", name, err) }
 	return health.New(check), nil
+}
+
+// withTimeout returns a logf that waits at most d, and drops messages while an earlier one is blocked. A full log pipe may be the
+// reason why the command hangs, so it must not keep the leader from resigning.
+func withTimeout(logf func(string, ...any), d time.Duration) func(string, ...any) {
+	var writing atomic.Bool
+	return func(format string, args ...any) {
+		if writing.Swap(true) {
+			return
+		}
+		written := make(chan struct{})
+		go func() { // exits when the log accepts the message
+			defer close(written)
+			defer writing.Store(false)
+			logf(format, args...)
+		}()
+		select {
+		case <-written:
+		case <-time.After(d):
+		}
+	}
 }
 
 // A checkedLead is a leadership whose context is also canceled if the leader is unhealthy.
