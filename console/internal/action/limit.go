@@ -47,7 +47,7 @@ func limitFields(r *Request) []Field {
 	rate := Input{Name: "rate", Label: "Rate", Hint: "For example 100/s, 5/10m or 1000/h.", Size: "12", Required: true}
 	burst := Input{
 		Name: "burst", Label: "Burst", Min: "1",
-		Hint: "Maximum number of tokens that can be taken at once. Defaults to one second's worth.",
+		Hint: "Maximum number of tokens that can be taken at once. A new limiter defaults to one second's worth.",
 	}
 	shadow := Choice{
 		Name: "shadow", Label: "Enforcement", Default: strconv.FormatBool(current.Shadow),
