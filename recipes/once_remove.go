@@ -40,7 +40,9 @@ func (c *Client) RemoveOnceResult(ctx context.Context, name, key string) (remove
 			}
 		}
 	})
-	if err != nil {
+	if errors.Is(err, ErrHeld) && ctx.Err() == nil {
+		return removed, fmt.Errorf("remove a result of once %q: the operation is running, so try again when it has finished: %w", name, err)
+	} else if err != nil {
 		return removed, fmt.Errorf("remove a result of once %q: %w", name, err)
 	}
 	return removed, nil

@@ -82,6 +82,7 @@ func TestRemoveOnceResultSparesARunningOperation(t *testing.T) {
 		_, err = once.Do(f.Context(), "key", func(context.Context, *recipes.Hold) (int, error) {
 			_, err := f.other.RemoveOnceResult(f.Context(), "pay", "key")
 			require.ErrorIs(f, err, recipes.ErrHeld)
+			require.ErrorContains(f, err, "the operation is running")
 			return 1, nil
 		})
 		require.NoError(f, err)
