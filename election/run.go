@@ -36,8 +36,8 @@ type RunOptions struct {
 	// the leader's context is canceled with the cause [ErrUnhealthy], and Run resigns once the work has returned.
 	// With Again, the next campaign starts at least 10 seconds after the start of that term.
 	//
-	// HealthCheck is called on its own goroutine, and calls can overlap if one outlasts its context. Changes of health
-	// are reported as described for [recipes.Trace].Warned.
+	// HealthCheck is called on its own goroutine, and calls can overlap if one outlasts its context. A panic is not
+	// recovered. Changes of health are reported as described for [recipes.Trace].Warned.
 	HealthCheck func(ctx context.Context) error
 	// HealthInterval is the time between checks. Until a check has passed, it is at most 5 seconds for a candidate
 	// and during HealthStartPeriod. Defaults to 30 seconds.

@@ -1,11 +1,13 @@
 package elections
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -55,11 +57,11 @@ func (o *healthOptions) validate(isSet func(flag string) bool) error {
 	case isHTTPURL(o.command):
 		return cmdutil.UsageErrorf("--health-cmd takes a shell command; use --health-url for a URL")
 	case isSet("health-url") && !isHTTPURL(o.url):
-		return cmdutil.UsageErrorf("--health-url must be an HTTP URL with a host, such as http://127.0.0.1:8080/healthz")
-	case o.check.Interval <= 0:
-		return cmdutil.UsageErrorf("--health-interval must be positive")
-	case o.check.Timeout <= 0:
-		return cmdutil.UsageErrorf("--health-timeout must be positive")
+		return cmdutil.UsageErrorf("--health-url must be an HTTP URL with a valid host and port, such as http://127.0.0.1:8080/healthz")
+	case o.check.Interval < time.Millisecond:
+		return cmdutil.UsageErrorf("--health-interval must be at least 1ms")
+	case o.check.Timeout < time.Millisecond:
+		return cmdutil.UsageErrorf("--health-timeout must be at least 1ms")
 	case o.check.Retries < 1:
 		return cmdutil.UsageErrorf("--health-retries must be at least 1")
 	case o.check.StartPeriod < 0:
@@ -70,7 +72,11 @@ func (o *healthOptions) validate(isSet func(flag string) bool) error {
 
 func isHTTPURL(text string) bool {
 	u, err := url.Parse(text)
-	return err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Hostname() != ""
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" {
+		return false
+	}
+	_, err = strconv.ParseUint(cmp.Or(u.Port(), "80"), 10, 16)
+	return err == nil
 }
 
 // monitor returns the monitor for an election, or nil if there is no health check.
@@ -146,7 +152,11 @@ func (c *candidate) checkHealth(lead *election.Lead) *checkedLead {
 // that it may have seen.
 func (c *candidate) awaitApplication(ctx context.Context, r *runner.Runner, lost error) {
 	if unhealthy, ok := errors.AsType[unhealthyError](lost); ok && !c.Stdio {
-		sleepUnlessSignaled(ctx, r, time.Until(unhealthy.stopBy))
+		d := time.Until(unhealthy.stopBy)
+		if d >= time.Second {
+			c.Env.Logf("election %q: resigning in %v, when the deadline that was last reported to the application has passed", c.Name, d.Round(time.Second))
+		}
+		sleepUnlessSignaled(ctx, r, d)
 	}
 }
 
