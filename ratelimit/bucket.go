@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/lockctl/lockctl/recipes"
 )
 
 // A bucket is this process's handle on one key's budget. Allow does the first of these that applies:
@@ -84,7 +82,7 @@ func (b *bucket) allow(ctx context.Context, n int64) (Decision, error) {
 	switch d, err := b.allowSlow(ctx, n); {
 	case err == nil:
 		return b.conclude(d, n), nil
-	case errors.Is(err, recipes.ErrFull) && b.shadow():
+	case b.shadowAdmits(ctx, err):
 		return b.shadowDenial(n), nil
 	default:
 		return Decision{}, err
@@ -222,7 +220,7 @@ func (l *Limiter) reserve(ctx context.Context, key string, n int64) (*Reservatio
 // reserve queues a reservation for n tokens, and grants it immediately if the lease covers it.
 func (b *bucket) reserve(ctx context.Context, n int64) (*Reservation, error) {
 	if v := b.view.Load(); !v.known || n > v.config.Limit() {
-		if err := b.loadLimit(ctx); err != nil && (!errors.Is(err, recipes.ErrFull) || !b.shadow()) {
+		if err := b.loadLimit(ctx); err != nil && !b.shadowAdmits(ctx, err) {
 			return nil, err
 		}
 	}

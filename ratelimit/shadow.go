@@ -2,8 +2,13 @@ package ratelimit
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"log/slog"
 	"strings"
 	"time"
+
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // In shadow mode, rounds and leases work as usual, and only the outcome of a rejection changes. The budget thus evolves as it
@@ -31,6 +36,32 @@ func (b *bucket) shadow() bool {
 		v = base
 	}
 	return v.config.Shadow
+}
+
+// shadowAdmits reports whether shadow mode admits a request that failed with err. A first trial often lacks a permission, which
+// must not stop the traffic, but would under enforcement.
+func (b *bucket) shadowAdmits(ctx context.Context, err error) bool {
+	denied := errors.Is(err, recipes.ErrDenied)
+	if !denied && !errors.Is(err, recipes.ErrFull) || !b.shadow() {
+		return false
+	}
+	if denied && !b.l.warnedDenied.Swap(true) {
+		b.l.client.Warn(ctx, &recipes.Warning{
+			Level: slog.LevelWarn, Message: "rate limit in shadow mode lacks a permission",
+			Err: fmt.Errorf("requests are admitted in shadow mode, but will fail once the limit is enforced: %w", err),
+		})
+	}
+	return true
+}
+
+// noteSettings updates the view from the last read, for a process that may not write but has to follow shadow mode.
+func (s *syncer) noteSettings() {
+	stored := s.replica.known
+	s.b.updateView(func(v *view) {
+		if v.own = stored.Version != 0 && stored.Value.Own; v.own || stored.Version != 0 && s.b.key == "" {
+			v.config = stored.Value.Config
+		}
+	})
 }
 
 // countDenied counts the tokens of a rejection that no write has counted.

@@ -3,6 +3,7 @@ package ratelimit
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -156,5 +157,41 @@ func TestShadowSurvivesAnOlderRelease(t *testing.T) {
 func TestWithRate(t *testing.T) {
 	for burst, want := range map[int64]int64{100: 200, 20: 20, 500: 500} {
 		require.Equal(t, want, Config{Rate: PerSecond(100), Burst: burst}.WithRate(PerSecond(200)).Limit())
+	}
+}
+
+func TestShadowAdmitsWithoutWritePermission(t *testing.T) {
+	for _, c := range []struct{ key, target string }{{"", "api"}, {"ann", "api"}, {"ann", "api/ann"}} {
+		synctest.Test(t, func(t *testing.T) {
+			key, server, config := c.key, memory.NewServer(), Config{Rate: PerSecond(10)}
+			admin := clientOf(t, newStore(t, server, nil))
+			client := clientOf(t, unwritableStore{newStore(t, server, nil), driver.ErrDenied})
+			var warnings []error
+			ctx := recipes.WithWarnings(t.Context(), func(err error) { warnings = append(warnings, err) })
+			setShadow(t, admin, "api", config, false)
+			setShadow(t, admin, c.target, config, true)
+			l, waiting := mustNew(t, client, nil), mustNew(t, client, nil)
+			for _, request := range []func() (Decision, error){
+				func() (Decision, error) { return l.Allow(ctx, key) },
+				func() (Decision, error) { return l.Wait(ctx, key) },
+				func() (Decision, error) { return waiting.Wait(ctx, key) },
+				func() (Decision, error) { return Take(ctx, client, "api", key, 1, nil) },
+			} {
+				d, err := request()
+				require.NoError(t, err)
+				require.True(t, d.OK && d.ShadowDenied)
+			}
+			require.Len(t, warnings, 3, "one for each Limiter, and one for Take")
+			require.ErrorIs(t, warnings[0], recipes.ErrDenied)
+
+			setShadow(t, admin, c.target, config, false)
+			time.Sleep(time.Second)
+			_, err := l.Allow(ctx, key)
+			require.ErrorIs(t, err, recipes.ErrDenied)
+			_, err = Take(ctx, client, "api", key, 1, nil)
+			require.ErrorIs(t, err, recipes.ErrDenied)
+			_, _ = l.Close(t.Context()), waiting.Close(t.Context()) // they cannot report their counters
+			require.NoError(t, errors.Join(client.Close(), admin.Close()))
+		})
 	}
 }

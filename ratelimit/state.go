@@ -138,7 +138,7 @@ func Summary(o recipes.Object) string {
 	} else {
 		text += " sliding window"
 	}
-	if s.Config.Shadow {
+	if s.Config.Shadow && (s.Own || s.Parent == "") { // other keys store the setting of their last use
 		text += ", shadow mode"
 	}
 	text += fmt.Sprintf(", %d available", s.Level)
@@ -247,7 +247,10 @@ func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opt
 	}
 	one := newCall(n)
 	b.calls, b.syncer.oneShot = []*call{one}, true
-	if err := b.syncer.run(ctx, takeTokens, 0); err != nil {
+	if err := b.syncer.run(ctx, takeTokens, 0); b.shadowAdmits(ctx, err) {
+		l.cancel() // no maintenance is needed
+		return b.shadowDenial(n), nil
+	} else if err != nil {
 		return Decision{}, err
 	}
 	if one.err != nil || one.decision.OK || !one.decision.Shadow {

@@ -108,6 +108,9 @@ func (s *syncer) try(ctx context.Context, task task, timeout time.Duration, must
 		}
 		switch {
 		case errors.Is(err, errStale):
+		case errors.Is(err, driver.ErrDenied):
+			s.noteSettings()
+			return err
 		case err == nil || isConflict(err) || !isTemporary(err) || errors.Is(err, driver.ErrRefused):
 			return err
 		case ctx.Err() != nil:
