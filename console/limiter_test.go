@@ -69,3 +69,15 @@ func TestIdleKeyHasAPageAndInheritsSettings(t *testing.T) {
 	_, metrics := get(t, s.url+"/metrics")
 	require.Regexp(t, `limiter_tokens_total\{.*outcome="shadow_refused"\} 2000\n`, metrics)
 }
+
+func TestKeyPageFollowsItsLimiter(t *testing.T) {
+	t.Parallel()
+	ctx, s := t.Context(), newFixture(t, nil)
+	must(ratelimit.Set(ctx, s.client, "api", ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Shadow: true}))
+	must(ratelimit.Take(ctx, s.client, "api", "acme", 1, nil))
+	s.waitForObject(recipes.KindLimiter, "api/acme", hasState)
+	viewer := subscribe(t, s.url, "view=object&backend=mem&kind=limiter&name=api/acme")
+	viewer.waitForText("1/h, burst 1, shadow mode")
+	must(ratelimit.Set(ctx, s.client, "api", ratelimit.Config{Rate: ratelimit.Rate{Tokens: 2, Per: time.Hour}}))
+	viewer.waitForText("2/h, burst 1 Mode")
+}

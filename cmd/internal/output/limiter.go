@@ -3,6 +3,7 @@ package output
 import (
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/lockctl/lockctl/cmd/internal/backend"
@@ -11,7 +12,6 @@ import (
 	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/ratelimit"
-	"github.com/lockctl/lockctl/recipes"
 )
 
 // LimiterJSON is the JSON form of a rate limiter.
@@ -81,6 +81,9 @@ func limiterRows(s ratelimit.State) [][2]string {
 	if s.Config.Shadow || s.ShadowDenied > 0 {
 		rows = append(rows, [2]string{"shadow", fmt.Sprint(s.ShadowDenied, " would have been rejected")})
 	}
+	if slices.ContainsFunc(s.Refused, func(r ratelimit.Refused) bool { return r.Key != "" }) {
+		rows = append(rows, [2]string{"keys", "counted separately; the counts above are for requests without a key"})
+	}
 	rows = append(rows, [2]string{"updated", Age(s.At, time.Now()) + " ago"}) // "available" omits tokens that have accrued since
 	if s.Degraded() {
 		rows = append(rows, [2]string{"degraded", "a process made decisions while the backend was unreachable"})
@@ -147,20 +150,22 @@ func processesTable(s ratelimit.State) termtext.Table {
 	return table
 }
 
-// WriteLimiters lists limiters in the selected format. It logs and skips a limiter whose state is malformed.
-func WriteLimiters(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) error {
+// A Limiter is a limiter or one of its keys.
+type Limiter struct {
+	Name  string
+	State ratelimit.State
+}
+
+// WriteLimiters lists limiters in the selected format.
+func WriteLimiters(env *cmdutil.Env, c *backend.Conn, limiters []Limiter) error {
 	table := termtext.Table{
 		Header:     []string{"NAME", "RATE", "BURST", "MODE", "AVAILABLE", "LEASED", "PROCESSES", "ADMITTED", "REJECTED"},
 		AlignRight: []bool{false, true, true, false, true, true, true, true, true},
 	}
-	for _, o := range objects {
-		s, err := ratelimit.StateOf(o)
-		switch {
-		case err != nil:
-			env.Logf("%v", err)
-			continue
-		case env.JSON():
-			if err := WriteJSON(env, NewLimiterJSON(NewHeader(c, o.Name), s)); err != nil {
+	for _, l := range limiters {
+		s := l.State
+		if env.JSON() {
+			if err := WriteJSON(env, NewLimiterJSON(NewHeader(c, l.Name), s)); err != nil {
 				return err
 			}
 			continue
@@ -174,7 +179,7 @@ func WriteLimiters(env *cmdutil.Env, c *backend.Conn, objects []recipes.Object) 
 			mode += ",shadow"
 		}
 		table.Rows = append(table.Rows, []string{
-			termtext.Escape(o.Name), s.Config.Rate.String(), burst, mode, fmt.Sprint(s.Level), fmt.Sprint(s.Out()),
+			termtext.Escape(l.Name), s.Config.Rate.String(), burst, mode, fmt.Sprint(s.Level), fmt.Sprint(s.Out()),
 			fmt.Sprint(len(s.Processes)), fmt.Sprint(s.Admitted), fmt.Sprint(s.Denied),
 		})
 	}

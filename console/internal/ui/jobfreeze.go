@@ -22,17 +22,3 @@ func (p *Pages) jobFreeze(backends []live.Backend, s *live.Snapshot) (longest *r
 	}
 	return longest
 }
-
-// frozenJobPart is like detailPart for a job that a freeze covers. It is not cached, because the freeze is not a part of
-// the snapshot.
-func (p *Pages) frozenJobPart(revision uint64, s *live.Snapshot, freeze *recipes.Freeze) *Part {
-	return newLazyPart("object", revision, func() []byte {
-		return live.Recover(func() []byte {
-			m := newDetailModel(s, p.Model.Now(), maxTableRows)
-			m.job.Frozen = freeze
-			return render(objectDetail(m))
-		}, func(message string) []byte {
-			return render(malformedDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
-		})
-	})
-}

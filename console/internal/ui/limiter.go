@@ -16,15 +16,24 @@ import (
 // limitText describes a limiter's configured limit.
 func (v objectView) limitText() string { return operate.Allows(v.limiter.Config) }
 
-// idleKey returns the limiter and its settings if the view shows a key that has no stored state. Otherwise it returns nil.
+// limiterOf returns the limiter and its settings if the view shows a key that inherits them. Otherwise it returns nil.
+func (v View) limiterOf(tx live.Tx) (*live.Snapshot, ratelimit.Config) {
+	if v.Viewer == nil || v.Viewer.HidesKeys {
+		return nil, ratelimit.Config{}
+	}
+	return tx.LimiterOf(v.Backend, v.Object)
+}
+
+// idleKey is like limiterOf, but only for a key that has no stored state.
 func (v View) idleKey(tx live.Tx) (*live.Snapshot, ratelimit.Config) {
-	if v.Object.Kind != recipes.KindLimiter || v.Viewer == nil || v.Viewer.HidesKeys {
+	limiter, config := v.limiterOf(tx)
+	if limiter == nil {
 		return nil, ratelimit.Config{}
 	}
 	if s := tx.Object(v.Backend, v.Object); !s.Object.Gone() || s.Stale {
 		return nil, ratelimit.Config{}
 	}
-	return tx.LimiterOf(v.Backend, v.Object)
+	return limiter, config
 }
 
 // level returns a limiter's available tokens as a percentage of its limit.

@@ -126,7 +126,7 @@ func (p *Pages) Since(v View, revision uint64) (c Content) {
 			// The page of an unknown object changes only with the status of its backend, which includes a job's freeze.
 			key := live.Key(v.Backend, v.Object)
 			s := tx.Get(key)
-			limiter, _ := v.idleKey(tx)
+			limiter, _ := v.limiterOf(tx)
 			if (s == nil || s.Object.Kind == recipes.KindJob) && tx.StatusRevision > revision || s != nil && s.Revision > revision ||
 				limiter != nil && limiter.Revision > revision {
 				c.Parts = append(append(c.Parts, p.objectPart(tx, v)), p.viewerParts(tx, v)...)

@@ -38,9 +38,25 @@ func (p *Pages) objectPart(tx live.Tx, v View) *Part {
 	}
 	s := tx.Object(v.Backend, v.Object)
 	if freeze := p.jobFreeze(tx.Backends(), s); freeze != nil {
-		return p.frozenJobPart(tx.Revision, s, freeze)
+		return p.adjustedPart(tx.Revision, s, maxTableRows, func(m *detailModel) { m.job.Frozen = freeze })
+	}
+	if limiter, config := v.limiterOf(tx); limiter != nil { // a key stores the settings of its last use
+		return p.adjustedPart(tx.Revision, s, v.rowLimit(), func(m *detailModel) { m.limiter.Config = config })
 	}
 	return p.detailPart(s, v)
+}
+
+// adjustedPart is like detailPart for a page that depends on more than the snapshot, and so is not cached.
+func (p *Pages) adjustedPart(revision uint64, s *live.Snapshot, rowLimit int, adjust func(*detailModel)) *Part {
+	return newLazyPart("object", revision, func() []byte {
+		return live.Recover(func() []byte {
+			m := newDetailModel(s, p.Model.Now(), rowLimit)
+			adjust(&m)
+			return render(objectDetail(m))
+		}, func(message string) []byte {
+			return render(malformedDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
+		})
+	})
 }
 
 // detailPart returns the body of an object's page. The caller must hold p.mu.

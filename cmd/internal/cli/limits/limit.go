@@ -2,8 +2,11 @@
 package limits
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -52,7 +55,7 @@ To override the limit for one key, use NAME/KEY as the name. The override starts
 limiter NAME, and no longer follows them.
 
 With --shadow, every request is admitted without waiting, and "limit show" counts those that would
-have been rejected. --shadow=false enforces the limit.`,
+have been rejected. --shadow=false enforces the limit. A key with an override keeps its own setting.`,
 		Example: `  lockctl limit set api --rate 100/s --burst 20
   lockctl limit set api --rate 200/s
   lockctl limit set api --rate 50/s --shadow
@@ -78,6 +81,9 @@ have been rejected. --shadow=false enforces the limit.`,
 				return err
 			}
 			o.explainChange(env, args[0], before, s.Config)
+			if before.Config.Shadow && !s.Config.Shadow && before.Parent == "" {
+				logShadowOverrides(ctx, env, c.Recipes, args[0])
+			}
 			return output.WriteIfJSON(env, output.NewLimiterJSON(output.NewHeader(c, args[0]), s))
 		}),
 	}
@@ -104,6 +110,22 @@ func (o *limitOptions) explainChange(env *cmdutil.Env, name string, before ratel
 	}
 }
 
+// logShadowOverrides reports the overrides that remain in shadow mode, now that their limiter is enforced.
+func logShadowOverrides(ctx context.Context, env *cmdutil.Env, client *recipes.Client, name string) {
+	keys, err := client.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindLimiter}, Prefix: name + "/"})
+	if err != nil {
+		env.Logf("limiter %q is enforced, but could not be checked for overrides in shadow mode: %v", name, err)
+		return
+	}
+	keys = slices.DeleteFunc(keys, func(o recipes.Object) bool {
+		s, _ := ratelimit.StateOf(o) // a malformed state has no settings
+		return !s.Own || !s.Config.Shadow
+	})
+	if len(keys) > 0 {
+		env.Logf("overrides that remain in shadow mode: %d, such as %q; \"lockctl limit ls\" lists them", len(keys), keys[0].Name)
+	}
+}
+
 func newLimitShowCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "show NAME",
@@ -125,7 +147,7 @@ Exits with code 75 if the limiter or key has no stored state.`,
 			case err != nil:
 				return err
 			case !s.Set:
-				return noStateError(ctx, c.Recipes, args[0])
+				return noStateError(args[0], s)
 			case env.JSON():
 				return output.WriteJSON(env, output.NewLimiterJSON(output.NewHeader(c, args[0]), s))
 			}
@@ -136,7 +158,7 @@ Exits with code 75 if the limiter or key has no stored state.`,
 
 // inspectLimiter returns a limiter's state, including its most frequently rejected keys.
 func inspectLimiter(ctx context.Context, client *recipes.Client, name string) (ratelimit.State, error) {
-	s, err := ratelimit.Inspect(ctx, client, name) // also reports an invalid name or malformed data
+	s, err := operate.InspectLimit(ctx, client, name) // also reports an invalid name or malformed data
 	if err != nil || !s.Set {
 		return s, err
 	}
@@ -146,12 +168,8 @@ func inspectLimiter(ctx context.Context, client *recipes.Client, name string) (r
 
 // noStateError returns the error for a name without stored state. For a key of an existing limiter, it does not suggest
 // setting a limit, because the key would then stop following the limiter's settings.
-func noStateError(ctx context.Context, client *recipes.Client, name string) error {
-	s, err := operate.InspectLimit(ctx, client, name)
-	switch {
-	case err != nil:
-		return err
-	case s.Parent == "":
+func noStateError(name string, s ratelimit.State) error {
+	if s.Parent == "" {
 		return unsetLimitError(name)
 	}
 	return cmdutil.Errorf(cmdutil.ExitNotAcquired, "limiter %q: key %q has no stored state, so all of its tokens are available (%s)",
@@ -175,9 +193,39 @@ func newLimitLsCommand(env *cmdutil.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return output.WriteLimiters(env, c, objects)
+			limiters, err := decodeLimiters(ctx, env, c.Recipes, objects)
+			if err != nil {
+				return err
+			}
+			return output.WriteLimiters(env, c, limiters)
 		}),
 	}
+}
+
+// decodeLimiters returns the states of limiters, and logs those that are malformed. A key stores the settings of its last use, so
+// one that inherits them is given its limiter's.
+func decodeLimiters(ctx context.Context, env *cmdutil.Env, client *recipes.Client, objects []recipes.Object) ([]output.Limiter, error) {
+	var limiters []output.Limiter
+	configs := map[string]ratelimit.Config{}
+	for _, o := range objects {
+		s, err := ratelimit.StateOf(o)
+		if err != nil {
+			env.Logf("%v", err)
+			continue
+		}
+		if s.Parent != "" && !s.Own {
+			if _, known := configs[s.Parent]; !known {
+				parent, err := ratelimit.Inspect(ctx, client, s.Parent)
+				if err != nil && !errors.Is(err, recipes.ErrInvalid) && !errors.Is(err, recipes.ErrConflict) && !errors.Is(err, recipes.ErrDenied) {
+					return nil, err
+				}
+				configs[s.Parent] = parent.Config // zero if the limiter is gone, malformed or not readable by this user
+			}
+			s.Config = cmp.Or(configs[s.Parent], s.Config)
+		}
+		limiters = append(limiters, output.Limiter{Name: o.Name, State: s})
+	}
+	return limiters, nil
 }
 
 func newLimitRmCommand(env *cmdutil.Env) *cobra.Command {
