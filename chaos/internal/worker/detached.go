@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -76,7 +77,8 @@ func (c *combined) holdDetached(ctx context.Context, l *loop, client detacher, e
 	if overruns || c.Pipelines { // a longer hold would block the lock for much of the run
 		d = recipes.MinDetachedDuration
 	}
-	hold, err := client.AcquireAnyDetached(waitCtx, e.IDs, d, l.detachedOptions(e))
+	var sent time.Time
+	hold, err := client.AcquireAnyDetached(detach.WithSent(waitCtx, &sent), e.IDs, d, l.detachedOptions(e))
 	if err != nil {
 		e.Keyed = hold.Key != recipes.HoldKey{}
 		l.recordFailure(ctx, e, err)
@@ -84,7 +86,7 @@ func (c *combined) holdDetached(ctx context.Context, l *loop, client detacher, e
 	}
 	held, lose := context.WithCancelCause(context.Background())
 	defer lose(nil)
-	e.TTL = d
+	e.TTL = hold.Expires.Sub(sent) // a database raises d to the session's TTL
 	e.Name, e.Token, e.Reused, e.Until = hold.Key.Name(), hold.Key.Token(), hold.Reused, l.log.Now()+time.Until(hold.Expires)
 	defer l.recordGrant(held, e)()
 	handle := func(err error) {
