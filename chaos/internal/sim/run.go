@@ -150,7 +150,7 @@ func (r *run) awaitProgress() bool {
 	defer r.each(func(p *process) { p.worker.SetCalm(false) })
 	r.log.Add(history.Event{Type: history.Healed})
 	since := r.log.Now()
-	if poll(func() bool { return len(r.idleLoops(since)) == 0 }) {
+	if poll(func() bool { return len(r.idleLoops(since, r.loops)) == 0 }) || r.awaitStarved(since) {
 		r.log.Add(history.Event{Type: history.Recovered, Since: since})
 		return true
 	}
@@ -161,7 +161,7 @@ func (r *run) awaitProgress() bool {
 	for _, entry := range left {
 		r.log.Add(history.Event{Type: history.Note, Err: "the store contains " + entry})
 	}
-	for _, loop := range r.idleLoops(since) {
+	for _, loop := range r.idleLoops(since, r.loops) {
 		_, op := r.log.progress(loop)
 		r.log.Add(history.Event{Type: history.Violation, Name: "liveness", Proc: loop.proc, Op: op,
 			Err: fmt.Sprintf("is stuck: loop %s got no grant within %v after the faults ended; the full history lists the stored entries", loop.loop, stuckAfter)})
@@ -169,9 +169,27 @@ func (r *run) awaitProgress() bool {
 	return false
 }
 
-func (r *run) idleLoops(since time.Duration) (idle []loopKey) {
+// awaitStarved allows for locks that lease clients also use. They have no place in the wait queue, so a waiter of such a lock is
+// sure to get it only once the others stop competing. It reports whether every loop has had a grant by then.
+func (r *run) awaitStarved(since time.Duration) bool {
+	fair := slices.DeleteFunc(slices.Clone(r.loops), func(l worker.Loop) bool { return l.Leases })
+	if len(r.idleLoops(since, fair)) > 0 {
+		return false
+	}
 	r.each(func(p *process) {
-		for _, l := range r.loops {
+		p.worker.SetResting(func(loop string) bool {
+			granted, _ := r.log.progress(loopKey{p.name, loop})
+			return granted >= since
+		})
+	})
+	defer r.each(func(p *process) { p.worker.SetResting(nil) })
+	return poll(func() bool { return len(r.idleLoops(since, r.loops)) == 0 })
+}
+
+// idleLoops returns those of loops that have had no grant since the given time, in each process.
+func (r *run) idleLoops(since time.Duration, loops []worker.Loop) (idle []loopKey) {
+	r.each(func(p *process) {
+		for _, l := range loops {
 			for i := range max(1, l.Times) {
 				key := loopKey{p.name, worker.LoopName(l, i)}
 				if granted, _ := r.log.progress(key); granted < since && l.RecordsGrants() {

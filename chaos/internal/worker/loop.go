@@ -128,7 +128,7 @@ func (l *loop) run(ctx context.Context, act action) {
 		if rest := l.restTime(); rest > 0 {
 			l.pause(ctx, rest, rest+l.maxPause)
 		}
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && !l.rests(l.name) {
 			l.recordSession()
 			act(ctx, l)
 		}

@@ -76,6 +76,7 @@ type Process struct {
 	closers      []func(context.Context) error // run before the client is closed
 	nextHold     atomic.Int64                  // requested duration of the next exclusive hold, or 0
 	calm, closed atomic.Bool
+	resting      atomic.Pointer[func(loop string) bool] // see SetResting
 
 	mu      sync.Mutex
 	session string
@@ -112,6 +113,15 @@ func (p *Process) Client() *recipes.Client { return p.client }
 
 // SetCalm stops or resumes long holds, breaks and new freezes, which can cause or hide a lack of progress.
 func (p *Process) SetCalm(calm bool) { p.calm.Store(calm) }
+
+// SetResting keeps each loop from starting another iteration while rests returns true for its [LoopName]. The loops call rests
+// concurrently. If it is nil, none rests.
+func (p *Process) SetResting(rests func(loop string) bool) { p.resting.Store(&rests) }
+
+func (p *Process) rests(loop string) bool {
+	rests := p.resting.Load()
+	return rests != nil && *rests != nil && (*rests)(loop)
+}
 
 // Work runs the loops until ctx is canceled.
 func (p *Process) Work(ctx context.Context) error {
