@@ -51,7 +51,13 @@ func (t *timeline) isTarget(o *op, b *breakAttempt) bool {
 	if o.kind == history.Lease { // the next lease can have a token that an entry would have issued
 		return b.Token == o.token || t.lostGrant(o, b)
 	}
-	return t.entryIssues(b.Token, o.token) || t.jointTokens && b.Token < o.token && o.called < b.T && b.T < o.granted && t.leaseBetween(o.name, b.Token, o.token)
+	return t.entryIssues(b.Token, o.token) && (b.Token == o.token || !t.isLeaseToken(o.name, b.Token)) ||
+		t.jointTokens && b.Token < o.token && o.called < b.T && b.T < o.granted && t.leaseBetween(o.name, b.Token, o.token)
+}
+
+// isLeaseToken reports whether a lease was granted with the token. Unlike an entry, a lease issues no further tokens.
+func (t *timeline) isLeaseToken(name string, token uint64) bool {
+	return slices.ContainsFunc(t.ops, func(o *op) bool { return o.isLease() && o.name == name && o.granted != never && o.token == token })
 }
 
 // lostGrant reports whether b was aimed at a lease that o was granted without receiving the reply. All attempts of a call have the

@@ -1,7 +1,10 @@
 package check_test
 
 import (
+	"fmt"
 	"testing"
+
+	"github.com/stretchr/testify/require"
 )
 
 func TestBreakAndReleaseRequestChecks(t *testing.T) {
@@ -161,4 +164,23 @@ func TestBreakOfALeaseWhoseReplyWasLost(t *testing.T) {
 		"started after the grant":          {violated, overlap + "21 c.1 1 breaking operator m token=4096 id=a.1\n25 c.1 1 granted operator m token=4096"},
 		"aimed at another call":            {violated, earlierHold + overlap + inFlight},
 	})
+}
+
+// After a database's clock has stepped back, consecutive grants have consecutive tokens.
+func TestBreakOfALeaseDoesNotTargetTheNextEntry(t *testing.T) {
+	t.Parallel()
+	const history = `
+		1 a.1 1 called %[1]s m
+		2 a.1 1 granted %[1]s m token=100
+		4 c.1 1 called operator m
+		5 c.1 1 breaking operator m token=100 id=a.1
+		6 a.1 1 release %[1]s m
+		7 a.1 1 released %[1]s m
+		10 c.1 1 granted operator m token=100
+		20 a.1 2 called mutex m
+		21 a.1 2 granted mutex m token=101
+		4000 a.1 2 release mutex m
+		4001 a.1 2 released mutex m`
+	require.Empty(t, failedChecksOn(t, true, fmt.Sprintf(history, "lease")))
+	require.Contains(t, failedChecksOn(t, true, fmt.Sprintf(history, "mutex")), "seized", "a handoff from the broken entry")
 }
