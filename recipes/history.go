@@ -12,6 +12,8 @@ type Event struct {
 	Hold HoldRecord // set for EventHold
 	Act  Act        // set for EventAct
 	Job  Object     // set for EventJob: the job's Name and State, for job.StateOf
+	// Deadlock is set for EventDeadlock.
+	Deadlock DeadlockRecord
 	// Position is set for two event types. For EventReached, it is the position up to which all events have
 	// been delivered. For EventBegun, it is the position of the snapshot that follows.
 	Position Position
@@ -40,6 +42,8 @@ const (
 	EventReached
 	// EventLost reports that the backend is unreachable. Client.Follow keeps retrying.
 	EventLost
+	// EventDeadlock reports that a deadlock has started or ended. Each snapshot repeats those that have not ended.
+	EventDeadlock
 )
 
 // A Position is a point from which [Client.Follow] can resume. For stores that keep no change history, only

@@ -22,8 +22,8 @@ const (
 	outageDetectionTime = 10 * time.Second
 )
 
-// Follow streams the history of all holds and operator actions, in order. It covers locks, elections, jobs,
-// queue items, shards and the keys of a [Once].
+// Follow streams the history of all holds, deadlocks and operator actions, in order. It covers locks, elections,
+// jobs, queue items, shards and the keys of a [Once].
 //
 // The stream starts with [EventBegun], the existing holders and waiters, and [EventSynced]. Every [EventHold]
 // carries the full record, so a hold that ends while the consumer is not reading still arrives complete. If
@@ -34,7 +34,8 @@ const (
 //
 //   - etcd keeps its history until compaction. Follow replays at most the last 100,000 changes.
 //   - ZooKeeper reports only what a watch sees, so short holds can be missed, and a hold that was reported
-//     as ended can be reported again as broken.
+//     as ended can be reported again as broken or as a dead letter. A dead letter is reported even if its claim
+//     was missed.
 //   - SQL databases and Redis report every hold while Follow runs, but cannot resume.
 //   - Lease stores, and the holds of a [LeaseClient], are polled every LeaseOptions.Poll.
 //
@@ -156,7 +157,10 @@ type historyBuilder struct {
 	previous    map[driver.Queue]*trackedQueue // the queues from before the last Reset, until Synced
 	actsEmitted uint64                         // actLog.Total as of the last emitted audit entry
 	recent      []HoldRecord                   // the holds that ended last, if watchOnly; see applyBreak
-	scratch     []Entry                        // reused by countAdmitted
+	deadClaims  []claimRef                     // the claims that dead letters named last; see applyDeadLetter
+	waits       trackedWaits
+	deadlocks   map[string]DeadlockRecord // those that have not ended, by ID
+	scratch     []Entry                   // reused by countAdmitted
 
 	catchingUp  bool   // the stream may not have reached the present yet
 	replaying   bool   // the current event happened before the watch started
@@ -166,7 +170,7 @@ type historyBuilder struct {
 }
 
 func newHistoryBuilder(from Position) *historyBuilder {
-	return &historyBuilder{events: make(chan Event, followBuffer), position: from, queues: map[driver.Queue]*trackedQueue{}}
+	return &historyBuilder{events: make(chan Event, followBuffer), position: from, queues: map[driver.Queue]*trackedQueue{}, waits: newTrackedWaits()}
 }
 
 func (h *historyBuilder) handleEvent(ev driver.Event) {
@@ -178,7 +182,7 @@ func (h *historyBuilder) handleEvent(ev driver.Event) {
 		if h.previous == nil { // otherwise, h.queues is from a snapshot that was interrupted
 			h.previous = h.queues
 		}
-		h.queues, h.actsEmitted = map[driver.Queue]*trackedQueue{}, 0
+		h.queues, h.waits, h.actsEmitted = map[driver.Queue]*trackedQueue{}, newTrackedWaits(), 0
 		h.snapshotAt = time.Now()
 		if h.complete && ev.Position.Revision != 0 && ev.Position.Revision == h.position.Revision && !h.position.At.IsZero() {
 			h.snapshotAt = h.position.At
@@ -209,6 +213,7 @@ func (h *historyBuilder) finishSnapshot() {
 			h.emitHold(key, &q.Entries()[i])
 		}
 	}
+	h.updateDeadlocks(true)
 	h.previous, h.unreachable, h.catchingUp = nil, false, true
 	if h.watchOnly {
 		h.advance(driver.Event{})
@@ -268,8 +273,14 @@ func (h *historyBuilder) applyChange(ev driver.Event) {
 		h.applyAuditLog(ev.Entry)
 	case key.Space == driver.SpaceJob && ev.Type == driver.Put:
 		h.emit(Event{Type: EventJob, Job: Object{Kind: KindJob, Name: key.Name, State: readJobState(ev.Entry)}})
-	case key.Space == driver.SpaceItem && h.snapshotAt.IsZero():
+	case key.Space == driver.SpaceItem:
 		h.applyItemWrite(ev)
+	case key.Space == driver.SpaceWait:
+		h.waits.applyWait(ev)
+		h.checkDeadlocks(key.Name, ev.Type == driver.Delete)
+	case key.Space == driver.SpaceLimit:
+		h.waits.applyLimit(ev)
+		h.checkDeadlocks(key.Name, false)
 	case isPause(key):
 	case key.Space == driver.SpaceLock, key.Space == driver.SpaceClaim, key.Space == driver.SpaceShard, key.Space == driver.SpaceOnce:
 		if ev.Type == driver.Put {
@@ -277,11 +288,15 @@ func (h *historyBuilder) applyChange(ev driver.Event) {
 		} else {
 			h.remove(ev)
 		}
+		if key.Space == driver.SpaceLock {
+			h.checkDeadlocks(key.Name, false)
+		}
 	}
 }
 
 func (h *historyBuilder) put(e driver.Entry) {
-	if _, _, ok := locateObject(e.Queue); !ok {
+	hold := newTrackedHold(e)
+	if _, _, ok := locateObject(e.Queue); !ok || h.isDeadClaim(e.Queue, &hold) {
 		return
 	}
 	q := h.queues[e.Queue]
@@ -289,7 +304,6 @@ func (h *historyBuilder) put(e driver.Entry) {
 		q = &trackedQueue{}
 		h.queues[e.Queue] = q
 	}
-	hold := newTrackedHold(e)
 	if known := q.hold(e.ID); known != nil {
 		if known.token != hold.token && known.granted.IsZero() { // a record is identified by its token, so end the old one
 			record := known.record(e.Queue)
@@ -385,32 +399,6 @@ func laterOf(a, b time.Time) time.Time {
 		return a
 	}
 	return b
-}
-
-// applyItemWrite infers how a claim will end from a write to its item. The first write after the claim delivers the
-// item, and the second is the worker's result. A plain watch can skip writes or report them after the claim has
-// ended, so only a complete stream supports that inference.
-func (h *historyBuilder) applyItemWrite(ev driver.Event) {
-	q := h.queues[driver.Queue{Space: driver.SpaceClaim, Name: ev.Entry.Queue.Name}]
-	if q == nil || q.Len() == 0 {
-		return
-	}
-	outcome := q.Entries()[0].ensureOutcome()
-	if ev.Type == driver.Put {
-		outcome.writes++
-		outcome.written = ev.Entry.ID
-	}
-	switch {
-	case ev.Type == driver.Put && readRecord(ev.Entry).Dead != "":
-		outcome.end = EndDead
-	case !h.complete:
-	case ev.Type == driver.Delete:
-		if outcome.written == "" || outcome.written == ev.Entry.ID { // otherwise, a write has replaced that entry
-			outcome.end = EndDone
-		}
-	case outcome.writes > 1:
-		outcome.end = EndReturned
-	}
 }
 
 // applyNotice emits the audit entry for a notice, and records a break as the outcome of the targeted hold.

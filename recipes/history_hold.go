@@ -46,6 +46,7 @@ type holdAttrs struct {
 	shared  bool
 
 	plain, pending bool // see driver.Entry
+	sharesSession  bool // see driver.Entry
 	waiter         bool // a detached waiter, which has no hold even if it is first
 	unconfirmed    bool // the owner records its acquisition after a wait, and has not done so
 	withdrawn      withdrawal
@@ -67,8 +68,8 @@ func newTrackedHold(e driver.Entry) trackedHold {
 	return trackedHold{
 		id: strings.Clone(e.ID), token: entry.Token, since: entry.Since,
 		attrs: unique.Make(holdAttrs{
-			identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared, e.Plain, e.Pending, entry.IsDetachedWaiter(),
-			entry.current && !e.Plain && entry.acquired.Equal(entry.Since), entry.withdrawn, entry.deployment().expires,
+			identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared, e.Plain, e.Pending, entry.sharesSession,
+			entry.IsDetachedWaiter(), entry.current && !e.Plain && entry.acquired.Equal(entry.Since), entry.withdrawn, entry.deployment().expires,
 			readFailure(e),
 		}),
 	}
@@ -91,6 +92,12 @@ func (holdKeyer) Key(p trackedHold) (id string, order uint64) {
 
 func (p trackedHold) isShared() bool  { return p.attrs.Value().shared }
 func (p trackedHold) isPending() bool { return p.attrs.Value().pending || p.attrs.Value().waiter }
+
+// entry returns the fields of the entry that deadlock detection reads.
+func (p trackedHold) entry() Entry {
+	c := p.attrs.Value()
+	return Entry{ID: p.id, Session: c.Session, Owner: c.Owner, Permits: c.permits, Shared: c.shared, sharesSession: c.sharesSession}
+}
 
 // isUnconfirmed reports whether the entry reached the front after a wait that its owner would have recorded, but did not.
 func (p trackedHold) isUnconfirmed() bool {

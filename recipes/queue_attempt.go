@@ -53,6 +53,7 @@ func (i *Item[T]) startAttempt() bool {
 // it, and otherwise releases the claim.
 func (i *Item[T]) storeAttempt(ctx context.Context, deliver bool) (*Item[T], error) {
 	i.rec.Due = i.rec.Due.UTC() // servers read no other zone
+	i.rec.noteClaim(i.hold)
 	err := i.countAttempt(ctx, func() (err error) {
 		if i.entry, err = i.queue.client.swapItem(i.hold.ctx, i.entry, &i.rec); err == nil && deliver {
 			return nil

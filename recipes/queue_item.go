@@ -206,6 +206,7 @@ func (i *Item[T]) startSettlement(next func() *itemRecord) (*settlement, error) 
 	s, rec := &settlement{done: make(chan struct{})}, next()
 	if rec != nil {
 		rec.Returned = true
+		rec.noteClaim(i.hold)
 	}
 	if !i.queue.client.spawnSettlement(func() { i.runSettlement(s, rec) }) {
 		return nil, ErrClosed

@@ -30,6 +30,7 @@ type itemRecord struct {
 	After     string          `json:"after,omitempty"`     // the ID of the claim on the item that this one replaced
 	Returned  bool            `json:"returned,omitempty"`  // the worker gave the item back, so its last attempt was not lost
 	Lost      int             `json:"lost,omitempty"`      // the number of consecutive lost attempts before the last one
+	Claim     *lastClaim      `json:"claim,omitempty"`     // set only for a dead letter; see noteClaim
 	Malformed []byte          `json:"malformed,omitempty"` // the stored data, if it was not a valid item
 	Value     json.RawMessage `json:"value,omitempty"`     // see encode
 }
@@ -42,7 +43,9 @@ func (r *itemRecord) encode() []byte {
 	}
 	r.Write = r.putID() + rand.Text()
 	rest := *r
-	rest.Value = nil
+	if rest.Value = nil; rest.Dead == "" {
+		rest.Claim = nil
+	}
 	data, err := marshal(rest)
 	if err != nil { // strings, numbers and times always encode
 		panic(err)

@@ -19,13 +19,15 @@ import (
 
 // A Past collects the events from [recipes.Client.Follow]. It is safe for concurrent use.
 type Past struct {
-	mu       sync.Mutex
-	holds    map[string]recipes.HoldRecord // by object and ID
-	acts     []recipes.Act
-	position recipes.Position
-	synced   int
-	done     chan struct{}
-	err      error
+	mu         sync.Mutex
+	holds      map[string]recipes.HoldRecord // by object and ID
+	acts       []recipes.Act
+	deadlocks  []recipes.DeadlockRecord
+	identities map[string]bool // of all reported holds
+	position   recipes.Position
+	synced     int
+	done       chan struct{}
+	err        error
 }
 
 // A Follower is a client whose history a [Past] can collect.
@@ -37,7 +39,7 @@ type Follower interface {
 // event has been collected.
 func Follow(t testing.TB, c Follower, from recipes.Position) (p *Past, stop func()) {
 	t.Helper()
-	p = &Past{holds: map[string]recipes.HoldRecord{}, done: make(chan struct{})}
+	p = &Past{holds: map[string]recipes.HoldRecord{}, identities: map[string]bool{}, done: make(chan struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
 	stop = func() {
 		cancel()
@@ -66,6 +68,9 @@ func (p *Past) apply(ev recipes.Event, err error) {
 	switch ev.Type {
 	case recipes.EventHold:
 		p.holds[ev.Hold.Name+"/"+ev.Hold.Part+"/"+ev.Hold.ID] = ev.Hold
+		p.identities[fmt.Sprint(ev.Hold.Name, ev.Hold.Part, ev.Hold.ID, ev.Hold.Session, ev.Hold.Token, ev.Hold.Since.UnixMicro())] = true
+	case recipes.EventDeadlock:
+		p.applyDeadlock(ev.Deadlock)
 	case recipes.EventAct:
 		p.acts = append(p.acts, ev.Act)
 	case recipes.EventSynced:

@@ -140,6 +140,8 @@ var sharedTests = []testCase{
 	{"CloseAfterRelease", testCloseAfterRelease},
 	{"FollowDeadWaiter", testFollowDeadWaiter},
 	{"FollowItems", testFollowItems},
+	{"FollowDeadLetters", testFollowDeadLetters},
+	{"FollowDeadlock", testFollowDeadlock},
 	{"Acts", testActs},
 	{"NothingLeft", testNothingLeft},
 	{"Local", testLocal},
