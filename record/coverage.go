@@ -3,11 +3,9 @@ package record
 import (
 	"context"
 	"database/sql"
-	"fmt"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/coverage"
-	"github.com/lockctl/lockctl/internal/database/publication"
 )
 
 // The table lockctl_coverage is optional. Earlier releases ignore it, and recording continues if it cannot be written.
@@ -23,6 +21,8 @@ const (
 	upsertCoverage = `INSERT INTO lockctl_coverage AS c (backend, state, start, stop) VALUES {rows}
 ON CONFLICT (backend, state, start) DO UPDATE SET stop = {greatest}(c.stop, excluded.stop)`
 )
+
+var coverageTable = optionalTable{"lockctl_coverage", createCoverage}
 
 // Values of the state column.
 const (
@@ -48,7 +48,7 @@ func (r *Record) Coverage(ctx context.Context, backend string, p Period) (c Cove
 	const statement = "SELECT state, start, stop FROM lockctl_coverage WHERE state = ? OR backend IN (" + backendAliases +
 		") AND stop >= ? AND start <= ? ORDER BY start"
 	err = r.snapshot(ctx, func(db reader) error {
-		if _, readable, err := checkCoverage(ctx, db); err != nil || !readable {
+		if _, readable, err := coverageTable.check(ctx, db); err != nil || !readable {
 			return err
 		}
 		return db.each(ctx, statement, []any{stateTrimmed, blob(backend), micros(p.From), micros(p.Until)}, func(rows *sql.Rows) error {
@@ -71,47 +71,9 @@ func (r *Record) Coverage(ctx context.Context, backend string, p Period) (c Cove
 	return c, nil
 }
 
-var selectCoverageStatus = map[Dialect]string{
-	SQLite: `SELECT 1, 1 FROM sqlite_master WHERE name = 'lockctl_coverage'`,
-	PostgreSQL: `SELECT true, has_table_privilege(oid, 'SELECT') FROM pg_catalog.pg_class WHERE oid = to_regclass('lockctl_coverage')
-	AND relnamespace = (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = to_regclass('lockctl_holds'))`,
-}
-
-func checkCoverage(ctx context.Context, db reader) (exists, readable bool, err error) {
-	err = db.row(ctx, selectCoverageStatus[db.dialect], nil, &exists, &readable)
-	return exists, readable, err
-}
-
-// updateCoverage runs a transaction on lockctl_coverage, which it creates if necessary. It reports whether it has
-// succeeded. The trimmer logs the error.
+// updateCoverage runs a transaction on lockctl_coverage, and reports whether it has succeeded.
 func (r *Record) updateCoverage(ctx context.Context, update func(context.Context, *sql.Tx) error) bool {
-	err := withDBTimeout(ctx, func(ctx context.Context) error {
-		return updateRollups(ctx, r.db, r.dialect, func(tx *sql.Tx) error { // for its short lock timeout
-			if err := installCoverage(ctx, tx, r.dialect); err != nil {
-				return fmt.Errorf("create the table: %w", err)
-			}
-			return update(ctx, tx)
-		})
-	})
-	if ctx.Err() == nil {
-		r.coverageErr.Store(&err)
-	}
-	return err == nil
-}
-
-func installCoverage(ctx context.Context, tx *sql.Tx, d Dialect) error {
-	if exists, _, err := checkCoverage(ctx, reader{tx, d}); err != nil || exists {
-		return err
-	}
-	if d == PostgreSQL {
-		if _, err := tx.ExecContext(ctx, prepareNewTables); err != nil {
-			return err
-		}
-	}
-	if _, err := tx.ExecContext(ctx, d.expand(createCoverage)); err != nil || d != PostgreSQL {
-		return err
-	}
-	return publication.Policy{Refuse: publication.Always, Remedy: copyTablesRemedy}.Check(ctx, tx, "lockctl_coverage")
+	return r.updateOptional(ctx, coverageTable, &r.coverageErr, update)
 }
 
 // saveCoverage stores the periods that have grown since the previous call. The caller must have written all events that

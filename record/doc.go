@@ -44,6 +44,7 @@
 //	lockctl_holds     one row per hold or wait
 //	lockctl_acts      one row per operator action
 //	lockctl_coverage  when each backend was recorded or unreachable; optional, see [Record.Coverage]
+//	lockctl_deadlocks one row per deadlock; optional, see [Record.Deadlocks]
 //
 // The rollups are derived from the holds, and are optional:
 //

@@ -69,7 +69,8 @@ type recorder struct {
 	synced   bool
 	lastSeen time.Time // the time of the service's latest position
 
-	observer coverage.Observer
+	observer  coverage.Observer
+	deadlocks deadlockLog
 
 	mu      sync.Mutex
 	pending *batch
@@ -81,6 +82,7 @@ type recorder struct {
 	lastWrite     time.Time
 	lastReconcile time.Time // see reconcileInterval
 	lastCoverage  time.Time // when saveCoverage last wrote
+	lastDeadlocks time.Time // when saveDeadlocks last tried to write
 	savedCoverage map[coverage.Period]bool
 	failing       bool
 }
@@ -155,6 +157,7 @@ func (f *recorder) consume(ctx context.Context, client Follower) error {
 		}
 		f.apply(&event)
 		f.observer.Handle(&event, time.Now())
+		f.deadlocks.handle(&event, time.Now())
 		if err := f.waitForRoom(ctx); err != nil {
 			return err
 		}
@@ -321,6 +324,7 @@ func (f *recorder) writeLoop(ctx context.Context) {
 		if f.nextBatch(false) && f.save(ctx) != nil {
 			return // ctx is done, and finalFlush writes what is left
 		}
+		f.saveDeadlocks(ctx, false)
 		f.saveCoverage(ctx, periods)
 		f.record.rollUpIfDue(ctx)
 	}
@@ -336,6 +340,7 @@ func (f *recorder) finalFlush(parent context.Context) {
 			return
 		}
 	}
+	f.saveDeadlocks(ctx, true)
 	f.saveCoverage(ctx, f.observer.Report(time.Now()).Periods)
 }
 

@@ -54,6 +54,9 @@ func (r *Record) Holds(ctx context.Context, q Query) iter.Seq2[Hold, error] {
 		}
 		left := q.limit()
 		for _, p := range plans {
+			if q.Part != "" {
+				p.where = p.where.with("h.part = ?", blob(q.Part))
+			}
 			for h, err := range readAll(ctx, r, newCursor(p, holdColumns+r.linkColumns(), holdTables, left, pageSize, scanHold)) {
 				if !yield(h, err) || err != nil {
 					return

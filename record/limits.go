@@ -76,10 +76,8 @@ func (r *Record) trim(ctx context.Context, now time.Time, uptime time.Duration) 
 	if err := r.roller.err.Load(); err != nil {
 		r.trimmer.log.warn("rollups", "statistics may be slow, because the rollups cannot be maintained: %v", oneline.Error(*err))
 	}
-	if err := r.coverageErr.Load(); err != nil && *err != nil {
-		r.trimmer.log.warn("coverage", "outages and recorded periods are not saved: %v; check that the table lockctl_coverage "+
-			"exists, and that this login has SELECT, INSERT, UPDATE and DELETE on it", oneline.Error(*err))
-	}
+	r.warnOfOptional(coverageTable, &r.coverageErr, "outages and recorded periods")
+	r.warnOfOptional(deadlocksTable, &r.deadlocksErr, "deadlocks")
 	defer r.saveTrimmed(ctx)
 	err := r.enforceKeep(ctx, now, uptime)
 	if err == nil {

@@ -28,6 +28,7 @@ func (r *Record) enforceKeep(ctx context.Context, now time.Time, uptime time.Dur
 		return err
 	}
 	r.expireCoverage(ctx, cutoff)
+	r.expireDeadlocks(ctx, cutoff)
 	if err := r.deleteAll(ctx, &log.expiredHolds, expiredHolds, cutoff); err != nil {
 		return err
 	}

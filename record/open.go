@@ -29,8 +29,8 @@ type Options struct {
 	// history. It is called with nil when Follow has recovered.
 	Trouble func(error)
 	// Log, if not nil, receives one-line messages for an operator: what was deleted because of Keep and Size, why
-	// a limit is not being enforced, why the rollups or the coverage cannot be maintained, and whether another
-	// PostgreSQL schema contains a separate history. Open and Follow call it, never concurrently.
+	// a limit is not being enforced, why the rollups or an optional table cannot be maintained, and whether
+	// another PostgreSQL schema contains a separate history. Open and Follow call it, never concurrently.
 	Log func(message string)
 }
 
@@ -53,6 +53,7 @@ type Record struct {
 	trimmer         trimmer
 	roller          roller
 	coverageErr     atomic.Pointer[error] // of the latest write to lockctl_coverage
+	deadlocksErr    atomic.Pointer[error] // likewise, for lockctl_deadlocks
 	laneLimit       int                   // tests override it
 	sortLimit       int                   // from sortLimits; tests override it
 	sizes           rollupSizes           // tests override them

@@ -48,6 +48,7 @@ var suite = map[string]func(t *testing.T, d database){
 	"ContentionReadsRollups":          testContentionReadsRollups,
 	"Coverage":                        testCoverage,
 	"CoverageOfOlderHistory":          testCoverageOfOlderHistory,
+	"Deadlocks":                       testDeadlocks,
 	"FlushesWhileFollowing":           testFlushesWhileFollowing,
 	"FollowBackfillsRollups":          testFollowBackfillsRollups,
 	"HalvedSizeKeepsHalf":             testHalvedSizeKeepsHalf,
@@ -78,6 +79,7 @@ var suite = map[string]func(t *testing.T, d database){
 	"TrimLogsBeforeDeleting":          testTrimLogsBeforeDeleting,
 	"TwoServicesWithOneName":          testTwoServicesWithOneName,
 	"UnattainableSize":                testUnattainableSize,
+	"WaitersAtTheFront":               testWaitersAtTheFront,
 	"WriteRecoversAfterFailover":      testWriteRecoversAfterFailover,
 }
 

@@ -99,6 +99,7 @@ var schema = []string{
 	PRIMARY KEY (at, id)
 ){table}`,
 	createCoverage,
+	createDeadlocks,
 	`CREATE TABLE IF NOT EXISTS lockctl_record (version bigint PRIMARY KEY)`,
 	`INSERT INTO lockctl_record (version) SELECT {version} WHERE NOT EXISTS (SELECT 1 FROM lockctl_record)`,
 }

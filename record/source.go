@@ -33,6 +33,9 @@ type Query struct {
 	// Actions restricts audit entries to these actions. It does not apply to holds. An implementation of Source
 	// that predates this field ignores it.
 	Actions []recipes.Action
+	// Part restricts Source.Holds to one item, shard or key. It does not apply to statistics or audit entries. An
+	// implementation of Source other than Record may ignore it.
+	Part string
 	// Since and Until match the holds and waits that overlap this time range, and the actions within it.
 	Since, Until time.Time
 	// Limit is the maximum number of results. A negative value means no limit. Defaults to DefaultLimit.

@@ -2,6 +2,7 @@ package record
 
 import (
 	"database/sql"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -19,7 +20,20 @@ const (
 // unknownTime is the stored form of the zero time.
 var unknownTime = micros(time.Time{})
 
-const intervalColumns = "h.since, h.id, h.object, h.owner, h.ending, h.granted, h.granted_gap, h.ended, h.ended_gap"
+// intervalColumns omits the grant of a hold for which [Acquired] is false.
+var intervalColumns = fmt.Sprintf(`h.since, h.id, h.object, h.owner, h.ending,
+	CASE WHEN h.reason IS NULL THEN h.granted
+	WHEN h.ending <> %d AND h.reason IN (CAST('%s' AS {bytes}), CAST('%s' AS {bytes}), CAST('%s' AS {bytes})) THEN NULL
+	WHEN h.ending = %d AND h.reason = CAST('%s' AS {bytes}) THEN NULL ELSE h.granted END, h.granted_gap, h.ended, h.ended_gap`,
+	slices.Index(endings, recipes.EndBroken), recipes.ReasonFrozen, recipes.ReasonSuperseded, recipes.ReasonOtherMember,
+	slices.Index(endings, recipes.EndSession), recipes.ReasonUnconfirmed)
+
+// Acquired reports whether the owner is known to have acquired the lock. A waiter has a time in Granted once it reaches
+// the front of the wait queue, even if it then withdraws or has already died; see [recipes.HoldRecord.Withdrew] and
+// [recipes.ReasonUnconfirmed]. Statistics and timelines count such a record as an abandoned wait.
+func Acquired(h recipes.HoldRecord) bool {
+	return !h.Granted.IsZero() && !h.Withdrew() && (h.End != recipes.EndSession || h.Reason != recipes.ReasonUnconfirmed)
+}
 
 // An interval holds the columns of a hold that statistics depend on.
 type interval struct {
@@ -33,6 +47,9 @@ func scanInterval(rows *sql.Rows) (s interval, k key, err error) {
 	var columns [4]any // faster than scanning into nullable integers
 	err = rows.Scan(&k.time, &k.id, &s.object, &s.owner, &s.ending, &columns[0], &columns[1], &columns[2], &columns[3])
 	s.since, s.granted, s.grantedGap, s.ended, s.endedGap = k.time, orNull(columns[0]), orNull(columns[1]), orNull(columns[2]), orNull(columns[3])
+	if s.granted == null {
+		s.grantedGap = null
+	}
 	return s, k, err
 }
 
@@ -40,6 +57,9 @@ func scanInterval(rows *sql.Rows) (s interval, k key, err error) {
 func newInterval(h *recipes.HoldRecord, object int64) interval {
 	since := micros(h.Since)
 	granted, grantedGap := encodeMoment(h.Granted, since)
+	if !Acquired(*h) {
+		granted, grantedGap = nil, nil
+	}
 	ended, endedGap := encodeMoment(h.Ended, since)
 	return interval{
 		object: object, since: since, ending: encodeEnding(h),

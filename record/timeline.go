@@ -72,7 +72,8 @@ type Usage struct {
 }
 
 // IsFailure reports whether a hold was broken, ended with its session, or ended as a failed job run or a dead letter.
-func IsFailure(h recipes.HoldRecord) bool { return isFailure(h.End, !h.Granted.IsZero()) }
+// The end of a waiter's session is not a failure; see [Acquired].
+func IsFailure(h recipes.HoldRecord) bool { return isFailure(h.End, Acquired(h)) }
 
 func isFailure(end recipes.Ending, granted bool) bool {
 	// On a lease store, a hold can be broken before its grant is observed.

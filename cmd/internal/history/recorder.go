@@ -182,6 +182,15 @@ func (r *Recorder) Coverage(ctx context.Context, backend string, p record.Period
 	return db.Coverage(ctx, backend, p)
 }
 
+// Deadlocks implements the optional method of console.Recorder that timelines require to show deadlocks.
+func (r *Recorder) Deadlocks(ctx context.Context, backend string, p record.Period) ([]record.Deadlock, error) {
+	db, err := r.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return db.Deadlocks(ctx, backend, p)
+}
+
 // SearchNames implements the optional method of console.Recorder that the search requires.
 func (r *Recorder) SearchNames(ctx context.Context, q record.Query, words ...string) iter.Seq2[record.Name, error] {
 	db, err := r.open(ctx)
