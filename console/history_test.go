@@ -185,7 +185,7 @@ func TestHistoryPageDrawsTimeline(t *testing.T) {
 		"The lock was broken by ann at 2026-12-01 03:20:00 (reason: it &lt;b&gt;hung&lt;/b&gt;). 1 process was waiting.", summaryOf(page))
 	require.Regexp(t, `<rect class="failed" x="0%" y="5" width="83.33%"`, page)
 	require.Regexp(t, `<rect class="wait" x="30%" y="23" width="53.33%"`, page)
-	require.Regexp(t, `<rect class="over" x="83.33%" y="23" width="16.67%"`, page)
+	require.Regexp(t, `<rect class="over" x="83.33%" y="5" width="16.67%"`, page)
 	require.Regexp(t, `<use class="broke" x="83.33%"`, page)
 	require.Equal(t, 2, strings.Count(page, "<td role=\"cell\" class=\"c-held"), "the table has the same holds")
 	for _, title := range []string{"← Earlier", "Zoom in", "Zoom out"} {

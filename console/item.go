@@ -20,14 +20,19 @@ import (
 
 const itemTimeout = 10 * time.Second // for reading an item from its backend
 
-const noItemReadsMessage = "The console cannot read individual items from this backend."
+const (
+	noItemReadsMessage = "The console cannot read individual items from this backend."
+	missingItemMessage = "The queue has no item with this ID. Either the ID is incorrect, or the item was completed or deleted."
+)
 
 var (
 	errItemNotFound = echo.NewHTTPError(http.StatusNotFound, "Item not found.")
+	errItemMissing  = echo.NewHTTPError(http.StatusNotFound, missingItemMessage)
 	errNoItemReads  = errors.New("the backend's client cannot read items")
 )
 
-// itemPage shows an item. It reads the backend if the model lacks the item, or if the user may see its value.
+// itemPage shows an item. It reads the backend if the model lacks the item, or if the user may see its value. If the
+// item has left its queue, the page shows its history instead.
 func (c *Console) itemPage(ec echo.Context) error {
 	user, name, id := principalOf(ec), ec.QueryParam("name"), ec.QueryParam("id")
 	b, ok := user.pages.Model.Backend(ec.QueryParam("backend"))
@@ -43,10 +48,12 @@ func (c *Console) itemPage(ec echo.Context) error {
 	if i := slices.IndexFunc(s.Items, func(item *recipes.ItemInfo) bool { return item.ID == id }); i >= 0 {
 		page.Item.ItemInfo = *s.Items[i]
 	}
-	if refusal == "" || page.Item.ID == "" && s.Omitted != nil {
+	if refusal == "" || page.Item.ID == "" && (s.Omitted != nil || c.opts.Record != nil) {
 		switch item, err := c.readItem(ec.Request().Context(), b, name, id); {
 		case errors.Is(err, errNoItemReads):
 			page.Refusal = noItemReadsMessage
+		case errors.Is(err, errItemMissing):
+			return c.pastItemPage(ec, page)
 		case err != nil:
 			return err
 		case refusal != "":
@@ -68,7 +75,7 @@ func (c *Console) readItem(ctx context.Context, b live.Backend, name, id string)
 	}
 	switch item, err = q.Item(ctx, id); {
 	case isMissingItem(err):
-		return item, echo.NewHTTPError(http.StatusNotFound, "The queue has no item with this ID. Either the ID is incorrect, or the item was completed or deleted.")
+		return item, errItemMissing
 	case err != nil:
 		return item, echo.NewHTTPError(http.StatusServiceUnavailable, "Cannot read the item: "+human.Escape(err.Error(), 300))
 	}

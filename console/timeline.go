@@ -9,6 +9,7 @@ import (
 
 	"github.com/labstack/echo/v4"
 
+	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/redact"
@@ -127,10 +128,14 @@ func (c *Console) readTimeline(ctx context.Context, user principal, f ui.Timelin
 	return report, nil
 }
 
-// readBackendPast reads the coverage of a backend during a period, and the freezes that a user may see.
+// readBackendPast reads the coverage of a backend during a period, and the deadlocks and freezes that a user may see.
 func (c *Console) readBackendPast(ctx context.Context, user principal, b live.Backend, p history.Period, now time.Time) (past ui.BackendPast, err error) {
 	past.Backend = b
 	if past.Coverage, err = c.writers[b.Name].ReadCoverage(ctx, p, now); err != nil {
+		return past, err
+	}
+	visible := func(name string) bool { return user.may(access.See, b.Name, name) }
+	if past.Deadlocks, err = c.writers[b.Name].ReadDeadlocks(ctx, p, past.Coverage, visible, now); err != nil {
 		return past, err
 	}
 	active, known := b.ActiveFreezes(now)

@@ -13,6 +13,7 @@ import (
 type Coverage struct {
 	recorded, outages []Period // each in order, without overlaps
 	Exact             bool     // the store reports every hold, however short
+	Observed          bool     // this process has followed the backend; until then, Exact is false for every store
 }
 
 // Includes reports whether the backend was recorded at the given time.
@@ -66,6 +67,7 @@ func (w *Writer) Coverage(now time.Time) Coverage {
 	}
 	c := Coverage{Exact: report.Exact}
 	for _, p := range report.Periods {
+		c.Observed = c.Observed || !p.Outage
 		if p.Outage {
 			c.outages = append(c.outages, Period{From: p.From, Until: p.Until})
 		} else if healthy {

@@ -120,9 +120,9 @@ func (in *Instant) add(h recipes.HoldRecord) {
 	unsure := func(m recipes.Moment) bool { return !m.Exact() && m.After.Before(in.At) && m.At.After(in.At) }
 	switch {
 	case statejson.Earliest(h).After(in.At), !h.Ended.IsZero() && !h.Ended.At.After(in.At):
-	case !h.Granted.IsZero() && (unsure(h.Granted) || unsure(h.Ended)):
+	case record.Acquired(h) && (unsure(h.Granted) || unsure(h.Ended)):
 		in.Maybe = append(in.Maybe, h)
-	case h.Granted.IsZero(), h.Granted.At.After(in.At):
+	case !record.Acquired(h), h.Granted.At.After(in.At):
 		in.Waiters++
 	default:
 		in.Held = append(in.Held, h)

@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
 )
 
 const shownAuditEntries = 20 // audit entries in the table
@@ -63,14 +64,17 @@ func (r Renderer) objectTimeline(o recipes.Object, h HistoryPage) *timeline {
 		o.Kind = holds[0].Kind // a freeze of a prefix does not cover an election
 	}
 	h.Backend.Freezes = slices.DeleteFunc(h.Backend.Freezes, func(f history.Freeze) bool { return !f.CoversObject(o) })
+	deadlocks := h.Backend.deadlocksOf(o)
+	h.Backend.Deadlocks = nil // the object's track has them
 	t.addBackend(h.Backend, h.Acts)
 	track := t.addObject(h.Backend, o)
 	if track.Href = ""; len(holds) > history.MaxTimelineHolds {
 		holds = holds[:history.MaxTimelineHolds]
 		track.shade("omitted", fmt.Sprintf("Only the latest %d holds are drawn.", len(holds)), h.Period.UpTo(statejson.Earliest(holds[len(holds)-1])))
 	}
-	track.drawHolds(holds)
+	track.drawHolds(holds, detailedLayout)
 	track.markFailures(holds)
+	track.drawDeadlocks(h.Backend.Name, deadlocks)
 	if h.Selected != nil {
 		selected := holdURL(track.base, h.Selected)
 		for i := range track.Bars {
@@ -145,6 +149,14 @@ func (m historyModel) emptyPeriod() string {
 	return observed
 }
 
+// asWait removes the grant from the record of a waiter that only reached the front of the wait queue.
+func asWait(h recipes.HoldRecord) recipes.HoldRecord {
+	if !record.Acquired(h) {
+		h.Granted = recipes.Moment{}
+	}
+	return h
+}
+
 func newHoldView(h recipes.HoldRecord, now time.Time) holdView {
 	v := holdView{Owner: newOwnerView(h.Owner), Part: newText(h.Part), Token: statejson.Token(h.Token), Outcome: human.Escape(human.HoldOutcome(h), human.Long)}
 	if h.Kind == recipes.KindJob && h.Part != "" { // the part of a job's run is its tick
@@ -152,7 +164,7 @@ func newHoldView(h recipes.HoldRecord, now time.Time) holdView {
 	} else if isScheduler(&h) {
 		v.Part = newText("scheduler")
 	}
-	if h.Granted.IsZero() && h.Token != 0 { // a waiter has no token yet, only a lower bound
+	if h = asWait(h); h.Granted.IsZero() && h.Token != 0 { // a waiter has no token yet, only a lower bound
 		v.Token = "≥ " + v.Token
 	}
 	v.Qualifier = human.HoldStart(h, func(t time.Time) string {

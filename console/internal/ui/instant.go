@@ -21,15 +21,20 @@ func describeInstant(in *history.Instant, kind recipes.Kind, coverage history.Co
 	case in.At.After(now):
 		return sentence{}.on(in.At).text(" is in the future.")
 	case len(in.Held) > 0:
-		h := in.Held[len(in.Held)-1]
+		h, others := in.Held[len(in.Held)-1], map[recipes.Owner]bool{}
+		for _, other := range in.Held { // a job's run and its scheduler are two holds of one process
+			if other.Owner != h.Owner {
+				others[other.Owner] = true
+			}
+		}
 		s = s.text(", %s was held by ", noun).process(newOwnerView(h.Owner)).text(", which acquired it ")
 		if h.Granted.Exact() {
 			s = s.text("at ")
 		} else {
 			s = s.text("no later than ")
 		}
-		if s = s.on(h.Granted.At).text(". ").ending(h).text("."); len(in.Held) > 1 {
-			s = s.text(" %s also held it.", human.Plural(len(in.Held)-1, "other process", "other processes"))
+		if s = s.on(h.Granted.At).text(". ").ending(h).text("."); len(others) > 0 {
+			s = s.text(" %s also held it.", human.Plural(len(others), "other process", "other processes"))
 		}
 	case len(in.Maybe) > 0:
 		s = s.text(", %s may have been held by ", noun).process(newOwnerView(in.Maybe[len(in.Maybe)-1].Owner)).

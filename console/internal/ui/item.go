@@ -41,6 +41,11 @@ type itemModel struct {
 	Refusal  string        // why the value and the attempts are not shown, or ""
 	Command  string        // the CLI command that prints the item
 	Actions  []itemAction
+
+	// These are set only for an item that has left its queue.
+	Fate       sentence
+	Claims     []holdView // newest first
+	MoreClaims bool
 }
 
 // An itemAction is a button that opens an action's form for one item.
@@ -57,8 +62,7 @@ type attemptView struct {
 	Output string
 }
 
-// Item returns the page of a queue's item.
-func (r Renderer) Item(p ItemPage) templ.Component {
+func (r Renderer) newItemModel(p ItemPage) itemModel {
 	queue := recipes.Object{Kind: recipes.KindQueue, Name: p.Queue}
 	m := itemModel{
 		pageModel: r.page("Item " + newText(p.ID).Shown), Queue: newText(p.Queue), Backend: p.Backend.Name, ID: newText(p.ID), Refusal: p.Refusal,
@@ -66,6 +70,40 @@ func (r Renderer) Item(p ItemPage) templ.Component {
 		Command: "lockctl queue show " + termtext.ShellQuote(p.Queue) + " " + termtext.ShellQuote(p.ID),
 	}
 	m.Section = SectionQueues
+	return m
+}
+
+// PastItem returns the page of an item that has left its queue. claims lists its latest recorded claims, newest first, and
+// must not be empty. more reports that there are earlier ones.
+func (r Renderer) PastItem(p ItemPage, claims []recipes.HoldRecord, more bool) templ.Component {
+	m, base := r.newItemModel(p), r.Site.historyOf(p.Backend.Name, recipes.Object{Kind: recipes.KindQueue, Name: p.Queue})
+	m.Fate, m.MoreClaims = describeFate(claims[0]), more
+	for _, h := range claims {
+		row := newHoldView(h, r.Now)
+		row.Part, row.Href = safeText{}, holdURL(base, &h)
+		m.Claims = append(m.Claims, row)
+	}
+	return itemPage(m)
+}
+
+// describeFate explains why an item is no longer in its queue, as far as its last claim shows.
+func describeFate(last recipes.HoldRecord) (s sentence) {
+	at := " at "
+	if !last.Ended.Exact() {
+		at = " no later than "
+	}
+	switch last.End {
+	case recipes.EndDone:
+		return s.text("This item was completed by ").process(newOwnerView(last.Owner)).text("%s", at).on(last.Ended.At).text(".")
+	case recipes.EndDead:
+		return s.text("This item became a dead letter%s", at).on(last.Ended.At).text(", and is no longer in the queue.")
+	}
+	return s.text("This item is no longer in the queue. The history does not show whether it was completed or deleted.")
+}
+
+// Item returns the page of a queue's item.
+func (r Renderer) Item(p ItemPage) templ.Component {
+	m, queue := r.newItemModel(p), recipes.Object{Kind: recipes.KindQueue, Name: p.Queue}
 	if p.Item.ID != "" {
 		m.Item, m.Value = newItemView(&p.Item.ItemInfo, r.Now), formatValue(p.Item.Raw)
 	}

@@ -81,7 +81,7 @@ func (p *Pages) past(v View, s *live.Snapshot, version pastVersion) templ.Compon
 // completedDurations returns the durations of the holds that had ended by the given time, oldest first.
 func completedDurations(holds []recipes.HoldRecord, until time.Time) (durations []time.Duration) {
 	for _, h := range slices.Backward(holds) {
-		if held := statejson.Held(h); held.Known && h.Part == "" && !h.Ended.At.After(until) && held.Most-held.Least <= maxUncertainty {
+		if held := statejson.Held(asWait(h)); held.Known && h.Part == "" && !h.Ended.At.After(until) && held.Most-held.Least <= maxUncertainty {
 			durations = append(durations, held.Least+(held.Most-held.Least)/2)
 		}
 	}
@@ -91,7 +91,7 @@ func completedDurations(holds []recipes.HoldRecord, until time.Time) (durations 
 // lastGranted returns the hold that was granted last, or the zero value. It is not always the one that was requested last.
 func lastGranted(holds []recipes.HoldRecord) (last recipes.HoldRecord) {
 	for _, h := range holds {
-		if h.Granted.At.After(last.Granted.At) {
+		if asWait(h).Granted.At.After(last.Granted.At) {
 			last = h
 		}
 	}

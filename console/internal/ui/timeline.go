@@ -17,8 +17,9 @@ const maxFreezeTracks = 6
 // A BackendPast holds what happened to a whole backend during a period.
 type BackendPast struct {
 	live.Backend
-	Coverage history.Coverage
-	Freezes  []history.Freeze // oldest first
+	Coverage  history.Coverage
+	Freezes   []history.Freeze   // oldest first
+	Deadlocks []history.Deadlock // oldest first
 }
 
 // A timeline is a chart with a track for each backend, frozen name and object. Horizontal values are percentages, and
@@ -47,7 +48,7 @@ type timeMark struct {
 
 var timelineLegend = []struct{ class, text string }{
 	{"over", "hold, term or run"}, {"holds", "in progress"}, {"maybe", "exact time unknown"}, {"wait", "wait"}, {"failed", "unsuccessful"},
-	{"lost", "loss or failure"}, {"broke", "break"}, {"act", "operator action"}, {"freeze", "freeze"}, {"outage", "outage"},
+	{"deadlock", "deadlock"}, {"lost", "loss or failure"}, {"broke", "break"}, {"act", "operator action"}, {"freeze", "freeze"}, {"outage", "outage"},
 	{"unknown", "outcome unknown"}, {"scheduler", "job scheduler"}, {"gap", "not recorded"}, {"omitted", "too many holds to draw; zoom in"}, {"future", "future"},
 }
 
@@ -66,7 +67,7 @@ func (t *timeline) addTrack(label, note string) *track {
 	return added
 }
 
-// addBackend adds a track with a backend's outages and operator actions, and tracks for its freezes.
+// addBackend adds a track with a backend's outages, operator actions and deadlocks, and tracks for its freezes.
 func (t *timeline) addBackend(b BackendPast, acts []recipes.Act) {
 	backend := t.addTrack(b.Name, "backend")
 	backend.shadeCoverage(b.Coverage)
@@ -74,6 +75,7 @@ func (t *timeline) addBackend(b BackendPast, acts []recipes.Act) {
 		title := formatUTC(a.At) + ": " + newText(a.Name).Shown + ": " + describeAction(a).reason(a.Reason).plain()
 		backend.mark(timeMark{At: a.At, Class: actionClass(a), Title: title, Href: t.site.auditEntry(b.Name, a.Name, a.At)})
 	}
+	backend.drawDeadlocks(b.Name, b.Deadlocks)
 	type identity struct{ target, reason string } // freezes with the same identity never overlap
 	tracks := map[identity]*track{}
 	for _, f := range b.Freezes {

@@ -60,7 +60,7 @@ func (m timelineModel) events() (all []timelineEvent) {
 
 // holdEvents returns the start of a leadership term and the failure of a hold, if they are within the period.
 func holdEvents(h *recipes.HoldRecord, p history.Period) (events []timelineEvent) {
-	if h.Kind == recipes.KindElection && !h.Granted.IsZero() && !h.Withdrew() && p.Contains(h.Granted.At) {
+	if h.Kind == recipes.KindElection && record.Acquired(*h) && p.Contains(h.Granted.At) {
 		e := timelineEvent{At: h.Granted.At, Class: "over", Title: "Leader elected", Details: sentence{}.processWithPID(h.Owner)}
 		if !h.Granted.Exact() {
 			e.Qualifier = "by "
@@ -72,19 +72,22 @@ func holdEvents(h *recipes.HoldRecord, p history.Period) (events []timelineEvent
 		events = append(events, e)
 	}
 	interrupted := h.Kind == recipes.KindJob && !isScheduler(h) && h.End == recipes.EndUnknown && endedIn(h, p)
-	if !failedIn(h, p) && !interrupted {
+	unconfirmed := h.End == recipes.EndSession && h.Reason == recipes.ReasonUnconfirmed && endedIn(h, p) // it may have held the lock briefly
+	if !failedIn(h, p) && !interrupted && !unconfirmed {
 		return events
 	}
 	e := timelineEvent{At: h.Ended.At, Class: failureClass(h), Title: failureTitle(h), Details: sentence{}.processWithPID(h.Owner)}
 	if !h.Ended.Exact() {
 		e.Qualifier = "by "
 	}
-	if held := formatSpan(statejson.Held(*h)); held != "" {
+	if held := formatSpan(statejson.Held(asWait(*h))); held != "" {
 		e.Details = e.Details.text(", after %s", held)
 	}
 	switch {
 	case interrupted:
 		e.Class, e.Title, e.Details = "unknown", "Run interrupted", e.Details.text(": no outcome was recorded")
+	case unconfirmed:
+		e.Class, e.Title, e.Details = "wait", "Session ended", e.Details.text(": probably while waiting")
 	case h.End == recipes.EndBroken && h.By != (recipes.Owner{}):
 		e.Details = e.Details.text(": broken by ").person(h.By).reason(h.Reason)
 	case h.End == recipes.EndDead:
@@ -117,8 +120,6 @@ func failureTitle(h *recipes.HoldRecord) string {
 		return "Run failed"
 	case h.End == recipes.EndDead:
 		return "Dead letter"
-	case h.Reason == recipes.ReasonUnconfirmed:
-		return "Session ended"
 	case isScheduler(h):
 		return "Scheduler lost"
 	case h.Kind == recipes.KindElection:
@@ -142,6 +143,9 @@ func (m timelineModel) backendEvents(b BackendPast) (all []timelineEvent) {
 	}
 	for _, p := range m.gaps(b) {
 		add(p, "gap", "Not recorded", "Within this period, holds may be missing")
+	}
+	for _, d := range m.deadlocks(b) {
+		all = append(all, m.Site.deadlockEvent(b.Name, d))
 	}
 	for _, f := range m.freezes(b) {
 		all = append(all, timelineEvent{

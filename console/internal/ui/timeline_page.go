@@ -152,6 +152,7 @@ func (r Renderer) Timeline(report TimelineReport) templ.Component {
 	f := report.Filter
 	m := timelineModel{pageModel: r.sectionPage(SectionTimeline, f.Backend, f.parameters()), TimelineReport: &report}
 	if report.Unavailable == "" {
+		report.Lanes = report.deadlockedFirst()
 		m.Picker = periodPicker{Site: r.Site, Path: string(SectionTimeline), Keep: f.selection(), Requested: f.Period, Shown: report.Period, Now: r.Now}
 		m.Chart, m.Events = m.chart(), m.events()
 	}
@@ -168,7 +169,7 @@ func (m timelineModel) chart() *timeline {
 				acts = append(acts, a.Act)
 			}
 		}
-		b.Freezes = m.freezes(b)
+		b.Freezes, b.Deadlocks = m.freezes(b), m.deadlocks(b)
 		backends[b.Name] = b
 		t.addBackend(b, acts)
 	}
@@ -181,12 +182,16 @@ func (m timelineModel) chart() *timeline {
 		if len(m.Backends) > 1 {
 			track.Note = l.Backend
 		}
-		if l.Summarized {
+		switch {
+		case l.Summarized:
 			track.summarize(l.Kind, l.Total, l.Steps[:])
-		} else {
-			track.drawCompact(l.Holds, l.Total.Waited > 0)
+		case l.Total.Waited > 0:
+			track.drawHolds(l.Holds, compactLayout)
+		default:
+			track.drawHolds(l.Holds, standbyLayout)
 		}
 		track.markFailures(l.Holds)
+		track.drawDeadlocks(l.Backend, backends[l.Backend].deadlocksOf(laneObject(l)))
 	}
 	return t
 }
@@ -201,8 +206,9 @@ func (m timelineModel) gaps(b BackendPast) []history.Period {
 
 // summary states how much happened during the period.
 func (m timelineModel) summary() string {
-	var outages, freezes int
+	var deadlocks, outages, freezes int
 	for _, b := range m.Backends {
+		deadlocks += len(m.deadlocks(b))
 		outages, freezes = outages+len(b.Coverage.Outages(m.Period)), freezes+len(m.freezes(b))
 	}
 	var counts []string
@@ -211,6 +217,7 @@ func (m timelineModel) summary() string {
 			counts = append(counts, human.Count(n, noun))
 		}
 	}
+	add(deadlocks, "deadlock")
 	add(outages, "outage")
 	add(int(m.Total.Failures), "failure")
 	add(int(m.Total.Unknown), "unknown outcome")

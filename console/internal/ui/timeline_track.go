@@ -2,6 +2,7 @@ package ui
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -39,8 +40,9 @@ type track struct {
 	Marks   []timeMark
 
 	*timeline
-	base    string                      // the URL of the object's history
-	middles map[*recipes.HoldRecord]int // the y coordinates of the failed holds
+	base       string                      // the URL of the object's history
+	middles    map[*recipes.HoldRecord]int // the y coordinates of the failed holds
+	unobserved []unobservedBand
 }
 
 // A timeBar is a period, a part of a hold or a wait, or several of these that are too short to distinguish.
@@ -72,29 +74,30 @@ type holdPart struct {
 	class       string
 }
 
-// holdParts divides a hold into its wait and the rest. An inexact time lies within an interval that was not observed,
-// which is drawn as "maybe".
-func holdParts(h *recipes.HoldRecord, now time.Time) (wait holdPart, held []holdPart) {
+// holdParts divides a hold into its wait, the part in which it is known to have held the lock, and the intervals in which it
+// started or ended without being observed. held has no class if there is no such part.
+func holdParts(h *recipes.HoldRecord, now time.Time) (wait, held holdPart, unobserved []holdPart) {
 	extent := history.Extent(h, now)
-	if h.Granted.IsZero() || h.Withdrew() {
-		return holdPart{extent.From, extent.Until, "wait"}, nil
+	if !record.Acquired(*h) {
+		return holdPart{extent.From, extent.Until, "wait"}, holdPart{}, nil
 	}
-	granted := h.Granted.At
-	wait = holdPart{extent.From, granted, "wait"}
+	wait, held = holdPart{extent.From, h.Granted.At, "wait"}, holdPart{h.Granted.At, extent.Until, endClass(h)}
 	if !h.Granted.Exact() {
 		if wait.until = extent.From; h.Granted.After.After(extent.From) {
 			wait.until = h.Granted.After
 		}
-		held = append(held, holdPart{wait.until, granted, "maybe"})
+		unobserved = append(unobserved, holdPart{wait.until, held.from, "maybe"})
 	}
-	if h.Ended.Exact() {
-		return wait, append(held, holdPart{granted, extent.Until, endClass(h)})
+	if !h.Ended.Exact() {
+		if held.until = held.from; h.Ended.After.After(held.from) {
+			held.until = h.Ended.After
+		}
+		unobserved = append(unobserved, holdPart{held.until, extent.Until, "maybe"})
 	}
-	sure := granted
-	if h.Ended.After.After(granted) {
-		sure = h.Ended.After
+	if !h.Granted.Exact() && !h.Ended.Exact() && !held.until.After(held.from) {
+		held = holdPart{}
 	}
-	return wait, append(held, holdPart{granted, sure, endClass(h)}, holdPart{sure, extent.Until, "maybe"})
+	return wait, held, unobserved
 }
 
 // endClass returns the CSS class of a hold, depending on whether and how it has ended.
@@ -116,48 +119,66 @@ func endClass(h *recipes.HoldRecord) string {
 // isScheduler reports whether a hold is that of a job's lock, which a process also holds between runs.
 func isScheduler(h *recipes.HoldRecord) bool { return h.Kind == recipes.KindJob && h.Part == "" }
 
-// drawHolds draws each hold in one row with the wait before it. holds must be sorted newest first.
-func (t *track) drawHolds(holds []recipes.HoldRecord) {
-	var rows []barRow
-	for i := range slices.Backward(holds) {
-		wait, held := holdParts(&holds[i], t.now)
-		rows = t.place(rows, maxBarRows, &holds[i], append([]holdPart{wait}, held...))
-	}
-	t.layOut(rows, nil)
+// isExclusive reports whether a hold excludes all other holds of its object.
+func isExclusive(h *recipes.HoldRecord) bool {
+	return h.Kind.Family() == recipes.KindLock && h.Part == "" && !h.Shared && h.Permits == 0
 }
 
-// drawCompact is like drawHolds, but draws waits and a job's scheduler as thin bars below the holds. It omits the waits
-// that are not contention.
-func (t *track) drawCompact(holds []recipes.HoldRecord, contended bool) {
-	var rows, thin []barRow
-	var granted []*recipes.HoldRecord
+// A trackLayout determines how a track draws the bars below its holds.
+type trackLayout struct {
+	maxRows     int // of holds, and of the bars below them
+	lowerHeight int
+	// minWait is the shortest wait before a hold that gets a bar.
+	minWait time.Duration
+}
+
+var (
+	detailedLayout = trackLayout{maxBarRows, barHeight, record.MinWait} // for an object's history page
+	compactLayout  = trackLayout{maxCompactRows, thinBarHeight, record.MinWait}
+	standbyLayout  = trackLayout{maxCompactRows, thinBarHeight, math.MaxInt64} // for waits that are not contention
+)
+
+// drawHolds draws holds in the upper rows, and waits and a job's scheduler below them. Two bars in the upper rows overlap
+// in time only if both holds are known to have existed at once. holds must be sorted newest first.
+func (t *track) drawHolds(holds []recipes.HoldRecord, l trackLayout) {
+	type placement struct {
+		hold *recipes.HoldRecord
+		holdPart
+	}
+	var upper, lower []barRow
+	var known []placement
 	for i := range slices.Backward(holds) {
 		h := &holds[i]
-		wait, held := holdParts(h, t.now)
-		if len(held) > 0 && isScheduler(h) {
-			thin = t.place(thin, maxCompactRows, h, held)
-		} else if len(held) > 0 {
-			granted = append(granted, h)
+		wait, held, unobserved := holdParts(h, t.now)
+		if !record.Acquired(*h) || wait.until.Sub(wait.from) >= l.minWait {
+			lower = t.place(lower, l.maxRows, h, wait)
 		}
-		if len(held) == 0 || contended && wait.until.Sub(wait.from) >= record.MinWait {
-			thin = t.place(thin, maxCompactRows, h, []holdPart{wait})
+		if isScheduler(h) && held.class != "" {
+			lower = t.place(lower, l.maxRows, h, held)
+			continue
+		}
+		if held.class != "" {
+			known = append(known, placement{h, held})
+		}
+		for _, p := range unobserved {
+			t.addUnobserved(h, p)
 		}
 	}
-	slices.SortStableFunc(granted, func(a, b *recipes.HoldRecord) int { return a.Granted.At.Compare(b.Granted.At) })
-	for _, h := range granted {
-		_, held := holdParts(h, t.now)
-		rows = t.place(rows, maxCompactRows, h, held)
+	slices.SortStableFunc(known, func(a, b placement) int { return a.from.Compare(b.from) })
+	for _, p := range known {
+		upper = t.place(upper, l.maxRows, p.hold, p.holdPart)
 	}
-	t.layOut(rows, thin)
+	t.layOut(upper, lower, l.lowerHeight)
 }
 
-// place adds consecutive parts of a hold to the first row that has room, or else to the last possible row.
-func (t *track) place(rows []barRow, limit int, h *recipes.HoldRecord, parts []holdPart) []barRow {
-	start, end := parts[0].from, parts[len(parts)-1].until
-	if end.Before(t.period.From) || start.After(t.period.Until) {
+// place adds a part of a hold to the first row that has room, or else to the last possible row.
+func (t *track) place(rows []barRow, limit int, h *recipes.HoldRecord, p holdPart) []barRow {
+	if p.until.Before(t.period.From) || p.from.After(t.period.Until) {
 		return rows
 	}
-	i := slices.IndexFunc(rows, func(r barRow) bool { return !r.until.After(start) })
+	// An exclusive hold can seem to overlap its predecessor, if their times come from the clocks of two consoles.
+	exclusive := p.class != "wait" && p.class != "scheduler" && isExclusive(h)
+	i := slices.IndexFunc(rows, func(r barRow) bool { return exclusive || !r.until.After(p.from) })
 	switch {
 	case i >= 0:
 	case len(rows) < limit:
@@ -165,18 +186,13 @@ func (t *track) place(rows []barRow, limit int, h *recipes.HoldRecord, parts []h
 	default:
 		i, t.Overflows = limit-1, true
 	}
-	if record.IsFailure(*h) {
+	if record.IsFailure(*h) && (p.class != "wait" || !record.Acquired(*h)) {
 		rows[i].failed = append(rows[i].failed, h)
 	}
-	if end.After(rows[i].until) {
-		rows[i].until = end
+	if p.until.After(rows[i].until) {
+		rows[i].until = p.until
 	}
-	for _, p := range parts {
-		empty := !p.until.After(p.from) && (p.class == "maybe" || p.class == "wait" && len(parts) > 1)
-		if from, to := t.position(p.from), t.position(p.until); !empty && from <= 100 && to >= 0 {
-			rows[i].add(rowBar{max(from, 0), min(to, 100), p.class, 1, h})
-		}
-	}
+	rows[i].add(rowBar{max(t.position(p.from), 0), min(t.position(p.until), 100), p.class, 1, h})
 	return rows
 }
 
@@ -197,14 +213,18 @@ func (r *barRow) add(b rowBar) {
 	r.bars = append(r.bars, b)
 }
 
-// layOut converts rows to the track's bars. The thin rows follow the others.
-func (t *track) layOut(rows, thin []barRow) {
+// layOut converts rows to the track's bars.
+func (t *track) layOut(upper, lower []barRow, lowerHeight int) {
+	if len(t.unobserved) > 0 && len(upper) == 0 {
+		upper = []barRow{{}}
+	}
+	t.drawUnobserved(len(upper)*(barHeight+barSpacing) - barSpacing)
 	y := trackPadding
 	t.middles = map[*recipes.HoldRecord]int{}
-	for i, row := range slices.Concat(rows, thin) {
+	for i, row := range slices.Concat(upper, lower) {
 		height := barHeight
-		if i >= len(rows) {
-			height = thinBarHeight
+		if i >= len(upper) {
+			height = lowerHeight
 		}
 		for _, b := range row.bars {
 			t.Bars = append(t.Bars, t.newBar(b, y, height))
@@ -227,8 +247,10 @@ func (t *track) newBar(b rowBar, y, height int) timeBar {
 		return bar
 	}
 	bar.Title, bar.Href = holdTooltip(b.hold, t.now), holdURL(t.base, b.hold)
-	if b.to-b.from >= minLabelWidth && height == barHeight {
-		bar.Label = human.Escape(b.hold.Owner.Program+" "+b.hold.Owner.Host, human.Short)
+	if b.to-b.from >= minLabelWidth && height >= barHeight {
+		if bar.Label = human.Escape(b.hold.Owner.Program+" "+b.hold.Owner.Host, human.Short); b.class == "wait" {
+			bar.Label += " waiting"
+		}
 	}
 	return bar
 }
@@ -243,8 +265,8 @@ func holdURL(base string, h *recipes.HoldRecord) string {
 
 // holdTooltip describes a hold in one line. It starts with the time, which timeline.js converts.
 func holdTooltip(h *recipes.HoldRecord, now time.Time) string {
-	current := statejson.AsOf(now, *h)
-	text := human.HoldStart(*h, formatUTC) + ": " + h.Owner.String()
+	current := statejson.AsOf(now, asWait(*h))
+	text := human.HoldStart(current, formatUTC) + ": " + h.Owner.String()
 	if waited := formatSpan(statejson.Waited(current)); waited != "" {
 		text += ", waited " + waited
 	}

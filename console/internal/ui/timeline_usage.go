@@ -20,6 +20,8 @@ type usageChart struct {
 // The vertical layout of a usageChart, in pixels. Holds rise from the baseline, and waits hang below it.
 const usageBaseline, usageAbove, usageBelow = 22, 18, 8
 
+const usageHeight = usageBaseline + usageBelow + barSpacing
+
 // summarize draws the steps of an object that has too many holds for bars.
 func (t *track) summarize(kind recipes.Kind, total record.Usage, steps []record.Usage) {
 	held := func(u record.Usage) float64 {
@@ -54,7 +56,7 @@ func (t *track) summarize(kind recipes.Kind, total record.Usage, steps []record.
 		Waited:   columns(usageBelow, peak(waited), waited),
 		Failures: columns(-usageAbove, peakHeld, failed),
 	}
-	t.Height, t.Summarized = usageBaseline+usageBelow+barSpacing, true
+	t.Height, t.Summarized = usageHeight, true
 	t.classes["over"], t.classes["wait"], t.classes["failed"] = true, true, t.classes["failed"] || total.Failures > 0
 }
 
