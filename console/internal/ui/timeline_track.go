@@ -153,15 +153,14 @@ func (t *track) drawHolds(holds []recipes.HoldRecord, l trackLayout) {
 		if !record.Acquired(*h) || wait.until.Sub(wait.from) >= l.minWait {
 			lower = t.place(lower, l.maxRows, h, wait)
 		}
-		if isScheduler(h) && held.class != "" {
+		switch {
+		case held.class == "scheduler":
 			lower = t.place(lower, l.maxRows, h, held)
-			continue
-		}
-		if held.class != "" {
+		case held.class != "":
 			known = append(known, placement{h, held})
 		}
-		for _, p := range unobserved {
-			t.addUnobserved(h, p)
+		if !isScheduler(h) { // the upper rows of a job show only its runs
+			t.addUnobserved(h, unobserved)
 		}
 	}
 	slices.SortStableFunc(known, func(a, b placement) int { return a.from.Compare(b.from) })
@@ -249,7 +248,7 @@ func (t *track) newBar(b rowBar, y, height int) timeBar {
 	bar.Title, bar.Href = holdTooltip(b.hold, t.now), holdURL(t.base, b.hold)
 	if b.to-b.from >= minLabelWidth && height >= barHeight {
 		if bar.Label = human.Escape(b.hold.Owner.Program+" "+b.hold.Owner.Host, human.Short); b.class == "wait" {
-			bar.Label += " waiting"
+			bar.Label = "waiting: " + bar.Label
 		}
 	}
 	return bar

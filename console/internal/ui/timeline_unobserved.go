@@ -15,11 +15,13 @@ type unobservedBand struct {
 	holds    []*recipes.HoldRecord
 }
 
-// addUnobserved notes the interval in which a hold started or ended.
-func (t *track) addUnobserved(h *recipes.HoldRecord, p holdPart) {
-	if from, to := t.position(p.from), t.position(p.until); p.until.After(p.from) && from <= 100 && to >= 0 {
-		from = min(max(from, 0), 100-minBarWidth)
-		t.unobserved = append(t.unobserved, unobservedBand{from, max(min(to, 100), from+minBarWidth), []*recipes.HoldRecord{h}})
+// addUnobserved notes the intervals in which a hold started or ended.
+func (t *track) addUnobserved(h *recipes.HoldRecord, parts []holdPart) {
+	for _, p := range parts {
+		if from, to := t.position(p.from), t.position(p.until); p.until.After(p.from) && from <= 100 && to >= 0 {
+			from = min(max(from, 0), 100-minBarWidth)
+			t.unobserved = append(t.unobserved, unobservedBand{from, max(min(to, 100), from+minBarWidth), []*recipes.HoldRecord{h}})
+		}
 	}
 }
 
