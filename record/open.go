@@ -16,8 +16,8 @@ import (
 
 // Options configure a [Record]. A nil *Options selects all defaults.
 type Options struct {
-	// Keep is the retention period for audit entries, and for holds after they end. An acknowledgement is kept
-	// at least until it expires. Defaults to 30 days.
+	// Keep is the retention period for audit entries, and for holds and deadlocks after they end. An acknowledgement
+	// is kept at least until it expires. Defaults to 30 days.
 	Keep time.Duration
 	// Size limits the live data, in bytes. To stay within it, Follow deletes the holds that ended earliest.
 	// However, ended holds can always use at least half of Size, and the newest 100 are never deleted to make
