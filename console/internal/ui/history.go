@@ -72,7 +72,7 @@ func (r Renderer) objectTimeline(o recipes.Object, h HistoryPage) *timeline {
 		holds = holds[:history.MaxTimelineHolds]
 		track.shade("omitted", fmt.Sprintf("Only the latest %d holds are drawn.", len(holds)), h.Period.UpTo(statejson.Earliest(holds[len(holds)-1])))
 	}
-	track.drawHolds(holds, detailedLayout)
+	track.drawHolds(holds)
 	track.markFailures(holds)
 	track.drawDeadlocks(h.Backend.Name, deadlocks)
 	if h.Selected != nil {

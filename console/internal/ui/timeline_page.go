@@ -182,13 +182,10 @@ func (m timelineModel) chart() *timeline {
 		if len(m.Backends) > 1 {
 			track.Note = l.Backend
 		}
-		switch {
-		case l.Summarized:
+		if l.Summarized {
 			track.summarize(l.Kind, l.Total, l.Steps[:])
-		case l.Total.Waited > 0:
-			track.drawHolds(l.Holds, compactLayout)
-		default:
-			track.drawHolds(l.Holds, standbyLayout)
+		} else {
+			track.drawCompact(l.Holds, l.Total.Waited > 0)
 		}
 		track.markFailures(l.Holds)
 		track.drawDeadlocks(l.Backend, backends[l.Backend].deadlocksOf(laneObject(l)))

@@ -132,15 +132,23 @@ type trackLayout struct {
 	minWait time.Duration
 }
 
-var (
-	detailedLayout = trackLayout{maxBarRows, barHeight, record.MinWait} // for an object's history page
-	compactLayout  = trackLayout{maxCompactRows, thinBarHeight, record.MinWait}
-	standbyLayout  = trackLayout{maxCompactRows, thinBarHeight, math.MaxInt64} // for waits that are not contention
-)
+// drawHolds draws the track of an object's history page. holds must be sorted newest first.
+func (t *track) drawHolds(holds []recipes.HoldRecord) {
+	t.draw(holds, trackLayout{maxBarRows, barHeight, record.MinWait})
+}
 
-// drawHolds draws holds in the upper rows, and waits and a job's scheduler below them. Two bars in the upper rows overlap
-// in time only if both holds are known to have existed at once. holds must be sorted newest first.
-func (t *track) drawHolds(holds []recipes.HoldRecord, l trackLayout) {
+// drawCompact is like drawHolds, but draws the lower rows as thin bars. It omits the waits that are not contention.
+func (t *track) drawCompact(holds []recipes.HoldRecord, contended bool) {
+	l := trackLayout{maxCompactRows, thinBarHeight, record.MinWait}
+	if !contended {
+		l.minWait = math.MaxInt64
+	}
+	t.draw(holds, l)
+}
+
+// draw puts holds in the upper rows, and waits and a job's scheduler below them. Two bars in the upper rows overlap
+// in time only if both holds are known to have existed at once.
+func (t *track) draw(holds []recipes.HoldRecord, l trackLayout) {
 	type placement struct {
 		hold *recipes.HoldRecord
 		holdPart

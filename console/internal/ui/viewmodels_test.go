@@ -91,7 +91,7 @@ func TestTimelineMergesShortHoldsButKeepsBrokenOnes(t *testing.T) {
 		holds = append(holds, h)
 	}
 	chart := newTimeline(Site{}, history.Period{From: livetest.Noon, Until: livetest.Noon.Add(time.Hour)}, livetest.Noon.Add(time.Hour)).addTrack("busy", "")
-	chart.drawHolds(holds, detailedLayout)
+	chart.drawHolds(holds)
 	classes := map[string]int{}
 	for _, bar := range chart.Bars {
 		classes[bar.Class]++
