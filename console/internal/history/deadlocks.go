@@ -39,7 +39,8 @@ func (w *Writer) ReadDeadlocks(ctx context.Context, p Period, c Coverage, visibl
 	for _, s := range stored {
 		d := Deadlock{Period: Period{From: earlier(s.Since(), s.Seen), Until: s.Seen}, Size: len(s.Waits), Ended: s.Ended}
 		// Without an end, a deadlock is active only if a console has been in a position to see one.
-		if s.Ended.IsZero() && now.Sub(s.Seen) < maxSeenAge && len(c.Gaps(Period{From: s.Seen, Until: now})) == 0 {
+		recorded := len(c.Gaps(Period{From: s.Seen, Until: now})) == 0
+		if s.Ended.IsZero() && now.Sub(s.Seen) < maxSeenAge && recorded {
 			d.Active, d.Until = true, later(now, s.Seen)
 		}
 		for _, wait := range s.Waits {
