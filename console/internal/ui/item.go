@@ -24,7 +24,7 @@ type ItemPage struct {
 	List      ItemQuery                           // the list that links to the page
 	Item      recipes.QueuedItem[json.RawMessage] // zero if the item is unknown
 	Refusal   string                              // why its value and errors are not shown, or ""
-	// ActionRefusal returns why the button for an action is disabled, or "".
+	// ActionRefusal returns why the user is not offered an action, or "".
 	ActionRefusal func(*action.Action) string
 }
 
@@ -41,6 +41,8 @@ type itemModel struct {
 	Refusal  string        // why the value and the attempts are not shown, or ""
 	Command  string        // the CLI command that prints the item
 	Actions  []itemAction
+	// ActionRefusals explains why other actions are not offered.
+	ActionRefusals []string
 
 	// These are set only for an item that has left its queue.
 	Fate       sentence
@@ -52,7 +54,6 @@ type itemModel struct {
 type itemAction struct {
 	Text, Href  string
 	Destructive bool
-	Refusal     string // why the button is disabled, or ""
 }
 
 // An attemptView is a failed attempt, ready for display.
@@ -111,20 +112,25 @@ func (r Renderer) Item(p ItemPage) templ.Component {
 		m.Attempts = append(m.Attempts, attemptView{f, newText(f.Error), escapeLines(f.Output)})
 	}
 	if m.Item.RawID != "" {
-		m.Actions = r.actionsOfItem(p, queue)
+		m.Actions, m.ActionRefusals = r.actionsOfItem(p, queue)
 	}
 	return itemPage(m)
 }
 
-// actionsOfItem returns a button for each action that applies to the item in its current state.
-func (r Renderer) actionsOfItem(p ItemPage, queue recipes.Object) (all []itemAction) {
+// actionsOfItem returns a button for each action that the user may perform on the item in its current state, and why
+// others are not offered.
+func (r Renderer) actionsOfItem(p ItemPage, queue recipes.Object) (all []itemAction, refusals []string) {
 	for _, a := range action.For(queue.Kind, p.Backend) {
-		if a.AppliesToItem(p.Item.State(r.Now)) {
+		switch label, refusal := strings.TrimSuffix(a.Label, " items"), p.ActionRefusal(a); {
+		case !a.AppliesToItem(p.Item.State(r.Now)):
+		case refusal == "":
 			href := r.Site.Base + ActionPath + "?do=" + a.Name + "&" + objectQuery(p.Backend.Name, queue) + "&item=" + url.QueryEscape(p.ID)
-			all = append(all, itemAction{strings.TrimSuffix(a.Label, " items"), href + p.List.listParameter(), a.Destructive, p.ActionRefusal(a)})
+			all = append(all, itemAction{label, href + p.List.listParameter(), a.Destructive})
+		default:
+			refusals = append(refusals, label+": "+refusal)
 		}
 	}
-	return all
+	return all, refusals
 }
 
 // formatValue indents a JSON value and truncates it to maxValue characters.
