@@ -29,17 +29,25 @@ func openQueue(c *Client, name string) (*queue, error) {
 }
 
 // itemAction returns the function that requeues an item for ActRequeue, or removes it for any other action.
-func itemAction(q *queue, do recipes.Action) func(ctx context.Context, id string) error {
+func itemAction(q *queue, do recipes.Action) func(ctx context.Context, id string, match func(recipes.ItemInfo) bool) error {
 	if do == recipes.ActRequeue {
-		return q.Revive
+		return q.ReviveFunc
 	}
-	return q.Remove
+	return q.RemoveFunc
 }
 
 // Items applies an action to the given items of a work queue, one at a time. [recipes.ActRequeue] requeues
 // dead letters, and [recipes.ActRemove] removes unclaimed items. Items stops at the first error and returns
 // the number of items that it changed.
 func (c *Client) Items(ctx context.Context, name string, do recipes.Action, ids []string, reason string) (done int, err error) {
+	return c.ItemsFunc(ctx, name, do, ids, nil, reason)
+}
+
+// ItemsFunc is like [Client.Items], but stops with [recipes.ErrConflict] at an item for which match reports false. The check
+// is atomic with the change; see [recipes.Queue.RemoveFunc].
+func (c *Client) ItemsFunc(
+	ctx context.Context, name string, do recipes.Action, ids []string, match func(recipes.ItemInfo) bool, reason string,
+) (done int, err error) {
 	q, err := openQueue(c, name)
 	if err != nil {
 		return 0, err
@@ -47,7 +55,7 @@ func (c *Client) Items(ctx context.Context, name string, do recipes.Action, ids 
 	defer func() { c.auditItems(ctx, name, do, ids[:done], reason) }()
 	for ; done < len(ids) && err == nil; done++ {
 		itemCtx, cancel := context.WithTimeout(ctx, itemTimeout)
-		err = itemAction(q, do)(itemCtx, ids[done])
+		err = itemAction(q, do)(itemCtx, ids[done], match)
 		cancel()
 		if err != nil {
 			return done, err
@@ -60,6 +68,14 @@ func (c *Client) Items(ctx context.Context, name string, do recipes.Action, ids 
 // changed, for example because another process is handling them. It stops when ctx is done or at the first
 // error other than such a conflict. It returns the numbers of items changed and skipped.
 func (c *Client) Sweep(ctx context.Context, name string, do recipes.Action, ids []string, reason string) (done, skipped int, err error) {
+	return c.SweepFunc(ctx, name, do, ids, nil, reason)
+}
+
+// SweepFunc is like [Client.Sweep], but also skips the items for which match reports false. The check is atomic with the
+// change; see [recipes.Queue.RemoveFunc]. SweepFunc calls match concurrently.
+func (c *Client) SweepFunc(
+	ctx context.Context, name string, do recipes.Action, ids []string, match func(recipes.ItemInfo) bool, reason string,
+) (done, skipped int, err error) {
 	q, err := openQueue(c, name)
 	if err != nil {
 		return 0, 0, err
@@ -95,7 +111,7 @@ func (c *Client) Sweep(ctx context.Context, name string, do recipes.Action, ids 
 	for range min(sweepConcurrency, len(ids)) {
 		workers.Go(func() {
 			for id, ok := take(); ok; id, ok = take() {
-				finish(id, itemAction(q, do)(ctx, id))
+				finish(id, itemAction(q, do)(ctx, id, match))
 			}
 		})
 	}

@@ -104,8 +104,12 @@ func newQueuedItem[T any](info *ItemInfo, rec itemRecord) QueuedItem[T] {
 
 // Revive requeues a dead letter at its original position and resets its attempt count. It returns
 // [ErrConflict] if there is no dead letter with the given ID, and otherwise the errors of [Item.Ack].
-func (q *Queue[T]) Revive(ctx context.Context, id string) error {
-	return q.updateUnclaimed(ctx, "revive item %s in queue %q: %w", id, func(rec *itemRecord) (*itemRecord, error) {
+func (q *Queue[T]) Revive(ctx context.Context, id string) error { return q.ReviveFunc(ctx, id, nil) }
+
+// ReviveFunc is like [Queue.Revive], but returns [ErrConflict] unless match reports true for the item. The check and the
+// change are atomic. A nil match accepts any item.
+func (q *Queue[T]) ReviveFunc(ctx context.Context, id string, match func(ItemInfo) bool) error {
+	return q.updateUnclaimed(ctx, "revive item %s in queue %q: %w", id, match, func(rec *itemRecord) (*itemRecord, error) {
 		switch {
 		case rec.Dead == "":
 			return nil, errdetail.Errorf(ErrConflict, "no such dead letter")
@@ -119,13 +123,20 @@ func (q *Queue[T]) Revive(ctx context.Context, id string) error {
 
 // Remove deletes a waiting item or a dead letter. It returns [ErrConflict] if the item does not exist or is
 // claimed by a worker, and otherwise the errors of [Item.Ack].
-func (q *Queue[T]) Remove(ctx context.Context, id string) error {
-	return q.updateUnclaimed(ctx, "remove item %s from queue %q: %w", id, func(*itemRecord) (*itemRecord, error) { return nil, nil })
+func (q *Queue[T]) Remove(ctx context.Context, id string) error { return q.RemoveFunc(ctx, id, nil) }
+
+// RemoveFunc is like [Queue.Remove], but returns [ErrConflict] unless match reports true for the item. The check and the
+// deletion are atomic. Use it to delete items that you listed earlier, because they may have been replaced or revived
+// since. A nil match accepts any item.
+func (q *Queue[T]) RemoveFunc(ctx context.Context, id string, match func(ItemInfo) bool) error {
+	return q.updateUnclaimed(ctx, "remove item %s from queue %q: %w", id, match, func(*itemRecord) (*itemRecord, error) { return nil, nil })
 }
 
 // updateUnclaimed replaces an unclaimed item with the record that next returns, or deletes it if that is nil.
 // format is the format of the error, with verbs for the ID, the queue's name and the cause.
-func (q *Queue[T]) updateUnclaimed(ctx context.Context, format, id string, next func(*itemRecord) (*itemRecord, error)) error {
+func (q *Queue[T]) updateUnclaimed(
+	ctx context.Context, format, id string, match func(ItemInfo) bool, next func(*itemRecord) (*itemRecord, error),
+) error {
 	if problem := textProblem(id, maxItemID); problem != "" || id == "" {
 		return &InvalidError{Field: "id", Problem: cmp.Or(problem, "is empty")}
 	}
@@ -139,6 +150,9 @@ func (q *Queue[T]) updateUnclaimed(ctx context.Context, format, id string, next 
 		if claims, err = q.client.list(ctx, driver.Scope{Space: driver.SpaceClaim, Name: key.Name}); len(claims) > 0 {
 			err = errdetail.Errorf(ErrConflict, "the item is claimed by %s", readEntry(claims[0]).who())
 		}
+	}
+	if info := rec.info(id); err == nil && match != nil && !match(*info) {
+		err = errdetail.Errorf(ErrConflict, "the item does not match the condition; its state is %s", info.State(time.Now()))
 	}
 	var written *itemRecord
 	if err == nil {

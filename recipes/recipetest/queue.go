@@ -271,6 +271,12 @@ func testQueueDeadLetters(t *testing.T, env *testEnv) {
 	require.Contains(t, dead[2].Dead, "cannot be decoded as int")
 	require.JSONEq(t, `"not a number"`, string(dead[2].Raw))
 
+	isLive := func(item recipes.ItemInfo) bool { return item.Dead == "" }
+	require.ErrorIs(t, observed.RemoveFunc(ctx, "text", isLive), recipes.ErrConflict)
+	require.ErrorIs(t, observed.ReviveFunc(ctx, died, isLive), recipes.ErrConflict)
+	require.ErrorIs(t, observed.RemoveFunc(ctx, "text", func(recipes.ItemInfo) bool {
+		return observed.Revive(ctx, "text") == nil // the item changes between the check and the deletion
+	}), recipes.ErrConflict)
 	require.NoError(t, observed.Remove(ctx, "text"))
 	require.ErrorIs(t, observed.Remove(ctx, "text"), recipes.ErrConflict)
 	require.NoError(t, observed.Revive(ctx, died))

@@ -37,6 +37,11 @@ func Of(message string) string {
 	return b.String()
 }
 
+// Matches reports whether wanted is the message or its class. An empty string matches all messages.
+func Matches(message, wanted string) bool {
+	return wanted == "" || message == wanted || strings.Contains(wanted, "…") && Of(message) == wanted
+}
+
 // codeWords are the words that precede a significant number.
 var codeWords = []string{"code", "status", "signal", "errno", "http"}
 
