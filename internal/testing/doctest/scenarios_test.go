@@ -53,7 +53,7 @@ var scenarios = []scenario{
 	{match: "lockctl hold services/scheduler", want: `/scheduler runs`},
 	{match: "lockctl queue take emails", before: []string{"lockctl queue put emails hello"}, want: `/send-mail runs`},
 	{
-		match: "xargs -0r lockctl queue requeue emails",
+		match: "lockctl queue requeue emails --all",
 		before: []string{
 			"lockctl queue put emails --id 7 hello",
 			"! lockctl queue take emails --max-attempts 1 -- false",

@@ -12,11 +12,8 @@ import (
 
 	"github.com/lockctl/lockctl/cmd/internal/backend"
 	"github.com/lockctl/lockctl/cmd/internal/cmdline"
-	"github.com/lockctl/lockctl/cmd/internal/cmdrun"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
-	"github.com/lockctl/lockctl/cmd/internal/explain"
 	"github.com/lockctl/lockctl/cmd/internal/output"
-	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -39,8 +36,7 @@ Queues require etcd, ZooKeeper, PostgreSQL, MySQL, SQLite or Redis. On Redis, a 
 acknowledged writes, so an item can vanish or be delivered again. The same applies to a failover of a SQL
 database with asynchronous replication.`,
 		newQueuePutCommand(env), newQueueTakeCommand(env), newQueueLsCommand(env), newQueueShowCommand(env), newQueuePauseCommand(env), newQueueResumeCommand(env),
-		newItemsCommand(env, "rm", "Remove unclaimed items or dead letters", "does not exist or is claimed by a worker", recipes.ActRemove),
-		newItemsCommand(env, "requeue", "Requeue dead letters and reset their attempt counts", "is not a dead letter", recipes.ActRequeue))
+		newQueueRmCommand(env), newQueueRequeueCommand(env))
 }
 
 // withQueue connects to the backend and calls do with the named queue.
@@ -96,33 +92,6 @@ change during the listing may be missed or repeated.`,
 		},
 	}
 	cmd.Flags().StringVar(&state, "state", "", "list only the items in this `STATE`: ready, delayed, taken or dead")
-	return cmd
-}
-
-// newItemsCommand returns a command that applies action to unclaimed items. refusal describes the items that it
-// rejects.
-func newItemsCommand(env *cmdutil.Env, use, short, refusal string, action recipes.Action) *cobra.Command {
-	var reason string
-	cmd := &cobra.Command{
-		Use:   use + " NAME ID...",
-		Short: short,
-		Long: short + `. Use "lockctl queue ls" to find item IDs.
-
-The IDs are processed in order. At the first item that ` + refusal + `, the command stops and exits with
-code 75. Earlier changes are not undone.`,
-		Example: `  lockctl queue ls emails --state dead -o json | jq -r .id |
-    tr '\n' '\0' | xargs -0r lockctl queue ` + use + ` emails --`,
-		Args: cmdline.UsageArgs("queue "+use+" NAME ID...", 2, 1<<20),
-		RunE: cmdrun.WithConn(env, backend.NoTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
-			name, ids := args[0], args[1:]
-			done, err := cmdrun.NewOperator(env, c).Items(ctx, name, action, ids, reason)
-			if why := errdetail.Of(err, recipes.ErrConflict); why != nil && action == recipes.ActRequeue { // the library's term is "revive"
-				return cmdutil.Errorf(cmdutil.ExitNotAcquired, "requeue item %s in queue %q: %w", ids[done], name, why)
-			}
-			return explain.ConflictAsNotAcquired(err)
-		}),
-	}
-	cmdline.AddReasonFlag(cmd.Flags(), &reason)
 	return cmd
 }
 
