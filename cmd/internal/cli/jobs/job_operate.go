@@ -51,7 +51,8 @@ func (o *jobActionOptions) addFlags(flags *pflag.FlagSet) {
 func jobAction(cmd *cobra.Command, args []string) (action string, err error) {
 	actions, flags := jobActionFlags(), cmd.Flags()
 	isAction := func(arg string) bool { return actions[arg] != nil }
-	ownJob := cmd.ArgsLenAtDash() >= 0 || slices.ContainsFunc([]string{"every", "cron", "state", "reset"}, flags.Changed)
+	hasCommand := cmd.ArgsLenAtDash() >= 0 && (len(args) != 2 || !strings.HasPrefix(args[1], "-")) // such a name needs "--"
+	ownJob := hasCommand || slices.ContainsFunc([]string{"every", "cron", "state", "reset"}, flags.Changed)
 	switch {
 	case ownJob:
 	case isAction(args[0]) && len(args) == 2:
