@@ -37,6 +37,7 @@ var layers = []string{
 	"console/internal/itemsearch",
 	"console/internal/action console/internal/history console/internal/lockapi",
 	"console/internal/alerts",
+	"console/internal/blockers",
 	"console/internal/redact",
 	"console/access console/internal/live",
 	// Operations.

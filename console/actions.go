@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 
 	"github.com/labstack/echo/v4"
 
@@ -38,6 +37,7 @@ func (c *Console) parseAction(ec echo.Context) (*action.Request, error) {
 	}
 	user, backend := principalOf(ec), c.backends[r.Backend.Name]
 	r.Form, r.Now, r.BackendURL = ec.Request().Form, c.opts.Now(), backend.url()
+	r.Blockers = c.explainLock(user, r.Backend.Name, r.Object.Name, formProbeWait)
 	r.Freezes, _ = user.pages.Freezes(r.Backend)
 	r.DeniedReason, r.SeesValues = user.checkAction(r), user.may(access.SeeValues, r.Backend.Name, r.Object.Name)
 	if r.SeesValues { // otherwise, the key may have settings that the user cannot see
@@ -92,7 +92,7 @@ func (p principal) checkAction(r *action.Request) string {
 	return fmt.Sprintf("This requires the “%s” permission for all names that the prefix covers.", verb)
 }
 
-// buttonRefusal returns a function that explains why the button for an action on an object is disabled, or returns "".
+// buttonRefusal returns a function that explains why the user is not offered an action on an object, or returns "".
 func (c *Console) buttonRefusal(user principal, backend, name string) func(*action.Action) string {
 	return func(a *action.Action) string {
 		if c.backends[backend].Act == nil || !c.allowsActions() {
@@ -100,11 +100,6 @@ func (c *Console) buttonRefusal(user principal, backend, name string) func(*acti
 		}
 		return user.check(a.Permission, backend, name)
 	}
-}
-
-// mayFreeze reports whether the principal's roles allow any freeze. It is true without access control.
-func (p principal) mayFreeze() bool {
-	return p.policy == nil || slices.ContainsFunc(p.console.model.BackendNames(), func(name string) bool { return p.rights.MayIn(access.Configure, name) })
 }
 
 // perform performs an action, unless that would ignore a part of its form.

@@ -303,7 +303,7 @@ func TestQueueActions(t *testing.T) {
 	}
 	s.waitForObject(recipes.KindQueue, "mails", dead(9))
 	_, page := get(t, s.url+"/object?backend=mem&kind=queue&name=mails")
-	require.Contains(t, page, `<input type="checkbox" form="picked" name="item" value="m3"`)
+	require.Contains(t, page, `<input type="checkbox" form="picked" name="item" value="m3`+"\t")
 	response, page := s.postForm("/act?preview=1&backend=mem&kind=queue&name=mails", url.Values{"do": {"requeue"}, "item": {"m3", "m4"}})
 	require.Equal(t, http.StatusOK, response.code)
 	require.Contains(t, page, "2 items selected")
@@ -311,7 +311,7 @@ func TestQueueActions(t *testing.T) {
 
 	form := s.loadForm("requeue", recipes.KindQueue, "mails")
 	form["item"] = []string{"m3", "m4", "none"}
-	require.Equal(t, "Requeued 2 items. Skipped 1 item, because only current dead letters can be requeued.", s.submit(form))
+	require.Equal(t, "Requeued 2 items. Skipped 1 item, because only dead letters that have not changed can be requeued.", s.submit(form))
 	s.waitForObject(recipes.KindQueue, "mails", dead(7))
 	form = s.loadForm("delete", recipes.KindQueue, "mails", "error", "no host 1")
 	_, page = s.postForm("/act?preview=1", form)
@@ -417,5 +417,5 @@ func TestBrowserPerformsActions(t *testing.T) {
 	require.NoError(t, q.Remove(ctx, "m0"))
 	page.waitFor("!" + rowElement("m0"))
 	page.click(".acts button[value=requeue]")
-	page.waitFor("document.body.innerText.includes('1 item selected') && document.querySelector('[name=item]').value === 'm1'")
+	page.waitFor("document.body.innerText.includes('1 item selected') && document.querySelector('[name=item]').value.startsWith('m1\\t')")
 }

@@ -134,8 +134,11 @@ func TestBrowserDoesNotTruncateNumbers(t *testing.T) {
 	const visibleText = `((text) => { const [box, cell] = [text, text.closest('td, th')].map((e) => e.getBoundingClientRect());
 		return box.left >= cell.left && box.right <= cell.right ? text.innerText : 'cut'; })`
 	require.Equal(t, "1234", page.eval(visibleText+"("+rowElement("etcd/lock/hot")+".querySelector('.c-queue b'))"))
-	require.Equal(t, "step-00,step-01,step-02", page.eval(
-		"[...document.querySelectorAll('#rows .begin')].map((e) => "+visibleText+"(e.parentNode) && e.nextSibling.innerText.slice(-7)).join()"))
+	// A truncated name shows its end, and is still one piece of text.
+	page.waitFor(`[...document.querySelectorAll('#rows .c-name a')].filter((a) => parseFloat(getComputedStyle(a, '::after').width) > 0)
+		.map((a) => a.dataset.end).join() === '/step-00,/step-01,/step-02'`)
+	long := strings.Repeat("long", 20) + "/step-01"
+	require.Equal(t, long, page.eval("find('"+long+"') && getSelection().toString()"))
 
 	// On a phone, the numbers in a limiter's process table do not overlap.
 	s := newFakeStore("zookeeper")

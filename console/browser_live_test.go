@@ -262,7 +262,7 @@ func TestBrowserHighlightsWithoutAnimation(t *testing.T) {
 	list := startBrowser(t).openTab()
 	list.openLive(url + "/locks")
 	highlighted := rowElement("etcd/lock/billing%2Fcharge") + ".matches('.changed, .fresh')"
-	waitForStaticHighlight := list.expect(highlighted + " && document.getAnimations().length === 0")
+	waitForStaticHighlight := list.expect(highlighted + " && !document.getAnimations().some((a) => a.timeline === document.timeline)")
 	s.emit(t, putEntry("billing/charge", "9", 99, program("next")))
 	waitForStaticHighlight()
 	list.waitFor("!" + highlighted)

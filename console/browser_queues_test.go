@@ -17,7 +17,7 @@ func previewOf(id string) string {
 	return fmt.Sprintf("document.querySelector('[data-item=%q]')?.shadowRoot?.textContent", id)
 }
 
-const checkedItems = "[...document.querySelectorAll('[name=item]:checked')].map((box) => box.value).join()"
+const checkedItems = "[...document.querySelectorAll('[name=item]:checked')].map((box) => box.value.split('\\t')[0]).join()"
 
 func TestBrowserSelectionAndPreviewsSurviveUpdates(t *testing.T) {
 	t.Parallel()
@@ -46,11 +46,12 @@ func TestBrowserSelectionAndPreviewsSurviveUpdates(t *testing.T) {
 	page.typeInto("#find", "sec")
 	put("b", "replaced")
 	page.waitFor(previewOf("b") + ` === '"replaced"'`)
+	require.Equal(t, "a", page.eval(checkedItems), "a replaced item must not stay selected")
 	require.Equal(t, "sec", page.eval("document.activeElement.value"))
 	page.checkAccessibility()
 
 	page.click(".acts [value=delete]")
-	page.waitFor("document.body.innerText.includes('2 items selected')")
+	page.waitFor("document.body.innerText.includes('1 item selected')")
 }
 
 func TestBrowserRequeueFromQueuesSection(t *testing.T) {
@@ -135,7 +136,7 @@ func TestBrowserLostSelectionDoesNotBecomeAll(t *testing.T) {
 	s.waitForTextAs("", mailsPage, "Dead 3")
 	for id, list := range map[string]string{"a": "&state=dead", "b": "&error=bounced"} {
 		page.openLive(s.url + mailsPage + list)
-		page.click("[name=item][value=" + id + "]")
+		page.click("[data-key=" + id + "] [name=item]")
 		require.NoError(t, q.Remove(t.Context(), id))
 		page.waitFor("!" + rowElement(id))
 		page.click(".acts [value=delete]")

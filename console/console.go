@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/console/internal/alerts"
+	"github.com/lockctl/lockctl/console/internal/blockers"
 	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/lockapi"
@@ -225,6 +226,7 @@ type Console struct {
 	scopes   *scopes   // for all other users
 	stream   *stream.Server
 	actions  *action.Runner
+	prober   *blockers.Prober
 	lockAPI  *lockapi.Handler
 	trends   trendCache
 
@@ -281,7 +283,8 @@ func New(backends []Backend, opts *Options) (*Console, error) {
 // Access control precedes rendering: a restricted user reads a mirror. The history database has no mirror, so each
 // handler that reads it must filter its own queries.
 //
-// Each internal package may import only those after it: stream, ui, metrics, action, history, lockapi, alerts, redact, live.
+// Each internal package may import only those after it: stream, ui, metrics, action, history, lockapi, alerts, blockers,
+// redact, live.
 func (c *Console) build(backends []Backend) {
 	o := c.opts
 	var sources []live.Source
@@ -316,6 +319,7 @@ func (c *Console) build(backends []Backend) {
 	c.pages = ui.NewPages(c.model, config)
 	c.scopes = newScopes(c.pages, config)
 	c.stream, c.actions = stream.NewServer(o.MaxViewers, c.assets.Version), action.NewRunner()
+	c.prober = c.newProber()
 }
 
 func (c *Console) site() ui.Site { return ui.Site{Base: c.opts.BasePath} }

@@ -60,7 +60,7 @@ func newPagedFixture(t *testing.T, opts *Options, beforePage func() error) (fixt
 	return s, ids
 }
 
-var listedItem = regexp.MustCompile(`name="item" value="([^"]*)"`)
+var listedItem = regexp.MustCompile(`name="item" value="([^"\t]*)`)
 
 func listedItems(page string) (ids []string) {
 	for _, match := range listedItem.FindAllStringSubmatch(page, -1) {
@@ -185,7 +185,7 @@ func TestBulkActionsStayWithinTheItemList(t *testing.T) {
 	for query, offersAll := range map[string]bool{"": true, "&state=dead": true, "&q=ann": false, "&error=bounced&q=ann": false, "&state=ready": false} {
 		_, form := s.postForm(target(query), url.Values{"do": {"delete"}})
 		require.Equal(t, offersAll, strings.Contains(form, "All dead letters (2)"), query)
-		require.Equal(t, offersAll, strings.Contains(form, "xargs"), query)
+		require.Equal(t, offersAll, strings.Contains(form, "--all"), query)
 		require.Equal(t, !offersAll, strings.Contains(form, `name="checked"`), query)
 	}
 	search := strings.Replace(target("&q=ann"), "preview=1&", "", 1)

@@ -352,10 +352,10 @@ func TestStreamSendsMetadataChanges(t *testing.T) {
 	require.NotContains(t, index.parts["object"], ">shared<")
 	fresh := subscribe(t, url, "view=object&backend=etcd&kind=lock&name=fresh")
 	fresh.next()
-	require.Contains(t, textOf(fresh.parts["object"]), "fresh lock")
+	require.Contains(t, textOf(fresh.parts["title"]), "fresh lock")
 	s.emit(t, putMember(driver.SpaceLock, "fresh", "c1", 80, recipes.KindElection, "", appOn("ctl-1")))
-	fresh.waitForText("fresh election")
-	require.Contains(t, fresh.parts["object"], "#kind-election")
+	fresh.readUntil(func() bool { return textOf(fresh.parts["title"]) == "fresh election" })
+	require.Contains(t, fresh.parts["title"], "#kind-election")
 	s.emit(t, putMember(driver.SpaceLock, "index", "r1", 70, recipes.KindRWMutex, `"mode":"shared"`, appOn("web-1")))
 	index.readUntil(func() bool { return strings.Contains(index.parts["object"], ">shared<") })
 }

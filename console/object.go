@@ -57,6 +57,7 @@ func (c *Console) objectPage(ec echo.Context) error {
 func (c *Console) newViewer(ec echo.Context, v ui.View) *ui.Viewer {
 	user, ctx := principalOf(ec), ec.Request().Context()
 	options := ui.ViewerOptions{Leaders: &c.leaders, Refusal: c.buttonRefusal(user, v.Backend, v.Object.Name)}
+	options.Blockers, options.BackendURL = c.explainLock(user, v.Backend, v.Object.Name, 0), c.backends[v.Backend].url()
 	switch refusal := user.check(access.SeeValues, v.Backend, v.Object.Name); {
 	case refusal == "":
 	case user.policy == nil:

@@ -22,8 +22,8 @@ func (c *Console) renderer(ec echo.Context) ui.Renderer {
 	ec.Response().Header().Set("Referrer-Policy", "same-origin") // so that the next page can link back to a filtered list
 	return ui.Renderer{
 		Pages: user.pages, Site: c.site(), Assets: c.assets, Title: c.opts.Title, Version: c.opts.Version, User: user.name,
-		ReadOnly: !c.opts.AllowChanges && user.name == "", MayFreeze: user.mayFreeze(),
-		Nonce: nonce, Referer: ec.Request().Referer(), Now: c.opts.Now(),
+		ReadOnly: !c.opts.AllowChanges && user.name == "",
+		Nonce:    nonce, Referer: ec.Request().Referer(), Now: c.opts.Now(),
 	}
 }
 

@@ -146,7 +146,7 @@ func actionParams(r *action.Request) paramSpec {
 	case a.Permission == access.Configure: // the change is permanent
 		s = s.mistaking("", expiryNames...)
 	case a.SelectsItems: // without "item", it applies to all dead letters
-		s.repeatable = []string{"item", "seen"}
+		s.repeatable = []string{"item", "seen", "digest"}
 		s = s.mistaking("item", itemNames...).mistaking("error", "last_error").mistaking("", "limit", "count", "q", "search")
 	case r.Object.Kind == recipes.KindQueue: // it applies to the whole queue
 		s = s.mistaking("", itemNames...)

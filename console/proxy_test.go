@@ -46,8 +46,9 @@ rules:
 	require.Equal(t, "deploy/prod", b.eval("[...document.querySelectorAll('#rows th a')].map(a => a.innerText).join()"))
 	b.click("#rows th a")
 	b.waitFor(isLive + " && document.querySelector('#object')")
-	const button = "[...document.querySelectorAll('.acts > *')].find(e => e.innerText.startsWith('Break'))"
-	require.Equal(t, "true", b.eval("String("+button+".disabled)"))
+	require.Equal(t, "Request release…", b.eval("document.querySelector('.acts').innerText"))
+	b.click(".hidden-actions summary")
+	b.checkAccessibility()
 	require.Contains(t, b.eval("document.body.innerText"), "This requires the “break” permission, which is granted to: sre.")
 	lock := s.waitForObject(recipes.KindLock, "deploy/prod", isHeld)
 	form := url.Values{

@@ -45,7 +45,8 @@ func newScopes(all *ui.Pages, config ui.Config) *scopes {
 
 // pagesFor returns the pages for users with the given rights, or nil if they may see nothing.
 func (s *scopes) pagesFor(r access.Rights) *ui.Pages {
-	if r.MayAll(access.See, "", "") && r.MayAll(access.SeeValues, "", "") && r.MayAll(access.Ask, "", "") {
+	restricts := func(verb access.Verb) bool { return !r.MayAll(verb, "", "") }
+	if !slices.ContainsFunc([]access.Verb{access.See, access.SeeValues, access.Ask, access.Configure}, restricts) {
 		return s.all
 	}
 	model := s.all.Model
@@ -67,6 +68,11 @@ func (s *scopes) pagesFor(r access.Rights) *ui.Pages {
 			prefix, isPrefix := f.Prefix()
 			return isPrefix && r.MayAny(access.See, backend, prefix) || r.May(access.See, backend, prefix)
 		}
+		config.MayFreeze = func(backend string, f recipes.Freeze) bool {
+			prefix, isPrefix := f.Prefix()
+			return isPrefix && r.MayAll(access.Configure, backend, prefix) || !isPrefix && r.May(access.Configure, backend, prefix)
+		}
+		config.MayFreezeIn = func(backend string) bool { return r.MayIn(access.Configure, backend) }
 		mirror := live.NewMirror(model, backends, redact.For(model, r))
 		sc = &scope{pages: ui.NewPages(mirror.Model, config)}
 		if changed := mirror.Sync(); model.Context().Err() == nil {

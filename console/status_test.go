@@ -111,11 +111,9 @@ func TestFormsThatWouldBeRefusedCannotBeSubmitted(t *testing.T) {
 	client := f.process("prod", "deploy@ci-1")
 	must(client.AcquireDetached(t.Context(), "billing/detached", time.Hour, nil))
 	f.hold(client, "billing/held")
-	for _, group := range []string{"sre", "billing", "auditors"} {
+	for _, group := range []string{"sre", "billing"} {
 		f.await(group, "/object?backend=prod&name=billing/held", "Request release")
 		require.NotContains(t, f.await(group, "/object?backend=prod&name=billing/detached", "Break"), "Request release", group)
-		_, page := fetch(t, http.MethodGet, f.url, userHeader("ann", group))
-		require.Equal(t, group == "auditors", strings.Contains(page, "no-freezing"), group)
 	}
 	for query, disabled := range map[string]bool{
 		"ask&name=billing/detached": true, "ask&name=billing/held": false, "break&name=billing/detached": false,

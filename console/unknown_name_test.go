@@ -21,7 +21,7 @@ func TestUnknownNameGetsSuggestions(t *testing.T) {
 	})
 	response, page := get(t, url+object+"deploy/prodution")
 	require.Equal(t, http.StatusOK, response.code)
-	require.Regexp(t, "deploy/prodution lock This console has not seen any lock with this name. The console has been watching the backend for since .* UTC . The object .* Did you mean one of these\\? deploy/production mutex on etcd", textOf(page))
+	require.Regexp(t, "deploy/prodution lock Freeze… This console has not seen any lock with this name. The console has been watching the backend for since .* UTC . The object .* Did you mean one of these\\? deploy/production mutex on etcd", textOf(page))
 	require.NotContains(t, textOf(page), "free")
 	require.NotContains(t, page, "jobs/daily")
 	_, page = get(t, url+object+"other")

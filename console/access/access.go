@@ -130,7 +130,7 @@ func (r Rights) Scope() string {
 		if len(rule.May) > 0 {
 			clusters, names := slices.Sorted(slices.Values(rule.Clusters)), slices.Sorted(slices.Values(rule.Names))
 			verbs := ""
-			for _, verb := range []Verb{SeeValues, Ask} {
+			for _, verb := range []Verb{SeeValues, Ask, Configure} {
 				if slices.Contains(rule.May, verb) {
 					verbs += string(verb)
 				}

@@ -102,10 +102,10 @@ func (a *Action) Title(kind recipes.Kind) string {
 }
 
 // HasButton reports whether the page of an object offers the action. It does not if the action would mistake the
-// object's name for a prefix.
+// object's name for a prefix or a pattern.
 func (a *Action) HasButton(o recipes.Object) bool {
 	_, isPrefix := recipes.Freeze{Target: o.Name}.Prefix()
-	return !a.NoButton && (!a.AcceptsPrefix || !isPrefix)
+	return !a.NoButton && (!a.AcceptsPrefix || !isPrefix && !strings.Contains(o.Name, "*"))
 }
 
 // WhyUnavailable explains why the object's state or one of its backend's freezes rules out the action, or returns "".

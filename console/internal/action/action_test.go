@@ -23,9 +23,7 @@ func TestErrorClass(t *testing.T) {
 		require.Equal(t, want, ErrorClass(message))
 		require.Equal(t, want, ErrorClass(want))
 		require.True(t, ErrorMatches(message, want))
-		if message != want {
-			require.Regexp(t, classPattern(want), message)
-		}
+		require.Equal(t, want == "", ErrorMatches("another error 7", want))
 	}
 }
 

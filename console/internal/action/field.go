@@ -30,7 +30,7 @@ type Document struct {
 	Version     uint64 // submitted as the field "version"
 }
 
-// Participants lists the holders and waiters of the request's lock.
+// Participants lists the holders and waiters of the request's lock, after what blocks the holders.
 type Participants struct {
 	// Selectable lets the user choose one of them. See [Request.Entry].
 	Selectable bool
@@ -39,18 +39,22 @@ type Participants struct {
 // CurrentState summarizes the request's object.
 type CurrentState struct{}
 
-// SelectedItems submits the items that the user has checked as the field "item".
-type SelectedItems struct{ IDs []string }
+// FreezeScope previews the objects that a freeze of the request's name would cover.
+type FreezeScope struct{}
 
-// DeadLetters lets the user choose a group of dead letters. It submits the group's error as the field "error", and the
-// size and error of every group as the field "seen".
+// SelectedItems submits the items that the user has checked as the field "item". See [ItemValue].
+type SelectedItems struct{ Values []string }
+
+// DeadLetters lets the user choose a group of dead letters. It submits the group's error as the field "error". For
+// every group, it submits the size and error as the field "seen", and the digest and error as the field "digest".
 type DeadLetters struct{ Groups []DeadLetterGroup }
 
 // A DeadLetterGroup is the dead letters that have the same [ErrorClass].
 type DeadLetterGroup struct {
 	Error   string // "" for all dead letters
 	Count   int
-	Partial bool // Count covers only the first dead letters of a large queue
+	Partial bool   // Count covers only the first dead letters of a large queue
+	Digest  uint64 // identifies the dead letters that Count covers
 }
 
 // A Hidden passes on a parameter of the link that opened the form.
@@ -62,5 +66,6 @@ func (Choice) field()        {}
 func (Document) field()      {}
 func (Participants) field()  {}
 func (CurrentState) field()  {}
+func (FreezeScope) field()   {}
 func (SelectedItems) field() {}
 func (DeadLetters) field()   {}

@@ -24,7 +24,7 @@ var freezeActions = []*Action{
 		Params:        []string{"for"},
 		Describe:      describeFreeze,
 		Fields: func(*Request) []Field {
-			return []Field{Input{
+			return []Field{FreezeScope{}, Input{
 				Name: "for", Label: "Duration", Size: "8",
 				Hint: "For example 15m, 2h or 1d. Leave empty to freeze until an operator ends the freeze.",
 			}}

@@ -3,8 +3,6 @@ package action
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -12,7 +10,6 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/format/human"
-	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -43,7 +40,7 @@ var queueActions = []*Action{
 			}
 			return sweep(ctx, c, r, recipes.ActRequeue, s)
 		},
-		Command: func(r *Request) string { return itemsCommand(r, "queue requeue") },
+		Command: func(r *Request) string { return itemsCommand(r, "queue requeue", false) },
 		Done:    func(o Outcome) string { return sweepMessage("Requeued", recipes.ActRequeue, o) },
 		Audit:   map[recipes.Action]string{recipes.ActRequeue: "requeued dead letters"},
 	},
@@ -64,9 +61,12 @@ var queueActions = []*Action{
 			if err := s.checkSeen(r, "deleted"); err != nil {
 				return Outcome{}, err
 			}
+			if err := s.checkDigest(r); err != nil {
+				return Outcome{}, err
+			}
 			return sweep(ctx, c, r, recipes.ActRemove, s)
 		},
-		Command: func(r *Request) string { return itemsCommand(r, "queue rm") },
+		Command: func(r *Request) string { return itemsCommand(r, "queue rm", true) },
 		Done:    func(o Outcome) string { return sweepMessage("Deleted", recipes.ActRemove, o) },
 	},
 	{
@@ -133,43 +133,56 @@ func describeItems(effect string) func(*Request) string {
 
 // itemFields confirms the checked items, or lets the user choose dead letters if no item was checked.
 func itemFields(r *Request) []Field {
-	const maxGroups = 50
-	if ids := r.Form["item"]; len(ids) > 0 {
-		return []Field{SelectedItems{ids}}
+	if values := r.Form["item"]; len(values) > 0 {
+		return []Field{SelectedItems{values}}
 	}
 	if lacksSelection(r) {
 		return []Field{Hidden{CheckedOnly, "1"}}
 	}
+	return []Field{DeadLetters{letterGroups(r)}}
+}
+
+// letterGroups returns the group of all dead letters, followed by the largest groups by error if the user may see errors.
+func letterGroups(r *Request) []DeadLetterGroup {
+	const maxGroups = 50
 	omitted := queueState(r.Object).Omitted[recipes.ItemDead]
-	groups, counts := []DeadLetterGroup{{Count: omitted}}, map[string]int{}
-	for _, item := range queueState(r.Object).Items {
-		if item.Dead != "" {
-			groups[0].Count++
-			counts[ErrorClass(item.LastError)]++
-		}
-	}
-	if !r.SeesValues {
-		return []Field{DeadLetters{groups}}
-	}
-	delete(counts, "")
+	all, byClass := DeadLetterGroup{Count: omitted}, map[string]DeadLetterGroup{}
 	wanted := r.Form.Get("error")
-	if wanted != "" && counts[wanted] == 0 {
-		counts[wanted] = len(matchingLetters(r, r.Object))
+	add := func(class string, item *recipes.ItemInfo) {
+		group := byClass[class]
+		byClass[class] = DeadLetterGroup{class, group.Count + 1, omitted > 0, group.Digest + digest(item.ID, versionOf(item))}
 	}
-	largest := slices.SortedFunc(maps.Keys(counts), func(a, b string) int {
-		return cmp.Or(cmp.Compare(counts[b], counts[a]), strings.Compare(a, b))
-	})
-	for i, class := range largest {
-		if i < maxGroups || class == wanted {
-			groups = append(groups, DeadLetterGroup{class, counts[class], omitted > 0})
+	for _, item := range queueState(r.Object).Items {
+		if item.Dead == "" {
+			continue
+		}
+		all.Count, all.Digest = all.Count+1, all.Digest+digest(item.ID, versionOf(item))
+		class := ErrorClass(item.LastError)
+		add(class, item)
+		if class != wanted && item.LastError == wanted {
+			add(wanted, item)
 		}
 	}
-	return []Field{DeadLetters{groups}}
+	groups := []DeadLetterGroup{all}
+	if !r.SeesValues {
+		return groups
+	}
+	byClass[wanted] = cmp.Or(byClass[wanted], DeadLetterGroup{Error: wanted, Partial: omitted > 0})
+	delete(byClass, "")
+	largest := slices.SortedFunc(maps.Values(byClass), func(a, b DeadLetterGroup) int {
+		return cmp.Or(cmp.Compare(b.Count, a.Count), strings.Compare(a.Error, b.Error))
+	})
+	for i, group := range largest {
+		if i < maxGroups || group.Error == wanted {
+			groups = append(groups, group)
+		}
+	}
+	return groups
 }
 
 // sweep requeues or removes as many of the items as it can before ctx expires.
 func sweep(ctx context.Context, c *operate.Client, r *Request, do recipes.Action, s selection) (Outcome, error) {
-	done, skipped, err := c.Sweep(ctx, r.Object.Name, do, s.ids, r.reason())
+	done, skipped, err := c.SweepFunc(ctx, r.Object.Name, do, s.ids, s.unchanged, r.reason())
 	switch {
 	case done > 0: // the user can repeat the action for the rest
 		return Outcome{Count: done, Skipped: skipped, Remaining: s.unread + len(s.ids) - done - skipped}, nil
@@ -181,8 +194,8 @@ func sweep(ctx context.Context, c *operate.Client, r *Request, do recipes.Action
 
 // skipReasons explains why a sweep skips items. They may have been in the wrong state all along.
 var skipReasons = map[recipes.Action]string{
-	recipes.ActRequeue: "only current dead letters can be requeued",
-	recipes.ActRemove:  "only unclaimed items that are still in the queue can be deleted",
+	recipes.ActRequeue: "only dead letters that have not changed can be requeued",
+	recipes.ActRemove:  "an item that was claimed, completed, replaced or requeued in the meantime is not deleted",
 }
 
 func sweepMessage(verb string, do recipes.Action, o Outcome) string {
@@ -196,28 +209,22 @@ func sweepMessage(verb string, do recipes.Action, o Outcome) string {
 	return text
 }
 
-// itemsCommand returns a command that lists the checked items, or else a pipeline that selects dead letters with jq.
-func itemsCommand(r *Request, subcommand string) string {
-	if ids := r.Form["item"]; len(ids) > 0 {
-		return r.command(subcommand, r.withReason(), ids...)
+// itemsCommand returns a command for the checked items, or else for the chosen dead letters. A removal checks the state that
+// the user saw.
+func itemsCommand(r *Request, subcommand string, checksState bool) string {
+	var flags []string
+	s := checkedItems(r)
+	if checksState && !lacksSelection(r) && s.allDead() {
+		flags = []string{"--state", string(recipes.ItemDead)}
 	}
-	if lacksSelection(r) {
-		return r.command(subcommand, r.withReason(), "ID")
+	switch wanted := r.Form.Get("error"); {
+	case len(s.ids) > 0:
+	case lacksSelection(r):
+		s.ids = []string{"ID"}
+	case wanted != "":
+		flags = append(flags, "--all", "--error", wanted)
+	default:
+		flags = append(flags, "--all")
 	}
-	condition := `.state == "dead"`
-	if wanted := r.Form.Get("error"); strings.Contains(wanted, "…") {
-		condition += ` and (.last_error // "" | test(` + jsonString(classPattern(wanted)) + "))"
-	} else if wanted != "" {
-		condition += " and .last_error == " + jsonString(wanted)
-	}
-	return fmt.Sprintf("%s | jq -r %s | xargs -r %s", r.command("queue ls", []string{"-o", "json"}),
-		termtext.ShellQuote("select("+condition+").id"), r.command(subcommand, r.withReason()))
-}
-
-func jsonString(text string) string {
-	data, err := json.Marshal(text)
-	if err != nil { // a string always encodes
-		panic(err)
-	}
-	return string(data)
+	return r.command(subcommand, append(flags, r.withReason()...), s.ids...)
 }

@@ -2,7 +2,10 @@ package action
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -28,14 +31,56 @@ func lacksSelection(r *Request) bool { return r.Form.Has(CheckedOnly) && len(r.F
 
 // A selection is the items that an action applies to.
 type selection struct {
-	ids    []string
-	unread int // the number of dead letters that were not examined
+	ids      []string
+	versions map[string]string // by ID; see versionOf. An API client may select an item in any version.
+	unread   int               // the number of dead letters that were not examined
+}
+
+func (s *selection) add(id, version string) {
+	if s.versions == nil {
+		s.versions = map[string]string{}
+	}
+	s.ids, s.versions[id] = append(s.ids, id), version
+}
+
+// unchanged reports whether an item is still the one that was selected. An item that has only become a dead letter is.
+func (s selection) unchanged(item recipes.ItemInfo) bool {
+	selected, current := s.versions[item.ID], versionOf(&item)
+	return selected == "" || selected == current || selected+deadSuffix == current
+}
+
+// allDead reports whether every item was selected as a dead letter.
+func (s selection) allDead() bool {
+	return !slices.ContainsFunc(s.ids, func(id string) bool { return !strings.HasSuffix(s.versions[id], deadSuffix) })
+}
+
+const deadSuffix = "-dead"
+
+// versionOf returns a string that changes when an item is replaced, becomes a dead letter or is requeued.
+func versionOf(item *recipes.ItemInfo) string {
+	version := strconv.FormatInt(item.At.UnixNano(), 36)
+	if item.Dead != "" {
+		return version + deadSuffix
+	}
+	return version
+}
+
+// ItemValue returns the value of the field "item" that selects an item only in its current version. IDs contain no tabs.
+func ItemValue(item *recipes.ItemInfo) string { return item.ID + "\t" + versionOf(item) }
+
+// checkedItems returns the items in the field "item".
+func checkedItems(r *Request) (s selection) {
+	for _, value := range r.Form["item"] {
+		id, version, _ := strings.Cut(value, "\t")
+		s.add(id, version)
+	}
+	return s
 }
 
 // selectedItems returns the checked items, or else the dead letters that match the form now.
 func selectedItems(ctx context.Context, c *operate.Client, r *Request) (s selection, _ error) {
-	if s.ids = r.Form["item"]; len(s.ids) > 0 {
-		return s, nil
+	if len(r.Form["item"]) > 0 {
+		return checkedItems(r), nil
 	}
 	if lacksSelection(r) {
 		return s, invalid("item", noSelectionMessage)
@@ -47,7 +92,7 @@ func selectedItems(ctx context.Context, c *operate.Client, r *Request) (s select
 		if r.update(o); queueState(o).Omitted[recipes.ItemDead] > 0 {
 			s, err = scanLetters(ctx, c, r)
 		} else {
-			s.ids = matchingLetters(r, o)
+			s.addLetters(r, o)
 		}
 	}
 	if err == nil && len(s.ids) == 0 {
@@ -69,22 +114,23 @@ func scanLetters(ctx context.Context, c *operate.Client, r *Request) (selection,
 			return s, err
 		}
 		one := recipes.Object{Kind: recipes.KindQueue, State: recipes.QueueState{Items: []*recipes.ItemInfo{&item.ItemInfo}}}
-		s.ids, s.unread = append(s.ids, matchingLetters(r, one)...), max(s.unread-1, 1)
+		s.addLetters(r, one)
+		s.unread = max(s.unread-1, 1)
 	}
-	return selection{ids: s.ids}, nil
+	s.unread = 0
+	return s, nil
 }
 
-// matchingLetters returns the IDs of the listed dead letters that match the field "error".
-func matchingLetters(r *Request, queue recipes.Object) (ids []string) {
+// addLetters adds the listed dead letters that match the field "error".
+func (s *selection) addLetters(r *Request, queue recipes.Object) {
 	if !r.SeesValues { // a user who may not see the errors must not be able to probe for them
 		queue = redact.Object(queue)
 	}
 	for _, item := range queueState(queue).Items {
 		if item.Dead != "" && ErrorMatches(item.LastError, r.Form.Get("error")) {
-			ids = append(ids, item.ID)
+			s.add(item.ID, versionOf(item))
 		}
 	}
-	return ids
 }
 
 // checkSeen refuses to change more dead letters than the form showed. If the form had no exact count for the chosen error,
@@ -101,6 +147,29 @@ func (s selection) checkSeen(r *Request, done string) error {
 		return errorf(Conflict, "The number of %s has grown to %d since the page was loaded. Nothing was %s.", what, n, done)
 	}
 	return nil
+}
+
+// checkDigest refuses to delete other dead letters than the form counted, even if their number has not grown.
+func (s selection) checkDigest(r *Request) error {
+	if len(r.Form["item"]) > 0 || queueState(r.Object).Omitted[recipes.ItemDead] > 0 {
+		return nil
+	}
+	var sum uint64
+	for id, version := range s.versions {
+		sum += digest(id, version)
+	}
+	for _, field := range r.Form["digest"] {
+		if seen, class, _ := strings.Cut(field, " "); class == r.Form.Get("error") && seen != strconv.FormatUint(sum, 10) {
+			return errorf(Conflict, "The matching dead letters have changed since the page was loaded. Nothing was deleted.")
+		}
+	}
+	return nil
+}
+
+// digest hashes a version of an item. The sum of digests identifies a set of items in any order.
+func digest(id, version string) uint64 {
+	sum := sha256.Sum256([]byte(id + "\t" + version))
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 // seenLetters returns how many dead letters the form showed for an error, or in total for "".

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/console/internal/blockers"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/redact"
 	"github.com/lockctl/lockctl/internal/format/human"
@@ -36,6 +37,8 @@ type Request struct {
 	Inherited ratelimit.Config
 	// Freezes lists the backend's active freezes that the user may see.
 	Freezes []recipes.Freeze
+	// Blockers explains why the object's holders have not released it. It may take a few seconds.
+	Blockers func() blockers.Report
 
 	DeniedReason string // why the user can't perform the action; "" if it is allowed
 	SeesValues   bool   // the user may see the object's values and errors
@@ -112,10 +115,15 @@ func (r *Request) duration() (time.Duration, error) {
 
 // command returns a lockctl command line for the request's object and backend. args follow the object's name.
 func (r *Request) command(subcommand string, flags []string, args ...string) string {
-	if strings.Contains(r.BackendURL, ":") && !strings.Contains(r.BackendURL, " ") {
-		flags = append(flags, "--backend", r.BackendURL)
+	return CommandLine(r.BackendURL, subcommand, flags, append([]string{r.Object.Name}, args...)...)
+}
+
+// CommandLine returns a lockctl command line for a shell. It omits the backend unless backendURL is a URL.
+func CommandLine(backendURL, subcommand string, flags []string, args ...string) string {
+	if strings.Contains(backendURL, ":") && !strings.Contains(backendURL, " ") {
+		flags = append(flags, "--backend", backendURL)
 	}
-	words := append([]string{r.Object.Name}, args...)
+	words := slices.Clone(args)
 	if slices.ContainsFunc(words, func(w string) bool { return strings.HasPrefix(w, "-") }) {
 		words = append(append(flags, "--"), words...)
 	} else {

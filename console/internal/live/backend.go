@@ -82,12 +82,13 @@ type backend struct {
 	acts    map[string][]recipes.Act // recent audit entries by object key, newest first
 	counts  Counts
 	longest *btree.BTreeG[*Snapshot] // the objects for which isTransientHold is true, oldest hold first
+	nested  map[string]*Snapshot     // the locks that have nested waits, by key
 }
 
 func newBackends(sources []Source, now time.Time) (all []*backend) {
 	for i, s := range sources {
 		all = append(all, &backend{
-			Source: s, counts: newCounts(), longest: newTree(byAge),
+			Source: s, counts: newCounts(), longest: newTree(byAge), nested: map[string]*Snapshot{},
 			status: Backend{Name: s.Name, Short: shortName(sources, i), Leases: s.Leases, State: StateConnecting, Since: now},
 		})
 	}

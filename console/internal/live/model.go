@@ -112,6 +112,10 @@ func (m *Model) put(b *backend, next *Snapshot) {
 		b.counts.add(prev.Object, -1)
 	}
 	b.counts.add(next.Object, +1)
+	delete(b.nested, next.Key)
+	if len(next.Object.NestedWaits()) > 0 {
+		b.nested[next.Key] = next
+	}
 
 	gone := next.Object.Gone()
 	if !s.listed {

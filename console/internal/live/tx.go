@@ -1,6 +1,8 @@
 package live
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -59,6 +61,15 @@ func (tx Tx) All() []*Snapshot {
 		all = append(all, s.snapshot)
 	}
 	return all
+}
+
+// NestedLocks returns the locks for which the holder of another lock waits, sorted by key. The backend must exist.
+func (tx Tx) NestedLocks(backend string) (locks []recipes.Object) {
+	nested := tx.m.backend(backend).nested
+	for _, key := range slices.Sorted(maps.Keys(nested)) {
+		locks = append(locks, nested[key].Object)
+	}
+	return locks
 }
 
 // Get returns the snapshot with the given key, or nil if the object neither exists nor was removed recently.

@@ -221,6 +221,8 @@ func (c *conn) wait(ctx context.Context, changed ui.Signals, heartbeat <-chan ti
 			return nil
 		case <-enabled.Parts:
 			return nil
+		case <-enabled.Poll:
+			return nil
 		case q := <-queries:
 			c.answered = true
 			c.Feed.(*WindowFeed).SetQuery(q)

@@ -1,7 +1,6 @@
 package ui
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -14,7 +13,7 @@ import (
 type actionBar struct {
 	Buttons   []actionButton
 	ItemsForm string   // the URL that receives the checked items; "" if items can't be checked
-	Refusals  []string // the distinct permissions that the buttons lack
+	Refusals  []string // the distinct reasons why other actions are not offered
 }
 
 type actionButton struct {
@@ -24,7 +23,7 @@ type actionButton struct {
 	Disabled string // why the button is disabled, or ""
 }
 
-// newActionBar returns the buttons of the actions that make sense in the snapshot's state.
+// newActionBar returns the buttons of the actions that the user may perform, and that make sense in the snapshot's state.
 func newActionBar(site Site, v View, s *live.Snapshot, now time.Time, freezes ...recipes.Freeze) (bar actionBar) {
 	o := v.objectOf(s)
 	base, object := site.Base+ActionPath, objectQuery(v.Backend, o)+v.Items.listParameter()
@@ -39,10 +38,11 @@ func newActionBar(site Site, v View, s *live.Snapshot, now time.Time, freezes ..
 		if unavailable != "" && (!a.KeepsButton || o.Gone()) {
 			continue
 		}
-		if refusal != "" && !slices.Contains(bar.Refusals, refusal) {
+		if refusal == "" {
+			bar.Buttons = append(bar.Buttons, actionButton{a, a.Title(o.Kind), base + "?do=" + a.Name + "&" + object, unavailable})
+		} else if !slices.Contains(bar.Refusals, refusal) {
 			bar.Refusals = append(bar.Refusals, refusal)
 		}
-		bar.Buttons = append(bar.Buttons, actionButton{a, a.Title(o.Kind), base + "?do=" + a.Name + "&" + object, cmp.Or(refusal, unavailable)})
 	}
 	return bar
 }

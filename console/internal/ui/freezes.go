@@ -13,15 +13,17 @@ import (
 // freezesModel is the data of the list of active freezes.
 type freezesModel struct {
 	*fleet
-	Freezes []freezeView
-	Unknown []live.Backend // their freezes could not be read
-	CanAdd  bool           // a selected backend supports freezes
+	Freezes   []freezeView
+	Unknown   []live.Backend // their freezes could not be read
+	Supported bool           // a selected backend supports freezes
+	CanAdd    bool           // the user may freeze something on one of them
 }
 
 type freezeView struct {
 	recipes.Freeze
 	Backend live.Backend
 	Waiters int
+	CanEnd  bool // the user may end the freeze
 }
 
 func freezesPanel(f *fleet) templ.Component {
@@ -40,11 +42,12 @@ func freezesPanel(f *fleet) templ.Component {
 			continue
 		}
 		freezes, ok := f.Pages.Freezes(b)
-		if m.CanAdd = true; !ok {
+		m.Supported, m.CanAdd = true, m.CanAdd || f.Pages.config.MayFreezeIn(b.Name)
+		if !ok {
 			m.Unknown = append(m.Unknown, b)
 		}
 		for _, freeze := range freezes {
-			m.Freezes = append(m.Freezes, freezeView{freeze, b, waiters[key{b.Name, freeze.Target}]})
+			m.Freezes = append(m.Freezes, freezeView{freeze, b, waiters[key{b.Name, freeze.Target}], f.Pages.config.MayFreeze(b.Name, freeze)})
 		}
 	}
 	return freezeList(m)
@@ -78,7 +81,7 @@ func (p *Pages) freezesPart(tx live.Tx, v View) *Part {
 		freezes, _ := p.Freezes(b)
 		for _, f := range freezes {
 			if f.CoversObject(o) {
-				covering = append(covering, freezeView{Freeze: f, Backend: b})
+				covering = append(covering, freezeView{Freeze: f, Backend: b, CanEnd: p.config.MayFreeze(b.Name, f)})
 			}
 		}
 	}
@@ -108,7 +111,7 @@ func (r Renderer) Freeze(backend string) templ.Component {
 	m.Section, m.List, m.forBackend = SectionOverview, ListQuery{Backend: backend}, r.Site.pageByBackend(FreezePath, nil)
 	var backends []string
 	for _, b := range r.Pages.Model.Backends() {
-		if !b.Leases {
+		if !b.Leases && r.Pages.config.MayFreezeIn(b.Name) {
 			backends = append(backends, b.Name)
 		}
 	}

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/console/internal/itemsearch"
 	"github.com/lockctl/lockctl/internal/format/human"
-	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -139,5 +139,5 @@ func (m itemsModel) errorMessage() string {
 
 // listCommand returns the command that lists all items of the queue.
 func (m itemsModel) listCommand() string {
-	return "lockctl queue ls " + termtext.ShellQuote(m.Object.Name)
+	return action.CommandLine("", "queue ls", nil, m.Object.Name)
 }

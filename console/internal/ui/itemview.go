@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/lockctl/lockctl/console/internal/action"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/recipes"
@@ -12,6 +13,7 @@ import (
 // itemView is a work queue item, ready for display.
 type itemView struct {
 	RawID    string // the unescaped ID; "" if it contains characters that a form can't submit
+	Selector string // see action.ItemValue; "" if RawID is
 	ID       safeText
 	Key      string
 	State    string
@@ -39,7 +41,7 @@ func newItemView(item *recipes.ItemInfo, now time.Time) itemView {
 		v.Error = newText(redacted.Dead + ": " + item.LastError)
 	}
 	if termtext.Escape(item.ID) == item.ID {
-		v.RawID = item.ID
+		v.RawID, v.Selector = item.ID, action.ItemValue(item)
 	}
 	if item.Worker != nil {
 		worker := newOwnerView(*item.Worker)

@@ -235,7 +235,7 @@ func layout(m pageModel) templ.Component {
 			if templ_7745c5c3_Err != nil {
 				return templ_7745c5c3_Err
 			}
-			var templ_7745c5c3_Var16 = []any{templ.KV("looks", m.ReadOnly), templ.KV("no-freezing", !m.MayFreeze)}
+			var templ_7745c5c3_Var16 = []any{templ.KV("looks", m.ReadOnly)}
 			templ_7745c5c3_Err = templ.RenderCSSItems(ctx, templ_7745c5c3_ElementWriter, templ_7745c5c3_Var16...)
 			if templ_7745c5c3_Err != nil {
 				return templ_7745c5c3_Err

@@ -36,6 +36,10 @@ type Config struct {
 	MaySee, MayAcknowledge func(problems.Problem) bool
 	// MaySeeFreeze reports whether users may see a freeze on a backend. A nil function accepts all freezes.
 	MaySeeFreeze func(backend string, f recipes.Freeze) bool
+	// MayFreeze reports whether users are offered to set or end a freeze, and MayFreezeIn whether that is true of any freeze
+	// on a backend. A nil function accepts all.
+	MayFreeze   func(backend string, f recipes.Freeze) bool
+	MayFreezeIn func(backend string) bool
 }
 
 // Pages provides the changing content of all pages for the users of one model. It is safe for concurrent use.
@@ -72,6 +76,12 @@ func NewPages(model *live.Model, config Config) *Pages {
 	if config.MaySeeFreeze == nil {
 		config.MaySeeFreeze = func(string, recipes.Freeze) bool { return true }
 	}
+	if config.MayFreeze == nil {
+		config.MayFreeze = func(string, recipes.Freeze) bool { return true }
+	}
+	if config.MayFreezeIn == nil {
+		config.MayFreezeIn = func(string) bool { return true }
+	}
 	return &Pages{Model: model, SummaryInterval: 500 * time.Millisecond, PanelInterval: time.Second, config: config, badges: map[string]badge{}, problemLists: map[problemQuery]*problemList{}}
 }
 
@@ -92,8 +102,9 @@ func (c Content) Empty() bool { return !c.Full && len(c.Rows) == 0 && len(c.Part
 
 // Signals holds the channels that become ready when a [Content] may be out of date.
 type Signals struct {
-	Model <-chan struct{} // the model has changed
-	Parts <-chan struct{} // a part has changed for another reason; may be nil
+	Model <-chan struct{}  // the model has changed
+	Parts <-chan struct{}  // a part has changed for another reason; may be nil
+	Poll  <-chan time.Time // a part that is polled is due; may be nil
 }
 
 // read calls collect with the caches and the model locked. Everything that collect gathers therefore belongs to
@@ -108,8 +119,9 @@ func (p *Pages) read(collect func(tx live.Tx)) {
 // Since returns the changes to a view after the revision, or its full content if the model can't resume from that
 // revision, which is always the case for 0. Its cost is proportional to the result.
 func (p *Pages) Since(v View, revision uint64) (c Content) {
+	objectChanged := false
 	p.read(func(tx live.Tx) {
-		c = Content{Revision: tx.Revision, Full: !tx.CanResume(revision), Signals: Signals{tx.Changed, p.problems.result.Replaced()}}
+		c = Content{Revision: tx.Revision, Full: !tx.CanResume(revision), Signals: Signals{Model: tx.Changed, Parts: p.problems.result.Replaced()}}
 		if c.Full {
 			revision = 0
 		}
@@ -129,7 +141,7 @@ func (p *Pages) Since(v View, revision uint64) (c Content) {
 			limiter, _ := v.limiterOf(tx)
 			if (s == nil || s.Object.Kind == recipes.KindJob) && tx.StatusRevision > revision || s != nil && s.Revision > revision ||
 				limiter != nil && limiter.Revision > revision {
-				c.Parts = append(append(c.Parts, p.objectPart(tx, v)), p.viewerParts(tx, v)...)
+				c.Parts, objectChanged = append(append(c.Parts, p.objectPart(tx, v)), p.viewerParts(tx, v)...), true
 			}
 			if tx.StatusRevision > revision {
 				c.Parts = append(c.Parts, p.freezesPart(tx, v))
@@ -147,6 +159,11 @@ func (p *Pages) Since(v View, revision uint64) (c Content) {
 			}
 		}
 	})
+	part, poll := p.blockersPart(v, objectChanged)
+	c.Signals.Poll = poll
+	if part != nil {
+		c.Parts = append(c.Parts, part)
+	}
 	return c
 }
 

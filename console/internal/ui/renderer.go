@@ -18,17 +18,16 @@ const (
 
 // A Renderer creates complete pages in response to one request.
 type Renderer struct {
-	Pages     *Pages // what the user may see; nil if the user is not authenticated, in which case only Error may be called
-	Site      Site
-	Assets    *Assets
-	Title     string // of the console
-	Version   string
-	User      string // "" if authentication is disabled
-	ReadOnly  bool   // no user can perform actions
-	MayFreeze bool   // otherwise, the page hides the links for freezes, which are in parts that users share
-	Nonce     string // for the content security policy
-	Referer   string
-	Now       time.Time
+	Pages    *Pages // what the user may see; nil if the user is not authenticated, in which case only Error may be called
+	Site     Site
+	Assets   *Assets
+	Title    string // of the console
+	Version  string
+	User     string // "" if authentication is disabled
+	ReadOnly bool   // no user can perform actions
+	Nonce    string // for the content security policy
+	Referer  string
+	Now      time.Time
 }
 
 // pageModel is the data of the layout that all pages share.

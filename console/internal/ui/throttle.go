@@ -18,7 +18,7 @@ type throttle struct {
 
 // newThrottle returns a throttle for content at the revision of tx. It must be called from within read.
 func (p *Pages) newThrottle(tx live.Tx, interval time.Duration) *throttle {
-	t := &throttle{outdated: Signals{tx.Changed, p.problems.result.Replaced()}, notBefore: time.Now().Add(interval), expired: make(chan struct{})}
+	t := &throttle{outdated: Signals{Model: tx.Changed, Parts: p.problems.result.Replaced()}, notBefore: time.Now().Add(interval), expired: make(chan struct{})}
 	go func(ctx context.Context) {
 		select {
 		case <-t.outdated.Model:

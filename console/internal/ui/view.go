@@ -31,10 +31,10 @@ func (v View) rowLimit() int {
 // objectPart returns the body of an object's page. It must be called from within read.
 func (p *Pages) objectPart(tx live.Tx, v View) *Part {
 	if limiter, config := v.idleKey(tx); limiter != nil {
-		return newPart("object", tx.Revision, idleKeyDetail(newText(v.Object.Name), limiter, config))
+		return newPart("object", tx.Revision, idleKeyDetail(limiter, config))
 	}
 	if since, unseen := tx.Unseen(v.Backend, v.Object); unseen {
-		return newPart("object", tx.Revision, unseenDetail(newText(v.Object.Name), newKindView(v.Object.Kind), since))
+		return newPart("object", tx.Revision, unseenDetail(newKindView(v.Object.Kind), since))
 	}
 	s := tx.Object(v.Backend, v.Object)
 	if freeze := p.jobFreeze(tx.Backends(), s); freeze != nil {
@@ -54,7 +54,7 @@ func (p *Pages) adjustedPart(revision uint64, s *live.Snapshot, rowLimit int, ad
 			adjust(&m)
 			return render(objectDetail(m))
 		}, func(message string) []byte {
-			return render(malformedDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
+			return render(malformedDetail(message))
 		})
 	})
 }
@@ -70,7 +70,7 @@ func (p *Pages) detailPart(s *live.Snapshot, v View) *Part {
 			return live.Recover(func() []byte {
 				return render(objectDetail(newDetailModel(s, p.Model.Now(), v.rowLimit())))
 			}, func(message string) []byte {
-				return render(malformedDetail(newText(s.Object.Name), newKindView(s.Object.Kind), message))
+				return render(malformedDetail(message))
 			})
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/internal/action"
+	"github.com/lockctl/lockctl/console/internal/blockers"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -20,6 +21,9 @@ type ViewerOptions struct {
 	// History reads the object's latest holds and waits, newest first. It is nil if history is disabled.
 	History func() ([]recipes.HoldRecord, error)
 	Leaders *live.PastLeaders
+	// Blockers explains why the holders of a lock have not released it. It is optional, and must return quickly.
+	Blockers   func() blockers.Report
+	BackendURL string // for commands
 }
 
 // A Viewer provides the parts of an object's page that users can't share: the buttons, which depend on the user's
@@ -31,9 +35,13 @@ type Viewer struct {
 	opened   time.Time
 	observed int // the number of completed holds that the model had observed at that time
 
-	// What the client has, so that a busy object does not resend it. Pages.mu guards both.
+	// What the client has, so that a busy object does not resend it. Pages.mu guards these.
+	kind    recipes.Kind
 	buttons *actionBar
 	past    *pastVersion
+
+	blockers    *Part     // what the client has
+	blockersDue time.Time // when to compute it again
 }
 
 // NewViewer returns a viewer for the view's object.
@@ -65,6 +73,9 @@ func (p *Pages) viewerParts(tx live.Tx, v View) (parts []*Part) {
 		return nil
 	}
 	s := tx.Object(v.Backend, v.Object)
+	if kind := v.objectOf(s).Kind; kind != w.kind {
+		w.kind, parts = kind, append(parts, newPart("title", tx.Revision, objectTitle(newText(v.Object.Name), newKindView(kind))))
+	}
 	if bar := newActionBar(p.config.Site, v, s, p.Model.Now(), p.freezesOf(tx, v.Backend)...); w.buttons == nil || !bar.equal(*w.buttons) {
 		w.buttons, parts = &bar, append(parts, newPart("acts", tx.Revision, actionButtons(bar)))
 	}

@@ -37,21 +37,21 @@ func newText[T ~string | ~[]byte](raw T) safeText {
 
 func (t safeText) empty() bool { return t.Shown == "" }
 
-// splitSuffix splits a long text into a prefix that may be truncated and a short suffix that stays visible, because
-// names often differ only at the end. It prefers to split at a separator. Non-ASCII text is not split, because other
+// suffix returns the end of a long text, which the stylesheet repeats after the text if that is truncated, because names
+// often differ only at the end. The suffix preferably starts at a separator. Non-ASCII text has none, because other
 // scripts can't be broken at arbitrary positions.
-func (t safeText) splitSuffix() (prefix, suffix string) {
+func (t safeText) suffix() string {
 	const shortest, usual, longest = 5, 8, 24 // lengths of the suffix; the prefix has at least 3 characters
 	n := len(t.Full) - usual
 	ascii := strings.IndexFunc(t.Full, func(r rune) bool { return r < ' ' || r > '~' }) < 0
 	if n < usual || !ascii {
-		return t.Shown, ""
+		return ""
 	}
 	searched := t.Full[:len(t.Full)-shortest+1]
 	if at := strings.LastIndexAny(searched, "/:. _-"); at >= max(3, len(t.Full)-longest) {
 		n = at
 	}
-	return human.Clip(t.Full[:n], human.Short-len(t.Full)+n), t.Full[n:]
+	return t.Full[n:]
 }
 
 // ownerView is an owner, ready for display.

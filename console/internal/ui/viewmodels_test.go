@@ -27,19 +27,18 @@ func TestLeaseStoresHaveUnknownWaiters(t *testing.T) {
 	require.Contains(t, textOf(string(render(summaryStrip(Site{}, mixed)))), "Lock waiters at least 3")
 }
 
-func TestSplitSuffix(t *testing.T) {
+func TestSuffix(t *testing.T) {
 	t.Parallel()
-	for name, want := range map[string][2]string{
-		"jobs/daily":                       {"jobs/daily", ""},
-		"reports/monthly/step-01":          {"reports/monthly", "/step-01"},
-		"etl/warehouse/load-42":            {"etl/warehouse", "/load-42"},
-		"deploy/production":                {"deploy", "/production"},
-		"0b5b36d6e5f94d6c8b3f":             {"0b5b36d6e5f9", "4d6c8b3f"},
-		"reports/monthly/année":            {"reports/monthly/année", ""},
-		strings.Repeat("x", 200) + "/last": {strings.Repeat("x", 74) + "…", "/last"},
+	for name, want := range map[string]string{
+		"jobs/daily":                       "",
+		"reports/monthly/step-01":          "/step-01",
+		"etl/warehouse/load-42":            "/load-42",
+		"deploy/production":                "/production",
+		"0b5b36d6e5f94d6c8b3f":             "4d6c8b3f",
+		"reports/monthly/année":            "",
+		strings.Repeat("x", 200) + "/last": "/last",
 	} {
-		prefix, suffix := newText(name).splitSuffix()
-		require.Equal(t, want, [2]string{prefix, suffix})
+		require.Equal(t, want, newText(name).suffix())
 	}
 }
 
