@@ -20,6 +20,7 @@ type finding struct {
 	from  time.Time // when the finding becomes a problem; may be in the future
 	until time.Time // when the problem expires; zero if only a change can resolve it
 	text  func() string
+	loss  *loss // set for Lost
 }
 
 // problem converts the finding to a Problem.
@@ -258,20 +259,17 @@ func (r Rule) findMissing(o recipes.Object, since time.Time, seen bool) (finding
 }
 
 // findLost evaluates an object's most recently lost hold, which is nil if there is none.
-func (r Rule) findLost(h *recipes.HoldRecord) (finding, bool) {
+func (r Rule) findLost(h *loss) (finding, bool) {
 	if h == nil || !r.appliesToKind(h.Kind) {
 		return finding{}, false
 	}
 	at := h.Ended.At
 	r, ok := r.forName(h.Name)
 	return finding{
-		rule: r, kind: h.Kind, name: h.Name, since: at, from: at, until: at.Add(LostFor),
+		rule: r, kind: h.Kind, name: h.Name, since: at, from: at, until: at.Add(LostFor), loss: h,
 		text: func() string {
 			if expiry, detached := strings.CutPrefix(h.Reason, recipes.ReasonDetached); detached {
 				return fmt.Sprintf("lost by %s: its detached hold expired at %s without a release", clip(h.Owner.String()), clip(expiry))
-			}
-			if h.Reason == recipes.ReasonUnconfirmed {
-				return fmt.Sprintf("blocked by %s: its session %s, probably while it was still waiting", clip(h.Owner.String()), describeEnd(h.Ended))
 			}
 			return fmt.Sprintf("lost by %s: its session %s", clip(h.Owner.String()), describeEnd(h.Ended))
 		},

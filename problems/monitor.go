@@ -35,9 +35,9 @@ type Change struct {
 // [Monitor.Advance] at the time that [Monitor.Next] returns.
 //
 // The cost of a change depends only on the changed object, not on the number of objects. Deadlock
-// detection is the exception: it depends on the number of locks with nested waits. The monitor keeps a
-// small amount of state for each existing object. It uses wall-clock time, because it compares timestamps
-// that other processes have written. A Monitor is not safe for concurrent use.
+// detection depends on the number of locks with nested waits, and finding causes on the number of problems.
+// The monitor keeps a small amount of state for each existing object. It uses wall-clock time, because it
+// compares timestamps that other processes have written. A Monitor is not safe for concurrent use.
 type Monitor struct {
 	rules       []Rule
 	states      map[string]*objectState
@@ -52,6 +52,9 @@ type Monitor struct {
 
 	unobserved map[*objectState]recipes.Moment // vacancies whose start was not observed; see Undecided
 	waits      map[string]*nestedWaits         // by backend name
+
+	causes      map[string]*causeState // by backend name
+	causesStale bool                   // see assignCauses
 }
 
 // An objectState is the monitor's state for one object, or for a backend.
@@ -62,17 +65,17 @@ type objectState struct {
 	round  int                        // the Resync round in which the object was last reported
 	open   map[string]*trackedProblem // by rule ID
 
-	stale       bool                // object may be out of date, so evaluation is suspended
-	seen        bool                // the object has existed
-	hadLeader   bool                // the election is known to have had a leader
-	resigned    bool                // the last leader's term was ended deliberately
-	token       uint64              // the last leader's fencing token
-	vacantSince time.Time           // when the election lost its leader, or another object disappeared; else zero
-	lost        *recipes.HoldRecord // the most recent hold that was lost within LostFor
-	cycle       *cycle              // nil unless the lock is part of a deadlock
-	outage      *outage             // nil unless this is an unreachable backend
-	malformed   string              // set only for a backend; see Monitor.Freezes
-	expected    recipes.Kind        // the kind of object that a rule expects here, or ""
+	stale       bool         // object may be out of date, so evaluation is suspended
+	seen        bool         // the object has existed
+	hadLeader   bool         // the election is known to have had a leader
+	resigned    bool         // the last leader's term was ended deliberately
+	token       uint64       // the last leader's fencing token
+	vacantSince time.Time    // when the election lost its leader, or another object disappeared; else zero
+	lost        *loss        // the most recent loss within LostFor; see recordLoss
+	cycle       *cycle       // nil unless the lock is part of a deadlock
+	outage      *outage      // nil unless this is an unreachable backend
+	malformed   string       // set only for a backend; see Monitor.Freezes
+	expected    recipes.Kind // the kind of object that a rule expects here, or ""
 
 	next  time.Time // when the next evaluation is due
 	index int       // position in Monitor.due, or -1
@@ -88,6 +91,7 @@ type outage struct {
 type trackedProblem struct {
 	Problem
 	clearedAt time.Time // when the condition cleared; zero while it is active
+	loss      *loss     // nil unless the condition is Lost
 }
 
 // NewMonitor returns a Monitor that applies the given rules.
@@ -95,7 +99,7 @@ func NewMonitor(rules []Rule) *Monitor {
 	return &Monitor{
 		rules: rules, states: map[string]*objectState{}, tracked: map[*trackedProblem]bool{},
 		expected: map[string]*objectState{}, unreachable: map[string]bool{}, unobserved: map[*objectState]recipes.Moment{},
-		waits: map[string]*nestedWaits{},
+		waits: map[string]*nestedWaits{}, causes: map[string]*causeState{},
 	}
 }
 
@@ -203,9 +207,7 @@ func (m *Monitor) RememberLoss(source Source, h recipes.HoldRecord, now time.Tim
 		return
 	}
 	s := m.stateFor(source, recipes.Object{Kind: h.Kind, Name: h.Name}.Key())
-	if s.lost == nil || s.lost.ID != h.ID && h.Ended.At.After(s.lost.Ended.At) {
-		s.lost = &h
-	}
+	m.recordLoss(s, h, now)
 	m.evaluate(s, now)
 }
 
@@ -255,9 +257,13 @@ func (m *Monitor) update(s *objectState, change func()) {
 func (s *objectState) abandoned() bool { return s.hadLeader && !s.resigned && s.object.Gone() }
 
 // Backend informs the monitor whether a backend is reachable. For an unreachable backend, away is the start of
-// the outage and problem is the reason. For a reachable backend, away is the zero time.
+// the outage and problem is the reason. For a reachable backend, away is the zero time. A backend that is
+// still connecting has no reason, and is not a [Cause].
 func (m *Monitor) Backend(source Source, away time.Time, problem string, now time.Time) {
 	s := m.stateFor(source, "")
+	if away.IsZero() || problem != "" {
+		m.trackOutage(source, away, now)
+	}
 	s.outage = nil
 	if !away.IsZero() {
 		s.outage = &outage{away, problem}
@@ -294,9 +300,7 @@ func (m *Monitor) Ended(source Source, h recipes.HoldRecord, now time.Time) {
 		return
 	}
 	s := m.stateFor(source, recipes.Object{Kind: h.Kind, Name: h.Name}.Key())
-	if h.End == recipes.EndSession {
-		s.lost = &h
-	}
+	m.recordLoss(s, h, now)
 	if h.Kind == recipes.KindElection && h.Token >= s.token {
 		m.update(s, func() {
 			s.hadLeader, s.token, s.resigned = true, h.Token, h.End != recipes.EndSession
@@ -329,13 +333,20 @@ func (m *Monitor) Advance(now time.Time) []Change {
 	for len(m.due) > 0 && !m.due[0].next.After(now) {
 		m.evaluate(m.due[0], now)
 	}
+	m.assignCauses()
 	changes := m.changes
+	for i, c := range changes {
+		if s := m.stateOf(c.Problem); s != nil && c.Over.IsZero() && s.open[c.Problem.Rule] != nil {
+			changes[i].Problem.Cause = s.open[c.Problem.Rule].Cause
+		}
+	}
 	m.changes = nil
 	return changes
 }
 
 // Problems returns the current problems, ordered as by [Sort].
 func (m *Monitor) Problems() []Problem {
+	m.assignCauses()
 	all := []Problem{}
 	for open := range m.tracked {
 		if open.clearedAt.IsZero() {
@@ -364,7 +375,10 @@ func (m *Monitor) Undecided(now time.Time) []Problem {
 }
 
 // Revision returns a number that changes whenever the result of [Monitor.Problems] changes.
-func (m *Monitor) Revision() uint64 { return m.revision }
+func (m *Monitor) Revision() uint64 {
+	m.assignCauses()
+	return m.revision
+}
 
 // evaluate applies all rules to s and schedules its next evaluation.
 func (m *Monitor) evaluate(s *objectState, now time.Time) {
@@ -444,18 +458,19 @@ func (s *objectState) find(rule Rule) (f finding, ok bool) {
 // raise starts a problem for a finding, or updates the existing one.
 func (m *Monitor) raise(s *objectState, f finding, now time.Time) {
 	found := f.problem(s.source.Value(), now)
+	m.causesStale = m.causesStale || f.loss != nil
 	if open := s.open[found.Rule]; open != nil {
 		if !open.clearedAt.IsZero() || !open.Since.Equal(found.Since) || open.Text != found.Text {
 			m.revision++
 		}
-		open.clearedAt, open.Since, open.Text = time.Time{}, found.Since, found.Text // may be a new holder or waiter
+		open.clearedAt, open.Since, open.Text, open.loss = time.Time{}, found.Since, found.Text, f.loss // may be a new holder or waiter
 		return
 	}
 	m.revision++
 	if s.open == nil {
 		s.open = map[string]*trackedProblem{}
 	}
-	open := &trackedProblem{Problem: found}
+	open := &trackedProblem{Problem: found, loss: f.loss}
 	s.open[found.Rule], m.tracked[open] = open, true
 	m.changes = append(m.changes, Change{Problem: found})
 }

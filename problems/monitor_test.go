@@ -218,17 +218,6 @@ func TestMonitorReportsExpiredDetachedHold(t *testing.T) {
 	require.Equal(t, []string{"lock-lost a: lost by ann@a: its detached hold expired at 2026-03-01T03:00:00Z without a release"}, texts(c.Problems()))
 }
 
-func TestMonitorReportsDeadWaiter(t *testing.T) {
-	t.Parallel()
-	c := newSimulation(Defaults())
-	c.Ended(etcd, recipes.HoldRecord{
-		Kind: recipes.KindMutex, Name: "a", ID: "1", Owner: ann, End: recipes.EndSession, Reason: recipes.ReasonUnconfirmed,
-		Granted: recipes.Moment{At: start}, Ended: recipes.Moment{At: start},
-	}, c.now)
-	c.runUntil(0)
-	require.Equal(t, []string{"lock-lost a: blocked by ann@a: its session ended at 2026-03-01T03:00:00Z, probably while it was still waiting"}, texts(c.Problems()))
-}
-
 func TestMonitorReportsLostLockAndOutage(t *testing.T) {
 	t.Parallel()
 	c := newSimulation(Defaults())

@@ -29,6 +29,9 @@ type Problem struct {
 	// Begun is when the condition became a problem.
 	Begun time.Time `json:"begun"`
 	Text  string    `json:"text"` // a human-readable description; the wording may change
+	// Cause is set for a lost lock if an outage, or the failure of a host or process, probably explains the loss. It can
+	// be set or change after the problem has started. Only a console reports it.
+	Cause *Cause `json:"cause,omitempty"`
 	// Acknowledged is set if an operator has acknowledged the problem, which then needs no attention until the
 	// acknowledgement expires. Only a console reports it.
 	Acknowledged *Acknowledgement `json:"acknowledged,omitempty"`

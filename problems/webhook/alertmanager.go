@@ -33,6 +33,9 @@ func newAlert(n Notice, now time.Time) alert {
 	if n.Name != "" {
 		a.Labels["kind"], a.Labels["name"] = n.Kind, n.Name
 	}
+	if n.Cause != nil { // not a label, because a cause can be found after the alert has started
+		a.Annotations["cause"] = n.Cause.Text
+	}
 	if n.Status == StatusOver {
 		a.EndsAt = n.Over
 	}

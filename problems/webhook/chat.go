@@ -40,27 +40,34 @@ const (
 	maxChatName = 600
 	maxChatText = 900
 	maxChatLink = 1000
+
+	// The entry of a cause lists losses until it has maxChatProblems of them or exceeds maxChatCause bytes.
+	maxChatCause = 2000
+	maxChatLoss  = 300 // for each of the name and the text
 )
 
-// newChatMessage returns the message for the first n notices, which must be ordered by priority. It counts the notices
-// that it has no room to list, unless they include active critical problems, which it leaves for the next message.
+// newChatMessage returns the message for the first n notices, which must be ordered as by queue.topics. It counts the
+// notices that it has no room to list, unless they include active critical problems, which it leaves for the next message.
 func newChatMessage(notices []Notice) (m chatMessage, n int) {
 	var entries []string
 	size := 0
-	for _, notice := range notices[:min(len(notices), maxChatProblems)] {
-		entry := chatEntry(notice)
+	for n < len(notices) && len(entries) < maxChatProblems {
+		related := firstTopic(notices[n:])
+		entry := chatEntry(related[0])
+		if related[0].Cause != nil {
+			entry = causeEntry(related)
+		}
 		if size += len(entry) + len("\n\n"); size > maxChatList {
 			break
 		}
-		entries = append(entries, entry)
+		n, entries = n+len(related), append(entries, entry)
 	}
-	n = len(notices)
-	switch rest := notices[len(entries):]; {
+	switch rest := notices[n:]; {
 	case len(rest) == 0:
 	case rest[0].Severity == problems.Critical && rest[0].Status == StatusBegun:
-		n, entries = len(entries), append(entries, "More critical problems follow in the next message.")
+		entries = append(entries, "More critical problems follow in the next message.")
 	default:
-		entries = append(entries, describeOmitted(rest))
+		n, entries = len(notices), append(entries, describeOmitted(rest))
 	}
 	m.Text = strings.Join(entries, "\n\n")
 	for _, entry := range entries {
@@ -81,16 +88,45 @@ func describeOmitted(notices []Notice) string {
 	return fmt.Sprintf("and %d more (warning: %d, resolved: %d)", len(notices), len(notices)-resolved, resolved)
 }
 
-// chatEntry describes one problem.
-func chatEntry(n Notice) string {
-	status := ":warning: warning"
+// firstTopic returns the leading notices that belong to one topic.
+func firstTopic(notices []Notice) []Notice {
+	id := func(n Notice) topicID { return topicOf(n.Problem, n.Status == StatusOver) }
+	end := 1
+	for end < len(notices) && notices[end].Cause != nil && id(notices[end]) == id(notices[0]) {
+		end++
+	}
+	return notices[:end]
+}
+
+func chatStatus(n Notice) string {
 	switch {
 	case n.Status == StatusOver:
-		status = ":white_check_mark: resolved"
+		return ":white_check_mark: resolved"
 	case n.Severity == problems.Critical:
-		status = ":red_circle: critical"
+		return ":red_circle: critical"
 	}
-	entry := status + " " + codeSpan(n.Rule, maxChatWord) + " " + codeSpan(cmp.Or(n.Name, n.Backend), maxChatName)
+	return ":warning: warning"
+}
+
+// causeEntry describes a cause and its lost locks. It links to the overview, where they are one problem.
+func causeEntry(losses []Notice) string {
+	n := losses[0]
+	entry := chatStatus(n) + " " + codeSpan(n.Rule, maxChatWord) + " on " + codeSpan(n.Backend, maxChatWord) + ": " + codeSpan(n.Cause.Text, maxChatLoss)
+	if overview, _, _ := strings.Cut(n.Link, objectPath); overview != "" && len(overview) <= maxChatLink {
+		entry += " <" + overview + "|Open in the console>"
+	}
+	for i, loss := range losses {
+		if i == maxChatProblems || len(entry) > maxChatCause {
+			return entry + fmt.Sprintf("\nand %d more", len(losses)-i)
+		}
+		entry += "\n" + codeSpan(loss.Name, maxChatLoss) + " " + codeSpan(loss.Text, maxChatLoss)
+	}
+	return entry
+}
+
+// chatEntry describes one problem.
+func chatEntry(n Notice) string {
+	entry := chatStatus(n) + " " + codeSpan(n.Rule, maxChatWord) + " " + codeSpan(cmp.Or(n.Name, n.Backend), maxChatName)
 	if n.Name != "" {
 		entry += " (" + codeSpan(n.Kind, maxChatWord) + " on " + codeSpan(n.Backend, maxChatWord) + ")"
 	}

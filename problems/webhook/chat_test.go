@@ -101,12 +101,12 @@ func TestMostSevereProblemsAreNeverOmitted(t *testing.T) {
 
 func TestFullQueueKeepsCriticalProblems(t *testing.T) {
 	t.Parallel()
-	q := newQueue(true)
+	q := newQueue(formatAlertmanager)
 	q.add(changesOf("early", 1, problems.Critical, false))
 	q.add(changesOf("warning", maxPending+1, problems.Warning, false))
 	q.add(changesOf("late", 1, problems.Critical, false))
 	for range 2 { // as queued, and as resent
-		batch := q.peek(maxPending)
+		batch := due(q, maxPending)
 		require.ElementsMatch(t, []string{"early0", "late0"}, []string{batch[0].Problem.Name, batch[1].Problem.Name})
 		q.ack(batch)
 		q.requeueActive()

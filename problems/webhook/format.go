@@ -52,6 +52,9 @@ const (
 	StatusOver  = "over"
 )
 
+// objectPath follows the console's URL in the link to an object.
+const objectPath = "object?"
+
 func newNotice(c problems.Change, console string) Notice {
 	n := Notice{Status: StatusBegun, Problem: c.Problem}
 	if !c.Over.IsZero() {
@@ -60,7 +63,7 @@ func newNotice(c problems.Change, console string) Notice {
 	if console != "" {
 		n.Link = strings.TrimSuffix(console, "/") + "/"
 		if n.Name != "" {
-			n.Link += "object?" + url.Values{"backend": {n.Backend}, "kind": {n.Kind}, "name": {n.Name}}.Encode()
+			n.Link += objectPath + url.Values{"backend": {n.Backend}, "kind": {n.Kind}, "name": {n.Name}}.Encode()
 		}
 	}
 	return n

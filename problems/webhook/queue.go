@@ -45,11 +45,14 @@ type queue struct {
 	dropped uint64 // notifications dropped so far
 	// active holds the problems to resend until they are resolved. It is nil if the receiver needs no resending.
 	active map[string]problems.Change
+	// settle is how long the notifications with one cause wait for another one. If it is 0, they are independent.
+	settle time.Duration
 }
 
 // A pending is a queued notification.
 type pending struct {
 	problems.Change
+	added     time.Time
 	notBefore time.Time     // set if the receiver rejected this notification on its own
 	backoff   time.Duration // the most recent delay after a rejection
 }
@@ -61,10 +64,13 @@ const (
 	maxRejectedBackoff = time.Hour
 )
 
-func newQueue(resend bool) *queue {
+func newQueue(format string) *queue {
 	q := &queue{wake: make(chan struct{}, 1), byID: map[string]*list.Element{}}
-	if resend {
+	switch format {
+	case formatAlertmanager:
 		q.active = map[string]problems.Change{}
+	case formatSlack:
+		q.settle = settleDelay
 	}
 	return q
 }
@@ -117,14 +123,14 @@ func (q *queue) update(current []problems.Problem) {
 		}
 		if e := q.byID[p.ID]; e != nil {
 			if queued := e.Value.(*pending); queued.Over.IsZero() {
-				queued.Problem.Text, queued.Problem.Since = p.Text, p.Since
+				queued.Problem.Text, queued.Problem.Since, queued.Problem.Cause = p.Text, p.Since, p.Cause
 			}
 		}
 	}
 }
 
 func (q *queue) put(c problems.Change) {
-	p := &pending{Change: c}
+	p := &pending{Change: c, added: time.Now()}
 	if e := q.byID[c.Problem.ID]; e != nil {
 		q.remove(e)
 	}
@@ -154,19 +160,39 @@ func (q *queue) requeueActive() {
 	}
 }
 
-// peek returns up to limit notifications that are due.
-func (q *queue) peek(limit int) (batch []*pending) {
+// peek returns up to limit topics that are due, and the earliest time at which a skipped one becomes due, or zero.
+func (q *queue) peek(limit int) (due []topic, next time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	now := time.Now()
+	for _, t := range q.topics() {
+		switch at := t.due(q.settle); {
+		case len(due) == limit:
+			return due, next
+		case !at.After(now):
+			due = append(due, t)
+		case next.IsZero() || at.Before(next):
+			next = at
+		}
+	}
+	return due, next
+}
+
+// topics returns all notifications in order. Those of one cause take the place of the first. The caller must hold q.mu.
+func (q *queue) topics() (all []topic) {
+	indexes := map[topicID]int{}
 	for i := range q.order {
-		for e := q.order[i].Front(); e != nil && len(batch) < limit; e = e.Next() {
-			if p := e.Value.(*pending); !p.notBefore.After(now) {
-				batch = append(batch, p)
+		for e := q.order[i].Front(); e != nil; e = e.Next() {
+			p := e.Value.(*pending)
+			id := topicOf(p.Problem, !p.Over.IsZero())
+			if n, ok := indexes[id]; ok && q.settle > 0 {
+				all[n] = append(all[n], p)
+			} else {
+				indexes[id], all = len(all), append(all, topic{p})
 			}
 		}
 	}
-	return batch
+	return all
 }
 
 // notices returns the current content of a batch, with links to the given console.
@@ -198,12 +224,14 @@ func (q *queue) ack(batch []*pending) {
 	}
 }
 
-// postpone delays a notification that the receiver rejected, so that it does not block the others.
-func (q *queue) postpone(p *pending) {
+// postpone delays a topic that the receiver rejected, so that it does not block the others.
+func (q *queue) postpone(t topic) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	p.backoff = min(max(2*p.backoff, minRejectedBackoff), maxRejectedBackoff)
-	p.notBefore = time.Now().Add(p.backoff)
+	for _, p := range t {
+		p.backoff = min(max(2*p.backoff, minRejectedBackoff), maxRejectedBackoff)
+		p.notBefore = time.Now().Add(p.backoff)
+	}
 }
 
 // await blocks until a notification is added, the timeout elapses or done is closed.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 
 const (
 	requestTimeout = 10 * time.Second
-	maxBatch       = 100         // problems per request
+	maxBatch       = 100         // topics per request
 	minBackoff     = time.Second // after the first failed request
 	maxBackoff     = time.Minute // below alertTTL, so a recovered Alertmanager is updated before alerts expire
 
@@ -83,7 +84,7 @@ func newReceiver(position int, w problems.Webhook, o Options) (*receiver, error)
 	if r.hook.Form == "" {
 		r.hook.Form = inferFormat(u)
 	}
-	r.queue = newQueue(r.hook.Form == formatAlertmanager)
+	r.queue = newQueue(r.hook.Form)
 	r.keyring = keyring{secret: secret, fromFile: w.SecretFile != ""}
 	r.refreshKeys()
 	if err := checkKey(r.keyring.keys[0]); err != nil {
@@ -128,11 +129,15 @@ func (r *receiver) run(ctx context.Context) {
 			r.warnf("dropped %d notifications because the queue is full", dropped-r.dropped)
 			r.dropped = dropped
 		}
-		batch := r.queue.peek(size)
-		if len(batch) == 0 {
-			r.queue.await(ctx.Done(), time.Until(lastResend.Add(r.resendInterval)))
+		topics, next := r.queue.peek(size)
+		if len(topics) == 0 {
+			if resend := lastResend.Add(r.resendInterval); next.IsZero() || resend.Before(next) {
+				next = resend
+			}
+			r.queue.await(ctx.Done(), time.Until(next))
 			continue
 		}
+		batch := slices.Concat(topics...)
 		sent, err := r.send(ctx, batch)
 		if err == nil {
 			if r.lastFailure != nil {
@@ -149,8 +154,8 @@ func (r *receiver) run(ctx context.Context) {
 		}
 		pause := r.handleFailure(err)
 		if isPayloadRejected(err) { // one notification may be the cause, so send them one at a time
-			if pause = r.backoff.Initial; len(batch) == 1 {
-				r.queue.postpone(batch[0])
+			if pause = r.backoff.Initial; len(topics) == 1 {
+				r.queue.postpone(topics[0])
 			}
 			size = 1
 		}

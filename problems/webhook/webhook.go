@@ -43,7 +43,8 @@ func New(o Options) (*Sender, error) {
 	return s, nil
 }
 
-// Tell queues notifications of the changes for all matching webhooks. It does not wait for delivery.
+// Tell queues notifications of the changes for all matching webhooks. It does not wait for delivery. A chat
+// receives the problems that share a [problems.Cause] in one message, up to a minute later.
 func (s *Sender) Tell(changes []problems.Change) {
 	for _, r := range s.receivers {
 		var wanted []problems.Change

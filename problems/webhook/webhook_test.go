@@ -221,11 +221,11 @@ func TestRejectedProblemDoesNotBlockOthers(t *testing.T) {
 
 func TestQueueIsBounded(t *testing.T) {
 	t.Parallel()
-	q := newQueue(true)
+	q := newQueue(formatAlertmanager)
 	for i := range 2 * maxPending {
 		q.add(started(fmt.Sprint(i)))
 	}
-	require.Len(t, q.peek(10), 10)
+	require.Len(t, due(q, 10), 10)
 	require.EqualValues(t, maxPending, q.dropped)
 	require.Len(t, q.byID, maxPending)
 	require.Len(t, q.active, maxPending)
@@ -236,17 +236,17 @@ func TestQueueIsBounded(t *testing.T) {
 func TestQueueResendsOnlyActiveProblems(t *testing.T) {
 	t.Parallel()
 	for _, resend := range []bool{true, false} {
-		q := newQueue(resend)
+		q := newQueue(map[bool]string{false: formatJSON, true: formatAlertmanager}[resend])
 		q.add(started("a", "b"))
-		batch := q.peek(10)
+		batch := due(q, 10)
 		q.add([]problems.Change{{Problem: problem("b"), Over: begun}}) // while the batch is in flight
 		q.ack(batch)
-		batch = q.peek(10)
+		batch = due(q, 10)
 		require.Len(t, batch, 1)
 		require.Equal(t, "b", batch[0].Problem.Name)
 		q.ack(batch)
 		q.requeueActive()
-		batch = q.peek(10)
+		batch = due(q, 10)
 		if resend {
 			require.Len(t, batch, 1)
 			require.Equal(t, "a", batch[0].Problem.Name)
@@ -259,7 +259,7 @@ func TestQueueResendsOnlyActiveProblems(t *testing.T) {
 		acknowledged.Acknowledged = &problems.Acknowledgement{Reason: "why"}
 		q.add([]problems.Change{{Problem: acknowledged}})
 		q.requeueActive()
-		batch = q.peek(10)
+		batch = due(q, 10)
 		require.Empty(t, batch, "an acknowledged problem is not resent")
 	}
 }
