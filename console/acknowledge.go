@@ -27,11 +27,23 @@ import (
 
 const defaultAck = 4 * time.Hour
 
-// selectProblems returns the open problems with the given IDs that the user may see.
+// selectProblems returns the open problems with the given IDs that the user may see. The ID of a cause selects its losses,
+// and only those that the user may acknowledge if there are any.
 func (c *Console) selectProblems(user principal, ids []string) []problems.Problem {
-	return slices.DeleteFunc(c.alerts.Assess().Problems, func(p problems.Problem) bool {
-		return !slices.Contains(ids, p.ID) || !user.pages.MaySee(p)
+	visible := slices.DeleteFunc(c.alerts.Assess().Problems, func(p problems.Problem) bool {
+		return !slices.Contains(ids, p.ID) && !selectsCause(ids, p) || !user.pages.MaySee(p)
 	})
+	allowed := slices.DeleteFunc(slices.Clone(visible), func(p problems.Problem) bool {
+		return !slices.Contains(ids, p.ID) && !user.mayAcknowledge(p)
+	})
+	if len(allowed) == 0 {
+		return visible // the form explains the refusal
+	}
+	return allowed
+}
+
+func selectsCause(ids []string, p problems.Problem) bool {
+	return p.Cause != nil && slices.Contains(ids, p.Cause.ID)
 }
 
 func (c *Console) acknowledgePage(ec echo.Context) error {
@@ -43,9 +55,15 @@ func (c *Console) writeAcknowledgeForm(ec echo.Context, code int, selected []pro
 		return echo.NewHTTPError(http.StatusNotFound, "This problem has been resolved.")
 	}
 	return writePage(ec, code, c.renderer(ec).Acknowledge(ui.AcknowledgeForm{
-		Problems: selected, Reason: ec.FormValue("reason"), Hours: cmp.Or(ec.FormValue("hours"), strconv.Itoa(int(defaultAck.Hours()))),
+		Problems: selected, OfCause: ofCause(ec, selected), Reason: ec.FormValue("reason"), Hours: cmp.Or(ec.FormValue("hours"), strconv.Itoa(int(defaultAck.Hours()))),
 		Storage: c.ackStorage(selected[0]), Refusal: principalOf(ec).checkAcknowledge(selected), Error: invalid,
 	}))
+}
+
+// ofCause reports whether a request is about one cause, instead of individual problems.
+func ofCause(ec echo.Context, selected []problems.Problem) bool {
+	cause := alerts.SharedCause(selected)
+	return cause != nil && ec.FormValue("id") == cause.ID
 }
 
 // mayAcknowledge reports whether the rights cover a problem. A backend's problem needs rights for all of its objects.
@@ -56,10 +74,14 @@ func mayAcknowledge(r access.Rights, p problems.Problem) bool {
 	return r.May(access.Ask, p.Backend, p.Name)
 }
 
+func (p principal) mayAcknowledge(problem problems.Problem) bool {
+	return p.policy == nil && p.console.opts.AllowChanges || mayAcknowledge(p.rights, problem)
+}
+
 // checkAcknowledge returns why the principal may not acknowledge one of the problems, or "" if all are allowed.
 func (p principal) checkAcknowledge(all []problems.Problem) string {
 	for _, problem := range all {
-		if (p.policy != nil || !p.console.opts.AllowChanges) && !mayAcknowledge(p.rights, problem) {
+		if !p.mayAcknowledge(problem) {
 			return p.refusal(access.Ask, problem.Backend, problem.Name)
 		}
 	}
@@ -91,7 +113,12 @@ func (c *Console) submitAcknowledgement(ec echo.Context) error {
 			return c.writeAcknowledgeForm(ec, http.StatusBadRequest, selected, invalid)
 		}
 	}
-	switch err := c.actions.Do(func(ctx context.Context) error { return c.acknowledge(ctx, selected, act) }); {
+	store := c.acknowledge
+	// An entry about a cause covers any lock of the backend, so it needs the rights for all of them.
+	if ofCause(ec, selected) && user.mayAcknowledge(problems.Problem{Backend: selected[0].Backend}) {
+		store = c.acknowledgeCause
+	}
+	switch err := c.actions.Do(func(ctx context.Context) error { return store(ctx, selected, act) }); {
 	case errors.Is(err, action.ErrClosed):
 		return echo.NewHTTPError(http.StatusServiceUnavailable, err.Error())
 	case err != nil:
@@ -107,20 +134,41 @@ func (c *Console) acknowledge(ctx context.Context, selected []problems.Problem, 
 		if act.Do == recipes.ActAcknowledge {
 			act.Before = c.alerts.Causes(p)
 		}
-		if a := p.Acknowledged; a != nil && !act.At.After(a.At) { // another console's clock is ahead
-			act.At = a.At.Add(time.Millisecond)
-		}
-		store := c.storeAct
-		// A removal must reach the backend, or else consoles without the history would restore the acknowledgement.
-		if act.Do == recipes.ActAcknowledge && c.ackStorage(p) == ui.AckInHistoryDuringOutage {
-			store = c.storeInHistory
-		}
-		if err := store(ctx, c.backends[p.Backend], act); err != nil {
+		act.At = afterAcknowledgement(p, act.At)
+		if err := c.storeAndApply(ctx, p, act); err != nil {
 			return err
 		}
-		c.alerts.ApplyAuditLog(p.Backend, []recipes.Act{act})
 		act.At = act.At.Add(time.Microsecond) // the history database would merge entries that differ only in their backend
 	}
+	return nil
+}
+
+// acknowledgeCause stores and applies one entry for the cause that the losses share.
+func (c *Console) acknowledgeCause(ctx context.Context, losses []problems.Problem, act recipes.Act) error {
+	for _, p := range losses {
+		act.At = afterAcknowledgement(p, act.At)
+	}
+	return c.storeAndApply(ctx, losses[0], c.alerts.ForCause(losses[0], act))
+}
+
+// afterAcknowledgement returns at, or a later time if the problem was acknowledged by a console whose clock is ahead.
+func afterAcknowledgement(p problems.Problem, at time.Time) time.Time {
+	if a := p.Acknowledged; a != nil && !at.After(a.At) {
+		return a.At.Add(time.Millisecond)
+	}
+	return at
+}
+
+func (c *Console) storeAndApply(ctx context.Context, p problems.Problem, act recipes.Act) error {
+	store := c.storeAct
+	// A removal must reach the backend, or else consoles without the history would restore the acknowledgement.
+	if act.Do == recipes.ActAcknowledge && c.ackStorage(p) == ui.AckInHistoryDuringOutage {
+		store = c.storeInHistory
+	}
+	if err := store(ctx, c.backends[p.Backend], act); err != nil {
+		return err
+	}
+	c.alerts.ApplyAuditLog(p.Backend, []recipes.Act{act})
 	return nil
 }
 

@@ -189,7 +189,7 @@ type Options struct {
 	// reported again, with the same ID, when the console restarts, when it is acknowledged (with Acknowledged set), and
 	// when the acknowledgement ends. If Access is set, problem texts omit the errors of jobs and queue items.
 	OnProblem func([]problems.Change)
-	// OnProblemUpdate is called with the active problems whose Text or Since has changed since they were reported, for
+	// OnProblemUpdate is called with the active problems whose Text, Since or Cause has changed since they were reported, for
 	// example because a lock has a new holder. Calls are sequential with those to OnProblem, and must return quickly.
 	OnProblemUpdate func([]problems.Problem)
 	// Metrics, if set, supplies additional metrics for the console to serve at /metrics.

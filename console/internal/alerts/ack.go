@@ -82,9 +82,20 @@ func (e *Evaluator) ApplyAuditLog(backend string, acts []recipes.Act) {
 // markAcknowledged sets Acknowledged in the problems that an acknowledgement covers. It returns the earliest expiry of
 // those acknowledgements, or the zero time.
 func (e *Evaluator) markAcknowledged(found []problems.Problem, now time.Time) (nextExpiry time.Time) {
+	byCause := map[string]*ack{}
 	for i, p := range found {
-		a, ok := e.acks.latest[subjectOf(p)]
-		if !ok || a.ended || !a.Until.After(now) || !e.covers(a, p) {
+		a, ofCause := e.acks.latest[subjectOf(p)], false
+		if p.Cause != nil {
+			shared, ok := byCause[p.Cause.ID]
+			if !ok {
+				_, shared = e.acks.causeAck(p)
+				byCause[p.Cause.ID] = shared
+			}
+			if shared != nil && (a == nil || shared.At.After(a.At)) { // the later decision applies
+				a, ofCause = shared, true
+			}
+		}
+		if a == nil || a.ended || !a.Until.After(now) || !ofCause && !e.covers(a, p) {
 			continue
 		}
 		found[i].Acknowledged = new(a.Acknowledgement)

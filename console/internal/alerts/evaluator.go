@@ -7,6 +7,7 @@ package alerts
 
 import (
 	"context"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/redact"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -24,13 +26,16 @@ const (
 	// maxInterval bounds the time between evaluations, because timers stop while the machine sleeps and don't notice
 	// when its clock is set.
 	maxInterval = time.Minute
+	// gatherLosses is how long an evaluation waits after a loss. The locks of one session are reported one by one, and the
+	// first would otherwise be announced without its cause.
+	gatherLosses = 100 * time.Millisecond
 )
 
 // Config configures an [Evaluator].
 type Config struct {
 	Rules     []problems.Rule
 	OnProblem func([]problems.Change) // optional
-	// OnUpdate, if set, receives the active problems whose text or start has changed, after any call to OnProblem.
+	// OnUpdate, if set, receives the active problems whose text, start or cause has changed, after any call to OnProblem.
 	OnUpdate func([]problems.Problem)
 	// Redact makes the evaluator see only redacted objects, because all users and receivers share its problems. See
 	// [Evaluator.WithError].
@@ -52,6 +57,7 @@ type Evaluator struct {
 	restored   chan struct{}                 // signals RestoreTerms, which need not wait for Interval
 	resolved   chan struct{}                 // see Resolved
 	result     atomic.Pointer[Result]
+	newHolds   atomic.Bool // see gatherLosses
 
 	// Only Evaluate uses these.
 	modelRevision uint64                      // at the last evaluation
@@ -95,6 +101,9 @@ func (e *Evaluator) Result() *Result { return e.result.Load() }
 // Run evaluates the rules whenever the model changes or a rule's duration elapses, until ctx is done.
 func (e *Evaluator) Run(ctx context.Context) {
 	for {
+		if e.newHolds.Swap(false) && retry.Sleep(ctx, min(e.Interval, gatherLosses)) != nil {
+			return
+		}
 		d := e.Evaluate()
 		select {
 		case <-ctx.Done():
@@ -188,7 +197,7 @@ func (e *Evaluator) trackUpdates(found []problems.Problem, changes []problems.Ch
 	current := make(map[string]problems.Problem, len(found))
 	for _, p := range found {
 		current[p.ID] = p
-		if before := e.reported[p.ID]; !started[p.ID] && (before.Text != p.Text || !before.Since.Equal(p.Since)) {
+		if before := e.reported[p.ID]; !started[p.ID] && (before.Text != p.Text || !before.Since.Equal(p.Since) || !reflect.DeepEqual(before.Cause, p.Cause)) {
 			updates = append(updates, p)
 		}
 	}
@@ -275,6 +284,16 @@ func (e *Evaluator) applyHold(backend string, h recipes.HoldRecord, apply func(*
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	apply(e.monitor, source(b), h, e.model.Now())
+	e.newHolds.Store(true)
+	e.Wake()
+}
+
+// RestoreOutage receives a past outage from the history, which may explain lost locks.
+func (e *Evaluator) RestoreOutage(backend string, since, until time.Time) {
+	b, _ := e.model.Backend(backend)
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.monitor.RememberOutage(source(b), since, until, e.model.Now())
 	e.Wake()
 }
 

@@ -13,6 +13,7 @@ import (
 // An AcknowledgeForm is the state of the form that acknowledges problems.
 type AcknowledgeForm struct {
 	Problems []problems.Problem // never empty
+	OfCause  bool               // the form is for the cause that the problems share
 	Reason   string
 	Hours    string // the text of the duration field
 	Storage  AckStorage
@@ -53,8 +54,15 @@ type acknowledgeModel struct {
 	Group problemView
 }
 
+func (m acknowledgeModel) acknowledged() bool {
+	return slices.ContainsFunc(m.Problems, func(p problems.Problem) bool { return p.Acknowledged != nil })
+}
+
 // Acknowledge returns the page with an acknowledgement form.
 func (r Renderer) Acknowledge(form AcknowledgeForm) templ.Component {
+	if form.OfCause {
+		return acknowledgePage(acknowledgeModel{r.page("Acknowledge"), form, r.Pages.newCauseView(form.Problems)})
+	}
 	groups := r.Pages.config.Alerts.Group(form.Problems)
 	g := groups[max(0, slices.IndexFunc(groups, func(g alerts.Group) bool { return !g.Acknowledged() }))]
 	var s *live.Snapshot

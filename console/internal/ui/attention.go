@@ -8,7 +8,7 @@ import (
 	"github.com/lockctl/lockctl/problems"
 )
 
-// An attention counts the objects, deadlocks and backends that have unacknowledged problems.
+// An attention counts the objects, deadlocks, causes and backends that have unacknowledged problems.
 type attention struct {
 	Count    int
 	Critical bool // at least one of the problems is critical

@@ -49,7 +49,7 @@ type problemSelection struct {
 	incomplete                   bool
 }
 
-// objectProblems holds the problems of an object, a backend, or the locks of a deadlock.
+// objectProblems holds the problems of an object, a backend, the locks of a deadlock, or the losses of a cause.
 type objectProblems struct {
 	groups    []alerts.Group
 	snapshots []*live.Snapshot // for each group; may be nil
@@ -83,7 +83,8 @@ func (p *Pages) syncProblems() {
 }
 
 // byObject collects the groups that are acknowledged, or those that are not. It keeps their order. The locks of a
-// deadlock count as one object, because their long holds and waits have the same cause.
+// deadlock count as one object, because their long holds and waits have the same cause. So do the losses with
+// one problems.Cause.
 func (s *problemState) byObject(acknowledged bool) (objects [][]alerts.Group) {
 	indexes := map[string]int{}
 	for _, g := range s.groups {
@@ -91,6 +92,9 @@ func (s *problemState) byObject(acknowledged bool) (objects [][]alerts.Group) {
 			continue
 		}
 		key := cmp.Or(s.deadlocks[g.Key], g.Key)
+		if cause := g.Problems[0].Cause; cause != nil {
+			key = cause.ID
+		}
 		if i, ok := indexes[key]; ok {
 			objects[i] = append(objects[i], g)
 		} else {
@@ -137,8 +141,8 @@ func (p *Pages) problemsPart(tx live.Tx, q problemQuery) *Part {
 			return render(problemSections(problemsModel{
 				All: p.config.Site.problemsOf(q.backend), FullPage: q.limit == maxProblems, OfObject: q.key != "", Incomplete: s.incomplete,
 				NameBackends: q.key == "" && len(p.Model.BackendNames()) > 1,
-				Active:       p.newProblemViews(s.active), MoreActive: s.moreActive,
-				Acknowledged: p.newProblemViews(s.acknowledged), MoreAcknowledged: s.moreAcknowledged,
+				Active:       p.newProblemViews(s.active, q.key != ""), MoreActive: s.moreActive,
+				Acknowledged: p.newProblemViews(s.acknowledged, q.key != ""), MoreAcknowledged: s.moreAcknowledged,
 			}))
 		})
 	}

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/lockctl/lockctl/console/internal/alerts"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -58,6 +60,9 @@ type problemView struct {
 	Backend  live.Backend // only the name is set if the object is unknown
 	Deadlock string       // the URL of the wait graph, for a deadlock
 
+	Losses     []lossView // of a cause
+	MoreLosses int        // that are not listed
+
 	Acknowledge  string // the URL of the form; "" if the user may not acknowledge the problems
 	Acknowledged *problems.Acknowledgement
 }
@@ -68,9 +73,18 @@ type problemSubject struct {
 	Href string // "" for a backend
 }
 
-func (p *Pages) newProblemViews(objects []objectProblems) [][]problemView {
+// newProblemViews describes each object's problems. The losses of a cause become one view, except on an object's page.
+func (p *Pages) newProblemViews(objects []objectProblems, ofObject bool) [][]problemView {
 	views := make([][]problemView, len(objects))
 	for i, o := range objects {
+		if o.groups[0].Problems[0].Cause != nil && !ofObject {
+			var losses []problems.Problem
+			for _, g := range o.groups {
+				losses = append(losses, g.Problems...)
+			}
+			views[i] = []problemView{p.newCauseView(losses)}
+			continue
+		}
 		for n, g := range o.groups {
 			views[i] = append(views[i], p.newProblemView(g, o.snapshots[n]))
 		}
@@ -93,6 +107,8 @@ func (p *Pages) newProblemView(g alerts.Group, s *live.Snapshot) problemView {
 		v.Stale, v.Backend = s.Stale, *s.Backend
 	}
 	switch {
+	case first.Cause != nil:
+		v.Details = append(v.Details, describeCause(first.Cause))
 	case len(g.Waits) > 0:
 		v.Details, v.Deadlock = p.describeWaits(g), p.config.Site.Section(SectionWaits, first.Backend)
 	case g.Contention() && s != nil && s.Object.Holding > 0:
@@ -105,15 +121,19 @@ func (p *Pages) newProblemView(g alerts.Group, s *live.Snapshot) problemView {
 
 func (p *Pages) subjectsOf(g alerts.Group) (subjects []problemSubject) {
 	for _, problem := range g.Problems {
-		subject := problemSubject{Name: newText(cmp.Or(problem.Name, problem.Backend))}
-		if problem.Name != "" {
-			subject.Href = p.config.Site.Object(problem.Backend, recipes.Object{Kind: recipes.Kind(problem.Kind), Name: problem.Name})
-		}
-		if !slices.Contains(subjects, subject) {
+		if subject := p.subjectOf(problem); !slices.Contains(subjects, subject) {
 			subjects = append(subjects, subject)
 		}
 	}
 	return subjects
+}
+
+func (p *Pages) subjectOf(problem problems.Problem) problemSubject {
+	subject := problemSubject{Name: newText(cmp.Or(problem.Name, problem.Backend))}
+	if problem.Name != "" {
+		subject.Href = p.config.Site.Object(problem.Backend, recipes.Object{Kind: recipes.Kind(problem.Kind), Name: problem.Name})
+	}
+	return subject
 }
 
 // acknowledgeURL returns the URL of the form for all problems of a group, or "" if the user could not submit it.
@@ -158,8 +178,23 @@ func describeProblem(p problems.Problem, when problems.Condition) sentence {
 	if when != problems.Waiting { // that text starts with the name of a program
 		words = human.Capitalize(words)
 	}
-	if finding, _, _ := strings.Cut(words, ": "); rfc3339().MatchString(finding) { // an error may follow, which must appear unchanged
-		return sentence{}.withTimes(finding, sentence.moment).escaped(words[len(finding):])
+	return withProblemTimes(words, when)
+}
+
+// problemTimes matches, in its first group, the part of a problem's text that has the rule's own times. The rest can quote
+// labels, reasons and errors, which must appear unchanged.
+var problemTimes = map[problems.Condition]func() *regexp.Regexp{
+	problems.Lost:        lazyregexp.New(`^.*(: its (?:session ended|detached hold expired) .*)$`),
+	problems.JobLate:     lazyregexp.New(`^(.*)$`),
+	problems.JobFailed:   lazyregexp.New(`^(.*?)(?:: |$)`),
+	problems.Waiting:     suspendedUntil,
+	problems.ItemWaiting: suspendedUntil,
+}
+
+// withProblemTimes returns a problem's escaped text, with its times in the user's zone.
+func withProblemTimes(words string, when problems.Condition) sentence {
+	if pattern := problemTimes[when]; pattern != nil {
+		return sentence{}.withTimesIn(words, pattern())
 	}
 	return sentence{}.escaped(words)
 }

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -73,6 +74,19 @@ func (s sentence) withTimes(words string, format func(sentence, time.Time) sente
 	}
 	return s.escaped(words[start:])
 }
+
+// withTimesIn is like withTimes, but converts only the times in the pattern's first group.
+func (s sentence) withTimesIn(words string, pattern *regexp.Regexp) sentence {
+	match := pattern.FindStringSubmatchIndex(words)
+	if match == nil || !rfc3339().MatchString(words[match[2]:match[3]]) {
+		return s.escaped(words)
+	}
+	return s.escaped(words[:match[2]]).withTimes(words[match[2]:match[3]], sentence.moment).escaped(words[match[3]:])
+}
+
+// suspendedUntil matches the expiry in the text of a freeze or a pause. It skips the operator's label and reason, which
+// are in parentheses.
+var suspendedUntil = lazyregexp.New(`(?:frozen|paused) by [^(]*?(?:\([^)]*\))? until (\S+)`)
 
 // suspension appends who paused or froze an object, until when and why. until may be zero.
 func (s sentence) suspension(participle string, by recipes.Owner, until time.Time, reason string) sentence {
