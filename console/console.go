@@ -421,7 +421,7 @@ func (c *Console) Run(ctx context.Context) error {
 	}
 	for _, w := range c.writers {
 		background.Go(func() { w.Run(ctx) })
-		background.Go(func() { w.Restore(ctx, c.opts.Rules, c.catchUpTimeout) })
+		background.Go(func() { c.restoreProblems(ctx, w) })
 	}
 	for _, b := range c.backends {
 		background.Go(func() { c.restoreAcknowledgements(ctx, b) })

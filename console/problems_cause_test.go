@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"net/http"
 	"net/url"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/record"
 )
 
 // loseOn reports that a process on a host has just lost a lock of the backend "prod".
@@ -63,4 +65,36 @@ func TestAcknowledgeACause(t *testing.T) {
 	require.Len(t, acknowledged(), 4, "another host is another cause")
 	require.Equal(t, http.StatusOK, submit("sre", "do", "back"))
 	require.Empty(t, acknowledged())
+}
+
+// A historyWithOutage reports one past outage.
+type historyWithOutage struct {
+	*fakeHistory
+	outage record.Period
+}
+
+func (h historyWithOutage) Coverage(context.Context, string, record.Period) (record.Coverage, error) {
+	return record.Coverage{Outages: []record.Period{h.outage}}, nil
+}
+
+func TestOutageAndItsAcknowledgementSurviveARestart(t *testing.T) {
+	t.Parallel()
+	ago := func(minutes time.Duration) time.Time { return time.Now().Add(-minutes * time.Minute) }
+	for acknowledged, want := range map[time.Time]string{
+		ago(5).Add(3 * time.Second): "1 acknowledged Outage etcd", // as another console timed it
+		ago(10):                     "Problems Outage etcd",       // an earlier outage
+	} {
+		past := historyWithOutage{&fakeHistory{}, record.Period{From: ago(5), Until: ago(4)}}
+		for _, name := range []string{"a", "b"} {
+			past.AllHolds = append(past.AllHolds, record.Hold{Backend: "etcd", HoldRecord: recipes.HoldRecord{
+				Kind: recipes.KindMutex, Name: name, ID: name, Since: ago(60), Granted: recipes.Moment{At: ago(60)}, Ended: recipes.Moment{At: ago(4)}, End: recipes.EndSession,
+			}})
+		}
+		past.AuditEntries = []record.Act{{Backend: "etcd", Act: recipes.Act{
+			Do: recipes.ActAcknowledge, Kind: recipes.KindMutex, Name: "a", Part: "outage at " + acknowledged.UTC().Format(time.RFC3339),
+			Reason: "known", At: ago(3), After: ago(-60).Format(time.RFC3339),
+		}}}
+		_, address, _ := startSynced(t, &Options{Record: past})
+		testFleet{fixture: fixture{t: t, url: address}}.await("", "/problems", "2 locks were lost", want)
+	}
 }
