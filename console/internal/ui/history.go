@@ -132,7 +132,7 @@ type auditEntryView struct {
 	When    time.Time
 	Action  safeText
 	By      ownerView
-	Details string // what was changed, and why
+	Details sentence // what was changed, and why
 }
 
 // emptyPeriod explains what it means that the selected period has no holds.
@@ -177,16 +177,20 @@ func newHoldView(h recipes.HoldRecord, now time.Time) holdView {
 }
 
 func newAuditEntryView(a recipes.Act) auditEntryView {
-	details := a.Reason
-	if change := human.Change(a); change != "" {
-		if a.Do == recipes.ActAcknowledge {
-			change = "until " + change
-		}
-		if details = change; a.Reason != "" {
-			details += "; reason: " + a.Reason
-		}
+	change, reason := human.Escape(human.Change(a), human.Long), human.Escape(a.Reason, human.Long)
+	var details sentence
+	switch a.Do {
+	case recipes.ActAcknowledge:
+		details = details.withTimes("until "+change, sentence.on)
+	case recipes.ActFreeze, recipes.ActUnfreeze, recipes.ActPause, recipes.ActResume:
+		details = details.withTimes(change, sentence.on)
+	default: // values and labels must appear unchanged
+		details = details.escaped(change)
 	}
-	return auditEntryView{When: a.At, Action: newText(string(a.Do)), By: newOwnerView(a.By), Details: human.Escape(details, human.Long)}
+	if details != nil && reason != "" {
+		details = details.text("; reason: ")
+	}
+	return auditEntryView{When: a.At, Action: newText(string(a.Do)), By: newOwnerView(a.By), Details: details.escaped(reason)}
 }
 
 // formatSpan formats a duration, or its bounds if it is not known exactly.

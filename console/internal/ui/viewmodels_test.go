@@ -103,5 +103,7 @@ func TestTimelineMergesShortHoldsButKeepsBrokenOnes(t *testing.T) {
 func TestAcknowledgementInHistory(t *testing.T) {
 	t.Parallel()
 	a := recipes.Act{Do: recipes.ActAcknowledge, Before: "causes 1", After: "2026-03-01T03:00:00Z", Reason: "known"}
-	require.Equal(t, "until 2026-03-01T03:00:00Z; reason: known", newAuditEntryView(a).Details)
+	details := newAuditEntryView(a).Details
+	require.Equal(t, "until ; reason: known", details.plain())
+	require.Equal(t, a.After, details[1].On.Format(time.RFC3339), "the browser shows the time in the user's zone")
 }
