@@ -84,14 +84,14 @@ func TestConsoleProbesHoldersSparingly(t *testing.T) {
 	readOnly, s := start(false), start(true)
 	must(must(s.client.Mutex("pay", nil)).Lock(t.Context()))
 	for _, path := range lockPages("mem", "pay") {
-		readOnly.waitForTextAs("", path, "A read-only console cannot check whether the holder is alive.", "lockctl why pay")
+		readOnly.waitForTextAs("", path, "A read-only console cannot check whether the holder of this lock is alive.", "lockctl why pay")
 	}
 	require.Zero(t, probes.Load())
 
 	page, form := lockPages("mem", "pay")[0], lockPages("mem", "pay")[1]
-	s.waitForTextAs("", form, "The holder is alive")
+	s.waitForTextAs("", form, "The holder of this lock is alive")
 	for range 10 {
-		s.waitForTextAs("", page, "The holder is alive")
+		s.waitForTextAs("", page, "The holder of this lock is alive")
 	}
 	require.EqualValues(t, 1, probes.Load(), "users share a probe")
 

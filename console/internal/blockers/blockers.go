@@ -27,27 +27,40 @@ type Chain struct {
 // Blocked reports whether a holder is waiting for another lock.
 func (c Chain) Blocked() bool { return len(c.Waits) > 0 || c.Hidden }
 
-// FindChain follows the nested waits from the named lock, as far as maySee allows. model must be unrestricted. Its cost
-// is proportional to the number of nested waits on the backend.
-func FindChain(model *live.Model, backend, name string, maySee func(name string) bool) (c Chain) {
-	var objects []recipes.Object
-	model.View(func(tx live.Tx) {
-		objects = tx.NestedLocks(backend)
+// A Graph holds the nested waits of a backend.
+type Graph struct {
+	next      map[string][]recipes.NestedWait // by the lock that the waiter holds
+	deadlocks []recipes.Deadlock
+}
+
+// NewGraph returns the graph in which chains can start at the named locks. Its cost is proportional to the number of nested
+// waits on the backend.
+func NewGraph(tx live.Tx, backend string, names ...string) Graph {
+	objects := tx.NestedLocks(backend)
+	if len(objects) == 0 {
+		return Graph{}
+	}
+	for _, name := range names {
 		if o := tx.Object(backend, recipes.Object{Kind: recipes.KindLock, Name: name}).Object; len(o.NestedWaits()) == 0 {
 			objects = append(objects, o)
 		}
-	})
-	next := map[string][]recipes.NestedWait{}
-	for _, w := range recipes.FindNestedWaits(objects) {
-		next[w.Holds] = append(next[w.Holds], w)
 	}
+	g := Graph{map[string][]recipes.NestedWait{}, recipes.FindDeadlocks(objects)}
+	for _, w := range recipes.FindNestedWaits(objects) {
+		g.next[w.Holds] = append(g.next[w.Holds], w)
+	}
+	return g
+}
+
+// Chain follows the nested waits from the named lock, as far as maySee allows.
+func (g Graph) Chain(name string, maySee func(name string) bool) (c Chain) {
 	reached := map[string]bool{name: true}
 	for pending := []string{name}; len(pending) > 0; pending = pending[1:] {
 		lock := pending[0]
-		if len(next[lock]) == 0 && lock != name && len(c.Roots) < maxRoots {
+		if len(g.next[lock]) == 0 && lock != name && len(c.Roots) < maxRoots {
 			c.Roots = append(c.Roots, lock)
 		}
-		for _, w := range next[lock] {
+		for _, w := range g.next[lock] {
 			if !maySee(w.Name) {
 				c.Hidden = true
 				continue
@@ -58,7 +71,7 @@ func FindChain(model *live.Model, backend, name string, maySee func(name string)
 			c.Waits = append(c.Waits, w)
 		}
 	}
-	c.Deadlock = len(c.Waits) > 0 && slices.ContainsFunc(recipes.FindDeadlocks(objects), func(d recipes.Deadlock) bool {
+	c.Deadlock = len(c.Waits) > 0 && slices.ContainsFunc(g.deadlocks, func(d recipes.Deadlock) bool {
 		return slices.ContainsFunc(d.Waits, func(w recipes.NestedWait) bool { return reached[w.Name] })
 	})
 	c.Waits, c.Truncated = c.Waits[:min(len(c.Waits), maxWaits)], len(c.Waits) > maxWaits
@@ -75,7 +88,9 @@ type Report struct {
 // Explain returns the report for the named lock. It starts any probes that are due, and waits for them for at most the given
 // time.
 func (p *Prober) Explain(backend, name string, maySee func(name string) bool, wait time.Duration) Report {
-	r := Report{FindChain(p.model, backend, name, maySee), map[string]Liveness{}}
+	var graph Graph
+	p.model.View(func(tx live.Tx) { graph = NewGraph(tx, backend, name) })
+	r := Report{graph.Chain(name, maySee), map[string]Liveness{}}
 	locks, deadline := append([]string{name}, r.Roots...), time.Now().Add(wait)
 	var probes []<-chan struct{}
 	for _, lock := range locks {

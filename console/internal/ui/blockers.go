@@ -83,7 +83,10 @@ func describeNestedWait(w recipes.NestedWait) sentence {
 }
 
 // describeSilent reports the holders that did not answer a probe.
-func describeSilent(l blockers.Liveness) (s sentence) {
+func describeSilent(o recipes.Object, l blockers.Liveness) (s sentence) {
+	if o.Holding == 1 {
+		return s.text("That process did not answer a probe, so it is paused, disconnected or dead. It loses the lock when its TTL expires.")
+	}
 	s = s.owner(l.Silent[0])
 	if more := len(l.Silent) - 1; more > 0 {
 		return s.text(" and %s did not answer a probe. They are paused, disconnected or dead, and lose the lock when their TTL expires.",
@@ -92,11 +95,12 @@ func describeSilent(l blockers.Liveness) (s sentence) {
 	return s.text(" did not answer a probe. It is paused, disconnected or dead, and loses the lock when its TTL expires.")
 }
 
-// describeLiveness reports the holders that are not known to be silent. It returns nil if there is nothing to report.
-func describeLiveness(o recipes.Object, l blockers.Liveness) (s sentence) {
-	subject := "the holder is"
+// describeLiveness reports the holders that are not known to be silent. lock refers to o. It returns nil if there is nothing
+// to report.
+func describeLiveness(o recipes.Object, l blockers.Liveness, lock string) (s sentence) {
+	subject := "the holder of " + lock + " is"
 	if o.Holding > 1 {
-		subject = "all holders are"
+		subject = "all holders of " + lock + " are"
 	}
 	switch {
 	case l.Pending > 0:
@@ -104,9 +108,9 @@ func describeLiveness(o recipes.Object, l blockers.Liveness) (s sentence) {
 	case l.Unknown == 0 && (l.Responding == 0 || len(l.Silent) > 0):
 		return nil
 	case l.Unknown == 0 && o.Holding == 1:
-		return s.text("The holder is alive: it answered a probe ").ago(l.At).text(".")
+		return s.text("The holder of %s is alive: it answered a probe ", lock).ago(l.At).text(".")
 	case l.Unknown == 0:
-		return s.text("%d of %d holders answered a probe ", l.Responding, o.Holding).ago(l.At).text(".")
+		return s.text("%d of the %d holders of %s answered a probe ", l.Responding, o.Holding, lock).ago(l.At).text(".")
 	case errors.Is(l.Err, blockers.ErrReadOnly):
 		return s.text("A read-only console cannot check whether %s alive.", subject)
 	case errors.Is(l.Err, errors.ErrUnsupported):

@@ -31,6 +31,14 @@ func newKindView(kind recipes.Kind) kindView {
 // kindsModel holds the links that filter the list by kind. Links that don't fit in the row go into an overflow menu.
 type kindsModel struct{ Row, Overflow []kindLink }
 
+// overflowCount returns the number of objects in the overflow menu.
+func (m kindsModel) overflowCount() (n int) {
+	for _, link := range m.Overflow {
+		n += link.Count
+	}
+	return n
+}
+
 // maxChips is the number of links that fit in the row beside the overflow menu.
 const maxChips = 9
 
@@ -62,7 +70,7 @@ func newKindsModel(s Site, count live.Counts, query ListQuery) kindsModel {
 		}
 	}
 	if locks > 0 && (kinds > 1 || count.Kinds[recipes.KindLock] > 0) || query.Kind == recipes.KindLock {
-		row = append(row, link(recipes.KindLock, "locks", "kind-lock", locks))
+		row = append(row, link(recipes.KindLock, "all locks", "kind-lock", locks))
 	}
 	var rest []kindLink
 	for _, kind := range kindOrder(count.Kinds) {

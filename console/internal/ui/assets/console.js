@@ -198,8 +198,12 @@
     }
     if (!lastWindow) return;
     const { found, total, waits } = lastWindow;
-    const all = `${total} ${total === 1 ? 'object' : 'objects'}`;
-    byID('count').textContent = filter.value.trim() || kind ? `${found} of ${all}` : all;
+    // The kind links are updated less often than the window, so use their counts to agree with them.
+    const countOf = (name, latest) => Number(chips().find((link) => link.dataset.kind === name)?.querySelector('.num').textContent ?? latest);
+    const objects = countOf('', total);
+    const all = `${objects} ${objects === 1 ? 'object' : 'objects'}`;
+    const matches = filter.value.trim() ? Math.min(found, objects) : countOf(kind, found);
+    byID('count').textContent = filter.value.trim() || kind ? `${matches} of ${all}` : all;
     byID('empty').hidden = total > 0 || length > 0;
     byID('nomatch').hidden = total === 0 || length > 0;
     byID('waits').hidden = !waits && !outOfOrder;
@@ -304,7 +308,10 @@
     const content = parseHTML(html);
     initTimes(content);
     patchChildren(part, content);
-    if (id === 'kinds') updateFilterLinks();
+    if (id === 'kinds') {
+      updateFilterLinks();
+      updateCount();
+    }
     if (id === 'attention') updateTitle();
     document.dispatchEvent(new Event('partchange'));
   }
