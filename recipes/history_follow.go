@@ -53,7 +53,7 @@ func (c *Client) Follow(ctx context.Context, from Position) iter.Seq2[Event, err
 		// A leaseStore implements driver.Journal only to report its polls, and can miss changes.
 		h.complete, h.watchOnly = isJournal && c.store != nil, !isJournal
 		ended := make(chan error, 1)
-		if !c.spawn(func() { ended <- c.follow(ctx, h) }) {
+		if !c.spawn(func() { ended <- h.follow(ctx, c) }) {
 			yield(Event{}, ErrClosed)
 			return
 		}
@@ -84,8 +84,8 @@ func (c *Client) Follow(ctx context.Context, from Position) iter.Seq2[Event, err
 }
 
 // follow feeds all of the store's events to h, and restarts the stream whenever the consumer is too slow. It
-// returns when the stream ends for any other reason.
-func (c *Client) follow(ctx context.Context, h *historyBuilder) error {
+// returns when the stream ends for any other reason. It is not a method of Client for the reason given at registerRef.
+func (h *historyBuilder) follow(ctx context.Context, c *Client) error {
 	everything := driver.Scope{Prefix: true}
 	for {
 		attempt, stop := context.WithCancel(ctx)
