@@ -39,7 +39,8 @@ func TestAcknowledgeACause(t *testing.T) {
 		form := setPairs(url.Values{"id": {cause}, "reason": {"known"}}, fields)
 		request := must(http.NewRequest(http.MethodPost, f.url+"/acknowledge", strings.NewReader(form.Encode())))
 		request.Header = setPairs(userHeader("ann", group), []string{"Content-Type", "application/x-www-form-urlencoded"})
-		response := must(http.DefaultClient.Do(request))
+		response, err := http.DefaultClient.Do(request)
+		require.NoError(t, err)
 		require.NoError(t, response.Body.Close())
 		return response.StatusCode
 	}
