@@ -150,8 +150,8 @@ func (b Backend) url() string { return cmp.Or(b.URL, b.recordedName()) }
 // A Recorder may also have a method Problem() error that returns the reason why writes are currently failing. The
 // console uses it for the lockctl_console_recorded metric. The contention page and the overview's charts require a
 // method like [record.Record.Contention], and the search of past names requires one like [record.Record.SearchNames].
-// The timeline page requires [record.Record.Timeline]. Without [record.Record.Coverage], only the periods that this
-// console has observed since it started count as recorded.
+// The timeline page requires [record.Record.Timeline], and [record.Record.Deadlocks] to show deadlocks. Without
+// [record.Record.Coverage], only the periods that this console has observed since it started count as recorded.
 type Recorder interface {
 	record.Source
 	// Follow records the events of a backend until ctx is done.

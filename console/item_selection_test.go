@@ -1,13 +1,19 @@
 package console
 
 import (
+	"context"
 	"net/http"
 	"net/url"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/operate"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/memory"
 )
 
 // checkbox returns the value of an item's checkbox on a queue's page.
@@ -61,4 +67,37 @@ func TestDeleteRefusesDeadLettersThatTheFormDidNotCount(t *testing.T) {
 	group = s.loadForm("delete", recipes.KindQueue, "mails", "error", "bounced")
 	addDeadLetter(t, q, "other", "c", recipes.Failure{Error: "timeout"})
 	require.Equal(t, "Deleted 1 item.", s.submit(group), "another group does not matter")
+}
+
+// A readHook is a store that calls a function before it reads a single item.
+type readHook struct {
+	driver.Store
+	before func()
+}
+
+func (s readHook) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	if scope.Space == driver.SpaceItem && strings.HasSuffix(scope.Name, "replaced") {
+		s.before()
+	}
+	return s.Store.List(ctx, scope)
+}
+
+func TestDeleteRechecksEachDeadLetter(t *testing.T) {
+	t.Parallel()
+	server := memory.NewServer()
+	s := fixture{t: t, client: openMemory(t, server, program("producer"))}
+	q := openQueue(s.client, "mails")
+	replace := sync.OnceFunc(func() { must(q.Put(t.Context(), "new work", &recipes.PutOptions{ID: "replaced", Replace: true})) })
+	act := func(context.Context, recipes.Owner) (*operate.Client, error) {
+		client, err := recipes.NewClient(readHook{must(memory.NewStore(server, nil)), replace}, nil)
+		return operate.New(client), err
+	}
+	s.c = must(New([]Backend{{Name: "mem", Client: s.client, Act: act}}, &Options{AllowChanges: true}))
+	s.url = serve(t, s.c)
+	for _, id := range []string{"dead", "replaced"} {
+		addDeadLetter(t, q, id, "old", recipes.Failure{Error: "bounced"})
+	}
+	s.waitForTextAs("", mailsPage, "Dead 2")
+	require.Contains(t, s.submit(s.loadForm("delete", recipes.KindQueue, "mails")), "Deleted 1 item. Skipped 1 item")
+	require.Equal(t, "new work", must(q.Item(t.Context(), "replaced")).Value)
 }

@@ -44,7 +44,8 @@ func (t trackedWaits) applyWait(ev driver.Event) {
 		t.countBlocked(w, 1)
 		list.Put(w)
 	}
-	if t.nested[name] = list; list.Len() == 0 {
+	t.nested[name] = list
+	if list.Len() == 0 {
 		delete(t.nested, name)
 	}
 }
@@ -55,7 +56,8 @@ func (t trackedWaits) countBlocked(w waitRecord, delta int) {
 		refs = append(refs, holdRef{Session: id})
 	}
 	for _, ref := range refs {
-		if t.blocked[ref] += delta; t.blocked[ref] == 0 {
+		t.blocked[ref] += delta
+		if t.blocked[ref] == 0 {
 			delete(t.blocked, ref)
 		}
 	}
@@ -73,7 +75,8 @@ func (t trackedWaits) applyLimit(ev driver.Event) {
 	} else {
 		limit.Remove(ev.Entry.ID)
 	}
-	if t.limits[name] = limit; limit.Empty() {
+	t.limits[name] = limit
+	if limit.Empty() {
 		delete(t.limits, name)
 	}
 }
@@ -107,7 +110,8 @@ func (h *historyBuilder) updateDeadlocks(repeat bool) {
 		if !known {
 			record = DeadlockRecord{Deadlock: d, ID: id}
 		}
-		if h.deadlocks[id] = record; repeat || !known {
+		h.deadlocks[id] = record
+		if repeat || !known {
 			h.emit(Event{Type: EventDeadlock, Deadlock: record})
 		}
 		delete(before, id)

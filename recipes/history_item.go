@@ -22,6 +22,7 @@ type lastClaim struct {
 
 // noteClaim adds the worker's claim to the record of a dead letter, unless the store reports every claim anyway.
 func (r *itemRecord) noteClaim(claim *Hold) {
+	r.Claim = nil // a stored one may not even be encodable
 	if r.Dead != "" && claim.lock.client.journal == nil {
 		e := readEntry(claim.entry.snapshot())
 		r.Claim = &lastClaim{e.ID, e.Session, e.Token, e.Owner, e.Since, time.Now().UTC()}

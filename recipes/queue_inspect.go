@@ -151,7 +151,8 @@ func (q *Queue[T]) updateUnclaimed(
 			err = errdetail.Errorf(ErrConflict, "the item is claimed by %s", readEntry(claims[0]).who())
 		}
 	}
-	if info := rec.info(id); err == nil && match != nil && !match(*info) {
+	info := rec.info(id)
+	if err == nil && match != nil && !match(*info) {
 		err = errdetail.Errorf(ErrConflict, "the item does not match the condition; its state is %s", info.State(time.Now()))
 	}
 	var written *itemRecord

@@ -43,7 +43,8 @@ func (r *itemRecord) encode() []byte {
 	}
 	r.Write = r.putID() + rand.Text()
 	rest := *r
-	if rest.Value = nil; rest.Dead == "" {
+	rest.Value = nil
+	if rest.Dead == "" {
 		rest.Claim = nil
 	}
 	data, err := marshal(rest)

@@ -47,7 +47,11 @@ func (p printedCommands) request(method, path string, query url.Values) string {
 // shell runs a command as if it were pasted into a shell.
 func (p printedCommands) shell(command string) string {
 	p.t.Helper()
-	out, err := exec.CommandContext(p.t.Context(), "bash", "-c", command).CombinedOutput()
+	cmd := exec.CommandContext(p.t.Context(), "bash", "-c", command)
+	if !strings.Contains(command, " --backend ") {
+		cmd.Env = append(cmd.Environ(), "LOCKCTL_BACKEND="+p.backend)
+	}
+	out, err := cmd.CombinedOutput()
 	require.NoError(p.t, err, "%s\n%s", command, out)
 	return string(out)
 }
@@ -140,6 +144,7 @@ func checkQueueCommands(p printedCommands) {
 	}
 	bystander := firstWord + "=delayed"
 	p.lockctl("queue", "put", "--id", firstWord, "--delay", "1h", "--", p.name, "live")
+	require.Contains(t, p.shell(p.onPage("/item", url.Values{"id": {firstWord}}, "queue show")), "live")
 	for _, selection := range [][]string{nil, {"item", p.name}, {"error", "exit code 1: " + p.name}} {
 		p.lockctl("queue", "put", "--id", p.name, "--", p.name, "x")
 		kill()

@@ -68,7 +68,7 @@ func (r Renderer) newItemModel(p ItemPage) itemModel {
 	m := itemModel{
 		pageModel: r.page("Item " + newText(p.ID).Shown), Queue: newText(p.Queue), Backend: p.Backend.Name, ID: newText(p.ID), Refusal: p.Refusal,
 		Object:  r.Site.Object(p.Backend.Name, queue) + p.List.parameters(),
-		Command: "lockctl queue show " + termtext.ShellQuote(p.Queue) + " " + termtext.ShellQuote(p.ID),
+		Command: action.CommandLine("", "queue show", nil, p.Queue, p.ID),
 	}
 	m.Section = SectionQueues
 	return m
@@ -124,7 +124,7 @@ func (r Renderer) actionsOfItem(p ItemPage, queue recipes.Object) (all []itemAct
 		switch label, refusal := strings.TrimSuffix(a.Label, " items"), p.ActionRefusal(a); {
 		case !a.AppliesToItem(p.Item.State(r.Now)):
 		case refusal == "":
-			href := r.Site.Base + ActionPath + "?do=" + a.Name + "&" + objectQuery(p.Backend.Name, queue) + "&item=" + url.QueryEscape(p.ID)
+			href := r.Site.Base + ActionPath + "?do=" + a.Name + "&" + objectQuery(p.Backend.Name, queue) + "&item=" + url.QueryEscape(action.ItemValue(&p.Item.ItemInfo))
 			all = append(all, itemAction{label, href + p.List.listParameter(), a.Destructive})
 		default:
 			refusals = append(refusals, label+": "+refusal)
