@@ -14,6 +14,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/operate"
+	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/zk"
 )
@@ -26,8 +27,8 @@ type realStore struct {
 	link         *faultlink.Link // between the console and the server
 }
 
-// onRealStores runs a test on etcd and on ZooKeeper, in parallel.
-func onRealStores(t *testing.T, test func(t *testing.T, s realStore)) {
+// onRealStores runs a test on etcd and on ZooKeeper, in parallel. Without rules, the console uses the defaults.
+func onRealStores(t *testing.T, test func(t *testing.T, s realStore), rules ...problems.Rule) {
 	for scheme, start := range map[string]func(*testing.T) string{
 		"etcd": func(t *testing.T) string { return etcdtest.Start(t).Addr() },
 		"zk":   func(t *testing.T) string { return zkserver.Start(t, 1).Addrs()[0] },
@@ -41,7 +42,7 @@ func onRealStores(t *testing.T, test func(t *testing.T, s realStore)) {
 				return operate.New(client), err
 			}
 			s.client = s.processVia(s.link.Addr(), "lockctl@console", 0)
-			s.c = must(New([]Backend{{Name: "prod", Client: s.client, Act: act}}, &Options{AllowChanges: true, Record: openHistory(t)}))
+			s.c = must(New([]Backend{{Name: "prod", Client: s.client, Act: act}}, &Options{AllowChanges: true, Record: openHistory(t), Rules: rules}))
 			s.c.stream.Timing.Frame, s.c.alerts.Interval, s.c.pages.PanelInterval = time.Millisecond, time.Millisecond, time.Millisecond
 			s.url = serve(t, s.c)
 			eventually(t, "the console should read the backend and the history", func() bool { return !s.c.alerts.Result().Incomplete })

@@ -29,6 +29,8 @@ type Source struct {
 type Change struct {
 	Problem Problem
 	Over    time.Time // when the problem was resolved; zero if it has just started
+	// CausePending is set for a lock that has just been lost, because further losses may reveal its [Cause].
+	CausePending bool
 }
 
 // A Monitor detects problems in objects that change over time. Pass every change to [Monitor.Object], and call
@@ -413,7 +415,7 @@ func (m *Monitor) evaluate(s *objectState, now time.Time) {
 		default:
 			delete(s.open, rule.ID)
 			delete(m.tracked, open)
-			m.changes = append(m.changes, Change{open.Problem, open.clearedAt})
+			m.changes = append(m.changes, Change{Problem: open.Problem, Over: open.clearedAt})
 		}
 	}
 	m.schedule(s, now)
@@ -472,7 +474,7 @@ func (m *Monitor) raise(s *objectState, f finding, now time.Time) {
 	}
 	open := &trackedProblem{Problem: found, loss: f.loss}
 	s.open[found.Rule], m.tracked[open] = open, true
-	m.changes = append(m.changes, Change{Problem: found})
+	m.changes = append(m.changes, Change{Problem: found, CausePending: f.loss != nil})
 }
 
 // schedule updates the position of s in the due heap. It drops expired state, and forgets s if nothing is left.

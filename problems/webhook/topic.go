@@ -37,7 +37,7 @@ func (t topic) due(settle time.Duration) (at time.Time) {
 		}
 		last, at = later(last, p.added), later(at, p.notBefore)
 	}
-	if t[0].Problem.Cause == nil {
+	if t[0].Problem.Cause == nil && !t[0].CausePending {
 		return at
 	}
 	return later(at, first.Add(min(last.Sub(first)+settle, maxSettle*settle)))

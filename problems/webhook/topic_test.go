@@ -50,6 +50,25 @@ func TestChatGetsOneMessageForACause(t *testing.T) {
 	})
 }
 
+func TestFirstLossOfAHostWaitsForTheOthers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		q, first := newQueue(formatSlack), started("first", "alone")
+		first[0].CausePending, first[1].CausePending = true, true
+		q.add(first)
+		time.Sleep(settleDelay - time.Second)
+		require.Empty(t, due(q, maxBatch))
+		q.update([]problems.Problem{lostInOutage("first")[0].Problem})
+		q.add(lostInOutage("second"))
+		time.Sleep(time.Second)
+		alone := due(q, maxBatch)
+		require.Len(t, alone, 1)
+		q.ack(alone)
+		time.Sleep(settleDelay)
+		require.Len(t, due(q, 1), 2)
+	})
+}
+
 func TestCauseWaitsOnlyForAChatAndNotForever(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -8,8 +8,10 @@ import (
 	"github.com/a-h/templ"
 
 	"github.com/lockctl/lockctl/console/internal/alerts"
+	"github.com/lockctl/lockctl/console/internal/blockers"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/problems"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 const (
@@ -53,11 +55,12 @@ type problemSelection struct {
 type objectProblems struct {
 	groups    []alerts.Group
 	snapshots []*live.Snapshot // for each group; may be nil
+	root      *live.Snapshot   // the lock at the end of a chain of nested waits that starts at the object; may be nil
 }
 
 func (s problemSelection) equal(other problemSelection) bool {
 	same := func(a, b objectProblems) bool {
-		return slices.Equal(a.snapshots, b.snapshots) && reflect.DeepEqual(a.groups, b.groups)
+		return a.root == b.root && slices.Equal(a.snapshots, b.snapshots) && reflect.DeepEqual(a.groups, b.groups)
 	}
 	return s.moreActive == other.moreActive && s.moreAcknowledged == other.moreAcknowledged && s.incomplete == other.incomplete &&
 		slices.EqualFunc(s.active, other.active, same) && slices.EqualFunc(s.acknowledged, other.acknowledged, same)
@@ -136,6 +139,9 @@ func (p *Pages) problemsPart(tx live.Tx, q problemQuery) *Part {
 	s := problemSelection{incomplete: list.result.Incomplete && q.key == ""}
 	s.active, s.moreActive = firstProblems(tx, list.active, q.limit)
 	s.acknowledged, s.moreAcknowledged = firstProblems(tx, list.acknowledged, q.limit)
+	if q.key == "" { // an object's page shows the whole chain
+		findRoots(tx, s.active)
+	}
 	if list.part == nil || !s.equal(list.shown) {
 		list.shown, list.part = s, newLazyPart(q.id, tx.Revision, func() []byte {
 			return render(problemSections(problemsModel{
@@ -164,6 +170,26 @@ func firstProblems(tx live.Tx, all [][]alerts.Group, limit int) (objects []objec
 		}
 	}
 	return objects, len(all)
+}
+
+// findRoots sets the root of each contended lock whose holder is itself waiting.
+func findRoots(tx live.Tx, objects []objectProblems) {
+	contended, names := map[*objectProblems]*live.Snapshot{}, map[string][]string{}
+	for i, o := range objects {
+		if at := slices.IndexFunc(o.groups, alerts.Group.Contention); at >= 0 {
+			s := o.snapshots[at]
+			contended[&objects[i]], names[s.Backend.Name] = s, append(names[s.Backend.Name], s.Object.Name)
+		}
+	}
+	graphs := map[string]blockers.Graph{}
+	for backend, locks := range names {
+		graphs[backend] = blockers.NewGraph(tx, backend, locks...)
+	}
+	for o, s := range contended {
+		if roots := graphs[s.Backend.Name].Chain(s.Object.Name, func(string) bool { return true }).Roots; len(roots) > 0 {
+			o.root = tx.Object(s.Backend.Name, recipes.Object{Kind: recipes.KindLock, Name: roots[0]})
+		}
+	}
 }
 
 // Problems returns the page of all problems of one backend, or of all backends.

@@ -60,6 +60,9 @@ type problemView struct {
 	Backend  live.Backend // only the name is set if the object is unknown
 	Deadlock string       // the URL of the wait graph, for a deadlock
 
+	Root        problemSubject // see objectProblems.root
+	RootBlocker sentence       // nil if there is no root
+
 	Losses     []lossView // of a cause
 	MoreLosses int        // that are not listed
 
@@ -86,7 +89,12 @@ func (p *Pages) newProblemViews(objects []objectProblems, ofObject bool) [][]pro
 			continue
 		}
 		for n, g := range o.groups {
-			views[i] = append(views[i], p.newProblemView(g, o.snapshots[n]))
+			v := p.newProblemView(g, o.snapshots[n])
+			if root := o.root; root != nil && g.Contention() {
+				v.Root = problemSubject{newText(root.Object.Name), p.config.Site.Object(root.Backend.Name, root.Object)}
+				v.RootBlocker = live.Recover(func() sentence { return describeBlocker(root.Object) }, func(string) sentence { return nil })
+			}
+			views[i] = append(views[i], v)
 		}
 	}
 	return views
