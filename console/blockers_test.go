@@ -35,7 +35,7 @@ func TestLockPagesShowTheChainToTheRootCause(t *testing.T) {
 	for _, path := range lockPages("prod", "billing/web") {
 		text := f.await("sre", path, "Root cause: schema is held by migrate on db-1")
 		require.Contains(t, text, "The holder is itself waiting for another lock.")
-		require.Regexp(t, "web on ci-3 holds billing/web .* billing/api .*api on ci-2 holds billing/api .* schema", text)
+		require.Regexp(t, "While billing/web is held, web on ci-3 .* billing/api While billing/api is held, api on ci-2 .* schema", text)
 
 		text = f.await("billing", path, "The chain continues with a lock that you do not have permission to see.")
 		require.NotRegexp(t, "schema|migrate|Root cause", text)

@@ -55,9 +55,10 @@ func TestDeleteRefusesDeadLettersThatTheFormDidNotCount(t *testing.T) {
 	addDeadLetter(t, q, "seen", "a", recipes.Failure{Error: "bounced"})
 	s.waitForTextAs("", mailsPage, "Dead 1")
 	all, group := s.loadForm("delete", recipes.KindQueue, "mails"), s.loadForm("delete", recipes.KindQueue, "mails", "error", "bounced")
+	requeue := s.loadForm("requeue", recipes.KindQueue, "mails")
 	require.NoError(t, q.Remove(t.Context(), "seen"))
 	addDeadLetter(t, q, "unseen", "b", recipes.Failure{Error: "bounced"})
-	for _, form := range []url.Values{all, group} {
+	for _, form := range []url.Values{all, group, requeue} {
 		response, page := s.postForm("/act", form)
 		require.Equal(t, http.StatusConflict, response.code)
 		require.Contains(t, page, "have changed since the page was loaded")

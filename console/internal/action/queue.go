@@ -38,6 +38,9 @@ var queueActions = []*Action{
 					return Outcome{}, err
 				}
 			}
+			if err := s.checkDigest(r, "requeued"); err != nil {
+				return Outcome{}, err
+			}
 			return sweep(ctx, c, r, recipes.ActRequeue, s)
 		},
 		Command: func(r *Request) string { return itemsCommand(r, "queue requeue", false) },
@@ -61,7 +64,7 @@ var queueActions = []*Action{
 			if err := s.checkSeen(r, "deleted"); err != nil {
 				return Outcome{}, err
 			}
-			if err := s.checkDigest(r); err != nil {
+			if err := s.checkDigest(r, "deleted"); err != nil {
 				return Outcome{}, err
 			}
 			return sweep(ctx, c, r, recipes.ActRemove, s)

@@ -149,8 +149,8 @@ func (s selection) checkSeen(r *Request, done string) error {
 	return nil
 }
 
-// checkDigest refuses to delete other dead letters than the form counted, even if their number has not grown.
-func (s selection) checkDigest(r *Request) error {
+// checkDigest refuses to change other dead letters than the form counted, even if their number has not grown.
+func (s selection) checkDigest(r *Request, done string) error {
 	if len(r.Form["item"]) > 0 || queueState(r.Object).Omitted[recipes.ItemDead] > 0 {
 		return nil
 	}
@@ -160,7 +160,7 @@ func (s selection) checkDigest(r *Request) error {
 	}
 	for _, field := range r.Form["digest"] {
 		if seen, class, _ := strings.Cut(field, " "); class == r.Form.Get("error") && seen != strconv.FormatUint(sum, 10) {
-			return errorf(Conflict, "The matching dead letters have changed since the page was loaded. Nothing was deleted.")
+			return errorf(Conflict, "The matching dead letters have changed since the page was loaded. Nothing was %s.", done)
 		}
 	}
 	return nil

@@ -77,9 +77,9 @@ func theHolder(o recipes.Object) string {
 	return "The holder"
 }
 
-// describeNestedWait precedes a link to the lock that w waits for.
+// describeNestedWait precedes a link to the lock that w waits for. The waiter may be a child process of the holder.
 func describeNestedWait(w recipes.NestedWait) sentence {
-	return sentence{}.process(newOwnerView(w.Waiter)).text(" holds ").quote(w.Holds).text(" and has waited ").since(w.Since).text(" to acquire ")
+	return sentence{}.text("While ").quote(w.Holds).text(" is held, ").process(newOwnerView(w.Waiter)).text(" has waited ").since(w.Since).text(" to acquire ")
 }
 
 // describeSilent reports the holders that did not answer a probe.
