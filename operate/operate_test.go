@@ -160,7 +160,12 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 		"SetLimit":         func() error { _, _, err := c.SetLimit(ctx, "api", nil, ""); return err },
 		"SetPermits":       func() error { return c.SetPermits(ctx, "s", 2, "") },
 		"SetValue":         func() error { _, err := c.SetValue(ctx, "r", json.RawMessage("1"), nil, ""); return err },
-		"Sweep":            func() error { _, _, err := c.Sweep(ctx, "q", recipes.ActRemove, []string{"1"}, ""); return err },
+		"SweepFunc": func() error {
+			_, _, err := c.SweepFunc(ctx, "q", recipes.ActRemove, []string{"1"}, nil, "")
+			return err
+		},
+		"ItemsFunc": func() error { _, err := c.ItemsFunc(ctx, "q", recipes.ActRemove, []string{"1"}, nil, ""); return err },
+		"Sweep":     func() error { _, _, err := c.Sweep(ctx, "q", recipes.ActRemove, []string{"1"}, ""); return err },
 	}
 	for method := range reflect.TypeOf(c).Methods() {
 		if _, ofService := reflect.TypeFor[operate.Service]().MethodByName(method.Name); ofService || method.Name == "Break" || method.Name == "InspectEntry" {

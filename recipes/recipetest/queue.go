@@ -274,9 +274,6 @@ func testQueueDeadLetters(t *testing.T, env *testEnv) {
 	isLive := func(item recipes.ItemInfo) bool { return item.Dead == "" }
 	require.ErrorIs(t, observed.RemoveFunc(ctx, "text", isLive), recipes.ErrConflict)
 	require.ErrorIs(t, observed.ReviveFunc(ctx, died, isLive), recipes.ErrConflict)
-	require.ErrorIs(t, observed.RemoveFunc(ctx, "text", func(recipes.ItemInfo) bool {
-		return observed.Revive(ctx, "text") == nil // the item changes between the check and the deletion
-	}), recipes.ErrConflict)
 	require.NoError(t, observed.Remove(ctx, "text"))
 	require.ErrorIs(t, observed.Remove(ctx, "text"), recipes.ErrConflict)
 	require.NoError(t, observed.Revive(ctx, died))
@@ -285,6 +282,18 @@ func testQueueDeadLetters(t *testing.T, env *testEnv) {
 	require.Equal(t, died, item.ID())
 	require.Equal(t, 1, item.Attempt())
 	ack(t, item)
+}
+
+func testQueueRemoveFuncIsAtomic(t *testing.T, env *testEnv) {
+	q := workQueue[string](t, env.client(t, Options{}), nil)
+	id := put(t, q, "old", nil)
+	require.ErrorIs(t, q.RemoveFunc(t.Context(), id, func(recipes.ItemInfo) bool {
+		put(t, q, "new", &recipes.PutOptions{ID: id, Replace: true})
+		return true
+	}), recipes.ErrConflict)
+	require.Equal(t, "new", listItems(t, q)[0].Value)
+	require.NoError(t, q.RemoveFunc(t.Context(), id, func(item recipes.ItemInfo) bool { return item.ID == id }))
+	require.Zero(t, queueLen(t, q))
 }
 
 // requireFailures checks the two failures that are recorded in a dead letter.

@@ -239,6 +239,7 @@ var sharedTests = []testCase{
 	{"QueueAckAfterLoss", testQueueAckAfterLoss},
 	{"QueueAckAfterAnothersAck", testQueueAckAfterAnothersAck},
 	{"QueueDeadLetters", testQueueDeadLetters},
+	{"QueueRemoveFuncIsAtomic", testQueueRemoveFuncIsAtomic},
 	{"QueueRelease", testQueueRelease},
 	{"QueueTokens", testQueueTokens},
 	{"QueueOwnContext", testQueueOwnContext},
