@@ -64,7 +64,8 @@ func TestDeleteRefusesDeadLettersThatTheFormDidNotCount(t *testing.T) {
 		require.Contains(t, page, "have changed since the page was loaded")
 	}
 
-	s.waitForTextAs("", mailsPage, "unseen")
+	addDeadLetter(t, q, "unrelated", "c", recipes.Failure{Error: "timeout"})
+	s.waitForTextAs("", mailsPage, "unseen", "unrelated")
 	group = s.loadForm("delete", recipes.KindQueue, "mails", "error", "bounced")
 	addDeadLetter(t, q, "other", "c", recipes.Failure{Error: "timeout"})
 	require.Equal(t, "Deleted 1 item.", s.submit(group), "another group does not matter")
