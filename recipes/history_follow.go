@@ -313,9 +313,9 @@ func (h *historyBuilder) put(e driver.Entry) {
 		if !known.granted.IsZero() {
 			hold.token = known.token // the holder keeps using it
 		}
-		hold.granted, hold.outcome = known.granted, known.outcome
+		hold.seen, hold.granted, hold.outcome = known.seen, known.granted, known.outcome
 	} else if known := h.previous[e.Queue].hold(e.ID); known != nil && known.token == hold.token {
-		hold.granted, hold.outcome = known.granted, known.outcome
+		hold.seen, hold.granted, hold.outcome = known.seen, known.granted, known.outcome
 	}
 	q.Put(hold)
 	if h.snapshotAt.IsZero() {

@@ -32,7 +32,8 @@ type trackedHold struct {
 	id      string
 	token   uint64
 	attrs   unique.Handle[holdAttrs]
-	since   time.Time
+	since   time.Time // by the owner's clock
+	seen    int64     // when the builder first saw the entry, in Unix milliseconds
 	granted Moment
 	outcome *holdOutcome // nil if unknown
 }
@@ -66,7 +67,7 @@ type holdOutcome struct {
 func newTrackedHold(e driver.Entry) trackedHold {
 	entry := readEntry(e)
 	return trackedHold{
-		id: strings.Clone(e.ID), token: entry.Token, since: entry.Since,
+		id: strings.Clone(e.ID), token: entry.Token, since: entry.Since, seen: time.Now().UnixMilli(),
 		attrs: unique.Make(holdAttrs{
 			identity{entry.Kind, entry.Session, entry.Owner}, entry.admission, entry.Permits, entry.Shared, e.Plain, e.Pending, entry.sharesSession,
 			entry.IsDetachedWaiter(), entry.current && !e.Plain && entry.acquired.Equal(entry.Since), entry.withdrawn, entry.deployment().expires,
@@ -100,8 +101,10 @@ func (p trackedHold) entry() Entry {
 }
 
 // isUnconfirmed reports whether the entry reached the front after a wait that its owner would have recorded, but did not.
+// Only a wait that the builder observed counts: by its own timestamp, a holder seems to have waited if its clock is
+// behind, or if it acquired the lock before the stream resumed.
 func (p trackedHold) isUnconfirmed() bool {
-	return p.attrs.Value().unconfirmed && !p.granted.IsZero() && p.earliestGrant().Sub(p.since) >= minRecordedWait
+	return p.attrs.Value().unconfirmed && p.earliestGrant().Sub(time.UnixMilli(p.seen)) >= minRecordedWait
 }
 
 // earliestGrant returns the lower bound of the grant time, or the zero time if the entry is waiting.
