@@ -102,8 +102,10 @@ func (d *deployment) localize(text string) string {
 	if d.prefix == "" {
 		text = strings.ReplaceAll(text, " --base-path /locks", "")
 	}
+	// The word boundary protects an address that a test has inserted already, such as 127.0.0.1:41801.
+	text = regexp.MustCompile(`127\.0\.0\.1:4180\b`).ReplaceAllLiteralString(text, d.oauthAddr)
 	return strings.NewReplacer(
-		"127.0.0.1:8700", d.consoleAddr, "127.0.0.1:4180", d.oauthAddr, "listen 443", "listen 127.0.0.1:"+d.port,
+		"127.0.0.1:8700", d.consoleAddr, "listen 443", "listen 127.0.0.1:"+d.port,
 		"https://ops.example.com", "https://"+publicName+":"+d.port, "ops.example.com", publicName, "/locks", d.prefix,
 	).Replace(text)
 }

@@ -65,7 +65,10 @@ func TestHTTPClientsWorkWithTheOtherVersion(t *testing.T) {
 func buildClientTests(t *testing.T) string {
 	tree, replace := source(t, fourthRelease), map[string]string{}
 	for name, edits := range map[string][]string{
-		"deployment_test.go": {"must(os.Executable())", `os.Getenv("SERVER")`},
+		"deployment_test.go": {
+			"must(os.Executable())", `os.Getenv("SERVER")`,
+			`"127.0.0.1:4180", d.oauthAddr,`, "", // it would also replace the start of a replica's address
+		},
 		"lockapi_test.go": {
 			`"../../../examples/http"`, `os.Getenv("CLIENTS")`,
 			"lockctl history", "python3 example.py; lockctl history", // the earlier holds can precede the console's watch
