@@ -254,6 +254,19 @@ func TestChecksOnSampleHistories(t *testing.T) {
 			12 a.1 2 released mutex m
 			13 b.1 1 release mutex m
 			14 b.1 1 released mutex m`},
+		"local handoff in a session that was recorded after its termination": {nil, `
+			1 a.1 1 called mutex m
+			2 a.1 1 granted mutex m token=10
+			4 a.1 0 expire id=first
+			5 a.1 0 session id=first
+			6 b.1 1 called mutex m
+			7 b.1 1 granted mutex m token=20
+			9 a.1 2 called mutex m
+			10 a.1 2 granted mutex m token=11
+			11 a.1 2 release mutex m
+			12 a.1 2 released mutex m
+			13 b.1 1 release mutex m
+			14 b.1 1 released mutex m`},
 		"item is delivered before the worker detects its terminated session": {nil, `
 			1 a.1 1 putting queue q id=i
 			2 a.1 1 put queue q id=i

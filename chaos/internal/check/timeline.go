@@ -112,6 +112,7 @@ func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *t
 	}
 	slices.SortStableFunc(t.events, func(a, b history.Event) int { return cmp.Compare(a.T, b.T) })
 	begun := map[string]history.Event{}
+	terminated := map[string]time.Duration{} // by session ID
 	for _, e := range t.events {
 		switch e.Type {
 		case history.Called:
@@ -146,10 +147,16 @@ func newTimeline(events []history.Event, ttl time.Duration, jointTokens bool) *t
 			t.revocations = append(t.revocations, span{e.Since, e.T + revokeWindow})
 		case history.Expire:
 			t.expireSent[e.Proc] = append(t.expireSent[e.Proc], e.T)
+			terminated[e.ID] = e.T
 		case history.Expired:
 			t.expireConfirmed[e.Proc] = append(t.expireConfirmed[e.Proc], e.T)
 		case history.Session:
-			t.sessionOpened[e.Proc] = append(t.sessionOpened[e.Proc], e.T)
+			// A worker records a session when it next uses it, which can be after the harness has terminated it.
+			opened := e.T
+			if at, ok := terminated[e.ID]; ok && e.ID != "" {
+				opened = at
+			}
+			t.sessionOpened[e.Proc] = append(t.sessionOpened[e.Proc], opened)
 		}
 	}
 	for _, begin := range begun {
