@@ -109,6 +109,7 @@ func TestReleaseOfAttachedWorkIsNoBreak(t *testing.T) {
 		done := make(chan reply)
 		go func() { done <- r.post("release", hold.keyed("")) }()
 		<-work.Context().Done()
+		synctest.Wait() // a release writes an audit entry only if it finds the work still running
 		require.Equal(t, lossCause{Reason: "released"}, r.renewLost(hold), "from the seal")
 		_ = work.Unlock(t.Context()) // reports the loss
 		require.True(t, (<-done).Released)
