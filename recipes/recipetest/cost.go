@@ -31,9 +31,15 @@ func testCostOfCycle(t *testing.T, env *testEnv) {
 	require.Zero(t, cost.Watches+cost.Events, "watches and events")
 }
 
-// freezeReads returns the reads that one client may have spent on freezes since start. It looks them up every two
-// seconds while it uses locks, which takes some stores two reads.
-func freezeReads(start time.Time) int { return 2 * (1 + int(time.Since(start)/(2*time.Second))) }
+const (
+	freezeInterval      = 2 * time.Second // how often a client that uses locks checks for freezes, at most
+	readsPerFreezeCheck = 2               // some stores need only one
+)
+
+// freezeReads returns the reads that one client may have spent on freezes since start.
+func freezeReads(start time.Time) int {
+	return readsPerFreezeCheck * (1 + int(time.Since(start)/freezeInterval))
+}
 
 // waitForIdle waits until the server has received only renewals and polls for one second, so that one-time background requests
 // do not skew a measurement. The caller must first wait for any requests that it expects.

@@ -35,6 +35,7 @@ func testCostOfDetached(t *testing.T, env *testEnv) {
 	// measure checks the cheapest of a few runs, because a client also checks for freezes and overdue entries now and then.
 	measure := func(name string, want Cost, prepare, step func()) {
 		var reads []int
+		start := time.Now()
 		for range 3 {
 			prepare()
 			require.NoError(t, err)
@@ -46,6 +47,9 @@ func testCostOfDetached(t *testing.T, env *testEnv) {
 			t.Logf("%s: %+v", name, cost)
 			require.Equal(t, want.Commits, cost.Commits, name)
 			reads = append(reads, cost.Reads)
+		}
+		if time.Since(start) > 2*freezeInterval { // every run may have checked for freezes
+			want.Reads += readsPerFreezeCheck
 		}
 		require.LessOrEqual(t, slices.Min(reads), want.Reads, name)
 	}
@@ -82,7 +86,8 @@ func testCostOfDetached(t *testing.T, env *testEnv) {
 			})
 		}
 		env.waitForEntries(t, c, "cost", waiters+1)
-		measure("handoff", limits.Handoff, func() { env.waitForIdle(t) }, func() {
+		env.waitForIdle(t)
+		measure("handoff", limits.Handoff, func() {}, func() {
 			release()
 			hold, waiting = <-granted, waiting-1
 			env.waitForIdle(t)
