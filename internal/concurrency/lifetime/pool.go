@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// idleTimeout is how long a Pool's goroutine waits for more work before it exits.
-const idleTimeout = time.Second
-
 // A Pool reuses goroutines to avoid the cost of growing a new stack for each request. The number of goroutines is
 // unbounded. A Pool is safe for concurrent use.
 type Pool struct {
