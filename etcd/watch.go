@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/watchloop"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -37,31 +38,21 @@ func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.
 // keepWatching restarts watch whenever it returns, until retrying cannot help. The context passed to watch is canceled
 // unless watch resets or stops the watchdog within watchTimeout.
 func (s *store) keepWatching(ctx context.Context, sink func(driver.Event), watch func(context.Context, *time.Timer) error) error {
-	var backoff retry.Backoff
-	for {
-		start := time.Now()
+	permanent := func(err error) bool { return isAny(err, driver.ErrDenied, driver.ErrClosed) && !isStaleToken(err) }
+	return watchloop.Run(ctx, retry.Backoff{}, permanent, sink, func() error {
 		attempt, cancel := context.WithCancelCause(clientv3.WithRequireLeader(ctx))
+		defer cancel(nil)
 		watchdog := time.AfterFunc(watchTimeout, func() { cancel(errWatchTimeout) })
+		defer watchdog.Stop()
 		err := watch(attempt, watchdog)
-		watchdog.Stop()
-		if errors.Is(context.Cause(attempt), errWatchTimeout) {
-			err = errWatchTimeout
-		}
-		cancel(nil)
 		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case isAny(err, driver.ErrDenied, driver.ErrClosed) && !isStaleToken(err):
-			return err
+		case errors.Is(context.Cause(attempt), errWatchTimeout):
+			return errWatchTimeout
 		case errors.Is(err, rpctypes.ErrCompacted): // etcd is reachable; the watch only fell behind
-		default:
-			sink(driver.Event{Type: driver.Lost, Err: err})
+			return nil
 		}
-		if time.Since(start) > retry.DefaultMax {
-			backoff.Reset()
-		}
-		backoff.Wait(ctx)
-	}
+		return err
+	})
 }
 
 // watchOnce lists the scope and then watches it until an error occurs.

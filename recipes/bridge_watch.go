@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/watchloop"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -34,17 +35,10 @@ func (b *bridge) merge(ctx context.Context, scope driver.Scope, sink func(driver
 	if !includesLocks(scope) {
 		return watch(ctx, scope, sink)
 	}
-	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
+	return watchloop.Run(ctx, retry.Backoff{}, isPermanent, sink, func() error {
 		m := &mergedWatch{bridge: b, scope: scope, sink: sink, joinedAt: map[driver.Queue]time.Time{}}
-		err := m.run(ctx, watch)
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case isPermanent(err):
-			return err
-		}
-		sink(driver.Event{Type: driver.Lost, Err: err})
-	}
+		return m.run(ctx, watch)
+	})
 }
 
 // A mergedWatch is one attempt of bridge.merge.

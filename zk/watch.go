@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/watchloop"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
@@ -22,42 +23,33 @@ const (
 // Watch implements driver.Store. It uses a treeWatcher for a prefix scope if a recursive watch is possible, and a
 // nodeWatcher otherwise.
 func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
-	backoff := retry.Backoff{Max: maxBackoff}
-	for last := new(lastSynced); ; {
-		synced, err := s.watch(ctx, scope, last, sink)
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case s.ctx.Err() != nil:
+	last := new(lastSynced)
+	permanent := func(err error) bool { return errors.Is(err, driver.ErrDenied) || errors.Is(err, driver.ErrClosed) }
+	return watchloop.Run(ctx, retry.Backoff{Max: maxBackoff}, permanent, sink, func() error {
+		err := s.watch(ctx, scope, last, sink)
+		if s.ctx.Err() != nil {
 			return driver.ErrClosed
-		case errors.Is(err, driver.ErrDenied), errors.Is(err, driver.ErrClosed):
-			return err
-		case synced:
-			backoff.Reset()
 		}
-		sink(driver.Event{Type: driver.Lost, Err: err})
-		backoff.Wait(ctx)
-	}
+		return err
+	})
 }
 
-// watch runs a watcher until the connection breaks. It reports whether the sink received driver.Synced.
-func (s *store) watch(ctx context.Context, scope driver.Scope, last *lastSynced, sink func(driver.Event)) (synced bool, err error) {
+// watch runs a watcher until the connection breaks.
+func (s *store) watch(ctx context.Context, scope driver.Scope, last *lastSynced, sink func(driver.Event)) error {
 	if s.userConn == nil && scope.Prefix {
-		synced, err = s.watchTree(ctx, scope, last, sink)
+		err := s.watchTree(ctx, scope, last, sink)
 		// If the main connection works and this recurs, the server is at its connection limit.
 		for tries := len(s.servers); errors.Is(err, wire.ErrHungUp) && (tries == len(s.servers) || tries < minHangUps); tries += len(s.servers) {
 			if _, err := s.syncedSession(ctx); err != nil {
-				return false, err
+				return err
 			}
-			synced, err = s.watchTree(ctx, scope, last, sink)
+			err = s.watchTree(ctx, scope, last, sink)
 		}
 		if !s.fallsBack(s.spacePath(scope.Space), err) {
-			return synced, err
+			return err
 		}
 	}
-	w := newNodeWatcher(s, scope, sink)
-	err = w.run(ctx)
-	return w.synced, err
+	return newNodeWatcher(s, scope, sink).run(ctx)
 }
 
 // fallsBack reports whether the error of a treeWatcher calls for a nodeWatcher, and warns about the cause.
@@ -90,20 +82,19 @@ func (s *store) warnOnce(cause error, problem string) {
 }
 
 // watchTree runs a treeWatcher on a side connection, and starts over if the watcher falls too far behind.
-func (s *store) watchTree(ctx context.Context, scope driver.Scope, last *lastSynced, sink func(driver.Event)) (synced bool, err error) {
+func (s *store) watchTree(ctx context.Context, scope driver.Scope, last *lastSynced, sink func(driver.Event)) error {
 	slot := &s.spaceSide
 	if scope.Space == "" {
 		slot = &s.rootSide
 	}
 	side, err := slot.acquire(ctx, s)
 	if err != nil {
-		return false, err
+		return err
 	}
 	defer side.release()
 	for {
-		t := newTreeWatcher(s, side, scope, sink)
-		if err := t.run(ctx, last); !errors.Is(err, errOverflow) {
-			return t.synced, err
+		if err := newTreeWatcher(s, side, scope, sink).run(ctx, last); !errors.Is(err, errOverflow) {
+			return err
 		}
 	}
 }

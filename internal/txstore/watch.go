@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/watchloop"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -52,21 +53,10 @@ func (s *Store) watch(ctx context.Context, scope driver.Scope, sink func(driver.
 		defer s.interrupted.put(known)
 		sink = known.track(sink)
 	}
-	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
-		start := time.Now()
+	return watchloop.Run(ctx, retry.Backoff{}, isPermanent, sink, func() error {
 		w := &watch{store: s, view: newView(fullView{s, scope}), sink: sink, known: known, detours: map[driver.Queue]detour{}}
-		err := ignoreCursorExpired(w.run(ctx, scope, polled))
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case isPermanent(err):
-			return err
-		case err != nil:
-			sink(driver.Event{Type: driver.Lost, Err: err})
-		case time.Since(start) > keepalive:
-			backoff.Reset()
-		}
-	}
+		return ignoreCursorExpired(w.run(ctx, scope, polled))
+	})
 }
 
 // A watch reports one snapshot and the changes after it.
