@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"bytes"
 	"context"
 	"slices"
 	"sync"
@@ -50,10 +49,10 @@ type mergedWatch struct {
 	ctx  context.Context
 	fail context.CancelCauseFunc
 
-	mu       sync.Mutex                    // serializes the calls of sink
-	known    map[driver.Queue]driver.Entry // the reported plain leases; nil unless the store's watch is synced
-	polledAt time.Time                     // when known was read
-	joinedAt map[driver.Queue]time.Time    // when a member of a joint lease was last reported, since polledAt
+	mu       sync.Mutex                 // serializes the calls of sink
+	known    leaseSet                   // the reported plain leases; nil unless the store's watch is synced
+	polledAt time.Time                  // when known was read
+	joinedAt map[driver.Queue]time.Time // when a member of a joint lease was last reported, since polledAt
 }
 
 // run returns when ctx is done, the store's watch fails, or the plain leases cannot be read.
@@ -105,7 +104,7 @@ func (m *mergedWatch) handleSynced(ev driver.Event) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.known = map[driver.Queue]driver.Entry{}
+	m.known = leaseSet{}
 	if m.report(leases, start); m.ctx.Err() == nil {
 		m.sink(ev)
 	}
@@ -142,19 +141,6 @@ func (m *mergedWatch) poll() {
 func (m *mergedWatch) report(leases []driver.Entry, start time.Time) {
 	leases = slices.DeleteFunc(leases, func(lease driver.Entry) bool { return m.joinedAt[lease.Queue].After(start) }) // outdated
 	clear(m.joinedAt)
-	current := make(map[driver.Queue]driver.Entry, len(leases))
-	for _, lease := range leases {
-		current[lease.Queue] = lease
-	}
-	for q, before := range m.known {
-		if lease, ok := current[q]; !ok || lease.ID != before.ID {
-			m.sink(driver.Event{Type: driver.Delete, Entry: before, After: m.polledAt})
-		}
-	}
-	for _, lease := range leases {
-		if before, ok := m.known[lease.Queue]; !ok || before.ID != lease.ID || !bytes.Equal(before.Value, lease.Value) {
-			m.sink(driver.Event{Type: driver.Put, Entry: lease, After: m.polledAt})
-		}
-	}
-	m.known, m.polledAt = current, start
+	m.known = reportLeaseChanges(m.sink, m.known, leases, m.polledAt)
+	m.polledAt = start
 }

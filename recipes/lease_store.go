@@ -119,8 +119,7 @@ func (s *leaseStore) Follow(ctx context.Context, scope driver.Scope, _ driver.Po
 // poll lists the leases periodically and reports the changes to sink. It calls polled after each successful
 // listing.
 func (s *leaseStore) poll(ctx context.Context, scope driver.Scope, sink func(driver.Event), polled func()) error {
-	var known map[string]driver.Entry // by lock name; nil before the first listing
-	lost := false
+	var known leaseSet // nil if the sink needs a snapshot
 	for {
 		attempt, cancel := context.WithTimeout(ctx, max(s.interval, s.timeout))
 		entries, err := s.List(attempt, scope)
@@ -131,11 +130,15 @@ func (s *leaseStore) poll(ctx context.Context, scope driver.Scope, sink func(dri
 		case err != nil && isPermanent(err):
 			return err
 		case err != nil:
-			lost = true
+			known = nil
 			sink(driver.Event{Type: driver.Lost, Err: err})
+		case known == nil:
+			sink(driver.Event{Type: driver.Reset})
+			known = reportLeaseChanges(sink, nil, entries, time.Time{})
+			sink(driver.Event{Type: driver.Synced})
+			polled()
 		default:
-			known = emitChanges(sink, known, entries, lost)
-			lost = false
+			known = reportLeaseChanges(sink, known, entries, time.Time{})
 			polled()
 		}
 		retry.Sleep(ctx, s.interval)
@@ -145,32 +148,25 @@ func (s *leaseStore) poll(ctx context.Context, scope driver.Scope, sink func(dri
 	}
 }
 
-// emitChanges reports the differences between known and entries to sink, and returns the new state. If reset is
-// true or known is nil, it reports a full snapshot instead.
-func emitChanges(sink func(driver.Event), known map[string]driver.Entry, entries []driver.Entry, reset bool) map[string]driver.Entry {
-	reset = reset || known == nil
-	if reset {
-		known = nil
-		sink(driver.Event{Type: driver.Reset})
+// A leaseSet holds the lease of each lock in a listing.
+type leaseSet = map[driver.Queue]driver.Entry
+
+// reportLeaseChanges reports the differences between known and leases to sink, and returns the new state, which is not
+// nil. after is the After time of the events.
+func reportLeaseChanges(sink func(driver.Event), known leaseSet, leases []driver.Entry, after time.Time) leaseSet {
+	current := make(leaseSet, len(leases))
+	for _, lease := range leases {
+		current[lease.Queue] = lease
 	}
-	current := make(map[string]driver.Entry, len(entries))
-	for _, e := range entries {
-		current[e.Queue.Name] = e
-		before, ok := known[e.Queue.Name]
-		if ok && before.ID != e.ID {
-			sink(driver.Event{Type: driver.Delete, Entry: before})
-		}
-		if !ok || before.ID != e.ID || !bytes.Equal(before.Value, e.Value) {
-			sink(driver.Event{Type: driver.Put, Entry: e})
+	for q, before := range known {
+		if lease, ok := current[q]; !ok || lease.ID != before.ID {
+			sink(driver.Event{Type: driver.Delete, Entry: before, After: after})
 		}
 	}
-	for name, e := range known {
-		if _, ok := current[name]; !ok {
-			sink(driver.Event{Type: driver.Delete, Entry: e})
+	for _, lease := range leases {
+		if before, ok := known[lease.Queue]; !ok || before.ID != lease.ID || !bytes.Equal(before.Value, lease.Value) {
+			sink(driver.Event{Type: driver.Put, Entry: lease, After: after})
 		}
-	}
-	if reset {
-		sink(driver.Event{Type: driver.Synced})
 	}
 	return current
 }
