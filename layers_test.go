@@ -48,7 +48,7 @@ var layers = []string{
 	"lockctl dynamodb etcd k8s recipes/memory redis sqldb/* zk election job ratelimit",
 	"internal/database sqldb/internal",
 	"sqldb",
-	"internal/connect internal/checkup internal/coverage internal/txstore",
+	"internal/connect internal/checkup internal/coverage internal/notifier internal/txstore",
 	// The core.
 	"recipes",
 	"recipes/internal",

@@ -27,3 +27,6 @@ func RedlockLeaser(clients ...*redis.Client) driver.Leaser {
 	leaser, _, _ := openRedlock(clients, nil, false) // the default options are valid
 	return leaser
 }
+
+// HintPrefix exports hintPrefix.
+const HintPrefix = hintPrefix

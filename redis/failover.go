@@ -78,7 +78,7 @@ func (n *node) recordRole(replica bool) {
 // times as the pool has connections: those that were in use return to the pool later. It returns the result of the last
 // attempt.
 func (n *node) redial(ctx context.Context, client *redis.Client, attempt func(last bool) (replica bool)) bool {
-	n.listener.reset()
+	n.notifier.Reset()
 	closeIdle(ctx, client)
 	for left := client.PoolStats().TotalConns; attempt(left == 0); left-- {
 		if left == 0 {

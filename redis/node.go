@@ -19,6 +19,7 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/connect/reach"
+	"github.com/lockctl/lockctl/internal/notifier"
 	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
@@ -30,7 +31,7 @@ import (
 type node struct {
 	client           redis.UniversalClient
 	layout           layout
-	listener         *listener
+	notifier         *notifier.Notifier
 	owned            bool // closing the node closes the client
 	inRedlock        bool // the node is one of a Redlock's independent servers
 	warn             func(problem string)
@@ -52,7 +53,7 @@ type node struct {
 }
 
 func newNode(client redis.UniversalClient, o *Options, owned bool) *node {
-	n := &node{client: client, layout: layout{o.Prefix}, listener: newListener(client), owned: owned, warn: o.Warn, done: make(chan struct{})}
+	n := &node{client: client, layout: layout{o.Prefix}, notifier: newNotifier(client), owned: owned, warn: o.Warn, done: make(chan struct{})}
 	n.workers = lifetime.NewPool(&n.wg, n.done)
 	return n
 }
@@ -83,7 +84,7 @@ func (n *node) close() error {
 		return nil
 	}
 	close(n.done)
-	n.listener.close()
+	n.notifier.Close()
 	if n.owned {
 		err = oneline.Join(err, n.client.Close())
 	}

@@ -72,7 +72,7 @@ func newBackend(client redis.UniversalClient, o *Options, owned bool, check *fai
 	n := newNode(client, o, owned)
 	scripts := &ops{node: n, failover: check, keys: []string{n.layout.recipeKey(defaultTag, "data"), n.layout.recipeKey(defaultTag, "index")}}
 	return txstore.Backend{
-		Ops: scripts, Leaser: &store{n, check}, Notifier: &notifier{node: n}, Poll: txstore.DefaultPoll, WatchInbox: true,
+		Ops: scripts, Leaser: &store{n, check}, Notifier: &hintNotifier{node: n}, Poll: txstore.DefaultPoll, WatchInbox: true,
 		Failovers: &scripts.servers,
 	}, scripts
 }

@@ -125,5 +125,5 @@ func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, e
 }
 
 func (s *store) Releases(ctx context.Context, name string) (<-chan struct{}, error) {
-	return s.node.listener.watch(ctx, s.node.layout.channel(name))
+	return s.node.notifier.Signals(ctx, s.node.layout.channel(name))
 }

@@ -43,7 +43,7 @@ func (r *redlock) Releases(ctx context.Context, name string) (<-chan struct{}, e
 	for _, n := range r.nodes {
 		r.wg.Go(func() {
 			defer send(watchEnded)
-			releases, err := n.listener.watch(ctx, n.layout.channel(name))
+			releases, err := n.notifier.Signals(ctx, n.layout.channel(name))
 			if err != nil {
 				return
 			}
@@ -104,5 +104,13 @@ func (r *redlock) merge(ctx context.Context, events <-chan watchEvent, out, read
 				}
 			}
 		}
+	}
+}
+
+// wake makes c ready without blocking.
+func wake(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

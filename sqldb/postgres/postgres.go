@@ -93,7 +93,7 @@ func open(db *sql.DB, o Options, listen connectFunc, owned bool) (*recipes.Lease
 	var releases *listener
 	if listen != nil {
 		releases = newListener(listen, channel(table))
-		d.Demoted = releases.reset
+		d.Demoted = releases.notifier.Reset
 	}
 	leaser, err := newLeaser(db, d, &o.Options, releases, owned)
 	if err != nil {

@@ -69,7 +69,7 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 			defer cancel()
 			_, _ = db.ExecContext(ctx, "NOTIFY "+pgx.Identifier{l.hints}.Sanitize()) // otherwise, clients poll until another one arrives
 		}
-		d.Demoted, ops.Silent, b.Notifier = l.reset, l.reset, l
+		d.Demoted, ops.Silent, b.Notifier = l.notifier.Reset, l.notifier.Reset, l
 	}
 	if b.Leaser, err = newLeaser(db, d, &o.Options, l, owned); err != nil {
 		return b, err
