@@ -45,17 +45,12 @@ type node struct {
 	foundReplica atomic.Pointer[time.Time] // when a new connection last led to a replica
 	recovery     recovery
 
-	mu      sync.Mutex
-	closed  bool
-	done    chan struct{}  // closed by close
-	workers *lifetime.Pool // runs requests
-	wg      sync.WaitGroup // tracks the workers
+	closed  atomic.Bool
+	workers lifetime.Group // runs requests
 }
 
 func newNode(client redis.UniversalClient, o *Options, owned bool) *node {
-	n := &node{client: client, layout: layout{o.Prefix}, notifier: newNotifier(client), owned: owned, warn: o.Warn, done: make(chan struct{})}
-	n.workers = lifetime.NewPool(&n.wg, n.done)
-	return n
+	return &node{client: client, layout: layout{o.Prefix}, notifier: newNotifier(client), owned: owned, warn: o.Warn}
 }
 
 // poolSize returns the number of connections per server. All requests to a cluster may go to the same server.
@@ -76,19 +71,16 @@ func (n *node) poolSize() int {
 // close waits for requests in flight, which the client's own timeouts bound.
 func (n *node) close() error {
 	err := n.scratch.Remove(n.deleteCounter)
-	n.mu.Lock()
-	closed := n.closed
-	n.closed = true
-	n.mu.Unlock()
-	if closed {
+	wasClosed := n.closed.Swap(true)
+	if wasClosed {
 		return nil
 	}
-	close(n.done)
+	n.workers.Close()
 	n.notifier.Close()
 	if n.owned {
 		err = oneline.Join(err, n.client.Close())
 	}
-	n.wg.Wait()
+	n.workers.Stop()
 	return err
 }
 
@@ -96,16 +88,6 @@ func (n *node) close() error {
 func (n *node) deleteCounter(ctx context.Context, name string) error {
 	_, err := call(ctx, n, func(ctx context.Context) (int64, error) { return n.client.Del(ctx, n.layout.keys(name)[2]).Result() })
 	return err
-}
-
-// start runs f in a worker that close waits for. It reports false if the node is closed.
-func (n *node) start(f func()) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.closed {
-		n.workers.Go(f)
-	}
-	return !n.closed
 }
 
 // call runs a request and returns when it completes or ctx is done. The request runs in another goroutine because
@@ -120,7 +102,7 @@ func call[T any](ctx context.Context, n *node, request func(ctx context.Context)
 		return zero, err
 	}
 	done := make(chan outcome, 1)
-	if !n.start(func() {
+	if !n.workers.GoPooled(func() {
 		reply, err := request(ctx)
 		done <- outcome{reply, n.mapError(err)}
 	}) {

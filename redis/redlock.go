@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -28,15 +29,11 @@ type redlock struct {
 	attempts    atomic.Uint64
 	maxTTL      atomic.Int64 // the longest TTL requested so far, which bounds the lifetime of any key
 
-	ctx  context.Context // canceled by Close
-	stop context.CancelFunc
-	pool *lifetime.Pool // runs requests
+	tasks lifetime.Group // runs requests and rollbacks
 
 	mu         sync.Mutex
-	closed     bool
 	splitVotes map[string]time.Time // time of the last split vote, by lock name
 	ballots    map[string]*ballot   // by attempt ID, while votes are in flight
-	wg         sync.WaitGroup       // tracks requests and rollbacks
 }
 
 var (
@@ -59,13 +56,10 @@ const (
 )
 
 func newRedlock(nodes []*node, drift float64, nodeTimeout time.Duration) *redlock {
-	r := &redlock{
+	return &redlock{
 		nodes: nodes, quorum: len(nodes)/2 + 1, drift: drift, nodeTimeout: nodeTimeout,
 		splitVotes: map[string]time.Time{}, ballots: map[string]*ballot{},
 	}
-	r.ctx, r.stop = context.WithCancel(context.Background())
-	r.pool = lifetime.NewPool(&r.wg, r.ctx.Done())
-	return r
 }
 
 func (r *redlock) Engine() string { return "redlock" }
@@ -84,11 +78,7 @@ func (r *redlock) PoolSize() int {
 
 // Close waits for requests in flight, and abandons unfinished rollbacks.
 func (r *redlock) Close() error {
-	r.mu.Lock()
-	r.closed = true
-	r.mu.Unlock()
-	r.stop()
-	r.wg.Wait()
+	r.tasks.Stop()
 	var errs []error
 	for _, n := range r.nodes {
 		errs = append(errs, n.close())
@@ -124,20 +114,17 @@ type nodeReply struct {
 }
 
 // fanOut sends request to the nodes concurrently, and calls onReply for each node when it responds or times out. It
-// does not wait for the replies, and returns false if r is closed.
+// does not wait for the replies, and returns false if r is closed before it has started every request.
 func (r *redlock) fanOut(nodes []*node, timeout time.Duration, request func(context.Context, *node) (driver.Lease, error), onReply func(nodeReply)) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed {
-		return false
-	}
 	for _, n := range nodes {
-		r.pool.Go(func() {
-			ctx, cancel := context.WithTimeout(r.ctx, timeout)
+		if !r.tasks.GoPooled(func() {
+			ctx, cancel := context.WithTimeout(r.tasks.Context(), timeout)
 			lease, err := request(ctx, n)
 			cancel()
 			onReply(nodeReply{n, lease, err})
-		})
+		}) {
+			return false
+		}
 	}
 	return true
 }
@@ -239,18 +226,14 @@ func (r *redlock) raiseMaxTTL(ttl time.Duration) {
 func (r *redlock) rollBack(n *node, l driver.Lease, answered bool) {
 	expired := time.Now().Add(time.Duration(r.maxTTL.Load()))
 	for wait := minRollbackDelay; time.Now().Before(expired); wait = min(2*wait, maxRollbackDelay) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), rollbackTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), rollbackTimeout)
 		err := n.release(ctx, l, true)
 		cancel()
 		if err == nil || answered && errors.Is(err, driver.ErrGone) || errors.Is(err, driver.ErrDenied) || errors.Is(err, recipes.ErrInvalid) {
 			return
 		}
-		timer := time.NewTimer(wait)
-		select {
-		case <-r.ctx.Done():
-			timer.Stop()
+		if retry.Sleep(r.tasks.Context(), wait) != nil {
 			return
-		case <-timer.C:
 		}
 	}
 }

@@ -19,18 +19,14 @@ func (r *redlock) List(ctx context.Context, scope driver.Scope) ([]driver.Lease,
 	replies := make(chan result, len(r.nodes))
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r.mu.Lock()
-	if r.closed {
-		r.mu.Unlock()
-		return nil, driver.ErrClosed
-	}
 	for _, n := range r.nodes {
-		r.wg.Go(func() {
+		if !r.tasks.Go(func() {
 			leases, err := n.list(ctx, scope)
 			replies <- result{leases, err}
-		})
+		}) {
+			return nil, driver.ErrClosed
+		}
 	}
-	r.mu.Unlock()
 	type key struct{ name, id string }
 	count := map[key]int{}
 	best := map[string]driver.Lease{}

@@ -34,14 +34,8 @@ func (r *redlock) Releases(ctx context.Context, name string) (<-chan struct{}, e
 		case <-ctx.Done():
 		}
 	}
-	r.mu.Lock()
-	if r.closed {
-		r.mu.Unlock()
-		cancel()
-		return nil, driver.ErrClosed
-	}
 	for _, n := range r.nodes {
-		r.wg.Go(func() {
+		r.tasks.Go(func() { // if this fails, so does the last call of Go
 			defer send(watchEnded)
 			releases, err := n.notifier.Signals(ctx, n.layout.channel(name))
 			if err != nil {
@@ -54,13 +48,15 @@ func (r *redlock) Releases(ctx context.Context, name string) (<-chan struct{}, e
 		})
 	}
 	out, ready := make(chan struct{}, 1), make(chan struct{})
-	r.wg.Go(func() {
+	if !r.tasks.Go(func() {
 		defer cancel()
-		defer context.AfterFunc(r.ctx, cancel)()
+		defer context.AfterFunc(r.tasks.Context(), cancel)()
 		defer close(out)
 		r.merge(ctx, events, out, ready)
-	})
-	r.mu.Unlock()
+	}) {
+		cancel()
+		return nil, driver.ErrClosed
+	}
 	select {
 	case <-ready:
 		return out, nil

@@ -82,7 +82,7 @@ func (c *failoverCheck) renewed(n *node, ttl time.Duration) {
 		return
 	}
 	c.once.Do(func() {
-		n.start(func() {
+		n.workers.GoPooled(func() {
 			downAfter := c.target.downAfter()
 			if needed := sentinelTTL(downAfter); downAfter > 0 && ttl < needed {
 				n.warn(fmt.Sprintf("held locks may be lost in a failover: Sentinel's down-after-milliseconds is %d, but a TTL of %v survives an outage of only %v; "+

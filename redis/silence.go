@@ -32,7 +32,7 @@ type recovery struct {
 // recoverInBackground runs f, unless an earlier call is still running.
 func (n *node) recoverInBackground(f func()) {
 	if n.recovery.running.CompareAndSwap(false, true) {
-		n.start(func() {
+		n.workers.GoPooled(func() {
 			defer n.recovery.running.Store(false)
 			f()
 		})
@@ -73,7 +73,7 @@ func (n *node) reloadSlotsAfterFailure(err error) {
 			cluster.ReloadState(context.Background()) // returns immediately
 			select {
 			case <-time.After(slotReloadInterval):
-			case <-n.done:
+			case <-n.workers.Context().Done():
 				return
 			}
 		}

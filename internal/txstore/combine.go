@@ -22,7 +22,7 @@ type callQueue struct {
 func (s *Store) combineCalls(ops Ops) {
 	q := &s.calls
 	q.backend, _ = ops.(Combiner)
-	q.Max, q.Go, q.Send = MaxCombined, s.tasks.startPooled, s.sendCombined
+	q.Max, q.Go, q.Send = MaxCombined, s.tasks.GoPooled, s.sendCombined
 }
 
 // call is like send, but the request may be shared with concurrent calls. It may read c's arguments after it has returned.
@@ -49,7 +49,7 @@ func (s *Store) callAlone(ctx context.Context, c Call) (r Result) {
 
 // sendCombined makes one request for the calls whose callers are still waiting once a connection is available.
 func (s *Store) sendCombined(calls []*batch.Call[Call, Result]) {
-	ctx, cancel := batch.WithLatestDeadline(s.tasks.ctx, calls)
+	ctx, cancel := batch.WithLatestDeadline(s.tasks.Context(), calls)
 	defer cancel()
 	var results []Result
 	err := s.send(ctx, func(ctx context.Context) (err error) {
@@ -63,7 +63,7 @@ func (s *Store) sendCombined(calls []*batch.Call[Call, Result]) {
 	switch {
 	case errors.Is(err, ErrDeclined):
 		s.calls.Pause(declinePause)
-	case err != nil && s.tasks.ctx.Err() != nil:
+	case err != nil && s.tasks.Context().Err() != nil:
 		err = driver.ErrClosed
 	}
 	for i, c := range calls {

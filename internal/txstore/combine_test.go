@@ -72,9 +72,9 @@ func TestCombine(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ops, start := &echoOps{err: tc.err}, time.Now()
-				s := &Store{ops: ops, timeout: time.Minute, tasks: newTasks()}
+				s := &Store{ops: ops, timeout: time.Minute}
 				s.combineCalls(ops)
-				defer s.tasks.stop()
+				defer s.tasks.Stop()
 				var wg sync.WaitGroup
 				for _, letter := range tc.calls {
 					if letter == ' ' {

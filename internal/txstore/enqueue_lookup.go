@@ -64,9 +64,9 @@ func (l *lookup[T]) start(e *enqueuer, read func(context.Context) (T, error)) *l
 	if !e.ops.PoolExhausted() {
 		run.waitUntil = time.Now().Add(lookupWait)
 	}
-	if e.store.tasks.start(func() {
+	if e.store.tasks.Go(func() {
 		defer close(run.done)
-		ctx, cancel := context.WithTimeout(e.store.tasks.ctx, lookupTimeout)
+		ctx, cancel := context.WithTimeout(e.store.tasks.Context(), lookupTimeout)
 		defer cancel()
 		value, err := read(ctx)
 		l.mu.Lock()

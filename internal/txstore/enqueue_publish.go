@@ -34,8 +34,8 @@ func (e *enqueuer) publishAfterCommit(queue string) {
 		e.publishing = map[string]bool{}
 	}
 	if _, running := e.publishing[queue]; !running {
-		ctx, stop := retry.WithGrace(e.store.tasks.ctx, publishGrace)
-		e.store.tasks.start(func() {
+		ctx, stop := retry.WithGrace(e.store.tasks.Context(), publishGrace)
+		e.store.tasks.Go(func() {
 			defer stop()
 			e.keepPublishing(ctx, p, queue)
 		})
@@ -46,9 +46,9 @@ func (e *enqueuer) publishAfterCommit(queue string) {
 func (e *enqueuer) keepPublishing(ctx context.Context, p Publisher, queue string) {
 	s := e.store
 	for delay, closing := minPublishDelay, false; !closing; {
-		closing = retry.Sleep(s.tasks.ctx, delay) != nil
+		closing = retry.Sleep(s.tasks.Context(), delay) != nil
 		pending := true
-		err := s.attempt(s.tasks.ctx, "publish the items of committed transactions", func() (err error) {
+		err := s.attempt(s.tasks.Context(), "publish the items of committed transactions", func() (err error) {
 			for found := true; found && pending && err == nil; {
 				found, pending, err = e.publish(ctx, p, queue)
 			}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -17,7 +18,7 @@ const topicLinger = time.Second
 // A hub distributes hints to the subscribers in a process. They come from the Notifier, and from the Store's own writes.
 type hub struct {
 	notifier Notifier // may be nil
-	tasks    *tasks
+	tasks    *lifetime.Group
 
 	mu     sync.Mutex
 	topics map[string]*topic
@@ -63,11 +64,11 @@ func (h *hub) subscribe(s *subscriber) (live bool) {
 
 // start creates a topic. The caller must hold h.mu.
 func (h *hub) start(name string) *topic {
-	ctx, stop := context.WithCancel(h.tasks.ctx)
+	ctx, stop := context.WithCancel(h.tasks.Context())
 	t := &topic{subscribers: map[string]map[*subscriber]struct{}{}, stop: stop}
 	h.topics[name] = t
 	if h.notifier != nil {
-		h.tasks.start(func() { h.listen(ctx, name, t) })
+		h.tasks.Go(func() { h.listen(ctx, name, t) })
 	}
 	return t
 }

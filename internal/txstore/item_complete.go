@@ -63,7 +63,7 @@ func (s *Store) queueCompletion(queued *queuedCompletion) error {
 		return dispatch.ErrUnsupported
 	}
 	waiting, sending := c.waiting[queue]
-	if !sending && !s.tasks.startPooled(func() {
+	if !sending && !s.tasks.GoPooled(func() {
 		for batch := c.next(queue); len(batch) > 0; batch = c.next(queue) {
 			s.sendCompletions(queue, batch)
 		}
@@ -97,7 +97,7 @@ func (s *Store) sendCompletions(queue string, batch []*queuedCompletion) {
 	}
 	items := ItemRegister(queue, "")
 	quiet := s.quiet(items, false)
-	ctx, cancel := context.WithCancel(s.tasks.ctx)
+	ctx, cancel := context.WithCancel(s.tasks.Context())
 	defer cancel()
 	defer context.AfterFunc(batch[len(batch)-1].ctx, cancel)() // all callers wait equally long, so the last one gives up last
 	var completed []bool

@@ -55,7 +55,7 @@ func (s *Store) attempt(ctx context.Context, task string, run func() error) (err
 	err = fmt.Errorf("%w: cannot %s: %w", errStuck, task, err)
 	if last, ok := s.janitor.warnedAt.Load(task); !ok || time.Since(last.(time.Time)) > warnInterval {
 		s.janitor.warnedAt.Store(task, time.Now())
-		s.janitor.warn(s.tasks.ctx, err)
+		s.janitor.warn(s.tasks.Context(), err)
 	}
 	return err
 }
@@ -97,9 +97,9 @@ func (s *Store) endSession(ctx context.Context, id string, ifExpired bool) (done
 // reapAsync is like reap, but does not wait. After a failure, the next renewal reports the sessions again.
 func (s *Store) reapAsync(expired []string) {
 	if len(expired) > 0 && s.janitor.reaping.CompareAndSwap(false, true) {
-		s.tasks.start(func() {
+		s.tasks.Go(func() {
 			defer s.janitor.reaping.Store(false)
-			_ = s.reap(s.tasks.ctx, expired)
+			_ = s.reap(s.tasks.Context(), expired)
 		})
 	}
 }
@@ -115,9 +115,9 @@ func (s *Store) pruneOccasionally(n int) {
 	default:
 		return
 	}
-	if time.Since(j.prunedAt) < pruneInterval || !s.tasks.start(func() {
+	if time.Since(j.prunedAt) < pruneInterval || !s.tasks.Go(func() {
 		defer func() { <-j.pruning }()
-		ctx := s.tasks.ctx
+		ctx := s.tasks.Context()
 		_ = s.attempt(ctx, "prune the change log", func() error { return s.send(ctx, s.ops.Prune) }) // a later write tries again
 		s.sweep(ctx)
 		j.prunedAt = time.Now()
@@ -152,7 +152,7 @@ func (s *Store) sweep(ctx context.Context) {
 const pruneGrace = time.Second
 
 func (s *Store) awaitPrune() {
-	defer time.AfterFunc(pruneGrace, s.tasks.cancel).Stop()
+	defer time.AfterFunc(pruneGrace, s.tasks.Stop).Stop()
 	s.janitor.pruning <- struct{}{}
 	s.janitor.prunedAt = time.Now()
 	<-s.janitor.pruning

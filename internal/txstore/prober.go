@@ -81,7 +81,7 @@ func (p *prober) await(ctx context.Context, other driver.Entry) error {
 		return err
 	case <-ctx.Done():
 		return ctx.Err()
-	case <-p.store.tasks.ctx.Done():
+	case <-p.store.tasks.Context().Done():
 		return driver.ErrClosed
 	}
 }
@@ -92,7 +92,7 @@ func alwaysHinted(space string) bool { return hinted(space) && !throttled(space)
 func (p *prober) add(w *waiter, due time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.running && !p.store.tasks.start(p.run) {
+	if !p.running && !p.store.tasks.Go(p.run) {
 		return false
 	}
 	if !w.recheck {
@@ -117,7 +117,7 @@ func (p *prober) recheck(w *waiter) {
 }
 
 func (p *prober) run() {
-	ctx := p.store.tasks.ctx
+	ctx := p.store.tasks.Context()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for ctx.Err() == nil {

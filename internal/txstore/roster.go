@@ -103,8 +103,8 @@ func (s *session) reconcile(number uint64, renewal Renewal, oldExpiry time.Time)
 		s.members.reportMissing(e)
 	}
 	if len(deferred) > 0 {
-		s.store.tasks.start(func() {
-			if retry.Sleep(s.store.tasks.ctx, time.Until(oldExpiry)) == nil {
+		s.store.tasks.Go(func() {
+			if retry.Sleep(s.store.tasks.Context(), time.Until(oldExpiry)) == nil {
 				for _, e := range deferred {
 					s.members.reportMissing(e)
 				}
@@ -112,10 +112,10 @@ func (s *session) reconcile(number uint64, renewal Renewal, oldExpiry time.Time)
 		})
 	}
 	if len(strays) > 0 && s.removingStrays.CompareAndSwap(false, true) {
-		s.store.tasks.start(func() {
+		s.store.tasks.Go(func() {
 			defer s.removingStrays.Store(false)
 			for _, key := range strays {
-				if s.store.send(s.store.tasks.ctx, func(ctx context.Context) error { return s.store.ops.Leave(ctx, s.id, key) }) != nil {
+				if s.store.send(s.store.tasks.Context(), func(ctx context.Context) error { return s.store.ops.Leave(ctx, s.id, key) }) != nil {
 					return
 				}
 			}

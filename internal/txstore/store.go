@@ -58,7 +58,7 @@ type Store struct {
 	timeout time.Duration // per request
 	slots   chan struct{} // limits the requests other than renewals; nil if there is no limit
 
-	tasks    *tasks
+	tasks    lifetime.Group
 	calls    callQueue
 	hub      *hub
 	prober   *prober
@@ -92,12 +92,12 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 	}
 	s := &Store{
 		backend: b, ops: b.Ops, ttl: cmp.Or(o.TTL, defaultTTL), maxTTL: o.MaxTTL, poll: cmp.Or(o.Poll, b.Poll),
-		timeout: cmp.Or(o.Client.ConnectTimeout, defaultTimeout), tasks: newTasks(), janitor: janitor{pruning: make(chan struct{}, 1)},
+		timeout: cmp.Or(o.Client.ConnectTimeout, defaultTimeout), janitor: janitor{pruning: make(chan struct{}, 1)},
 	}
 	if pooled, ok := b.Leaser.(driver.Pooled); ok && pooled.PoolSize() > 0 {
 		s.slots = make(chan struct{}, max(1, pooled.PoolSize()-1)) // one connection is reserved for renewals
 	}
-	s.hub = &hub{notifier: b.Notifier, tasks: s.tasks, topics: map[string]*topic{}}
+	s.hub = &hub{notifier: b.Notifier, tasks: &s.tasks, topics: map[string]*topic{}}
 	s.combineCalls(b.Ops)
 	if ops, ok := b.Ops.(EnqueueOps); ok {
 		s.enqueuer = &enqueuer{store: s, ops: ops}
@@ -118,7 +118,7 @@ func (s *Store) Engine() string { return s.backend.Leaser.Engine() }
 // Close implements driver.Store.
 func (s *Store) Close() error {
 	s.awaitPrune()
-	s.tasks.stop()
+	s.tasks.Stop()
 	return s.backend.Leaser.Close()
 }
 
@@ -161,43 +161,4 @@ func GuardKey(hold *recipes.Hold) (key Key, queued bool, err error) {
 	own, err := hold.Pin()
 	_, queued = own.Handle.(lockHandle)
 	return keyOf(own), queued, err
-}
-
-// tasks owns the goroutines of a Store.
-type tasks struct {
-	ctx    context.Context // canceled by stop
-	cancel context.CancelFunc
-	mu     sync.Mutex // orders start and stop
-	wg     sync.WaitGroup
-	pool   *lifetime.Pool // tracked by wg
-}
-
-func newTasks() *tasks {
-	t := &tasks{}
-	t.ctx, t.cancel = context.WithCancel(context.Background())
-	t.pool = lifetime.NewPool(&t.wg, t.ctx.Done())
-	return t
-}
-
-// start runs f in a goroutine that stop waits for. It returns false, without running f, after stop.
-func (t *tasks) start(f func()) bool { return t.startWith(t.wg.Go, f) }
-
-// startPooled is like start, for short and frequent tasks.
-func (t *tasks) startPooled(f func()) bool { return t.startWith(t.pool.Go, f) }
-
-func (t *tasks) startWith(run func(func()), f func()) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.ctx.Err() != nil {
-		return false
-	}
-	run(f)
-	return true
-}
-
-func (t *tasks) stop() {
-	t.mu.Lock()
-	t.cancel()
-	t.mu.Unlock()
-	t.wg.Wait()
 }

@@ -99,7 +99,7 @@ func (t *tail) wait(ctx context.Context) (hinted bool, err error) {
 		return false, nil
 	case <-ctx.Done():
 		return false, ctx.Err()
-	case <-t.store.tasks.ctx.Done():
+	case <-t.store.tasks.Context().Done():
 		return false, driver.ErrClosed
 	case <-t.hinted:
 	}

@@ -9,9 +9,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/database/sqlitefile"
 	"github.com/lockctl/lockctl/internal/text/oneline"
@@ -49,8 +49,7 @@ type fileSource struct {
 	options *sqldb.Options
 
 	requests chan struct{} // a semaphore with one slot per request in flight
-	stop     context.CancelFunc
-	sweeper  sync.WaitGroup
+	sweeper  lifetime.Group
 
 	mu         chan struct{} // a cancelable mutex that guards the fields below
 	file       *openFile     // nil if no file is open
@@ -78,9 +77,8 @@ func newFileSource(file string, p profile, o *sqldb.Options) (*fileSource, error
 	if err != nil {
 		return nil, sqldb.Fault(err)
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	d := &fileSource{path: path, profile: p, options: o, requests: make(chan struct{}, maxRequests), mu: make(chan struct{}, 1), stop: stop}
-	d.sweeper.Go(func() { d.sweep(ctx) })
+	d := &fileSource{path: path, profile: p, options: o, requests: make(chan struct{}, maxRequests), mu: make(chan struct{}, 1)}
+	d.sweeper.Go(func() { d.sweep(d.sweeper.Context()) })
 	return d, nil
 }
 
@@ -251,8 +249,7 @@ func (d *fileSource) sweep(ctx context.Context) {
 
 // Close waits for requests in flight, whose duration is limited by busy_timeout.
 func (d *fileSource) Close() error {
-	d.stop()
-	d.sweeper.Wait()
+	d.sweeper.Stop()
 	d.mu <- struct{}{}
 	defer func() { <-d.mu }()
 	d.closed = true
