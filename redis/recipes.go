@@ -44,7 +44,7 @@ func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Cl
 		if err := t.ping(ctx, ops.node.client); err != nil {
 			return err
 		}
-		return ops.prepare(ctx, o.Existing)
+		return ops.inspectKeys(ctx).Prepare(ctx, o.Existing, o.Warn)
 	}))
 	if err != nil {
 		return nil, err
@@ -77,25 +77,28 @@ func newBackend(client redis.UniversalClient, o *Options, owned bool, check *fai
 	}, scripts
 }
 
-// prepare checks that the user may read the keys of recipes, and creates the data hash unless existing is set.
-func (o *ops) prepare(ctx context.Context, existing bool) error {
+// inspectKeys returns the state of the keys of recipes.
+func (o *ops) inspectKeys(ctx context.Context) txstore.Schema {
 	tag, err := o.checkSlots(ctx)
 	if err != nil {
-		return err
+		return txstore.SchemaOf(err)
 	}
 	r := o.read(ctx, existsScript, o.keys)
-	exists := r.flag()
-	err = *r.err
-	if err == nil && !exists {
-		if err := o.checkImported(ctx, tag); err != nil {
-			return err
-		}
-		if existing {
-			return &reach.Error{Kind: recipes.ErrInvalid, Cause: recipes.ErrNoStore, Text: fmt.Sprintf(
-				"no recipes have been used in this database with the prefix %q", o.node.layout.prefix)}
-		}
-		err = *o.write(ctx, createScript, o.keys).err
+	if exists := r.flag(); exists || *r.err != nil {
+		return txstore.SchemaOf(o.explainDenied(ctx, tag, *r.err))
 	}
+	if err := o.checkImported(ctx, tag); err != nil {
+		return txstore.SchemaOf(err)
+	}
+	missing := &reach.Error{Kind: recipes.ErrInvalid, Cause: recipes.ErrNoStore, Text: fmt.Sprintf(
+		"no recipes have been used in this database with the prefix %q", o.node.layout.prefix)}
+	return txstore.Schema{State: txstore.SchemaMissing, Err: missing, Migrate: func(ctx context.Context) error {
+		return o.explainDenied(ctx, tag, *o.write(ctx, createScript, o.keys).err)
+	}}
+}
+
+// explainDenied refines an error that matches driver.ErrDenied, with advice and with whether other clients use recipes.
+func (o *ops) explainDenied(ctx context.Context, tag string, err error) error {
 	if !errors.Is(err, driver.ErrDenied) {
 		return err
 	}

@@ -18,14 +18,6 @@ var (
 	ErrCursorExpired = errors.New("the change log no longer covers the cursor")
 )
 
-// Errors that a driver's DialRecipes wraps, so that a caller can decide whether a lease client may take its place.
-var (
-	// ErrInUse means that this client cannot run recipes, but that others do. A lease client would ignore their freezes.
-	ErrInUse = errors.New("recipes are in use")
-	// ErrIncomplete means that recipes have stored data, but that a part of their schema is missing.
-	ErrIncomplete = errors.New("the schema is incomplete")
-)
-
 // Limits of Ops.
 const (
 	// MaxLoggedValue is the size in bytes above which the log omits a register's value.

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -10,11 +9,8 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
-	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/database/publication"
-	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
-	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
@@ -120,113 +116,4 @@ func createRecipes(ctx context.Context, db *sql.DB, table string, policy publica
 		}
 	}
 	return tx.Commit()
-}
-
-// prepareRecipes checks that the client can use the tables and functions, and creates or upgrades them if it may.
-func prepareRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
-	strict := *o
-	strict.AllowMissing = false
-	backend, err := newBackend(db, Options{Options: strict}, nil, false)
-	if err != nil {
-		return err
-	}
-	table, _ := o.TableName() // newBackend has checked it
-	switch err := prepare(ctx, db, &strict); {
-	case errors.Is(err, sqldb.ErrCreateDenied):
-		return cannotCreate(table, err)
-	case sqlState(err) == "42P01" && hasOrphanedEntries(ctx, db, table):
-		return cmp.Or(checkRestore(ctx, db, table), checkUnused(ctx, db, table), err)
-	case sqlState(err) == "42P01", sqlState(err) == "42501": // a restore adds the grants last
-		return cmp.Or(checkRestore(ctx, db, table), err)
-	case err != nil:
-		return err
-	}
-	found, err := readInstallation(ctx, db, table)
-	if err != nil {
-		return Fault(err)
-	}
-	if found.version == 0 {
-		return completeRecipes(ctx, db, &strict, found)
-	}
-	switch err := sqldb.Fault(txstore.Check(ctx, backend.Ops)); {
-	case errors.Is(err, recipes.ErrDenied):
-		return routines.InUse(err)
-	case errors.Is(err, recipes.ErrNoStore): // a single function is missing
-		return cmp.Or(checkRestore(ctx, db, table), checkUnused(ctx, db, table), err)
-	case err != nil, found.version >= schemaVersion:
-		return err
-	}
-	upgradeRecipes(ctx, db, o, found)
-	return nil
-}
-
-// upgradeRecipes upgrades a usable schema if the client may, and warns if it lacks fixes.
-func upgradeRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options, found installation) {
-	table, _ := o.TableName() // the caller has checked it
-	if found.version >= routines.Version {
-		if o.Existing || !found.upgradable { // doctor reports it
-			return
-		}
-		if err := createRecipes(ctx, db, table, dialPolicy(o)); err != nil && o.Warn != nil {
-			o.Warn(fmt.Sprintf("work queues are slower until the schema for recipes is upgraded to version %d, which failed: %s", schemaVersion, serverMessage(err)))
-		}
-		return
-	}
-	if o.Existing {
-		routines.WarnOutdated(o, nil)
-	} else if err := createRecipes(ctx, db, table, dialPolicy(o)); err != nil {
-		routines.WarnOutdated(o, errors.New(serverMessage(err)))
-	} else if err := sortOldItems(ctx, db, table); err != nil && o.Warn != nil {
-		o.Warn("the next worker will index the existing work items, because the upgrade could not: " + serverMessage(err))
-	}
-}
-
-// completeRecipes creates the missing objects, or returns the reason why the client cannot use them.
-func completeRecipes(ctx context.Context, db *sql.DB, o *sqldb.Options, found installation) error {
-	table, _ := o.TableName() // the caller has checked it
-	if found.hasEntries || !o.Existing {
-		if err := checkRestore(ctx, db, table); err != nil {
-			return err
-		}
-	}
-	if o.Existing {
-		missing := missingRecipes("their names start with "+table+"_", nil)
-		if found.hasEntries {
-			return cmp.Or(checkUnused(ctx, db, table), missing)
-		}
-		return missing
-	}
-	err := sqldb.Migrate(ctx, db, creatingDialect(dialPolicy(o)), o)
-	if err == nil {
-		err = createRecipes(ctx, db, table, dialPolicy(o))
-	}
-	if err = Fault(err); errors.Is(err, recipes.ErrDenied) {
-		return cannotCreate(table, err)
-	}
-	return err
-}
-
-// hasOrphanedEntries reports whether the table of entries may exist although the lock table does not.
-func hasOrphanedEntries(ctx context.Context, db *sql.DB, table string) bool {
-	const query = "SELECT 1 FROM pg_attribute WHERE attrelid = to_regclass($1) AND attname = 'lease'"
-	return !errors.Is(db.QueryRowContext(ctx, query, table+"_entries").Scan(new(int)), sql.ErrNoRows)
-}
-
-// checkUnused returns nil if the table of entries of an incomplete schema is empty.
-func checkUnused(ctx context.Context, db *sql.DB, table string) error {
-	switch err := db.QueryRowContext(ctx, "SELECT 1 FROM "+table+"_entries LIMIT 1").Scan(new(int)); {
-	case errors.Is(err, sql.ErrNoRows):
-		return nil
-	case err == nil:
-		return routines.Incomplete(table, "pg_dump --table or a renamed schema")
-	case errors.Is(Fault(err), recipes.ErrDenied):
-		return routines.InUse(Fault(err))
-	default:
-		return Fault(err)
-	}
-}
-
-func cannotCreate(table string, cause error) error {
-	return &reach.Error{Kind: recipes.ErrDenied, Cause: errors.Join(cause, recipes.ErrNoStore), Text: fmt.Sprintf(
-		"cannot create the tables and functions for %s: %s: %s", table, serverMessage(cause), sqldb.SchemaAdvice)}
 }

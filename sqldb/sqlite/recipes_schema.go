@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	_ "embed" // for schema.sql
-	"errors"
 	"fmt"
 	"strings"
 
@@ -57,15 +56,29 @@ func ensureTables(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	if err != nil {
 		return err
 	}
-	if err = findTables(ctx, store); err == nil && !o.Existing {
+	return inspectTables(ctx, store, !o.Existing).Prepare(ctx, o.Existing, o.Warn)
+}
+
+// inspectTables returns the state of the tables. It checks the index of work items only on request, because a client can
+// work without it.
+func inspectTables(ctx context.Context, store *sqldb.Store, withIndex bool) txstore.Schema {
+	err := findTables(ctx, store)
+	if err == nil && withIndex {
 		err = store.Do(ctx, func(conn *sql.Conn) error {
 			_, err := conn.ExecContext(ctx, expand(checkItemIndex, store.Table()))
 			return err
 		})
 	}
-	if !lacksIndex(err) && !errors.Is(err, recipes.ErrNoStore) && !errors.Is(err, txstore.ErrIncomplete) || o.Existing {
-		return err
+	found := txstore.SchemaOf(err)
+	if lacksIndex(err) {
+		found.State = txstore.SchemaIncomplete
 	}
+	found.Migrate = func(ctx context.Context) error { return createTables(ctx, store) }
+	return found
+}
+
+// createTables creates the tables and indexes that are missing.
+func createTables(ctx context.Context, store *sqldb.Store) error {
 	return store.Do(ctx, func(conn *sql.Conn) error {
 		t := newTx(ctx, conn, &statements{table: store.Table()})
 		return t.run(true, func() {

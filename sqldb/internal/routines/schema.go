@@ -23,16 +23,14 @@ const Version = 2
 
 const upgradeRemedy = `as its owner, run the SQL that "lockctl schema" prints, or call MigrateRecipes`
 
-// WarnOutdated reports that a client continues with an older schema. cause is why it was not upgraded, or nil.
-func WarnOutdated(o *sqldb.Options, cause error) {
-	if o.Warn == nil {
-		return
-	}
+// OutdatedWarning returns the warning for a client that continues with an older schema. failure is why the upgrade failed,
+// or nil. serverMessage extracts the server's text from it.
+func OutdatedWarning(failure error, serverMessage func(error) string) string {
 	problem := fmt.Sprintf("the schema for recipes lacks the fixes of version %d", Version)
-	if cause != nil {
-		problem += fmt.Sprintf(" (%v)", oneline.Error(cause))
+	if failure != nil {
+		problem += fmt.Sprintf(" (%v)", oneline.Error(errors.New(serverMessage(failure))))
 	}
-	o.Warn(problem + ": " + upgradeRemedy)
+	return problem + ": " + upgradeRemedy
 }
 
 // Incomplete returns the error for a schema that has data but cannot be used. recipes.ErrNoStore would suggest that there
