@@ -114,8 +114,7 @@ func (b Backend) openBasic(ctx context.Context, o Options) (*Conn, error) {
 // openRecipes connects with the full client of a database.
 func (b Backend) openRecipes(ctx context.Context, o Options) (*Conn, error) {
 	c, err := b.connect(ctx, b.Store.database.dial, o)
-	// MySQL hides the routines from a user who may not call them, so after ErrDenied they may well exist.
-	if !o.AllowMissing || !errors.Is(err, recipes.ErrNoStore) || errors.Is(err, recipes.ErrDenied) || errors.Is(err, txstore.ErrInUse) {
+	if fallbackFor(txstore.SchemaStateOf(err), o.recipeNeed()) != emptyStandIn {
 		return c, err
 	}
 	// The lease client rejects a URL that can never work, such as one with a missing directory.
@@ -139,29 +138,37 @@ type emptyRecipes struct {
 
 func (c emptyRecipes) Close() error { return errors.Join(c.standIn.Close(), c.Client.Close()) }
 
-// openEither connects to a database with its full client if possible, and otherwise with its lease client. That client
-// ignores freezes and lists only locks, so it is used silently only if no recipes are in use.
+// openEither connects to a database with its full client if possible, and otherwise with its lease client, if fallbackFor
+// allows that.
 func (b Backend) openEither(ctx context.Context, o Options) (*Conn, error) {
 	started := time.Now()
 	full, err := b.openExisting(ctx, o)
-	if err == nil || errors.Is(err, txstore.ErrIncomplete) ||
-		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) { // don't wait twice
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) { // don't wait twice
+		return full, err
+	}
+	next := fallbackFor(txstore.SchemaStateOf(err), o.lockNeed())
+	if next != redial && !next.usesLeases() {
 		return full, err
 	}
 	basic, basicErr := b.openBasic(ctx, o)
 	if basicErr != nil {
 		return nil, basicErr
 	}
-	if !rulesOutRecipes(err, o) { // the failure may have been brief
-		if full, err = b.openExisting(ctx, o); !rulesOutRecipes(err, o) {
-			_ = basic.Client.Close() // it holds nothing
-			return full, err
-		}
+	if next == redial {
+		full, err = b.openExisting(ctx, o)
+		next = fallbackFor(txstore.SchemaStateOf(err), o.lockNeed())
 	}
-	if basic.RecipesDenied = errors.Is(err, recipes.ErrDenied); errors.Is(err, recipes.ErrNoStore) {
+	if !next.usesLeases() {
+		_ = basic.Client.Close() // it holds nothing
+		return full, err
+	}
+	basic.RecipesDenied = errors.Is(err, recipes.ErrDenied)
+	if errors.Is(err, recipes.ErrNoStore) {
 		basic.noTablesAt, basic.openFull = started, func(ctx context.Context) (*Conn, error) { return b.openExisting(ctx, o) }
 	}
-	b.warnOfFallback(err, o.Writes)
+	if next == leasesWithWarning {
+		b.warnOfFallback(err, o.Writes)
+	}
 	return basic, nil
 }
 
@@ -183,22 +190,11 @@ func (b Backend) openPreferringQueue(ctx context.Context, o Options) (*Conn, err
 	return c, nil
 }
 
-// rulesOutRecipes reports whether an error of openExisting is a reason to use the lease client.
-func rulesOutRecipes(err error, o Options) bool {
-	if errors.Is(err, txstore.ErrIncomplete) {
-		return false
-	}
-	return errors.Is(err, recipes.ErrNoStore) || errors.Is(err, recipes.ErrDenied) ||
-		o.Writes && errors.Is(err, recipes.ErrInvalid) // an unrelated table has a needed name
-}
-
-// warnOfFallback reports that err keeps a command from using the full client, unless there is no sign of recipes.
+// warnOfFallback reports that err keeps a command from using the full client.
 func (b Backend) warnOfFallback(err error, writes bool) {
-	switch {
-	case !errors.Is(err, txstore.ErrInUse) && (errors.Is(err, recipes.ErrNoStore) || errors.Is(err, recipes.ErrDenied)):
-	case writes:
+	if writes {
 		b.note("warning: continuing without the wait queue, and ignoring any freeze: " + err.Error())
-	default:
+	} else {
 		b.note("warning: only the holders of locks are visible: " + err.Error())
 	}
 }
@@ -208,7 +204,8 @@ func (b Backend) warnOfFallback(err error, writes bool) {
 func (b Backend) openExisting(ctx context.Context, o Options) (*Conn, error) {
 	o.NoCreate, o.AllowMissing = true, false
 	c, err := b.connect(ctx, b.Store.database.dial, o)
-	if incomplete := err; o.Writes && errors.Is(err, txstore.ErrIncomplete) {
+	if fallbackFor(txstore.SchemaStateOf(err), o.lockNeed()) == repair {
+		incomplete := err
 		o.NoCreate = false
 		if c, err = b.connect(ctx, b.Store.database.dial, o); err != nil {
 			if err.Error() != incomplete.Error() {
@@ -250,7 +247,11 @@ func (c *Conn) ReopenIfFrozen(ctx context.Context, name string) *Conn {
 		}
 		_ = full.Client.Close() // it holds nothing
 	}
-	if err != nil && ctx.Err() == nil {
+	state := txstore.SchemaStateOf(err)
+	if state == txstore.SchemaIncomplete && errors.Is(err, recipes.ErrNoStore) { // only a session needs the missing part
+		state = txstore.SchemaMissing
+	}
+	if err != nil && ctx.Err() == nil && fallbackFor(state, writeLocks) != leasesSilently {
 		c.Backend.warnOfFallback(err, true)
 	}
 	return nil
