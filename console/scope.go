@@ -9,6 +9,7 @@ import (
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/redact"
 	"github.com/lockctl/lockctl/console/internal/ui"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
@@ -29,9 +30,10 @@ type scopes struct {
 	all    *ui.Pages // unrestricted
 	config ui.Config
 
-	mu      sync.Mutex
-	byKey   map[string]*scope
-	running sync.WaitGroup
+	running lifetime.Group
+
+	mu    sync.Mutex
+	byKey map[string]*scope
 }
 
 type scope struct {
@@ -75,9 +77,9 @@ func (s *scopes) pagesFor(r access.Rights) *ui.Pages {
 		config.MayFreezeIn = func(backend string) bool { return r.MayIn(access.Configure, backend) }
 		mirror := live.NewMirror(model, backends, redact.For(model, r))
 		sc = &scope{pages: ui.NewPages(mirror.Model, config)}
-		if changed := mirror.Sync(); model.Context().Err() == nil {
+		changed := mirror.Sync()
+		if s.running.Go(func() { s.maintain(key, mirror, changed) }) {
 			s.byKey[key] = sc
-			s.running.Go(func() { s.maintain(key, mirror, changed) })
 		} else {
 			mirror.Close()
 		}
@@ -120,9 +122,4 @@ func (s *scopes) removeIfIdle(key string) bool {
 }
 
 // wait waits for all scopes to stop after the model has been closed.
-func (s *scopes) wait() {
-	s.mu.Lock() // a concurrent pagesFor may not have seen the closed model
-	clear(s.byKey)
-	s.mu.Unlock()
-	s.running.Wait()
-}
+func (s *scopes) wait() { s.running.Stop() }

@@ -84,7 +84,7 @@ func (c *cleaner) put(k *idleKey, due int64) {
 	}
 	if !c.running {
 		c.byKey, c.byDue = map[string]*timed[*idleKey]{}, nil
-		c.running = c.l.spawn(c.run)
+		c.running = c.l.tasks.GoPooled(c.run)
 	}
 	c.byKey[k.key] = c.byDue.add(k, due)
 }

@@ -16,7 +16,7 @@ func (l *Limiter) bucket(key string) (*bucket, error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed {
+	if l.tasks.Closed() {
 		return nil, l.errClosed()
 	}
 	if b := l.loadedBucket(key); b != nil {
@@ -79,7 +79,7 @@ func (l *Limiter) evict() {
 			l.byLastUse.remove(first)
 			l.buckets.Delete(b.key)
 			if b.active.Load() {
-				l.spawnLocked(b.releaseEvicted)
+				l.tasks.GoPooled(b.releaseEvicted)
 			}
 		}
 	}

@@ -54,16 +54,13 @@ type Limiter struct {
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
-	wg     sync.WaitGroup
-
-	workers *lifetime.Pool // tracked by wg
+	tasks  lifetime.Group // closed under mu
 
 	mu          sync.Mutex
 	byLastUse   timeHeap[*bucket] // the entries of buckets, by a lower bound on their last use
 	activated   []*bucket         // the buckets that have become active since maintain last checked
 	maintaining bool              // the maintain goroutine is running
 	notified    chan struct{}     // closed when the latest OnChange call returns; nil before the first
-	closed      bool
 
 	closeDone chan struct{} // closed when closeErr is set
 	closeErr  error
@@ -84,7 +81,6 @@ func New(c *recipes.Client, name string, opts *Options) (*Limiter, error) {
 	l.trace = newTracer(c, name)
 	l.cleaner.l, l.newKeyRounds = l, make(chan struct{}, maxNewKeyRounds)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.workers = lifetime.NewPool(&l.wg, l.ctx.Done())
 	if l.base, err = l.newBucket(""); err != nil {
 		return nil, err
 	}
@@ -138,22 +134,6 @@ func openRegister(c *recipes.Client, name string) (*recipes.Register[record], er
 	return r, nil
 }
 
-// spawn runs f in a goroutine that Close waits for. If the limiter is closed, it does nothing and reports false.
-func (l *Limiter) spawn(f func()) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.spawnLocked(f)
-}
-
-// spawnLocked is like spawn, but l.mu must be held.
-func (l *Limiter) spawnLocked(f func()) bool {
-	if l.closed {
-		return false
-	}
-	l.workers.Go(f)
-	return true
-}
-
 // Close returns unspent tokens to the backend and stops the limiter's background work. Blocked calls return
 // [recipes.ErrClosed].
 //
@@ -164,8 +144,8 @@ func (l *Limiter) spawnLocked(f func()) bool {
 // Keys that the limiter has not deleted yet remain in the backend, except on Redis, where they expire; see [Prune].
 func (l *Limiter) Close(ctx context.Context) error {
 	l.mu.Lock()
-	first := !l.closed
-	l.closed = true
+	first := !l.tasks.Closed()
+	l.tasks.Close()
 	l.mu.Unlock()
 	if first {
 		l.closeErr = l.close(ctx)
@@ -182,7 +162,7 @@ func (l *Limiter) Close(ctx context.Context) error {
 
 func (l *Limiter) close(ctx context.Context) error {
 	l.cancel()
-	l.wg.Wait()
+	l.tasks.Stop()
 	all := l.allBuckets()
 	for _, b := range all {
 		b.close()

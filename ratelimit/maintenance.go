@@ -34,7 +34,7 @@ func (b *bucket) activate() {
 	defer l.mu.Unlock()
 	l.activated = append(l.activated, b)
 	if !l.maintaining {
-		l.maintaining = l.spawnLocked(l.maintain)
+		l.maintaining = l.tasks.GoPooled(l.maintain)
 	}
 }
 

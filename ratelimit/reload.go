@@ -122,7 +122,7 @@ func (b *bucket) updateView(change func(*view)) {
 func (l *Limiter) notifyChange(onChange func(string, Config), key string, c Config) {
 	prev, done := l.notified, make(chan struct{})
 	l.notified = done
-	l.spawnLocked(func() {
+	l.tasks.GoPooled(func() {
 		defer close(done)
 		if prev != nil {
 			<-prev

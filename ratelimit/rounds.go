@@ -80,7 +80,7 @@ func (r *rounds) startLocked() *round {
 	}
 	next := &round{task: r.task, done: make(chan struct{})}
 	timeout := r.b.l.opts.Timeout + r.grace
-	if r.b.closed || !r.b.l.spawn(func() { r.run(next, timeout) }) {
+	if r.b.closed || !r.b.l.tasks.GoPooled(func() { r.run(next, timeout) }) {
 		next.err = r.b.errClosed()
 		close(next.done)
 		return next

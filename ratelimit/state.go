@@ -239,7 +239,7 @@ func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opt
 	}
 	defer func() {
 		l.cancel()
-		l.wg.Wait() // for Options.OnChange
+		l.tasks.Stop() // for Options.OnChange
 	}()
 	b, err := l.bucket(key)
 	if err != nil {

@@ -121,8 +121,7 @@ type Client struct {
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelCauseFunc
-	wg     sync.WaitGroup // tracks all of the client's goroutines
-	pool   *lifetime.Pool
+	tasks  lifetime.Group // all of the client's goroutines; closed under mu, which orders that against settlements and sessions
 
 	onces   interface{ close(context.Context) error } // see oncesOf
 	updates throttle.UpdateGates
@@ -141,7 +140,6 @@ type Client struct {
 	waitMirrors waitMirrors
 
 	mu       sync.Mutex
-	closed   bool
 	settling int           // the running goroutines of spawnSettlement
 	settled  chan struct{} // nil unless Close has had to wait for them; closed when none is left
 
@@ -191,7 +189,6 @@ func newClient(reader storeReader, opts *ClientOptions) (*Client, error) {
 	c.defaultConfig = lockConfig{owner: o.Owner, mutexMode: lockMode{meta: newTemplate(KindMutex, "", o.Owner)}}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.sessions = &sessionSlot{client: c, ctx: c.ctx}
-	c.pool = lifetime.NewPool(&c.wg, c.ctx.Done())
 	return c, nil
 }
 
@@ -273,7 +270,7 @@ func (c *Client) close() error {
 
 	c.cancel(ErrClosed)
 	err = oneline.Join(err, c.sessions.endSession())
-	c.wg.Wait()
+	c.tasks.Stop()
 	err = oneline.Join(err, c.reader.Close())
 	if err != nil {
 		return fmt.Errorf("close: %w", mapError(err))
@@ -282,26 +279,14 @@ func (c *Client) close() error {
 }
 
 // spawn runs f in a goroutine that Close waits for. If the client is closed, it returns false without running f.
-func (c *Client) spawn(f func()) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
-		return false
-	}
-	c.pool.Go(f)
-	return true
-}
+func (c *Client) spawn(f func()) bool { return c.tasks.GoPooled(f) }
 
 // runInline is like spawn, but runs f in the caller's goroutine.
 func (c *Client) runInline(f func()) bool {
-	c.mu.Lock()
-	if c.closed {
-		c.mu.Unlock()
+	if !c.tasks.Begin() {
 		return false
 	}
-	c.wg.Add(1)
-	c.mu.Unlock()
-	defer c.wg.Done()
+	defer c.tasks.End()
 	f()
 	return true
 }

@@ -20,7 +20,7 @@ func (c *Client) spawnSettlement(f func()) bool {
 func (c *Client) beginSettlement(whileClosing bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed || c.settled != nil && !whileClosing {
+	if c.tasks.Closed() || c.settled != nil && !whileClosing {
 		return false
 	}
 	c.settling++
@@ -30,8 +30,9 @@ func (c *Client) beginSettlement(whileClosing bool) bool {
 func (c *Client) endSettlement() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.settling--; c.settling == 0 && c.settled != nil {
-		c.closed = true
+	c.settling--
+	if c.settling == 0 && c.settled != nil {
+		c.tasks.Close()
 		close(c.settled)
 	}
 }
@@ -50,7 +51,8 @@ func (c *Client) closeWhenSettled(ctx context.Context) error {
 		}
 		c.mu.Lock()
 	}
-	if c.closed = true; c.settling > 0 {
+	c.tasks.Close()
+	if c.settling > 0 {
 		return errdetail.Errorf(ErrUnavailable, "the outcome of %s was not confirmed within %v, so the work may be repeated",
 			pluralize(c.settling, "queue item"), c.opts.CloseTimeout)
 	}

@@ -370,7 +370,7 @@ func (w *leaseWaiter) attempt(ctx context.Context) (*Hold, error) {
 		c.requests.Leave(throttle.Normal)
 		done <- o
 		if outcomeUnknown(err) {
-			c.client.wg.Go(func() { c.releaseIfClosed(handled, request) }) // Close waits for this; the caller does not
+			c.client.tasks.GoAlways(func() { c.releaseIfClosed(handled, request) }) // Close waits for this; the caller does not
 		}
 	}) {
 		cancel()

@@ -126,7 +126,7 @@ func startStoreSession(slot *sessionSlot, drv *storeSession, start time.Time, re
 // startKeepalive starts the keepalive goroutine, at most once. The goroutine exits when the store has confirmed the
 // end of the session, or when Close times out.
 func (s *session) startKeepalive() {
-	s.keepaliveOnce.Do(func() { s.client.wg.Go(s.keepalive) })
+	s.keepaliveOnce.Do(func() { s.client.tasks.GoAlways(s.keepalive) })
 }
 
 // margin returns how long holders have to stop their work after the deadline.
@@ -263,7 +263,7 @@ func (s *session) keepalive() {
 			renew.Reset(0)
 		case <-renew.C:
 			renewing = true
-			s.client.wg.Go(func() {
+			s.client.tasks.GoAlways(func() {
 				r := s.renewAndVerify()
 				outcomes <- r
 				s.client.opts.Trace.renewed(s, r)

@@ -98,7 +98,7 @@ func (slot *sessionSlot) connectLocked(early bool) *connectCall {
 	if slot.connecting == nil {
 		call := &connectCall{done: make(chan struct{}), early: early}
 		slot.connecting = call
-		slot.client.wg.Go(func() { slot.connect(call) })
+		slot.client.tasks.GoAlways(func() { slot.connect(call) })
 	}
 	return slot.connecting
 }
@@ -110,7 +110,9 @@ func (slot *sessionSlot) connectEarly() {
 	slot.connectLocked(true)
 }
 
-func (slot *sessionSlot) closedLocked() bool { return slot.client.closed || slot.ctx.Err() != nil }
+func (slot *sessionSlot) closedLocked() bool {
+	return slot.client.tasks.Closed() || slot.ctx.Err() != nil
+}
 
 // connect opens a session. Several callers may be waiting for the result, so it uses none of their contexts.
 func (slot *sessionSlot) connect(call *connectCall) {

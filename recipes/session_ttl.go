@@ -28,7 +28,7 @@ func (c *Client) adaptTTL(shortest, longest time.Duration) {
 	}
 	engine := c.Engine()
 	c.ttlPolicy = ttlpolicy.New(shortest, longest)
-	c.wg.Go(func() { // exits when the client is closed
+	c.tasks.GoAlways(func() { // exits when the client is closed
 		c.ttlPolicy.Monitor(c.ctx, func(from, to time.Duration) { c.opts.Trace.ttlChanged(engine, from, to) })
 	})
 }
@@ -136,7 +136,7 @@ func (slot *sessionSlot) rotateLocked() {
 		return
 	}
 	slot.current = nil
-	c.wg.Go(func() { // exits when the session has ended
+	c.tasks.GoAlways(func() { // exits when the session has ended
 		// On ZooKeeper, requests that need no session share its connection, so they get time to finish.
 		ctx, cancel := context.WithCancel(slot.ctx)
 		defer cancel()

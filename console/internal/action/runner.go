@@ -3,10 +3,10 @@ package action
 import (
 	"cmp"
 	"context"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/operate"
@@ -40,42 +40,26 @@ type Runner struct {
 	// Recheck is how often the permission for a background task is checked.
 	Recheck time.Duration
 
-	ctx    context.Context // canceled by Close
-	cancel context.CancelFunc
-	tasks  atomic.Int32
-
-	mu      sync.Mutex // orders additions to running before Close
-	running sync.WaitGroup
+	running lifetime.Group
+	tasks   atomic.Int32
 }
 
 // NewRunner returns a runner. The caller must close it.
-func NewRunner() *Runner {
-	ctx, cancel := context.WithCancel(context.Background())
-	return &Runner{Recheck: 5 * time.Second, ctx: ctx, cancel: cancel}
-}
+func NewRunner() *Runner { return &Runner{Recheck: 5 * time.Second} }
 
 // Close cancels all actions and waits for them to return.
-func (rn *Runner) Close() {
-	rn.mu.Lock()
-	rn.cancel()
-	rn.mu.Unlock()
-	rn.running.Wait()
-}
+func (rn *Runner) Close() { rn.running.Stop() }
 
 // Tasks returns the number of actions that are running in the background.
 func (rn *Runner) Tasks() int { return int(rn.tasks.Load()) }
 
 // Do calls write with a context that is canceled after [Timeout] or by Close, which waits for the call.
 func (rn *Runner) Do(write func(ctx context.Context) error) error {
-	rn.mu.Lock()
-	if rn.ctx.Err() != nil {
-		rn.mu.Unlock()
+	if !rn.running.Begin() {
 		return ErrClosed
 	}
-	rn.running.Add(1)
-	rn.mu.Unlock()
-	defer rn.running.Done()
-	ctx, cancel := detach.WithTimeout(rn.ctx, Timeout, nil)
+	defer rn.running.End()
+	ctx, cancel := detach.WithTimeout(rn.running.Context(), Timeout, nil)
 	defer cancel()
 	return write(ctx)
 }
@@ -147,15 +131,15 @@ func watchAudit(client *operate.Client) *atomic.Bool {
 // start runs a task in the background, and returns its result if it finishes within its grace period. When the task
 // returns, start closes the client and decrements rn.tasks.
 func (rn *Runner) start(t *task, client *operate.Client, allowed func() bool) (finished bool, _ error) {
-	ctx, cancel := context.WithTimeout(rn.ctx, t.timeout)
+	ctx, cancel := context.WithTimeout(rn.running.Context(), t.timeout)
 	result := make(chan error, 1)
-	rn.running.Go(func() {
+	rn.running.GoAlways(func() {
 		defer client.Close()
 		defer rn.tasks.Add(-1)
 		defer cancel()
 		result <- t.run(ctx)
 	})
-	rn.running.Go(func() {
+	rn.running.GoAlways(func() {
 		for retry.Sleep(ctx, rn.Recheck) == nil {
 			if !allowed() {
 				cancel()

@@ -19,6 +19,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 )
 
 const (
@@ -61,10 +62,10 @@ type Server struct {
 	assetsVersion string
 	buffers       sync.Pool // write buffers, so that idle connections hold none
 
+	serving lifetime.Group
+
 	mu      sync.Mutex
-	closed  bool
 	clients int
-	serving sync.WaitGroup
 }
 
 // NewServer returns a server that announces the given version of the static files to its clients.
@@ -79,27 +80,22 @@ func NewServer(maxClients int, assets string) *Server {
 func (s *Server) Clients() (n int, closed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.clients, s.closed
+	return s.clients, s.serving.Closed()
 }
 
 // Close rejects new connections. Existing connections end when their models are closed.
-func (s *Server) Close() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.closed = true
-}
+func (s *Server) Close() { s.serving.Close() }
 
 // Wait waits for all connections of a closed server to end.
-func (s *Server) Wait() { s.serving.Wait() }
+func (s *Server) Wait() { <-s.serving.Close() }
 
 func (s *Server) admit() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || s.clients >= s.maxClients {
+	if s.clients >= s.maxClients || !s.serving.Begin() {
 		return false
 	}
 	s.clients++
-	s.serving.Add(1)
 	return true
 }
 
@@ -107,7 +103,7 @@ func (s *Server) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.clients--
-	s.serving.Done()
+	s.serving.End()
 }
 
 // Serve upgrades a request, whose origin the caller has checked, and sends updates until the connection ends. It writes
