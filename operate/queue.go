@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -80,45 +81,22 @@ func (c *Client) SweepFunc(
 	if err != nil {
 		return 0, 0, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	var mu sync.Mutex
 	var changed []string
-	next := 0
-	take := func() (id string, ok bool) {
-		mu.Lock()
-		defer mu.Unlock()
-		if next == len(ids) || ctx.Err() != nil {
-			return "", false
-		}
-		next++
-		return ids[next-1], true
-	}
-	finish := func(id string, result error) {
+	err = parallel.For(ctx, len(ids), sweepConcurrency, func(ctx context.Context, i int) error {
+		err := itemAction(q, do)(ctx, ids[i], match)
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
-		case result == nil:
-			changed = append(changed, id)
-		case errors.Is(result, recipes.ErrConflict):
-			skipped++
 		case err == nil:
-			err = result
-			cancel()
+			changed = append(changed, ids[i])
+		case errors.Is(err, recipes.ErrConflict):
+			skipped++
+		default:
+			return err
 		}
-	}
-	var workers sync.WaitGroup
-	for range min(sweepConcurrency, len(ids)) {
-		workers.Go(func() {
-			for id, ok := take(); ok; id, ok = take() {
-				finish(id, itemAction(q, do)(ctx, id, match))
-			}
-		})
-	}
-	workers.Wait()
-	if err == nil && next < len(ids) {
-		err = ctx.Err()
-	}
+		return nil
+	})
 	c.auditItems(ctx, name, do, changed, reason)
 	return len(changed), skipped, err
 }

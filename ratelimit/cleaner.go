@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
@@ -201,7 +202,7 @@ func (c *cleaner) clean(batch []*idleKey) error {
 		return err
 	}
 	var once sync.Once
-	forEach(changed, cleanConcurrency, func(k *idleKey) {
+	parallel.Each(changed, cleanConcurrency, func(k *idleKey) {
 		if failure := c.recheck(ctx, k); failure != nil {
 			once.Do(func() { err = failure })
 		}

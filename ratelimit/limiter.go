@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -184,7 +185,7 @@ func releaseBuckets(ctx context.Context, all []*bucket) error {
 	var mu sync.Mutex
 	var last, failed error
 	failures := 0
-	forEach(all, closeConcurrency, func(b *bucket) {
+	parallel.Each(all, closeConcurrency, func(b *bucket) {
 		mu.Lock()
 		err, skip := last, failures >= 2*closeConcurrency
 		mu.Unlock()
@@ -203,20 +204,6 @@ func releaseBuckets(ctx context.Context, all []*bucket) error {
 		}
 	})
 	return failed
-}
-
-// forEach calls f for each element, with limited concurrency, and waits for all calls to return.
-func forEach[T any](all []T, concurrency int, f func(T)) {
-	var wg sync.WaitGroup
-	var next atomic.Int64
-	for range min(concurrency, len(all)) {
-		wg.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(all)); i = next.Add(1) - 1 {
-				f(all[i])
-			}
-		})
-	}
-	wg.Wait()
 }
 
 func (l *Limiter) errClosed() error { return fmt.Errorf("limiter %q: %w", l.name, recipes.ErrClosed) }

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -124,7 +125,7 @@ func (p *pruner) unchanged(ctx context.Context, keys []recipes.Object) ([]recipe
 	defer fail(nil)
 	var mu sync.Mutex
 	var refs []recipes.SnapshotRef
-	forEach(keys, pruneConcurrency, func(key recipes.Object) {
+	parallel.Each(keys, pruneConcurrency, func(key recipes.Object) {
 		listed, _ := key.State.(recipes.LimiterState)
 		switch snap, err := readRecord(ctx, p.client, key.Name); {
 		case errors.Is(err, errForeign):

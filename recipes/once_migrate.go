@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
+	"sync/atomic"
+
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 )
 
 // This file lets an agePolicy take over from retention by count, and run alongside processes that still use it. Older
@@ -74,26 +76,20 @@ func (p *agePolicy) importOnce(ctx context.Context) (err error) {
 }
 
 // importResults gives each result a record. It reports whether any of the records was imported and has not expired.
-func (p *agePolicy) importResults(ctx context.Context, results onceResults, age recordAge) (recent bool, first error) {
+func (p *agePolicy) importResults(ctx context.Context, results onceResults, age recordAge) (recent bool, err error) {
 	const concurrency = 16
-	var mu sync.Mutex
-	for batch := range slices.Chunk(results, concurrency) {
-		var wg sync.WaitGroup
-		for _, r := range batch {
-			wg.Go(func() {
-				imported, err := p.importResult(ctx, r, age)
-				mu.Lock()
-				defer mu.Unlock()
-				if recent = recent || imported; first == nil && !errors.Is(err, ErrConflict) { // a malformed record affects only its key
-					first = err
-				}
-			})
+	var found atomic.Bool
+	err = parallel.For(ctx, len(results), concurrency, func(ctx context.Context, i int) error {
+		imported, err := p.importResult(ctx, results[i], age)
+		if imported {
+			found.Store(true)
 		}
-		if wg.Wait(); first != nil {
-			break
+		if errors.Is(err, ErrConflict) { // a malformed record affects only its key
+			return nil
 		}
-	}
-	return recent, first
+		return err
+	})
+	return found.Load(), mapError(err)
 }
 
 func (p *agePolicy) importResult(ctx context.Context, r onceResult, age recordAge) (recent bool, err error) {

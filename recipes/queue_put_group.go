@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
-	"sync/atomic"
 
 	"github.com/lockctl/lockctl/internal/batch"
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -89,25 +88,11 @@ func (p *bulkPut[T]) readReplaced(ctx context.Context, g putGroup) error {
 
 // readItems sets Old for the swaps at the given positions.
 func (p *bulkPut[T]) readItems(ctx context.Context, swaps []batch.Swap, positions []int) error {
-	var readers sync.WaitGroup
-	var started atomic.Int64
-	var failure atomic.Pointer[error]
-	for range min(len(positions), groupReaders) {
-		readers.Go(func() {
-			for n := int(started.Add(1)); n <= len(positions) && failure.Load() == nil; n = int(started.Add(1)) {
-				s := &swaps[positions[n-1]]
-				var err error
-				if s.Old, err = p.queue.client.readValue(ctx, s.Old.Queue); err != nil {
-					failure.CompareAndSwap(nil, &err)
-				}
-			}
-		})
-	}
-	readers.Wait()
-	if err := failure.Load(); err != nil {
-		return *err
-	}
-	return nil
+	return mapError(parallel.For(ctx, len(positions), groupReaders, func(ctx context.Context, i int) (err error) {
+		s := &swaps[positions[i]]
+		s.Old, err = p.queue.client.readValue(ctx, s.Old.Queue)
+		return err
+	}))
 }
 
 // readClaims returns the claims on the items that the swaps at the given positions replace, by the item's register.

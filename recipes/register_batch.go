@@ -1,12 +1,14 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -72,30 +74,25 @@ func (c *Client) deleteBatch(ctx context.Context, batch []driver.Entry) (deleted
 			return deleted, err
 		}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var wg sync.WaitGroup
 	var once sync.Once
-	var first error
-	for worker := range min(deleteConcurrency, len(batch)) {
-		wg.Go(func() {
-			for i := worker; i < len(batch); i += deleteConcurrency {
-				if deleted[i] {
-					continue
-				}
-				_, err := c.store.Swap(ctx, batch[i], nil)
-				if deleted[i] = err == nil; err == nil || errors.Is(err, driver.ErrConflict) {
-					continue
-				}
-				if once.Do(func() { first = err }); !isRejection(err) {
-					cancel()
-					return
-				}
-			}
-		})
-	}
-	wg.Wait()
-	return deleted, first
+	var rejection error
+	err = parallel.For(ctx, len(batch), deleteConcurrency, func(ctx context.Context, i int) error {
+		if deleted[i] {
+			return nil
+		}
+		_, err := c.store.Swap(ctx, batch[i], nil)
+		switch {
+		case err == nil:
+			deleted[i] = true
+		case errors.Is(err, driver.ErrConflict):
+		case isRejection(err): // it may affect only this register
+			once.Do(func() { rejection = err })
+		default:
+			return err
+		}
+		return nil
+	})
+	return deleted, cmp.Or(rejection, err)
 }
 
 // isRejection reports whether the store received a request and declined it.

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -43,7 +44,7 @@ func (s *store) count(ctx context.Context, z *zkSession, scope driver.Scope, lim
 	rand.Shuffle(len(queues), func(i, j int) { queues[i], queues[j] = queues[j], queues[i] })
 	sample := queues[:min(len(queues), maxCountSample)]
 	var used atomic.Int64
-	err = forEachParallel(ctx, len(sample), func(ctx context.Context, i int) error {
+	err = parallel.For(ctx, len(sample), maxConcurrentReads, func(ctx context.Context, i int) error {
 		dir, err := s.dir(sample[i])
 		if err != nil {
 			return err

@@ -8,12 +8,13 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
 const (
-	// maxConcurrentReads limits the concurrency of each forEachParallel call.
+	// maxConcurrentReads limits the concurrency of each loop over nodes.
 	maxConcurrentReads = 16
 	// List uses a side connection if a space has more than maxSessionSpace children, or if more than maxSessionQueues
 	// queues are in scope. Below that, opening a connection costs more than it saves.
@@ -159,7 +160,7 @@ func (s *store) listSpaces(ctx context.Context, z *zkSession, scope driver.Scope
 		queues = append(queues, queuesOf(list.Names, space, scope)...)
 		return err
 	}
-	err = forEachParallel(ctx, len(spaces), func(ctx context.Context, i int) error {
+	err = parallel.For(ctx, len(spaces), maxConcurrentReads, func(ctx context.Context, i int) error {
 		err := listSpace(ctx, spaces[i])
 		if scope.Space == "" && errors.Is(err, driver.ErrDenied) {
 			return nil // belongs to another application
@@ -172,7 +173,7 @@ func (s *store) listSpaces(ctx context.Context, z *zkSession, scope driver.Scope
 // readQueues reads queues on the session's connection, with one request for each queue and entry.
 func (s *store) readQueues(ctx context.Context, z *zkSession, scope driver.Scope, queues []driver.Queue) ([]driver.Entry, error) {
 	all := make([][]driver.Entry, len(queues))
-	err := forEachParallel(ctx, len(queues), func(ctx context.Context, i int) (err error) {
+	err := parallel.For(ctx, len(queues), maxConcurrentReads, func(ctx context.Context, i int) (err error) {
 		dir, err := s.dir(queues[i])
 		if err != nil {
 			return err
@@ -187,32 +188,4 @@ func (s *store) readQueues(ctx context.Context, z *zkSession, scope driver.Scope
 		return ignoreNoNode(err)
 	})
 	return slices.Concat(all...), err
-}
-
-// forEachParallel calls f for 0 to n-1 with limited concurrency, and returns the first error.
-func forEachParallel(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
-	if n == 1 {
-		return f(ctx, 0)
-	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var wg sync.WaitGroup
-	sem := make(chan struct{}, maxConcurrentReads)
-	for i := range n {
-		select {
-		case sem <- struct{}{}:
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil {
-			break
-		}
-		wg.Go(func() {
-			defer func() { <-sem }()
-			if err := f(ctx, i); err != nil {
-				cancel(err)
-			}
-		})
-	}
-	wg.Wait()
-	return context.Cause(ctx)
 }

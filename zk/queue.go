@@ -12,6 +12,7 @@ import (
 
 	gozk "github.com/go-zookeeper/zk"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
@@ -271,7 +272,7 @@ func (s *session) listQueue(ctx context.Context, dir string) ([]contender, wire.
 
 // sortByCzxid orders contenders whose sequence numbers are ambiguous. It omits those that were deleted in the meantime.
 func (z *zkSession) sortByCzxid(ctx context.Context, dir string, queue []contender) ([]contender, error) {
-	err := forEachParallel(ctx, len(queue), func(ctx context.Context, i int) error {
+	err := parallel.For(ctx, len(queue), maxConcurrentReads, func(ctx context.Context, i int) error {
 		stat, err := z.stat(ctx, dir+"/"+queue[i].name)
 		if err == nil {
 			queue[i].czxid = stat.Czxid

@@ -10,6 +10,7 @@ import (
 
 	gozk "github.com/go-zookeeper/zk"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
@@ -194,7 +195,7 @@ func (r *queueReader) readEntries(ctx context.Context, names []string) error {
 		window = r.zk.windows.entries
 	}
 	var mu sync.Mutex
-	return forEachParallel(ctx, len(names), func(ctx context.Context, i int) error {
+	return parallel.For(ctx, len(names), maxConcurrentReads, func(ctx context.Context, i int) error {
 		if err := window.acquire(ctx); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -46,7 +47,7 @@ func (s *store) forEachShard(ctx context.Context, z *zkSession, scope driver.Sco
 		return ignoreNoNode(err)
 	}
 	shards := slices.DeleteFunc(slices.Clone(list.Names), func(name string) bool { return !strings.HasPrefix(name, prefix) })
-	return forEachParallel(ctx, len(shards), func(ctx context.Context, i int) error {
+	return parallel.For(ctx, len(shards), maxConcurrentReads, func(ctx context.Context, i int) error {
 		return ignoreNoNode(f(ctx, path.Join(objectDir, shards[i])))
 	})
 }

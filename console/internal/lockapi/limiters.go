@@ -2,12 +2,13 @@ package lockapi
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/ratelimit/httplimit"
 )
@@ -102,12 +103,10 @@ func (b *backend) evict(l *limiter) bool {
 func (b *backend) closeLimiters() {
 	ctx, cancel := context.WithTimeout(context.Background(), decisionTimeout)
 	defer cancel()
-	var closing errgroup.Group
-	closing.SetLimit(closeConcurrency)
-	for _, l := range b.limiters.byName {
-		closing.Go(func() error { return l.Close(ctx) })
-	}
-	if err := closing.Wait(); err != nil {
-		b.warn(err)
-	}
+	var warned sync.Once
+	parallel.Each(slices.Collect(maps.Values(b.limiters.byName)), closeConcurrency, func(l *limiter) {
+		if err := l.Close(ctx); err != nil {
+			warned.Do(func() { b.warn(err) })
+		}
+	})
 }
