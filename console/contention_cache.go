@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/internal/ui"
+	"github.com/lockctl/lockctl/internal/concurrency/flight"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 )
 
 const (
@@ -25,16 +27,17 @@ const (
 type trendCache struct {
 	timeout time.Duration // replaces trendTimeout in tests
 
+	queries flight.Group[trendResult]
+	running lifetime.Group
+
 	mu      sync.Mutex
-	entries map[trendKey]*trendEntry
-	running sync.WaitGroup
+	results map[trendKey]trendResult
 }
 
 // A trendKey identifies the locks that a query covers.
 type trendKey struct{ scope, backend string }
 
-type trendEntry struct {
-	pending           chan struct{} // closed when the running query returns; nil if none is running
+type trendResult struct {
 	report            ui.ContentionReport
 	err               error
 	finished, expires time.Time
@@ -45,56 +48,50 @@ type trendQuery func(context.Context) (ui.ContentionReport, error)
 // get returns a recent result of a query, which runs until ctx is done at the latest. If the query is slow, get returns
 // the previous result, or else context.DeadlineExceeded.
 func (c *trendCache) get(ctx context.Context, key trendKey, query trendQuery) (ui.ContentionReport, error) {
-	e, pending := c.refresh(ctx, key, query)
-	if pending != nil {
-		select {
-		case <-pending:
-		case <-time.After(cmp.Or(c.timeout, trendTimeout)):
-		}
+	call := flight.Any(&c.queries, flight.Request[trendResult]{
+		Key: key, Owner: &c.running, ErrClosed: context.Canceled,
+		Do: func() (trendResult, error) { return c.run(ctx, key, query), nil },
+		Cached: func() (trendResult, bool) {
+			last := c.last(key)
+			return last, time.Now().Before(last.expires)
+		},
+	})
+	select {
+	case <-call.Done():
+	case <-time.After(cmp.Or(c.timeout, trendTimeout)):
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return e.report, e.err
+	last := c.last(key)
+	return last.report, last.err
 }
 
-// refresh returns the entry for a key and its running query, if any. It starts the query if the result has expired.
-func (c *trendCache) refresh(ctx context.Context, key trendKey, query trendQuery) (e *trendEntry, pending <-chan struct{}) {
+// last returns the last result for a key, after removing those that are too old.
+func (c *trendCache) last(key trendKey) trendResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.entries, func(_ trendKey, e *trendEntry) bool { return e.pending == nil && time.Since(e.finished) > maxTrendAge })
-	if c.entries == nil {
-		c.entries = map[trendKey]*trendEntry{}
+	maps.DeleteFunc(c.results, func(_ trendKey, r trendResult) bool { return time.Since(r.finished) > maxTrendAge })
+	if r, ok := c.results[key]; ok {
+		return r
 	}
-	if e = c.entries[key]; e == nil {
-		e = &trendEntry{err: context.DeadlineExceeded}
-		c.entries[key] = e
-	}
-	if e.pending == nil && !time.Now().Before(e.expires) && ctx.Err() == nil {
-		e.pending = make(chan struct{})
-		c.running.Go(func() { c.run(ctx, e, query) })
-	}
-	return e, e.pending
+	return trendResult{err: context.DeadlineExceeded}
 }
 
-func (c *trendCache) run(ctx context.Context, e *trendEntry, query trendQuery) {
+func (c *trendCache) run(ctx context.Context, key trendKey, query trendQuery) (r trendResult) {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
 	start := time.Now()
-	report, err := query(ctx)
+	r.report, r.err = query(ctx)
+	r.finished = time.Now()
+	if r.err == nil {
+		r.expires = r.finished.Add(trendReuse * r.finished.Sub(start))
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e.report, e.err, e.finished = report, err, time.Now()
-	if err == nil {
-		e.expires = e.finished.Add(trendReuse * e.finished.Sub(start))
+	if c.results == nil {
+		c.results = map[trendKey]trendResult{}
 	}
-	close(e.pending)
-	e.pending = nil
+	c.results[key] = r
+	return r
 }
 
 // wait waits for the running queries, after their context has been canceled.
-func (c *trendCache) wait() {
-	c.mu.Lock() // a concurrent refresh may not have seen the cancellation
-	clear(c.entries)
-	c.mu.Unlock()
-	c.running.Wait()
-}
+func (c *trendCache) wait() { c.running.Stop() }

@@ -89,7 +89,7 @@ func benchmarkPage(b *testing.B, c *Console, path, user string) {
 	var times []time.Duration
 	before := processCPU(b)
 	for b.Loop() {
-		c.trends.wait() // empties the cache of the overview's charts
+		clear(c.trends.results)
 		request, response := requestAs(user, path), httptest.NewRecorder()
 		start := time.Now()
 		c.ServeHTTP(response, request)

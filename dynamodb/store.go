@@ -15,6 +15,8 @@ import (
 	"github.com/aws/smithy-go"
 
 	"github.com/lockctl/lockctl/internal/checkup/scratch"
+	"github.com/lockctl/lockctl/internal/concurrency/flight"
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/connect/authgrace"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
@@ -27,7 +29,8 @@ type store struct {
 	client   *dynamodb.Client
 	table    string
 	seen     observations
-	reads    *readGroup
+	reads    flight.Group[*sharedRead]
+	readers  lifetime.Group // runs the shared reads
 	versions versionClock
 	scratch  scratch.Names
 	missing  atomic.Bool // Options.AllowMissing is set, and List has not found the table yet
@@ -41,14 +44,14 @@ var (
 )
 
 func newStore(client *dynamodb.Client, table string, cleanup func()) *store {
-	return &store{client: client, table: table, seen: observations{byName: map[string]observation{}}, reads: newReadGroup(), cleanup: cleanup}
+	return &store{client: client, table: table, seen: observations{byName: map[string]observation{}}, cleanup: cleanup}
 }
 
 func (s *store) Engine() string { return "dynamodb" }
 
 func (s *store) Close() error {
 	err := s.scratch.Remove(s.deleteReleased)
-	s.reads.close()
+	s.readers.Stop()
 	s.cleanup()
 	return err
 }
@@ -141,7 +144,7 @@ func (s *store) update(ctx context.Context, name string, c change, opts ...func(
 	}
 	i, ok := parseItem(refused.Item)
 	if !ok {
-		read, err := s.reads.read(ctx, name, s.get)
+		read, err := s.readShared(ctx, name)
 		if err != nil {
 			return item{}, err
 		}
@@ -219,7 +222,7 @@ func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duratio
 	if !s.seen.has(want.Name) {
 		return s.take(ctx, want, ttl, nil)
 	}
-	read, err := s.reads.read(ctx, want.Name, s.get)
+	read, err := s.readShared(ctx, want.Name)
 	if err != nil {
 		return want, err
 	}

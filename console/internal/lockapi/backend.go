@@ -5,8 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"golang.org/x/sync/singleflight"
-
+	"github.com/lockctl/lockctl/internal/concurrency/flight"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -17,7 +16,7 @@ type backend struct {
 	handler *Handler
 
 	client   atomic.Pointer[recipes.Client] // nil until Open has succeeded
-	opening  singleflight.Group
+	opening  flight.Group[*recipes.Client]
 	limiters limiterCache
 	ended    endedHolds
 	failures failureLog
@@ -28,33 +27,27 @@ func (b *backend) connect(ctx context.Context) (*recipes.Client, error) {
 	if client := b.client.Load(); client != nil {
 		return client, nil
 	}
-	select {
-	case result := <-b.opening.DoChan("", func() (any, error) { return nil, b.open() }):
-		return b.client.Load(), result.Err
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	return flight.Any(&b.opening, flight.Request[*recipes.Client]{
+		Do: b.open, Owner: &b.handler.active, ErrClosed: errStopping,
+		Cached: func() (*recipes.Client, bool) {
+			client := b.client.Load()
+			return client, client != nil
+		},
+	}).Wait(ctx)
 }
 
-func (b *backend) open() error {
-	if b.client.Load() != nil {
-		return nil
-	}
-	if !b.handler.active.Begin() {
-		return errStopping
-	}
-	defer b.handler.active.End()
+func (b *backend) open() (*recipes.Client, error) {
 	ctx, cancel := context.WithTimeout(b.handler.stopping, requestTimeout)
 	defer cancel()
 	client, err := b.Open(ctx)
 	switch {
 	case err != nil: // even an invalid URL is not the caller's mistake, and another replica may work
-		return errdetail.Errorf(recipes.ErrUnavailable, "%s", err.Error())
+		return nil, errdetail.Errorf(recipes.ErrUnavailable, "%s", err.Error())
 	case client == nil:
-		return fmt.Errorf("the LockAPI function of backend %q returned no client", b.Name)
+		return nil, fmt.Errorf("the LockAPI function of backend %q returned no client", b.Name)
 	}
 	b.client.Store(client)
-	return nil
+	return client, nil
 }
 
 // close returns the limiters' unspent tokens, and closes the client. No request may be active.
