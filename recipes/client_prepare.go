@@ -37,6 +37,9 @@ func (c *Client) Prepare(ctx context.Context, setup func(context.Context) error)
 	return nil
 }
 
+// errEarly is the result of a request of anticipateLock that has failed. The callers that shared the request repeat it.
+var errEarly = errors.New("a request failed before the backend was checked")
+
 // anticipateLock starts the requests that precede a client's first acquisition, while setup checks the backend. They fail
 // silently, because setup explains the cause, and the acquisition repeats them.
 func (c *Client) anticipateLock() {

@@ -150,7 +150,7 @@ func (s detachedHolds) abortOnTwin(ctx context.Context, r *detachedRequest) (_ c
 	stopPolls := lifetime.Repeat(ctx, twinPollInterval, func(ctx context.Context) (time.Duration, bool) { // the caller has just checked
 		name := r.names[polls%len(r.names)]
 		polls++
-		front, _ := c.shared.fronts.do(ctx, c, name, twinPollInterval/2, func(ctx context.Context) ([]driver.Entry, error) {
+		front, _ := readRecent(ctx, c, &c.shared.fronts, name, twinPollInterval/2, func(ctx context.Context) ([]driver.Entry, error) {
 			return c.list(ctx, frontOf(name)) // the wait itself reports errors
 		})
 		if len(front) > 0 {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/flight"
 	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -46,7 +47,7 @@ func hasNoSession(e driver.Entry) bool { return readEntry(e).IsDetached() || isD
 func (s detachedHolds) enterWaiter(ctx context.Context, q driver.Queue, mark string, w waitRecord) (driver.Entry, error) {
 	c := s.client
 	key := q.Space + keySeparator + q.Name + keySeparator + w.HoldID
-	return c.shared.waiters.do(ctx, c, key, 0, func(context.Context) (e driver.Entry, err error) {
+	return flight.Any(&c.shared.waiters, sharedRequest(c, key, func(context.Context) (e driver.Entry, err error) {
 		ctx, cancel := context.WithTimeout(c.ctx, detach.WaiterTTL)
 		defer cancel()
 		slot, ok := c.entering.Acquire(ctx, nil, q)
@@ -58,7 +59,7 @@ func (s detachedHolds) enterWaiter(ctx context.Context, q driver.Queue, mark str
 			return s.enterInSharedSession(ctx, q, mark, w)
 		}
 		return s.enterInOwnSession(ctx, q, mark, w)
-	})
+	})).Wait(ctx)
 }
 
 // enterInOwnSession needs no keepalive. Whatever fails, the entry ends with the session.

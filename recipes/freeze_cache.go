@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/flight"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -30,22 +31,18 @@ const (
 // A freezeCache holds a client's latest read of the freezes.
 type freezeCache struct {
 	latest atomic.Pointer[freezeRead] // the latest successful read, or nil
+	reads  flight.Group[*freezeRead]
 
-	mu       sync.Mutex
-	inFlight *freezeRead
-	keepers  int                // see keepFreezesFresh
-	stop     context.CancelFunc // stops the goroutine that runs while there are keepers
+	mu      sync.Mutex
+	keepers int                // see keepFreezesFresh
+	stop    context.CancelFunc // stops the goroutine that runs while there are keepers
 }
 
-// A freezeRead is one read of the freezes. Concurrent callers share it.
+// A freezeRead is the result of one read of the freezes.
 type freezeRead struct {
-	sent  time.Time
-	early bool          // see readFreezesEarly
-	done  chan struct{} // closed when the remaining fields are set
-
+	sent   time.Time
 	table  freezeTable
 	stored driver.Entry
-	err    error
 	warned bool // table may be incomplete, and the client has said so
 }
 
@@ -66,88 +63,66 @@ func (c *Client) prefetchFreezes() { c.refreshFreezesAt(freezeRefresh) }
 func (c *Client) prefetchFreezesForGrant() { c.refreshFreezesAt(freezeExpiring) }
 
 func (c *Client) refreshFreezesAt(age time.Duration) {
-	if latest := c.freezes.latest.Load(); !latest.youngerThan(age) {
-		c.startFreezeRead(latest)
+	if !c.freezes.latest.Load().youngerThan(age) {
+		flight.Any(&c.freezes.reads, c.freezeRequest(func(r *freezeRead) bool { return r.youngerThan(age) }))
 	}
 }
 
 // overlapsFreezeReads reports whether prefetchFreezes is free. On a database, a concurrent request can open a second connection.
 func (c *Client) overlapsFreezeReads() bool { return c.bridge == nil }
 
-// startFreezeRead returns a read that is newer than seen, which may be nil. It starts one unless one is in flight, or
-// has finished since the caller loaded seen.
-func (c *Client) startFreezeRead(seen *freezeRead) *freezeRead {
-	cache := &c.freezes
-	cache.mu.Lock()
-	defer cache.mu.Unlock()
-	if latest := cache.latest.Load(); latest != seen {
-		return latest
+// freezeRequest returns a request that reads the freezes, unless usable accepts the latest read, which may be nil.
+func (c *Client) freezeRequest(usable func(*freezeRead) bool) flight.Request[*freezeRead] {
+	request := sharedRequest(c, nil, func(ctx context.Context) (*freezeRead, error) { return c.readFreezes(ctx, false) })
+	request.Cached = func() (*freezeRead, bool) {
+		r := c.freezes.latest.Load()
+		return r, usable(r)
 	}
-	if cache.inFlight != nil {
-		return cache.inFlight
-	}
-	return c.sendFreezeReadLocked(false)
+	return request
 }
 
 // readFreezesEarly starts the first read before the backend has been checked. It fails rather than warns, because the client
 // may have no access at all.
 func (c *Client) readFreezesEarly() {
-	c.freezes.mu.Lock()
-	defer c.freezes.mu.Unlock()
-	c.sendFreezeReadLocked(true)
+	flight.Any(&c.freezes.reads, sharedRequest(c, nil, func(ctx context.Context) (*freezeRead, error) { return c.readFreezes(ctx, true) }))
 }
 
-func (c *Client) sendFreezeReadLocked(early bool) *freezeRead {
-	r := &freezeRead{sent: time.Now(), early: early, done: make(chan struct{})}
-	if !c.spawn(func() { c.readFreezes(r) }) {
-		r.err = ErrClosed
-		close(r.done)
-		return r
-	}
-	c.freezes.inFlight = r
-	return r
-}
-
-// readFreezes performs r. A client that may not read the freezes warns and sees none: locking must keep working for
+// readFreezes updates the cache. A client that may not read the freezes warns and sees none: locking must keep working for
 // users whose permissions predate freezes.
-func (c *Client) readFreezes(r *freezeRead) {
-	ctx, cancel := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
-	defer cancel()
+func (c *Client) readFreezes(ctx context.Context, early bool) (_ *freezeRead, err error) {
+	r := &freezeRead{sent: time.Now()}
 	var problem error
-	switch r.stored, r.err = c.readValue(ctx, freezeQueue); {
-	case errors.Is(r.err, ErrNoStore): // a restore may be about to bring back a freeze
-	case errors.Is(r.err, ErrDenied), errors.Is(r.err, ErrInvalid):
-		problem, r.err = fmt.Errorf("this client ignores freezes, because it cannot read %s/ under its root: %w", driver.SpaceFreeze, r.err), nil
-	case r.err == nil:
+	r.stored, err = c.readValue(ctx, freezeQueue)
+	switch {
+	case errors.Is(err, ErrNoStore): // a restore may be about to bring back a freeze
+	case errors.Is(err, ErrDenied), errors.Is(err, ErrInvalid):
+		problem, err = fmt.Errorf("this client ignores freezes, because it cannot read %s/ under its root: %w", driver.SpaceFreeze, err), nil
+	case err == nil:
 		r.table, problem = readFreezeTable(r.stored)
 	}
-	if r.early && problem != nil {
-		r.err, problem = problem, nil
+	r.warned = problem != nil
+	switch previous := c.freezes.latest.Load(); {
+	case early && (err != nil || r.warned):
+		return nil, errEarly
+	case err != nil:
+		return nil, err
+	case r.warned && (previous == nil || !previous.warned):
+		c.warn(ctx, slog.LevelError, "cannot read freezes", problem)
 	}
-	if r.warned = problem != nil; r.warned {
-		if previous := c.freezes.latest.Load(); previous == nil || !previous.warned {
-			c.warn(ctx, slog.LevelError, "cannot read freezes", problem)
-		}
-	}
-	c.freezes.mu.Lock()
-	defer c.freezes.mu.Unlock()
-	if c.freezes.inFlight = nil; r.err == nil {
-		c.freezes.latest.Store(r)
-	}
-	close(r.done)
+	c.freezes.latest.Store(r)
+	return r, nil
 }
 
-// awaitFreezeRead returns the result of a read that is newer than seen, which may be nil.
-func (c *Client) awaitFreezeRead(ctx context.Context, seen *freezeRead) (*freezeRead, error) {
-	r := c.startFreezeRead(seen)
-	select {
-	case <-r.done:
-		if r.early && r.err != nil {
-			return c.awaitFreezeRead(ctx, seen)
+// awaitFirstFreezeRead waits until the client has read the freezes, or an attempt has failed. It fails only if ctx is done.
+func (c *Client) awaitFirstFreezeRead(ctx context.Context) error {
+	for {
+		_, err := flight.Any(&c.freezes.reads, c.freezeRequest(func(r *freezeRead) bool { return r != nil })).Wait(ctx)
+		switch {
+		case err != nil && ctx.Err() != nil:
+			return noFreezeReply(ctx)
+		case !errors.Is(err, errEarly):
+			return nil
 		}
-		return r, r.err
-	case <-ctx.Done():
-		return nil, errdetail.Errorf(ErrUnavailable, "no reply to the request to check for a freeze: %w", ctx.Err())
 	}
 }
 
@@ -155,14 +130,19 @@ func (c *Client) awaitFreezeRead(ctx context.Context, seen *freezeRead) (*freeze
 //
 // Only a negative answer comes from the cache, so that the end of a freeze takes effect at once. A read that was sent
 // during the call counts however long it took, because the answer was true at some instant of the call.
-func (c *Client) freezesFor(ctx context.Context, lock freezeKey) (r *freezeRead, err error) {
-	r = c.freezes.latest.Load()
-	for called := time.Now(); !r.permits(lock); {
-		if r, err = c.awaitFreezeRead(ctx, r); err != nil || !r.sent.Before(called) {
-			break
-		}
+func (c *Client) freezesFor(ctx context.Context, lock freezeKey) (*freezeRead, error) {
+	if r := c.freezes.latest.Load(); r.permits(lock) {
+		return r, nil
+	}
+	r, err := flight.Fresh(ctx, &c.freezes.reads, c.freezeRequest(func(r *freezeRead) bool { return r.permits(lock) }))
+	if err != nil && ctx.Err() != nil {
+		return nil, noFreezeReply(ctx)
 	}
 	return r, err
+}
+
+func noFreezeReply(ctx context.Context) error {
+	return errdetail.Errorf(ErrUnavailable, "no reply to the request to check for a freeze: %w", ctx.Err())
 }
 
 // permits reports whether r, which may be nil, is still valid and allows a grant of the lock.

@@ -48,9 +48,7 @@ func (l *lockable) prepareFreezeCheck(ctx context.Context) error {
 	s, err := l.slot().session(ctx)
 	s.done()
 	if err == nil {
-		if _, readErr := c.awaitFreezeRead(ctx, nil); ctx.Err() != nil { // otherwise, the check before the grant retries
-			err = readErr
-		}
+		err = c.awaitFirstFreezeRead(ctx) // after a failed read, the check before the grant retries
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", l.describe(), err)

@@ -2,32 +2,29 @@ package recipes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
+	"github.com/lockctl/lockctl/internal/concurrency/flight"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A onceCache reads and writes the results register of a Once. It transfers and decodes each version only once.
 type onceCache struct {
 	register *Register[onceResults]
+	reads    flight.Group[*onceView]
 
-	mu      sync.Mutex
-	latest  *onceView // nil before the first read
-	reading *onceRead // the read in flight, or nil
+	mu     sync.Mutex
+	latest *onceView // nil before the first read
 }
 
 func resultsRegister(c *Client, name string) *Register[onceResults] {
 	return &Register[onceResults]{client: c, name: name, queue: driver.Queue{Space: driver.SpaceResult, Name: name}}
 }
 
-// A onceRead is one read of the register. Concurrent callers share its result.
-type onceRead struct {
-	done     chan struct{} // closed when the other fields are set
-	view     *onceView
-	err      error
-	canceled bool // err may be due to the context of the caller that performed the read
-}
+// errReaderCanceled tells the callers that shared a read to repeat it, because it failed with the context of another caller.
+var errReaderCanceled = errors.New("the caller that performed the read was canceled")
 
 // cached returns the latest known version, which may be stale, or nil.
 func (c *onceCache) cached() *onceView {
@@ -38,35 +35,24 @@ func (c *onceCache) cached() *onceView {
 
 // current returns the register as of some instant after the call started.
 func (c *onceCache) current(ctx context.Context) (*onceView, error) {
-	for first := true; ; first = false {
-		c.mu.Lock()
-		read := c.reading
-		if read == nil {
-			read = &onceRead{done: make(chan struct{})}
-			c.reading = read
-			c.mu.Unlock()
-			c.perform(ctx, read)
-			return read.view, read.err
-		}
-		c.mu.Unlock()
-		select {
-		case <-read.done:
-		case <-ctx.Done():
+	for {
+		var own error // the result if this caller performs the read
+		view, err := flight.Fresh(ctx, &c.reads, flight.Request[*onceView]{Do: func() (view *onceView, _ error) {
+			view, own = c.read(ctx)
+			if own != nil && ctx.Err() != nil {
+				return nil, errReaderCanceled
+			}
+			return view, own
+		}})
+		switch {
+		case own != nil:
+			return nil, own
+		case err != nil && ctx.Err() != nil:
 			return nil, fmt.Errorf("%s: read: %w", c.register.describe(), mapError(ctx.Err()))
-		}
-		if !first && !read.canceled { // the first read started before this call, so its result may be stale
-			return read.view, read.err
+		case !errors.Is(err, errReaderCanceled):
+			return view, err
 		}
 	}
-}
-
-func (c *onceCache) perform(ctx context.Context, read *onceRead) {
-	defer close(read.done)
-	read.view, read.err = c.read(ctx)
-	read.canceled = read.err != nil && ctx.Err() != nil
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.reading = nil
 }
 
 // read reads the register's value, unless the cached version is still current.

@@ -3,9 +3,11 @@ package recipes
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/flight"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -18,17 +20,8 @@ type sessionSlot struct {
 	ctx     context.Context // canceled when the slot or its client is closed
 	private bool
 
-	// Guarded by client.mu, which orders them against Close.
-	current    *session
-	connecting *connectCall
-}
-
-// A connectCall is an in-flight attempt to open a session. Concurrent callers share its result.
-type connectCall struct {
-	done    chan struct{} // closed when session and err are set
-	session *session
-	err     error
-	early   bool // it started before the backend was known to be reachable, so a failure may be outdated
+	connects flight.Group[*session]
+	current  *session // guarded by client.mu, which orders it against Close
 }
 
 // newPrivateSlot returns a new slot. The caller must call closeSlot, even if the client is closed first.
@@ -76,38 +69,44 @@ func (slot *sessionSlot) session(ctx context.Context) (*session, error) {
 		slot.current.users.Add(1)
 		return slot.current, nil
 	}
-	call := slot.connectLocked(false)
 	c.mu.Unlock()
 
+	call := slot.startConnect(slot.connect)
 	select {
-	case <-call.done:
-		if call.early && call.err != nil {
-			return slot.session(ctx)
-		}
-		if call.session != nil {
-			call.session.users.Add(1)
-		}
-		return call.session, call.err
+	case <-call.Done():
 	case <-ctx.Done():
 		return nil, errdetail.Errorf(ErrUnavailable, "gave up waiting for a session to open: %w", ctx.Err())
 	}
+	s, err := call.Result()
+	switch {
+	case errors.Is(err, errEarly):
+		return slot.session(ctx)
+	case err == nil:
+		s.users.Add(1)
+	}
+	return s, err
 }
 
-// connectLocked returns the attempt in flight, and starts one if there is none. The caller must hold client.mu.
-func (slot *sessionSlot) connectLocked(early bool) *connectCall {
-	if slot.connecting == nil {
-		call := &connectCall{done: make(chan struct{}), early: early}
-		slot.connecting = call
-		slot.client.tasks.GoAlways(func() { slot.connect(call) })
-	}
-	return slot.connecting
+// startConnect returns the attempt in flight. It starts one with connect if there is neither an attempt nor a live session.
+func (slot *sessionSlot) startConnect(connect func() (*session, error)) *flight.Call[*session] {
+	return flight.Any(&slot.connects, flight.Request[*session]{
+		Do: connect, Owner: &slot.client.tasks, ErrClosed: ErrClosed,
+		Cached: func() (*session, bool) {
+			s := slot.live()
+			return s, s != nil
+		},
+	})
 }
 
 // connectEarly starts opening the first session of a client that has not been used yet.
 func (slot *sessionSlot) connectEarly() {
-	slot.client.mu.Lock()
-	defer slot.client.mu.Unlock()
-	slot.connectLocked(true)
+	slot.startConnect(func() (*session, error) {
+		s, err := slot.connect()
+		if err != nil {
+			return nil, errEarly
+		}
+		return s, nil
+	})
 }
 
 func (slot *sessionSlot) closedLocked() bool {
@@ -115,8 +114,7 @@ func (slot *sessionSlot) closedLocked() bool {
 }
 
 // connect opens a session. Several callers may be waiting for the result, so it uses none of their contexts.
-func (slot *sessionSlot) connect(call *connectCall) {
-	defer close(call.done)
+func (slot *sessionSlot) connect() (*session, error) {
 	c := slot.client
 	// A server can have thousands of private slots. They take turns, so that a burst does not use up their ConnectTimeout.
 	if slot.private {
@@ -132,25 +130,26 @@ func (slot *sessionSlot) connect(call *connectCall) {
 		start = renewIfSlow(ctx, drv, start)
 		c.opts.Trace.opened(c, drv, start)
 	}
+	var s *session
 	c.mu.Lock()
-	slot.connecting = nil
 	closed := slot.closedLocked()
 	if err == nil {
-		call.session = startStoreSession(slot, drv, start, requested)
+		s = startStoreSession(slot, drv, start, requested)
 		if !closed {
-			slot.current = call.session
+			slot.current = s
 		}
 	}
 	c.mu.Unlock()
 	switch {
 	case closed && err == nil:
-		call.session.terminate(&LostError{Reason: LostClosed})
-		call.session, call.err = nil, ErrClosed
+		s.terminate(&LostError{Reason: LostClosed})
+		return nil, ErrClosed
 	case closed:
-		call.err = ErrClosed
+		return nil, ErrClosed
 	case err != nil:
-		call.err = fmt.Errorf("open session: %w", mapError(err))
+		return nil, fmt.Errorf("open session: %w", mapError(err))
 	}
+	return s, nil
 }
 
 // endSession ends the last session of a closed slot, and returns the store's reply. It must be called only once.

@@ -214,7 +214,7 @@ func (w *waitObserver) record() (record waitRecord, needed bool) {
 // yieldIfVictim ends the wait if it is the one that must give way in a deadlock.
 func (w *waitObserver) yieldIfVictim(ctx context.Context, recordID string) {
 	c := w.lock.client
-	deadlocks, _ := c.shared.deadlocks.do(ctx, c, "", observeDelay/2, c.Deadlocks)
+	deadlocks, _ := readRecent(ctx, c, &c.shared.deadlocks, "", observeDelay/2, c.Deadlocks)
 	for _, d := range deadlocks {
 		if i := d.victim(); i >= 0 && d.Waits[i].Name == w.lock.name && d.Waits[i].record.id == recordID {
 			w.abort(&DeadlockError{Name: w.lock.name, Deadlock: d.startingAt(i)})

@@ -72,7 +72,7 @@ func (w *waitObserver) isHolder(lock Object) bool {
 func (w *waitObserver) describe(ctx context.Context) (info WaitInfo, err error) {
 	l, c := w.lock, w.lock.client
 	info = WaitInfo{Engine: c.Engine(), Kind: w.kind, Name: l.name, Owner: l.owner, Waited: time.Since(w.since)}
-	info.Lock, err = c.shared.locks.do(ctx, c, l.name, minReportInterval/2, func(ctx context.Context) (Object, error) { return c.Inspect(ctx, l.name) })
+	info.Lock, err = readRecent(ctx, c, &c.shared.locks, l.name, minReportInterval/2, func(ctx context.Context) (Object, error) { return c.Inspect(ctx, l.name) })
 	if err != nil || c.store == nil {
 		return info, err
 	}
@@ -81,11 +81,11 @@ func (w *waitObserver) describe(ctx context.Context) (info WaitInfo, err error) 
 	if l.freezable() && l.override == "" {
 		info.Freeze, _, _ = l.findFreeze(ctx)
 	}
-	if graph, err := c.shared.graphs.do(ctx, c, "", minReportInterval/2, c.readWaitGraph); err == nil {
+	if graph, err := readRecent(ctx, c, &c.shared.graphs, "", minReportInterval/2, c.readWaitGraph); err == nil {
 		info.Deadlock = graph.deadlockBlocking(info.Lock)
 	}
 	if info.Position > 0 && info.Freeze == nil && info.Deadlock == nil {
-		samples, _ := c.shared.holdTimes.do(ctx, c, l.name, maxReportInterval, func(ctx context.Context) ([]time.Duration, error) {
+		samples, _ := readRecent(ctx, c, &c.shared.holdTimes, l.name, maxReportInterval, func(ctx context.Context) ([]time.Duration, error) {
 			return c.holdTimes(ctx, l.name)
 		})
 		info.Estimate = estimateWait(info.Lock, info.Position-1, samples, time.Now())

@@ -2,67 +2,34 @@ package recipes
 
 import (
 	"context"
-	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/flight"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // sharedReads lets a client's waiters share the reads that observe their waits, so that the load on the store does not
 // grow with the number of goroutines.
 type sharedReads struct {
-	locks     sharedRead[Object]
-	holdTimes sharedRead[[]time.Duration]
-	graphs    sharedRead[*waitGraph]
-	deadlocks sharedRead[[]Deadlock]
-	fronts    sharedRead[[]driver.Entry] // the first entry of a lock's queue
-	waiters   sharedRead[driver.Entry]   // not a read, but the creation of a detached waiter
+	locks     flight.Group[Object]
+	holdTimes flight.Group[[]time.Duration]
+	graphs    flight.Group[*waitGraph]
+	deadlocks flight.Group[[]Deadlock]
+	fronts    flight.Group[[]driver.Entry] // the first entry of a lock's queue
+	waiters   flight.Group[driver.Entry]   // not a read, but the creation of a detached waiter
 }
 
-// A sharedRead holds the reads that are in flight or recent, by key.
-type sharedRead[T any] struct {
-	mu    sync.Mutex
-	calls map[string]*sharedCall[T]
+// sharedRequest returns a request that c runs in the background, for at most ConnectTimeout. Several callers may be
+// waiting for it, so it uses none of their contexts.
+func sharedRequest[T any](c *Client, key any, do func(context.Context) (T, error)) flight.Request[T] {
+	return flight.Request[T]{Key: key, Owner: &c.tasks, ErrClosed: ErrClosed, Do: func() (T, error) {
+		ctx, cancel := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
+		defer cancel()
+		return do(ctx)
+	}}
 }
 
-type sharedCall[T any] struct {
-	done  chan struct{} // closed when value and err are set
-	value T
-	err   error
-}
-
-// do returns the result of a call of read that is in flight or ended less than maxAge ago, or else of a new one.
-func (s *sharedRead[T]) do(ctx context.Context, c *Client, key string, maxAge time.Duration, read func(context.Context) (T, error)) (none T, _ error) {
-	s.mu.Lock()
-	call := s.calls[key]
-	if call == nil {
-		call = &sharedCall[T]{done: make(chan struct{})}
-		if !c.spawn(func() { s.run(c, key, call, maxAge, read) }) {
-			s.mu.Unlock()
-			return none, ErrClosed
-		}
-		if s.calls == nil {
-			s.calls = map[string]*sharedCall[T]{}
-		}
-		s.calls[key] = call
-	}
-	s.mu.Unlock()
-	select {
-	case <-call.done:
-		return call.value, call.err
-	case <-ctx.Done():
-		return none, ctx.Err()
-	}
-}
-
-func (s *sharedRead[T]) run(c *Client, key string, call *sharedCall[T], maxAge time.Duration, read func(context.Context) (T, error)) {
-	ctx, cancel := context.WithTimeout(c.ctx, c.opts.ConnectTimeout)
-	call.value, call.err = read(ctx)
-	cancel()
-	close(call.done)
-	time.AfterFunc(maxAge, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.calls, key)
-	})
+// readRecent returns the result of a call of read that is in flight or ended less than maxAge ago, or else of a new one.
+func readRecent[T any](ctx context.Context, c *Client, g *flight.Group[T], key string, maxAge time.Duration, read func(context.Context) (T, error)) (T, error) {
+	return flight.Recent(g, sharedRequest(c, key, read), maxAge).Wait(ctx)
 }
