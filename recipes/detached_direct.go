@@ -60,7 +60,7 @@ func (s detachedHolds) create(ctx context.Context, qe *queueEntry, created *crea
 			return cmp.Or(err, driver.ErrOccupied)
 		}
 	}
-	if _, err := qe.admit(ctx); err != nil {
+	if _, err := qe.applyRules(ctx); err != nil {
 		return err
 	}
 	freezes := c.freezes.latest.Load()

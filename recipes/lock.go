@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,13 +17,18 @@ import (
 //
 //	Lock:    Enter the queue, which returns the new entry and its predecessor
 //	         while there is a predecessor, Await it, and then read the next one with Ahead
-//	         grant the hold, unless a freeze applies, the build is superseded, or the session's deadline has passed
+//	         grant the hold, unless the session's deadline has passed
 //	Unlock:  cancel the hold's context, and then retry Leave until the store confirms
+//
+// The calls that are marked as hooks lead to lock_hooks.go, for pools, multi-locks, builds, freezes and observers. To
+// understand a plain mutex, skip them.
 
 // A contender supplies the steps in which the kinds of locks differ: see lockMode and permitRequest.
 type contender interface {
 	// entry returns the metadata of a new entry, and the function that creates it.
 	entry() (metaTemplate, enterFunc)
+	// exclusive reports whether every other entry excludes the caller.
+	exclusive() bool
 	// checkFree returns a *HeldError if a new entry would have to wait.
 	checkFree(ctx context.Context, l *lockable) error
 	// awaitFront blocks until no entry ahead excludes qe. On error, it leaves the queue.
@@ -42,31 +46,21 @@ type acquisition struct {
 	waits     bool        // false for TryLock
 	turn      *localQueue // the lock's local queue if the caller has the turn in it; otherwise nil
 	since     time.Time   // when the caller first joined the queue or parked
-	parked    *queueEntry // the caller's waitRecord, or nil; see lock_park.go
-	parkedBy  *Freeze     // the freeze that the record names; nil if that is unknown
-	wasParked bool
+	hookState
 }
 
 // lock blocks until it acquires the lock.
 func (l *lockable) lock(ctx context.Context, c contender) (*Hold, error) {
-	return (&acquisition{lock: l, contender: c, waits: true}).run(ctx)
+	return (&acquisition{lock: l, contender: c, waits: true}).start(ctx) // a hook, which calls run
 }
 
 // tryLock acquires the lock if that requires no waiting.
 func (l *lockable) tryLock(ctx context.Context, c contender) (*Hold, error) {
-	return (&acquisition{lock: l, contender: c}).run(ctx)
+	return (&acquisition{lock: l, contender: c}).start(ctx) // a hook, which calls run
 }
 
-// run is the only path to a hold of a lock.
+// run takes the caller through the queue.
 func (a *acquisition) run(ctx context.Context) (*Hold, error) {
-	if a.lock.build != 0 && a.lock.rollback == "" {
-		return a.runUnlessSuperseded(ctx)
-	}
-	return a.queueUp(ctx)
-}
-
-// queueUp takes the caller through the queue, repeatedly if necessary.
-func (a *acquisition) queueUp(ctx context.Context) (*Hold, error) {
 	qe, err := a.takeTurn(ctx)
 	if err != nil {
 		return nil, err
@@ -80,59 +74,34 @@ func (a *acquisition) queueUp(ctx context.Context) (*Hold, error) {
 		if err := a.reachFront(ctx, qe); err != nil {
 			return nil, err
 		}
-		freeze, err := qe.admit(ctx)
-		switch {
-		case err != nil:
-		case freeze != nil:
-			poolCallOf(ctx).yield()
-			qe, err = nil, a.giveWay(ctx, qe, freeze)
-		case a.waits && !qe.wasGranted() && qe.session.predatesFailover(qe.snapshot()):
-			poolCallOf(ctx).yield()
-			qe, err = a.rejoin(ctx, qe)
-		default:
-			qe.thawed = a.wasParked
-			hold, err := qe.grant(ctx)
-			if err == nil {
-				a.contender.granted(hold)
-			}
-			return hold, err
-		}
+		admitted, next, err := a.admit(ctx, qe) // hook
 		if err != nil {
 			return nil, err
 		}
+		if admitted {
+			break
+		}
+		qe = next
 	}
-}
-
-// admit applies the rules other than mutual exclusion to an entry at the front of the queue. It returns the freeze that
-// blocks the entry, or nil. On error, it leaves the queue.
-func (qe *queueEntry) admit(ctx context.Context) (*Freeze, error) {
-	if err := poolCallOf(ctx).awaitTurn(ctx, qe); err != nil {
-		return nil, err
+	hold, err := qe.grant(ctx)
+	if err == nil {
+		a.contender.granted(hold)
 	}
-	if f, err := qe.checkFreeze(ctx); f != nil || err != nil || qe.lock.build == 0 {
-		return f, err
-	}
-	if err := qe.admitBuild(ctx); err != nil || qe.lock.override != "" {
-		return nil, err
-	}
-	return qe.checkFreeze(ctx) // the requests may have outlasted the validity of the first check
+	return hold, err
 }
 
 // takeTurn lets the caller take its turn among the goroutines that share the lock; see lock_local.go. It returns an
-// entry if one was handed off or retained. An entry that a Multi has created needs no turn.
+// entry if one was handed off or retained.
 func (a *acquisition) takeTurn(ctx context.Context) (qe *queueEntry, err error) {
 	l, mine := a.lock, false
 	if err := l.checkReentry(ctx); err != nil {
 		return nil, err
 	}
-	if err := l.prepareFreezeCheck(ctx); err != nil {
-		return nil, err
-	}
-	if qe, err = multiCallOf(ctx).entryFor(ctx, a); qe != nil || err != nil {
+	if qe, err = a.beforeTurn(ctx); qe != nil || err != nil { // hook
 		return qe, err
 	}
 	if a.waits {
-		qe, mine, err = l.local.awaitTurn(ctx)
+		qe, mine, err = l.local.awaitTurn(ctx, a)
 	} else {
 		qe, mine = l.local.tryTurn()
 	}
@@ -142,15 +111,13 @@ func (a *acquisition) takeTurn(ctx context.Context) (qe *queueEntry, err error) 
 	return qe, err
 }
 
-// join adds an entry to the queue. Lock first waits for the end of a known freeze, and TryLock joins only if the lock
-// appears to be free.
+// join adds an entry to the queue. TryLock joins only if the lock appears to be free.
 func (a *acquisition) join(ctx context.Context) (qe *queueEntry, err error) {
-	defer a.unpark() // only now may the next parked waiter join
-	if a.waits {
-		err = a.awaitThaw(ctx)
-	} else if err = a.contender.checkFree(ctx, a.lock); err == nil || errors.Is(err, ErrHeld) {
-		err = cmp.Or(a.lock.refuseIfFrozen(ctx), err)
+	if !a.waits {
+		err = a.contender.checkFree(ctx, a.lock)
 	}
+	err = a.beforeJoin(ctx, err) // hook
+	defer a.afterJoin()          // hook
 	if err == nil {
 		value, send := a.newEntry()
 		qe, err = a.lock.enterVia(ctx, value, send)
@@ -167,23 +134,6 @@ func (a *acquisition) join(ctx context.Context) (qe *queueEntry, err error) {
 		a.turn.vacate(nil)
 	}
 	return qe, err
-}
-
-// rejoin replaces an entry whose fencing token may be too small. It removes the entry last, so that waiters keep their order.
-func (a *acquisition) rejoin(ctx context.Context, old *queueEntry) (*queueEntry, error) {
-	defer old.removeAsync()
-	if !a.turn.detach(old) {
-		return nil, old.lossError()
-	}
-	value, send := a.newEntry()
-	qe, err := a.lock.enterVia(ctx, value, send)
-	if err != nil {
-		a.turn.enterFailed(ctx, err)
-		return nil, err
-	}
-	qe.joined = a.since
-	a.turn.setEntry(qe)
-	return qe, nil
 }
 
 // newEntry returns the value of the caller's next entry, and the function that creates it.
@@ -203,7 +153,7 @@ func (a *acquisition) reachFront(ctx context.Context, qe *queueEntry) error {
 		}
 		return qe.tryLease(ctx)
 	}
-	observerOf(ctx, a.lock).setEntry(qe)
+	a.waitingAt(qe) // hook
 	if err := a.contender.awaitFront(ctx, qe); err != nil {
 		return err
 	}

@@ -115,7 +115,7 @@ func (a *acquisition) runUnlessSuperseded(ctx context.Context) (*Hold, error) {
 	}
 	waitCtx, stop := abortOn(ctx, l.watchBuilds(driver.SpaceLock), l.watchBuilds(driver.SpaceWait))
 	defer stop()
-	hold, err := a.queueUp(waitCtx)
+	hold, err := a.run(waitCtx)
 	if cause := context.Cause(waitCtx); err != nil && ctx.Err() == nil && cause != nil {
 		return nil, cause
 	}

@@ -89,3 +89,25 @@ func (s *session) noticeDelay() time.Duration {
 func (s *session) predatesFailover(own driver.Entry) bool {
 	return s.queues != nil && s.queues.failover != nil && s.queues.failover.PredatesFailover(own)
 }
+
+// mustRejoin reports whether a waiter's entry at the front of the queue predates a failover.
+func (a *acquisition) mustRejoin(qe *queueEntry) bool {
+	return a.waits && !qe.wasGranted() && qe.session.predatesFailover(qe.snapshot())
+}
+
+// rejoin replaces an entry whose fencing token may be too small. It removes the entry last, so that waiters keep their order.
+func (a *acquisition) rejoin(ctx context.Context, old *queueEntry) (*queueEntry, error) {
+	defer old.removeAsync()
+	if !a.turn.detach(old) {
+		return nil, old.lossError()
+	}
+	value, send := a.newEntry()
+	qe, err := a.lock.enterVia(ctx, value, send)
+	if err != nil {
+		a.turn.enterFailed(ctx, err)
+		return nil, err
+	}
+	qe.joined = a.since
+	a.turn.setEntry(qe)
+	return qe, nil
+}

@@ -22,6 +22,8 @@ func (m *lockMode) entry() (metaTemplate, enterFunc) {
 	return m.meta, (*queueEntry).sendEnter
 }
 
+func (m *lockMode) exclusive() bool { return !m.shared }
+
 func (m *lockMode) checkFree(ctx context.Context, l *lockable) error {
 	var removals []chan struct{}
 	s := l.slot().live()
@@ -46,12 +48,7 @@ func (m *lockMode) checkFree(ctx context.Context, l *lockable) error {
 	return nil
 }
 
-func (m *lockMode) awaitFront(ctx context.Context, qe *queueEntry) error {
-	if !m.shared {
-		observerOf(ctx, qe.lock).setExclusive()
-	}
-	return qe.wait(ctx)
-}
+func (m *lockMode) awaitFront(ctx context.Context, qe *queueEntry) error { return qe.wait(ctx) }
 
 func (m *lockMode) checkFront(ctx context.Context, qe *queueEntry) error {
 	// A predecessor without a revision is only a hint from the driver, and may already be gone.

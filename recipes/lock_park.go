@@ -77,13 +77,13 @@ func (a *acquisition) newRecord(f *Freeze) waitRecord {
 }
 
 func (a *acquisition) park(ctx context.Context, f *Freeze) (err error) {
-	observerOf(ctx, a.lock).setEntry(nil)
+	a.observer.setEntry(nil)
 	a.parked, err = a.lock.publishWait(ctx, a.newRecord(f))
 	switch {
 	case err == nil:
 		a.parkedBy, a.wasParked = f, true
 		a.parked.session.watchInbox()
-		observerOf(ctx, a.lock).setEntry(a.parked)
+		a.observer.setEntry(a.parked)
 	case ctx.Err() != nil:
 		return &HeldError{Name: a.lock.name, Freeze: f, Err: ctx.Err()}
 	}

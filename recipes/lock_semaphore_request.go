@@ -55,6 +55,8 @@ func (r *permitRequest) entry() (metaTemplate, enterFunc) {
 	return r.sem.newTemplate(KindSemaphore, "", r.permitInfo), r.send
 }
 
+func (r *permitRequest) exclusive() bool { return false }
+
 func (r *permitRequest) awaitFront(ctx context.Context, qe *queueEntry) error {
 	r.qe, r.unconfirmed = qe, false
 	return qe.keepWaiting(ctx, r.step)
