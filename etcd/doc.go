@@ -85,7 +85,13 @@
 //
 // # Interoperability
 //
-// To share a lock with etcd's concurrency.Mutex or "etcdctl lock", set MutexOptions.Path to the prefix they use.
+// The driver uses the same kind of queue as etcd's concurrency package, but does not build on concurrency.Session. A
+// holder must stop before the server can expire its lease, so its deadline has to count from the time at which a renewal
+// was sent. A Session only reports the replies, which can be delayed for any length of time. Its Mutex also has one key per
+// session, so two goroutines that share a Session would both hold the lock.
+//
+// To share a lock with a concurrency.Mutex or "etcdctl lock", set MutexOptions.Path to the prefix they use. See
+// https://github.com/lockctl/lockctl/blob/main/docs/guides/migrating.md#curator-and-etcds-concurrency-package.
 package etcd
 
 // Source files:
