@@ -2,9 +2,11 @@ package txstore
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/flight"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -19,15 +21,12 @@ const (
 // A lookup caches a value that the client reads through its own connections on behalf of a transaction. That transaction may
 // hold the last connection, so the read runs in the background, and a late result serves later transactions.
 type lookup[T any] struct {
-	mu      sync.Mutex
-	value   T
-	running *lookupRun // nil if no read is in progress
-}
+	reads flight.Group[T]
 
-type lookupRun struct {
-	waitUntil time.Time
-	done      chan struct{}
-	err       error // set before done is closed
+	mu        sync.Mutex
+	value     T
+	latest    *flight.Call[T]
+	waitUntil time.Time // when the callers of latest stop waiting
 }
 
 // last returns the result of the last successful read, or the zero value.
@@ -39,43 +38,37 @@ func (l *lookup[T]) last() T {
 
 // refresh starts or joins a read. If that does not finish in time, refresh returns the last value, and fresh is false.
 func (l *lookup[T]) refresh(ctx context.Context, e *enqueuer, read func(context.Context) (T, error)) (value T, fresh bool, err error) {
-	run := l.start(e, read)
-	if run == nil {
-		return value, false, driver.ErrClosed
-	}
-	select {
-	case <-run.done:
-		return l.last(), true, run.err
-	case <-time.After(time.Until(run.waitUntil)):
+	call, waitUntil := l.join(e, read)
+	waiting, cancel := context.WithDeadline(ctx, waitUntil)
+	defer cancel()
+	value, err = call.Wait(waiting)
+	if errors.Is(err, context.DeadlineExceeded) && waiting.Err() != nil && ctx.Err() == nil {
 		return l.last(), false, nil
-	case <-ctx.Done():
-		return value, false, ctx.Err()
 	}
+	return value, err == nil, err
 }
 
-// start returns the read in progress, or nil if the Store is closed.
-func (l *lookup[T]) start(e *enqueuer, read func(context.Context) (T, error)) *lookupRun {
+// join returns the read in progress or a new one, and the time until which all of its callers wait.
+func (l *lookup[T]) join(e *enqueuer, read func(context.Context) (T, error)) (_ *flight.Call[T], waitUntil time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.running != nil {
-		return l.running
+	if !e.ops.PoolExhausted() { // checked first, because the read itself may take the last connection
+		waitUntil = time.Now().Add(lookupWait)
 	}
-	run := &lookupRun{done: make(chan struct{})}
-	if !e.ops.PoolExhausted() {
-		run.waitUntil = time.Now().Add(lookupWait)
-	}
-	if e.store.tasks.Go(func() {
-		defer close(run.done)
-		ctx, cancel := context.WithTimeout(e.store.tasks.Context(), lookupTimeout)
+	tasks := &e.store.tasks
+	call := flight.Any(&l.reads, flight.Request[T]{Owner: tasks, ErrClosed: driver.ErrClosed, Do: func() (T, error) {
+		ctx, cancel := context.WithTimeout(tasks.Context(), lookupTimeout)
 		defer cancel()
 		value, err := read(ctx)
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if l.running, run.err = nil, err; err == nil {
+		if err == nil {
+			l.mu.Lock()
+			defer l.mu.Unlock()
 			l.value = value
 		}
-	}) {
-		l.running = run
+		return value, err
+	}})
+	if call != l.latest {
+		l.latest, l.waitUntil = call, waitUntil
 	}
-	return l.running
+	return call, l.waitUntil
 }
