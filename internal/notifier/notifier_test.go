@@ -232,7 +232,7 @@ func TestIdleConnectionCloses(t *testing.T) {
 		l.leave()
 		time.Sleep(idleTimeout - 1)
 		f.expect("unsubscribe a")
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		f.expect("close")
 		f.listenConfirmed("a")
 		f.expect("connect", "subscribe a")
@@ -246,7 +246,7 @@ func TestIdleConnectionIsNotPinged(t *testing.T) {
 		l := f.listenConfirmed("a")
 		time.Sleep(checkInterval - 1)
 		l.leave()
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		f.expect("connect", "subscribe a", "close")
 	})
 }
