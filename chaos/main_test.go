@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"os"
 	"slices"
@@ -21,7 +20,6 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/tier"
-	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
 func TestMain(m *testing.M) {
@@ -35,16 +33,7 @@ func TestMain(m *testing.M) {
 func testOptions(t *testing.T, engine, profile string) Options {
 	t.Helper()
 	tier.Long(t)
-	if engine == "zookeeper" {
-		zkserver.ClassPath(t) // skips the test, or fails in CI, if ZooKeeper is not installed
-	}
-	finders := map[string]func() (string, error){
-		"postgres": process.FindPostgres, "postgres-standby": process.FindPostgres, "mariadb": process.FindMariaDB, "redis": process.FindRedis,
-	}
-	if find := finders[engine]; find != nil {
-		program, _ := find()
-		testserver.Find(t, cmp.Or(program, engine+"-server")) // likewise
-	}
+	testserver.Check(t, process.CheckInstalled(engine))
 	o, err := defaultOptions(engine, profile)
 	require.NoError(t, err)
 	o.Log = testLog{t}

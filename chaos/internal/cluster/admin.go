@@ -78,7 +78,7 @@ func URL(engine string, addrs []string) string {
 	case Postgres, PostgresStandby:
 		return "postgres://" + PostgresUser + "@" + hosts + "/postgres?sslmode=disable"
 	case MariaDB:
-		return "mysql://root@" + hosts + "/" + mariaDatabase
+		return "mysql://root@" + hosts + "/" + MariaDatabase
 	}
 	return engine + "://" + hosts
 }

@@ -10,14 +10,14 @@ import (
 	_ "github.com/go-sql-driver/mysql" // registers the "mysql" driver
 )
 
-// mariaDatabase is the empty database that mariadb-install-db creates.
-const mariaDatabase = "test"
+// MariaDatabase is the empty database that the server creates when it starts.
+const MariaDatabase = "test"
 
 // A mariaStore accesses the driver's default tables directly.
 type mariaStore struct{ db *sql.DB }
 
 func newMariaStore(addr string) (store, error) {
-	db, err := sql.Open("mysql", "root@tcp("+addr+")/"+mariaDatabase)
+	db, err := sql.Open("mysql", "root@tcp("+addr+")/"+MariaDatabase)
 	if err != nil {
 		return nil, err
 	}
@@ -31,8 +31,9 @@ func (m *mariaStore) isLeader(ctx context.Context, _ int) (bool, error) {
 
 func (m *mariaStore) version(ctx context.Context, _ int) (string, error) {
 	var version string
-	err := m.db.QueryRowContext(ctx, "SELECT SUBSTRING_INDEX(VERSION(), '-', 1)").Scan(&version)
-	return "MariaDB " + version, err
+	err := m.db.QueryRowContext(ctx,
+		"SELECT CONCAT(IF(VERSION() LIKE '%MariaDB%', 'MariaDB ', 'MySQL '), SUBSTRING_INDEX(VERSION(), '-', 1))").Scan(&version)
+	return version, err
 }
 
 // expire only moves the session's expiry, so the clients must notice that and remove its entries.

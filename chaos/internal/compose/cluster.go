@@ -7,8 +7,8 @@ import (
 	"os/exec"
 	"slices"
 
-	"github.com/lockctl/lockctl/chaos/internal/child"
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
+	"github.com/lockctl/lockctl/internal/testing/child"
 )
 
 // A Cluster is a [cluster.Cluster] that consists of one store's containers in a [Project].
@@ -69,7 +69,7 @@ func (c *Cluster) Program() string { return programPath }
 // StartClient implements [cluster.Cluster].
 func (c *Cluster) StartClient(_ int, args ...string) (cluster.Client, error) {
 	name, runArgs := c.runArgs("-i", args...)
-	attached, err := child.Start(exec.Command("docker", runArgs...), c.project.options.Output)
+	attached, err := child.Start(exec.Command("docker", runArgs...), child.Options{Output: c.project.options.Output, Input: true, OwnGroup: true})
 	if err != nil {
 		return nil, err
 	}

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/lockctl/lockctl/chaos/internal/child"
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
+	"github.com/lockctl/lockctl/internal/testing/child"
 )
 
 // Compose v1 and v2 name containers differently, but give them the same labels.

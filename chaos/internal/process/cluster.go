@@ -16,9 +16,10 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/lockctl/lockctl/chaos/internal/child"
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
 	"github.com/lockctl/lockctl/internal/server/freeport"
+	"github.com/lockctl/lockctl/internal/testing/child"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
 // A store implements the operations that differ between stores.
@@ -31,12 +32,12 @@ type store interface {
 	purge(ctx context.Context, i int, maxBytes int64) error
 }
 
-// A stopper is a store whose servers need more than a signal to stop.
+// A stopper is a store whose servers need other signals to stop.
 type stopper interface {
 	// shutdownSignal returns the signal that replaces SIGTERM.
 	shutdownSignal() syscall.Signal
-	// remove stops the server for good, and releases what it uses outside the cluster's directory.
-	remove() error
+	// finalSignal returns the signal that replaces SIGKILL when the cluster is closed.
+	finalSignal() syscall.Signal
 }
 
 // A Cluster is a [cluster.Cluster] of local processes. It supports more faults than that interface.
@@ -48,6 +49,7 @@ type Cluster struct {
 	Standby *Standby
 
 	options Options
+	scope   testserver.Scope // owns the data outside the cluster's directory
 	store   store
 	admin   *cluster.Admin
 	servers []*server
@@ -74,6 +76,9 @@ const startAttempts = 3
 
 // Start starts a cluster and waits until all of its servers are ready.
 func Start(ctx context.Context, o Options) (*Cluster, error) {
+	if err := CheckInstalled(o.Engine); err != nil {
+		return nil, err
+	}
 	for attempt := 1; ; attempt++ {
 		c, err := o.start(ctx, filepath.Join(o.Dir, fmt.Sprintf("cluster%d", attempt)))
 		switch {
@@ -89,7 +94,7 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 var errExitedEarly = errors.New("a server exited while the cluster was starting")
 
 func (o Options) start(ctx context.Context, dir string) (_ *Cluster, err error) {
-	c := &Cluster{Disk: -1, options: o, clients: make([]*client, o.Clients+1)}
+	c := &Cluster{Disk: -1, options: o, scope: testserver.Scope{Dir: dir}, clients: make([]*client, o.Clients+1)}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())
@@ -198,7 +203,7 @@ func (c *Cluster) Program() string { return c.options.Program }
 func (c *Cluster) StartClient(i int, args ...string) (cluster.Client, error) {
 	cmd := exec.Command(c.options.Program, args...)
 	cmd.Env = append(os.Environ(), nameServerVariable+"="+c.Network.names.addr())
-	started, err := child.Start(cmd, c.options.Output)
+	started, err := child.Start(cmd, child.Options{Output: c.options.Output, Input: true, OwnGroup: true})
 	if err != nil {
 		return nil, err
 	}
@@ -274,11 +279,12 @@ func (c *Cluster) Close() error {
 	if console := c.clients[c.options.Clients]; console != nil {
 		err = console.Stop(syscall.SIGKILL)
 	}
+	sig := syscall.SIGKILL
 	if s, ok := c.store.(stopper); ok {
-		err = errors.Join(err, s.remove())
+		sig = s.finalSignal()
 	}
 	for _, s := range c.servers {
-		err = errors.Join(err, s.current().Stop(syscall.SIGKILL))
+		err = errors.Join(err, s.current().Stop(sig))
 	}
 	if c.admin != nil {
 		err = errors.Join(err, c.admin.Close())
@@ -292,7 +298,7 @@ func (c *Cluster) Close() error {
 	if c.Disk >= 0 {
 		err = errors.Join(err, syscall.Unmount(c.servers[c.Disk].dir, 0))
 	}
-	return err
+	return errors.Join(err, c.scope.Close())
 }
 
 // Logs returns the last lines of each server's output.

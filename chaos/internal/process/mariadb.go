@@ -4,34 +4,29 @@ package process
 
 import (
 	"context"
-	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"strconv"
+
+	"github.com/lockctl/lockctl/chaos/internal/cluster"
+	"github.com/lockctl/lockctl/internal/testing/mariaserver"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
-// FindMariaDB returns the path of the MariaDB server that a cluster runs, or an error if it is not installed.
-func FindMariaDB() (string, error) {
-	program, err := exec.LookPath("mariadbd")
-	if err != nil {
-		program, err = exec.LookPath("/usr/sbin/mariadbd")
-	}
-	if err != nil {
-		return "", fmt.Errorf("cannot find MariaDB; run make setup, or add mariadbd to PATH: %w", err)
-	}
-	return program, nil
-}
+const (
+	// mariaLogSize keeps crash recovery short. Newer versions of MySQL do not have the option.
+	mariaLogSize = "--loose-innodb-log-file-size=16M"
+	// mariaInitFile has the statements that the server runs at each start.
+	mariaInitFile = "init.sql"
+)
 
 type mariaStore struct {
 	cluster *Cluster
-	program string
-	args    []string // the leading arguments of every command
+	program mariaserver.Program
+	home    *testserver.Home // belongs to the current user, because another account cannot enter the cluster's directory
 }
 
 func newMariaDB(c *Cluster) (store, error) {
-	program, err := FindMariaDB()
+	program, err := mariaserver.FindProgram()
 	if err != nil {
 		return nil, err
 	}
@@ -39,18 +34,11 @@ func newMariaDB(c *Cluster) (store, error) {
 	if err != nil {
 		return nil, err
 	}
-	args := []string{
-		"--no-defaults", "--datadir=" + filepath.Join(dir, "data"), "--tmpdir=" + dir, "--skip-name-resolve",
-		"--innodb-log-file-size=16M", // keeps crash recovery short
+	home := &testserver.Home{Dir: dir}
+	if err := home.WriteFile(mariaInitFile, "CREATE DATABASE IF NOT EXISTS "+cluster.MariaDatabase+";\n"); err != nil {
+		return nil, err
 	}
-	out, err := exec.Command("mariadb-install-db", append(args, "--auth-root-authentication-method=normal")...).CombinedOutput()
-	if err != nil {
-		return nil, fmt.Errorf("mariadb-install-db: %w: %s", err, out)
-	}
-	if os.Getuid() == 0 {
-		args = append(args, "--user=root") // another account cannot enter the cluster's directory
-	}
-	return &mariaStore{c, program, args}, nil
+	return &mariaStore{c, program, home}, program.Initialize(home, mariaLogSize)
 }
 
 func (m *mariaStore) command(i int) *exec.Cmd {
@@ -58,11 +46,11 @@ func (m *mariaStore) command(i int) *exec.Cmd {
 	if m.cluster.options.Volatile {
 		durability = []string{"--innodb-flush-log-at-trx-commit=0", "--innodb-flush-log-at-timeout=10"}
 	}
-	return exec.Command(m.program, slices.Concat(m.args, durability, []string{
-		"--bind-address=127.0.0.1", "--port=" + strconv.Itoa(int(m.cluster.servers[i].port)),
+	return m.program.Command(m.home, int(m.cluster.servers[i].port), append(durability,
+		mariaLogSize, "--init-file="+m.home.Path(mariaInitFile),
 		"--socket=mysql.sock",   // in the data directory, whose absolute path may be too long
 		"--max-connections=300", // a partition keeps abandoned connections open
-	})...)
+	)...)
 }
 
 func (m *mariaStore) expire(ctx context.Context, session string) error {

@@ -6,13 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
 	"syscall"
 
-	"github.com/lockctl/lockctl/chaos/internal/child"
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
+	"github.com/lockctl/lockctl/internal/testing/child"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
 )
 
@@ -45,16 +46,7 @@ func (s *server) Start() error {
 	if s.process.Running() {
 		return nil
 	}
-	log, err := s.openLog()
-	if err != nil {
-		return err
-	}
-	defer log.Close() // the child has its own descriptor
-	start := child.Start
-	if cluster.IsDatabase(s.cluster.options.Engine) {
-		start = child.StartFamily
-	}
-	started, err := start(s.cluster.store.command(s.index), log)
+	started, err := s.launch(s.cluster.store.command(s.index))
 	if err != nil {
 		return fmt.Errorf("start server %d: %w", s.index+1, err)
 	}
@@ -63,8 +55,14 @@ func (s *server) Start() error {
 	return nil
 }
 
-func (s *server) openLog() (*os.File, error) {
-	return os.OpenFile(s.dir+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+// launch starts cmd, and appends its output to the server's log.
+func (s *server) launch(cmd *exec.Cmd) (*child.Process, error) {
+	log, err := os.OpenFile(s.dir+".log", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close() // the child has its own descriptor
+	return child.Start(cmd, child.Options{Output: log, OwnGroup: true, Family: cluster.IsDatabase(s.cluster.options.Engine)})
 }
 
 func (s *server) Stop(sig syscall.Signal) error {

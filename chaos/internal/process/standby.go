@@ -4,17 +4,15 @@ package process
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
-	"os"
-	"strconv"
 	"syscall"
 
-	"github.com/lockctl/lockctl/chaos/internal/child"
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
 	"github.com/lockctl/lockctl/internal/server/freeport"
+	"github.com/lockctl/lockctl/internal/testing/child"
 	"github.com/lockctl/lockctl/internal/testing/faultlink"
+	"github.com/lockctl/lockctl/internal/testing/pgserver"
 )
 
 // A Standby is the synchronous standby of a PostgreSQL cluster. The cluster's only server is the current primary, so
@@ -32,24 +30,28 @@ type Standby struct {
 func newReplicatedPostgres(c *Cluster) (store, error) {
 	p, err := newPostgres(c)
 	if err != nil {
-		return p, err
+		return nil, err
+	}
+	data, err := pgserver.NewDataDir(&c.scope)
+	if err != nil {
+		return nil, err
 	}
 	addr := c.servers[0].addr
 	replication, err := faultlink.New(addr)
 	if err != nil {
-		return p, err
+		return nil, err
 	}
-	s := &Standby{primary: p, store: postgresStore{cluster: c, program: p.program}, replication: replication, admin: faultlink.NewWithoutListener(addr)}
+	s := &Standby{primary: p, store: postgresStore{cluster: c, data: data}, replication: replication, admin: faultlink.NewWithoutListener(addr)}
 	c.Standby = s
 	for _, each := range []*postgresStore{p, &s.store} {
 		if each.port, err = freeport.Port(); err != nil {
-			return p, err
+			return nil, err
 		}
 	}
 	s.routeToPrimary()
 	listener, err := listen(addr)
 	if err != nil {
-		return p, err
+		return nil, err
 	}
 	c.Network.listeners = append(c.Network.listeners, listener)
 	c.Network.accept(listener, s.admin.Serve)
@@ -98,7 +100,7 @@ func (s *Standby) promote() error {
 	if err := server.process.Stop(syscall.SIGQUIT); err != nil {
 		return err
 	}
-	if err := s.store.runTool("pg_ctl", "promote", "--wait"); err != nil {
+	if err := s.store.data.Run("pg_ctl", "promote", "--wait"); err != nil {
 		return err
 	}
 	server.process, s.process = s.process, nil
@@ -111,21 +113,14 @@ func (s *Standby) promote() error {
 
 // rebuild replaces the stopped standby's data with a copy of the primary's, and starts the standby.
 func (s *Standby) rebuild(ctx context.Context) error {
-	if err := errors.Join(os.RemoveAll(s.store.data), s.store.createDataDir()); err != nil {
+	if err := s.store.data.CopyFrom(s.primary.port); err != nil {
 		return err
 	}
-	if err := s.store.runTool("pg_basebackup", "-h", "127.0.0.1", "-p", strconv.Itoa(s.primary.port), "-U", cluster.PostgresUser,
-		"--checkpoint=fast", "--no-sync", "--no-manifest", "--write-recovery-conf"); err != nil {
-		return err
-	}
-	log, err := s.primary.cluster.servers[0].openLog()
+	process, err := s.primary.cluster.servers[0].launch(s.store.command(0))
 	if err != nil {
-		return err
-	}
-	defer log.Close() // the child has its own descriptor
-	if s.process, err = child.StartFamily(s.store.command(0), log); err != nil {
 		return fmt.Errorf("start the standby: %w", err)
 	}
+	s.process = process
 	return s.Reconnect(ctx)
 }
 
@@ -133,5 +128,5 @@ func (s *Standby) rebuild(ctx context.Context) error {
 func (s *Standby) close() error {
 	s.replication.Close()
 	s.admin.Close()
-	return errors.Join(s.process.Stop(syscall.SIGQUIT), os.RemoveAll(s.store.data))
+	return s.process.Stop(syscall.SIGQUIT)
 }

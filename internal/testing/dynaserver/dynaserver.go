@@ -5,11 +5,12 @@
 package dynaserver
 
 import (
-	"net"
+	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"syscall"
 	"testing"
 
@@ -26,42 +27,58 @@ type Server struct {
 	addr    string
 }
 
-// Start starts a server and waits until it is ready. The server stops when the test ends.
+// Start is like StartIn, for a server that stops when the test ends.
 func Start(t testing.TB) *Server {
 	t.Helper()
+	s := testserver.Must(t, StartIn)
+	testserver.ReportVersion(t, func() (string, error) { return "dynalite (an emulator)", nil }) // its API has no version
+	return s
+}
+
+// StartIn starts a server and waits until it is ready.
+func StartIn(scope *testserver.Scope) (*Server, error) {
 	programs := []string{"dynalite"}
 	if cache, err := os.UserCacheDir(); err == nil { // where tools/setup.sh installs it
 		programs = append(programs, filepath.Join(cache, "lockctl", "npm", "node_modules", ".bin", "dynalite"))
 	}
-	program := testserver.Find(t, programs...)
-	addr, err := freeport.Addr()
+	program, err := testserver.LookPath(programs...)
 	if err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
-	_, port, err := net.SplitHostPort(addr)
+	node, err := testserver.LookPath("node")
 	if err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
-	node, data, preload := testserver.Find(t, "node"), t.TempDir(), filepath.Join(t.TempDir(), "guard.js")
+	port, err := freeport.Port()
+	if err != nil {
+		return nil, err
+	}
+	dir, err := scope.Mkdir("dynalite")
+	if err != nil {
+		return nil, err
+	}
+	data, preload := filepath.Join(dir, "data"), filepath.Join(dir, "guard.js")
 	if err := os.WriteFile(preload, []byte(preloadScript), 0o600); err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
-	testserver.ReportVersion(t, func() (string, error) { return "dynalite (an emulator)", nil }) // its API has no version
+	s := &Server{addr: fmt.Sprint("127.0.0.1:", port)}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	return &Server{addr: addr, process: testserver.Start(t, testserver.Spec{
+	s.process, err = scope.Start(testserver.Spec{
 		Name: "dynalite",
 		Stop: syscall.SIGTERM,
 		Command: func() *exec.Cmd {
-			return exec.Command(node, "--require", preload, program, "--host", "127.0.0.1", "--port", port, "--path", data, "--createTableMs", "0", "--deleteTableMs", "0")
+			return exec.Command(node, "--require", preload, program, "--host", "127.0.0.1", "--port", strconv.Itoa(port), "--path", data,
+				"--createTableMs", "0", "--deleteTableMs", "0")
 		},
 		Ready: func() error {
-			reply, err := client.Get("http://" + addr)
+			reply, err := client.Get("http://" + s.addr)
 			if err != nil {
 				return err
 			}
 			return reply.Body.Close()
 		},
-	})}
+	})
+	return s, err
 }
 
 // Addr returns the server's address as host:port.

@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
@@ -19,7 +20,7 @@ type Object = map[string]any
 // Do sends a request as the admin user, and fails the test on an error.
 func (s *Server) Do(t testing.TB, method, path string, in, out any) {
 	t.Helper()
-	check(t, s.API.Do(testwait.Context(t), method, path, in, out))
+	testserver.Check(t, s.API.Do(testwait.Context(t), method, path, in, out))
 }
 
 // Namespace creates a namespace that enforces the restricted Pod Security Standard, and returns its name.
@@ -41,7 +42,7 @@ func (s *Server) Create(t testing.TB, namespace, manifest string) {
 		if errors.Is(err, io.EOF) {
 			return
 		}
-		check(t, err)
+		testserver.Check(t, err)
 		root := "apis"
 		if object["apiVersion"] == "v1" {
 			root = "api"

@@ -8,10 +8,10 @@ package mariaserver
 import (
 	"database/sql"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -23,9 +23,13 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
+// account runs the server if the current user is root.
+const account = "mysql"
+
 // A Server is a running MariaDB or MySQL server.
 type Server struct {
 	process   *testserver.Server
+	program   Program
 	home      *testserver.Home
 	port      int
 	databases atomic.Int64 // a counter for unique database names
@@ -34,23 +38,33 @@ type Server struct {
 // noSyncArgs trade durability for speed.
 var noSyncArgs = []string{"--innodb-flush-log-at-trx-commit=0", "--innodb-flush-method=nosync"}
 
+// StartIn starts a server with additional arguments, and waits until it is ready. The server flushes to disk, as it does by
+// default.
+func StartIn(scope *testserver.Scope, args ...string) (*Server, error) {
+	home, err := scope.NewHome(account)
+	if err != nil {
+		return nil, err
+	}
+	return serve(scope, home, args)
+}
+
 // Start starts a server with additional arguments and waits until it is ready. The server stops when the test ends.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	return start(t, newHome(t), slices.Concat(noSyncArgs, args))
+	return start(t, testserver.NewHome(t, account), slices.Concat(noSyncArgs, args))
 }
 
 // StartDurable is like Start, but the server flushes to disk, as it does by default.
 func StartDurable(t testing.TB) *Server {
 	t.Helper()
-	return start(t, newHome(t), nil)
+	return start(t, testserver.NewHome(t, account), nil)
 }
 
 // StartTLS is like Start, but the server also accepts TLS. If files.ClientCA is set, users that were created with
 // REQUIRE X509 must present a certificate from that CA.
 func StartTLS(t testing.TB, files testserver.TLS, args ...string) *Server {
 	t.Helper()
-	home := newHome(t)
+	home := testserver.NewHome(t, account)
 	tls := []string{"--ssl-cert=" + home.Copy(t, "server.pem", files.Cert), "--ssl-key=" + home.Copy(t, "server.key", files.Key)}
 	if files.ClientCA != "" {
 		tls = append(tls, "--ssl-ca="+home.Copy(t, "ca.pem", files.ClientCA))
@@ -78,7 +92,7 @@ func StartCluster(t testing.TB, n int) []*Server {
 			t.Fatal(err)
 		}
 		group = append(group, listen)
-		servers = append(servers, start(t, newHome(t), slices.Concat(noSyncArgs, []string{
+		servers = append(servers, start(t, testserver.NewHome(t, account), slices.Concat(noSyncArgs, []string{
 			"--wsrep-on=ON", "--wsrep-provider=" + provider, "--binlog-format=ROW", "--innodb-autoinc-lock-mode=2",
 			"--wsrep-cluster-address=gcomm://" + strings.Join(group[:len(group)-1], ","), // empty for the first, which bootstraps
 			"--wsrep-node-address=" + listen, "--wsrep-sst-method=rsync", "--wsrep-sst-receive-address=" + transfers,
@@ -88,32 +102,33 @@ func StartCluster(t testing.TB, n int) []*Server {
 	return servers
 }
 
-func newHome(t testing.TB) *testserver.Home {
-	t.Helper()
-	return testserver.NewHome(t, "mysql")
+// serve creates the data in home, and starts a server on it.
+func serve(scope *testserver.Scope, home *testserver.Home, args []string) (_ *Server, err error) {
+	s := &Server{home: home}
+	s.program, err = FindProgram()
+	if err != nil {
+		return nil, err
+	}
+	s.port, err = freeport.Port()
+	if err != nil {
+		return nil, err
+	}
+	if err := s.program.Initialize(home); err != nil {
+		return nil, err
+	}
+	args = append([]string{"--socket=" + s.Socket(), "--innodb-buffer-pool-size=16M", "--default-time-zone=+05:30"}, args...)
+	s.process, err = scope.Start(testserver.Spec{
+		Name:    s.program.name(),
+		Stop:    syscall.SIGTERM,
+		Command: func() *exec.Cmd { return s.program.Command(home, s.port, args...) },
+		Ready:   func() error { return s.exec("DO 1") },
+	})
+	return s, err
 }
 
 func start(t testing.TB, home *testserver.Home, args []string) *Server {
 	t.Helper()
-	server := findProgram(t)
-	port, err := freeport.Port()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &Server{home: home, port: port}
-	if out, err := server.initialize(t, home).CombinedOutput(); err != nil {
-		t.Fatalf("initialize %s: %v\n%s", server.name(), err, out)
-	}
-	s.process = testserver.Start(t, testserver.Spec{
-		Name: server.name(),
-		Stop: syscall.SIGTERM,
-		Command: func() *exec.Cmd {
-			return server.command(home, append([]string{"--bind-address=127.0.0.1", "--port=" + strconv.Itoa(port),
-				"--socket=" + s.Socket(), "--pid-file=" + home.Path("pid"), "--skip-log-bin",
-				"--innodb-buffer-pool-size=16M", "--default-time-zone=+05:30"}, args...)...)
-		},
-		Ready: func() error { return s.exec("DO 1") },
-	})
+	s := testserver.Must(t, func(scope *testserver.Scope) (*Server, error) { return serve(scope, home, args) })
 	testserver.ReportVersion(t, s.version)
 	return s
 }
@@ -127,7 +142,7 @@ func (s *Server) version() (string, error) {
 	var version string
 	err = db.QueryRow("SELECT VERSION()").Scan(&version)
 	number, suffix, _ := strings.Cut(version, "-")
-	return program{mariaDB: strings.Contains(suffix, "MariaDB")}.name() + " " + number, err
+	return Program{mariaDB: strings.Contains(suffix, "MariaDB")}.name() + " " + number, err
 }
 
 // Socket returns the path of the server's Unix socket.
@@ -155,7 +170,7 @@ func (s *Server) Shell(t testing.TB, database, script string, args ...string) {
 // TryShell is like Shell, but returns a failure, with the client's output.
 func (s *Server) TryShell(t testing.TB, database, script string, args ...string) error {
 	t.Helper()
-	client := testserver.Find(t, filepath.Join(filepath.Dir(findProgram(t).path), "mysql"), "mariadb")
+	client := testserver.Find(t, filepath.Join(filepath.Dir(s.program.path), "mysql"), "mariadb")
 	cmd := exec.CommandContext(t.Context(), client,
 		slices.Concat([]string{"--no-defaults", "--user=root", "--socket=" + s.Socket()}, args, []string{database})...)
 	cmd.Stdin = strings.NewReader(script)
@@ -167,6 +182,12 @@ func (s *Server) TryShell(t testing.TB, database, script string, args ...string)
 
 // Addr returns the server's address as host:port.
 func (s *Server) Addr() string { return fmt.Sprintf("127.0.0.1:%d", s.port) }
+
+// Program returns the path of the server's binary.
+func (s *Server) Program() string { return s.program.path }
+
+// Process returns the server's process.
+func (s *Server) Process() *os.Process { return s.process.Process() }
 
 // Restart stops the server and starts it again with the same data.
 func (s *Server) Restart(t testing.TB) { s.process.Restart(t) }
@@ -183,10 +204,19 @@ func (s *Server) exec(statement string) error {
 	return err
 }
 
-// Database creates an empty database and returns its name. The user "root" can access it without a password.
+// CreateDatabase creates an empty database and returns its name. The user "root" can access it without a password.
+func (s *Server) CreateDatabase() (string, error) {
+	name := fmt.Sprintf("test%d", s.databases.Add(1))
+	if err := s.exec("CREATE DATABASE " + name); err != nil {
+		return "", fmt.Errorf("create database: %w", err)
+	}
+	return name, nil
+}
+
+// Database is like CreateDatabase, but fails the test on an error.
 func (s *Server) Database(t testing.TB) string {
 	t.Helper()
-	name := fmt.Sprintf("test%d", s.databases.Add(1))
-	s.Exec(t, "CREATE DATABASE "+name)
+	name, err := s.CreateDatabase()
+	testserver.Check(t, err)
 	return name
 }

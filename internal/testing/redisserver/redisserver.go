@@ -28,66 +28,86 @@ import (
 // ProgramEnv is the environment variable for the path of a redis-server or valkey-server to run instead of Debian's.
 const ProgramEnv = "TEST_REDIS"
 
-func findProgram(t testing.TB) string {
-	t.Helper()
-	if program := testserver.Selected(t, ProgramEnv); program != "" {
-		return program
-	}
-	return testserver.Find(t, "redis-server")
+// A Program is the path of an installed Redis or Valkey server.
+type Program string
+
+// FindProgram returns the server that ProgramEnv selects, or else the installed Redis.
+func FindProgram() (Program, error) {
+	path, err := testserver.Locate(ProgramEnv, "redis-server")
+	return Program(path), err
+}
+
+// Command returns a command that runs the server on the data in dir and on a loopback port, with additional arguments.
+// The server takes no snapshots.
+func (p Program) Command(dir string, port int, args ...string) *exec.Cmd {
+	return exec.Command(string(p), append([]string{"--port", strconv.Itoa(port), "--bind", "127.0.0.1", "--dir", dir, "--save", ""}, args...)...)
 }
 
 // A Server is a running Redis server.
 type Server struct {
 	process *testserver.Server
+	program Program
 	addr    string
-	dir     string
+}
+
+// StartIn starts a server with additional arguments, and waits until it is ready.
+func StartIn(scope *testserver.Scope, args ...string) (*Server, error) {
+	port, err := freeport.Port()
+	if err != nil {
+		return nil, err
+	}
+	return serve(scope, port, args)
 }
 
 // Start starts a server with additional arguments and waits until it is ready. Acknowledged writes survive a restart.
 // The server stops when the test ends.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	return start(t, append([]string{"--appendonly", "yes", "--appendfsync", "no"}, args...)...)
+	return start(t, freePort(t), append([]string{"--appendonly", "yes", "--appendfsync", "no"}, args...)...)
 }
 
 // StartEphemeral starts a server that loses all data when it restarts.
 func StartEphemeral(t testing.TB) *Server {
 	t.Helper()
-	return start(t, "--save", "")
+	return start(t, freePort(t), "--save", "")
 }
 
-func start(t testing.TB, args ...string) *Server {
-	t.Helper()
-	_, port := freeAddr(t)
-	return startOnPort(t, port, args...)
-}
-
-func startOnPort(t testing.TB, port string, args ...string) *Server {
-	t.Helper()
-	program := findProgram(t)
-	s := &Server{addr: "127.0.0.1:" + port, dir: t.TempDir()}
-	s.process = testserver.Start(t, testserver.Spec{
+func serve(scope *testserver.Scope, port int, args []string) (*Server, error) {
+	program, err := FindProgram()
+	if err != nil {
+		return nil, err
+	}
+	dir, err := scope.Mkdir("redis")
+	if err != nil {
+		return nil, err
+	}
+	s := &Server{program: program, addr: fmt.Sprint("127.0.0.1:", port)}
+	s.process, err = scope.Start(testserver.Spec{
 		Name:       "Redis",
 		Stop:       syscall.SIGTERM,
 		RepeatStop: true, // a replica refuses to exit while it writes its first append-only file
-		Command: func() *exec.Cmd {
-			return exec.Command(program, append([]string{"--port", port, "--bind", "127.0.0.1", "--dir", s.dir, "--save", ""}, args...)...)
-		},
-		Ready: func() error { return s.do("ping") },
+		Command:    func() *exec.Cmd { return program.Command(dir, port, args...) },
+		Ready:      func() error { return s.do("ping") },
 	})
+	return s, err
+}
+
+func start(t testing.TB, port int, args ...string) *Server {
+	t.Helper()
+	s := testserver.Must(t, func(scope *testserver.Scope) (*Server, error) { return serve(scope, port, args) })
 	testserver.ReportVersion(t, s.version)
 	return s
 }
 
-func freeAddr(t testing.TB) (addr, port string) {
+func freePort(t testing.TB) int {
 	t.Helper()
-	n, err := freeport.Port()
-	if err != nil {
-		t.Fatal(err)
-	}
-	port = strconv.Itoa(n)
-	return "127.0.0.1:" + port, port
+	port, err := freeport.Port()
+	testserver.Check(t, err)
+	return port
 }
+
+// Program returns the path of the server's binary.
+func (s *Server) Program() string { return string(s.program) }
 
 // Addr returns the server's address as host:port.
 func (s *Server) Addr() string { return s.addr }
@@ -139,24 +159,23 @@ func StartFailoverWith(t testing.TB, settings map[string]int) *Failover {
 		return f.Replica.info("master_link_status") == "up"
 	})
 	for range 3 {
-		addr, sentinelPort := freeAddr(t)
+		sentinelPort := freePort(t)
 		file := filepath.Join(t.TempDir(), "sentinel.conf")
-		config := fmt.Sprintf("port %s\nbind 127.0.0.1\ndir %s\nsentinel monitor %s 127.0.0.1 %s 2\n", sentinelPort, filepath.Dir(file), f.Name, port)
+		config := fmt.Sprintf("port %d\nbind 127.0.0.1\ndir %s\nsentinel monitor %s 127.0.0.1 %s 2\n", sentinelPort, filepath.Dir(file), f.Name, port)
 		for name, value := range settings {
 			config += fmt.Sprintf("sentinel %s %s %d\n", name, f.Name, value)
 		}
 		if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		s := &Server{addr: addr}
-		program := findProgram(t)
+		s := &Server{program: master.program, addr: fmt.Sprint("127.0.0.1:", sentinelPort)}
 		s.process = testserver.Start(t, testserver.Spec{
 			Name:    "Sentinel",
 			Stop:    syscall.SIGTERM,
-			Command: func() *exec.Cmd { return exec.Command(program, file, "--sentinel") },
+			Command: func() *exec.Cmd { return exec.Command(s.Program(), file, "--sentinel") },
 			Ready:   func() error { return s.do("ping") },
 		})
-		f.Sentinels, f.SentinelServers = append(f.Sentinels, addr), append(f.SentinelServers, s)
+		f.Sentinels, f.SentinelServers = append(f.Sentinels, s.addr), append(f.SentinelServers, s)
 	}
 	for _, addr := range f.Sentinels {
 		c := redis.NewSentinelClient(&redis.Options{Addr: addr})
@@ -244,7 +263,7 @@ func startClusterNode(t testing.TB, args []string) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return startOnPort(t, strconv.Itoa(port), append([]string{"--appendonly", "yes", "--cluster-enabled", "yes"}, args...)...)
+	return start(t, port, append([]string{"--appendonly", "yes", "--cluster-enabled", "yes"}, args...)...)
 }
 
 func startCluster(t testing.TB, args ...string) []*Server {

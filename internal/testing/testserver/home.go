@@ -9,34 +9,38 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+
+	"github.com/lockctl/lockctl/internal/testing/child"
 )
 
-// A Home is a temporary directory for a server that refuses to run as root. If the test runs as root, the directory
-// belongs to an unprivileged account, which cannot access t.TempDir.
+// A Home is a directory for a server, and the account that owns it. A Home with only Dir set belongs to the current user.
 type Home struct {
 	Dir string
 
 	account *syscall.Credential // nil for the current user
 }
 
-// NewHome creates a Home that is removed when the test ends. For root, its owner is the named account, or "nobody" if
-// that account does not exist.
+// NewHome creates a temporary Home for a server that refuses to run as root. For root, its owner is the named account, or
+// "nobody" if that account does not exist. It is outside the scope's directory, which that account cannot access.
+func (s *Scope) NewHome(account string) (*Home, error) {
+	owner, err := credential(account)
+	if err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp("", account)
+	if err != nil {
+		return nil, err
+	}
+	s.Defer(func() error { return os.RemoveAll(dir) })
+	h := &Home{Dir: dir, account: owner}
+	return h, h.chown(dir)
+}
+
+// NewHome is like [Scope.NewHome], for a Home that is removed when the test ends.
 func NewHome(t testing.TB, account string) *Home {
 	t.Helper()
-	h := &Home{}
-	var err error
-	if h.account, err = credential(account); err != nil {
-		t.Fatal(err)
-	}
-	if h.Dir, err = os.MkdirTemp("", account); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := os.RemoveAll(h.Dir); err != nil {
-			t.Error(err)
-		}
-	})
-	h.chown(t, h.Dir)
+	h, err := NewScope(t).NewHome(account)
+	Check(t, err)
 	return h
 }
 
@@ -62,37 +66,36 @@ func credential(account string) (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-func (h *Home) chown(t testing.TB, path string) {
-	t.Helper()
+func (h *Home) chown(path string) error {
 	if h.account == nil {
-		return
+		return nil
 	}
-	if err := os.Chown(path, int(h.account.Uid), int(h.account.Gid)); err != nil {
-		t.Fatal(err)
-	}
+	return os.Chown(path, int(h.account.Uid), int(h.account.Gid))
 }
 
 // Path returns the path of a file in the directory.
 func (h *Home) Path(name string) string { return filepath.Join(h.Dir, name) }
 
-// Write writes a file that only the directory's owner can read, and returns its path.
+// WriteFile writes a file that only the directory's owner can read.
+func (h *Home) WriteFile(name, text string) error {
+	if err := os.WriteFile(h.Path(name), []byte(text), 0o600); err != nil {
+		return err
+	}
+	return h.chown(h.Path(name))
+}
+
+// Write is like WriteFile, but returns the file's path, and fails the test on an error.
 func (h *Home) Write(t testing.TB, name, text string) string {
 	t.Helper()
-	path := h.Path(name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	h.chown(t, path)
-	return path
+	Check(t, h.WriteFile(name, text))
+	return h.Path(name)
 }
 
 // Copy is like Write, but takes the text from the file at source.
 func (h *Home) Copy(t testing.TB, name, source string) string {
 	t.Helper()
 	data, err := os.ReadFile(source)
-	if err != nil {
-		t.Fatal(err)
-	}
+	Check(t, err)
 	return h.Write(t, name, string(data))
 }
 
@@ -100,8 +103,17 @@ func (h *Home) Copy(t testing.TB, name, source string) string {
 func (h *Home) Command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
 	cmd.Dir = h.Dir // the owner may not have access to the current directory
-	cmd.SysProcAttr = procAttr(h.account)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: h.account}
+	child.DieWithParent(cmd.SysProcAttr)
 	return cmd
+}
+
+// Run runs a program as Command does, and waits for it to exit. An error includes the program's output.
+func (h *Home) Run(program string, args ...string) error {
+	if out, err := h.Command(program, args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", filepath.Base(program), err, out)
+	}
+	return nil
 }
 
 // TLS contains the paths of a server's PEM files.

@@ -1,5 +1,8 @@
-// Package testserver runs a server process for a test. It waits until the server is ready, restarts it on request,
-// and stops it when the test ends. If the test fails, it logs the end of the server's output.
+// Package testserver runs server processes for tests, benchmarks and chaos runs. It finds their programs, waits until a
+// server is ready, restarts it on request, and stops it when its [Scope] is closed.
+//
+// The functions that take a Scope return errors. Those that take a test wrap them: they use a scope that ends with the
+// test, and fail or skip the test on an error. The packages for individual servers follow the same pattern.
 package testserver
 
 import (
@@ -13,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/testing/tier"
+	"github.com/lockctl/lockctl/internal/testing/child"
 )
 
 const (
@@ -35,34 +38,48 @@ type Spec struct {
 	RepeatStop bool
 }
 
-// A Server is a running process.
+// A Server is a server process that can be stopped and started again.
 type Server struct {
-	spec Spec
-	log  string
-
-	cmd    *exec.Cmd
-	exited chan struct{} // closed when cmd.Wait has returned
+	spec    Spec
+	log     string
+	process *child.Process // the latest; nil before the first start
 }
 
-// Start starts a server and waits until it is ready. The server stops when the test ends.
-func Start(t testing.TB, spec Spec) *Server {
-	t.Helper()
-	s := New(t, spec)
-	s.start(t)
-	return s
+// Start starts a server and waits until it is ready.
+func (s *Scope) Start(spec Spec) (*Server, error) {
+	server, err := s.New(spec)
+	if err != nil {
+		return nil, err
+	}
+	return server, server.start()
 }
 
 // New is like Start, but leaves the server stopped. Use it with Launch and Await for servers that must start
 // concurrently.
+func (s *Scope) New(spec Spec) (*Server, error) {
+	dir, err := s.Mkdir("output")
+	if err != nil {
+		return nil, err
+	}
+	server := &Server{spec: spec, log: filepath.Join(dir, "log")}
+	s.servers = append(s.servers, server)
+	s.Defer(func() error { return server.StopWith(spec.Stop) })
+	return server, nil
+}
+
+// Start is like [Scope.Start], for a server that stops when the test ends.
+func Start(t testing.TB, spec Spec) *Server {
+	t.Helper()
+	s, err := NewScope(t).Start(spec)
+	Check(t, err)
+	return s
+}
+
+// New is like [Scope.New], for a server that stops when the test ends.
 func New(t testing.TB, spec Spec) *Server {
 	t.Helper()
-	s := &Server{spec: spec, log: filepath.Join(t.TempDir(), "log")}
-	t.Cleanup(func() {
-		s.Stop(t)
-		if t.Failed() {
-			t.Logf("last output of %s:\n%s", spec.Name, Tail(s.output()))
-		}
-	})
+	s, err := NewScope(t).New(spec)
+	Check(t, err)
 	return s
 }
 
@@ -70,11 +87,14 @@ func New(t testing.TB, spec Spec) *Server {
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	s.Stop(t)
-	s.start(t)
+	Check(t, s.start())
 }
 
 // Process returns the server's process.
-func (s *Server) Process() *os.Process { return s.cmd.Process }
+func (s *Server) Process() *os.Process { return s.process.OS() }
+
+// Running reports whether the server's process exists, even if it is paused.
+func (s *Server) Running() bool { return s.process.Running() }
 
 // Tail returns the last lines of a server's log, so that the log does not bury the test's own failure message.
 func Tail(log []byte) []byte {
@@ -91,16 +111,11 @@ func (s *Server) output() []byte {
 	return data
 }
 
-func (s *Server) start(t testing.TB) {
-	t.Helper()
+func (s *Server) start() error {
 	if err := s.Launch(); err != nil {
-		t.Fatal(err)
+		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
-	defer cancel()
-	if err := s.Await(ctx, s.spec.Ready); err != nil {
-		t.Fatal(err)
-	}
+	return s.AwaitReady()
 }
 
 // Launch starts the process of a stopped server, without waiting until it is ready.
@@ -110,17 +125,19 @@ func (s *Server) Launch() error {
 		return err
 	}
 	defer log.Close() // the child has its own copy
-	cmd, exited := s.spec.Command(), make(chan struct{})
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
+	process, err := child.Start(s.spec.Command(), child.Options{Output: log, RepeatStop: s.spec.RepeatStop, StopTimeout: stopTimeout})
+	if err != nil {
 		return fmt.Errorf("start %s: %w", s.spec.Name, err)
 	}
-	s.cmd, s.exited = cmd, exited
-	go func() {
-		_ = cmd.Wait() // a server that is stopped by a signal reports an error
-		close(exited)
-	}()
+	s.process = process
 	return nil
+}
+
+// AwaitReady calls Await with the Ready function of the server's Spec, and a timeout that suits a busy machine.
+func (s *Server) AwaitReady() error {
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
+	defer cancel()
+	return s.Await(ctx, s.spec.Ready)
 }
 
 // Await polls until ready returns nil. It fails if the process exits or ctx is canceled first.
@@ -131,7 +148,7 @@ func (s *Server) Await(ctx context.Context, ready func() error) error {
 			return nil
 		}
 		select {
-		case <-s.exited:
+		case <-s.process.Exited():
 			return fmt.Errorf("%s exited unexpectedly:\n%s", s.spec.Name, s.output())
 		case <-ctx.Done():
 			return fmt.Errorf("%s did not become ready: %w\n%s", s.spec.Name, err, s.output())
@@ -140,50 +157,18 @@ func (s *Server) Await(ctx context.Context, ready func() error) error {
 	}
 }
 
-// Stop signals the process, if it is running, and waits for it to exit.
+// StopWith sends sig to the process, if it is running, and waits for it to exit. It returns an error if it had to kill
+// the process.
+func (s *Server) StopWith(sig syscall.Signal) error {
+	if err := s.process.Stop(sig); err != nil {
+		return fmt.Errorf("stop %s: %w", s.spec.Name, err)
+	}
+	return nil
+}
+
+// Stop is like StopWith, with the signal of the server's Spec. An error fails the test.
 func (s *Server) Stop(t testing.TB) {
-	if s.cmd == nil {
-		return
+	if err := s.StopWith(s.spec.Stop); err != nil {
+		t.Error(err)
 	}
-	timeout := time.After(stopTimeout)
-	for {
-		_ = s.cmd.Process.Signal(s.spec.Stop) // fails if it has already exited
-		var repeat <-chan time.Time
-		if s.spec.RepeatStop {
-			repeat = time.After(200 * time.Millisecond)
-		}
-		select {
-		case <-s.exited:
-			return
-		case <-repeat:
-		case <-timeout:
-			t.Errorf("%s did not exit within %v", s.spec.Name, stopTimeout)
-			_ = s.cmd.Process.Kill() // fails if it has already exited
-			<-s.exited
-			return
-		}
-	}
-}
-
-// Find returns the path of the first program that is installed. Each program is a path or a name to look up in PATH.
-// If none is installed, Find skips the test, or fails it in CI. Under "go test -short", it always skips the test.
-func Find(t testing.TB, programs ...string) string {
-	t.Helper()
-	tier.Long(t)
-	for _, p := range programs {
-		if path, err := exec.LookPath(p); err == nil {
-			return path
-		}
-	}
-	tier.Missing(t, fmt.Errorf("%s is not installed", filepath.Base(programs[0])))
-	return ""
-}
-
-// RequireFile returns path if the file exists. Otherwise it skips the test, or fails it in CI.
-func RequireFile(t testing.TB, path string) string {
-	t.Helper()
-	if _, err := os.Stat(path); err != nil {
-		tier.Missing(t, err)
-	}
-	return path
 }

@@ -6,13 +6,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 
 	gozk "github.com/go-zookeeper/zk"
 
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
@@ -61,13 +61,12 @@ func startEnsemble(t testing.TB, classPath string, settings []string) *Ensemble 
 	for range 3 {
 		e.Nodes = append(e.Nodes, e.NewNode("participant"))
 	}
+	var members []*member
 	for _, n := range e.Nodes {
 		n.writeConfig()
-		n.start(t, classPath)
+		members = append(members, n.member)
 	}
-	for _, n := range e.Nodes {
-		n.waitUntilReady(t)
-	}
+	testserver.Check(t, run(members...))
 	return e
 }
 
@@ -76,17 +75,14 @@ func startEnsemble(t testing.TB, classPath string, settings []string) *Ensemble 
 func (e *Ensemble) NewNode(role string) *Node {
 	t := e.t
 	e.created++
-	m := &member{dir: t.TempDir(), addr: fmt.Sprint("127.0.0.1:", FreePort(t)), jvmFlags: []string{"-XX:TieredStopAtLevel=1"}}
+	jvmFlags := []string{"-XX:TieredStopAtLevel=1"}
 	for _, setting := range e.settings {
 		if strings.HasPrefix(setting, "-D") {
-			m.jvmFlags = append(m.jvmFlags, setting)
+			jvmFlags = append(jvmFlags, setting)
 		}
 	}
-	t.Cleanup(func() {
-		if m.stop(t, syscall.SIGKILL); t.Failed() {
-			t.Logf("last output of ZooKeeper at %s:\n%s", m.addr, m.logTail())
-		}
-	})
+	m, err := newMember(testserver.NewScope(t), e.classPath, jvmFlags)
+	testserver.Check(t, err)
 	spec := fmt.Sprintf("server.%[1]d=127.0.0.%[1]d:%d:%d:%s;%s", e.created, FreePort(t), FreePort(t), role, m.addr)
 	return &Node{member: m, ensemble: e, id: e.created, spec: spec}
 }
@@ -96,11 +92,8 @@ func (n *Node) writeConfig(settings ...string) {
 	for _, other := range n.ensemble.Nodes {
 		lines = append(lines, other.spec)
 	}
-	write(n.ensemble.t, n.configFile(), fmt.Sprintf(config, 0, n.dir)+strings.Join(lines, "\n")+"\n")
-	write(n.ensemble.t, filepath.Join(n.dir, "myid"), strconv.Itoa(n.id))
+	testserver.Check(n.ensemble.t, n.configure(n.id, lines))
 }
-
-func (n *Node) configFile() string { return filepath.Join(n.dir, "zoo.cfg") }
 
 // Add starts a server from NewNode with additional settings, and adds it with reconfig.
 func (e *Ensemble) Add(n *Node, settings ...string) {
@@ -124,7 +117,7 @@ func (e *Ensemble) reconfig(through *Node, change string) {
 	e.t.Helper()
 	out := through.CLI("addauth digest super:secret", "reconfig "+change)
 	for _, n := range e.Nodes {
-		n.waitUntilReady(e.t)
+		testserver.Check(e.t, n.process.AwaitReady())
 	}
 	// The reply can be lost if the leader changes.
 	if conf, _ := fourLetterWord(e.Leader().addr, "conf"); strings.Count(conf, "\nserver.") != len(e.Nodes) {
@@ -168,9 +161,7 @@ func (n *Node) String() string { return fmt.Sprint("server ", n.id) }
 
 // Stat returns a field of the reply to the "srvr" command, such as "Mode", or "" if the server is not serving.
 func (n *Node) Stat(field string) string {
-	reply, _ := fourLetterWord(n.addr, "srvr")
-	_, value, _ := strings.Cut(reply, field+": ")
-	value, _, _ = strings.Cut(value, "\n")
+	value, _ := n.stat(field)
 	return value
 }
 
@@ -186,16 +177,12 @@ func (n *Node) Start(settings ...string) {
 		t.Fatal(err)
 	}
 	write(t, n.configFile(), string(text)+strings.Join(settings, "\n")+"\n")
-	n.start(t, n.ensemble.classPath)
-	n.waitUntilReady(t)
+	n.classPath = n.ensemble.classPath
+	testserver.Check(t, run(n.member))
 }
 
 // Freeze suspends the server's process. Its connections stay open.
-func (n *Node) Freeze() {
-	if err := n.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		n.ensemble.t.Fatal(err)
-	}
-}
+func (n *Node) Freeze() { n.signal(n.ensemble.t, syscall.SIGSTOP) }
 
 // CLI runs commands in zkCli on the server, and returns the output.
 func (n *Node) CLI(commands ...string) string {

@@ -1,6 +1,7 @@
 package zkserver
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -8,159 +9,125 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/server/freeport"
 	"github.com/lockctl/lockctl/internal/testing/testserver"
-	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
-const (
-	startTimeout = 60 * time.Second // allows for JVM startup and a leader election on a busy machine
-	stopTimeout  = 10 * time.Second
-	wordTimeout  = 2 * time.Second
-)
+const wordTimeout = 2 * time.Second
 
 // A member is one server, which may be running or stopped.
 type member struct {
-	dir      string
-	addr     string // the client address
-	jvmFlags []string
-
-	cmd    *exec.Cmd     // nil while the server is stopped
-	exited chan struct{} // closed when cmd.Wait has returned
+	process   *testserver.Server
+	dir       string
+	addr      string // the client address
+	classPath string // for the next start
 }
 
-// jars lists the class path. Each jar is looked up in the JarsEnv directory, and then in Debian's. The netty jars
-// provide TLS. zookeeper.jar comes last because Debian's build refers to the other jars by absolute path.
-var jars = []string{
-	"slf4j-api", "slf4j-simple", "snappy-java", "metrics-core",
-	"netty-handler", "netty-transport", "netty-common", "netty-buffer", "netty-codec",
-	"netty-resolver", "netty-transport-native-epoll", "netty-transport-native-unix-common",
-	"zookeeper-jute", "zookeeper",
-}
-
-const jarDir = "/usr/share/java"
-
-// JarsEnv is the environment variable for a directory of jars that override Debian's jars of the same name. Use it to
-// test another version of ZooKeeper.
-const JarsEnv = "ZOOKEEPER_JARS"
-
-// ClassPath returns the Java class path for ZooKeeper, its client and any additional jars. If anything is missing, it
-// skips the test, or fails it in CI.
-func ClassPath(t testing.TB, more ...string) string {
-	t.Helper()
-	tier.Long(t)
-	path, err := FindClassPath(more...)
+// newMember prepares a server that has no configuration yet.
+func newMember(scope *testserver.Scope, classPath string, jvmFlags []string) (_ *member, err error) {
+	m := &member{classPath: classPath}
+	m.dir, err = scope.Mkdir("zookeeper")
 	if err != nil {
-		tier.Missing(t, err)
+		return nil, err
 	}
-	return path
-}
-
-// FindClassPath is like ClassPath, but returns an error, for use outside tests.
-func FindClassPath(more ...string) (string, error) {
-	if _, err := exec.LookPath("java"); err != nil {
-		return "", fmt.Errorf("ZooKeeper needs Java: %w", err)
-	}
-	var paths []string
-	for _, name := range append(jars[:len(jars):len(jars)], more...) {
-		path, err := findJar(name)
-		if err != nil {
-			return "", fmt.Errorf("a jar for ZooKeeper is not installed: %w", err)
-		}
-		paths = append(paths, path)
-	}
-	return strings.Join(paths, string(os.PathListSeparator)), nil
-}
-
-func findJar(name string) (string, error) {
-	if dir := os.Getenv(JarsEnv); dir != "" {
-		path := filepath.Join(dir, name+".jar")
-		if _, err := os.Stat(path); err == nil || name == "zookeeper" { // a fallback would test the wrong version
-			return path, err
-		}
-	}
-	path := filepath.Join(jarDir, name+".jar")
-	_, err := os.Stat(path)
-	return path, err
-}
-
-// start starts the process without waiting until it is ready.
-func (m *member) start(t testing.TB, classPath string) {
-	t.Helper()
-	log, err := os.OpenFile(m.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	m.addr, err = freeport.Addr()
 	if err != nil {
-		t.Fatal(err)
+		return nil, err
 	}
-	defer log.Close() // the child has its own copy
+	m.process, err = scope.New(testserver.Spec{
+		Name:    "ZooKeeper at " + m.addr,
+		Stop:    syscall.SIGKILL,
+		Command: func() *exec.Cmd { return m.command(jvmFlags) },
+		Ready:   m.ready,
+	})
+	return m, err
+}
+
+func (m *member) configFile() string { return filepath.Join(m.dir, "zoo.cfg") }
+
+// configure writes the member's ID and its configuration. settings are lines of zoo.cfg, which override the defaults.
+func (m *member) configure(id int, settings []string) error {
+	text := fmt.Sprintf(config, Tick.Milliseconds(), m.dir) + strings.Join(settings, "\n") + "\n"
+	return errors.Join(
+		os.WriteFile(m.configFile(), []byte(text), 0o600),
+		os.WriteFile(filepath.Join(m.dir, "myid"), []byte(strconv.Itoa(id)), 0o600),
+	)
+}
+
+func (m *member) command(jvmFlags []string) *exec.Cmd {
 	// Disable the periodic sweep of empty containers, which would skew the transaction counts. Tests that need a
 	// sweep remove the containers themselves.
-	cmd := exec.Command("java", append(slices.Clone(m.jvmFlags), "-cp", classPath, "-Xmx256m", "-XX:+UseSerialGC",
+	return exec.Command("java", append(slices.Clone(jvmFlags), "-cp", m.classPath, "-Xmx256m", "-XX:+UseSerialGC",
 		"-Dznode.container.checkIntervalMs=86400000",
 		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-		"org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(m.dir, "zoo.cfg"))...)
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = procAttr()
-	if err := cmd.Start(); err != nil {
-		t.Fatalf("start ZooKeeper: %v", err)
+		"org.apache.zookeeper.server.quorum.QuorumPeerMain", m.configFile())...)
+}
+
+// ready returns nil if the member accepts requests.
+func (m *member) ready() error {
+	answer, err := fourLetterWord(m.addr, "srvr")
+	if err == nil && !strings.Contains(answer, "\nMode: ") {
+		return fmt.Errorf("srvr: %q", answer)
 	}
-	exited := make(chan struct{})
-	go func() {
-		_ = cmd.Wait() // a server that is stopped by a signal reports an error
-		close(exited)
-	}()
-	m.cmd, m.exited = cmd, exited
+	return err
+}
+
+// run starts the members that are stopped, and waits until all are ready.
+func run(members ...*member) error {
+	for _, m := range members {
+		if m.process.Running() {
+			continue
+		}
+		if err := m.process.Launch(); err != nil {
+			return err
+		}
+	}
+	for _, m := range members {
+		if err := m.process.AwaitReady(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // stop sends sig to the process and waits for it to exit.
 func (m *member) stop(t testing.TB, sig syscall.Signal) {
-	if m.cmd == nil {
-		return
+	if err := m.process.StopWith(sig); err != nil {
+		t.Error(err)
 	}
-	_ = m.cmd.Process.Signal(syscall.SIGCONT) // in case it is paused
-	_ = m.cmd.Process.Signal(sig)             // fails if it has already exited
-	select {
-	case <-m.exited:
-	case <-time.After(stopTimeout):
-		t.Errorf("ZooKeeper at %s did not exit within %v", m.addr, stopTimeout)
-		_ = m.cmd.Process.Kill() // fails if it has already exited
-		<-m.exited
-	}
-	m.cmd = nil
 }
 
-// waitUntilReady waits until the member accepts requests.
-func (m *member) waitUntilReady(t testing.TB) {
+func (m *member) signal(t testing.TB, sig syscall.Signal) {
 	t.Helper()
-	deadline := time.Now().Add(startTimeout)
-	for {
-		answer, err := fourLetterWord(m.addr, "srvr")
-		if err == nil && strings.Contains(answer, "\nMode: ") {
-			return
-		}
-		select {
-		case <-m.exited:
-			t.Fatalf("ZooKeeper at %s exited unexpectedly:\n%s", m.addr, m.logTail())
-		case <-time.After(20 * time.Millisecond):
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("ZooKeeper at %s is not ready after %v: %q, %v\n%s", m.addr, startTimeout, answer, err, m.logTail())
-		}
+	if err := m.process.Process().Signal(sig); err != nil {
+		t.Fatalf("signal ZooKeeper at %s: %v", m.addr, err)
 	}
 }
 
-func (m *member) logFile() string { return filepath.Join(m.dir, "log") }
+// stat returns a field of the reply to the "srvr" command, or "" if the member is not serving.
+func (m *member) stat(field string) (string, error) {
+	reply, err := fourLetterWord(m.addr, "srvr")
+	_, value, _ := strings.Cut(reply, field+": ")
+	value, _, _ = strings.Cut(value, "\n")
+	return value, err
+}
 
-// logTail returns the last lines of the process's output.
-func (m *member) logTail() []byte {
-	data, err := os.ReadFile(m.logFile())
+func (m *member) zxid() (uint64, error) {
+	text, err := m.stat("Zxid")
 	if err != nil {
-		return []byte(err.Error())
+		return 0, err
 	}
-	return testserver.Tail(data)
+	zxid, err := strconv.ParseUint(text, 0, 64)
+	if err != nil {
+		return 0, fmt.Errorf("zxid %q: %w", text, err)
+	}
+	return zxid, nil
 }
 
 // fourLetterWord sends one of ZooKeeper's four-letter admin commands and returns the reply.

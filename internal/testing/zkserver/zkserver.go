@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -32,9 +31,11 @@ dataDir=%s
 
 // A Server is a standalone ZooKeeper server or an ensemble. It is not safe for concurrent use.
 type Server struct {
-	classPath string
-	members   []*member
+	members []*member
 }
+
+// StartIn starts n members with the optimizing JIT compiler, for benchmarks, and waits until all are ready.
+func StartIn(scope *testserver.Scope, n int) (*Server, error) { return serve(scope, n, nil, nil) }
 
 // Start starts n members and waits until all are ready. n is 1 for a standalone server, or an odd number for an
 // ensemble. The extra lines are added to the configuration. The members stop when the test ends.
@@ -72,40 +73,53 @@ func StartForBenchmark(t testing.TB, n int) *Server {
 	return start(t, n, nil, nil)
 }
 
-func start(t testing.TB, n int, jvmFlags, extra []string) *Server {
-	t.Helper()
-	s := &Server{classPath: ClassPath(t)}
-	var ensemble strings.Builder
+func serve(scope *testserver.Scope, n int, jvmFlags, extra []string) (*Server, error) {
+	classPath, err := FindClassPath()
+	if err != nil {
+		return nil, err
+	}
+	s, settings := &Server{}, slices.Clone(extra)
 	for i := range n {
-		client := FreePort(t)
-		s.members = append(s.members, &member{dir: t.TempDir(), addr: fmt.Sprintf("127.0.0.1:%d", client), jvmFlags: jvmFlags})
-		fmt.Fprintf(&ensemble, "server.%d=127.0.0.1:%d:%d;127.0.0.1:%d\n", i+1, FreePort(t), FreePort(t), client)
+		m, err := newMember(scope, classPath, jvmFlags)
+		if err != nil {
+			return nil, err
+		}
+		s.members = append(s.members, m)
+		if n == 1 {
+			host, port, _ := strings.Cut(m.addr, ":")
+			settings = append(settings, "clientPortAddress="+host, "clientPort="+port)
+			break
+		}
+		quorum, quorumErr := freeport.Port()
+		election, electionErr := freeport.Port()
+		if err := errors.Join(quorumErr, electionErr); err != nil {
+			return nil, err
+		}
+		settings = append(settings, fmt.Sprintf("server.%d=127.0.0.1:%d:%d;%s", i+1, quorum, election, m.addr))
 	}
 	for i, m := range s.members {
-		text := fmt.Sprintf(config, Tick.Milliseconds(), m.dir) + strings.Join(append(extra, ""), "\n")
-		if n > 1 {
-			text += ensemble.String()
-		} else {
-			host, port, _ := strings.Cut(m.addr, ":")
-			text += fmt.Sprintf("clientPortAddress=%s\nclientPort=%s\n", host, port)
+		if err := m.configure(i+1, settings); err != nil {
+			return nil, err
 		}
-		write(t, filepath.Join(m.dir, "zoo.cfg"), text)
-		write(t, filepath.Join(m.dir, "myid"), strconv.Itoa(i+1))
 	}
-	t.Cleanup(func() {
-		for _, m := range s.members {
-			m.stop(t, syscall.SIGKILL)
-			if t.Failed() {
-				t.Logf("last output of ZooKeeper at %s:\n%s", m.addr, m.logTail())
-			}
-		}
-	})
-	s.run(t)
+	return s, run(s.members...)
+}
+
+func start(t testing.TB, n int, jvmFlags, extra []string) *Server {
+	t.Helper()
+	s := testserver.Must(t, func(scope *testserver.Scope) (*Server, error) { return serve(scope, n, jvmFlags, extra) })
 	testserver.ReportVersion(t, func() (string, error) {
-		version, _, _ := strings.Cut(s.srvr(t, 0)["Zookeeper version"], "-") // the commit and build date follow
-		return "ZooKeeper " + version, nil
+		version, err := s.Version()
+		return "ZooKeeper " + version, err
 	})
 	return s
+}
+
+// Version returns the version that the first member reports, such as "3.8.0".
+func (s *Server) Version() (string, error) {
+	version, err := s.members[0].stat("Zookeeper version")
+	version, _, _ = strings.Cut(version, "-") // the commit and build date follow
+	return version, err
 }
 
 func write(t testing.TB, path, text string) {
@@ -115,25 +129,11 @@ func write(t testing.TB, path, text string) {
 	}
 }
 
-func (s *Server) run(t testing.TB) {
-	t.Helper()
-	for _, m := range s.members {
-		if m.cmd == nil {
-			m.start(t, s.classPath)
-		}
-	}
-	for _, m := range s.members {
-		m.waitUntilReady(t)
-	}
-}
-
 // FreePort returns an unused port on 127.0.0.1.
 func FreePort(t testing.TB) int {
 	t.Helper()
 	port, err := freeport.Port()
-	if err != nil {
-		t.Fatal(err)
-	}
+	testserver.Check(t, err)
 	return port
 }
 
@@ -158,7 +158,7 @@ func (s *Server) Stop(t testing.TB) {
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
 	s.Stop(t)
-	s.run(t)
+	s.Run(t)
 }
 
 // Kill kills one member with SIGKILL.
@@ -170,7 +170,7 @@ func (s *Server) Kill(t testing.TB, i int) {
 // Run starts the stopped members and waits until all members are ready.
 func (s *Server) Run(t testing.TB) {
 	t.Helper()
-	s.run(t)
+	testserver.Check(t, run(s.members...))
 }
 
 // LoseData simulates lost transactions. It deletes the data of stopped member i, but leaves an empty snapshot with the
@@ -179,26 +179,24 @@ func (s *Server) LoseData(t testing.TB, i, leader int) {
 	t.Helper()
 	dir := filepath.Join(s.members[i].dir, "version-2")
 	files, err := filepath.Glob(filepath.Join(dir, "*.*"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	testserver.Check(t, err)
+	zxid, err := s.members[leader].zxid()
+	testserver.Check(t, err)
 	for _, file := range files {
 		if filepath.Base(file) == "snapshot.0" {
-			err = errors.Join(err, os.Rename(file, filepath.Join(dir, fmt.Sprintf("snapshot.%x", s.zxidOf(t, leader)))))
+			err = errors.Join(err, os.Rename(file, filepath.Join(dir, fmt.Sprintf("snapshot.%x", zxid))))
 			continue
 		}
 		err = errors.Join(err, os.Remove(file))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	testserver.Check(t, err)
 }
 
 // Pause suspends one member's process. Its connections stay open.
 func (s *Server) Pause(t testing.TB, i int) {
 	t.Helper()
-	s.signal(t, i, syscall.SIGSTOP)
-	threads := fmt.Sprintf("/proc/%d/task/*/stat", s.members[i].cmd.Process.Pid) // matches only on Linux
+	s.members[i].signal(t, syscall.SIGSTOP)
+	threads := fmt.Sprintf("/proc/%d/task/*/stat", s.members[i].process.Process().Pid) // matches only on Linux
 	testwait.Eventually(t, "all threads of the process to stop", func() bool {
 		stats, err := filepath.Glob(threads)
 		return err == nil && !slices.ContainsFunc(stats, func(path string) bool {
@@ -211,72 +209,67 @@ func (s *Server) Pause(t testing.TB, i int) {
 // Resume ends a Pause.
 func (s *Server) Resume(t testing.TB, i int) {
 	t.Helper()
-	s.signal(t, i, syscall.SIGCONT)
-}
-
-func (s *Server) signal(t testing.TB, i int, sig syscall.Signal) {
-	t.Helper()
-	if err := s.members[i].cmd.Process.Signal(sig); err != nil {
-		t.Fatalf("signal ZooKeeper at %s: %v", s.members[i].addr, err)
-	}
+	s.members[i].signal(t, syscall.SIGCONT)
 }
 
 // Leader returns the index of the leader, or of the standalone server.
 func (s *Server) Leader(t testing.TB) int {
 	t.Helper()
-	for i := range s.members {
-		if mode := s.srvr(t, i)["Mode"]; mode == "leader" || mode == "standalone" {
-			return i
+	i, err := s.leader()
+	testserver.Check(t, err)
+	return i
+}
+
+func (s *Server) leader() (int, error) {
+	for i, m := range s.members {
+		if mode, err := m.stat("Mode"); err != nil || mode == "leader" || mode == "standalone" {
+			return i, err
 		}
 	}
-	t.Fatal("ZooKeeper has no leader")
-	return 0
+	return 0, errors.New("ZooKeeper has no leader")
 }
 
-// Zxid returns the ID of the last transaction. Its low 32 bits count the writes.
+// LastZxid returns the ID of the last transaction. Its low 32 bits count the writes.
+func (s *Server) LastZxid() (uint64, error) {
+	i, err := s.leader()
+	if err != nil {
+		return 0, err
+	}
+	return s.members[i].zxid()
+}
+
+// Zxid is like LastZxid, but fails the test on an error.
 func (s *Server) Zxid(t testing.TB) uint64 {
 	t.Helper()
-	return s.zxidOf(t, s.Leader(t))
-}
-
-func (s *Server) zxidOf(t testing.TB, i int) uint64 {
-	t.Helper()
-	text := s.srvr(t, i)["Zxid"]
-	zxid, err := strconv.ParseUint(text, 0, 64)
-	if err != nil {
-		t.Fatalf("zxid %q: %v", text, err)
-	}
+	zxid, err := s.LastZxid()
+	testserver.Check(t, err)
 	return zxid
 }
 
-// Mntr returns one member's reply to the "mntr" command.
-func (s *Server) Mntr(t testing.TB, i int) map[string]string {
-	t.Helper()
-	return s.table(t, i, "mntr", "\t")
-}
-
-func (s *Server) srvr(t testing.TB, i int) map[string]string {
-	t.Helper()
-	return s.table(t, i, "srvr", ": ")
-}
-
-func (s *Server) table(t testing.TB, i int, command, separator string) map[string]string {
-	t.Helper()
-	table := map[string]string{}
-	for line := range strings.Lines(s.FourLetterWord(t, i, command)) {
-		if key, value, ok := strings.Cut(strings.TrimSpace(line), separator); ok {
-			table[key] = value
+// Metrics returns one member's reply to the "mntr" command.
+func (s *Server) Metrics(i int) (map[string]string, error) {
+	reply, err := fourLetterWord(s.members[i].addr, "mntr")
+	metrics := map[string]string{}
+	for line := range strings.Lines(reply) {
+		if key, value, ok := strings.Cut(strings.TrimSpace(line), "\t"); ok {
+			metrics[key] = value
 		}
 	}
-	return table
+	return metrics, err
+}
+
+// Mntr is like Metrics, but fails the test on an error.
+func (s *Server) Mntr(t testing.TB, i int) map[string]string {
+	t.Helper()
+	metrics, err := s.Metrics(i)
+	testserver.Check(t, err)
+	return metrics
 }
 
 // FourLetterWord returns one member's reply to a four-letter admin command.
 func (s *Server) FourLetterWord(t testing.TB, i int, command string) string {
 	t.Helper()
 	answer, err := fourLetterWord(s.members[i].addr, command)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testserver.Check(t, err)
 	return answer
 }

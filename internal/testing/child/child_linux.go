@@ -1,5 +1,3 @@
-//go:build linux
-
 package child
 
 import (
@@ -10,6 +8,9 @@ import (
 	"syscall"
 	"time"
 )
+
+// DieWithParent makes the kernel kill a process that starts with attr if this process dies.
+func DieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
 
 // signalChildren sends sig to the children of p. A process group would not do, because each PostgreSQL process has its
 // own. signalChildren leaves p suspended, because p must neither fork nor reap a child in the meantime: the ID of a
@@ -35,7 +36,7 @@ func (p *Process) signalChildren(sig syscall.Signal) {
 
 // suspend stops p, and waits until that has taken effect. It returns false if p has exited or does not stop in time.
 func (p *Process) suspend() bool {
-	for start := time.Now(); time.Since(start) < stopTimeout && p.cmd.Process.Signal(syscall.SIGSTOP) == nil; time.Sleep(time.Millisecond) {
+	for start := time.Now(); time.Since(start) < p.options.StopTimeout && p.cmd.Process.Signal(syscall.SIGSTOP) == nil; time.Sleep(time.Millisecond) {
 		if state, _ := status(p.PID()); state == stopped {
 			return true
 		}

@@ -1,11 +1,6 @@
-//go:build linux
-
 package child
 
 import (
-	"fmt"
-	"os"
-	"os/exec"
 	"slices"
 	"syscall"
 	"testing"
@@ -17,16 +12,7 @@ import (
 
 func TestFamilyIncludesChildrenInOtherGroups(t *testing.T) {
 	t.Parallel()
-	read, write, err := os.Pipe()
-	require.NoError(t, err)
-	defer read.Close()
-	defer write.Close()
-	p, err := StartFamily(exec.Command("sh", "-c", `setsid sh -c 'echo $$; exec sleep 600' & wait`), write)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, p.Stop(syscall.SIGKILL)) }()
-	var pid int
-	_, err = fmt.Fscanln(read, &pid)
-	require.NoError(t, err)
+	p, pid := startScript(t, `setsid sh -c 'echo $$; exec sleep 600' & wait`, Options{Family: true})
 	awaitChild := func(what string, states ...string) {
 		testwait.Eventually(t, "the child to "+what, func() bool {
 			state, _ := status(pid)
