@@ -16,7 +16,7 @@ import (
 type contender struct {
 	name string
 	role report.Role
-	// open connects the contender. It returns a notInstalledError if a dependency is not installed.
+	// open connects the contender. It returns a testserver.NotInstalledError if a dependency is not installed.
 	open func(ctx context.Context, env benchEnv) (runner, error)
 }
 
@@ -52,11 +52,6 @@ type prober interface {
 	// probe runs for about d. It is called before each measured round.
 	probe(ctx context.Context, d time.Duration) error
 }
-
-// A notInstalledError reports that a library or server is not installed.
-type notInstalledError string
-
-func (e notInstalledError) Error() string { return string(e) }
 
 // A cycleFunc acquires a lock, calls granted, and releases the lock.
 type cycleFunc func(ctx context.Context, granted func()) error

@@ -121,20 +121,6 @@ grpc_server_msg_sent_total{grpc_method="Watch",grpc_service="etcdserverpb.Watch"
 	require.Equal(t, []float64{1.25e6, 7, 5, 6}, parseCounters(page))
 }
 
-func TestHostConvertsFailuresToErrors(t *testing.T) {
-	t.Parallel()
-	h := &testHost{}
-	var notInstalled notInstalledError
-	require.ErrorAs(t, h.try(func() { h.Skipf("no %s", "java") }), &notInstalled)
-	require.EqualError(t, h.try(func() { h.Fatal("it ", "broke") }), "it broke")
-	require.Panics(t, func() { _ = h.try(func() { panic("a bug") }) })
-	var order []int
-	h.Cleanup(func() { order = append(order, 1) })
-	h.Cleanup(func() { order = append(order, 2) })
-	require.NoError(t, h.close())
-	require.Equal(t, []int{2, 1}, order)
-}
-
 func TestParseProcStat(t *testing.T) {
 	t.Parallel()
 	total, ok := parseProcStat("42 (a (b) c) S 1 42 42 0 -1 4194560 1 2 3 4 150 25 9 9 20 0 1 0 100 1 1")

@@ -25,7 +25,7 @@ func (c *clientSet) cpu() (time.Duration, bool) { return selfCPU() }
 func (p *peerRunner) cpu() (time.Duration, bool) { return p.process.cpu() }
 
 func (p *process) cpu() (time.Duration, bool) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
 	if err != nil {
 		return 0, false
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
 // growthCommand is the subcommand that runs each recipe at several sizes, to show how its cost grows.
@@ -137,7 +138,7 @@ func (b *growthBench) runOnStore(ctx context.Context, w workload, s growthStore)
 		return nil, nil
 	}
 	server, err := s.start(ctx, b.workspace, 1)
-	var notInstalled notInstalledError
+	var notInstalled testserver.NotInstalledError
 	if errors.As(err, &notInstalled) {
 		return []report.GrowthColumn{{Store: s.title, SkipReason: notInstalled.Error()}}, nil
 	}

@@ -42,14 +42,11 @@ var (
 	postgresGrowth = leaseGrowth("postgres", "PostgreSQL", startPostgres, postgresURL, dialPostgres)
 	mariaGrowth    = leaseGrowth("mariadb", "MariaDB", startMaria, mariaURL, dialMySQL)
 	sqliteGrowth   = leaseGrowth("sqlite", "SQLite", startSQLite, sqliteURL, dialSQLite)
-	redisGrowth    = leaseGrowth("redis", "Redis", startRedisStore, redisURL, dialRedis)
+	redisGrowth    = leaseGrowth("redis", "Redis", startRedis, redisURL, dialRedis)
 )
 
-func leaseGrowth(name, title string, start func(*testHost) *leaseBackend, url func([]string, string) string, dial leaseDial) growthStore {
-	return growthStore{
-		name: name, title: title, url: url, dialLease: dial,
-		start: func(_ context.Context, w *workspace, _ int) (backend, error) { return startStore(w, name, start) },
-	}
+func leaseGrowth(name, title string, servers leaseServers, url func([]string, string) string, dial leaseDial) growthStore {
+	return growthStore{name: name, title: title, start: servers.start, url: url, dialLease: dial}
 }
 
 // leaseURL returns the URL of a lease store.

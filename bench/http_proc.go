@@ -11,7 +11,7 @@ import (
 // peakMemory returns the highest resident set size of the process so far, in bytes. It requires Linux.
 func (p *process) peakMemory() (int64, error) {
 	var kib int64
-	if _, err := fmt.Sscan(procField(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid), "VmHWM"), &kib); err != nil {
+	if _, err := fmt.Sscan(procField(fmt.Sprintf("/proc/%d/status", p.PID()), "VmHWM"), &kib); err != nil {
 		return 0, fmt.Errorf("read the peak memory from /proc: %w", err)
 	}
 	return kib << 10, nil
@@ -19,7 +19,7 @@ func (p *process) peakMemory() (int64, error) {
 
 // connectionsTo returns the number of the process's established IPv4 connections to addr's port. It requires Linux.
 func (p *process) connectionsTo(addr string) (int, error) {
-	dir := fmt.Sprintf("/proc/%d/", p.cmd.Process.Pid)
+	dir := fmt.Sprintf("/proc/%d/", p.PID())
 	target, addrErr := netip.ParseAddrPort(addr)
 	table, tableErr := os.ReadFile(dir + "net/tcp") // lists the sockets of all processes
 	files, err := os.ReadDir(dir + "fd")

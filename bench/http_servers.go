@@ -19,6 +19,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/server/freeport"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
 // An apiServer is an HTTP server in a child process.
@@ -54,7 +55,7 @@ func startAPIServer(ctx context.Context, readyPath, secret string, command func(
 				continue
 			}
 		}
-		return nil, errors.Join(fmt.Errorf("%s did not become ready: %w", p.cmd.Args[0], err), p.terminate())
+		return nil, errors.Join(fmt.Errorf("%s did not become ready: %w", p.name, err), p.terminate())
 	}
 }
 
@@ -103,7 +104,7 @@ func serveEcho(addr string, stdin io.Reader) error {
 type gatewayEtcd struct{ etcdBackend }
 
 func startGatewayEtcd(ctx context.Context, w *workspace, _ int) (backend, error) {
-	program, err := findProgram("etcd")
+	program, err := testserver.LookPath("etcd")
 	if err != nil {
 		return nil, err
 	}

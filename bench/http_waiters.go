@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl"
 	"github.com/lockctl/lockctl/bench/internal/report"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -31,7 +32,7 @@ func (b *bench) runWaiters(ctx context.Context, store growthStore) (_ *report.Gr
 		return nil, nil, nil
 	}
 	server, err := store.start(ctx, b.workspace, 1)
-	if notInstalled := notInstalledError(""); errors.As(err, &notInstalled) {
+	if notInstalled := testserver.NotInstalledError(""); errors.As(err, &notInstalled) {
 		return &report.Group{Title: store.title, SkipReason: notInstalled.Error()}, nil, nil
 	} else if err != nil {
 		return nil, nil, err

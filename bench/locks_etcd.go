@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/lockctl/lockctl/etcd"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -105,7 +106,7 @@ func lockctlHold(ctx context.Context, env benchEnv) (runner, error) {
 }
 
 func etcdctlLock(_ context.Context, env benchEnv) (runner, error) {
-	etcdctl, err := findProgram("etcdctl")
+	etcdctl, err := testserver.LookPath("etcdctl")
 	if err != nil {
 		return nil, err
 	}

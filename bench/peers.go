@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
 
@@ -86,18 +87,17 @@ var curatorJars = []string{"curator-recipes", "curator-framework", "curator-clie
 // curator returns an open function that compiles and starts the named Java program, with extra as its last arguments.
 func curator(program string, extra ...string) func(ctx context.Context, env benchEnv) (runner, error) {
 	return func(ctx context.Context, env benchEnv) (runner, error) {
-		var classPath string
-		h := &testHost{workspace: env.workspace}
 		for _, jar := range curatorJars {
 			if _, err := os.Stat(filepath.Join(jarDir, jar+".jar")); err != nil {
-				return nil, notInstalledError("Curator is not installed: " + err.Error())
+				return nil, testserver.NotInstalledError("Curator is not installed: " + err.Error())
 			}
 		}
-		if err := h.try(func() { classPath = zkserver.ClassPath(h, curatorJars...) }); err != nil {
+		classPath, err := zkserver.FindClassPath(curatorJars...)
+		if err != nil {
 			return nil, err
 		}
 		classes, err := env.workspace.buildOnce(program, func(dir string) (string, error) {
-			javac, err := findProgram("javac")
+			javac, err := testserver.LookPath("javac")
 			if err != nil {
 				return "", err
 			}
@@ -125,7 +125,7 @@ func kazooPython(ctx context.Context) (string, error) {
 			return python, nil
 		}
 	}
-	return "", notInstalledError("kazoo is not installed")
+	return "", testserver.NotInstalledError("kazoo is not installed")
 }
 
 // kazoo returns an open function that starts the named Python script, with extra as its last arguments.

@@ -5,43 +5,40 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
-)
 
-// exitTimeout is how long a process may take to exit after its input is closed.
-const exitTimeout = 15 * time.Second
+	"github.com/lockctl/lockctl/internal/testing/child"
+)
 
 // A process is a child that reads commands from standard input and replies on standard output, one per line. It exits
 // at the end of its input.
 type process struct {
-	cmd    *exec.Cmd
-	stdin  io.WriteCloser
+	*child.Process
+	name   string
 	lines  chan string // closed at the end of the output
 	stderr tailBuffer
 }
 
 // startProcess starts cmd. The caller must call stop.
 func startProcess(cmd *exec.Cmd) (*process, error) {
-	p := &process{cmd: cmd, lines: make(chan string)}
-	stdin, err := cmd.StdinPipe()
+	p := &process{name: cmd.Args[0], lines: make(chan string)}
+	stdout, childEnd, err := os.Pipe() // cmd.StdoutPipe would discard unread lines when the child exits
 	if err != nil {
 		return nil, err
 	}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	p.stdin, cmd.Stderr = stdin, &p.stderr
-	if err := cmd.Start(); err != nil {
-		return nil, err
+	defer childEnd.Close() // the child has its own copy
+	cmd.Stdout, cmd.Stderr = childEnd, &p.stderr
+	if p.Process, err = child.Start(cmd, child.Options{Input: true}); err != nil {
+		return nil, errors.Join(err, stdout.Close())
 	}
 	go func() {
 		defer close(p.lines)
+		defer stdout.Close()
 		r := bufio.NewReader(stdout)
 		for {
 			line, err := r.ReadString('\n')
@@ -55,7 +52,7 @@ func startProcess(cmd *exec.Cmd) (*process, error) {
 }
 
 func (p *process) writeLine(line string) error {
-	_, err := io.WriteString(p.stdin, line+"\n")
+	_, err := fmt.Fprintln(p, line)
 	return err
 }
 
@@ -66,34 +63,26 @@ func (p *process) readLine(timeout time.Duration) (string, error) {
 	select {
 	case line, ok := <-p.lines:
 		if !ok {
-			return "", fmt.Errorf("%s exited unexpectedly: %s", p.cmd.Args[0], p.stderr.String())
+			return "", fmt.Errorf("%s exited unexpectedly: %s", p.name, p.stderr.String())
 		}
 		return line, nil
 	case <-timer.C:
-		return "", fmt.Errorf("%s did not respond within %v: %s", p.cmd.Args[0], timeout, p.stderr.String())
+		return "", fmt.Errorf("%s did not respond within %v: %s", p.name, timeout, p.stderr.String())
 	}
 }
 
-// stop closes the child's input and waits for it to exit. It kills the child after exitTimeout.
+// stop closes the child's input and waits for it to exit. It kills a child that takes too long.
 func (p *process) stop() error {
-	_ = p.stdin.Close() // fails only if the child has exited, which Wait reports
-	killed := false
-	timer := time.NewTimer(exitTimeout)
-	defer timer.Stop()
-	for open := true; open; {
-		select {
-		case _, open = <-p.lines: // discard the remaining output
-		case <-timer.C:
-			killed = true
-			_ = p.cmd.Process.Kill() // fails only if the child has just exited
+	var discarding sync.WaitGroup
+	defer discarding.Wait()
+	discarding.Go(func() {
+		for range p.lines {
+			continue
 		}
-	}
-	err := p.cmd.Wait()
-	if killed {
-		err = errors.Join(err, fmt.Errorf("did not exit within %v", exitTimeout))
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w: %s", p.cmd.Args[0], err, p.stderr.String())
+	})
+	p.CloseInput()
+	if err := errors.Join(p.AwaitExit(), p.Wait()); err != nil {
+		return fmt.Errorf("%s: %w: %s", p.name, err, p.stderr.String())
 	}
 	return nil
 }
@@ -101,7 +90,7 @@ func (p *process) stop() error {
 // terminate is like stop, for a child that ignores its input.
 func (p *process) terminate() error {
 	// Don't use SIGINT: the child ignores it if this process does, as in a script's background job.
-	_ = p.cmd.Process.Signal(syscall.SIGTERM) // fails only if the child has exited, which Wait reports
+	_ = p.OS().Signal(syscall.SIGTERM) // fails only if the child has exited, which Wait reports
 	return p.stop()
 }
 

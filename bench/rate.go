@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/server/freeport"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
 // ratesCommand is the subcommand that benchmarks shared rate limits. It has a separate report, because time per
@@ -145,25 +145,19 @@ func (s *rateScenario) allContenders() []string {
 
 // A rateBench is one run of the rates subcommand. It starts each server on first use.
 type rateBench struct {
-	workspace     *workspace
-	warm, measure time.Duration
-	progress      io.Writer
-	etcd, zk      backend
-	redis         *exec.Cmd
-	redisURL      string
-	runs          int
+	workspace       *workspace
+	warm, measure   time.Duration
+	progress        io.Writer
+	etcd, zk, redis backend
+	runs            int
 }
 
 func (b *rateBench) close() error {
 	var err error
-	for _, s := range []backend{b.etcd, b.zk} {
+	for _, s := range []backend{b.etcd, b.zk, b.redis} {
 		if s != nil {
 			err = errors.Join(err, s.close())
 		}
-	}
-	if b.redis != nil {
-		err = errors.Join(err, b.redis.Process.Kill())
-		_ = b.redis.Wait() // reports the kill
 	}
 	return err
 }
@@ -180,7 +174,7 @@ func (b *rateBench) row(ctx context.Context, s *rateScenario, n int, contender s
 		work.Warm = b.warm
 	}
 	url, store, err := b.backendFor(ctx, contender)
-	var notInstalled notInstalledError
+	var notInstalled testserver.NotInstalledError
 	if errors.As(err, &notInstalled) {
 		row.skipReason = notInstalled.Error()
 		fmt.Fprintf(b.progress, "%s, %d, %s: not measured: %v\n", s.name, n, contender, notInstalled)
@@ -211,11 +205,15 @@ func (b *rateBench) backendFor(ctx context.Context, contender string) (string, b
 	case contender == rateLocal:
 		return "", nil, nil
 	case contender == rateRedis:
-		return b.startRedis()
+		if b.redis == nil {
+			if b.redis, err = leaseServers(startRedis).start(ctx, b.workspace, 1); err != nil {
+				return "", nil, err
+			}
+		}
+		return redisURL(b.redis.addrs(), ""), nil, nil
 	case strings.HasSuffix(contender, onZooKeeper):
 		if b.zk == nil {
 			if b.zk, err = startZK(ctx, b.workspace, 1); err != nil {
-				b.zk = nil
 				return "", nil, err
 			}
 		}
@@ -227,32 +225,6 @@ func (b *rateBench) backendFor(ctx context.Context, contender string) (string, b
 		}
 	}
 	return "etcd://" + b.etcd.addrs()[0] + "/bench", b.etcd, nil
-}
-
-// startRedis starts a server with an append-only file, which Redis flushes once per second by default.
-func (b *rateBench) startRedis() (string, backend, error) {
-	if b.redisURL != "" {
-		return b.redisURL, nil, nil
-	}
-	path, err := findProgram("redis-server")
-	if err != nil {
-		return "", nil, err
-	}
-	addr, err := freeport.Addr()
-	if err != nil {
-		return "", nil, err
-	}
-	dir, err := b.workspace.mkdir("redis")
-	if err != nil {
-		return "", nil, err
-	}
-	_, port, _ := strings.Cut(addr, ":")
-	b.redis = exec.Command(path, "--port", port, "--bind", "127.0.0.1", "--dir", dir, "--appendonly", "yes", "--save", "")
-	if err := b.redis.Start(); err != nil {
-		return "", nil, err
-	}
-	b.redisURL = "redis://" + addr
-	return b.redisURL, nil, nil
 }
 
 // run launches the workers, gives them a common start time, and collects their results.

@@ -226,7 +226,7 @@ func (b *rateBench) versions(ctx context.Context) []report.Fact {
 			facts = append(facts, versions[0])
 		}
 	}
-	if b.redisURL != "" {
+	if b.redis != nil {
 		facts = append(facts, report.Fact{Name: "redis_rate", Value: moduleVersion("github.com/go-redis/redis_rate/v10")})
 	}
 	return append(facts, report.Fact{Name: "x/time", Value: moduleVersion("golang.org/x/time")})

@@ -16,7 +16,7 @@ const recipesCommand = "recipes"
 // A recipeStore is a store that has both a lease client and a client for all recipes.
 type recipeStore struct {
 	name, title string
-	start       func(*testHost) *leaseBackend
+	servers     leaseServers
 	url         func(addrs []string, file string) string
 	dialLease   leaseDial
 	dial        recipeDial
@@ -27,7 +27,7 @@ type recipeDial func(ctx context.Context, url string) (*recipes.Client, error)
 var (
 	postgresRecipes = recipeStore{"postgres", "PostgreSQL", startPostgres, postgresURL, dialPostgres, withDefaults(postgres.DialRecipes)}
 	sqliteRecipes   = recipeStore{"sqlite", "SQLite", startSQLite, sqliteURL, dialSQLite, withDefaults(sqlite.DialRecipes)}
-	redisRecipes    = recipeStore{"redis", "Redis", startRedisStore, redisURL, dialRedis, withDefaults(redis.DialRecipes)}
+	redisRecipes    = recipeStore{"redis", "Redis", startRedis, redisURL, dialRedis, withDefaults(redis.DialRecipes)}
 	mariaRecipes    = recipeStore{"mariadb", "MariaDB", startMaria, mariaURL, dialMySQL, withDefaults(mysql.DialRecipes)}
 )
 
@@ -52,8 +52,7 @@ func recipeGroups(quick bool) []group {
 
 // group returns the store's lock scenarios, followed by more.
 func (s recipeStore) group(more ...scenario) group {
-	start := func(_ context.Context, w *workspace, _ int) (backend, error) { return startStore(w, s.name, s.start) }
-	return group{s.name, s.title, 1, start, append(s.lockScenarios(), more...)}
+	return group{s.name, s.title, 1, s.servers.start, append(s.lockScenarios(), more...)}
 }
 
 // connect returns a client that c closes.

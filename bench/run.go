@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
 // A bench is one run of the lock benchmarks.
@@ -84,7 +85,7 @@ func (b *bench) runGroup(ctx context.Context, g group) (result *report.Group, ve
 	b.matched = true
 	result = &report.Group{Title: g.title, Chart: chartFile(b.output, g.name)}
 	store, err := g.start(ctx, b.workspace, g.nodes)
-	var notInstalled notInstalledError
+	var notInstalled testserver.NotInstalledError
 	if errors.As(err, &notInstalled) {
 		b.logf("%s: not measured: %v", g.name, notInstalled)
 		result.SkipReason = notInstalled.Error()
@@ -118,7 +119,7 @@ func (e *activeContender) drop(err error) error {
 	if e.role == report.Ours {
 		return fmt.Errorf("%s: %w", e.name, err)
 	}
-	var notInstalled notInstalledError
+	var notInstalled testserver.NotInstalledError
 	if e.result.SkipReason = "failed: " + err.Error(); errors.As(err, &notInstalled) {
 		e.result.SkipReason = notInstalled.Error()
 	}

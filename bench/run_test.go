@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
 // fakeBackend reports three commits for each operation of its runners.
@@ -86,7 +87,7 @@ func TestScenarioRotatesAndDropsFailedPeers(t *testing.T) {
 		{"a", report.Ours, stubOpen(a, nil)},
 		{"b", report.Peer, stubOpen(b, nil)},
 		{"c", report.Peer, stubOpen(failing, nil)},
-		{"d", report.Peer, stubOpen(nil, notInstalledError("d is not installed"))},
+		{"d", report.Peer, stubOpen(nil, testserver.NotInstalledError("d is not installed"))},
 	}}
 	result, err := newTestBench().runScenario(context.Background(), store, "fake", s)
 	require.NoError(t, err)

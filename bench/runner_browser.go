@@ -26,6 +26,7 @@ import (
 	"github.com/lockctl/lockctl/bench/internal/report"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/testing/chromium"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
 const (
@@ -69,7 +70,7 @@ func openBrowserRunner(n, viewers int, dial dialer, backendURL func(env benchEnv
 func (b *browserRunner) open(ctx context.Context, env benchEnv, n, viewers int, dial dialer, backendURL string) error {
 	tab, closeTab, err := chromium.Start(context.Background())
 	if errors.Is(err, chromium.ErrMissing) {
-		return notInstalledError(err.Error())
+		return testserver.NotInstalledError(err.Error())
 	} else if err != nil {
 		return err
 	}
@@ -294,7 +295,7 @@ func (b *browserRunner) awaitCondition(condition string) error {
 
 // recordMemory records the console's resident memory and the page's JavaScript heap size.
 func (b *browserRunner) recordMemory() error {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.console.cmd.Process.Pid))
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.console.PID()))
 	if err == nil { // Linux only
 		for line := range strings.Lines(string(status)) {
 			if size, ok := strings.CutPrefix(line, "VmRSS:"); ok {

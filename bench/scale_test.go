@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/soak"
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/worktree"
 )
@@ -41,7 +42,7 @@ func runScaledDown(t *testing.T, start func(ctx context.Context, w *workspace, n
 		require.NoError(t, err)
 	}
 	s, err := start(ctx, w, 1)
-	var notInstalled notInstalledError
+	var notInstalled testserver.NotInstalledError
 	if errors.As(err, &notInstalled) {
 		tier.Missing(t, notInstalled)
 	}

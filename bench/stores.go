@@ -4,19 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/bench/internal/report"
 	"github.com/lockctl/lockctl/dynamodb"
-	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/internal/testing/kubeserver"
-	"github.com/lockctl/lockctl/internal/testing/mariaserver"
-	"github.com/lockctl/lockctl/internal/testing/pgserver"
-	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/k8s"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
@@ -36,7 +30,7 @@ func storeGroups() []group {
 		).withGoals("handoff-2", report.TimeWithin(800*time.Microsecond), report.QuantileWithin(0.99, 3*time.Millisecond), report.AtMost(1.15, bare)),
 		storeGroup("mariadb", "MariaDB", startMaria, fencedClient(mariaURL, dialMySQL), contender{getLock, report.Peer, onLeaseStore(mariaGetLock)}),
 		storeGroup("sqlite", "SQLite", startSQLite, fencedClient(sqliteURL, dialSQLite)),
-		storeGroup("redis", "Redis", startRedisStore, fencedClient(redisURL, dialRedis),
+		storeGroup("redis", "Redis", startRedis, fencedClient(redisURL, dialRedis),
 			contender{redislockName, report.Peer, onLeaseStore(redislockPeer)}, contender{redsyncName, report.Peer, onLeaseStore(redsyncPeer)},
 			contender{bare, report.Floor, onLeaseStore(bareRedis)}, contender{sameRequests, report.Floor, onLeaseStore(sameRequestsOnRedis)},
 		).withGoals("cycle", report.AtMost(1.1, redislockName).Because(whyRedisCycle), report.AtMost(1.15, sameRequests)).
@@ -50,11 +44,10 @@ func storeGroups() []group {
 	}
 }
 
-func storeGroup(name, title string, start func(h *testHost) *leaseBackend, dial storeDial, peers ...contender) group {
+func storeGroup(name, title string, servers leaseServers, dial storeDial, peers ...contender) group {
 	contenders := append([]contender{{ours, report.Ours, onLeaseStore(dial)}}, peers...)
 	return group{
-		name, title, 1,
-		func(_ context.Context, w *workspace, _ int) (backend, error) { return startStore(w, name, start) },
+		name, title, 1, servers.start,
 		[]scenario{
 			{"cycle", "one client locks and unlocks", "cycle", 1, contenders, nil},
 			{"handoff-2", "two clients compete for one lock", "handoff", 2, contenders, nil},
@@ -76,81 +69,6 @@ func (g group) withGoals(name string, goals ...report.Goal) group {
 		}
 	}
 	return g
-}
-
-// A leaseBackend is the set of servers for a lease store. The servers use their default durability settings.
-type leaseBackend struct {
-	host      *testHost
-	endpoints []string
-	file      string // SQLite's database file, or the Kubernetes CA certificate
-	version   report.Fact
-}
-
-func startStore(w *workspace, name string, start func(h *testHost) *leaseBackend) (backend, error) {
-	h := &testHost{workspace: w, name: name}
-	var s *leaseBackend
-	if err := h.try(func() { s = start(h) }); err != nil {
-		return nil, errors.Join(err, h.close())
-	}
-	s.host = h
-	return s, nil
-}
-
-func (s *leaseBackend) addrs() []string                                { return s.endpoints }
-func (s *leaseBackend) close() error                                   { return s.host.close() }
-func (s *leaseBackend) counts(context.Context) ([]report.Count, error) { return nil, nil }
-func (s *leaseBackend) sum(context.Context, ...string) (float64, error) {
-	return 0, errors.New("the benchmark collects no metrics from lease stores")
-}
-func (s *leaseBackend) versions(context.Context) ([]report.Fact, error) {
-	return []report.Fact{s.version}, nil
-}
-
-func startPostgres(h *testHost) *leaseBackend {
-	server := pgserver.StartDurable(h)
-	server.Database(h)
-	return &leaseBackend{endpoints: []string{server.Addr()}, version: programVersion("PostgreSQL", server.Program(), "--version")}
-}
-
-func startMaria(h *testHost) *leaseBackend {
-	server := mariaserver.StartDurable(h)
-	server.Database(h)
-	return &leaseBackend{endpoints: []string{server.Addr()}, version: programVersion("MariaDB", "mariadbd", "--version")}
-}
-
-func startSQLite(h *testHost) *leaseBackend {
-	return &leaseBackend{
-		file:    filepath.Join(h.TempDir(), "locks.db"),
-		version: report.Fact{Name: "SQLite", Value: "modernc.org/sqlite " + moduleVersion("modernc.org/sqlite")},
-	}
-}
-
-// startRedisServer starts a server that flushes once per second, which is the default for an append-only file.
-func startRedisServer(h *testHost) string {
-	return redisserver.Start(h, "--appendfsync", "everysec").Addr()
-}
-
-func startRedisStore(h *testHost) *leaseBackend {
-	return &leaseBackend{endpoints: []string{startRedisServer(h)}, version: programVersion("Redis", "redis-server", "--version")}
-}
-
-func startRedlock(h *testHost) *leaseBackend {
-	s := &leaseBackend{version: report.Fact{Name: "redsync", Value: moduleVersion("github.com/go-redsync/redsync/v4")}}
-	for range redlockNodes {
-		s.endpoints = append(s.endpoints, startRedisServer(h))
-	}
-	return s
-}
-
-func startDynalite(h *testHost) *leaseBackend {
-	return &leaseBackend{endpoints: []string{dynaserver.Start(h).Addr()}, version: report.Fact{Name: "dynalite", Value: "a DynamoDB emulator on Node.js and LevelDB"}}
-}
-
-func startKubernetes(h *testHost) *leaseBackend {
-	server := kubeserver.Start(h)
-	var version struct{ GitVersion string }
-	server.Do(h, http.MethodGet, "/version", nil, &version)
-	return &leaseBackend{endpoints: []string{server.Addr}, file: server.CA, version: report.Fact{Name: "Kubernetes", Value: version.GitVersion}}
 }
 
 // A storeDial connects a client to addrs and adds it to c.

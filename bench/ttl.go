@@ -53,7 +53,7 @@ func runTTL(ctx context.Context, args []string, out, progress io.Writer) (err er
 		return err
 	}
 	defer func() { err = errors.Join(err, w.close()) }()
-	server, err := startStore(w, "redis", startRedisStore)
+	server, err := leaseServers(startRedis).start(ctx, w, 1)
 	if err != nil {
 		return err
 	}

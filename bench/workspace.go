@@ -2,12 +2,13 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
+
+	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
 // A workspace is a run's temporary directory. It caches programs that are built on first use.
@@ -35,6 +36,9 @@ func (w *workspace) close() error { return os.RemoveAll(w.dir) }
 
 // mkdir creates a unique subdirectory whose name starts with name.
 func (w *workspace) mkdir(name string) (string, error) { return os.MkdirTemp(w.dir, name+"-") }
+
+// newScope returns a scope for servers that keep their data in the workspace.
+func (w *workspace) newScope() *testserver.Scope { return &testserver.Scope{Dir: w.dir} }
 
 // buildOnce calls build with a new directory the first time that name is requested, and caches the result. build
 // returns the path of its output.
@@ -71,13 +75,4 @@ func runQuietly(cmd *exec.Cmd) error {
 		return fmt.Errorf("%s: %w: %s", cmd.Args[0], err, out)
 	}
 	return nil
-}
-
-// findProgram returns the path of a command, or a notInstalledError.
-func findProgram(command string) (string, error) {
-	path, err := exec.LookPath(command)
-	if errors.Is(err, exec.ErrNotFound) {
-		return "", notInstalledError(command + " is not installed")
-	}
-	return path, err
 }
