@@ -30,4 +30,6 @@
 // the work queue and the semaphore with other libraries. growth.go lists the workloads of the growth subcommand.
 // recipes.go lists the scenarios of the recipes subcommand, which accepts the same flags except for -nodes.
 // So does the http subcommand, whose scenarios are in http_requests.go and http_waiters.go.
+//
+// main.go lists the subcommands. The type driver provides their common flags, workspace and output.
 package main

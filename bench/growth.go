@@ -5,8 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
-	"regexp"
 	"strings"
 	"time"
 
@@ -51,48 +49,27 @@ func workloads() []workload {
 
 // A growthBench is one run of the growth subcommand.
 type growthBench struct {
-	only      *regexp.Regexp
-	quick     bool
-	workspace *workspace
-	progress  io.Writer
+	*driver
+	quick bool
 }
 
 // runGrowth implements the growth subcommand.
-func runGrowth(ctx context.Context, args []string, out, progress io.Writer) (err error) {
-	b := &growthBench{progress: progress}
+func runGrowth(ctx context.Context, d *driver) error {
+	b := &growthBench{driver: d}
 	flags := flag.NewFlagSet("bench "+growthCommand, flag.ContinueOnError)
-	flags.SetOutput(progress)
+	d.defineFlags(flags, "run only the measurements that match `REGEXP`, such as queue/zookeeper/50000", "write the Markdown report to `FILE`")
 	flags.BoolVar(&b.quick, "quick", false, "run only one small size, as a smoke test")
-	only := flags.String("run", "", "run only the measurements that match `REGEXP`, such as queue/zookeeper/50000")
-	file := flags.String("o", "", "write the Markdown report to `FILE`")
-	dir := flags.String("dir", "", "store the servers' data in `DIR` (default: the temporary directory)")
-	if err := flags.Parse(args); err != nil {
+	if err := d.parse(flags); err != nil {
 		return err
 	}
-	if flags.NArg() > 0 {
-		return fmt.Errorf("unexpected argument %q", flags.Arg(0))
-	}
-	if b.only, err = regexp.Compile(*only); err != nil {
-		return fmt.Errorf("-run: %w", err)
-	}
-	if b.workspace, err = newWorkspace(*dir); err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, b.workspace.close()) }()
-	page := report.GrowthPage{Command: commandLine(append([]string{growthCommand}, args...))}
-	if page.Facts, err = machineFacts(b.workspace.dir); err != nil {
-		return err
-	}
-	if busy := loadWarning(); busy != "" {
-		fmt.Fprintf(progress, "warning: the times will be unreliable because %s\n", busy)
-	}
-	if page.Sections, err = b.runAll(ctx); err != nil {
-		return err
-	}
-	if *file == "" {
-		return page.Markdown(out)
-	}
-	return writeFile(*file, page.Markdown)
+	return d.run("the times will be unreliable", func() error {
+		sections, err := b.runAll(ctx)
+		if err != nil {
+			return err
+		}
+		page := report.GrowthPage{Command: d.command, Facts: d.facts, Sections: sections}
+		return d.writeReport(page.Markdown)
+	})
 }
 
 func (b *growthBench) runAll(ctx context.Context) (sections []report.GrowthSection, err error) {
@@ -152,7 +129,7 @@ func (b *growthBench) runOnStore(ctx context.Context, w workload, s growthStore)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", id, err)
 		}
-		fmt.Fprintf(b.progress, "%s: %s\n", id, report.Summary(counts))
+		b.logf("%s: %s", id, report.Summary(counts))
 		columns = append(columns, report.GrowthColumn{Store: s.title, Size: size, Counts: counts})
 	}
 	return columns, nil

@@ -25,7 +25,7 @@ func TestGrowthReportsEveryWorkload(t *testing.T) {
 				t.Parallel()
 				var out bytes.Buffer
 				args := []string{"-quick", "-dir", t.TempDir(), "-run", "^" + w.name + "/" + s.name + "/"}
-				require.NoError(t, runGrowth(t.Context(), args, &out, io.Discard))
+				require.NoError(t, run(t.Context(), append([]string{growthCommand}, args...), &out, io.Discard))
 				if strings.Contains(out.String(), "was not measured") {
 					tier.Missing(t, errors.New("a server for the benchmarks is not installed"))
 				}
@@ -42,6 +42,6 @@ func TestGrowthRejectsBadInput(t *testing.T) {
 		"queue/zookeeper":     {"-run", "no such workload"},
 		"unexpected argument": {"queue"},
 	} {
-		require.ErrorContains(t, runGrowth(t.Context(), args, io.Discard, io.Discard), want)
+		require.ErrorContains(t, run(t.Context(), append([]string{growthCommand}, args...), io.Discard, io.Discard), want)
 	}
 }

@@ -16,25 +16,8 @@ import (
 const httpCommand = "http"
 
 // runHTTP implements the http subcommand.
-func runHTTP(ctx context.Context, s settings, out, progress io.Writer) (err error) {
-	w, err := newWorkspace(s.dir)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, w.close()) }()
-	stop, err := startProfiles(s.cpuProfile, s.memProfile)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, stop()) }()
-	b := &bench{settings: s, workspace: w, progress: progress}
-	page := report.Page{Command: s.command}
-	if page.Facts, err = machineFacts(w.dir); err != nil {
-		return err
-	}
-	if busy := loadWarning(); busy != "" {
-		b.logf("warning: the results will be unreliable because %s", busy)
-	}
+func (b *bench) runHTTP(ctx context.Context) error {
+	page := report.Page{Command: b.command, Facts: b.facts}
 	add := func(g *report.Group, versions []report.Fact, err error) error {
 		if g != nil {
 			page.Groups, page.Facts = append(page.Groups, *g), append(page.Facts, versions...)
@@ -52,14 +35,14 @@ func runHTTP(ctx context.Context, s settings, out, progress io.Writer) (err erro
 		}
 	}
 	if len(page.Groups) == 0 {
-		return fmt.Errorf("no scenario matches -run %v; the scenarios are %s", s.scenarios, strings.Join(names, ", "))
+		return b.noMatchError(names)
 	}
 	page.Facts = append(page.Facts, report.Fact{Name: "Rounds", Value: fmt.Sprintf("%d, with %v per contender; for waiters, %d with %v",
-		s.rounds, s.duration, b.waiterRounds(), b.waiterWindow())})
-	if s.output == "" {
-		return page.Text(out)
+		b.rounds, b.duration, b.waiterRounds(), b.waiterWindow())})
+	if b.output == "" {
+		return page.Text(b.out)
 	}
-	return writeFile(s.output, func(w io.Writer) error { return writeHTTPReport(w, page) })
+	return b.writeReport(func(w io.Writer) error { return writeHTTPReport(w, page) })
 }
 
 // runRequests runs requestGroup, and adds each contender's throughput to its counts.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -26,10 +25,10 @@ func TestHTTPReportsEveryScenario(t *testing.T) {
 	names := []string{"etcd/cycle", "etcd/take", "etcd/waiters"}
 	names = soak.Or(names, append(names, "zookeeper/waiters", "postgres/waiters", "redis/waiters"))
 	file := filepath.Join(t.TempDir(), "http.md")
-	s, err := parseFlags([]string{httpCommand, "-quick", "-dir", t.TempDir(), "-run", strings.Join(names, "|"), "-o", file}, io.Discard)
+	s, err := parseFlags([]string{httpCommand, "-quick", "-dir", t.TempDir(), "-run", strings.Join(names, "|"), "-o", file})
 	require.NoError(t, err)
 	s.rounds, s.duration = 1, s.duration/10
-	require.NoError(t, runHTTP(t.Context(), s, io.Discard, io.Discard))
+	require.NoError(t, s.measure(t.Context()))
 	data, err := os.ReadFile(file)
 	require.NoError(t, err)
 	page := string(data)
@@ -44,7 +43,7 @@ func TestHTTPReportsEveryScenario(t *testing.T) {
 
 func TestHTTPListsScenariosIfNoneMatches(t *testing.T) {
 	t.Parallel()
-	s, err := parseFlags([]string{httpCommand, "-dir", t.TempDir(), "-run", "nothing"}, io.Discard)
+	s, err := parseFlags([]string{httpCommand, "-dir", t.TempDir(), "-run", "nothing"})
 	require.NoError(t, err)
-	require.ErrorContains(t, runHTTP(t.Context(), s, io.Discard, io.Discard), "the scenarios are etcd/cycle, etcd/take, etcd/waiters")
+	require.ErrorContains(t, s.measure(t.Context()), "the scenarios are etcd/cycle, etcd/take, etcd/waiters")
 }

@@ -28,7 +28,7 @@ func (b *bench) runWaiters(ctx context.Context, store growthStore) (_ *report.Gr
 	s := &report.Scenario{Name: store.name + "/waiters", Title: "requests wait for one held lock", Operation: "enqueue", Goals: []report.Goal{
 		report.CountsAtMost(report.Count{Name: consoleRSS, Value: 200}), report.AtMostCount(1, storeConnections, oursFewWaiting),
 	}}
-	if !b.scenarios.MatchString(s.Name) {
+	if !b.only.MatchString(s.Name) {
 		return nil, nil, nil
 	}
 	server, err := store.start(ctx, b.workspace, 1)

@@ -25,37 +25,33 @@ func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "lockctl" {
 		os.Exit(embedded.Main(context.Background(), os.Args[1:]))
 	}
-	if len(os.Args) == 3 && os.Args[1] == serveEtcdCommand {
-		exitOn(serveEtcd(os.Args[2], os.Stdin, os.Stdout))
-		os.Exit(0)
-	}
-	if len(os.Args) == 3 && os.Args[1] == rateWorkerCommand {
-		exitOn(rateWorker(os.Args[2], os.Stdin, os.Stdout))
-		os.Exit(0)
-	}
-	if len(os.Args) == 3 && os.Args[1] == serveEchoCommand {
-		exitOn(serveEcho(os.Args[2], os.Stdin))
-		os.Exit(0)
+	if runIfChild(os.Args[1:]) {
+		return
 	}
 	goleak.VerifyTestMain(m)
 }
 
+// parseFlags returns the bench for the arguments, and discards its output.
+func parseFlags(args []string) (*bench, error) {
+	return newBench(newDriver(args, io.Discard, io.Discard))
+}
+
 func TestParseFlags(t *testing.T) {
 	t.Parallel()
-	s, err := parseFlags([]string{"-nodes", "1,3", "-run", "etcd/", "-o", "page.md"}, io.Discard)
+	s, err := parseFlags([]string{"-nodes", "1,3", "-run", "etcd/", "-o", "page.md"})
 	require.NoError(t, err)
 	require.Equal(t, []int{1, 3}, s.nodes)
 	require.Equal(t, 5, s.rounds)
 	require.Equal(t, 2*time.Second, s.duration)
-	require.True(t, s.scenarios.MatchString("etcd/cycle"))
-	require.False(t, s.scenarios.MatchString("zookeeper/cycle"))
+	require.True(t, s.only.MatchString("etcd/cycle"))
+	require.False(t, s.only.MatchString("zookeeper/cycle"))
 	require.True(t, s.contenders.MatchString("anyone"))
 	require.Equal(t, "go run ./bench -nodes 1,3 -run etcd/ -o page.md", s.command)
-	s, err = parseFlags([]string{"-run", "/(cycle|handoff-2)$"}, io.Discard)
+	s, err = parseFlags([]string{"-run", "/(cycle|handoff-2)$"})
 	require.NoError(t, err)
 	require.Equal(t, "go run ./bench -run '/(cycle|handoff-2)$'", s.command)
 
-	s, err = parseFlags([]string{"-quick"}, io.Discard)
+	s, err = parseFlags([]string{"-quick"})
 	require.NoError(t, err)
 	require.Equal(t, 2, s.rounds)
 	require.Equal(t, 200*time.Millisecond, s.duration)
@@ -73,7 +69,7 @@ func TestParseFlagsRejectsBadInput(t *testing.T) {
 		{"more"},
 		{"-unknown"},
 	} {
-		_, err := parseFlags(args, io.Discard)
+		_, err := parseFlags(args)
 		require.Error(t, err, "%v", args)
 	}
 }
@@ -83,14 +79,13 @@ func runBench(t *testing.T, args ...string) string {
 	t.Helper()
 	tier.Long(t)
 	worktree.Track(t)
-	s, err := parseFlags(append([]string{"-dir", t.TempDir()}, args...), io.Discard)
-	require.NoError(t, err)
+	dir := t.TempDir()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	var out, progress bytes.Buffer
-	err = run(ctx, s, &out, &progress)
+	err := run(ctx, append([]string{"-dir", dir}, args...), &out, &progress)
 	require.NoError(t, err, "%s", &progress)
-	left, err := os.ReadDir(s.dir)
+	left, err := os.ReadDir(dir)
 	require.NoError(t, err)
 	require.Empty(t, left, "the run must remove its files")
 	return out.String()
@@ -163,8 +158,8 @@ func TestLeaseStoresAppearInComparison(t *testing.T) {
 
 func TestUnmatchedRunFlagListsScenarios(t *testing.T) {
 	t.Parallel()
-	s, err := parseFlags([]string{"-dir", t.TempDir(), "-run", "nothing"}, io.Discard)
+	s, err := parseFlags([]string{"-dir", t.TempDir(), "-run", "nothing"})
 	require.NoError(t, err)
-	err = run(context.Background(), s, io.Discard, io.Discard)
+	err = s.measure(t.Context())
 	require.ErrorContains(t, err, "the scenarios are etcd/cycle, etcd/handoff-2")
 }

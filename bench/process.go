@@ -33,7 +33,8 @@ func startProcess(cmd *exec.Cmd) (*process, error) {
 	}
 	defer childEnd.Close() // the child has its own copy
 	cmd.Stdout, cmd.Stderr = childEnd, &p.stderr
-	if p.Process, err = child.Start(cmd, child.Options{Input: true}); err != nil {
+	p.Process, err = child.Start(cmd, child.Options{Input: true})
+	if err != nil {
 		return nil, errors.Join(err, stdout.Close())
 	}
 	go func() {

@@ -6,10 +6,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -75,37 +73,28 @@ type rateRow struct {
 }
 
 // runRates implements the rates subcommand.
-func runRates(ctx context.Context, args []string, out, progress io.Writer) (err error) {
+func runRates(ctx context.Context, d *driver) error {
+	b := &rateBench{driver: d}
 	flags := flag.NewFlagSet("bench "+ratesCommand, flag.ContinueOnError)
-	measure := flags.Duration("duration", 20*time.Second, "measurement time per row")
-	warm := flags.Duration("warm", 4*time.Second, "warm-up time per overload row, to use up the burst")
-	only := flags.String("run", "", "run only the rows that match `REGEXP`, such as million/8/redis_rate or paced-100-90/32/lockctl")
-	file := flags.String("o", "", "write the Markdown report to `FILE`")
-	dir := flags.String("dir", "", "store the servers' data in `DIR` (default: the temporary directory)")
-	if err := flags.Parse(args); err != nil {
+	d.defineFlags(flags, "run only the rows that match `REGEXP`, such as million/8/redis_rate or paced-100-90/32/lockctl",
+		"write the Markdown report to `FILE`")
+	flags.DurationVar(&b.measure, "duration", 20*time.Second, "measurement time per row")
+	flags.DurationVar(&b.warm, "warm", 4*time.Second, "warm-up time per overload row, to use up the burst")
+	if err := d.parse(flags); err != nil {
 		return err
 	}
-	match, err := regexp.Compile(*only)
-	if err != nil {
-		return fmt.Errorf("-run: %w", err)
-	}
-	w, err := newWorkspace(*dir)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, w.close()) }()
-	facts, err := machineFacts(w.dir)
-	if err != nil {
-		return err
-	}
-	b := &rateBench{workspace: w, warm: *warm, measure: *measure, progress: progress}
+	return d.run("the results will be unreliable", func() error { return b.runAll(ctx) })
+}
+
+// runAll measures the selected rows, and writes the report.
+func (b *rateBench) runAll(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, b.close()) }()
 	var rows []rateRow
 	for i := range rateScenarios {
 		s := &rateScenarios[i]
 		for _, n := range s.processes {
 			for _, c := range s.allContenders() {
-				if !match.MatchString(fmt.Sprintf("%s/%d/%s", s.name, n, c)) {
+				if !b.only.MatchString(fmt.Sprintf("%s/%d/%s", s.name, n, c)) {
 					continue
 				}
 				if ctx.Err() != nil {
@@ -119,18 +108,8 @@ func runRates(ctx context.Context, args []string, out, progress io.Writer) (err 
 			}
 		}
 	}
-	page := ratePage{
-		command: commandLine(append([]string{ratesCommand}, args...)),
-		facts:   append(facts, b.versions(ctx)...), rows: rows, measure: *measure, warm: *warm,
-	}
-	if *file == "" {
-		return page.write(out)
-	}
-	f, err := os.Create(*file)
-	if err != nil {
-		return err
-	}
-	return errors.Join(page.write(f), f.Close())
+	page := ratePage{command: b.command, facts: append(b.facts, b.versions(ctx)...), rows: rows, measure: b.measure, warm: b.warm}
+	return b.writeReport(page.write)
 }
 
 const onZooKeeper = " on ZooKeeper"
@@ -145,9 +124,8 @@ func (s *rateScenario) allContenders() []string {
 
 // A rateBench is one run of the rates subcommand. It starts each server on first use.
 type rateBench struct {
-	workspace       *workspace
+	*driver
 	warm, measure   time.Duration
-	progress        io.Writer
 	etcd, zk, redis backend
 	runs            int
 }
@@ -177,14 +155,14 @@ func (b *rateBench) row(ctx context.Context, s *rateScenario, n int, contender s
 	var notInstalled testserver.NotInstalledError
 	if errors.As(err, &notInstalled) {
 		row.skipReason = notInstalled.Error()
-		fmt.Fprintf(b.progress, "%s, %d, %s: not measured: %v\n", s.name, n, contender, notInstalled)
+		b.logf("%s, %d, %s: not measured: %v", s.name, n, contender, notInstalled)
 		return row, nil
 	}
 	if err != nil {
 		return row, err
 	}
 	work.URL = url
-	results, commits, err := b.run(ctx, work, store)
+	results, commits, err := b.runWorkers(ctx, work, store)
 	if err != nil {
 		return row, fmt.Errorf("%s, %d, %s: %w", s.name, n, contender, err)
 	}
@@ -194,7 +172,7 @@ func (b *rateBench) row(ctx context.Context, s *rateScenario, n int, contender s
 	} else {
 		row.evaluate(results)
 	}
-	fmt.Fprintf(b.progress, "%s, %d, %s: %s\n", s.name, n, contender, strings.Join(row.cells()[2:], " "))
+	b.logf("%s, %d, %s: %s", s.name, n, contender, strings.Join(row.cells()[2:], " "))
 	return row, nil
 }
 
@@ -206,29 +184,32 @@ func (b *rateBench) backendFor(ctx context.Context, contender string) (string, b
 		return "", nil, nil
 	case contender == rateRedis:
 		if b.redis == nil {
-			if b.redis, err = leaseServers(startRedis).start(ctx, b.workspace, 1); err != nil {
+			b.redis, err = leaseServers(startRedis).start(ctx, b.workspace, 1)
+			if err != nil {
 				return "", nil, err
 			}
 		}
 		return redisURL(b.redis.addrs(), ""), nil, nil
 	case strings.HasSuffix(contender, onZooKeeper):
 		if b.zk == nil {
-			if b.zk, err = startZK(ctx, b.workspace, 1); err != nil {
+			b.zk, err = startZK(ctx, b.workspace, 1)
+			if err != nil {
 				return "", nil, err
 			}
 		}
 		return "zk://" + b.zk.addrs()[0] + "/bench", b.zk, nil
 	}
 	if b.etcd == nil {
-		if b.etcd, err = startEtcd(ctx, b.workspace, 1); err != nil {
+		b.etcd, err = startEtcd(ctx, b.workspace, 1)
+		if err != nil {
 			return "", nil, err
 		}
 	}
 	return "etcd://" + b.etcd.addrs()[0] + "/bench", b.etcd, nil
 }
 
-// run launches the workers, gives them a common start time, and collects their results.
-func (b *rateBench) run(ctx context.Context, work rateWorkerConfig, store backend) (results []rateResult, commits float64, err error) {
+// runWorkers launches the workers, gives them a common start time, and collects their results.
+func (b *rateBench) runWorkers(ctx context.Context, work rateWorkerConfig, store backend) (results []rateResult, commits float64, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, 0, err

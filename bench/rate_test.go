@@ -23,9 +23,9 @@ func TestRateReportCoversAllContenders(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	// The goals apply to lockctl with 8 processes.
-	run := soak.Or("strict/(8/"+rateLeased+"|1/.*)$", "strict/8/|million/1/lockctl$")
-	run += "|paced-100-90/" + soak.Or("8/lockctl$", "8/")
-	err := runRates(ctx, []string{"-dir", t.TempDir(), "-duration", "300ms", "-warm", "200ms", "-run", run}, &out, &progress)
+	rows := soak.Or("strict/(8/"+rateLeased+"|1/.*)$", "strict/8/|million/1/lockctl$")
+	rows += "|paced-100-90/" + soak.Or("8/lockctl$", "8/")
+	err := run(ctx, []string{ratesCommand, "-dir", t.TempDir(), "-duration", "300ms", "-warm", "200ms", "-run", rows}, &out, &progress)
 	require.NoError(t, err, "%s", &progress)
 	for _, contender := range []string{rateLeased, rateExact, rateLocal, rateRedis, rateEtcdCAS} {
 		require.Regexp(t, `\| `+contender+` \| `+soak.Or("1", "8")+` \| `, out.String())
@@ -38,7 +38,7 @@ func TestRateReportCoversAllContenders(t *testing.T) {
 	skipped, _ := strconv.Atoi(paced[2])
 	require.Equal(t, 27, sent+skipped)
 	require.Contains(t, out.String(), "| paced-100-90 | lockctl | false rejections under 1% | 8 | ")
-	require.Error(t, runRates(ctx, []string{"-run", "("}, &out, &progress))
+	require.Error(t, run(ctx, []string{ratesCommand, "-run", "("}, &out, &progress))
 	require.Error(t, rateWorker("{", nil, nil))
 }
 

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -39,10 +38,10 @@ func TestRecipesReportEveryScenario(t *testing.T) {
 			}
 			t.Parallel()
 			file := filepath.Join(t.TempDir(), "recipes.md")
-			s, err := parseFlags([]string{recipesCommand, "-quick", "-dir", t.TempDir(), "-run", "^" + name + "$", "-o", file}, io.Discard)
+			s, err := parseFlags([]string{recipesCommand, "-quick", "-dir", t.TempDir(), "-run", "^" + name + "$", "-o", file})
 			require.NoError(t, err)
 			s.rounds, s.duration = 1, 20*time.Millisecond
-			require.NoError(t, run(t.Context(), s, io.Discard, io.Discard))
+			require.NoError(t, s.measure(t.Context()))
 			data, err := os.ReadFile(file)
 			require.NoError(t, err)
 			page := string(data)
@@ -62,11 +61,11 @@ func TestRecipesReportEveryScenario(t *testing.T) {
 
 func TestRecipesRejectBadInput(t *testing.T) {
 	t.Parallel()
-	_, err := parseFlags([]string{recipesCommand, "-nodes", "3"}, io.Discard)
+	_, err := parseFlags([]string{recipesCommand, "-nodes", "3"})
 	require.ErrorContains(t, err, "-nodes")
-	s, err := parseFlags([]string{recipesCommand, "-dir", t.TempDir(), "-run", "etcd"}, io.Discard)
+	s, err := parseFlags([]string{recipesCommand, "-dir", t.TempDir(), "-run", "etcd"})
 	require.NoError(t, err)
-	require.ErrorContains(t, run(t.Context(), s, io.Discard, io.Discard), "the scenarios are postgres/lock, postgres/contention")
+	require.ErrorContains(t, s.measure(t.Context()), "the scenarios are postgres/lock, postgres/contention")
 }
 
 func TestFairness(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -16,35 +16,42 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testserver"
 )
 
-// A bench is one run of the lock benchmarks.
+// A bench is one run of the lock benchmarks, or of the recipes or http subcommand. All of them run scenarios.
 type bench struct {
-	settings
-	workspace *workspace
-	progress  io.Writer
-	matched   bool // whether -run matched any scenario
+	*driver
+	quick      bool
+	rounds     int
+	duration   time.Duration // per contender and round
+	nodes      []int         // cluster sizes
+	contenders *regexp.Regexp
+	matched    bool // whether -run matched any scenario
 }
 
-func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
-	w, err := newWorkspace(s.dir)
+// runScenarios implements the modes of a bench.
+func runScenarios(ctx context.Context, d *driver) error {
+	b, err := newBench(d)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, w.close()) }()
-	stop, err := startProfiles(s.cpuProfile, s.memProfile)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, stop()) }()
-	b := &bench{settings: s, workspace: w, progress: progress}
-	page := report.Page{Command: s.command, Recipes: s.recipes}
-	facts, err := machineFacts(w.dir)
-	if err != nil {
-		return err
-	}
-	if busy := loadWarning(); busy != "" {
-		b.logf("warning: the results will be unreliable because %s", busy)
-	}
-	for _, g := range s.groups() {
+	return b.measure(ctx)
+}
+
+func (b *bench) measure(ctx context.Context) error {
+	return b.run("the results will be unreliable", func() error {
+		switch b.subcommand {
+		case httpCommand:
+			return b.runHTTP(ctx)
+		case recipesCommand:
+			return b.runGroups(ctx, recipeGroups(b.quick))
+		}
+		return b.runGroups(ctx, groups(b.nodes))
+	})
+}
+
+// runGroups runs the selected scenarios of all groups, and writes the report.
+func (b *bench) runGroups(ctx context.Context, all []group) error {
+	page := report.Page{Command: b.command, Recipes: b.subcommand == recipesCommand, Facts: b.facts}
+	for _, g := range all {
 		group, versions, err := b.runGroup(ctx, g)
 		if err != nil {
 			return err
@@ -53,29 +60,33 @@ func run(ctx context.Context, s settings, out, progress io.Writer) (err error) {
 			page.Groups = append(page.Groups, *group)
 		}
 		for _, v := range versions {
-			if !slices.Contains(facts, v) { // clusters of different sizes report the same versions
-				facts = append(facts, v)
+			if !slices.Contains(page.Facts, v) { // clusters of different sizes report the same versions
+				page.Facts = append(page.Facts, v)
 			}
 		}
 	}
 	if !b.matched {
-		return fmt.Errorf("no scenario matches -run %v; the scenarios are %s", s.scenarios, strings.Join(scenarioNames(s.groups()), ", "))
+		return b.noMatchError(scenarioNames(all))
 	}
-	page.Facts = append(facts, report.Fact{
-		Name:  "Rounds",
-		Value: fmt.Sprintf("%d, with %v per contender", s.rounds, s.duration),
-	})
-	if s.output == "" {
-		return page.Text(out)
+	page.Facts = append(page.Facts, report.Fact{Name: "Rounds", Value: fmt.Sprintf("%d, with %v per contender", b.rounds, b.duration)})
+	if b.output == "" {
+		return page.Text(b.out)
 	}
-	return writeReport(page, s.output)
+	if err := b.writeReport(page.Markdown); err != nil {
+		return err
+	}
+	return writeCharts(page.Groups, filepath.Dir(b.output))
+}
+
+func (b *bench) noMatchError(scenarios []string) error {
+	return fmt.Errorf("no scenario matches -run %v; the scenarios are %s", b.only, strings.Join(scenarios, ", "))
 }
 
 // runGroup starts the group's backend and runs the selected scenarios. It returns nil if none is selected.
 func (b *bench) runGroup(ctx context.Context, g group) (result *report.Group, versions []report.Fact, err error) {
 	var wanted []scenario
 	for _, s := range g.scenarios {
-		if b.scenarios.MatchString(g.name + "/" + s.name) {
+		if b.only.MatchString(g.name + "/" + s.name) {
 			wanted = append(wanted, s)
 		}
 	}
@@ -281,10 +292,6 @@ func (b *bench) summarize(s *report.Scenario) {
 	b.logf("%s: %s", s.Name, strings.Join(parts, ", "))
 }
 
-func (b *bench) logf(format string, args ...any) {
-	fmt.Fprintf(b.progress, format+"\n", args...)
-}
-
 // slug converts name to lowercase letters, digits and hyphens.
 func slug(name string) string {
 	return strings.Trim(strings.Map(func(r rune) rune {
@@ -300,23 +307,18 @@ func chartFile(page, group string) string {
 	return strings.TrimSuffix(filepath.Base(page), filepath.Ext(page)) + "-" + group + ".svg"
 }
 
-// writeReport writes the Markdown report and its charts.
-func writeReport(page report.Page, file string) error {
-	err := writeFile(file, page.Markdown)
-	for _, g := range page.Groups {
-		if err == nil && len(g.Scenarios) > 0 {
-			err = writeFile(filepath.Join(filepath.Dir(file), g.Chart), func(w io.Writer) error {
-				return report.Chart(w, "Time per operation on "+g.Title, g.Scenarios)
-			})
+// writeCharts writes the chart of each group that was measured.
+func writeCharts(groups []report.Group, dir string) error {
+	for _, g := range groups {
+		if len(g.Scenarios) == 0 {
+			continue
+		}
+		err := writeFile(filepath.Join(dir, g.Chart), func(w io.Writer) error {
+			return report.Chart(w, "Time per operation on "+g.Title, g.Scenarios)
+		})
+		if err != nil {
+			return err
 		}
 	}
-	return err
-}
-
-func writeFile(file string, write func(io.Writer) error) error {
-	f, err := os.Create(file)
-	if err != nil {
-		return err
-	}
-	return errors.Join(write(f), f.Close())
+	return nil
 }

@@ -71,8 +71,8 @@ func stubOpen(r runner, err error) func(context.Context, benchEnv) (runner, erro
 func newTestBench() *bench {
 	everything := regexp.MustCompile("")
 	return &bench{
-		settings: settings{rounds: 2, duration: 40 * time.Millisecond, scenarios: everything, contenders: everything},
-		progress: io.Discard,
+		driver: &driver{only: everything, progress: io.Discard},
+		rounds: 2, duration: 40 * time.Millisecond, contenders: everything,
 	}
 }
 

@@ -17,7 +17,7 @@ func TestTTLReportsEveryContender(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
 	var out bytes.Buffer
-	require.NoError(t, runTTL(t.Context(), []string{"-trials", "1", "-speed", "20"}, &out, io.Discard))
+	require.NoError(t, run(t.Context(), []string{ttlCommand, "-trials", "1", "-speed", "20"}, &out, io.Discard))
 	for _, ttl := range []string{`5s`, `1m`, `5s\.\.1m`} {
 		require.Regexp(t, `(?m)^\| `+ttl+` (\| \d+ in \d+ ){2}(\| [0-9.]+ s \([0-9.]+\) ){3}\|$`, out.String())
 	}
@@ -42,6 +42,6 @@ func TestTTLReportChecksGoals(t *testing.T) {
 func TestTTLRejectsBadInput(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{"-trials": {"-trials", "0"}, "-speed": {"-speed", "100"}, "unexpected argument": {"5s"}} {
-		require.ErrorContains(t, runTTL(t.Context(), args, io.Discard, io.Discard), want)
+		require.ErrorContains(t, run(t.Context(), append([]string{ttlCommand}, args...), io.Discard, io.Discard), want)
 	}
 }
