@@ -36,7 +36,8 @@ func settledCounts(ctx context.Context, s backend) ([]report.Count, error) {
 		if slices.Equal(last, now) {
 			return now, nil
 		}
-		if last = now; time.Now().After(deadline) {
+		last = now
+		if time.Now().After(deadline) {
 			return nil, fmt.Errorf("the servers are still busy after %v", limit)
 		}
 	}

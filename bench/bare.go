@@ -272,7 +272,8 @@ func awaitFirst(conn *gozk.Conn, dir, own string) (waiters []string, err error) 
 		if err != nil {
 			return nil, err
 		}
-		if slices.Sort(names); dir+"/"+names[0] == own {
+		slices.Sort(names)
+		if dir+"/"+names[0] == own {
 			return names[1:], nil
 		}
 		if err := awaitPredecessor(conn, dir, own); err != nil {

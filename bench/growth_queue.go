@@ -64,7 +64,8 @@ func measureWorkers(ctx context.Context, env growthEnv, producer *recipes.Queue[
 	err := env.withClients(ctx, workers, func(clients []*recipes.Client) (err error) {
 		queues := make([]*recipes.Queue[string], workers)
 		for i, c := range clients {
-			if queues[i], err = recipes.NewQueue[string](c, producer.Name(), nil); err != nil {
+			queues[i], err = recipes.NewQueue[string](c, producer.Name(), nil)
+			if err != nil {
 				return err
 			}
 		}

@@ -57,7 +57,8 @@ func withSemaphores(ctx context.Context, env growthEnv, name string, n int, f fu
 	return env.withClients(ctx, n, func(clients []*recipes.Client) (err error) {
 		semaphores := make([]*recipes.Semaphore, n)
 		for i, c := range clients {
-			if semaphores[i], err = c.Semaphore(name, env.size, nil); err != nil {
+			semaphores[i], err = c.Semaphore(name, env.size, nil)
+			if err != nil {
 				return err
 			}
 		}

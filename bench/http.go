@@ -81,7 +81,8 @@ func writeHTTPReport(w io.Writer, page report.Page) error {
 	}
 	var all []*report.Scenario
 	for _, g := range page.Groups {
-		if all = append(all, g.Scenarios...); g.SkipReason != "" {
+		all = append(all, g.Scenarios...)
+		if g.SkipReason != "" {
 			fmt.Fprintf(text, "- %s was not measured: %s\n", g.Title, g.SkipReason)
 		}
 	}

@@ -183,7 +183,8 @@ func (h histogram) quantile(q float64) time.Duration {
 	}
 	want, sum := int64(q*float64(total)), int64(0)
 	for i, n := range h {
-		if sum += n; sum > want {
+		sum += n
+		if sum > want {
 			shift := (i - bucketsPerDoubling) / bucketsPerDoubling
 			return time.Duration(int64(i-shift*bucketsPerDoubling+1) << shift)
 		}

@@ -12,7 +12,8 @@ func TestCountPerCycleExcludesBackgroundRequests(t *testing.T) {
 	var requests, cycles int
 	lock, unlock, err := countPerCycle(t.Context(), func(_ context.Context, granted func()) error {
 		background := 0
-		if cycles++; cycles%4 == 0 { // on a slow machine, a timer fires every few cycles
+		cycles++
+		if cycles%4 == 0 { // on a slow machine, a timer fires every few cycles
 			background = 3
 		}
 		requests += 2 + background

@@ -131,7 +131,8 @@ func (e *activeContender) drop(err error) error {
 		return fmt.Errorf("%s: %w", e.name, err)
 	}
 	var notInstalled testserver.NotInstalledError
-	if e.result.SkipReason = "failed: " + err.Error(); errors.As(err, &notInstalled) {
+	e.result.SkipReason = "failed: " + err.Error()
+	if errors.As(err, &notInstalled) {
 		e.result.SkipReason = notInstalled.Error()
 	}
 	e.result.Samples, e.result.Counts = nil, nil

@@ -37,7 +37,8 @@ type fakeRunner struct {
 
 func (r *fakeRunner) measure(_ context.Context, d time.Duration) ([]time.Duration, error) {
 	*r.calls = append(*r.calls, r.name)
-	if r.n++; r.n == r.fail {
+	r.n++
+	if r.n == r.fail {
 		return nil, errors.New("injected failure")
 	}
 	r.backend.done += 4

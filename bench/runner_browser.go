@@ -154,7 +154,8 @@ func (v *viewer) drain() {
 	defer close(v.done)
 	for v.err == nil {
 		var r io.Reader
-		if _, r, v.err = v.conn.NextReader(); v.err == nil {
+		_, r, v.err = v.conn.NextReader()
+		if v.err == nil {
 			_, v.err = io.Copy(io.Discard, r)
 		}
 	}
@@ -239,7 +240,8 @@ func (b *browserRunner) measurePaints(ctx context.Context, d time.Duration) ([]t
 		}
 		requested := time.Now()
 		var err error
-		if p.hold, err = p.mutex.Lock(ctx); err != nil {
+		p.hold, err = p.mutex.Lock(ctx)
+		if err != nil {
 			return nil, err
 		}
 		requestedAt[strconv.FormatUint(p.hold.Token(), 10)] = requested

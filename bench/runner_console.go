@@ -166,10 +166,12 @@ func (c *consoleRunner) startConsole(ctx context.Context, env benchEnv, backendU
 	if err != nil {
 		return err
 	}
-	if c.addr, err = freeport.Addr(); err != nil {
+	c.addr, err = freeport.Addr()
+	if err != nil {
 		return err
 	}
-	if c.console, err = startProcess(exec.Command(lockctl, "console", "--backend", backendURL, "--listen", c.addr)); err != nil {
+	c.console, err = startProcess(exec.Command(lockctl, "console", "--backend", backendURL, "--listen", c.addr))
+	if err != nil {
 		return err
 	}
 	c.closers = append(c.closers, c.console.terminate)
@@ -236,8 +238,11 @@ func (l *trackedLock) toggle(ctx context.Context) (err error) {
 	if l.hold != nil {
 		err = l.hold.Unlock(ctx)
 		l.hold = nil
-	} else if l.hold, err = l.mutex.Lock(ctx); err == nil {
-		want = strconv.FormatUint(l.hold.Token(), 10)
+	} else {
+		l.hold, err = l.mutex.Lock(ctx)
+		if err == nil {
+			want = strconv.FormatUint(l.hold.Token(), 10)
+		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -366,7 +371,8 @@ func (v *viewer) read(onRow func(row)) {
 		for i := 0; i < len(m.Rows) && err == nil; i++ {
 			r := m.Rows[i]
 			r.at = received
-			if r.name, err = url.QueryUnescape(r.Key[strings.LastIndexByte(r.Key, '/')+1:]); err == nil {
+			r.name, err = url.QueryUnescape(r.Key[strings.LastIndexByte(r.Key, '/')+1:])
+			if err == nil {
 				onRow(r)
 			}
 		}

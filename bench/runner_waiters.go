@@ -130,7 +130,8 @@ func (r *waitersRunner) startWaiters(ctx context.Context, open sessionOpener, at
 	g.SetLimit(atOnce)
 	for i := range r.clients {
 		g.Go(func() (err error) {
-			if r.clients[i], err = open(openCtx); err != nil {
+			r.clients[i], err = open(openCtx)
+			if err != nil {
 				return err
 			}
 			r.mutexes[i], err = r.clients[i].Mutex(r.env.name, nil)
@@ -281,7 +282,8 @@ func sharedEtcdConns(r *waitersRunner) (sessionOpener, error) {
 	shared := make([]*clientv3.Client, sharedConns)
 	for i := range shared {
 		var err error
-		if shared[i], err = dialEtcd(&r.clientSet, r.env); err != nil {
+		shared[i], err = dialEtcd(&r.clientSet, r.env)
+		if err != nil {
 			return nil, err
 		}
 	}

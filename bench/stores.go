@@ -170,7 +170,8 @@ func onLeaseStore(dial storeDial) func(context.Context, benchEnv) (runner, error
 			return r, err
 		}
 		c := r.(*clientSet)
-		if c.roundTrips, err = countRoundTrips(ctx, env, dial); err != nil {
+		c.roundTrips, err = countRoundTrips(ctx, env, dial)
+		if err != nil {
 			return nil, errors.Join(err, c.close())
 		}
 		return c, nil

@@ -50,7 +50,8 @@ func (w *workspace) buildOnce(name string, build func(dir string) (string, error
 	}
 	var m buildResult
 	var dir string
-	if dir, m.err = w.mkdir(name); m.err == nil {
+	dir, m.err = w.mkdir(name)
+	if m.err == nil {
 		m.path, m.err = build(dir)
 	}
 	w.built[name] = m

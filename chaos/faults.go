@@ -274,7 +274,8 @@ func rollingRestart(ctx context.Context, in *injection) (string, error) {
 func newAddresses(ctx context.Context, in *injection) (string, error) {
 	in.background.Go(func() {
 		for i := 0; i < in.cluster.Size() && in.err == nil; i++ {
-			if in.err = in.cluster.Server(i).Recreate(); in.err == nil {
+			in.err = in.cluster.Server(i).Recreate()
+			if in.err == nil {
 				in.err = in.cluster.Admin().AwaitHealth(ctx)
 			}
 		}

@@ -102,7 +102,8 @@ func (f runFlags) options(engine string) (Options, error) {
 		o.Faults = strings.Split(f.faults, ",")
 	}
 	if f.loops != "" {
-		if o.Loops, err = loopsOf(o.allLoops(), strings.Split(f.loops, ",")); err != nil {
+		o.Loops, err = loopsOf(o.allLoops(), strings.Split(f.loops, ","))
+		if err != nil {
 			return o, err
 		}
 	}

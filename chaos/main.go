@@ -121,7 +121,8 @@ func (c commandLine) run(ctx context.Context, stopFaults <-chan struct{}, log io
 		return 0, err
 	}
 	if c.dir == "" {
-		if c.dir, err = os.MkdirTemp("", "chaos"); err != nil {
+		c.dir, err = os.MkdirTemp("", "chaos")
+		if err != nil {
 			return 0, err
 		}
 		defer func() {

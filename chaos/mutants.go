@@ -100,7 +100,8 @@ func (t mutationTest) options(o Options) Options {
 		o.TTL = t.ttl
 	}
 	o.Long = t.longHoldOneIn
-	if o.Loops = t.loops; o.Loops == nil {
+	o.Loops = t.loops
+	if o.Loops == nil {
 		o.Loops = []worker.Loop{{Kind: history.Mutex, Name: "hot"}, {Kind: history.Mutex, Name: "cool"}}
 	}
 	return o

@@ -149,7 +149,8 @@ func (n *nemesis) inject(ctx context.Context, f fault, in *injection) error {
 		begin.Kind = history.ClientFault
 	}
 	var err error
-	if begin.ID, err = f.inject(ctx, in); err != nil {
+	begin.ID, err = f.inject(ctx, in)
+	if err != nil {
 		begin.Err = err.Error()
 		n.schedule = append(n.schedule, []fault{f})
 	}
@@ -186,7 +187,8 @@ func (n *nemesis) heal(injections []*injection) error {
 		}
 	}
 	for _, in := range injections {
-		if in.background.Wait(); in.err != nil {
+		in.background.Wait()
+		if in.err != nil {
 			r.log.note("cannot complete fault %s: %v", in.name, in.err)
 			all = errors.Join(all, in.err)
 		}

@@ -52,7 +52,8 @@ func newWorkerPool(c cluster.Cluster, log *recorder) *workerPool {
 // add adds a worker that runs as the given client of the cluster, and returns its index in the pool.
 func (p *workerPool) add(client int, config worker.Config) int {
 	config.URL = p.cluster.URL(client)
-	if config.LeaseURL = config.URL; config.Mutant == splitLeases {
+	config.LeaseURL = config.URL
+	if config.Mutant == splitLeases {
 		config.LeaseURL = otherNamespace(config.URL)
 	}
 	p.workers = append(p.workers, &workerProcess{index: client, config: config})

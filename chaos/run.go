@@ -65,7 +65,8 @@ func Run(ctx context.Context, o Options) (_ *Outcome, err error) {
 	if err := errors.Join(os.MkdirAll(o.Dir, 0o700), os.MkdirAll(o.SocketDir, 0o700)); err != nil {
 		return nil, err
 	}
-	if r.log, err = newRecorder(o.eventsSocket(), filepath.Join(o.Dir, historyFile), o.TTL/stallDivisor); err != nil {
+	r.log, err = newRecorder(o.eventsSocket(), filepath.Join(o.Dir, historyFile), o.TTL/stallDivisor)
+	if err != nil {
 		return nil, err
 	}
 	out := &Outcome{Options: o}
@@ -101,7 +102,8 @@ func (r *run) execute(ctx context.Context, out *Outcome) error {
 	if err := r.startCluster(ctx); err != nil {
 		return err
 	}
-	if out.Service, err = r.admin.Version(ctx); err != nil {
+	out.Service, err = r.admin.Version(ctx)
+	if err != nil {
 		return err
 	}
 	if err := out.save(); err != nil {
@@ -194,7 +196,8 @@ func (r *run) injectFaults(ctx context.Context, out *Outcome) error {
 	if len(n.unsupported) == len(n.faults) {
 		return fmt.Errorf("this machine or store supports none of the selected faults: %s", strings.Join(n.unsupported, ", "))
 	}
-	if out.Left = n.unsupported; r.options.database() && r.local.Standby == nil {
+	out.Left = n.unsupported
+	if r.options.database() && r.local.Standby == nil {
 		out.Omitted = ensembleOnlyFaults
 	}
 	for begin := time.Now(); time.Since(begin) < r.options.Duration || r.options.Each && !n.injectedAll(); {

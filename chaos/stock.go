@@ -109,7 +109,8 @@ func (r *run) checkServiceDuring(ctx context.Context, in *injection, length time
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if in.background.Wait(); in.err != nil {
+	in.background.Wait()
+	if in.err != nil {
 		return nil //nolint:nilerr // heal reports it
 	}
 	timeout := func(loop string) time.Duration { return r.recoveryTimeout(loop) - r.options.TTL }

@@ -107,7 +107,8 @@ func (s *updateStream) read() {
 		err = s.conn.ReadJSON(&message)
 		s.mu.Lock()
 		found := slices.ContainsFunc(message.Rows, func(row struct{ HTML string }) bool { return strings.Contains(row.HTML, s.name) })
-		if s.err = err; s.result != nil && (found || err != nil) {
+		s.err = err
+		if s.result != nil && (found || err != nil) {
 			s.result <- err
 			s.result = nil
 		}

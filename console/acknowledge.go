@@ -106,7 +106,8 @@ func (c *Console) submitAcknowledgement(ec echo.Context) error {
 	if form.Get("do") != "back" {
 		until, invalid := parseExpiry(form, now)
 		act.Do, act.After = recipes.ActAcknowledge, until.UTC().Format(time.RFC3339)
-		if act.Reason, _ = storedReason(ec); act.Reason == "" {
+		act.Reason, _ = storedReason(ec)
+		if act.Reason == "" {
 			invalid = "Enter a reason. Other users will see it."
 		}
 		if invalid = cmp.Or(invalid, checkReasonLength(ec)); invalid != "" {

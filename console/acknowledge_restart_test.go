@@ -26,7 +26,8 @@ import (
 // startOn runs a console on one backend with a rule for one condition. history may be nil.
 func startOn(t *testing.T, b Backend, when problems.Condition, history Recorder) (s fixture, stop func()) {
 	opts := singleRule(when)
-	if opts.Record = history; when == problems.Deadlock {
+	opts.Record = history
+	if when == problems.Deadlock {
 		opts.Rules[0].LongerThan = 0
 	}
 	s = fixture{t: t, c: must(New([]Backend{b}, &opts))}

@@ -44,7 +44,8 @@ func (s activeAcks) with(act recipes.Act) activeAcks {
 	size := 0
 	for i, a := range slices.Backward(s.Acts) {
 		data, _ := json.Marshal(a) // if this fails, so does the update of the register
-		if size += len(data) + len(","); size > maxAckBytes {
+		size += len(data) + len(",")
+		if size > maxAckBytes {
 			return activeAcks{s.Acts[i+1:]}
 		}
 	}

@@ -70,10 +70,12 @@ func parseActionTarget(ec echo.Context) (*action.Request, error) {
 		return nil, err
 	}
 	s := principalOf(ec).pages.Model.Object(v.Backend, v.Object)
-	if r.Object, r.Stale = s.Object, s.Stale; r.Object.Gone() {
+	r.Object, r.Stale = s.Object, s.Stale
+	if r.Object.Gone() {
 		r.Object.Kind = v.Object.Kind // the requested kind is more specific than that of a free lock
 	}
-	if r.Action = action.Find(do, r.Object.Kind, b); r.Action == nil {
+	r.Action = action.Find(do, r.Object.Kind, b)
+	if r.Action == nil {
 		return nil, echo.NewHTTPError(http.StatusNotFound, "This action is not available for this object.")
 	}
 	return r, nil

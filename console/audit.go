@@ -83,7 +83,8 @@ func parseAuditFilter(ec echo.Context, now time.Time) (f ui.AuditFilter, err err
 			return f, badParameter(name, text, "expected a single "+name)
 		}
 	}
-	if f.Backend, err = parseBackendFilter(ec); err != nil {
+	f.Backend, err = parseBackendFilter(ec)
+	if err != nil {
 		return f, err
 	}
 	if err := parseTimes(get, now, map[string]*time.Time{"since": &f.Since, "until": &f.Until}); err != nil {

@@ -43,7 +43,8 @@ func (c *Console) exportAudit(ec echo.Context) error {
 	response := ec.Response()
 	response.Header().Set(echo.HeaderContentType, "text/csv; charset=utf-8")
 	response.Header().Set(echo.HeaderContentDisposition, `attachment; filename="audit-`+c.opts.Now().UTC().Format("20060102T150405Z")+`.csv"`)
-	if response.WriteHeader(http.StatusOK); ec.Request().Method == http.MethodHead {
+	response.WriteHeader(http.StatusOK)
+	if ec.Request().Method == http.MethodHead {
 		return nil
 	}
 	w := statecsv.NewWriter(response, statecsv.Acts.Header...)

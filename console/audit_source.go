@@ -64,7 +64,8 @@ func (c *Console) openAudit(ctx context.Context, user principal, backend string)
 			list.AuditEntries = append(list.AuditEntries, record.Act{Backend: c.names.recorded(name), Act: a})
 		}
 	}
-	if s.source = list; user.policy != nil {
+	s.source = list
+	if user.policy != nil {
 		s.source = redactedHistory{list, user}
 	}
 	return s
@@ -112,7 +113,8 @@ func (s auditSource) actsOf(ctx context.Context, backend string, q record.Query)
 			if err == nil && (!selected || !s.user.maySeeAct(backend, a.Act)) {
 				continue
 			}
-			if a.Backend = backend; !yield(a, err) {
+			a.Backend = backend
+			if !yield(a, err) {
 				return
 			}
 		}

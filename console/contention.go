@@ -55,7 +55,8 @@ func (c *Console) contentionPage(ec echo.Context) error {
 
 func parseContentionFilter(ec echo.Context, now time.Time) (f ui.ContentionFilter, err error) {
 	f = ui.ContentionFilter{Name: ec.QueryParam("name"), Prefix: strings.TrimSuffix(strings.TrimSpace(ec.QueryParam("prefix")), "*")}
-	if f.Period, err = parseContentionPeriod(ec.QueryParam, now); err != nil {
+	f.Period, err = parseContentionPeriod(ec.QueryParam, now)
+	if err != nil {
 		return f, err
 	}
 	if f.Name != "" && f.Prefix != "" {
@@ -133,13 +134,15 @@ func (c *Console) readContention(ctx context.Context, user principal, f ui.Conte
 	if full {
 		q.Compare, q.Top = true, ui.MaxContendedLocks
 	}
-	if report.Contention, err = source.Contention(ctx, q); err != nil {
+	report.Contention, err = source.Contention(ctx, q)
+	if err != nil {
 		return report, err
 	}
 	for i := range report.Locks {
 		report.Locks[i].Backend = scope.shown[report.Locks[i].Backend]
 	}
-	if report.Trend = (ui.Trend{Start: q.Since, Step: q.Step, Steps: report.Steps}); !f.Period.IsCustom() {
+	report.Trend = (ui.Trend{Start: q.Since, Step: q.Step, Steps: report.Steps})
+	if !f.Period.IsCustom() {
 		report.Trend, err = fitTrend(ctx, source, q, report.Trend, report.Recorded)
 	}
 	return report, err

@@ -27,7 +27,8 @@ func (w *deadlineWriter) Write(data []byte) (written int, err error) {
 	for {
 		_ = w.control.SetWriteDeadline(time.Now().Add(w.timeout)) // a writer without deadlines has no client to wait for
 		n, err := w.ResponseWriter.Write(data[written:min(len(data), written+writeChunk)])
-		if written += n; err != nil || written == len(data) {
+		written += n
+		if err != nil || written == len(data) {
 			return written, err
 		}
 	}

@@ -52,23 +52,27 @@ func (c *Console) historyPage(ec echo.Context) error {
 	}
 	user, r := principalOf(ec), c.renderer(ec)
 	page := ui.HistoryPage{Continued: from.Read > 0}
-	if page.Requested, err = parsePeriod(ec.QueryParam, r.Now); err != nil {
+	page.Requested, err = parsePeriod(ec.QueryParam, r.Now)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ec.Request().Context(), historyTimeout)
 	defer cancel()
 	source, q := c.historyFor(user), c.objectQuery(v)
 	if key := ec.QueryParam("hold"); key != "" {
-		if page.Selected, err = findHold(ctx, source, q, key); err != nil {
+		page.Selected, err = findHold(ctx, source, q, key)
+		if err != nil {
 			return err
 		}
 		page.Requested = cmp.Or(page.Requested, history.Extent(page.Selected, r.Now).Scale(2))
 	}
-	if page.Object, err = history.ReadObject(ctx, source, q, page.Requested, from, r.Now); err != nil {
+	page.Object, err = history.ReadObject(ctx, source, q, page.Requested, from, r.Now)
+	if err != nil {
 		return historyError(err)
 	}
 	backend, _ := user.pages.Model.Backend(v.Backend)
-	if page.Backend, err = c.readBackendPast(ctx, user, backend, page.Period, r.Now); err != nil {
+	page.Backend, err = c.readBackendPast(ctx, user, backend, page.Period, r.Now)
+	if err != nil {
 		return historyError(err)
 	}
 	return writePage(ec, http.StatusOK, r.History(v, page))
@@ -300,7 +304,8 @@ func (n backendNames) requested(name, header string) string {
 	if slices.ContainsFunc(n.backends, hasAddress) {
 		for escaped := range strings.FieldsSeq(header) {
 			candidate, _ := url.QueryUnescape(escaped)
-			if name = cmp.Or(candidate, escaped); slices.ContainsFunc(n.backends, hasURL) {
+			name = cmp.Or(candidate, escaped)
+			if slices.ContainsFunc(n.backends, hasURL) {
 				break
 			}
 		}

@@ -85,7 +85,8 @@ func parseLocalTimes(get func(string) string, now time.Time, into map[string]*ti
 			read = parse.End
 		}
 		if text := get(name); text != "" {
-			if *t, err = read(spacedOffset().ReplaceAllString(text, "$1+$2"), now); err != nil {
+			*t, err = read(spacedOffset().ReplaceAllString(text, "$1+$2"), now)
+			if err != nil {
 				return badParameter(name, text, err.Error())
 			}
 		}

@@ -54,7 +54,8 @@ func (r redactedHistory) Holds(ctx context.Context, q record.Query) iter.Seq2[re
 func (r redactedHistory) Acts(ctx context.Context, q record.Query) iter.Seq2[record.Act, error] {
 	return func(yield func(record.Act, error) bool) {
 		left, all := q.Limit, q
-		if all.Limit = -1; left == 0 {
+		all.Limit = -1
+		if left == 0 {
 			left = record.DefaultLimit
 		}
 		for a, err := range r.Source.Acts(ctx, all) {
@@ -64,7 +65,8 @@ func (r redactedHistory) Acts(ctx context.Context, q record.Query) iter.Seq2[rec
 				}
 				a.Act = redact.Act(a.Act)
 			}
-			if left--; !yield(a, err) || left == 0 {
+			left--
+			if !yield(a, err) || left == 0 {
 				return
 			}
 		}

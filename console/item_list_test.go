@@ -148,7 +148,8 @@ func TestItemSearchReportsWhatItDidNotRead(t *testing.T) {
 	opts := queueRoles()
 	opts.Now = func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
 	s, _ := newPagedFixture(t, opts, func() error {
-		if offset.Add(int64(itemSearchTime)); denied.Load() {
+		offset.Add(int64(itemSearchTime))
+		if denied.Load() {
 			return driver.ErrDenied
 		}
 		return nil

@@ -41,7 +41,8 @@ func (c *Console) newLockAPI(backends []Backend) *lockapi.Handler {
 func (c *Console) withLockAPI(hooks live.Hooks, b Backend) live.Hooks {
 	if next := hooks.OnHold; b.LockAPI != nil {
 		hooks.OnHold = func(backend string, hold recipes.HoldRecord) {
-			if c.lockAPI.ApplyHold(backend, hold); next != nil {
+			c.lockAPI.ApplyHold(backend, hold)
+			if next != nil {
 				next(backend, hold)
 			}
 		}

@@ -31,7 +31,8 @@ func (c *Console) listPage(ec echo.Context) error {
 // parseListQuery reads the filters of the object list. Unlike ui.ParseListQuery, it refuses invalid ones.
 func parseListQuery(ec echo.Context) (q ui.ListQuery, err error) {
 	q = ui.ParseListQuery(ec.QueryParams())
-	if q.Backend, err = parseBackendFilter(ec); err != nil {
+	q.Backend, err = parseBackendFilter(ec)
+	if err != nil {
 		return q, err
 	}
 	if text := strings.Join(ec.QueryParams()["kind"], ""); text != "" && q.Kind == "" {

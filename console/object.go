@@ -45,7 +45,8 @@ func (c *Console) objectPage(ec echo.Context) error {
 	if err != nil {
 		return err
 	}
-	if v.Items, err = parseItemQuery(ec, v); err != nil {
+	v.Items, err = parseItemQuery(ec, v)
+	if err != nil {
 		return err
 	}
 	v.Viewer = c.newViewer(ec, v)

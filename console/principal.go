@@ -82,7 +82,8 @@ func (c *Console) authenticate(next echo.HandlerFunc) echo.HandlerFunc {
 				return &refusal{cause: causeCredentials, code: http.StatusUnauthorized, message: human.Capitalize(err.Error()) + "."}
 			}
 			p.name, p.groups, p.rights = person.Name, person.Groups, p.policy.Rights(person)
-			if p.pages = c.scopes.pagesFor(p.rights); p.pages == nil {
+			p.pages = c.scopes.pagesFor(p.rights)
+			if p.pages == nil {
 				return p.noAccess()
 			}
 		}

@@ -83,7 +83,8 @@ func (c *Console) findPastNames(ctx context.Context, user principal, q ui.ListQu
 			if seen[key] || len(n.Name) > live.MaxName || !user.may(access.See, backend, n.Name) || !user.pages.Model.Object(backend, v.Object).Object.Gone() {
 				continue
 			}
-			if seen[key] = true; len(past.Found) == maxPastNames {
+			seen[key] = true
+			if len(past.Found) == maxPastNames {
 				past.More = true
 				return past, nil
 			}

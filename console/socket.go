@@ -44,7 +44,8 @@ func (c *Console) socket(ec echo.Context) error {
 		if err != nil {
 			return err
 		}
-		if v.Items, err = parseItemQuery(ec, v); err != nil {
+		v.Items, err = parseItemQuery(ec, v)
+		if err != nil {
 			return err
 		}
 		v.Selected = selected.Name

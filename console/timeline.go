@@ -65,7 +65,8 @@ func parseTimelineFilter(ec echo.Context, now time.Time) (f ui.TimelineFilter, e
 	if !f.Table && get("view") != "" && get("view") != "chart" {
 		return f, badParameter("view", get("view"), "expected chart or table")
 	}
-	if f.Period, err = parseBoundedPeriod(get, now); err != nil {
+	f.Period, err = parseBoundedPeriod(get, now)
+	if err != nil {
 		return f, err
 	}
 	if get("since")+get("until")+get("at") == "" {
@@ -102,12 +103,14 @@ func (c *Console) readTimeline(ctx context.Context, user principal, f ui.Timelin
 	if f.Kind != "" {
 		q.Kinds = []recipes.Kind{f.Kind}
 	}
-	if report.Timeline, err = c.opts.Record.(timelineSource).Timeline(ctx, q); err != nil {
+	report.Timeline, err = c.opts.Record.(timelineSource).Timeline(ctx, q)
+	if err != nil {
 		return report, err
 	}
 	for i := range report.Lanes {
 		lane := &report.Lanes[i]
-		if lane.Backend = scope.shown[lane.Backend]; !user.maySeeHistoryValues(lane.Backend, lane.Name) {
+		lane.Backend = scope.shown[lane.Backend]
+		if !user.maySeeHistoryValues(lane.Backend, lane.Name) {
 			for j, h := range lane.Holds {
 				lane.Holds[j] = redact.Hold(h)
 			}
@@ -131,11 +134,13 @@ func (c *Console) readTimeline(ctx context.Context, user principal, f ui.Timelin
 // readBackendPast reads the coverage of a backend during a period, and the deadlocks and freezes that a user may see.
 func (c *Console) readBackendPast(ctx context.Context, user principal, b live.Backend, p history.Period, now time.Time) (past ui.BackendPast, err error) {
 	past.Backend = b
-	if past.Coverage, err = c.writers[b.Name].ReadCoverage(ctx, p, now); err != nil {
+	past.Coverage, err = c.writers[b.Name].ReadCoverage(ctx, p, now)
+	if err != nil {
 		return past, err
 	}
 	visible := func(name string) bool { return user.may(access.See, b.Name, name) }
-	if past.Deadlocks, err = c.writers[b.Name].ReadDeadlocks(ctx, p, past.Coverage, visible, now); err != nil {
+	past.Deadlocks, err = c.writers[b.Name].ReadDeadlocks(ctx, p, past.Coverage, visible, now)
+	if err != nil {
 		return past, err
 	}
 	active, known := b.ActiveFreezes(now)

@@ -51,7 +51,8 @@ func parseItem(attrs attributes) (item, bool) {
 		return i, false
 	}
 	i.released = text(attrReleased) == releasedValue
-	if i.foreign = !i.released && (i.owner == "" || i.version == ""); i.foreign {
+	i.foreign = !i.released && (i.owner == "" || i.version == "")
+	if i.foreign {
 		return i, true
 	}
 	i.lease = parseLeaseDuration(text(attrLease))

@@ -45,7 +45,8 @@ func (p *patient) start(t *testing.T, server *memory.Server, linger time.Duratio
 	require.NoError(t, err)
 	e, err := election.New(c, "leader", nil)
 	require.NoError(t, err)
-	if o.HealthInterval = time.Second; o.HealthCheck == nil {
+	o.HealthInterval = time.Second
+	if o.HealthCheck == nil {
 		o.HealthCheck = func(context.Context) error {
 			if p.sick.Load() {
 				return errSick

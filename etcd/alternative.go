@@ -32,7 +32,8 @@ func (c *connection) findAlternative(ctx context.Context, conn *trackedConn, int
 	for due, started := time.Now(), 0; needed(); {
 		if !time.Now().Before(due) {
 			server := servers[started%len(servers)]
-			if started++; started > 2*len(servers) {
+			started++
+			if started > 2*len(servers) {
 				interval *= 2
 			}
 			due = due.Add(interval)

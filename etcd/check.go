@@ -93,7 +93,8 @@ func (h *healthChecker) classifyMembers(round *checkRound) {
 			}
 		})
 	}
-	if checks.Wait(); len(round.responsive) == 0 {
+	checks.Wait()
+	if len(round.responsive) == 0 {
 		round.silent = nil
 	}
 }

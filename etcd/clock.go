@@ -47,7 +47,8 @@ func (c *memberClock) prefetch() {
 		defer close(done)
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.failed = date.IsZero(); !c.failed {
+		c.failed = date.IsZero()
+		if !c.failed {
 			c.date, c.readAt, c.due = date, time.Now(), time.Now().Add(maxClockAge/2)
 		}
 	})
@@ -99,7 +100,8 @@ func (s *store) readClock(report func(time.Time)) {
 func readDate(ctx context.Context, endpoint string, secure *tlsconfig.Loader) (time.Time, bool) {
 	addr := endpoint
 	if scheme, rest, ok := strings.Cut(endpoint, "://"); ok {
-		switch addr = rest; scheme {
+		addr = rest
+		switch scheme {
 		case "http", "unix":
 		case "https":
 			secure = tlsconfig.Fixed(&tls.Config{}) // the settings of a caller-supplied client are unknown

@@ -193,14 +193,18 @@ func optionsFromURL(u backendurl.URL, opts *Options) (Options, error) {
 	}
 	u.TTL.Default(&o.TTL, &o.MaxTTL)
 	var err error
-	if o.User, o.password, err = u.Credentials(o.User, o.Password); err != nil {
+	o.User, o.password, err = u.Credentials(o.User, o.Password)
+	if err != nil {
 		return o, err
 	}
 	o.Password = o.password.Current()
 	if o.TLS != nil {
 		o.tls = tlsconfig.Fixed(o.TLS)
-	} else if o.tls, err = u.LoadTLS(); err != nil {
-		return o, err
+	} else {
+		o.tls, err = u.LoadTLS()
+		if err != nil {
+			return o, err
+		}
 	}
 	return o.withDefaults()
 }

@@ -289,7 +289,8 @@ func (s *session) startRemovals(queue, prefix string) *removalWatch {
 func (s *session) releaseRemovals(w *removalWatch) {
 	s.removals.mu.Lock()
 	defer s.removals.mu.Unlock()
-	if w.users--; w.users == 0 {
+	w.users--
+	if w.users == 0 {
 		w.expiry.Reset(s.store.contentionWindow)
 	}
 }

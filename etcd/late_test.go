@@ -259,7 +259,8 @@ func TestUpdateRewritesEqualValueToFenceLateRequest(t *testing.T) {
 		ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
 	) error {
 		if txn, ok := req.(*pb.TxnRequest); ok && string(txn.Success[0].GetRequestPut().GetValue()) == "shared" {
-			if sent++; sent == 2 { // the first request only discovers the current version
+			sent++
+			if sent == 2 { // the first request only discovers the current version
 				late = func() error { return invoke(context.Background(), method, req, &pb.TxnResponse{}, conn) }
 				return errors.New("no reply")
 			}

@@ -115,7 +115,8 @@ func (s *store) entry(kv *mvccpb.KeyValue, q driver.Queue) (driver.Entry, bool) 
 	}
 	// A detached hold can change its lease, but the history identifies a hold by its session.
 	var own bool
-	if entry.Session, _, own = strings.Cut(id, "-"); !own || q.Raw != "" { // see entryNames.id
+	entry.Session, _, own = strings.Cut(id, "-")
+	if !own || q.Raw != "" { // see entryNames.id
 		entry.Session = sessionID(clientv3.LeaseID(kv.Lease))
 	}
 	return entry, ok && kv.Lease != 0

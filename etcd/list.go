@@ -146,7 +146,8 @@ type pager struct {
 // newPager returns a pager for the given revision, or for the current one if that is 0.
 func (s *store) newPager(scope driver.Scope, revision int64) *pager {
 	p := &pager{store: s, scope: scope, revision: revision, from: s.scopePrefix(scope), end: s.scopeEnd(scope)}
-	switch p.to = p.end; {
+	p.to = p.end
+	switch {
 	case scope.Prefix:
 		p.keys, p.scope.IDsOnly = firstPageKeys, false
 	case !scope.IDsOnly:
@@ -200,7 +201,8 @@ func (p *pager) get(ctx context.Context) (*clientv3.GetResponse, error) {
 	}
 	start := time.Now()
 	resp, err := p.store.get(ctx, p.from, opts...)
-	if p.took = time.Since(start); err != nil && p.keys > firstPageKeys { // the page may have been too large
+	p.took = time.Since(start)
+	if err != nil && p.keys > firstPageKeys { // the page may have been too large
 		p.keys = firstPageKeys
 	}
 	if err == nil && p.scope.IDsOnly && slices.ContainsFunc(resp.Kvs, p.needsLease) {

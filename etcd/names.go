@@ -70,7 +70,8 @@ func (n *entryNames) markRemoved(prefix, id string) {
 	}
 	delete(n.ids, id)
 	p := n.present[prefix]
-	if p.count--; p.count == 0 {
+	p.count--
+	if p.count == 0 {
 		delete(n.present, prefix)
 		return
 	}

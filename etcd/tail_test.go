@@ -62,7 +62,8 @@ func TestBurstFindsPredecessorsWithoutReads(t *testing.T) {
 		burst.Go(func() {
 			own, ahead, err := session.Enter(testwait.Context(t), driver.Queue{Space: driver.SpaceLock, Name: "job"}, []byte("{}"))
 			assert.NoError(t, err)
-			if created.Store(own.Revision, own.ID); ahead != nil {
+			created.Store(own.Revision, own.ID)
+			if ahead != nil {
 				predecessors.Store(own.Revision, ahead.ID)
 			}
 		})

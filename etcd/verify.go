@@ -63,7 +63,8 @@ func (w *ownWatch) forget(key string) {
 	if e, ok := w.keys[key]; ok {
 		e.Handle.(*handle).verified.Store(false)
 	}
-	if delete(w.keys, key); len(w.keys) == 0 {
+	delete(w.keys, key)
+	if len(w.keys) == 0 {
 		w.stop()
 	}
 }

@@ -50,7 +50,8 @@ func withStack(output, stack string) string {
 // logFailure logs a failed run, unless Options.Notify takes care of that. It always logs a panic, because a callback
 // that ignores failures must not hide a bug.
 func (r *runner) logFailure(ctx context.Context, e Event, stack string) {
-	switch e.Name = r.name; {
+	e.Name = r.name
+	switch {
 	case stack != "":
 		slog.ErrorContext(ctx, "job run failed", "job", e, "stack", stack)
 	case e.Err != nil && r.logsFailures:

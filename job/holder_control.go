@@ -73,7 +73,8 @@ func (h *holder) suspended(ctx context.Context) (bool, error) {
 	e := Event{Kind: Suspended, Pause: h.orders.activePause(h.now())}
 	var err error
 	if e.Pause == nil {
-		if e.Freeze, err = h.frozen(ctx); err != nil {
+		e.Freeze, err = h.frozen(ctx)
+		if err != nil {
 			return false, err
 		}
 	}

@@ -76,7 +76,8 @@ func TestOverrunAfterStalledClaim(t *testing.T) {
 				defer stop()
 				runs := 0
 				require.ErrorIs(t, j.Run(ctx, func(context.Context, *Run) error {
-					if runs++; runs == 1 { // stall from before the next tick until after the one that follows it
+					runs++
+					if runs == 1 { // stall from before the next tick until after the one that follows it
 						time.AfterFunc(9*time.Second, link.StallBoth)
 						time.AfterFunc(22*time.Second, link.Resume)
 						return nil

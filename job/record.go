@@ -146,7 +146,8 @@ func (a *Attempt) abandoned() Attempt {
 // ended returns the record with a as the attempt that ended most recently.
 func (r record) ended(a Attempt) record {
 	r.Recent = withRecent(r.Recent, a)
-	if a.Output = ""; a.Manual == nil {
+	a.Output = ""
+	if a.Manual == nil {
 		r.Last = &a
 	}
 	return r
@@ -168,7 +169,8 @@ func (a *Attempt) same(b *Attempt) bool {
 
 // settle returns the record with a as the final attempt for its tick or its request.
 func (r record) settle(a Attempt) record {
-	if r = r.ended(a); a.Manual != nil {
+	r = r.ended(a)
+	if a.Manual != nil {
 		r.Manual = nil
 		return r
 	}

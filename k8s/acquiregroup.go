@@ -53,7 +53,8 @@ func (g *acquireGroup) addCallers(name string, delta int) *acquireQueue {
 		q = &acquireQueue{sem: make(chan struct{}, 1)}
 		g.queues[name] = q
 	}
-	if q.callers += delta; q.callers == 0 {
+	q.callers += delta
+	if q.callers == 0 {
 		delete(g.queues, name)
 	}
 	return q

@@ -97,7 +97,8 @@ func testElectionSharedWithClientGo(t *testing.T, c *cluster) {
 	var token uint64
 	for _, current := range readTerms(t, log) {
 		require.True(t, current.from.After(before.to), "two leaders: %+v and %+v", before, current)
-		if before = current; current.token != 0 {
+		before = current
+		if current.token != 0 {
 			require.Greater(t, current.token, token)
 			token = current.token
 		}

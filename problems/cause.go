@@ -70,7 +70,8 @@ func earliest(m recipes.Moment) time.Time {
 func (d downtime) cause(backend string) Cause {
 	c := Cause{Kind: CauseOutage, Since: d.since.UTC(), Until: d.until.UTC()}
 	c.ID = problemID("outage "+formatTime(d.since), backend, "", "")
-	if c.Text = "the backend has been unreachable since " + formatTime(d.since); !d.until.IsZero() {
+	c.Text = "the backend has been unreachable since " + formatTime(d.since)
+	if !d.until.IsZero() {
 		c.Text = "the backend was unreachable from " + formatTime(d.since) + " to " + formatTime(d.until)
 	}
 	return c
@@ -109,7 +110,8 @@ func (f *hostFailure) includes(h *recipes.HoldRecord) bool {
 
 func (f *hostFailure) cause() Cause {
 	c := Cause{ID: f.id, Kind: CauseHost, Host: clip(f.first.Host), Since: f.since.UTC()}
-	if c.Text = "the sessions of several processes on " + c.Host + " ended together"; !f.processes {
+	c.Text = "the sessions of several processes on " + c.Host + " ended together"
+	if !f.processes {
 		c.Kind, c.Text = CauseProcess, "one process on "+c.Host+" lost several locks together"
 	}
 	return c
@@ -248,7 +250,8 @@ func (m *Monitor) assignCauses() {
 			continue
 		}
 		f := p.loss.failure
-		if unexplained[p] = f; firstLoss[f] == nil {
+		unexplained[p] = f
+		if firstLoss[f] == nil {
 			firstLoss[f] = p.loss
 		} else if f != nil && firstLoss[f] != p.loss { // several rules can report one loss
 			f.confirmed = true

@@ -31,7 +31,8 @@ func (c *simulation) lose(holds ...recipes.HoldRecord) {
 func (c *simulation) causes() (kinds map[string]CauseKind, n int) {
 	kinds, ids := map[string]CauseKind{}, map[string]bool{}
 	for _, p := range c.Problems() {
-		if kinds[p.Name] = ""; p.Cause != nil {
+		kinds[p.Name] = ""
+		if p.Cause != nil {
 			kinds[p.Name], ids[p.Cause.ID] = p.Cause.Kind, true
 		}
 	}

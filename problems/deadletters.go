@@ -50,7 +50,8 @@ func commonReason(dead []*recipes.ItemInfo) (reason string, n int) {
 			}
 			byClass[class], byReason[reason] = g, g
 		}
-		if g.size++; g.size >= largest.size {
+		g.size++
+		if g.size >= largest.size {
 			largest = g
 		}
 	}

@@ -71,7 +71,8 @@ func (m *Monitor) trackWaits(s *objectState, now time.Time) {
 		w = &nestedWaits{locks: map[*objectState]bool{}}
 		m.waits[s.source.Value().Name] = w
 	}
-	if w.locks[s] = true; !nested {
+	w.locks[s] = true
+	if !nested {
 		delete(w.locks, s)
 		s.cycle = nil
 	}

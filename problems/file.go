@@ -159,7 +159,8 @@ func (r *reader) commonFields(longer *time.Duration, least *int, severity *Sever
 	return yamlfile.Fields{
 		"longer-than": func(n *yaml.Node) error { return r.duration(n, longer) },
 		"at-least": func(n *yaml.Node) (err error) {
-			if *least, err = parse.Int(n.Value); err != nil || *least < 1 {
+			*least, err = parse.Int(n.Value)
+			if err != nil || *least < 1 {
 				return r.Errorf(n, "expected a positive integer")
 			}
 			return nil

@@ -193,7 +193,8 @@ func (m *Monitor) Remember(source Source, h recipes.HoldRecord, now time.Time) {
 			s.vacantSince = at
 		}
 	})
-	switch delete(m.unobserved, s); {
+	delete(m.unobserved, s)
+	switch {
 	case h.Ended.IsZero():
 		m.unobserved[s] = recipes.Moment{At: s.vacantSince, After: h.Granted.At}
 	case !h.Ended.Exact():
@@ -274,14 +275,16 @@ func (m *Monitor) Backend(source Source, away time.Time, problem string, now tim
 	if m.unreachable[source.Name] == !away.IsZero() {
 		return
 	}
-	if delete(m.unreachable, source.Name); !away.IsZero() {
+	delete(m.unreachable, source.Name)
+	if !away.IsZero() {
 		m.unreachable[source.Name] = true
 	}
 	for _, e := range m.expected {
 		if !e.object.Gone() {
 			continue
 		}
-		if e.stale = len(m.unreachable) > 0; !e.stale && len(e.open) == 0 { // may have existed during the outage
+		e.stale = len(m.unreachable) > 0
+		if !e.stale && len(e.open) == 0 { // may have existed during the outage
 			e.vacantSince = now
 		}
 		m.evaluate(e, now)

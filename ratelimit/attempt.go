@@ -189,7 +189,8 @@ func (s *syncer) applyUnwritten(a *attempt) {
 func (s *syncer) finish(a *attempt) {
 	b, g := s.b, a.grant
 	b.observe(a.record, g.share, a.moment, s.roundTime)
-	if s.yield = g.yield && b.tokens.free.Load() > 0; s.yield {
+	s.yield = g.yield && b.tokens.free.Load() > 0
+	if s.yield {
 		g.wait = 0
 	}
 	// Jitter keeps processes from synchronizing. A hold-off that ends when the bucket is full must not be extended.

@@ -110,7 +110,8 @@ func (b *bucket) allowSlow(ctx context.Context, n int64) (Decision, error) {
 		return Decision{}, permErr
 	case v.known && n > v.config.Limit() && now-v.seenAt < int64(maintenanceInterval):
 		d := v.decision(false, b.tokens.free.Load(), now)
-		if d.RetryAfter = Never; b.shadow() {
+		d.RetryAfter = Never
+		if b.shadow() {
 			b.countDenied(n)
 		}
 		return d, nil
@@ -245,7 +246,8 @@ func (b *bucket) reserve(ctx context.Context, n int64) (*Reservation, error) {
 		return nil, err
 	}
 	b.waiters = append(b.waiters, r)
-	if b.serveWaiters(); !r.granted {
+	b.serveWaiters()
+	if !r.granted {
 		b.usage.recordMiss(n)
 	}
 	b.rounds.schedule()

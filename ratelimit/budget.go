@@ -123,7 +123,8 @@ func (s *record) timeUntilFree(n int64) time.Duration {
 		return max(s.Rate.durationFor(missing)-s.sinceLastToken(), 0)
 	}
 	for _, e := range s.Log {
-		if missing -= e.tokens(); missing <= 0 {
+		missing -= e.tokens()
+		if missing <= 0 {
 			return time.Duration(e.at() + int64(s.Rate.Per) - s.T)
 		}
 	}

@@ -32,7 +32,8 @@ func (b *bucket) awaitDecision(ctx context.Context, n int64) (Decision, error) {
 	}
 	b.calls = append(b.calls, c)
 	if b.rounds.running.Load() == nil {
-		if b.serveCalls(); len(b.calls) > 0 { // a round may have finished since the caller checked
+		b.serveCalls()
+		if len(b.calls) > 0 { // a round may have finished since the caller checked
 			b.rounds.startLocked()
 		}
 	}

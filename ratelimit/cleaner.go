@@ -139,14 +139,18 @@ func (c *cleaner) run() {
 		if !more {
 			return
 		}
-		if wait = maintenanceInterval; len(batch) == 0 {
+		wait = maintenanceInterval
+		if len(batch) == 0 {
 			continue
 		}
 		if err = c.clean(batch); err != nil {
 			backoff = min(max(2*backoff, maintenanceInterval), maxCleanBackoff)
 			wait = jitter(backoff)
-		} else if backoff = 0; len(batch) == driver.MaxBatch {
-			wait = 0
+		} else {
+			backoff = 0
+			if len(batch) == driver.MaxBatch {
+				wait = 0
+			}
 		}
 	}
 }
@@ -156,7 +160,8 @@ func (c *cleaner) run() {
 func (c *cleaner) nextBatch(last error) (batch []*idleKey, more bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.err = last; len(c.byDue) == 0 || errors.Is(last, recipes.ErrClosed) {
+	c.err = last
+	if len(c.byDue) == 0 || errors.Is(last, recipes.ErrClosed) {
 		c.byKey, c.byDue, c.running, c.err = nil, nil, false, nil
 		return nil, false
 	}

@@ -62,7 +62,8 @@ func (s *syncer) readKey(ctx context.Context) (err error) {
 		return err
 	}
 	displaced, name, config := named.Version != 0 && named.Value.excludes(b.l.name), b.name, b.initialConfig
-	if s.override = nil; !displaced && !s.displaced {
+	s.override = nil
+	if !displaced && !s.displaced {
 		return r.accept(ctx, named, received, config)
 	}
 	if displaced {

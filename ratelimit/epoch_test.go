@@ -15,7 +15,8 @@ func (s *simulation) startSkewed(skew time.Duration) func() ratetrace.Process {
 	started := 0
 	return func() ratetrace.Process {
 		p := s.process()
-		if started++; started%2 == 0 {
+		started++
+		if started%2 == 0 {
 			p.wall = func() time.Time { return time.Now().Add(skew) }
 		}
 		return p

@@ -30,7 +30,8 @@ func (l *Limiter) postponeExpiry(ctx context.Context, snap recipes.Snapshot[reco
 		return snap, nil
 	}
 	next := snap.Value.clone()
-	if l.inherit(next); next.Config == snap.Value.Config {
+	l.inherit(next)
+	if next.Config == snap.Value.Config {
 		return snap, nil
 	}
 	next.Lag = unknown // T is already out of date

@@ -110,7 +110,8 @@ func testUtilization(t *testing.T, config Config, minUsage float64, processes in
 	for i, l := range limiters {
 		go func() {
 			for time.Since(start) < duration {
-				if due[i] = min(due[i]+1.3*share, 20*share+1); time.Since(start) < warmup {
+				due[i] = min(due[i]+1.3*share, 20*share+1)
+				if time.Since(start) < warmup {
 					due[i] += share
 				}
 				n := int64(0)
@@ -139,7 +140,8 @@ func testUtilization(t *testing.T, config Config, minUsage float64, processes in
 	commits = server.Counts().Commits - commits
 	for _, r := range results {
 		for _, s := range r {
-			if spent = append(spent, s); s.at >= int64(warmup) {
+			spent = append(spent, s)
+			if s.at >= int64(warmup) {
 				measured += s.n
 			}
 		}

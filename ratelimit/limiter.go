@@ -82,7 +82,8 @@ func New(c *recipes.Client, name string, opts *Options) (*Limiter, error) {
 	l.trace = newTracer(c, name)
 	l.cleaner.l, l.newKeyRounds = l, make(chan struct{}, maxNewKeyRounds)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	if l.base, err = l.newBucket(""); err != nil {
+	l.base, err = l.newBucket("")
+	if err != nil {
 		return nil, err
 	}
 	l.keysExpire = l.base.syncer.replica.reg.Expires()
@@ -199,7 +200,8 @@ func releaseBuckets(ctx context.Context, all []*bucket) error {
 			failures = 0
 			return
 		}
-		if last, failures = err, failures+1; leased {
+		last, failures = err, failures+1
+		if leased {
 			failed = err
 		}
 	})

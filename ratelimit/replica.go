@@ -73,7 +73,8 @@ func (r *replica) accept(ctx context.Context, snap recipes.Snapshot[record], rec
 		}
 		r.clock.observe(&snap.Value, received)
 	}
-	if r.ageKnown = r.ageKnown || r.l.opts.Strict; !r.ageKnown {
+	r.ageKnown = r.ageKnown || r.l.opts.Strict
+	if !r.ageKnown {
 		r.first = snap
 	}
 	r.known, r.receivedAt = snap, received

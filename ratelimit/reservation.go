@@ -46,7 +46,8 @@ func (r *Reservation) Delay() time.Duration {
 	}
 	ahead := int64(0)
 	for _, o := range b.waiters {
-		if ahead += o.n; o == r {
+		ahead += o.n
+		if o == r {
 			break
 		}
 	}
@@ -216,7 +217,8 @@ func (b *bucket) serveWaiter(r *Reservation) (served bool) {
 		r.finish(b.errTooMany(v))
 		return true
 	}
-	if r.generation, r.granted = b.tokens.reserve(r.n); !r.granted && b.rounds.storeDown.Load() && b.admitDegraded(r.n) {
+	r.generation, r.granted = b.tokens.reserve(r.n)
+	if !r.granted && b.rounds.storeDown.Load() && b.admitDegraded(r.n) {
 		r.granted, r.degraded = true, true
 		b.admitted.Add(r.n)
 	}

@@ -23,7 +23,8 @@ func (s *record) born() string { return strings.TrimSuffix(s.Incarnation, shadow
 
 // markShadow makes the Incarnation agree with the configuration.
 func (s *record) markShadow() {
-	if s.Incarnation = s.born(); s.Shadow {
+	s.Incarnation = s.born()
+	if s.Shadow {
 		s.Incarnation += shadowSuffix
 	}
 }
@@ -58,7 +59,8 @@ func (b *bucket) shadowAdmits(ctx context.Context, err error) bool {
 func (s *syncer) noteSettings() {
 	stored := s.replica.known
 	s.b.updateView(func(v *view) {
-		if v.own = stored.Version != 0 && stored.Value.Own; v.own || stored.Version != 0 && s.b.key == "" {
+		v.own = stored.Version != 0 && stored.Value.Own
+		if v.own || stored.Version != 0 && s.b.key == "" {
 			v.config = stored.Value.Config
 		}
 	})
@@ -75,7 +77,8 @@ func (b *bucket) countDenied(n int64) {
 
 // conclude applies shadow mode to the decision for n tokens, and counts a rejection for the list of rejected keys.
 func (b *bucket) conclude(d Decision, n int64) Decision {
-	switch d.Shadow = b.shadow(); {
+	d.Shadow = b.shadow()
+	switch {
 	case d.OK:
 		return d
 	case d.Shadow:

@@ -105,7 +105,8 @@ func (m *mergedWatch) handleSynced(ev driver.Event) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.known = leaseSet{}
-	if m.report(leases, start); m.ctx.Err() == nil {
+	m.report(leases, start)
+	if m.ctx.Err() == nil {
 		m.sink(ev)
 	}
 }

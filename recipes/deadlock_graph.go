@@ -82,7 +82,8 @@ func (g *waitGraph) addLock(o Object) *graphLock {
 	}
 	for i := range o.nested {
 		w := &graphWait{waitRecord: &o.nested[i], lock: l}
-		if w.need = needs[w.Entry]; w.need == 0 {
+		w.need = needs[w.Entry]
+		if w.need == 0 {
 			continue
 		}
 		l.waits = append(l.waits, w)
@@ -119,7 +120,8 @@ func reduce(pending []*graphLock) {
 			w := l.waits[l.resolved]
 			w.succeeds = true
 			for _, h := range w.blocks {
-				if h.blockers--; h.blockers == 0 {
+				h.blockers--
+				if h.blockers == 0 {
 					h.lock.blockedSize -= h.lock.size(h.entry)
 					pending = append(pending, h.lock)
 				}
@@ -194,7 +196,8 @@ func (g *waitGraph) walk(lock Object, visit func(w *graphWait, holds string) boo
 				if visited[w] {
 					continue
 				}
-				if visited[w] = true; !visit(w, queue[0].Name) {
+				visited[w] = true
+				if !visit(w, queue[0].Name) {
 					return
 				}
 				if !expanded[w.lock.Name] {

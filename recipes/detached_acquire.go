@@ -95,7 +95,8 @@ func (s detachedHolds) acquireQueued(ctx context.Context, r *detachedRequest) (h
 	newLock := func(name string) (*lockable, error) {
 		l, err := c.newLockable(name, &MutexOptions{Label: r.Label, OverrideFreeze: r.OverrideFreeze, Build: r.Build, Rollback: r.Rollback})
 		l.makeDetachable(r)
-		if l.sessions = r.slot; r.ID != "" {
+		l.sessions = r.slot
+		if r.ID != "" {
 			l.checkCanceled = func(ctx context.Context) error { return s.checkCanceled(ctx, r, errEntryRemoved) }
 		}
 		return &l, err
@@ -109,7 +110,8 @@ func (s detachedHolds) acquireQueued(ctx context.Context, r *detachedRequest) (h
 			return hold, err
 		}
 	}
-	if r.slot = c.sessions; !s.sharesSession() {
+	r.slot = c.sessions
+	if !s.sharesSession() {
 		var closeSlot func()
 		r.slot, closeSlot = c.newPrivateSlot()
 		defer func() {
@@ -150,7 +152,8 @@ func (freeLock) checkFree(context.Context, *lockable) error { return nil }
 func (s detachedHolds) acquire(ctx context.Context, r *detachedRequest, newMutex func(name string) (Locker[*Hold], error)) (_ DetachedHold, err error) {
 	members := make([]Locker[*Hold], len(r.names))
 	for i, name := range r.names {
-		if members[i], err = newMutex(name); err != nil {
+		members[i], err = newMutex(name)
+		if err != nil {
 			return DetachedHold{}, err
 		}
 	}

@@ -80,7 +80,8 @@ func (a inboxAnnouncement) session() *session {
 }
 
 func (a inboxAnnouncement) retract(ctx context.Context) error {
-	if a.abandon(); a.entry != nil {
+	a.abandon()
+	if a.entry != nil {
 		awaitRemovals(ctx, a.entry.session.pendingRemovals(a.entry.lock.queue))
 	}
 	return nil

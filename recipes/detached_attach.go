@@ -105,7 +105,8 @@ func (a *attachment) open(ctx context.Context) (start time.Time, err error) {
 		a.duration = min(max(stored, defaultLeaseTTL), MaxDetachedDuration)
 	}
 	for {
-		if a.announcement, err = a.announce(ctx); err != nil {
+		a.announcement, err = a.announce(ctx)
+		if err != nil {
 			return start, fmt.Errorf("attach to the hold of lock %q: %w", a.key.name, err)
 		}
 		x := a.newExtension()
@@ -134,7 +135,8 @@ func (a *attachment) monitor(s *session) {
 	if s.parent != nil {
 		defer context.AfterFunc(s.parent.ctx, func() { s.terminate(s.parent.loss()) })()
 	}
-	if s.startKeepalive(); a.key.queued { // older versions send a notice without sealing the hold
+	s.startKeepalive()
+	if a.key.queued { // older versions send a notice without sealing the hold
 		c.startInboxWatch(s.ctx, driver.Scope{Space: driver.SpaceInbox, Name: a.entry.Session, Lazy: true}, s.handleInboxEvent)
 	}
 	missing := make(chan struct{}, 1) // a store can hold a mutex while it calls the sink, which must not wait for a request
@@ -149,7 +151,8 @@ func (a *attachment) monitor(s *session) {
 			listed = false
 		case ev.Type == driver.Put && own:
 			meta, _ := decodeMeta(ev.Entry.Value)
-			if listed = true; meta.Seal != nil {
+			listed = true
+			if meta.Seal != nil {
 				s.applyNotice(meta.Seal.notice(a.key))
 			}
 		case ev.Type == driver.Delete && own, ev.Type == driver.Synced && !listed:

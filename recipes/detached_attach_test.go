@@ -28,7 +28,8 @@ func (s sinkTimingStore) List(ctx context.Context, scope driver.Scope) ([]driver
 func (s sinkTimingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
 	return s.Store.Watch(ctx, scope, func(ev driver.Event) {
 		start := time.Now()
-		if sink(ev); time.Since(start) > 0 {
+		sink(ev)
+		if time.Since(start) > 0 {
 			s.t.Error("the sink blocked")
 		}
 	})

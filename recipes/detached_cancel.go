@@ -95,7 +95,8 @@ func (s detachedHolds) releaseAll(ctx context.Context, holds []DetachedHold) (re
 func (s detachedHolds) collect(ctx context.Context, id string, names []string) (holds []DetachedHold, others []driver.Entry, err error) {
 	for _, name := range names {
 		scopes := waiterScopes(name)
-		if scopes = append(scopes, scopes[0]); s.queues == nil { // a waiter can move from either place to the other
+		scopes = append(scopes, scopes[0])
+		if s.queues == nil { // a waiter can move from either place to the other
 			scopes = scopes[:1]
 		}
 		for _, scope := range scopes {

@@ -34,7 +34,8 @@ func TestDisconnectedWaiterLearnsOfItsCancellation(t *testing.T) {
 					require.NoError(f, err)
 				}
 				disconnect := f.disconnectable()
-				if acquireX(f, time.Hour, nil); tc.at < 0 {
+				acquireX(f, time.Hour, nil)
+				if tc.at < 0 {
 					cancel()
 				}
 				waiter := locktest.Async(f.Context(), func(ctx context.Context) (recipes.DetachedHold, error) {
@@ -42,7 +43,8 @@ func TestDisconnectedWaiterLearnsOfItsCancellation(t *testing.T) {
 				})
 				synctest.Wait()
 				disconnect()
-				if time.Sleep(tc.at); tc.at >= 0 {
+				time.Sleep(tc.at)
+				if tc.at >= 0 {
 					cancel()
 				}
 				time.Sleep(3 * ttl)

@@ -55,7 +55,8 @@ func (s detachedHolds) acquireFree(ctx context.Context, r *detachedRequest, l *l
 // then checks that the freezes on which that was based have not changed.
 func (s detachedHolds) create(ctx context.Context, qe *queueEntry, created *createdHold) error {
 	c, l := s.client, qe.lock
-	if c.prefetchFreezes(); c.recentLocks.mayBeHeld(l.name) { // a failed creation costs three commits
+	c.prefetchFreezes()
+	if c.recentLocks.mayBeHeld(l.name) { // a failed creation costs three commits
 		if front, err := s.list(ctx, frontOf(l.name)); err != nil || len(front) > 0 {
 			return cmp.Or(err, driver.ErrOccupied)
 		}

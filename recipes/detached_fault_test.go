@@ -82,7 +82,8 @@ func TestDetachedHoldSurvivesAnyFault(t *testing.T) {
 			in.client.Connect(in.Context()) //nolint:errcheck // some faults need a session
 			var err error
 			in.during(func() { err = call(in.within(outageTime/2), in.client, key) })
-			if in.requireExplained(err); in.transient {
+			in.requireExplained(err)
+			if in.transient {
 				require.NoError(in, err)
 			}
 			if err == nil && survives {

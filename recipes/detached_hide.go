@@ -66,13 +66,15 @@ func (h *hidingSink) apply(ev driver.Event) {
 	if q == nil {
 		return
 	}
-	if q.ids[e.ID] = struct{}{}; ev.Type == driver.Delete {
+	q.ids[e.ID] = struct{}{}
+	if ev.Type == driver.Delete {
 		delete(q.ids, e.ID)
 	}
 	if q.overdue != nil && q.overdue.ID == e.ID { // it was renewed or removed
 		q.overdue, q.hidden = nil, false
 	}
-	if h.update(q); len(q.ids) == 0 {
+	h.update(q)
+	if len(q.ids) == 0 {
 		delete(h.queues, e.Queue)
 	}
 }

@@ -115,10 +115,12 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock
 		}
 		waitCtx, stop := s.abortOnTwin(ctx, r)
 		h, err := r.lock(waitCtx, lock)
-		if stop(); err == nil {
+		stop()
+		if err == nil {
 			if err = s.checkTwins(ctx, r, h); err == nil {
 				hold, err := s.detachOrRelease(ctx, h, r.duration)
-				if evictions++; !mayBeEviction(err) || evictions == enterAttempts || ctx.Err() != nil {
+				evictions++
+				if !mayBeEviction(err) || evictions == enterAttempts || ctx.Err() != nil {
 					return hold, err
 				}
 				if err := s.checkEvictedByTwin(ctx, r, err); err != nil {
@@ -241,7 +243,8 @@ func (s detachedHolds) reuse(ctx context.Context, r *detachedRequest) (DetachedH
 		defer cancel()
 	}
 	e, free, err := s.findEntryByID(limited, r.ID, r.names)
-	if r.seenFree = free; err != nil {
+	r.seenFree = free
+	if err != nil {
 		return DetachedHold{}, err
 	}
 	x := &extension{key: s.keyOf(e), duration: r.duration}

@@ -39,7 +39,8 @@ func (s lazyStore) Reap(ctx context.Context, wanted driver.Entry) (time.Duration
 	entries, err := s.List(ctx, driver.Scope{Space: wanted.Queue.Space, Name: wanted.Queue.Name})
 	for _, e := range entries {
 		var meta struct{ Expires time.Time }
-		switch _ = json.Unmarshal(e.Value, &meta); {
+		_ = json.Unmarshal(e.Value, &meta)
+		switch {
 		case e.ID != wanted.ID:
 			continue
 		case meta.Expires.IsZero():

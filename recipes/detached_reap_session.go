@@ -22,7 +22,8 @@ type reapingSession struct {
 
 func (d *storeSession) reapWhileWaiting(c *Client) {
 	s := &reapingSession{Session: d.Session, advancer: d.advancer, client: c}
-	if d.Session = s; d.advancer != nil {
+	d.Session = s
+	if d.advancer != nil {
 		d.advancer = s
 	}
 }

@@ -36,7 +36,8 @@ func (w *holdSweeper) noteHold(c *Client, key HoldKey) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.created = true; !w.running {
+	w.created = true
+	if !w.running {
 		w.running, w.owed = true, crc32.ChecksumIEEE([]byte(key.id))%closeSweepOdds == 0
 		c.spawn(func() { w.run(c) })
 	}

@@ -388,7 +388,8 @@ func (w *detachedWait) heldError(cause error) error {
 		holder = &front.Entry
 	}
 	err := newHeldError(w.lock.name, holder, cause)
-	if err.Freeze = w.lock.knownFreeze(true); err.Freeze == nil && w.entry != nil {
+	err.Freeze = w.lock.knownFreeze(true)
+	if err.Freeze == nil && w.entry != nil {
 		err.Freeze = w.entry.record.Frozen
 	}
 	return err

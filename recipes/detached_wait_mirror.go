@@ -136,14 +136,16 @@ func (ms *waitMirrors) open(c *Client, name string) (_ *waitMirror, release func
 		}
 		ms.byName[name] = m
 	}
-	if m.users++; m.idle != nil {
+	m.users++
+	if m.idle != nil {
 		m.idle.Stop()
 		m.idle = nil
 	}
 	return m, func() {
 		ms.mu.Lock()
 		defer ms.mu.Unlock()
-		if m.users--; m.users == 0 {
+		m.users--
+		if m.users == 0 {
 			m.idle = time.AfterFunc(mirrorLinger, func() { ms.closeIfIdle(m) })
 		}
 	}
@@ -155,7 +157,8 @@ func (ms *waitMirrors) closeIfIdle(m *waitMirror) {
 	if m.users > 0 {
 		return
 	}
-	if m.stop(); ms.byName[m.name] == m {
+	m.stop()
+	if ms.byName[m.name] == m {
 		delete(ms.byName, m.name)
 	}
 }
@@ -246,7 +249,8 @@ func (m *waitMirror) update(change func()) {
 	defer m.mu.Unlock()
 	isReady := func() bool { return m.err != nil || m.queue != nil && m.parked != nil }
 	wasReady := isReady()
-	if change(); !wasReady && isReady() {
+	change()
+	if !wasReady && isReady() {
 		close(m.ready)
 	}
 	for id := range m.calls {
@@ -273,7 +277,8 @@ func (m *waitMirror) subscribe(id string) (changed chan struct{}, unsubscribe fu
 	return changed, func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if m.calls[id] = slices.DeleteFunc(m.calls[id], func(c chan struct{}) bool { return c == changed }); len(m.calls[id]) == 0 {
+		m.calls[id] = slices.DeleteFunc(m.calls[id], func(c chan struct{}) bool { return c == changed })
+		if len(m.calls[id]) == 0 {
 			delete(m.calls, id)
 		}
 	}

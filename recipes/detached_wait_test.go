@@ -121,7 +121,8 @@ type skippingStore struct{ driver.Store }
 
 func (s skippingStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
 	return s.Store.Watch(ctx, scope, func(ev driver.Event) {
-		if ev.Released = ev.Type == driver.Delete; ev.Released || !bytes.Contains(ev.Entry.Value, []byte(`"expires"`)) {
+		ev.Released = ev.Type == driver.Delete
+		if ev.Released || !bytes.Contains(ev.Entry.Value, []byte(`"expires"`)) {
 			sink(ev)
 		}
 	})

@@ -164,7 +164,8 @@ func (c *Client) keepFreezesFresh() (release func()) {
 	cache := &c.freezes
 	cache.mu.Lock()
 	defer cache.mu.Unlock()
-	if cache.keepers++; cache.keepers == 1 {
+	cache.keepers++
+	if cache.keepers == 1 {
 		var ctx context.Context
 		ctx, cache.stop = context.WithCancel(c.ctx)
 		c.spawn(func() {
@@ -176,7 +177,8 @@ func (c *Client) keepFreezesFresh() (release func()) {
 	return func() {
 		cache.mu.Lock()
 		defer cache.mu.Unlock()
-		if cache.keepers--; cache.keepers == 0 {
+		cache.keepers--
+		if cache.keepers == 0 {
 			cache.stop()
 		}
 	}

@@ -49,7 +49,8 @@ func (s storedFreezes) decode() (table freezeTable, err error) {
 			continue
 		}
 		var rest struct{ Target, Reason string }
-		if _ = json.Unmarshal(data, &rest); rest.Target == "" { // an error leaves the other field intact
+		_ = json.Unmarshal(data, &rest)
+		if rest.Target == "" { // an error leaves the other field intact
 			err = fmt.Errorf("%w: stored freeze %d is malformed, and is ignored; any freeze or unfreeze removes it", ErrConflict, i+1)
 			continue
 		}

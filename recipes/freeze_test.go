@@ -28,7 +28,8 @@ func (s *distantStore) List(ctx context.Context, scope driver.Scope) ([]driver.E
 	entries, err := s.Store.List(ctx, scope)
 	time.Sleep(s.delay)
 	if scope.Space == driver.SpaceFreeze {
-		if s.freezeReads.Add(1); s.denyFreezes {
+		s.freezeReads.Add(1)
+		if s.denyFreezes {
 			return nil, driver.ErrDenied
 		}
 	}

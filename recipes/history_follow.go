@@ -243,7 +243,8 @@ func (h *historyBuilder) moment(earliest time.Time) Moment {
 			m.At = now
 		}
 		if !m.After.IsZero() {
-			if m.After = laterOf(m.After, earliest); !m.After.Before(m.At) {
+			m.After = laterOf(m.After, earliest)
+			if !m.After.Before(m.At) {
 				m.After = m.At.Add(-time.Microsecond)
 			}
 		}

@@ -98,7 +98,8 @@ func (h *historyBuilder) applyDeadLetter(key driver.Queue, item driver.Entry) {
 		return
 	default:
 		r.ID, r.Session, r.Token, r.Owner, r.Since = c.ID, c.Session, c.Token, c.Owner, strictjson.RepairTime(c.Since)
-		if r.Granted.At = r.Since; listing {
+		r.Granted.At = r.Since
+		if listing {
 			r.Ended.At = laterOf(r.Since, strictjson.RepairTime(c.Ended))
 		} else {
 			r.Ended = h.moment(r.Since)
@@ -112,7 +113,8 @@ func (h *historyBuilder) applyDeadLetter(key driver.Queue, item driver.Entry) {
 func (h *historyBuilder) endClaim(key driver.Queue, r *HoldRecord) {
 	h.deadClaims = append(h.deadClaims[max(len(h.deadClaims)+1-maxRecentHolds, 0):], claimRef{key.Name, r.ID, r.Token})
 	if q := h.queues[key]; q.hold(r.ID) != nil && q.hold(r.ID).token == r.Token {
-		if q.Remove(r.ID); q.Len() == 0 {
+		q.Remove(r.ID)
+		if q.Len() == 0 {
 			delete(h.queues, key)
 		} else if h.snapshotAt.IsZero() {
 			h.markGranted(key, q, "")

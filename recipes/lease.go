@@ -314,7 +314,8 @@ func (c *leaseCore) addWaiter(name string) (done func()) {
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if sig.waiters--; sig.waiters == 0 {
+		sig.waiters--
+		if sig.waiters == 0 {
 			delete(c.signals, name)
 		}
 	}
@@ -348,7 +349,8 @@ func (c *leaseCore) checkRoom() error {
 	}
 	for s := range c.sessions { // Unlock can return just before its session is removed
 		if s.drv.(*leaseSession).isReleased() {
-			if held--; held < c.maxHolds {
+			held--
+			if held < c.maxHolds {
 				return nil
 			}
 		}

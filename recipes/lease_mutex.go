@@ -487,7 +487,8 @@ func (w *leaseWaiter) wait(ctx context.Context, released <-chan struct{}) {
 // store more than the holds themselves.
 func (w *leaseWaiter) stillBusy() bool {
 	notifies := w.mutex.core.leaser.watcher != nil
-	if w.busy = w.busy && notifies && w.holder != nil && w.holder.ID != w.prevHolderID; w.busy {
+	w.busy = w.busy && notifies && w.holder != nil && w.holder.ID != w.prevHolderID
+	if w.busy {
 		w.prevHolderID = w.holder.ID
 	}
 	return w.busy

@@ -88,7 +88,8 @@ func (c *leaseCore) prunePass(ctx context.Context, request driver.PruneRequest, 
 		})
 		total.Removed += batch.Removed
 		total.Pending = max(total.Pending, batch.Pending)
-		if request.Cursor = batch.Next; err != nil || batch.Next == "" {
+		request.Cursor = batch.Next
+		if err != nil || batch.Next == "" {
 			return err
 		}
 		if batch.Removed > 0 { // leave half of the time to other writers; SQLite does not queue them

@@ -72,7 +72,8 @@ func (s batchSession) CountEmpty(ctx context.Context, queues []driver.Queue) (in
 }
 
 func (s batchSession) EnterBatch(ctx context.Context, entries []driver.Entry) (outcomes []batch.Entered, _ error) {
-	if s.store.write(&s.store.enters, len(entries)); s.store.beforeEnter != nil {
+	s.store.write(&s.store.enters, len(entries))
+	if s.store.beforeEnter != nil {
 		s.store.beforeEnter()
 	}
 	seen := map[driver.Queue]bool{}
@@ -80,7 +81,8 @@ func (s batchSession) EnterBatch(ctx context.Context, entries []driver.Entry) (o
 		if seen[e.Queue] {
 			return nil, errors.Join(driver.ErrRefused, errors.New("two entries of one queue"))
 		}
-		if seen[e.Queue] = true; e.Queue.Name == s.store.declined {
+		seen[e.Queue] = true
+		if e.Queue.Name == s.store.declined {
 			outcomes = append(outcomes, batch.Failed(batch.ErrDeclined))
 			continue
 		}

@@ -85,7 +85,8 @@ func (c *Client) breakEntry(ctx context.Context, name string, entry Entry, reaso
 			}
 		}
 	}
-	if *target, err = c.detachedHolds().beforeBreak(ctx, *target, reason, sent != nil); err == nil {
+	*target, err = c.detachedHolds().beforeBreak(ctx, *target, reason, sent != nil)
+	if err == nil {
 		err = c.forceRemove(ctx, *target)
 	}
 	if err != nil {
@@ -134,7 +135,8 @@ func (c *Client) prepareBreak(ctx context.Context, name string, entry Entry, rea
 		queue[j] = readEntry(e)
 	}
 	role := RoleWaiter
-	if n.Parked = entries[i].Queue.Space == driver.SpaceWait; !n.Parked && i < countHolders(queue) {
+	n.Parked = entries[i].Queue.Space == driver.SpaceWait
+	if !n.Parked && i < countHolders(queue) {
 		role = RoleHolder
 	}
 	if w, _ := readWaitRecord(entries[i]); n.Parked && !w.Ordered {

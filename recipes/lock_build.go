@@ -110,7 +110,8 @@ func (a *acquisition) runUnlessSuperseded(ctx context.Context) (*Hold, error) {
 	l := a.lock
 	early, cancel := context.WithTimeout(ctx, l.client.opts.ConnectTimeout)
 	_, err := checkBuild(early, l)
-	if cancel(); err != nil && !errors.Is(err, ErrUnavailable) { // the wait handles an outage
+	cancel()
+	if err != nil && !errors.Is(err, ErrUnavailable) { // the wait handles an outage
 		return nil, err
 	}
 	waitCtx, stop := abortOn(ctx, l.watchBuilds(driver.SpaceLock), l.watchBuilds(driver.SpaceWait))

@@ -47,7 +47,8 @@ func (r *inboxRelay) relay(ev driver.Event) {
 		}
 		r.notices[id][ev.Entry.ID] = ev
 	case driver.Delete:
-		if delete(r.notices[id], ev.Entry.ID); len(r.notices[id]) == 0 {
+		delete(r.notices[id], ev.Entry.ID)
+		if len(r.notices[id]) == 0 {
 			delete(r.notices, id)
 		}
 	case driver.Reset:

@@ -50,7 +50,8 @@ func (c *multiCall) entryFor(ctx context.Context, a *acquisition) (*queueEntry, 
 		next := b.locks[:min(len(b.locks), batch.MaxEntries)]
 		b.locks, b.since = b.locks[len(next):], time.Now()
 		var err error
-		if b.ready, err = enterFree(ctx, next, b.since); err != nil {
+		b.ready, err = enterFree(ctx, next, b.since)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -58,7 +59,8 @@ func (c *multiCall) entryFor(ctx context.Context, a *acquisition) (*queueEntry, 
 		return nil, nil
 	}
 	qe := b.ready[0]
-	if b.ready, a.since = b.ready[1:], b.since; a.waits {
+	b.ready, a.since = b.ready[1:], b.since
+	if a.waits {
 		qe.joined = b.since
 	}
 	return qe, nil

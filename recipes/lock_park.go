@@ -125,7 +125,8 @@ func (a *acquisition) stayParked(ctx context.Context) (bool, error) {
 		sleep, cancel = context.WithTimeout(ctx, min(time.Until(f.Until), maxFreezeSleep))
 		defer cancel()
 	}
-	if err = s.queues.Await(sleep, read.stored); sleep.Err() != nil {
+	err = s.queues.Await(sleep, read.stored)
+	if sleep.Err() != nil {
 		err = ctx.Err()
 	}
 	return false, err

@@ -117,7 +117,8 @@ func (g *permitGate) removeLocked(t *ticket) bool {
 	if i < 0 {
 		return false
 	}
-	if g.tickets = slices.Delete(g.tickets, i, i+1); len(g.tickets) == 0 {
+	g.tickets = slices.Delete(g.tickets, i, i+1)
+	if len(g.tickets) == 0 {
 		delete(g.session.gates.byQueue, g.queue)
 		g.stop()
 	}

@@ -81,11 +81,13 @@ func (r *permitRequest) checkFront(ctx context.Context, qe *queueEntry) error {
 // ask gets a decision from the gate. If the request has no entry yet, the decision applies to the end of the queue.
 func (r *permitRequest) ask(ctx context.Context, s *session, patient bool) error {
 	t := &ticket{sem: r.sem, info: r.permitInfo, stale: r.unconfirmed, patient: patient, survey: r.survey}
-	if r.survey = nil; r.qe != nil {
+	r.survey = nil
+	if r.qe != nil {
 		own := r.qe.snapshot()
 		t.id, t.revision = own.ID, own.Revision
 	}
-	if r.decision = s.decide(ctx, t); r.limit > 0 {
+	r.decision = s.decide(ctx, t)
+	if r.limit > 0 {
 		r.sem.lastLimit.Store(int64(r.limit))
 	}
 	return r.err
@@ -143,7 +145,8 @@ func weight(e Entry) int64 {
 func admitted(queue []Entry) int {
 	var total int64
 	for i, e := range queue {
-		if total += weight(e); total >= allPermits || !e.admission.covers(total) {
+		total += weight(e)
+		if total >= allPermits || !e.admission.covers(total) {
 			return i
 		}
 	}

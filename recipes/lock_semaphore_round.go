@@ -62,7 +62,8 @@ func (r *permitRound) read(ctx context.Context, watch bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if r.entries, r.shrunk, err = s.completeTags(ctx, q, r.entries); err != nil {
+	r.entries, r.shrunk, err = s.completeTags(ctx, q, r.entries)
+	if err != nil {
 		return err
 	}
 	if r.shrunk {
@@ -119,7 +120,8 @@ func (r *permitRound) decideAll(ctx context.Context) (head *ticket, position int
 // that no earlier ticket is waiting.
 func (r *permitRound) decide(ctx context.Context, t *ticket, i int, first bool) (d decision, final bool) {
 	d = decision{total: r.totals[i] + int64(t.info.Permits), limit: r.limit, hasSuccessors: r.shrunk || i < len(r.entries)-1}
-	switch d.err = checkPermits(t.info.Permits, r.limit); {
+	d.err = checkPermits(t.info.Permits, r.limit)
+	switch {
 	case d.err != nil:
 	case i >= maxSemaphoreEntries:
 		d.err = fmt.Errorf("%w: the semaphore has %d holders and waiters, and the limit is %d; retry later, or split the semaphore",

@@ -84,7 +84,8 @@ func (s *session) lastWriter(ctx context.Context, q driver.Queue, ahead []driver
 			continue
 		}
 		if e.Entry == nil {
-			if reads++; reads > maxSingleReads { // readers of an older version have no tags
+			reads++
+			if reads > maxSingleReads { // readers of an older version have no tags
 				return s.lastListedWriter(ctx, q, id)
 			}
 		}

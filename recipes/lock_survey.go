@@ -125,7 +125,8 @@ func (s *session) completeTags(ctx context.Context, q driver.Queue, entries []dr
 		if e.Tag != 0 {
 			continue
 		}
-		if e.Entry, err = s.readSurveyed(ctx, q, *e); err != nil {
+		e.Entry, err = s.readSurveyed(ctx, q, *e)
+		if err != nil {
 			return nil, false, err
 		}
 		if e.Entry == nil {

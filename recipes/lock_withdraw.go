@@ -43,7 +43,8 @@ func (m entryMeta) withdrawal() withdrawal {
 }
 
 func (m *entryMeta) setWithdrawal(why withdrawal) {
-	if m.Withdrawn = why == withdrawnForFreeze; !m.Withdrawn {
+	m.Withdrawn = why == withdrawnForFreeze
+	if !m.Withdrawn {
 		m.Declined = why
 	}
 }

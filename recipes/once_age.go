@@ -115,7 +115,8 @@ func (p *agePolicy) record(ctx context.Context, call *onceCall, r onceRecord) (*
 	client, entry := p.ledger.client, call.hold.detach()
 	if !client.spawn(func() { // Close interrupts it
 		p.retrySave(client.ctx, call, r)
-		if forget(); entry != nil {
+		forget()
+		if entry != nil {
 			_ = entry.remove(false) // retries until the session ends
 		}
 	}) {
@@ -133,7 +134,8 @@ func (p *agePolicy) track(r onceRecord) (forget func()) {
 	return func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if close(u.done); p.unsaved[r.Key] == u {
+		close(u.done)
+		if p.unsaved[r.Key] == u {
 			delete(p.unsaved, r.Key)
 		}
 	}
@@ -178,7 +180,8 @@ func (p *agePolicy) close(ctx context.Context) error {
 			lost, example = lost+1, key
 		}
 	}
-	if p.sweeper.stop(ctx); lost > 0 {
+	p.sweeper.stop(ctx)
+	if lost > 0 {
 		return fmt.Errorf("once %q: %s may not have been recorded, so keys such as %q can run again: %w",
 			p.ledger.name, pluralize(lost, "result"), example, ctx.Err())
 	}

@@ -31,7 +31,8 @@ func (c onceContender) send(qe *queueEntry, value []byte) (driver.Entry, *driver
 		return qe.sendEnter(value)
 	}
 	own, ahead, empty, err := recorder.EnterAndCheck(qe.session.ctx, qe.lock.queue, value, c.registers)
-	if *c.found = (onceFindings{}); empty != nil {
+	*c.found = (onceFindings{})
+	if empty != nil {
 		*c.found = onceFindings{noLedger: empty[0], noResult: empty[0] && empty[1], announced: len(empty) > 2 && !empty[2]}
 	}
 	return own, ahead, err

@@ -23,7 +23,8 @@ type countPolicy struct {
 
 func (p *countPolicy) peek(ctx context.Context, call *onceCall) (*onceRecord, error) {
 	value, found, view, err := p.ledger.peek(ctx, call.key)
-	if call.unlocked = view; !found {
+	call.unlocked = view
+	if !found {
 		return nil, err
 	}
 	return &onceRecord{Value: value}, nil

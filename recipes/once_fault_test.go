@@ -130,7 +130,8 @@ func checkRecordedKey(in injection, setup func(faultTest) (own, other *payments)
 	}
 	in.during(func() {
 		result, err := own.pay(in.within(outageTime/2), "key", "second")
-		if in.requireExplained(err, recipes.ErrHeld); err == nil {
+		in.requireExplained(err, recipes.ErrHeld)
+		if err == nil {
 			require.Equal(in, "first", result)
 		}
 	}, func(r hookstore.Request) {

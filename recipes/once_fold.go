@@ -213,7 +213,8 @@ func (l *onceLedger) finish(ctx context.Context, p *pendingResult, hold *Hold) {
 // can evict the result before their turn.
 func (l *onceLedger) retire(ctx context.Context, p *pendingResult, kept *queueEntry, own int) {
 	defer l.forget(p)
-	if <-p.folded; p.err == nil {
+	<-p.folded
+	if p.err == nil {
 		callers, err := l.countCallers(ctx, p.key)
 		if err == nil && callers <= own || !bytes.Equal(p.value, p.entry.Value) {
 			_ = p.entry.Delete(ctx) // a sweep deletes an entry that remains

@@ -121,7 +121,8 @@ func (l *onceLedger) lookup(ctx context.Context, call *onceCall) (value json.Raw
 	if err != nil {
 		return nil, false, err
 	}
-	if call.locked, err = l.results.current(ctx); err != nil {
+	call.locked, err = l.results.current(ctx)
+	if err != nil {
 		return nil, false, err
 	}
 	if entry.Version == 0 {

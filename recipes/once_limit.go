@@ -50,7 +50,8 @@ func (p *agePolicy) awaitCount(ctx context.Context) (int, error) {
 		case <-ctx.Done():
 			return 0, ctx.Err()
 		}
-		if p.counting = nil; !inherited || c.err == nil && c.n < p.ledger.maxKeys { // an inherited refusal may be outdated
+		p.counting = nil
+		if !inherited || c.err == nil && c.n < p.ledger.maxKeys { // an inherited refusal may be outdated
 			return c.n, c.err
 		}
 	}
@@ -63,7 +64,8 @@ func (p *agePolicy) startCount(ctx context.Context) *recordCount {
 		ctx, cancel := context.WithTimeout(ctx, sweepStepTimeout)
 		defer cancel()
 		defer context.AfterFunc(client.ctx, cancel)()
-		if c.err = p.importOnce(ctx); c.err == nil {
+		c.err = p.importOnce(ctx)
+		if c.err == nil {
 			c.n, c.err = p.count(ctx)
 		}
 	}) {

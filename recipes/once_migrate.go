@@ -26,7 +26,8 @@ func (p *agePolicy) lookupLedger(ctx context.Context, call *onceCall) (_ *onceRe
 		call.locked = cache.remember(cache.register.Empty())
 		return nil, nil //nolint:nilnil // a missing result is not an error
 	}
-	if call.locked, err = p.ledger.results.current(ctx); err != nil || call.locked.Version == 0 {
+	call.locked, err = p.ledger.results.current(ctx)
+	if err != nil || call.locked.Version == 0 {
 		return nil, err
 	}
 	value, found, err := p.ledger.lookup(ctx, call)

@@ -89,7 +89,8 @@ func (rs onceRecords) lookup(ctx context.Context, call *onceCall) (*onceRecord, 
 		return nil, nil //nolint:nilnil // a missing record is not an error
 	}
 	s, err := rs.read(ctx, call.key)
-	if call.vacant = s; err != nil || s.Version == 0 {
+	call.vacant = s
+	if err != nil || s.Version == 0 {
 		return nil, err
 	}
 	if !rs.expired(s, byClientClocks) {

@@ -27,11 +27,13 @@ func (c *Client) RemoveOnceResult(ctx context.Context, name, key string) (remove
 	err = TryDo(ctx, mutex, 3*foldDelay, func(ctx context.Context, _ *Hold) error { // a pending fold keeps the lock
 		for {
 			inLedger, err := l.removeResult(ctx, key)
-			if removed = removed || inLedger; err != nil {
+			removed = removed || inLedger
+			if err != nil {
 				return err
 			}
 			inRecord, err := onceRecords{client: c, name: name}.remove(ctx, key)
-			if removed = removed || inRecord; err != nil || !inLedger {
+			removed = removed || inRecord
+			if err != nil || !inLedger {
 				return err
 			}
 			// Imports and folds copy results out of the ledger without the key's lock, so one may still restore this result.

@@ -74,7 +74,8 @@ func (all onceResults) encodeRaw() json.RawMessage {
 func (all onceResults) insert(r onceResult, keep int) onceResults {
 	i, newer, size := len(all), 0, 0
 	for ; r.Revision != 0 && i > 0 && (all[i-1].Late || all[i-1].Revision > r.Revision); i-- {
-		if size += all[i-1].size(); !all[i-1].Late {
+		size += all[i-1].size()
+		if !all[i-1].Late {
 			newer++
 		}
 	}
@@ -96,10 +97,12 @@ func (all onceResults) trim(keep int) (kept onceResults) {
 		if r.Late && late == keep {
 			continue
 		}
-		if size += r.size(); size > maxOnceTotal || len(kept)-late == keep {
+		size += r.size()
+		if size > maxOnceTotal || len(kept)-late == keep {
 			break
 		}
-		if kept = append(kept, r); r.Late {
+		kept = append(kept, r)
+		if r.Late {
 			late++
 		}
 	}

@@ -20,7 +20,8 @@ type steppedStore struct{ *hookstore.Store }
 func (s steppedStore) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
 	entries, err := s.Store.List(ctx, scope)
 	for i := range entries {
-		if entries[i].Created = time.Now(); scope.Space == driver.SpaceRecord {
+		entries[i].Created = time.Now()
+		if scope.Space == driver.SpaceRecord {
 			entries[i].Created = time.Now().Add(-24 * time.Hour)
 		}
 	}

@@ -191,7 +191,8 @@ func (s *onceSweeper) run() {
 		wait, err := s.step(ctx, false)
 		cancel()
 		if err != nil {
-			if wait = min(s.period, time.Minute); !reported && client.ctx.Err() == nil {
+			wait = min(s.period, time.Minute)
+			if !reported && client.ctx.Err() == nil {
 				reported = s.warn(fmt.Errorf("once %q: cannot delete expired results, retrying: %w", s.state.name, err))
 			}
 		}
@@ -249,7 +250,8 @@ func (s *onceSweeper) claimPage(ctx context.Context, force bool, ageAt func(time
 	if err != nil {
 		return 0, err
 	}
-	if state.Cursor = page.Next(); wait <= 0 {
+	state.Cursor = page.Next()
+	if wait <= 0 {
 		state.Due = state.Due.Add(time.Duration(page.Share() * float64(s.period)))
 	}
 	claim, err := stored.Swap(ctx, state)

@@ -78,7 +78,8 @@ func TestWriteRetriesBackOff(t *testing.T) {
 				const many = 1000
 				writes := 0
 				store.swap = func(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
-					if writes++; writes >= many { // virtual time would never advance in a busy loop
+					writes++
+					if writes >= many { // virtual time would never advance in a busy loop
 						return store.Store.Swap(ctx, old, value)
 					}
 					return driver.Entry{}, errors.New("no reply")

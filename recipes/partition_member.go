@@ -137,7 +137,8 @@ func (p *Partition) join(ctx context.Context, work shardWork) (*partitionMember,
 		return nil, err
 	}
 	m.shardTemplate = newTemplate(kindShard, "", p.client.opts.Owner).withPublished(published)
-	if m.membership, err = p.group.Join(ctx, m.meta); err != nil {
+	m.membership, err = p.group.Join(ctx, m.meta)
+	if err != nil {
 		return nil, err
 	}
 	m.startAt = time.Now().Add(p.opts.Settle / 2)

@@ -55,7 +55,8 @@ func (i *Item[T]) storeAttempt(ctx context.Context, deliver bool) (*Item[T], err
 	i.rec.Due = i.rec.Due.UTC() // servers read no other zone
 	i.rec.noteClaim(i.hold)
 	err := i.countAttempt(ctx, func() (err error) {
-		if i.entry, err = i.queue.client.swapItem(i.hold.ctx, i.entry, &i.rec); err == nil && deliver {
+		i.entry, err = i.queue.client.swapItem(i.hold.ctx, i.entry, &i.rec)
+		if err == nil && deliver {
 			return nil
 		}
 		defer i.hold.unlockAsync()

@@ -341,7 +341,8 @@ func (c *itemCache) next(now time.Time, session string) (id string, wait time.Du
 	if left := c.pausedFor(now); left > 0 {
 		return "", left, c.nextChange(), nil
 	}
-	if wait = c.index.Advance(now); c.index.Ready() == 0 {
+	wait = c.index.Advance(now)
+	if c.index.Ready() == 0 {
 		return "", min(wait, maxIdleWait), c.nextChange(), nil
 	}
 	return c.index.PickInOrder(session, now), 0, nil, nil
@@ -355,7 +356,8 @@ func (c *itemCache) pick(now time.Time, session string) (id string) {
 	if c.err != nil || !c.isLive() || c.pausedFor(now) > 0 {
 		return ""
 	}
-	if c.index.Advance(now); c.index.Ready() < 2 { // leave the last item to the holder of the dispatch lock
+	c.index.Advance(now)
+	if c.index.Ready() < 2 { // leave the last item to the holder of the dispatch lock
 		return ""
 	}
 	return c.index.Pick(session, now)

@@ -131,7 +131,8 @@ func (i *Item[T]) claimInSteps(ctx context.Context, lock *lockable) (*Item[T], e
 		qe.leave()
 		return nil, nil
 	}
-	if i.hold, err = qe.grant(ctx); err != nil {
+	i.hold, err = qe.grant(ctx)
+	if err != nil {
 		return nil, err
 	}
 	return i.storeAttempt(ctx, i.startAttempt())

@@ -51,7 +51,8 @@ func drainQueue(ctx context.Context, q *recipes.Queue[int], work func()) error {
 		if err != nil {
 			return err
 		}
-		if work(); item.Value < 0 {
+		work()
+		if item.Value < 0 {
 			err = item.Return(ctx, time.Hour)
 		} else {
 			err = item.Ack(ctx)

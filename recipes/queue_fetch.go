@@ -156,7 +156,8 @@ func (f *itemFetcher) deliver(items []fetched) []fetched {
 func (f *itemFetcher) finishLocked(i int, result fetched) {
 	f.takers[i].result <- result
 	f.takers[i].declineAck()
-	if f.takers = slices.Delete(f.takers, i, i+1); len(f.takers) == 0 && f.cancel != nil {
+	f.takers = slices.Delete(f.takers, i, i+1)
+	if len(f.takers) == 0 && f.cancel != nil {
 		f.cancel()
 	}
 }
@@ -166,7 +167,8 @@ func (f *itemFetcher) run() {
 	for {
 		runtime.Gosched() // workers that were acknowledged together return together
 		f.mu.Lock()
-		if f.running = len(f.takers) > 0; !f.running {
+		f.running = len(f.takers) > 0
+		if !f.running {
 			f.mu.Unlock()
 			return
 		}
@@ -291,7 +293,8 @@ func (q *Queue[T]) accept(ctx context.Context, got fetched) (_ *Item[T], err err
 		return nil, nil
 	}
 	item := &Item[T]{queue: q, id: itemID(got.Item.Queue.Name), entry: got.Item, rec: got.record()}
-	if item.hold, err = got.claim.grant(ctx); err != nil {
+	item.hold, err = got.claim.grant(ctx)
+	if err != nil {
 		return nil, err
 	}
 	// If the server could not read that the item is dead or delayed, the item is rewritten so that it can.

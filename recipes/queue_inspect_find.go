@@ -49,7 +49,8 @@ func (q *Queue[T]) Find(ctx context.Context, opts *FindOptions[T]) (FoundItems[T
 	f.Limit = cmp.Or(f.Limit, defaultFindLimit)
 	var found FoundItems[T]
 	var err error
-	switch f.from, err = parseItemCursor(f.Cursor); {
+	f.from, err = parseItemCursor(f.Cursor)
+	switch {
 	case scannedStates[f.State] == nil:
 		return found, errItemState
 	case f.Limit < 0:
@@ -104,12 +105,14 @@ func (f *itemFinder[T]) atOnce(ctx context.Context) (found FoundItems[T], _ erro
 		if !f.covers(&item.ItemInfo) {
 			return
 		}
-		if found.Examined++; f.Match != nil && !f.Match(item) {
+		found.Examined++
+		if f.Match != nil && !f.Match(item) {
 			return
 		}
 		found.remove(item.ID)
 		i, _ := slices.BinarySearchFunc(found.Items, item, func(a, b QueuedItem[T]) int { return a.compare(&b.ItemInfo) })
-		if found.Items = slices.Insert(found.Items, i, item); len(found.Items) > f.Limit {
+		found.Items = slices.Insert(found.Items, i, item)
+		if len(found.Items) > f.Limit {
 			found.Items, more = found.Items[:f.Limit], true
 		}
 	})
@@ -135,7 +138,8 @@ func (f *itemFinder[T]) inPages(ctx context.Context) (found FoundItems[T], _ err
 	states = states[max(0, slices.Index(states, f.from.state)):]
 	request := dispatch.Page{Queue: f.queue.name, Now: f.now, Cursor: f.from.page, Limit: firstPageItems}
 	for stop := false; len(states) > 0; {
-		if request.State = states[0]; stop {
+		request.State = states[0]
+		if stop {
 			found.Next = itemCursor{f.from.after, request.State, request.Cursor}.String()
 			break
 		}
@@ -152,7 +156,8 @@ func (f *itemFinder[T]) inPages(ctx context.Context) (found FoundItems[T], _ err
 			request.Limit, stop = fit, fit == 0
 			continue
 		}
-		if request.Cursor = next; next == "" {
+		request.Cursor = next
+		if next == "" {
 			states = states[1:]
 		}
 		if len(entries) > 0 {
@@ -174,7 +179,8 @@ func (f *itemFinder[T]) addPage(found *FoundItems[T], entries []driver.Entry, cl
 		if !f.covers(&item.ItemInfo) {
 			continue
 		}
-		if examined++; f.Match != nil && !f.Match(item) {
+		examined++
+		if f.Match != nil && !f.Match(item) {
 			continue
 		}
 		if matches = append(matches, item); len(found.Items)+len(matches) > f.Limit {

@@ -132,7 +132,8 @@ func (c *Client) itemPages(ctx context.Context, request dispatch.Page, states []
 				if errors.Is(err, dispatch.ErrUnsupported) && !started {
 					err = errNotPaged
 				}
-				if request.Cursor = next; err == nil && len(items) == 0 {
+				request.Cursor = next
+				if err == nil && len(items) == 0 {
 					continue
 				}
 				if !yield(itemPage{request.State, items}, err) || err != nil {

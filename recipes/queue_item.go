@@ -159,7 +159,8 @@ func (i *Item[T]) awaitSettlement(ctx context.Context, next func() *itemRecord) 
 	if s == nil {
 		return err
 	}
-	if s.unattended.Store(false); s.await(ctx) {
+	s.unattended.Store(false)
+	if s.await(ctx) {
 		return s.err
 	}
 	switch cause := context.Cause(i.hold.ctx); {
@@ -172,7 +173,8 @@ func (i *Item[T]) awaitSettlement(ctx context.Context, next func() *itemRecord) 
 			return s.err
 		}
 	}
-	if s.unattended.Store(true); s.await(ctx) { // s may have finished without seeing the flag
+	s.unattended.Store(true)
+	if s.await(ctx) { // s may have finished without seeing the flag
 		return s.err
 	}
 	return errdetail.Errorf(ErrUnavailable, "not confirmed yet, continuing in the background: %w", ctx.Err())
@@ -250,7 +252,8 @@ func (i *Item[T]) write(rec *itemRecord) error {
 	case errors.Is(err, errItemGone):
 		// If the claim was not lost, no other worker can have had the item, so this worker removed it.
 		lost := i.claimLost(inDoubt)
-		if i.hold.unlockAsync(); lost != nil {
+		i.hold.unlockAsync()
+		if lost != nil {
 			return fmt.Errorf("%w: %w", lost, errItemGone)
 		}
 	case errors.Is(err, errItemChanged):
@@ -282,7 +285,8 @@ func (i *Item[T]) complete() (done, inDoubt bool) {
 	ctx, cancel := context.WithTimeout(s.ctx, s.ttl()/renewDivisor)
 	defer cancel()
 	err := i.shared.await(ctx)
-	if i.shared = nil; errors.Is(err, batch.ErrDeclined) {
+	i.shared = nil
+	if errors.Is(err, batch.ErrDeclined) {
 		if s.ended() {
 			return false, false
 		}

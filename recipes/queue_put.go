@@ -202,7 +202,8 @@ func (q *Queue[T]) replace(ctx context.Context, id string, rec itemRecord) (PutR
 		if err != nil {
 			return result, err
 		}
-		if result.Found = nil; old.ID != "" {
+		result.Found = nil
+		if old.ID != "" {
 			result.Found, err = q.itemInfo(ctx, old)
 		} else {
 			err = q.reserve(ctx)
@@ -211,7 +212,8 @@ func (q *Queue[T]) replace(ctx context.Context, id string, rec itemRecord) (PutR
 			return result, err
 		}
 		rec.supersede(result.Found)
-		if result.Added, err = q.overwrite(ctx, old, rec.encode(), &rec, false); result.Added || err != nil {
+		result.Added, err = q.overwrite(ctx, old, rec.encode(), &rec, false)
+		if result.Added || err != nil {
 			return result, err
 		}
 	}
@@ -219,7 +221,8 @@ func (q *Queue[T]) replace(ctx context.Context, id string, rec itemRecord) (PutR
 
 // supersede sets what r inherits from the item that it replaces, which is nil if there is none.
 func (r *itemRecord) supersede(found *ItemInfo) {
-	switch r.First, r.After = 0, ""; {
+	r.First, r.After = 0, ""
+	switch {
 	case found == nil:
 	case found.Worker != nil: // the claim stays, so the new value is not delivered until it ends
 		r.After = found.claim

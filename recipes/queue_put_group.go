@@ -135,7 +135,8 @@ func (p *bulkPut[T]) admit(ctx context.Context, swaps []batch.Swap, r *reservati
 		}
 	}
 	if added > 0 && r.items == 0 && r.full == nil {
-		if r.items, err = p.queue.reserveUpTo(ctx, added); errors.Is(err, ErrFull) {
+		r.items, err = p.queue.reserveUpTo(ctx, added)
+		if errors.Is(err, ErrFull) {
 			r.full = err
 		} else if err != nil {
 			return 0, err
@@ -159,7 +160,8 @@ func (p *bulkPut[T]) putBatch(ctx context.Context, g putGroup, room *reservation
 	}
 	applied, err := p.send(ctx, g.swaps[:n])
 	declined := errors.Is(err, batch.ErrDeclined)
-	if n = len(applied); declined {
+	n = len(applied)
+	if declined {
 		n = 1
 	}
 	switch g = (putGroup{g.indexes[:n], g.swaps[:n]}); {

@@ -112,7 +112,8 @@ func (p *bulkPut[T]) prepare() error {
 	p.outcomes, p.values = make([]PutOutcome, len(p.items)), make([]json.RawMessage, len(p.items))
 	prefix := rand.Text()[:18] // consecutive IDs share the pages of a database's index
 	for i := range p.items {
-		if p.outcomes[i] = (PutOutcome{p.items[i].Options.ID, PutNotSent}); p.generated(i) {
+		p.outcomes[i] = (PutOutcome{p.items[i].Options.ID, PutNotSent})
+		if p.generated(i) {
 			p.outcomes[i].ID = fmt.Sprintf("%s%08d", prefix, i)
 		}
 	}
@@ -128,7 +129,8 @@ func (p *bulkPut[T]) prepare() error {
 		} else if ok {
 			p.repeats[i] = earlier
 		}
-		if p.values[i] = value; !p.generated(i) {
+		p.values[i] = value
+		if !p.generated(i) {
 			written[item.Options.ID] = i
 		}
 	}

@@ -57,7 +57,8 @@ func TestPutManyWhenTheSecondBatchFails(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			requests := 0
 			q := creatorQueue[int](t, func(apply func()) error {
-				if requests++; requests != 2 || c.applied {
+				requests++
+				if requests != 2 || c.applied {
 					apply()
 				}
 				if requests == 2 {

@@ -133,7 +133,8 @@ func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Version
 		if swapErr == nil || !errors.Is(swapErr, ErrConflict) {
 			return written.Versioned, swapErr
 		}
-		if known = written; turn.AfterConflict(ctx) {
+		known = written
+		if turn.AfterConflict(ctx) {
 			known, err = r.Snapshot(ctx)
 		} else if !known.Known() { // if the conflicting value is known, retry immediately
 			backoff.Wait(ctx)

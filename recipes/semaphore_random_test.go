@@ -81,7 +81,8 @@ func useSemaphoreRandomly(t *testing.T, seed uint64) {
 			random := rand.New(rand.NewPCG(seed, uint64(user)))
 			for range turns {
 				hold, permits, err := turn(random, semaphores[user%clients], mutexes[user%clients])
-				if assert.NoError(t, err); hold != nil {
+				assert.NoError(t, err)
+				if hold != nil {
 					assert.LessOrEqual(t, inUse.Add(int64(permits)), int64(maxLimit))
 					time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
 					inUse.Add(-int64(permits))

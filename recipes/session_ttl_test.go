@@ -157,7 +157,8 @@ func (l *replacingLeaser) Renew(_ context.Context, _ driver.Lease, ttl time.Dura
 	l.ttls.add(ttl)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.expiry = time.Now().Add(ttl); l.lose {
+	l.expiry = time.Now().Add(ttl)
+	if l.lose {
 		return context.DeadlineExceeded
 	}
 	return nil

@@ -191,7 +191,8 @@ func (v *awaitVerifier) Verify(ctx context.Context, own []driver.Entry) ([]bool,
 			continue
 		}
 		current, err := s.queues.surveyor.Read(ctx, e.Queue, e.ID)
-		if gone[i] = errors.Is(err, driver.ErrGone); gone[i] {
+		gone[i] = errors.Is(err, driver.ErrGone)
+		if gone[i] {
 			continue
 		}
 		if err != nil {

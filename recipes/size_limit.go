@@ -51,7 +51,8 @@ func (l *sizeLimit) reserveUpTo(ctx context.Context, want, limit int, count func
 		if err != nil {
 			return 0, 0, err
 		}
-		if l.count = n; n < limit {
+		l.count = n
+		if n < limit {
 			l.step = max(firstAllowance, want, min(2*l.step, limit/100))
 			// The lower bound keeps a large object that stays almost full from being counted for each item.
 			l.allowance = min(max(limit-n, limit/1000), l.step)

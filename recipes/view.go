@@ -148,7 +148,8 @@ func (h *Hold) Waiters(ctx context.Context) ([]Entry, error) {
 	}
 	own, scope := h.entry.snapshot(), h.lock.scope()
 	var parked []waitRecord
-	if scope.Behind = own.ID; h.entry.thawed { // read them first, because they move from there to the queue
+	scope.Behind = own.ID
+	if h.entry.thawed { // read them first, because they move from there to the queue
 		var err error
 		if parked, err = h.lock.parkedWaiters(ctx); err != nil {
 			return nil, fmt.Errorf("inspect %s: %w", h.lock.describe(), err)

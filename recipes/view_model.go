@@ -310,7 +310,8 @@ func (m *onceModel) state() State {
 		return m.results.Latest()
 	}
 	byAge, _ := m.retention.Latest().(OnceState)
-	if s.Retention, s.MaxKeys, s.LastFull = byAge.Retention, byAge.MaxKeys, byAge.LastFull; byAge.Version > s.Version {
+	s.Retention, s.MaxKeys, s.LastFull = byAge.Retention, byAge.MaxKeys, byAge.LastFull
+	if byAge.Version > s.Version {
 		s.Written = byAge.Written
 	}
 	return s
@@ -332,7 +333,8 @@ func putInto(queues map[string]*entryList, part string, entry Entry) {
 
 func removeFrom(queues map[string]*entryList, part, id string) {
 	if q := queues[part]; q != nil {
-		if q.Remove(id); q.Len() == 0 {
+		q.Remove(id)
+		if q.Len() == 0 {
 			delete(queues, part)
 		}
 	}

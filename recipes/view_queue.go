@@ -77,7 +77,8 @@ func (m *queueModel) remove(q driver.Queue, part, id string) {
 		removeFrom(m.claims, part, id)
 	default:
 		if c := m.stored[part]; c != nil {
-			if c.Remove(id); c.Empty() {
+			c.Remove(id)
+			if c.Empty() {
 				delete(m.stored, part)
 			}
 		}

@@ -66,7 +66,8 @@ func (m *queueModel) putSummary(s *dispatch.Summary) {
 			if _, repeated := listed[id]; repeated {
 				continue
 			}
-			if listed[id] = (listedItem{e.ID, state == dispatch.Claimed}); previous[id].entryID != e.ID {
+			listed[id] = (listedItem{e.ID, state == dispatch.Claimed})
+			if previous[id].entryID != e.ID {
 				delete(m.stored, id)
 				m.put(e, id)
 			}
@@ -95,7 +96,8 @@ func (m *queueModel) summarySnapshot(name string) Object {
 			omitted[item.State(s.at)]--
 		}
 	}
-	if maps.DeleteFunc(omitted, func(_ ItemState, n int) bool { return n <= 0 }); len(omitted) > 0 {
+	maps.DeleteFunc(omitted, func(_ ItemState, n int) bool { return n <= 0 })
+	if len(omitted) > 0 {
 		state.Omitted = omitted
 	}
 	o.State = state

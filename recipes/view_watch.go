@@ -99,7 +99,8 @@ func (c *Client) watchInto(ctx context.Context, scope driver.Scope, cache *objec
 				return
 			}
 			changes, wait := cache.drain(time.Now())
-			if postponed = nil; wait > 0 {
+			postponed = nil
+			if wait > 0 {
 				postponed = time.After(wait)
 			}
 			for _, change := range changes {

@@ -131,7 +131,8 @@ func (w *waitObserver) end() {
 	w.timer.Stop()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.ended = true; w.stop != nil {
+	w.ended = true
+	if w.stop != nil {
 		w.stop()
 	}
 }
@@ -196,7 +197,8 @@ func (w *waitObserver) record() (record waitRecord, needed bool) {
 		return record, false
 	}
 	record = w.lock.newWaitRecord(w.kind, w.since)
-	if record.Sessions, record.Yields = w.sessions, w.abort != nil; !exclusive {
+	record.Sessions, record.Yields = w.sessions, w.abort != nil
+	if !exclusive {
 		record.Entry = entry
 	}
 	for h := w.holds; h != nil && len(record.Holds) < maxRecordedHolds; h = h.outer {

@@ -91,7 +91,8 @@ JOIN lockctl_backends AS b ON b.id = o.backend WHERE h.since = $1 AND h.id = $2`
 		if k.time < micros(loadedAt) {
 			continue
 		}
-		if lookups++; lookups > 5 {
+		lookups++
+		if lookups > 5 {
 			break
 		}
 		err := r.updateAliases(ctx, func(tx *sql.Tx) error {

@@ -113,7 +113,8 @@ func (r *Record) Contention(ctx context.Context, q ContentionQuery) (Contention,
 		}
 	}
 	c := t.contention()
-	if c.Locks, err = r.topLocks(ctx, t, locks, q.Top); err != nil {
+	c.Locks, err = r.topLocks(ctx, t, locks, q.Top)
+	if err != nil {
 		return Contention{}, readError(err)
 	}
 	return c, nil

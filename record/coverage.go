@@ -82,7 +82,8 @@ func (f *recorder) saveCoverage(ctx context.Context, periods []coverage.Period) 
 	var grown []coverage.Period
 	saved := map[coverage.Period]bool{}
 	for _, p := range periods {
-		if saved[p] = true; !f.savedCoverage[p] && micros(p.Until) > micros(p.From) {
+		saved[p] = true
+		if !f.savedCoverage[p] && micros(p.Until) > micros(p.From) {
 			grown = append(grown, p)
 		}
 	}

@@ -58,7 +58,8 @@ func (l *deadlockLog) add(r recipes.DeadlockRecord, now time.Time) {
 	default:
 		seen = r.Ended.After
 	}
-	if d.Deadlock, d.Ended = r.Deadlock, r.Ended.At; seen.After(d.Seen) {
+	d.Deadlock, d.Ended = r.Deadlock, r.Ended.At
+	if seen.After(d.Seen) {
 		d.Seen = seen
 	}
 	if l.all == nil {

@@ -109,7 +109,8 @@ func (dict *dictionary) owner(session string, o recipes.Owner) int64 {
 	identity := []string{session, o.Program, o.Host, intBytes(o.PID), o.User, o.Label}
 	columns := []any{blob(session), blob(o.Program), blob(o.Host), int64(o.PID), blob(o.User), blob(o.Label)}
 	if dict.links {
-		if columns = append(columns, blobOrNull(o.Link)); o.Link != "" { // other owners keep the hash of earlier releases
+		columns = append(columns, blobOrNull(o.Link))
+		if o.Link != "" { // other owners keep the hash of earlier releases
 			identity = append(identity, o.Link)
 		}
 	}

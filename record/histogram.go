@@ -36,7 +36,8 @@ func (h *histogram) add(micros int64) {
 		h.buckets[bucketOf(micros)]++
 		return
 	}
-	if h.samples = append(h.samples, micros); len(h.samples) >= cmp.Or(h.limit, maxSamples) {
+	h.samples = append(h.samples, micros)
+	if len(h.samples) >= cmp.Or(h.limit, maxSamples) {
 		h.useBuckets()
 	}
 }
@@ -99,7 +100,8 @@ func (h *histogram) percentile(p int64) int64 {
 		return h.samples[rank]
 	}
 	for bucket, number := range h.buckets {
-		if rank -= number; rank < 0 {
+		rank -= number
+		if rank < 0 {
 			return min(bucketMidpoint(bucket), h.longest)
 		}
 	}

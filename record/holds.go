@@ -110,7 +110,8 @@ func matchAll(filters ...*filter) *where {
 // planQuery returns the plans for the part of a query within a span. Concatenating their results yields the matching
 // holds, newest first.
 func (r *Record) planQuery(ctx context.Context, q *Query, s span) ([]plan, error) {
-	if s.stop = min(s.stop, q.upperBound().time); s.start >= s.stop {
+	s.stop = min(s.stop, q.upperBound().time)
+	if s.start >= s.stop {
 		return nil, nil
 	}
 	objects, owners := q.filters()

@@ -21,7 +21,8 @@ func BenchmarkPace(b *testing.B) {
 		paced := func(yield func(recipes.Event) bool) {
 			start, n := time.Now(), 0
 			for e := range traffic(b.N * perSecond) {
-				if n++; n%20 == 0 {
+				n++
+				if n%20 == 0 {
 					time.Sleep(time.Until(start.Add(time.Duration(n) * time.Second / (2 * perSecond))))
 				}
 				if !yield(e) {

@@ -325,7 +325,8 @@ func (r *run) next() bool {
 	if !r.holds.more() {
 		return false
 	}
-	if r.holds.interval(&r.hold); r.owners.more() {
+	r.holds.interval(&r.hold)
+	if r.owners.more() {
 		r.hold.owner += r.owners.int()
 	}
 	return !r.holds.failed

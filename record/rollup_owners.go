@@ -33,7 +33,8 @@ func segmentsWithoutOwners(ctx context.Context, db reader) (map[int64]bool, erro
 		var start int64
 		var d decoder
 		err := rows.Scan(&start, &d.data)
-		if d.uint(); !d.isAtOwners() { // after the number of groups
+		d.uint()
+		if !d.isAtOwners() { // after the number of groups
 			starts[start] = true
 		}
 		return err

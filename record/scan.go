@@ -146,7 +146,8 @@ func (scan holdScan) rows(ctx context.Context, db reader, holds []interval) erro
 			unknown = append(unknown, holds[i].object)
 		}
 	}
-	if slices.Sort(unknown); len(unknown) > 0 {
+	slices.Sort(unknown)
+	if len(unknown) > 0 {
 		err := eachObject(ctx, db, "id {ids}", idList(slices.Compact(unknown)), func(id int64, g group, name []byte) { scan.filter.evaluate(id, g, name) })
 		if err != nil {
 			return err
@@ -155,7 +156,8 @@ func (scan holdScan) rows(ctx context.Context, db reader, holds []interval) erro
 	for i := range holds {
 		h, f := &holds[i], scan.filter
 		result := f.results.get(h.object)
-		if h.standby = result == includedStandby; result > 0 && selects(f.objects, h.object) && selects(f.owners, h.owner) && !scan.visit(h) {
+		h.standby = result == includedStandby
+		if result > 0 && selects(f.objects, h.object) && selects(f.owners, h.owner) && !scan.visit(h) {
 			return errScanStopped
 		}
 	}

@@ -78,7 +78,8 @@ func (f *scanFilter) evaluate(object int64, g group, name []byte) bool {
 	if result == 0 {
 		result = excluded
 		if _, ok := f.backendOf(g, string(name)); ok {
-			if result = included; !isContendable(recipes.Kind(g.kind)) {
+			result = included
+			if !isContendable(recipes.Kind(g.kind)) {
 				result = includedStandby
 			}
 		}

@@ -32,7 +32,8 @@ func (r *Record) Stats(ctx context.Context, q Query) (Stats, error) {
 		}
 	}
 	stats := t.stats()
-	if stats.Names, err = r.topNames(ctx, &t.objects); err != nil {
+	stats.Names, err = r.topNames(ctx, &t.objects)
+	if err != nil {
 		return Stats{}, readError(err)
 	}
 	return stats, nil

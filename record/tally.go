@@ -165,7 +165,8 @@ type counterPage [1 << counterPageBits]int64
 
 func (c *counter) add(key, n int64) {
 	if index := key >> counterPageBits; c.last == nil || index != c.lastIndex {
-		if c.last, c.lastIndex = c.pages[index], index; c.last == nil {
+		c.last, c.lastIndex = c.pages[index], index
+		if c.last == nil {
 			if c.pages == nil {
 				c.pages = map[int64]*counterPage{}
 			}

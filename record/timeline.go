@@ -111,12 +111,14 @@ func (r *Record) Timeline(ctx context.Context, q TimelineQuery) (Timeline, error
 		return Timeline{}, readError(err)
 	}
 	result.Omitted = t.objects - len(lanes)
-	if filter.objects = t.admit(lanes); filter.objects != nil { // the first scan had no room for their steps
+	filter.objects = t.admit(lanes)
+	if filter.objects != nil { // the first scan had no room for their steps
 		if err := r.scanHolds(ctx, &all, filter, t.add); err != nil {
 			return Timeline{}, err
 		}
 	}
-	if result.Lanes, err = r.fillLanes(ctx, t, filter, lanes); err != nil {
+	result.Lanes, err = r.fillLanes(ctx, t, filter, lanes)
+	if err != nil {
 		return Timeline{}, readError(err)
 	}
 	return result, nil
@@ -144,7 +146,8 @@ func (r *Record) chooseLanes(ctx context.Context, t *timelineTally, f *scanFilte
 			w.equals("name", n.Name)
 			err = eachObject(ctx, db, w.String(), w.args, func(id int64, g group, name []byte) {
 				if t.held.get(id) > 0 && nameOf(g, name) == n {
-					if lanes[id] = lane; g.kind != string(recipes.KindLock) {
+					lanes[id] = lane
+					if g.kind != string(recipes.KindLock) {
 						lane.Kind = recipes.Kind(g.kind)
 					}
 				}
@@ -168,7 +171,8 @@ func (r *Record) fillLanes(ctx context.Context, t *timelineTally, f *scanFilter,
 			}
 			lane.Total, lane.Steps = merged.usage()
 			lane.Summarized = merged.count > maxLaneHolds
-			if lane.Holds, err = r.readListed(ctx, db, t, f, ids, &merged); err != nil {
+			lane.Holds, err = r.readListed(ctx, db, t, f, ids, &merged)
+			if err != nil {
 				return err
 			}
 			lanes = append(lanes, *lane)

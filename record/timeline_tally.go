@@ -52,7 +52,8 @@ func (s *stepTally) usage() Usage {
 
 func newTimelineTally(q *TimelineQuery, limit int) *timelineTally {
 	t := &timelineTally{start: micros(q.Period.From), stop: micros(q.Period.Until), at: math.MinInt64, now: micros(q.Now), host: q.Host, limit: limit}
-	if t.step = (t.stop - t.start + TimelineSteps - 1) / TimelineSteps; !q.At.IsZero() {
+	t.step = (t.stop - t.start + TimelineSteps - 1) / TimelineSteps
+	if !q.At.IsZero() {
 		t.at = micros(q.At)
 	}
 	return t
@@ -106,7 +107,8 @@ func (t *timelineTally) add(s *interval) bool {
 		}
 		t.rank(s.object, 1, total)
 	}
-	if l.count++; l.count <= maxLaneHolds {
+	l.count++
+	if l.count <= maxLaneHolds {
 		l.starts = append(l.starts, s.since)
 	}
 	if e.failed {
@@ -213,7 +215,8 @@ func (t *timelineTally) notable(limit int) (objects []int64) {
 func (t *timelineTally) admit(chosen map[int64]*Lane) (missing *counter) {
 	for object := range chosen {
 		if t.indexes.get(object) == 0 {
-			if t.newLane(object); missing == nil {
+			t.newLane(object)
+			if missing == nil {
 				missing = &counter{}
 			}
 			missing.add(object, 1)
@@ -223,7 +226,8 @@ func (t *timelineTally) admit(chosen map[int64]*Lane) (missing *counter) {
 }
 
 func (l *laneTally) merge(o *laneTally) {
-	if l.count += o.count; l.count <= maxLaneHolds {
+	l.count += o.count
+	if l.count <= maxLaneHolds {
 		l.starts = append(l.starts, o.starts...)
 	}
 	l.failures, l.holders = keepLatest(l.failures, maxLaneFailures, o.failures...), keepLatest(l.holders, maxLaneHolders, o.holders...)

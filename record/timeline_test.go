@@ -78,7 +78,8 @@ func testTimeline(t *testing.T, d database) {
 func busyLock() (all []recipes.HoldRecord) {
 	for i := range 100 {
 		h := released(recipes.KindMutex, "busy", float64(i), float64(i), float64(i+1))
-		if h.Token, h.Owner.Host = uint64(i), fmt.Sprint("web-", i%2); i < 12 {
+		h.Token, h.Owner.Host = uint64(i), fmt.Sprint("web-", i%2)
+		if i < 12 {
 			h.End = recipes.EndBroken
 		}
 		all = append(all, h)

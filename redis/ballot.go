@@ -26,7 +26,8 @@ func (r *redlock) recordVote(id string, b *ballot, n *node) {
 	close(b.voted[n])
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if b.pending--; b.pending == 0 {
+	b.pending--
+	if b.pending == 0 {
 		delete(r.ballots, id)
 	}
 }

@@ -39,7 +39,8 @@ func (o *ops) Combine(ctx context.Context, calls []txstore.Call) ([]txstore.Resu
 	var positions []int
 	results := make([]txstore.Result, len(calls))
 	for i, c := range calls {
-		if results[i].Err = txstore.ErrDeclined; !slices.ContainsFunc(chosen, func(other txstore.Call) bool { return !shareScript(c, other) }) {
+		results[i].Err = txstore.ErrDeclined
+		if !slices.ContainsFunc(chosen, func(other txstore.Call) bool { return !shareScript(c, other) }) {
 			chosen, positions = append(chosen, c), append(positions, i)
 		}
 	}
@@ -71,7 +72,8 @@ func (o *ops) combinePuts(ctx context.Context, calls []txstore.Call) ([]txstore.
 	rows, err := o.createItems(ctx, items, quiet)
 	results := make([]txstore.Result, len(calls))
 	for i, row := range rows {
-		if results[i].Own, results[i].Err = row, err; err == nil && row.Version == 0 {
+		results[i].Own, results[i].Err = row, err
+		if err == nil && row.Version == 0 {
 			results[i].Err = txstore.ErrDeclined
 		}
 	}

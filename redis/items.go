@@ -119,7 +119,8 @@ func (o *ops) PeekItems(ctx context.Context, queue string, now time.Time) (p txs
 	r, _ := o.run(ctx, peekItemsScript.onMaster, o.keys, escape(queue))
 	p.Expiries, p.Ready = r.expiries(), r.flag()
 	if due := r.text(); due != "" {
-		if p.Due, err = time.Parse(dueLayout, due); err != nil {
+		p.Due, err = time.Parse(dueLayout, due)
+		if err != nil {
 			return p, errMalformed
 		}
 		p.Ready = p.Ready || !p.Due.After(now)
@@ -151,7 +152,8 @@ func (o *ops) TallyItems(ctx context.Context, name string, prefix bool, now time
 				tallies = append(tallies, t)
 			}
 		}
-		if after = r.text(); *r.err != nil {
+		after = r.text()
+		if *r.err != nil {
 			return nil, *r.err
 		}
 	}

@@ -79,7 +79,8 @@ type fields struct {
 
 func (f *fields) text() string {
 	field, rest, ok := strings.Cut(f.rest, " ")
-	if f.rest = rest; !ok {
+	f.rest = rest
+	if !ok {
 		*f.err = errMalformed
 	}
 	return field
@@ -108,7 +109,8 @@ func (f *fields) key() (key txstore.Key) {
 	if err != nil {
 		*f.err = errMalformed
 	}
-	if key.Queue.Name = name; f.rest != "" {
+	key.Queue.Name = name
+	if f.rest != "" {
 		key.Revision = uint64(f.parse(f.rest))
 	}
 	return key

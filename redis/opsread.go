@@ -107,7 +107,8 @@ func (o *ops) ReadExcept(ctx context.Context, scope driver.Scope, queues []strin
 			rows[member] = page.row(member)
 		}
 		part, after = r.number(), r.text()
-		if o.servers.ObserveRead(r.text()); *r.err != nil {
+		o.servers.ObserveRead(r.text())
+		if *r.err != nil {
 			return snapshot, *r.err
 		}
 		snapshot.Next, snapshot.Expired = expiries.Next, append(snapshot.Expired, expiries.Expired...)
@@ -144,7 +145,8 @@ func (o *ops) refresh(ctx context.Context, scope driver.Scope, skipped string, s
 			rows[member] = change.row(member)
 		}
 		r.list() // the expired registers
-		if more = r.flag(); errors.Is(*r.err, txstore.ErrCursorExpired) {
+		more = r.flag()
+		if errors.Is(*r.err, txstore.ErrCursorExpired) {
 			return errOvertaken
 		} else if *r.err != nil {
 			return *r.err
@@ -176,7 +178,8 @@ func (o *ops) Changes(ctx context.Context, scope driver.Scope, cursor string) (t
 		for timers := r.list(); timers.more(); {
 			all = append(all, timers.expiry())
 		}
-		if more, now = r.flag(), r.number(); *r.err != nil {
+		more, now = r.flag(), r.number()
+		if *r.err != nil {
 			return txstore.Batch{}, *r.err
 		}
 		if len(all) > txstore.MaxChanges {
@@ -187,7 +190,8 @@ func (o *ops) Changes(ctx context.Context, scope driver.Scope, cursor string) (t
 		return cmp.Or(cmp.Compare(a.revision, b.revision), cmp.Compare(a.step, b.step))
 	})
 	for _, c := range all {
-		if c.Age = time.Duration(now-c.at) * time.Microsecond; !wrongKind(c.Row) {
+		c.Age = time.Duration(now-c.at) * time.Microsecond
+		if !wrongKind(c.Row) {
 			batch.Changes = append(batch.Changes, c.Change)
 		}
 	}
@@ -200,7 +204,8 @@ func (o *ops) Evicted(ctx context.Context) (keys []txstore.Key, _ error) {
 		for changes := r.list(); changes.more(); {
 			keys = append(keys, changes.list().change().Key)
 		}
-		if from = r.text(); *r.err != nil {
+		from = r.text()
+		if *r.err != nil {
 			return nil, *r.err
 		}
 	}

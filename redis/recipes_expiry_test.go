@@ -67,7 +67,8 @@ func TestExpiryIsReported(t *testing.T) {
 		require.Len(t, batch.Changes, want)
 		for _, c := range batch.Changes {
 			require.Equal(t, versions[c.Queue.Name], c.Replaces)
-			if versions[c.Queue.Name] = c.Version; c.Kind == txstore.Delete {
+			versions[c.Queue.Name] = c.Version
+			if c.Kind == txstore.Delete {
 				delete(versions, c.Queue.Name)
 			}
 		}

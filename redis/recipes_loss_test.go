@@ -209,7 +209,8 @@ func TestPagedReadIsExact(t *testing.T) {
 			}
 			row, err := ops.Swap(t.Context(), w)
 			assert.NoError(t, err)
-			if versions[i] = row.Version; w.Value == nil {
+			versions[i] = row.Version
+			if w.Value == nil {
 				versions[i] = 0
 			}
 		}
@@ -238,7 +239,8 @@ func TestPagedReadIsExact(t *testing.T) {
 				break
 			}
 			require.Equal(t, known[c.Queue], c.Replaces)
-			if known[c.Queue], changes = c.Version, changes+1; c.Kind == txstore.Delete {
+			known[c.Queue], changes = c.Version, changes+1
+			if c.Kind == txstore.Delete {
 				delete(known, c.Queue)
 			}
 		}

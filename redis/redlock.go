@@ -146,7 +146,8 @@ func (r *redlock) Acquire(ctx context.Context, want driver.Lease, ttl time.Durat
 		}, func(a nodeReply) {
 			replies <- a
 			r.recordVote(attempt.ID, b, a.node)
-			if <-decided; !granted && !errors.Is(a.err, driver.ErrTaken) {
+			<-decided
+			if !granted && !errors.Is(a.err, driver.ErrTaken) {
 				r.rollBack(a.node, attempt, a.err == nil)
 			}
 		})

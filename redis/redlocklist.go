@@ -45,7 +45,8 @@ func (r *redlock) List(ctx context.Context, scope driver.Scope) ([]driver.Lease,
 				errs = oneline.Join(errs, reply.err)
 				continue
 			}
-			if replied++; replied == r.quorum {
+			replied++
+			if replied == r.quorum {
 				timeout.Reset(stragglerTimeout)
 			}
 			for _, l := range reply.leases {

@@ -83,15 +83,18 @@ func (r *redlock) merge(ctx context.Context, events <-chan watchEvent, out, read
 		case s := <-events:
 			switch s {
 			case watchReady:
-				if listening++; listening == needed {
+				listening++
+				if listening == needed {
 					close(ready)
 				}
 			case watchEnded:
-				if ended++; len(r.nodes)-ended < needed {
+				ended++
+				if len(r.nodes)-ended < needed {
 					return
 				}
 			case watchNotified:
-				if notified++; notified == 1 {
+				notified++
+				if notified == 1 {
 					settled.Reset(settleTime)
 				}
 				if notified >= r.quorum {

@@ -108,24 +108,29 @@ func parseTarget(raw, scheme string, more ...string) (*target, error) {
 	}
 	t.master, t.prefix = t.DriverParams["master"], t.DriverParams["prefix"]
 	if text := t.DriverParams["poll"]; text != "" {
-		if t.poll, err = parse.PositiveDuration(text); err != nil {
+		t.poll, err = parse.PositiveDuration(text)
+		if err != nil {
 			return nil, invalidURL("has an invalid poll %.60q: %v", text, err)
 		}
 	}
-	if t.cluster, err = parse.Bool(cmp.Or(t.DriverParams["cluster"], "false")); err != nil {
+	t.cluster, err = parse.Bool(cmp.Or(t.DriverParams["cluster"], "false"))
+	if err != nil {
 		return nil, invalidURL("has an invalid cluster value %.60q: expected true or false", t.DriverParams["cluster"])
 	}
-	if t.db, err = parseDatabase(strings.TrimPrefix(t.Root, "/"), t.DriverParams["db"]); err != nil {
+	t.db, err = parseDatabase(strings.TrimPrefix(t.Root, "/"), t.DriverParams["db"])
+	if err != nil {
 		return nil, err
 	}
 	if t.User == "" && t.HasPassword() {
 		t.User = "default" // the user that requirepass applies to
 	}
-	if t.password, err = t.Password(); err != nil {
+	t.password, err = t.Password()
+	if err != nil {
 		return nil, err
 	}
 	if t.DriverParams[sentinelUser] != "" {
-		if t.sentinelPassword, err = backendurl.ReadPassword(t.DriverParams[sentinelPasswordFile], "LOCKCTL_SENTINEL_PASSWORD"); err != nil {
+		t.sentinelPassword, err = backendurl.ReadPassword(t.DriverParams[sentinelPasswordFile], "LOCKCTL_SENTINEL_PASSWORD")
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -51,7 +51,8 @@ func (z *zkSession) statEach(ctx context.Context, paths []string, others ...*wir
 	}
 	for i, r := range requests {
 		var err error
-		if stats[i], err = r.Stat(); errors.Is(err, gozk.ErrNoAuth) {
+		stats[i], err = r.Stat()
+		if errors.Is(err, gozk.ErrNoAuth) {
 			stats[i] = new(gozk.Stat)
 		} else if ignoreNoNode(err) != nil {
 			return nil, z.checkReply(err)
@@ -118,7 +119,8 @@ func (s *session) EnterBatch(ctx context.Context, entries []driver.Entry) ([]bat
 	}
 	outcomes := make([]batch.Entered, len(members))
 	for i, m := range members {
-		if outcomes[i] = m.outcome; m.outcome == nil { // Enter reports the reason, if it lasts
+		outcomes[i] = m.outcome
+		if m.outcome == nil { // Enter reports the reason, if it lasts
 			budget.cancel(&m.attempt)
 			outcomes[i] = batch.Failed(batch.ErrDeclined)
 		}
@@ -190,7 +192,8 @@ func (s *session) planEnter(ctx context.Context, members []*newcomer) (_ []*newc
 			return members[:i], ops
 		}
 		ops = append(ops, own...)
-		if m.lastOp, m.listing = len(ops)-1, nil; stats[i] != nil {
+		m.lastOp, m.listing = len(ops)-1, nil
+		if stats[i] != nil {
 			m.listing = wire.Children(m.dir)
 		}
 	}

@@ -132,7 +132,8 @@ func joinBudget(lib *gozk.Conn) *budget {
 func (b *budget) leave() {
 	userBudgets.Lock()
 	defer userBudgets.Unlock()
-	if b.clients--; b.clients == 0 {
+	b.clients--
+	if b.clients == 0 {
 		delete(userBudgets.byConn, b.lib)
 	}
 }

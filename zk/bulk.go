@@ -62,7 +62,8 @@ func (r *batchReader) list(ctx context.Context, dirs ...string) ([]wire.ReadOp, 
 func limitBatch(ops []wire.ReadOp) []wire.ReadOp {
 	size := 0
 	for i, o := range ops {
-		if size += len(o.Path); size > maxRequestBytes && i > 0 {
+		size += len(o.Path)
+		if size > maxRequestBytes && i > 0 {
 			return ops[:i]
 		}
 	}
@@ -159,7 +160,8 @@ type bulkList struct {
 func (b *bulkList) read(ctx context.Context, queues []driver.Queue) (err error) {
 	dirs := make([]string, len(queues))
 	for i, q := range queues {
-		if dirs[i], err = b.store.dir(q); err != nil {
+		dirs[i], err = b.store.dir(q)
+		if err != nil {
 			return err
 		}
 	}

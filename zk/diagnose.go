@@ -346,7 +346,8 @@ func (a admin) checkConnections(ctx context.Context, perHost int64) {
 		return
 	}
 	if total := limit.Used; limit.Tight(connectionsPerClient) {
-		switch limit.Used, err = a.busiestHost(ctx); {
+		limit.Used, err = a.busiestHost(ctx)
+		switch {
 		case checkup.IsDenied(err):
 			a.Unverified(checkup.ConnectionLimit, "count each host's connections on the server, or raise maxClientCnxns",
 				"the server has %d connections and allows %d per host, but does not reveal their hosts", total, perHost)

@@ -99,7 +99,8 @@ func (z *zkSession) quotasBelow(ctx context.Context, node string) (quotas []quot
 		default:
 			more, err = z.quotasBelow(ctx, node+"/"+name)
 		}
-		if quotas = append(quotas, more...); err != nil {
+		quotas = append(quotas, more...)
+		if err != nil {
 			break
 		}
 	}
@@ -118,7 +119,8 @@ func (z *zkSession) quotasOf(ctx context.Context, node string) (quotas []quota, 
 	}
 	add := func(unit, field, hardField string, needed int64) {
 		q := quota{node: node, unit: unit, used: quotaField(stats.Data, field), limit: quotaField(limits.Data, hardField), needed: needed}
-		if q.hard = q.limit >= 0; !q.hard {
+		q.hard = q.limit >= 0
+		if !q.hard {
 			q.limit = quotaField(limits.Data, field)
 		}
 		if q.limit >= 0 {

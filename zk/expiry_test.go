@@ -240,7 +240,8 @@ func TestVersionLogIsBounded(t *testing.T) {
 	anHourAgo := time.Now().Add(-time.Hour)
 	log := versionLog{recent: map[entryVersion]time.Time{watched: anHourAgo, forgotten: anHourAgo}}
 	for i := range uint64(5 * versionGeneration) {
-		if log.age(entryVersion{"other", i}); i%(versionGeneration/2) == 0 {
+		log.age(entryVersion{"other", i})
+		if i%(versionGeneration/2) == 0 {
 			require.GreaterOrEqual(t, log.age(watched), time.Hour)
 		}
 	}

@@ -55,7 +55,8 @@ func (s *store) listOne(ctx context.Context, scope driver.Scope) ([]driver.Entry
 	r.firstOnly, r.idsOnly = scope.First, scope.IDsOnly
 	err = s.withConnectTimeout(ctx, func(ctx context.Context) error {
 		return retryUntilReply(ctx, func() (err error) {
-			if r.zk, err = s.zkSession(ctx, false); err == nil {
+			r.zk, err = s.zkSession(ctx, false)
+			if err == nil {
 				_, r.listed, err = r.zk.readSynced(ctx, "", dir)
 			}
 			return asInterrupted(err)

@@ -88,7 +88,8 @@ func newNodeWatcher(s *store, scope driver.Scope, sink func(driver.Event)) *node
 }
 
 func (w *nodeWatcher) run(ctx context.Context) (err error) {
-	if w.zk, err = w.store.syncedSession(ctx); err != nil {
+	w.zk, err = w.store.syncedSession(ctx)
+	if err != nil {
 		return err
 	}
 	w.dials = w.zk.dials() // before anything is read
@@ -269,7 +270,8 @@ func (w *nodeWatcher) watchSpace(ctx context.Context, space string, relist <-cha
 			retry.Sleep(ctx, retry.Jitter(deniedRetryInterval))
 			continue
 		}
-		if changed.wait(ctx, w.zk.recheck(), relist); ctx.Err() != nil {
+		changed.wait(ctx, w.zk.recheck(), relist)
+		if ctx.Err() != nil {
 			return
 		}
 		retry.Sleep(ctx, retry.Jitter(minListInterval+time.Duration(len(names))*listDelayPerNode))
@@ -322,12 +324,14 @@ func (w *nodeWatcher) watchQueue(ctx context.Context, r *queueReader) {
 		if gone {
 			return
 		}
-		if r.forgetValues(); denied {
+		r.forgetValues()
+		if denied {
 			r.close() // the sink has dropped the entries, and will need their values again
 			retry.Sleep(ctx, retry.Jitter(deniedRetryInterval))
 			continue
 		}
-		if changed.wait(ctx, w.zk.recheck(), r.fired); ctx.Err() != nil {
+		changed.wait(ctx, w.zk.recheck(), r.fired)
+		if ctx.Err() != nil {
 			return
 		}
 		retry.Sleep(ctx, retry.Jitter(minListInterval))

@@ -19,13 +19,15 @@ var _ batch.Recorder = (*session)(nil)
 func (s *session) EnterAndCheck(ctx context.Context, q driver.Queue, value []byte, registers []driver.Queue) (own driver.Entry, ahead *driver.Entry, empty []bool, err error) {
 	dirs := make([]string, len(registers))
 	for i, r := range registers {
-		if dirs[i], err = s.store.dir(r); err != nil {
+		dirs[i], err = s.store.dir(r)
+		if err != nil {
 			return own, nil, nil, err
 		}
 	}
 	own, ahead, err = s.enter(ctx, q, value, nodeForm{thenStat: dirs},
 		func(ctx context.Context, dir string, own *driver.Entry, created createResult) (*driver.Entry, error) {
-			if empty = nil; slices.Equal(created.list.Names, []string{own.ID}) {
+			empty = nil
+			if slices.Equal(created.list.Names, []string{own.ID}) {
 				empty = created.childless
 			}
 			return s.locate(ctx, dir, own, created)
@@ -66,7 +68,8 @@ func (s *session) CreateAndLeave(ctx context.Context, register driver.Queue, val
 		case !isRefused(err):
 			return s.removed(node, s.zk.checkReply(err))
 		case result.Failed == 0 && errors.Is(err, gozk.ErrNoNode) && !madeParent:
-			if madeParent = true; s.store.makeNode(ctx, s.zk, path.Dir(registerDir), gozk.FlagPersistent) != nil {
+			madeParent = true
+			if s.store.makeNode(ctx, s.zk, path.Dir(registerDir), gozk.FlagPersistent) != nil {
 				return batch.ErrDeclined
 			}
 		default: // for example, another caller has joined the queue

@@ -162,7 +162,8 @@ func (r *queueReader) entries(queue []contender) []driver.Entry {
 }
 
 func (r *queueReader) list(ctx context.Context) (names []string, changed *watch, err error) {
-	if names, r.listed = r.listed, nil; names != nil {
+	names, r.listed = r.listed, nil
+	if names != nil {
 		return names, nil, nil
 	}
 	if r.bulk {

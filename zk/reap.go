@@ -48,7 +48,8 @@ func (s *store) Reap(ctx context.Context, e driver.Entry) (next time.Duration, e
 		if err != nil || next > 0 {
 			return err
 		}
-		if overdue = true; askServer {
+		overdue = true
+		if askServer {
 			next, err = s.clock.until(ctx, z, path.Dir(node), time.UnixMilli(x.byServer(n.Stat.Mtime)))
 			if next = min(next, byWatching); err != nil || next > 0 {
 				return err

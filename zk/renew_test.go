@@ -120,7 +120,8 @@ func TestRenewalsAfterGap(t *testing.T) {
 						if i == 5 {
 							pause = c.gap
 						}
-						if f.sleep(pause - latency); i == 5 && c.failover {
+						f.sleep(pause - latency)
+						if i == 5 && c.failover {
 							f.attached = time.Now()
 						}
 						if f.renew(t.Context(), z, latency) != nil {

@@ -57,7 +57,8 @@ func (o *Options) loadCredentials(u backendurl.URL) (err error) {
 	case k != sasl.KerberosConfig{}:
 		return invalid("SASL mechanism", "must be gssapi to use keytab, ccache, krb5-conf or service-principal: set sasl=gssapi")
 	}
-	if o.User, o.password, err = u.Credentials(o.User, o.Password); err != nil {
+	o.User, o.password, err = u.Credentials(o.User, o.Password)
+	if err != nil {
 		return err
 	}
 	o.Password = o.password.Current()

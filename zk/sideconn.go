@@ -103,7 +103,8 @@ func (c *sideConn) broken() bool {
 func (c *sideConn) release() {
 	c.slot.mu.Lock()
 	defer c.slot.mu.Unlock()
-	if c.users--; c.users > 0 {
+	c.users--
+	if c.users > 0 {
 		return
 	}
 	c.close()

@@ -167,7 +167,8 @@ func (c *treeCache) reconcile(dir string, names []string) {
 		if q == nil {
 			continue
 		}
-		if q.created = max(q.created, createdUpTo(name)); q.nodes[name] == nil {
+		q.created = max(q.created, createdUpTo(name))
+		if q.nodes[name] == nil {
 			c.markStale(q, name)
 		}
 	}

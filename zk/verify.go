@@ -27,7 +27,8 @@ func (s *session) Verify(ctx context.Context, own []driver.Entry) ([]bool, error
 	for i, e := range own {
 		reads.Go(func() {
 			err := s.verifyNode(ctx, e)
-			if gone[i] = errors.Is(err, gozk.ErrNoNode); !gone[i] {
+			gone[i] = errors.Is(err, gozk.ErrNoNode)
+			if !gone[i] {
 				errs[i] = err
 			}
 		})

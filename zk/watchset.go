@@ -144,7 +144,8 @@ func (ws *watchSet) set(ctx context.Context, kind watchKind, path string) (set *
 // start sends the request that sets w, without waiting for the reply.
 func (ws *watchSet) start(w *watch) {
 	conn := ws.zk.conn
-	if w.pipeline = conn.pipeline(); w.pipeline != nil {
+	w.pipeline = conn.pipeline()
+	if w.pipeline != nil {
 		w.pipeline.Send(&conn.calls, ws.pipelineRequest(w))
 	} else if !conn.calls.Go(func() { ws.run(w) }) {
 		ws.markReady(w, gozk.ErrClosing)
@@ -178,7 +179,8 @@ func (ws *watchSet) pipelineRequest(w *watch) *wire.Request {
 
 // markReady records the result of the request that sets w.
 func (ws *watchSet) markReady(w *watch, err error) {
-	if w.err = ws.zk.checkReply(err); w.err != nil {
+	w.err = ws.zk.checkReply(err)
+	if w.err != nil {
 		ws.drop(w) // before closing ready, so that a caller that retries gets a new watch
 	}
 	close(w.ready)
@@ -187,7 +189,8 @@ func (ws *watchSet) markReady(w *watch, err error) {
 // run sets a watch through go-zookeeper, and waits for it to fire.
 func (ws *watchSet) run(w *watch) {
 	events, err := ws.request(w)
-	if ws.markReady(w, err); w.err != nil {
+	ws.markReady(w, err)
+	if w.err != nil {
 		return
 	}
 	select {

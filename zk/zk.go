@@ -300,8 +300,11 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	}
 	if o.TLS != nil {
 		o.tls = tlsconfig.Fixed(o.TLS)
-	} else if o.tls, err = u.LoadTLS(); err != nil {
-		return o, err
+	} else {
+		o.tls, err = u.LoadTLS()
+		if err != nil {
+			return o, err
+		}
 	}
 	return o.withDefaults(DefaultDialTTL)
 }

@@ -174,7 +174,8 @@ func (z *zkSession) monitor(dials int, o *Options) {
 	denied := context.Background()
 	var expired, loss <-chan struct{}
 	if t := z.conn.transport; t != nil {
-		if denied, expired = t.Denied(), t.Expired(); o.DisconnectIsLoss {
+		denied, expired = t.Denied(), t.Expired()
+		if o.DisconnectIsLoss {
 			loss = t.Lost()
 		}
 	}

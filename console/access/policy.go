@@ -278,7 +278,8 @@ func (r *reader) tokens(node *yaml.Node) error {
 				return r.Errorf(item, "the token file is unreadable, empty, too large, or not a regular file: %s", t.File)
 			}
 		default:
-			if t.Hash, err = hex.DecodeString(hash); err != nil || len(t.Hash) != sha256.Size {
+			t.Hash, err = hex.DecodeString(hash)
+			if err != nil || len(t.Hash) != sha256.Size {
 				return r.Errorf(item, `"sha256" must be 64 hexadecimal digits`)
 			}
 		}

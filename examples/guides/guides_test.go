@@ -148,7 +148,8 @@ func TestWorkerRetriesAFailedEmail(t *testing.T) {
 		require.NoError(t, err)
 		start(t, func(ctx context.Context) error {
 			return runWorker(ctx, emails, func(_ context.Context, email Email) error {
-				if attempts <- email; len(attempts) == 1 {
+				attempts <- email
+				if len(attempts) == 1 {
 					return errors.New("mailbox full")
 				}
 				return nil

@@ -39,7 +39,8 @@ func (r *Report) Each(ctx context.Context, addrs []string, check func(context.Co
 	for i, addr := range addrs {
 		checks.Go(func() {
 			m := &Member{Scope: Scope{r, addr}, Index: i, Addr: addr}
-			if errs[i] = check(ctx, m); errs[i] != nil {
+			errs[i] = check(ctx, m)
+			if errs[i] != nil {
 				m.observeRejected(errs[i])
 				m.Add(Connection, Warning, r.connectionRemedy(errs[i]), "%v", errs[i])
 			} else {

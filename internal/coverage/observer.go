@@ -77,7 +77,8 @@ func (o *Observer) Report(now time.Time) Report {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	r := o.report
-	if r.Periods = slices.Clone(r.Periods); o.down {
+	r.Periods = slices.Clone(r.Periods)
+	if o.down {
 		r.Periods[len(r.Periods)-1].Until = now
 	}
 	return r

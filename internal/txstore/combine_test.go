@@ -43,7 +43,8 @@ func (o *echoOps) Combine(ctx context.Context, calls []Call) ([]Result, error) {
 	o.request(len(calls))
 	results := make([]Result, len(calls))
 	for i, c := range calls {
-		if results[i].Own.Key = c.Key; c.Key.Queue.Name == "D" {
+		results[i].Own.Key = c.Key
+		if c.Key.Queue.Name == "D" {
 			results[i] = Result{Err: ErrDeclined}
 		}
 	}

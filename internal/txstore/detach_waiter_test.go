@@ -169,7 +169,8 @@ func (l *faultyLink) intercept(ctx context.Context, _ string, write bool, send f
 		return nil, errors.New("the request was lost")
 	}
 	result, err := send(ctx)
-	if l.pause(20 * time.Millisecond); fault == 2 {
+	l.pause(20 * time.Millisecond)
+	if fault == 2 {
 		return nil, errors.New("the reply was lost")
 	}
 	return result, err
@@ -229,7 +230,8 @@ func acquireThroughFaults(ctx context.Context, link *faultyLink, replicas []*rec
 		}
 		limited, cancel := context.WithTimeout(ctx, time.Duration(link.roll(int(4*time.Second))))
 		hold, err := poll(limited, replicas[link.roll(len(replicas))], id, time.Hour)
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			return hold.Key
 		}
 	}

@@ -62,7 +62,8 @@ func (e *enqueuer) keepPublishing(ctx context.Context, p Publisher, queue string
 			closing = true
 		}
 		e.mu.Unlock()
-		if delay = min(2*delay, s.poll); staged {
+		delay = min(2*delay, s.poll)
+		if staged {
 			delay = minPublishDelay
 		}
 	}

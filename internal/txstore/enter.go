@@ -72,7 +72,8 @@ func (s *session) enter(ctx context.Context, request Enter, mark string) (positi
 	if request.Queue.Raw != "" {
 		return position, errRawPath
 	}
-	if request.Lane, err = s.lanes.acquire(ctx); err != nil {
+	request.Lane, err = s.lanes.acquire(ctx)
+	if err != nil {
 		return position, err
 	}
 	defer s.lanes.release(request.Lane)

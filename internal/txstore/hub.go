@@ -77,7 +77,8 @@ func (h *hub) unsubscribe(s *subscriber) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	t := h.topics[s.topic]
-	if delete(t.subscribers[s.id], s); len(t.subscribers[s.id]) == 0 {
+	delete(t.subscribers[s.id], s)
+	if len(t.subscribers[s.id]) == 0 {
 		delete(t.subscribers, s.id)
 	}
 	switch {

@@ -84,7 +84,8 @@ func (c *completions) next(queue string) []*queuedCompletion {
 	defer c.mu.Unlock()
 	waiting := slices.DeleteFunc(c.waiting[queue], func(q *queuedCompletion) bool { return q.ctx.Err() != nil })
 	n := min(len(waiting), dispatch.MaxTake)
-	if c.waiting[queue] = waiting[n:]; n == 0 {
+	c.waiting[queue] = waiting[n:]
+	if n == 0 {
 		delete(c.waiting, queue)
 	}
 	return waiting[:n]

@@ -141,7 +141,8 @@ func (s *Store) sweep(ctx context.Context) {
 				return err
 			})
 		})
-		if j.cursor = batch.Next; err != nil || j.cursor == "" {
+		j.cursor = batch.Next
+		if err != nil || j.cursor == "" {
 			j.sweptAt = time.Now()
 			return
 		}

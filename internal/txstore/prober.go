@@ -143,7 +143,8 @@ func (p *prober) run() {
 func (p *prober) nextBatch() (batch []*waiter, wait time.Duration, running bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.running = len(p.waiters) > 0; !p.running {
+	p.running = len(p.waiters) > 0
+	if !p.running {
 		return nil, 0, false
 	}
 	now, wait := time.Now(), keepalive
@@ -206,7 +207,8 @@ func (p *prober) probe(ctx context.Context, batch []*waiter) {
 			mostOfWait := time.Duration(w.ahead) * p.pace * 2 / 3
 			interval = min(s.poll, max(now.Sub(w.advanced)/4, time.Duration(1+w.ahead)*pollPerEntry, mostOfWait))
 		}
-		if interval = expiries.limit(interval); !w.recheck {
+		interval = expiries.limit(interval)
+		if !w.recheck {
 			w.due, w.slack = now.Add(interval), interval/2
 		}
 	}

@@ -68,7 +68,8 @@ func (r *reconciler) apply(changes []Change) bool {
 		if c.Queue.IsRegister() && c.Replaces != r.versions[row] && !r.store.Expires(c.Queue.Space) {
 			return false
 		}
-		if delete(r.suspects, row); c.Kind == Put {
+		delete(r.suspects, row)
+		if c.Kind == Put {
 			r.versions[row] = c.Version
 		} else {
 			delete(r.versions, row)

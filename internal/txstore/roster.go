@@ -74,7 +74,8 @@ func (r *roster) compare(number uint64, renewal Renewal) (missing, deferred []dr
 		request, _, _ := strings.Cut(key.ID, ".")                                                          // an unanswered Take stands for all of its claims
 		if r.entries[key.ID] == nil && r.entries[request] == nil && key.Queue.Space != driver.SpaceInbox { // see removeDelivered
 			// An entry that was removed during the request is listed once.
-			if suspects[key.ID] = true; r.strays[key.ID] {
+			suspects[key.ID] = true
+			if r.strays[key.ID] {
 				strays = append(strays, key)
 			}
 		}

@@ -117,7 +117,8 @@ func (s *session) RenewFor(ctx context.Context, ttl time.Duration) error {
 }
 
 func (s *session) Close(ctx context.Context) error {
-	if s.store.sessions.Delete(s.id); s.detached.Load() {
+	s.store.sessions.Delete(s.id)
+	if s.detached.Load() {
 		return nil
 	}
 	for backoff := (retry.Backoff{}); ; {

@@ -79,7 +79,8 @@ func (t *tail) next(ctx context.Context) (batch Batch, err error) {
 	default:
 		t.spacing = 0
 	}
-	if t.interval = min(max(busyPoll, pollGrowth*t.interval), keepalive); hinted || len(batch.Changes) > 0 {
+	t.interval = min(max(busyPoll, pollGrowth*t.interval), keepalive)
+	if hinted || len(batch.Changes) > 0 {
 		t.interval = max(busyPoll, t.spacing)
 	}
 	t.reap(ctx)

@@ -90,11 +90,13 @@ func (v *summaryView) update(ctx context.Context, changes []Change) ([]Change, e
 			v.large[queue] = time.Time{}
 		case space != driver.SpaceItem:
 		case c.Kind != Put:
-			if v.sizes[queue]--; v.sizes[queue] <= 0 {
+			v.sizes[queue]--
+			if v.sizes[queue] <= 0 {
 				delete(v.sizes, queue)
 			}
 		case c.Replaces == 0:
-			if v.sizes[queue]++; v.sizes[queue]/2 >= v.largest {
+			v.sizes[queue]++
+			if v.sizes[queue]/2 >= v.largest {
 				return nil, ErrCursorExpired
 			}
 		}
@@ -102,7 +104,8 @@ func (v *summaryView) update(ctx context.Context, changes []Change) ([]Change, e
 	select {
 	case r := <-v.refreshed:
 		v.cancel()
-		if v.refreshed = nil; r.err != nil {
+		v.refreshed = nil
+		if r.err != nil {
 			return nil, r.err
 		}
 		v.accept(r)

@@ -171,7 +171,8 @@ func (w *watch) applyWrite(ctx context.Context, change Change, at time.Time) (er
 		if change.Version < d.until {
 			return nil
 		}
-		if delete(w.detours, q); change.Kind == Put && change.Version == d.until {
+		delete(w.detours, q)
+		if change.Kind == Put && change.Version == d.until {
 			return nil
 		}
 		replaced = d.reported

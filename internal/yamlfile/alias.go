@@ -21,7 +21,8 @@ func (r *Reader) expandedSize(node *yaml.Node, anchors map[*yaml.Node]int) (int,
 		if err != nil {
 			return 0, err
 		}
-		if size += n; size > maxExpandedSize {
+		size += n
+		if size > maxExpandedSize {
 			return 0, r.Errorf(child, "aliases expand the file to more than %d MiB; use fewer aliases or shorter lists", maxExpandedSize>>20)
 		}
 	}

@@ -63,7 +63,8 @@ func (am alertmanager) await(t *testing.T, holder string) (firing alert) {
 	testwait.Eventually(t, "an alert about "+holder, func() bool {
 		alerts, err := am.firing()
 		require.NoError(t, err)
-		if require.LessOrEqual(t, len(alerts), 1); len(alerts) == 1 {
+		require.LessOrEqual(t, len(alerts), 1)
+		if len(alerts) == 1 {
 			firing = alerts[0]
 		}
 		return strings.Contains(firing.Annotations["summary"], holder) && firing.EndsAt.After(expiry)

@@ -57,7 +57,8 @@ func newChatMessage(notices []Notice) (m chatMessage, n int) {
 		if related[0].Cause != nil {
 			entry = causeEntry(related)
 		}
-		if size += len(entry) + len("\n\n"); size > maxChatList {
+		size += len(entry) + len("\n\n")
+		if size > maxChatList {
 			break
 		}
 		n, entries = n+len(related), append(entries, entry)

@@ -19,7 +19,8 @@ import (
 func changesOf(prefix string, n int, severity problems.Severity, resolved bool) (changes []problems.Change) {
 	for i := range n {
 		c := problems.Change{Problem: problem(fmt.Sprint(prefix, i))}
-		if c.Problem.Severity = severity; resolved {
+		c.Problem.Severity = severity
+		if resolved {
 			c.Over = begun
 		}
 		changes = append(changes, c)

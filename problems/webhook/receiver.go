@@ -64,7 +64,8 @@ func newReceiver(position int, w problems.Webhook, o Options) (*receiver, error)
 		r.warn = func(string) {}
 	}
 	var err error
-	if r.url, err = reload.NewPassword(w.URLFile, w.URL); err != nil {
+	r.url, err = reload.NewPassword(w.URLFile, w.URL)
+	if err != nil {
 		return nil, fmt.Errorf("webhook: url-file: %w", err)
 	}
 	if r.url.EmptyFile() != "" {
@@ -154,7 +155,8 @@ func (r *receiver) run(ctx context.Context) {
 		}
 		pause := r.handleFailure(err)
 		if isPayloadRejected(err) { // one notification may be the cause, so send them one at a time
-			if pause = r.backoff.Initial; len(topics) == 1 {
+			pause = r.backoff.Initial
+			if len(topics) == 1 {
 				r.queue.postpone(topics[0])
 			}
 			size = 1

@@ -206,7 +206,8 @@ func (l *leaser) Releases(ctx context.Context, name string) (<-chan struct{}, er
 	context.AfterFunc(ctx, func() {
 		l.server.mu.Lock()
 		defer l.server.mu.Unlock()
-		if delete(l.server.subscribers[name], c); len(l.server.subscribers[name]) == 0 {
+		delete(l.server.subscribers[name], c)
+		if len(l.server.subscribers[name]) == 0 {
 			delete(l.server.subscribers, name)
 		}
 		close(c) // safe, because Release can no longer find c

@@ -305,7 +305,8 @@ func (s *Server) entries(root string, scope driver.Scope) []driver.Entry {
 	queues := s.queues
 	if !scope.Prefix && scope.Raw == "" { // don't scan all queues for one
 		key := queueKey{root, driver.Queue{Space: scope.Space, Name: scope.Name}}
-		if queues = nil; s.queues[key] != nil {
+		queues = nil
+		if s.queues[key] != nil {
 			queues = map[queueKey]*queue{key: s.queues[key]}
 		}
 	}

@@ -88,7 +88,8 @@ func testDeadlockVictim(t *testing.T, env *testEnv) {
 		}
 		var holds [size]*recipes.Hold
 		for i := range size {
-			if holds[i] = lock(t, own[i]); local {
+			holds[i] = lock(t, own[i])
+			if local {
 				next[i] = own[(i+1)%size]
 			}
 		}

@@ -207,7 +207,8 @@ func testPartitionMany(t *testing.T, env *testEnv) {
 		if owners[i] != from {
 			t.Errorf("shard %d is owned by %q, not by %q", i, owners[i], from)
 		}
-		if owners[i] = to; to != "" {
+		owners[i] = to
+		if to != "" {
 			starts++
 		}
 	}

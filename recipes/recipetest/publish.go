@@ -33,12 +33,14 @@ func testPublish(t *testing.T, env *testEnv) {
 	seen, synced := "", false
 	for change, err := range observer.Watch(watching, recipes.Filter{Kinds: []recipes.Kind{"leader"}, Name: "shown"}) {
 		require.NoError(t, err)
-		if synced = synced || change.Kind == recipes.WatchSynced; change.Kind == recipes.WatchSynced {
+		synced = synced || change.Kind == recipes.WatchSynced
+		if change.Kind == recipes.WatchSynced {
 			require.NoError(t, hold.Publish(ctx, "text"))
 			continue
 		}
 		require.Equal(t, "shown", change.Object.Name)
-		if seen = string(change.Object.Entries[0].Published); synced {
+		seen = string(change.Object.Entries[0].Published)
+		if synced {
 			cancel()
 		}
 	}

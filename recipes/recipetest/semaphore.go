@@ -315,7 +315,8 @@ func testCostOfSemaphore(t *testing.T, env *testEnv) {
 	}
 	cancel()
 	for _, a := range waiters {
-		if a.Wait(t); a.Err == nil {
+		a.Wait(t)
+		if a.Err == nil {
 			unlock(t, a.Hold)
 		}
 	}

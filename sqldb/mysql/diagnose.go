@@ -31,7 +31,8 @@ func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {
 	}
 	r.Start("mysql", o.Lease.TTL)
 	return r.Each(ctx, []string{t.config.Addr}, func(ctx context.Context, m *checkup.Member) error {
-		if t.config.TLS = m.WatchTLS(t.config.TLS); t.certificates != nil {
+		t.config.TLS = m.WatchTLS(t.config.TLS)
+		if t.certificates != nil {
 			t.certificates = tlsconfig.Fixed(t.config.TLS)
 		}
 		db, err := t.open(t.config.Params)
@@ -73,7 +74,8 @@ func (s *server) checkSettings(ctx context.Context) {
 		return time.UnixMicro(micros), fault(err)
 	})
 	var err error
-	if s.settings, err = variables(ctx, s.db, "SHOW VARIABLES"); err == nil {
+	s.settings, err = variables(ctx, s.db, "SHOW VARIABLES")
+	if err == nil {
 		s.status, err = variables(ctx, s.db, "SHOW GLOBAL STATUS")
 	}
 	if err != nil {

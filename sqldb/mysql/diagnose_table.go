@@ -42,7 +42,8 @@ func (s *server) checkTable(ctx context.Context, o *sqldb.Options) {
 		}
 		outdated := false
 		err := prepareRecipes(ctx, s.db, &sqldb.Options{Table: s.table, Existing: true, Warn: func(string) { outdated = true }})
-		if routines.ReportSchema(s.Scope, err, outdated); checkup.IsDenied(err) {
+		routines.ReportSchema(s.Scope, err, outdated)
+		if checkup.IsDenied(err) {
 			optional = append(optional, "EXECUTE")
 		} else if err == nil && !outdated {
 			s.checkItemIndex(ctx)

@@ -39,7 +39,8 @@ func (o enqueueOps) Destination(ctx context.Context) (to txstore.Destination, er
 		// FOR UPDATE makes a proxy that splits reads from writes choose the primary.
 		return conn.QueryRowContext(ctx, "SELECT "+thisServer+", COALESCE(DATABASE(), '') FOR UPDATE").Scan(&to.Database, &database)
 	})
-	if to.Table = o.table; !strings.Contains(o.table, ".") {
+	to.Table = o.table
+	if !strings.Contains(o.table, ".") {
 		to.Table = "`" + strings.ReplaceAll(database, "`", "``") + "`." + o.table
 	}
 	return to, err

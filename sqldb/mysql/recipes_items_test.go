@@ -95,7 +95,8 @@ func (q *testQueue) list(state dispatch.State) (ids []string) {
 		for _, row := range rows {
 			ids = append(ids, row.Queue.Name[2:])
 		}
-		if page.Cursor = cursor; cursor == "" {
+		page.Cursor = cursor
+		if cursor == "" {
 			return ids
 		}
 	}

@@ -210,7 +210,8 @@ func recipesScript(table string) string {
 	}
 	for _, m := range procedureHeader().FindAllStringSubmatch(template, -1) {
 		name, parameters := m[1], expand(m[2], table)
-		if grant("{fn}" + name); slices.Contains(strings.Fields(previousEntryPoints), name) {
+		grant("{fn}" + name)
+		if slices.Contains(strings.Fields(previousEntryPoints), name) {
 			grant("{table}" + previousPrefix + name)
 			forwarders = append(forwarders, fmt.Sprintf("{create} {table}%s%s(%s) {invoker}\nCALL {fn}%[2]s(%[4]s)%s",
 				previousPrefix, name, parameters, strings.Join(parameterName().FindAllString(parameters, -1), ", "), delimiter))

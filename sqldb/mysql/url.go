@@ -114,18 +114,21 @@ func (t *target) parse(u *url.URL) error {
 	}
 	// The MySQL driver handles a lone tls parameter if it can, because the value may name a registered configuration.
 	if _, err := driversql.ParseDSN("/?tls=" + url.QueryEscape(params.Get("tls"))); err != nil || params.HasTLS("tls") {
-		if t.tls, err = params.TakeTLS(); err != nil {
+		t.tls, err = params.TakeTLS()
+		if err != nil {
 			return err
 		}
 	}
-	if t.config, err = parseConfig(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "3306")), params); err != nil {
+	t.config, err = parseConfig(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "3306")), params)
+	if err != nil {
 		return err
 	}
 	t.config.User, t.config.DBName = cmp.Or(user, u.User.Username()), strings.TrimPrefix(u.Path, "/")
 	if socket != "" {
 		t.config.Net, t.config.Addr = "unix", socket
 	}
-	if t.certificates, err = tlsconfig.Load(t.tls); t.certificates == nil {
+	t.certificates, err = tlsconfig.Load(t.tls)
+	if t.certificates == nil {
 		return err
 	}
 	if t.config.AllowFallbackToPlaintext && t.tls.Level > tlsconfig.Preferred {

@@ -123,7 +123,8 @@ type store struct {
 
 func newStore(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, owned bool) (s *store, err error) {
 	s = &store{}
-	if s.Store, err = sqldb.NewStore(db, d, o, owned); err != nil {
+	s.Store, err = sqldb.NewStore(db, d, o, owned)
+	if err != nil {
 		return nil, err
 	}
 	d.Acquire = plainAcquire

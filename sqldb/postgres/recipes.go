@@ -71,7 +71,8 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 		}
 		d.Demoted, ops.Silent, b.Notifier = l.notifier.Reset, l.notifier.Reset, l
 	}
-	if b.Leaser, err = newLeaser(db, d, &o.Options, l, owned); err != nil {
+	b.Leaser, err = newLeaser(db, d, &o.Options, l, owned)
+	if err != nil {
 		return b, err
 	}
 	d.Classify = classifyRecipes

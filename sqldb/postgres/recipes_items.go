@@ -104,10 +104,12 @@ func buildItemIndex(ctx context.Context, db *sql.DB, table string) error {
 		default:
 			_, err = db.ExecContext(ctx, "CREATE INDEX CONCURRENTLY "+itemIndex(table))
 		}
-		if abandoned = exists && !building; err == nil {
+		abandoned = exists && !building
+		if err == nil {
 			continue
 		}
-		if failures++; failures == attempts || sqlState(err) != duplicate && sqlState(err) != deadlock { // of concurrent calls
+		failures++
+		if failures == attempts || sqlState(err) != duplicate && sqlState(err) != deadlock { // of concurrent calls
 			return fmt.Errorf("create the index %s_by_order: %w", table, err)
 		}
 	}

@@ -81,7 +81,8 @@ func testConcurrentItemHints(t *testing.T, q *itemQueue) {
 		exec(t, q.db, "NOTIFY "+channel)
 		for {
 			n, err := listener.WaitForNotification(ctx)
-			if require.NoError(t, err); n.Payload == "" {
+			require.NoError(t, err)
+			if n.Payload == "" {
 				return hints
 			}
 			hints += n.Payload[:1]

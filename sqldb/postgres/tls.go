@@ -42,14 +42,16 @@ func (t *target) translateTLS() (err error) {
 	explicit := t.params.HasTLS("ssl")
 	for i, p := range t.params {
 		if rule := libpqTLS[p.Name]; rule != nil && p.Value != "" {
-			if t.params[i], err = rule(p.Value); err != nil {
+			t.params[i], err = rule(p.Value)
+			if err != nil {
 				return fmt.Errorf("has an invalid %s: %w", p.Name, err)
 			}
 			t.params[i].Written = p.Written
 		}
 	}
 	optsOut := t.params.SkipsVerification()
-	if t.tls, err = t.params.TakeTLS(); err != nil || t.tls.Level == tlsconfig.Unset {
+	t.tls, err = t.params.TakeTLS()
+	if err != nil || t.tls.Level == tlsconfig.Unset {
 		return err
 	}
 	t.needsTLS = explicit && t.tls.Level >= tlsconfig.Encrypt

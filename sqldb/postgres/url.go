@@ -41,7 +41,8 @@ func invalidURL(problem error) error {
 func parseTarget(source *sqldb.Source, locks *sqldb.Options) (t target, err error) {
 	t.source = source
 	u := source.URL()
-	if t.params, err = vocabulary.Translate(u.RawQuery); err != nil {
+	t.params, err = vocabulary.Translate(u.RawQuery)
+	if err != nil {
 		return t, err
 	}
 	pooled, err := t.takeBool("pgbouncer", false)
@@ -49,7 +50,8 @@ func parseTarget(source *sqldb.Source, locks *sqldb.Options) (t target, err erro
 		return t, err
 	}
 	t.pooled = pooled
-	if t.listen, err = t.takeBool("listen", !pooled); err != nil {
+	t.listen, err = t.takeBool("listen", !pooled)
+	if err != nil {
 		return t, err
 	}
 	if pooled && !t.params.Has(execMode) {

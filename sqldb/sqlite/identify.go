@@ -23,7 +23,8 @@ func Identify(rawURL string) (id backendurl.Identity, err error) {
 	if standard, _ := new(sqldb.Options).TableName(); table != standard {
 		id = id.With("table", table)
 	}
-	if id.Path = file; file != sqlitefile.Memory {
+	id.Path = file
+	if file != sqlitefile.Memory {
 		file, err = filepath.Abs(file)
 		id.Path = filepath.ToSlash(followLinks(file))
 	}

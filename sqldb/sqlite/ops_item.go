@@ -102,7 +102,8 @@ func (o *ops) CompleteItems(ctx context.Context, items []txstore.Completion, _ b
 func (op *operation) completeItems(items []txstore.Completion) []bool {
 	completed := make([]bool, len(items))
 	for i, c := range items {
-		if completed[i] = op.deleteIfMatches(txstore.Write{Register: itemOf(c.Claim), Old: c.Version}); completed[i] {
+		completed[i] = op.deleteIfMatches(txstore.Write{Register: itemOf(c.Claim), Old: c.Version})
+		if completed[i] {
 			op.remove(c.Claim, txstore.Delete)
 		}
 	}
@@ -117,7 +118,8 @@ func (o *ops) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, e
 func (op *operation) createItems(items []txstore.Write) []bool {
 	created := make([]bool, len(items))
 	for i, w := range items {
-		if created[i] = op.version(w.Register) == 0; created[i] {
+		created[i] = op.version(w.Register) == 0
+		if created[i] {
 			op.store(w, op.nextRevision())
 		}
 	}

@@ -25,7 +25,8 @@ func (o *ops) TallyItems(ctx context.Context, name string, prefix bool, now time
 		for args := rangeArgs(driver.Scope{Name: name, Prefix: true}); op.get(
 			"SELECT name FROM {table}_entries WHERE space = 'item' AND "+inRange+" ORDER BY name LIMIT 1", args, &first); {
 			t := op.tally(txstore.Topic(first), dueText(now))
-			if args[0] = endOf(t.Queue); t.Pending()+t.Dead > 0 {
+			args[0] = endOf(t.Queue)
+			if t.Pending()+t.Dead > 0 {
 				tallies = append(tallies, t)
 			}
 		}

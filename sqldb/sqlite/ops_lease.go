@@ -81,14 +81,16 @@ ON CONFLICT (name) DO UPDATE SET id = ?2, token = ?3, locked_by = ?4, locked_at 
 func (op *operation) renumber(own *txstore.Row, token uint64) {
 	stored := false
 	for _, row := range op.rows(selectRows+"WHERE "+inQueue+" ORDER BY revision", queueArgs(own.Queue)...) {
-		if row.Token = token; row.Key == own.Key {
+		row.Token = token
+		if row.Key == own.Key {
 			own.Token, stored = token, true
 		} else {
 			op.saveMembership(row)
 		}
 		token += driver.JointTokens
 	}
-	if op.checkTokens(token); !stored {
+	op.checkTokens(token)
+	if !stored {
 		own.Token = token
 	}
 }

@@ -52,7 +52,8 @@ func (o *ops) Changes(ctx context.Context, scope driver.Scope, cursor string) (t
 		if err != nil || !op.get("SELECT 1 FROM {table}_changes WHERE position = ?", []any{after}, new(int)) {
 			return txstore.Batch{}, txstore.ErrCursorExpired
 		}
-		if batch.Changes = op.changes(scope, after); len(batch.Changes) > txstore.MaxChanges {
+		batch.Changes = op.changes(scope, after)
+		if len(batch.Changes) > txstore.MaxChanges {
 			return txstore.Batch{}, txstore.ErrCursorExpired
 		}
 		return batch, nil

@@ -51,11 +51,13 @@ func (op *operation) enter(request txstore.Enter, expires int64) (p txstore.Posi
 	}
 	if request.Queue.Space == driver.SpaceLock {
 		l := op.lease(request.Queue.Name)
-		if p.Own.Token = max(op.firstToken(l), last.Token+driver.JointTokens); !op.checkTokens(p.Own.Token) {
+		p.Own.Token = max(op.firstToken(l), last.Token+driver.JointTokens)
+		if !op.checkTokens(p.Own.Token) {
 			return p, nil
 		}
 		var renumbered bool
-		if p.Lease, renumbered = op.join(&p.Own, l, expires); renumbered {
+		p.Lease, renumbered = op.join(&p.Own, l, expires)
+		if renumbered {
 			last, _ = op.entry(last.Key)
 		}
 	}

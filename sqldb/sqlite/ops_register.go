@@ -30,7 +30,8 @@ func (op *operation) store(w txstore.Write, version uint64) txstore.Row {
 			append([]any{int64(version), op.now.UnixMicro(), w.Value}, keyArgs(row.Key)...)...)
 	}
 	logged := row
-	if logged.Revision = w.Old; len(w.Value) > txstore.MaxLoggedValue {
+	logged.Revision = w.Old
+	if len(w.Value) > txstore.MaxLoggedValue {
 		logged.Value = nil
 	}
 	op.log(kind, logged)
@@ -41,7 +42,8 @@ func (op *operation) store(w txstore.Write, version uint64) txstore.Row {
 // deleteIfMatches deletes a register if it has the expected version, and reports whether it had.
 func (op *operation) deleteIfMatches(w txstore.Write) bool {
 	matches := op.version(w.Register) == w.Old
-	if w.Value = nil; matches {
+	w.Value = nil
+	if matches {
 		op.store(w, op.nextRevision())
 	}
 	return matches

@@ -123,7 +123,8 @@ func newBackend(file string, o *sqldb.Options) (b txstore.Backend, connect func(
 	}
 	if o.Existing {
 		operations.reader = r
-		if b = backendOf(operations, r); sqlitefile.CheckWritable(source.path) != nil {
+		b = backendOf(operations, r)
+		if sqlitefile.CheckWritable(source.path) != nil {
 			b.Poll = txstore.DefaultPoll // each poll opens the file
 		}
 		return b, find, nil

@@ -255,7 +255,8 @@ func viewReadOnly(ctx context.Context, file string) error {
 			return err
 		}
 		if change.Kind == recipes.ObjectChanged && change.Object.Name == "job" {
-			if fmt.Println("holders:", change.Object.Holding); change.Object.Gone() {
+			fmt.Println("holders:", change.Object.Holding)
+			if change.Object.Gone() {
 				break
 			}
 		}

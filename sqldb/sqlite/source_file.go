@@ -122,7 +122,8 @@ func (d *fileSource) beginRequest(ctx context.Context, ttl time.Duration, create
 	case current.database == "" && (!create || d.options.Existing):
 		return nil, noStoreError(errNoFile.Error(), recipes.ErrUnavailable, errNoFile)
 	case d.file == nil:
-		if d.file, err = d.open(ctx); err != nil {
+		d.file, err = d.open(ctx)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -44,7 +44,8 @@ const lockFile = "DELETE FROM {table} WHERE 0"
 // run calls body in a transaction, and commits unless a statement has failed. It does not use sql.Tx, whose locking depends
 // on how the pool was opened.
 func (t *tx) run(write bool, body func()) error {
-	if t.exec("BEGIN"); t.err != nil {
+	t.exec("BEGIN")
+	if t.err != nil {
 		return t.err
 	}
 	committed := false
@@ -56,7 +57,8 @@ func (t *tx) run(write bool, body func()) error {
 	if write {
 		t.exec(lockFile)
 	}
-	if t.fail(t.ctx.Err()); t.err == nil { // the wait for the lock may have outlasted the caller
+	t.fail(t.ctx.Err())
+	if t.err == nil { // the wait for the lock may have outlasted the caller
 		body()
 	}
 	t.exec("COMMIT")
@@ -85,7 +87,8 @@ func (t *tx) exec(template string, args ...any) (changed bool) {
 		return false
 	}
 	result, err := t.conn.ExecContext(t.detached, t.statements.text(template), args...)
-	if t.fail(err); err != nil {
+	t.fail(err)
+	if err != nil {
 		return false
 	}
 	affected, err := result.RowsAffected()
@@ -99,11 +102,13 @@ func (t *tx) each(template string, args, dest []any, next func() bool) {
 		return
 	}
 	rows, err := t.conn.QueryContext(t.detached, t.statements.text(template), args...)
-	if t.fail(err); err != nil {
+	t.fail(err)
+	if err != nil {
 		return
 	}
 	for rows.Next() {
-		if t.fail(rows.Scan(dest...)); t.err != nil || !next() {
+		t.fail(rows.Scan(dest...))
+		if t.err != nil || !next() {
 			break
 		}
 		t.fail(t.ctx.Err())

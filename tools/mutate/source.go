@@ -131,7 +131,8 @@ func (f *sourceFile) label(body *ast.BlockStmt) map[ast.Node]string {
 			return true
 		}
 		labels[n] = code
-		if count[code]++; count[code] > 1 {
+		count[code]++
+		if count[code] > 1 {
 			labels[n] = fmt.Sprintf("%s #%d", code, count[code])
 		}
 		return true

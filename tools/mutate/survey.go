@@ -55,7 +55,8 @@ func survey(ctx context.Context, o options, catalog []entry, out io.Writer) erro
 	}
 	verdicts := make([]string, len(mutations))
 	err = forEach(ctx, o.jobs, len(mutations), func(ctx context.Context, id int) (err error) {
-		if verdicts[id], err = s.try(ctx, id); err == nil {
+		verdicts[id], err = s.try(ctx, id)
+		if err == nil {
 			log.Printf("%d/%d %v: %s", id+1, len(mutations), mutations[id], verdicts[id])
 		}
 		return err
@@ -172,7 +173,8 @@ func (s *surveyor) batches(id int) [][]test {
 	)
 	shared := map[string]int{} // the index of each package's batch
 	for i, t := range tests {
-		if spent += s.baseline[t].cost(); spent > s.budget && i >= singleRuns {
+		spent += s.baseline[t].cost()
+		if spent > s.budget && i >= singleRuns {
 			break
 		}
 		if batch, ok := shared[t.pkg]; ok {

@@ -57,7 +57,8 @@ func buildCommit(version string) error {
 
 // build writes the release artifacts to dist. It writes the checksums last, so their absence marks an incomplete build.
 func (r release) build(dist string, platforms []platform) (err error) {
-	if r.work, err = os.MkdirTemp("", "lockctl-release"); err != nil {
+	r.work, err = os.MkdirTemp("", "lockctl-release")
+	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(r.work) }() // a failed cleanup does not affect the release

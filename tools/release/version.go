@@ -37,7 +37,8 @@ func loadRelease(version string) (r release, err error) {
 	_, section, _ := strings.Cut(string(changelog), "\n## ")
 	section, _, _ = strings.Cut(section, "\n## ")
 	heading, notes, _ := strings.Cut(section, "\n")
-	if r.version = cmp.Or(version, strings.TrimSpace(heading)); r.version == "" || semver.Canonical(r.version) != r.version {
+	r.version = cmp.Or(version, strings.TrimSpace(heading))
+	if r.version == "" || semver.Canonical(r.version) != r.version {
 		return r, fmt.Errorf("%q is not a valid version: put a version such as v0.2.0 in the first section heading of CHANGELOG.md, or set VERSION", r.version)
 	}
 	r.notes = localLink.ReplaceAllString(strings.TrimSpace(notes), "](https://"+modulePath+"/blob/"+r.version+"/$1)") + "\n"

@@ -24,7 +24,8 @@ func readTable(path string) (*table, error) {
 	}
 	t := &table{lines: map[string]string{}}
 	var found bool
-	if t.before, t.after, found = strings.Cut(string(page), tableHeader); !found {
+	t.before, t.after, found = strings.Cut(string(page), tableHeader)
+	if !found {
 		return nil, fmt.Errorf("%s has no table with this header:\n%s", path, tableHeader)
 	}
 	for strings.HasPrefix(t.after, "|") {

@@ -37,7 +37,8 @@ type exchange struct {
 func (e *exchange) Rejected() error { return e.rejected() }
 
 func (e *exchange) Next(challenge []byte) (response []byte, done bool, err error) {
-	switch e.step++; e.step {
+	e.step++
+	switch e.step {
 	case 1:
 		response, err = e.request()
 	case 2:
@@ -61,7 +62,8 @@ func (e *exchange) Next(challenge []byte) (response []byte, done bool, err error
 
 // request presents the ticket, and demands mutual authentication.
 func (e *exchange) request() (token []byte, err error) {
-	if e.sent, err = types.NewAuthenticator(e.ticket.client.realm, e.ticket.client.name); err != nil {
+	e.sent, err = types.NewAuthenticator(e.ticket.client.realm, e.ticket.client.name)
+	if err != nil {
 		return nil, err
 	}
 	// The checksum has a length, 16 zeros for "no channel bindings", and the flags. Its numbers are little-endian.

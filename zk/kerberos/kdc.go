@@ -105,7 +105,8 @@ func firstReply(ctx context.Context, addrs []string, request []byte) ([]byte, er
 			if r.err != nil && ctx.Err() != nil {
 				return nil, context.Cause(ctx)
 			}
-			if finished++; r.err == nil || finished == len(addrs) {
+			finished++
+			if r.err == nil || finished == len(addrs) {
 				return r.reply, r.err
 			}
 		case <-time.After(kdcStagger):

@@ -51,7 +51,8 @@ var markdownText = strings.NewReplacer("|", `\|`, "<", "&lt;")
 func (t Table) Markdown(w io.Writer) error {
 	rule := make([]string, len(t.Header))
 	for i := range rule {
-		if rule[i] = "---:"; t.isLeftAligned(i) {
+		rule[i] = "---:"
+		if t.isLeftAligned(i) {
 			rule[i] = "---"
 		}
 	}

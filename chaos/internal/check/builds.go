@@ -14,7 +14,8 @@ func (c *checker) checkBuilds() {
 			if o.build == 0 || o.reused || c.recordedLate(o) {
 				continue
 			}
-			switch c.countCase("builds"); {
+			c.countCase("builds")
+			switch {
 			case newest == nil || o.build >= newest.build:
 				newest = o
 			case o.via == history.ViaRollback:
@@ -37,7 +38,8 @@ func (c *checker) checkSuperseded() {
 		if e.Newer == 0 || o == nil {
 			continue
 		}
-		switch c.countCase("superseded"); {
+		c.countCase("superseded")
+		switch {
 		case o.build == 0, o.via == history.ViaRollback, e.Newer <= o.build, !o.requests(e.Name):
 			c.violation("superseded", e.T, "%v with build %d must not give way to build %d of %q", o, o.build, e.Newer, e.Name)
 		case !slices.ContainsFunc(requests[e.Newer], func(p *op) bool { return p.called < e.T && p.requests(e.Name) }):

@@ -26,7 +26,8 @@ func Explain(w io.Writer, events []history.Event, violations []Violation) {
 	var firsts []Violation
 	for _, v := range slices.SortedStableFunc(slices.Values(violations), func(a, b Violation) int { return cmp.Compare(a.At, b.At) }) {
 		key := group{v.Check, v.object()}
-		if sizes[key]++; sizes[key] == 1 {
+		sizes[key]++
+		if sizes[key] == 1 {
 			firsts = append(firsts, v)
 		}
 	}

@@ -88,7 +88,8 @@ func (c *checker) checkIDs() {
 		if o.granted == never || o.granted < holder.granted {
 			return
 		}
-		switch c.countCase("id"); {
+		c.countCase("id")
+		switch {
 		case o.sharesHold(holder) && !o.reused && !holder.reused:
 			c.violation("id", o.granted, "%v got the hold of %v, but neither reported it as reused", o, holder)
 		case !o.sharesHold(holder) && o.granted < min(c.holdEnd(holder), c.holdEnd(o)):
@@ -129,7 +130,8 @@ func (c *checker) checkRetries() {
 		if o.build != 0 && o.build != holder.build { // a hold is not reused as another build
 			return
 		}
-		if c.countCase("retry"); o.granted > by {
+		c.countCase("retry")
+		if o.granted > by {
 			c.violation("retry", by, "%v did not get the hold of %v, which has the same ID", o, holder)
 		}
 	})
@@ -157,7 +159,8 @@ func (c *checker) checkRemaining() {
 			end := min(o.granted, o.failed)
 			return o.called < e.T && (end > e.Since-replyTime || !c.faultFree(o.key.proc, o.called, end+replyTime))
 		}
-		switch c.countCase("canceled"); {
+		c.countCase("canceled")
+		switch {
 		case len(e.IDs) > 0:
 			c.violation("canceled", e.T, "%s canceled the ID %q, but these entries survived: %v", e.Proc, e.ID, e.IDs)
 		case e.N > 0 && !slices.ContainsFunc(c.twins[e.ID], mayHaveEntered):

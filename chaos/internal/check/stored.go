@@ -12,7 +12,8 @@ func (c *checker) checkStoredHolds() {
 			continue
 		}
 		if o := c.byKey[opKey{e.Proc, e.Op}]; o != nil {
-			if c.countCase("stranded"); o.failed < e.T && !o.keyed {
+			c.countCase("stranded")
+			if o.failed < e.T && !o.keyed {
 				c.violation("stranded", e.T, "%v failed without a key, but its hold existed %v later", o, e.T-o.failed)
 			}
 		}

@@ -206,7 +206,8 @@ func (o *op) apply(e history.Event) {
 		o.granted, o.token, o.id, o.ids, o.n, o.value = e.T, e.Token, e.ID, e.IDs, e.N, e.Value
 		o.expires, o.maybeWriter = cmp.Or(e.Until, never), o.kind == history.Writer
 		o.firstExpiry = o.expires
-		if o.reused = e.Reused; slices.Contains(e.IDs, e.Name) { // the member that a pool chose
+		o.reused = e.Reused
+		if slices.Contains(e.IDs, e.Name) { // the member that a pool chose
 			o.name = e.Name
 		}
 	case history.Extended, history.Attached:

@@ -46,7 +46,8 @@ func (c *checker) checkSums(known []*op, deadlines map[*op]time.Duration) {
 			return
 		}
 		maxTotal, maxGap := int64(0), int64(0) // the most that they can explain in total, and since last
-		if extra += gap; gap > 0 {
+		extra += gap
+		if gap > 0 {
 			for u, deadline := range deadlines {
 				if u.called < o.granted {
 					maxTotal += int64(u.n)

@@ -49,7 +49,8 @@ func NewAdmin(engine string, servers []Server) (*Admin, error) {
 	switch engine {
 	case Etcd:
 		var err error
-		if a.store, err = newEtcdStore(addrs); err != nil {
+		a.store, err = newEtcdStore(addrs)
+		if err != nil {
 			return nil, err
 		}
 	case ZooKeeper:
@@ -58,7 +59,8 @@ func NewAdmin(engine string, servers []Server) (*Admin, error) {
 		a.store = &postgresStore{a.url}
 	case MariaDB:
 		var err error
-		if a.store, err = newMariaStore(addrs[0]); err != nil {
+		a.store, err = newMariaStore(addrs[0])
+		if err != nil {
 			return nil, err
 		}
 	case Redis:
@@ -149,7 +151,8 @@ func (a *Admin) checkHealth(ctx context.Context, minReady int) error {
 	for i := range a.servers {
 		all.Go(func() {
 			s := &statuses[i]
-			if s.err = a.servers[i].Start(); s.err == nil {
+			s.err = a.servers[i].Start()
+			if s.err == nil {
 				statusCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 				defer cancel()
 				s.leads, s.err = a.store.isLeader(statusCtx, i)

@@ -50,7 +50,8 @@ func readEach(conns []memberConn, f func(i int, conn *gozk.Conn) error) error {
 	var all sync.WaitGroup
 	for i, r := range conns {
 		all.Go(func() {
-			if _, errs[i] = r.conn.Sync("/"); errs[i] == nil {
+			_, errs[i] = r.conn.Sync("/")
+			if errs[i] == nil {
 				errs[i] = f(i, r.conn)
 			}
 		})

@@ -90,7 +90,8 @@ func (f *postgresForeign) exec(ctx context.Context, statement string, args ...an
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	if f.conn == nil || f.conn.IsClosed() {
-		if f.conn, err = pgx.Connect(ctx, f.url); err != nil {
+		f.conn, err = pgx.Connect(ctx, f.url)
+		if err != nil {
 			return err
 		}
 	}

@@ -31,7 +31,8 @@ func (p *Project) Cluster(engine string) (*Cluster, error) {
 		c.servers = append(c.servers, s)
 	}
 	var err error
-	if c.admin, err = cluster.NewAdmin(engine, c.servers); err != nil {
+	c.admin, err = cluster.NewAdmin(engine, c.servers)
+	if err != nil {
 		return nil, err
 	}
 	return c, nil

@@ -132,10 +132,12 @@ func (c *Cluster) prepare(dir string) (err error) {
 	if last := len(c.servers) - 1; last > 0 && mountDisk(c.servers[last].dir, diskSize(c.options.Engine)) == nil {
 		c.Disk = last
 	}
-	if c.Network, err = newNetwork(addrs, len(c.clients)); err != nil {
+	c.Network, err = newNetwork(addrs, len(c.clients))
+	if err != nil {
 		return err
 	}
-	if c.admin, err = cluster.NewAdmin(c.options.Engine, servers); err != nil {
+	c.admin, err = cluster.NewAdmin(c.options.Engine, servers)
+	if err != nil {
 		return err
 	}
 	switch c.options.Engine {

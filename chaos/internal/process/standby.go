@@ -44,7 +44,8 @@ func newReplicatedPostgres(c *Cluster) (store, error) {
 	s := &Standby{primary: p, store: postgresStore{cluster: c, data: data}, replication: replication, admin: faultlink.NewWithoutListener(addr)}
 	c.Standby = s
 	for _, each := range []*postgresStore{p, &s.store} {
-		if each.port, err = freeport.Port(); err != nil {
+		each.port, err = freeport.Port()
+		if err != nil {
 			return nil, err
 		}
 	}

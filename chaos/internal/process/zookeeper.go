@@ -61,7 +61,8 @@ func newZooKeeper(c *Cluster) (store, error) {
 	for i := range cluster.EnsembleSize {
 		m := zkMember{dir: c.servers[i].dir, client: c.servers[i].addr}
 		for _, addr := range []*string{&m.quorum, &m.election} {
-			if *addr, err = freeport.Addr(); err != nil {
+			*addr, err = freeport.Addr()
+			if err != nil {
 				return nil, err
 			}
 		}

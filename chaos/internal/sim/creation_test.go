@@ -37,7 +37,8 @@ func TestCanceledCreationIsRemovedOrReported(t *testing.T) {
 			l.clock = &wallClock{}
 			var inFlight func()
 			c := must(recipes.NewClient(canceledCreator{e.wrapStore(linkedStore{e, l, recipes.LeaseOptions{TTL: r.ttl}}).(etcdStore), func(arrive func()) {
-				if inFlight = arrive; !late {
+				inFlight = arrive
+				if !late {
 					arrive()
 				}
 			}}, nil))

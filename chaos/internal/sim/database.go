@@ -25,7 +25,8 @@ type database struct {
 func newDatabase(s Scenario) *database {
 	db := txmem.New()
 	d := &database{db.Backend(), db, s.batches}
-	if d.WatchInbox = s.watchInbox; !s.hints {
+	d.WatchInbox = s.watchInbox
+	if !s.hints {
 		d.Notifier = nil
 	}
 	if s.mutate != nil {
@@ -124,7 +125,8 @@ func (c linkedCombiner) Combine(ctx context.Context, calls []txstore.Call) ([]tx
 	return write(ctx, c.link, op, func(ctx context.Context) ([]txstore.Result, error) {
 		results := make([]txstore.Result, len(calls))
 		for i, call := range slices.Backward(calls) {
-			if results[i].Err = txstore.ErrDeclined; !declined[i] {
+			results[i].Err = txstore.ErrDeclined
+			if !declined[i] {
 				results[i] = call.Run(ctx, c.server)
 			}
 		}

@@ -143,7 +143,8 @@ func (p *process) disrupt(fault string, d time.Duration) {
 func (r *run) injectProcessFault(random *rand.Rand, p *process) {
 	switch fault := pick(random, processFaults...); fault {
 	case changeTTL:
-		if p.worker.Client().SetTargetTTL(pick(random, r.ttl, r.maxTTL())); p.options.MaxTTL != 0 {
+		p.worker.Client().SetTargetTTL(pick(random, r.ttl, r.maxTTL()))
+		if p.options.MaxTTL != 0 {
 			p.fire(fault)
 		}
 	case history.ExpireSession:

@@ -55,7 +55,8 @@ func (l *link) inject(fault string) (heal func()) {
 	add := func(n int) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.active[fault] += n; l.active[disconnect] > 0 {
+		l.active[fault] += n
+		if l.active[disconnect] > 0 {
 			l.hangUp()
 		} else if l.conn.Err() != nil {
 			l.conn, l.hangUp = context.WithCancel(context.Background())

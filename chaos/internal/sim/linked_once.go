@@ -16,7 +16,8 @@ func (s *fullSession) EnterAndCheck(ctx context.Context, q driver.Queue, value [
 		empty []bool
 	}
 	own, found, err := enter(ctx, s.linkedSession, func(ctx context.Context) (own driver.Entry, found findings, err error) {
-		if own, found.ahead, err = s.session.Enter(ctx, q, value); err == nil && found.ahead == nil {
+		own, found.ahead, err = s.session.Enter(ctx, q, value)
+		if err == nil && found.ahead == nil {
 			for _, r := range registers {
 				found.empty = append(found.empty, len(s.ensemble.list(driver.Scope{Space: r.Space, Name: r.Name})) == 0)
 			}

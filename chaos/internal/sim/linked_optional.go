@@ -91,7 +91,8 @@ func (s *fullSession) Verify(ctx context.Context, own []driver.Entry) ([]bool, e
 	gone := make([]bool, len(own))
 	for i, e := range own {
 		current, exists := found[e.ID]
-		if gone[i] = !exists; exists {
+		gone[i] = !exists
+		if exists {
 			s.watch(current)
 		}
 	}

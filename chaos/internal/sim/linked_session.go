@@ -85,7 +85,8 @@ func (s *linkedSession) Enter(ctx context.Context, q driver.Queue, value []byte)
 func (s *linkedSession) Update(ctx context.Context, own driver.Entry, value []byte) (driver.Entry, error) {
 	stored, err := write(ctx, s.link, "Update", func(ctx context.Context) (stored driver.Entry, err error) {
 		err = s.ensemble.withCurrent(own, func(current driver.Entry) (err error) {
-			if stored, err = current, driver.ErrConflict; current.Version == own.Version {
+			stored, err = current, driver.ErrConflict
+			if current.Version == own.Version {
 				stored, err = s.session.Update(ctx, own, value)
 			}
 			return err

@@ -58,10 +58,12 @@ func (o *observer) recordHolds(entries []driver.Entry) {
 			continue
 		}
 		hold, ok := o.holds[e.ID]
-		if delete(o.holds, e.ID); !ok {
+		delete(o.holds, e.ID)
+		if !ok {
 			hold = history.Event{Type: history.Stored, Kind: history.Detached, Name: e.Queue.Name, ID: meta.HoldID, Since: now}
 		}
-		if hold.T = now; meta.Program == worker.Anonymous {
+		hold.T = now
+		if meta.Program == worker.Anonymous {
 			hold.Proc, hold.Op = meta.Label, int64(meta.PID)
 		}
 		holds[e.ID] = hold

@@ -72,7 +72,8 @@ func (p *process) DialLeases(context.Context) (*recipes.LeaseClient, error) {
 func (p *process) Add(e history.Event) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if e.Proc = p.name; !p.killed {
+	e.Proc = p.name
+	if !p.killed {
 		p.recorder.Add(e)
 	}
 	p.killed = p.killed || e.Type == history.Killed

@@ -75,7 +75,8 @@ func NewScenario(seed uint64) Scenario {
 // pipelines returns the combined locks as workloads of mostly detached holds.
 func (s Scenario) pipelines() (loops []worker.Loop) {
 	for _, l := range s.combined {
-		if l.Pipelines = true; l.Kind == history.Combined {
+		l.Pipelines = true
+		if l.Kind == history.Combined {
 			loops = append(loops, l)
 		}
 	}

@@ -19,7 +19,8 @@ type traceLedger struct {
 func (t *traceLedger) add(n int, what string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.open[what] += n; t.open[what] == 0 {
+	t.open[what] += n
+	if t.open[what] == 0 {
 		delete(t.open, what)
 	}
 }

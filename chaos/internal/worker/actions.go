@@ -213,7 +213,8 @@ func (l *loop) releaseAll(ops []history.Event, unlock func(ctx context.Context) 
 	defer cancel()
 	err := unlock(ctx)
 	for _, e := range ops {
-		if e.Type = history.Released; err != nil {
+		e.Type = history.Released
+		if err != nil {
 			e.Err = l.errorText(err)
 		}
 		l.log.Add(e)
@@ -337,7 +338,8 @@ func (l *loop) downgrade(ctx context.Context, m *recipes.RWMutex) {
 func (l *loop) changeMode(hold *recipes.Hold, e history.Event, typ history.EventType, change func(context.Context, *recipes.Hold) error) bool {
 	ctx, cancel := context.WithTimeout(hold.Context(), unlockTimeout>>l.rand.IntN(10))
 	defer cancel()
-	if e.Since = l.log.Now(); typ == history.Downgraded { // the process may be killed before it can record the result
+	e.Since = l.log.Now()
+	if typ == history.Downgraded { // the process may be killed before it can record the result
 		e.Type = history.Downgrading
 		l.log.Add(e)
 	}

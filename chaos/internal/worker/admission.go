@@ -48,7 +48,8 @@ func (c *combined) holdAny(ctx context.Context, l *loop, e history.Event, open f
 	c.holdPlain(ctx, l, e, func(ctx context.Context) (_ *recipes.Hold, err error) {
 		members := make([]recipes.Locker[*recipes.Hold], len(e.IDs))
 		for i, name := range e.IDs {
-			if members[i], err = open(name); err != nil {
+			members[i], err = open(name)
+			if err != nil {
 				return nil, err
 			}
 		}

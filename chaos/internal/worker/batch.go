@@ -40,7 +40,8 @@ func (p *Process) newBatchAction(prefix string) (action, error) {
 		if retry.Sleep(ctx, burstPeriod-l.log.Now()%burstPeriod) != nil {
 			return
 		}
-		if l.via = ""; !l.oneIn(6) {
+		l.via = ""
+		if !l.oneIn(6) {
 			m := mutexes[l.rand.IntN(batchLocks)]
 			l.lock(ctx, history.Mutex, m.Name(), 0, m.Lock)
 			return

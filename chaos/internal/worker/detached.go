@@ -107,7 +107,8 @@ func (c *combined) holdDetached(ctx context.Context, l *loop, client detacher, e
 		handle(c.useAttached(ctx, l, client, hold.Key, e))
 	default:
 		c.use(ctx, held, l, nil, func() {
-			if l.fencedWrite(held, e); l.oneIn(4) { // so the hold sometimes expires
+			l.fencedWrite(held, e)
+			if l.oneIn(4) { // so the hold sometimes expires
 				handle(l.extend(ctx, client, hold.Key, c.duration(l), e))
 			}
 		})

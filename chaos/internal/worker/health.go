@@ -76,7 +76,8 @@ func (l *loop) serveSick(ctx context.Context, lead *election.Lead, op history.Ev
 	if !p.passed.Load() {
 		l.log.Add(history.Event{Type: history.Violation, Name: "health", Err: l.config.Proc + " was elected before its health check had passed"})
 	}
-	if recovery.Stop(); l.oneIn(4) {
+	recovery.Stop()
+	if l.oneIn(4) {
 		p.sick.Store(true)
 		select {
 		case <-lead.Context().Done():

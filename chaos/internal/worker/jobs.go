@@ -39,7 +39,8 @@ func (l *loop) runTick(ctx context.Context, j *job.Job) {
 		l.recordFailure(ctx, e, err)
 		return
 	}
-	if e.Type = history.Released; errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrLost) {
+	e.Type = history.Released
+	if errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, recipes.ErrLost) {
 		e.Err = err.Error()
 	}
 	l.log.Add(e)

@@ -50,7 +50,8 @@ func (l *loop) operate(ctx context.Context, spec Loop) {
 		if l.oneIn(2) {
 			entry = lock.Entries[0]
 		}
-		if e.Type = history.Asking; l.oneIn(2) {
+		e.Type = history.Asking
+		if l.oneIn(2) {
 			l.log.Add(e)
 			err = client.Ask(waitCtx, name, l.reasonOf(e))
 		} else {

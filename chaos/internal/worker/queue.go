@@ -63,7 +63,8 @@ func (l *loop) put(ctx context.Context, q *recipes.Queue[int], n int) {
 		_, err = q.Put(ctx, items[0].Value, &items[0].Options)
 	}
 	for i, e := range events {
-		if e.Type = history.Put; err != nil && outcomes[i].Status != recipes.PutAdded {
+		e.Type = history.Put
+		if err != nil && outcomes[i].Status != recipes.PutAdded {
 			e.Err = l.errorText(err)
 		}
 		l.log.Add(e)
@@ -77,7 +78,8 @@ const draftSuffix = "-draft"
 func (l *loop) replaceDrafts(ctx context.Context, q *recipes.Queue[int], items []recipes.PutItem[int], events []history.Event) ([]recipes.PutOutcome, error) {
 	var drafts []recipes.PutItem[int]
 	for i, e := range events {
-		if items[i].Options.Replace = true; i == 0 || !l.oneIn(3) {
+		items[i].Options.Replace = true
+		if i == 0 || !l.oneIn(3) {
 			drafts = append(drafts, recipes.PutItem[int]{Value: -1, Options: recipes.PutOptions{ID: e.ID}})
 			e.ID += draftSuffix
 			l.log.Add(e)

@@ -25,7 +25,8 @@ func (l *loop) consumeWithWork(ctx context.Context, q *recipes.Queue[int], n int
 		l.work(item.Context())
 		current.Type, current.Value = history.Release, Acknowledged
 		l.log.Add(current)
-		if handled++; handled == n || waiting.Err() != nil {
+		handled++
+		if handled == n || waiting.Err() != nil {
 			cancel()
 		} else {
 			call()
@@ -35,7 +36,8 @@ func (l *loop) consumeWithWork(ctx context.Context, q *recipes.Queue[int], n int
 		if e.Kind != recipes.WorkDone && e.Kind != recipes.WorkUnsettled {
 			return
 		}
-		if current.Type = history.Released; e.Err != nil {
+		current.Type = history.Released
+		if e.Err != nil {
 			current.Err = l.errorText(e.Err)
 		}
 		l.log.Add(current)

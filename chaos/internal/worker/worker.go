@@ -93,7 +93,8 @@ func (p *Process) Open(ctx context.Context) (err error) {
 	if err != nil || !slices.ContainsFunc(p.config.Loops, func(l Loop) bool { return l.Kind == history.Lease || l.Leases }) {
 		return err
 	}
-	if p.leases, err = untilReachable(ctx, p.dialer.DialLeases); err != nil {
+	p.leases, err = untilReachable(ctx, p.dialer.DialLeases)
+	if err != nil {
 		return errors.Join(err, p.client.Close())
 	}
 	return nil

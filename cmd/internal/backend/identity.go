@@ -12,7 +12,8 @@ import (
 
 // identify asks the driver for the backend's identity. If the URL is invalid, Open reports that.
 func (b *Backend) identify() {
-	if b.identity, b.invalid = b.Store.identify(b.url); b.invalid != nil {
+	b.identity, b.invalid = b.Store.identify(b.url)
+	if b.invalid != nil {
 		return
 	}
 	plain, err := b.Store.identify(b.Address())

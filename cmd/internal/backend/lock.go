@@ -88,7 +88,8 @@ func (c *Conn) Lock(ctx context.Context, o LockOptions) (Locks, error) {
 func lockOne[H Hold](ctx context.Context, o LockOptions, newLocker func(name string) (recipes.Locker[H], error)) (_ Locks, err error) {
 	members := make([]recipes.Locker[H], len(o.Names))
 	for i, name := range o.Names {
-		if members[i], err = newLocker(name); err != nil {
+		members[i], err = newLocker(name)
+		if err != nil {
 			return Locks{}, err
 		}
 	}

@@ -122,7 +122,8 @@ func (b Backend) openRecipes(ctx context.Context, o Options) (*Conn, error) {
 	if c, err = b.connect(ctx, b.Store.dial, o); err != nil {
 		return nil, err
 	}
-	if c.Recipes, err = memory.Open(memory.NewServer(), nil); err != nil {
+	c.Recipes, err = memory.Open(memory.NewServer(), nil)
+	if err != nil {
 		return nil, errors.Join(err, c.Client.Close())
 	}
 	c.Client = emptyRecipes{c.Client, c.Recipes}

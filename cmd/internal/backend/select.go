@@ -204,7 +204,8 @@ func (s selection) parseURLs(env *cmdutil.Env) ([]Backend, error) {
 	}
 	for i := range all {
 		b := &all[i]
-		if b.isDefault = isDefault; len(s.contexts) > 0 {
+		b.isDefault = isDefault
+		if len(s.contexts) > 0 {
 			b.Context = s.contexts[0].Name
 		}
 	}

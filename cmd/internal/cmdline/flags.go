@@ -146,7 +146,8 @@ func CheckRunFlags(o *runner.Options, isSet func(flag string) bool) error {
 			return err
 		}
 	}
-	if o.LinkSet = isSet("link"); o.LinkSet && o.Link != "" {
+	o.LinkSet = isSet("link")
+	if o.LinkSet && o.Link != "" {
 		if problem := weblink.Problem(o.Link); problem != "" {
 			return cmdutil.UsageErrorf("--link %s %s", termtext.Escape(o.Link), problem)
 		}

@@ -101,7 +101,8 @@ func parseContext(r *yamlfile.Reader, name, settings *yaml.Node) (Context, error
 			if err := r.ParseString(n, s.Value); err != nil {
 				return err
 			}
-			if *s.Value = strings.TrimSpace(*s.Value); strings.IndexAny(*s.Value, "“”‘’„") == 0 {
+			*s.Value = strings.TrimSpace(*s.Value)
+			if strings.IndexAny(*s.Value, "“”‘’„") == 0 {
 				return r.Errorf(n, "the value has typographic quotes; remove them")
 			}
 			return nil

@@ -46,7 +46,8 @@ func (c *Context) ResolvePaths(dir, home string) {
 			parameters[i] = name + "=" + escapePath(resolve(file))
 		}
 	}
-	if c.Backend = location; hasQuery {
+	c.Backend = location
+	if hasQuery {
 		c.Backend += "?" + strings.Join(parameters, "&")
 	}
 }

@@ -64,7 +64,8 @@ func newConsoleClient(env *cmdutil.Env, address string) (*consoleClient, error) 
 	shown := *base
 	shown.User = nil
 	c := &consoleClient{base: base, displayURL: shown.String()}
-	if c.token, c.tokenFrom, err = consoleToken(env, address); err != nil {
+	c.token, c.tokenFrom, err = consoleToken(env, address)
+	if err != nil {
 		return nil, err
 	}
 	c.client = &http.Client{Transport: transport, CheckRedirect: c.checkRedirect}
@@ -149,7 +150,8 @@ func readPages[J, T any](
 					return
 				}
 			}
-			if remaining -= len(*list); page.Next == "" {
+			remaining -= len(*list)
+			if page.Next == "" {
 				return
 			}
 			values.Set("cursor", page.Next)

@@ -45,7 +45,8 @@ func (r *Recorder) claim(ctx context.Context) (db *recordurl.Record, names []str
 		name := b.Address()
 		if b.CanShareAddress() {
 			name, err = db.Claim(ctx, name, b.ID())
-			if r.setProblem(err); err != nil {
+			r.setProblem(err)
+			if err != nil {
 				return nil, nil, err
 			}
 		}

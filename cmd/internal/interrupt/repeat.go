@@ -42,7 +42,8 @@ func (f repeatFilter) relay(in <-chan os.Signal, out chan<- os.Signal, done <-ch
 			if hangup != nil && sig != syscall.SIGTERM {
 				send(syscall.SIGHUP)
 			}
-			if hangup = nil; sig == syscall.SIGHUP {
+			hangup = nil
+			if sig == syscall.SIGHUP {
 				hangup = time.After(shortRepeatWindow)
 			} else {
 				send(sig)

@@ -75,7 +75,8 @@ type itemWriter struct {
 
 func (t *itemWriter) add(item QueuedItem, now time.Time) error {
 	value := strings.Clone(clipCell(CompactValue(item.Raw))) // a substring would retain the whole value
-	if t.rows = append(t.rows, append(itemCells(&item.ItemInfo, now), value)); len(t.rows) < maxAlignedRows {
+	t.rows = append(t.rows, append(itemCells(&item.ItemInfo, now), value))
+	if len(t.rows) < maxAlignedRows {
 		return nil
 	}
 	return t.flush()

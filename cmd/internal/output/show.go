@@ -56,7 +56,8 @@ func writeObject(w io.Writer, b backend.Backend, o recipes.Object, now time.Time
 	case recipes.QueueState:
 		tables = []termtext.Table{itemsTable(s, now), entriesTable(o, o.Waiters())}
 	case recipes.OnceState:
-		if tables = []termtext.Table{entriesTable(o, o.Entries)}; s.Retention == 0 { // otherwise the list is incomplete
+		tables = []termtext.Table{entriesTable(o, o.Entries)}
+		if s.Retention == 0 { // otherwise the list is incomplete
 			tables = append(tables, keysTable(s))
 		}
 	case recipes.LimiterState:

@@ -109,8 +109,11 @@ func (v *lineViewer) Change(c recipes.Change) error {
 		text := ""
 		if isLock(c.Object) {
 			text = v.describeLock(c.Object)
-		} else if text = summary(c.Object, now); len(c.Object.Waiters()) > 0 {
-			text += fmt.Sprintf("  %d waiting", len(c.Object.Waiters()))
+		} else {
+			text = summary(c.Object, now)
+			if len(c.Object.Waiters()) > 0 {
+				text += fmt.Sprintf("  %d waiting", len(c.Object.Waiters()))
+			}
 		}
 		_, err := fmt.Fprintf(v.env.Stdout, "%s  %s  %s  %s\n", now.UTC().Format(EventTimeLayout),
 			termtext.Escape(c.Object.Name), termtext.Escape(string(c.Object.Kind)), text)

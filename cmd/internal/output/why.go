@@ -131,7 +131,8 @@ func (w Why) holderCauses(now time.Time) (causes []cause) {
 	}
 	if s, ok := lock.State.(recipes.SemaphoreState); ok && lock.PermitsHeld() > 0 {
 		held.Text = fmt.Sprintf("%d of %d permits are held %s", lock.PermitsHeld(), s.Limit, held.Text)
-		if held.Blocks = lock.PermitsHeld() >= s.Limit; held.Blocks {
+		held.Blocks = lock.PermitsHeld() >= s.Limit
+		if held.Blocks {
 			held.Cause = "full"
 		}
 	}

@@ -94,7 +94,8 @@ func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Fea
 		owner.Link = jobLink(env)
 	}
 	if len(o.Command) > 0 {
-		if r.path, err = findExecutable(o.Command[0]); err != nil {
+		r.path, err = findExecutable(o.Command[0])
+		if err != nil {
 			return nil, err
 		}
 		owner.Program = filepath.Base(o.Command[0])

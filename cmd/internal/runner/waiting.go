@@ -56,7 +56,8 @@ func (w *waitReporter) blocked(_ context.Context, info recipes.WaitInfo) {
 		w.stopLocked()
 		defer w.warnIfOwnRun(info)
 	}
-	if w.pending, w.readAt = &info, time.Now(); w.quiet == nil {
+	w.pending, w.readAt = &info, time.Now()
+	if w.quiet == nil {
 		w.flushLocked()
 	}
 }
@@ -69,7 +70,8 @@ func (w *waitReporter) warnIfOwnRun(info recipes.WaitInfo) {
 }
 
 func (w *waitReporter) flushLocked() {
-	if w.quiet = nil; w.pending == nil {
+	w.quiet = nil
+	if w.pending == nil {
 		return
 	}
 	w.log("%s", output.WaitReport(*w.pending, time.Since(w.readAt), time.Now()))

@@ -41,7 +41,8 @@ type accessConfig struct {
 // read parses the trusted proxies and loads the access file.
 func (c *accessConfig) read() error {
 	var err error
-	if c.networks, c.proxyWarnings, err = parseProxies(c.proxies); err != nil {
+	c.networks, c.proxyWarnings, err = parseProxies(c.proxies)
+	if err != nil {
 		return err
 	}
 	if c.file == "" {

@@ -87,7 +87,8 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 			env.Logf("%s has no lock table or database file yet; retrying in the background", backends[i].Name())
 		}
 		b := watchers[i].consoleBackend(name, recorded[i])
-		if enableActions(&b, backends[i], writable[i], recorder); o.LockAPI {
+		enableActions(&b, backends[i], writable[i], recorder)
+		if o.LockAPI {
 			enableLockAPI(&b, backends[i], writable[i])
 		}
 		shown, auth.backends = append(shown, b), append(auth.backends, b.Name)
@@ -159,7 +160,8 @@ func consoleNames(backends []backend.Backend, logf func(format string, args ...a
 		}
 		name = strings.ReplaceAll(name, "/", "-")
 		name = strings.ToValidUTF8(name[:min(len(name), maxNameLength)], "") // truncation may split a character
-		if seen[name]++; seen[name] > 1 {
+		seen[name]++
+		if seen[name] > 1 {
 			name = fmt.Sprintf("%s (%d)", name, seen[name])
 			if b.Alias == "" {
 				logf("warning: %s is shown as %q, so links and access rules depend on the order of the backends: name it with NAME=URL", b.Name(), name)

@@ -80,7 +80,8 @@ func setLimit(ctx context.Context, c *operate.Client, r *Request) (Outcome, erro
 	}
 	_, _, err = c.SetLimit(ctx, r.Object.Name, func(before ratelimit.State) (ratelimit.Config, error) {
 		next := before.Config.WithRate(rate)
-		if next.Burst = cmp.Or(burst, next.Burst); r.value("shadow") != "" {
+		next.Burst = cmp.Or(burst, next.Burst)
+		if r.value("shadow") != "" {
 			next.Shadow = shadow
 		}
 		return next, next.Validate()

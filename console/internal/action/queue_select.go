@@ -89,7 +89,8 @@ func selectedItems(ctx context.Context, c *operate.Client, r *Request) (s select
 		Kinds: []recipes.Kind{recipes.KindQueue}, Name: r.Object.Name, SummarizeAbove: recipes.LargeQueue,
 	})
 	for _, o := range queues {
-		if r.update(o); queueState(o).Omitted[recipes.ItemDead] > 0 {
+		r.update(o)
+		if queueState(o).Omitted[recipes.ItemDead] > 0 {
 			s, err = scanLetters(ctx, c, r)
 		} else {
 			s.addLetters(r, o)

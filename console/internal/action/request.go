@@ -90,7 +90,8 @@ func (r *Request) WouldFail() bool {
 
 // update replaces the request's object with a newer state from the backend.
 func (r *Request) update(o recipes.Object) {
-	if r.Object = o; !r.SeesValues {
+	r.Object = o
+	if !r.SeesValues {
 		r.Object = redact.Object(o)
 	}
 }

@@ -122,7 +122,8 @@ func (p *Prober) probe(id lockID, holders []recipes.Entry) probeResult {
 		for i, e := range holders {
 			probes.Go(func() {
 				responded, err := client.Recipes.Probe(ctx, id.name, e)
-				if answers[i] = err; err == nil && !responded {
+				answers[i] = err
+				if err == nil && !responded {
 					answers[i] = errSilent
 				}
 			})

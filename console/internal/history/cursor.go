@@ -66,7 +66,8 @@ func readPage[T, J any](
 ) ([]J, string, error) {
 	page, reached := make([]J, 0), from
 	skip := from.Read
-	if q.Limit = limit + 1 + skip; skip > 0 {
+	q.Limit = limit + 1 + skip
+	if skip > 0 {
 		q.Until = from.At
 	}
 	for element, err := range read(q) {

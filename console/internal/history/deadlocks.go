@@ -44,7 +44,8 @@ func (w *Writer) ReadDeadlocks(ctx context.Context, p Period, c Coverage, visibl
 			d.Active, d.Until = true, later(now, s.Seen)
 		}
 		for _, wait := range s.Waits {
-			if wait.Holds = ""; visible(wait.Name) { // the lock that the waiter holds can be hidden
+			wait.Holds = ""
+			if visible(wait.Name) { // the lock that the waiter holds can be hidden
 				d.Waits = append(d.Waits, wait)
 			}
 		}

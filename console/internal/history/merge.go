@@ -17,7 +17,8 @@ func MergeActs(lists []iter.Seq2[record.Act, error]) iter.Seq2[record.Act, error
 	return func(yield func(record.Act, error) bool) {
 		advance := func(h *head) bool {
 			var err error
-			if h.act, err, h.ok = h.next(); err != nil {
+			h.act, err, h.ok = h.next()
+			if err != nil {
 				yield(record.Act{}, err)
 			}
 			return err == nil
@@ -26,7 +27,8 @@ func MergeActs(lists []iter.Seq2[record.Act, error]) iter.Seq2[record.Act, error
 		for i, list := range lists {
 			next, stop := iter.Pull2(list)
 			defer stop()
-			if heads[i].next = next; !advance(&heads[i]) {
+			heads[i].next = next
+			if !advance(&heads[i]) {
 				return
 			}
 		}

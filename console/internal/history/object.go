@@ -100,7 +100,8 @@ func readInstant(ctx context.Context, s record.Source, q record.Query, at time.T
 	}
 	q.Since = time.Time{}
 	for h, err := range s.Holds(ctx, q) {
-		if in.Retained = !h.Ended.IsZero() && !h.Ended.At.After(at); err != nil || in.Retained {
+		in.Retained = !h.Ended.IsZero() && !h.Ended.At.After(at)
+		if err != nil || in.Retained {
 			return in, err
 		}
 	}

@@ -120,7 +120,8 @@ func unescapeIf(text string, wanted func(rune) bool) string {
 			return string(append(out, text...))
 		}
 		r, size := decodeEscape(rest)
-		if out, text = append(out, plain...), rest[size:]; wanted(r) {
+		out, text = append(out, plain...), rest[size:]
+		if wanted(r) {
 			out = utf8.AppendRune(out, r)
 		} else {
 			out = append(append(out, '\\'), rest[:size]...)

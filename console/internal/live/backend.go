@@ -97,7 +97,8 @@ func newBackends(sources []Source, now time.Time) (all []*backend) {
 
 // current returns the backend's status. Many snapshots share the result, so it must not be modified.
 func (b *backend) current() *Backend {
-	if b.status.Engine = b.Client.Engine(); b.shared == nil || *b.shared != b.status {
+	b.status.Engine = b.Client.Engine()
+	if b.shared == nil || *b.shared != b.status {
 		b.shared = new(b.status)
 	}
 	return b.shared

@@ -109,7 +109,8 @@ func (m *Model) acquire(f Filter) *listing {
 }
 
 func (m *Model) release(l *listing) {
-	if l.refs--; l.refs == 0 {
+	l.refs--
+	if l.refs == 0 {
 		delete(m.listings, l.Filter)
 	}
 }

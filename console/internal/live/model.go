@@ -121,7 +121,8 @@ func (m *Model) put(b *backend, next *Snapshot) {
 	if !s.listed {
 		prev = nil
 	}
-	if s.listed = s.listed || !gone; s.listed {
+	s.listed = s.listed || !gone
+	if s.listed {
 		m.relist(b, prev, next)
 	}
 	m.schedule(b, s)

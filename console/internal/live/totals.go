@@ -24,7 +24,8 @@ func (c *Counts) add(o recipes.Object, sign int) {
 		return
 	}
 	c.Objects += sign
-	if c.Kinds[o.Kind] += sign; c.Kinds[o.Kind] == 0 {
+	c.Kinds[o.Kind] += sign
+	if c.Kinds[o.Kind] == 0 {
 		delete(c.Kinds, o.Kind)
 	}
 	if IsLock(o.Kind) {

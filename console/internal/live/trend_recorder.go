@@ -37,7 +37,8 @@ func (r *trendRecorder) setLive(live bool, now time.Time) {
 	switch {
 	case live == r.live:
 	case live:
-		if r.outages = append(r.outages, outage{r.lostAt, now}); len(r.outages) > maxOutages {
+		r.outages = append(r.outages, outage{r.lostAt, now})
+		if len(r.outages) > maxOutages {
 			r.outages[1].from = r.outages[0].from
 			r.outages = slices.Delete(r.outages, 0, 1)
 		}

@@ -44,7 +44,8 @@ func trendOf(f *livetest.Fixture, o recipes.Object) *live.Trend {
 func describeDepths(f *livetest.Fixture, n int) (all []string) {
 	intervals := trendOf(f, queueWith(0)).Intervals(live.Hour, f.Clock)
 	for _, i := range intervals[len(intervals)-n:] {
-		if all = append(all, fmt.Sprintf("%d+%d", i.Peak.Pending, i.Peak.Dead)); i.Observed == 0 {
+		all = append(all, fmt.Sprintf("%d+%d", i.Peak.Pending, i.Peak.Dead))
+		if i.Observed == 0 {
 			all[len(all)-1] = "?"
 		}
 	}

@@ -49,10 +49,12 @@ func (b *backend) limiter(ctx context.Context, name string, now time.Time) (*lim
 		return l, nil
 	}
 	l := &limiter{used: now}
-	if l.Limiter, err = ratelimit.New(client, name, &ratelimit.Options{Timeout: decisionTimeout}); err != nil {
+	l.Limiter, err = ratelimit.New(client, name, &ratelimit.Options{Timeout: decisionTimeout})
+	if err != nil {
 		return nil, err
 	}
-	if l.headers, err = httplimit.NewLimit(l.Limiter, nil); err != nil {
+	l.headers, err = httplimit.NewLimit(l.Limiter, nil)
+	if err != nil {
 		return nil, err
 	}
 	if len(cache.byName) >= maxLimiters && !b.evict(cache.leastRecentlyUsed()) {

@@ -176,13 +176,16 @@ func (h *Handler) route(c *call) (response any, err error) {
 		c.w.Header().Set("Allow", http.MethodPost)
 		return nil, &Problem{Status: http.StatusMethodNotAllowed, Code: Invalid, Detail: "Send a POST request with a JSON object as its body."}
 	}
-	if c.caller, err = h.config.Authenticate(c.r); err != nil {
+	c.caller, err = h.config.Authenticate(c.r)
+	if err != nil {
 		return nil, err
 	}
-	if c.body, err = readBody(c.r, op.fields); err != nil {
+	c.body, err = readBody(c.r, op.fields)
+	if err != nil {
 		return nil, err
 	}
-	if c.backend, err = h.selectBackend(c.body); err != nil {
+	c.backend, err = h.selectBackend(c.body)
+	if err != nil {
 		return nil, err
 	}
 	if !h.active.Begin() {

@@ -81,7 +81,8 @@ func (w *waiterCounts) add(token string) bool {
 func (w *waiterCounts) remove(token string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.counts[token]--; w.counts[token] == 0 {
+	w.counts[token]--
+	if w.counts[token] == 0 {
 		delete(w.counts, token)
 	}
 }

@@ -79,7 +79,8 @@ func (f *panelFeed) Next() (*Update, ui.Signals) {
 			u.parts = append(u.parts, part)
 		}
 	}
-	if f.at, f.parts = c.Revision, c.Parts; u.parts == nil {
+	f.at, f.parts = c.Revision, c.Parts
+	if u.parts == nil {
 		return nil, c.Signals
 	}
 	return u, c.Signals

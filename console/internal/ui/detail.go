@@ -67,7 +67,8 @@ func newDetailModel(s *live.Snapshot, now time.Time, limit int) detailModel {
 		switch o.Kind {
 		case recipes.KindElection:
 			v.Number = candidates[i].Priority
-			if v.Role = "candidate"; candidates[i].Leads {
+			v.Role = "candidate"
+			if candidates[i].Leads {
 				v.Role = "leader"
 			}
 		case recipes.KindSemaphore:

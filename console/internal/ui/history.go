@@ -68,7 +68,8 @@ func (r Renderer) objectTimeline(o recipes.Object, h HistoryPage) *timeline {
 	h.Backend.Deadlocks = nil // the object's track has them
 	t.addBackend(h.Backend, h.Acts)
 	track := t.addObject(h.Backend, o)
-	if track.Href = ""; len(holds) > history.MaxTimelineHolds {
+	track.Href = ""
+	if len(holds) > history.MaxTimelineHolds {
 		holds = holds[:history.MaxTimelineHolds]
 		track.shade("omitted", fmt.Sprintf("Only the latest %d holds are drawn.", len(holds)), h.Period.UpTo(statejson.Earliest(holds[len(holds)-1])))
 	}

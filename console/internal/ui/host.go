@@ -165,7 +165,8 @@ func (f *fleet) hosts(match func(host string) bool) (hosts []string, more int) {
 	for _, s := range f.state.objects {
 		for _, e := range s.Object.Entries {
 			if host := e.Owner.Host; !seen[host] && f.includes(s.Backend.Name) {
-				if seen[host] = true; match(strings.ToLower(host)) {
+				seen[host] = true
+				if match(strings.ToLower(host)) {
 					hosts = append(hosts, host)
 				}
 			}

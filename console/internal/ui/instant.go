@@ -33,7 +33,8 @@ func describeInstant(in *history.Instant, kind recipes.Kind, coverage history.Co
 		} else {
 			s = s.text("no later than ")
 		}
-		if s = s.on(h.Granted.At).text(". ").ending(h).text("."); len(others) > 0 {
+		s = s.on(h.Granted.At).text(". ").ending(h).text(".")
+		if len(others) > 0 {
 			s = s.text(" %s also held it.", human.Plural(len(others), "other process", "other processes"))
 		}
 	case len(in.Maybe) > 0:
@@ -42,10 +43,12 @@ func describeInstant(in *history.Instant, kind recipes.Kind, coverage history.Co
 	case !coverage.Includes(in.At):
 		s = s.text(", %s may or may not have been held. No hold is recorded, but the history of that time is incomplete.", noun)
 	default:
-		if s = s.text(", %s was free", noun); !in.Retained {
+		s = s.text(", %s was free", noun)
+		if !in.Retained {
 			s = s.text(", unless the history for that time has been deleted by a retention limit")
 		}
-		if s = s.text("."); !coverage.Exact {
+		s = s.text(".")
+		if !coverage.Exact {
 			s = s.text(" %s", shortHolds)
 		}
 	}
@@ -68,7 +71,8 @@ func (s sentence) ending(h recipes.HoldRecord) sentence {
 	case h.Ended.IsZero():
 		return s.text("The hold has not ended")
 	case h.End == recipes.EndBroken:
-		if s = s.text("The lock was broken"); h.By != (recipes.Owner{}) {
+		s = s.text("The lock was broken")
+		if h.By != (recipes.Owner{}) {
 			s = s.text(" by ").person(h.By)
 		}
 		return s.text("%s", at).on(h.Ended.At).reason(h.Reason)

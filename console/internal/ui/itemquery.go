@@ -41,7 +41,8 @@ func ParseItemQuery(values url.Values) (q ItemQuery, ok bool) {
 	if values.Get("show") == "all" {
 		q.Limit = math.MaxInt
 	}
-	if q.Cursor = values.Get("cursor"); q.Cursor != "" {
+	q.Cursor = values.Get("cursor")
+	if q.Cursor != "" {
 		number, _ := strconv.ParseInt(values.Get("page"), 10, 32)
 		q.page, q.trail = max(int(number), 2)-1, strings.Fields(values.Get("trail"))
 		q.matched, _ = strconv.Atoi(values.Get("matched"))
@@ -72,7 +73,8 @@ func (q ItemQuery) parameters() string {
 	if q.Limit > itemsPerPage {
 		values.Set("show", "all")
 	}
-	if maps.DeleteFunc(values, func(_ string, v []string) bool { return v[0] == "" }); len(values) == 0 {
+	maps.DeleteFunc(values, func(_ string, v []string) bool { return v[0] == "" })
+	if len(values) == 0 {
 		return ""
 	}
 	return "&" + values.Encode()
@@ -88,7 +90,8 @@ func (q ItemQuery) next(cursor string) ItemQuery {
 		q.trail = append(slices.Clip(q.trail), q.Cursor)
 	}
 	for i, size := len(q.trail)-1, 0; i >= 0; i-- {
-		if size += len(q.trail[i]); size > maxTrail {
+		size += len(q.trail[i])
+		if size > maxTrail {
 			q.trail = q.trail[i+1:]
 			break
 		}

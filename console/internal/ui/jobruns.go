@@ -170,7 +170,8 @@ func jobPast(site Site, v View, s *live.Snapshot, now time.Time) templ.Component
 		return templ.NopComponent
 	}
 	m.Runs = runsOf(m.job)
-	if m.LastFailure = slices.IndexFunc(m.Runs, run.failed); v.Viewer.History != nil {
+	m.LastFailure = slices.IndexFunc(m.Runs, run.failed)
+	if v.Viewer.History != nil {
 		m.History = site.history(v.Backend, s.Object)
 	}
 	return jobRuns(m)

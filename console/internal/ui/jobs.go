@@ -65,7 +65,8 @@ func jobsPanel(f *fleet) templ.Component {
 		if i >= maxJobs {
 			continue
 		}
-		if row.Name, row.Href = newText(s.Object.Name), f.Site.Object(s.Backend.Name, s.Object); row.Status.state != jobUnknown {
+		row.Name, row.Href = newText(s.Object.Name), f.Site.Object(s.Backend.Name, s.Object)
+		if row.Status.state != jobUnknown {
 			row.Job, _ = job.StateOf(s.Object) // statusOf has decoded the same state
 			row.Job.Frozen = cmp.Or(row.freeze, row.Job.Frozen)
 		}

@@ -11,7 +11,8 @@ import (
 func (m detailModel) describeJob() (s sentence) {
 	j, last := m.job, lastEnded(m.job)
 	if last != nil && last.failed() {
-		if s = s.text("The last run started ").ago(last.Started); last.Outcome == job.Abandoned {
+		s = s.text("The last run started ").ago(last.Started)
+		if last.Outcome == job.Abandoned {
 			s = s.text(" and was abandoned, because its process died or lost the lock. ")
 		} else {
 			s = s.text(" and %s. ", last.result())
@@ -52,7 +53,8 @@ func (m detailModel) describeJob() (s sentence) {
 func (s sentence) jobActivity(j job.State) sentence {
 	switch {
 	case j.Running:
-		if s = s.owner(*j.Holder).text(" has been running this job ").since(j.Current.Started); j.Current.Attempt > 1 {
+		s = s.owner(*j.Holder).text(" has been running this job ").since(j.Current.Started)
+		if j.Current.Attempt > 1 {
 			s = s.text(" (attempt %d)", j.Current.Attempt)
 		}
 		return s

@@ -27,7 +27,8 @@ func (r Renderer) Object(v View, query url.Values, items *itemsearch.Page) templ
 	if v.ShowAll && v.Object.Kind != recipes.KindQueue { // an ItemQuery includes it
 		parameters += "&" + showAll
 	}
-	if v.Items.Static = items != nil; v.Items.Static {
+	v.Items.Static = items != nil
+	if v.Items.Static {
 		parameters += "&items=static"
 	}
 	m := objectModel{pageModel: r.livePage(newText(v.Object.Name).Shown, v, parameters), Backend: v.Backend, Hint: r.newHint(v)}

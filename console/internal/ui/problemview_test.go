@@ -25,7 +25,8 @@ func TestOnlyTheRulesTimesAreConverted(t *testing.T) {
 		const ours, theirs = "2026-03-01T03:00:00Z", "2020-01-01T00:00:00Z"
 		got := ""
 		for _, p := range withProblemTimes(strings.NewReplacer("<ours>", ours, "<theirs>", theirs).Replace(text), when) {
-			if got += p.Quote.Full; !p.On.IsZero() {
+			got += p.Quote.Full
+			if !p.On.IsZero() {
 				got += "<ours>"
 			}
 		}

@@ -77,7 +77,8 @@ func (m queueModel) idleProcesses() (shown []idleProcess, more int) {
 			shown = append(shown, idleProcess{Entry: e})
 		}
 		p := &shown[len(shown)-1]
-		if p.Workers++; p.Owner.Label != e.Owner.Label {
+		p.Workers++
+		if p.Owner.Label != e.Owner.Label {
 			p.Owner.Label = ""
 		}
 	}

@@ -59,7 +59,8 @@ func (r Renderer) page(title string) pageModel {
 // livePage returns a page that contains a view and resumes it from the stream with the given parameters.
 func (r Renderer) livePage(title string, v View, parameters string) pageModel {
 	m := r.page(title)
-	if v.Selected = cmp.Or(v.Selected, m.List.Backend); v.Selected != "" {
+	v.Selected = cmp.Or(v.Selected, m.List.Backend)
+	if v.Selected != "" {
 		parameters += "&cluster=" + url.QueryEscape(v.Selected)
 	}
 	c := r.Pages.Since(v, 0)

@@ -90,7 +90,8 @@ var suspendedUntil = lazyregexp.New(`(?:frozen|paused) by [^(]*?(?:\([^)]*\))? u
 
 // suspension appends who paused or froze an object, until when and why. until may be zero.
 func (s sentence) suspension(participle string, by recipes.Owner, until time.Time, reason string) sentence {
-	if s = s.text("%s by ", participle).person(by); !until.IsZero() {
+	s = s.text("%s by ", participle).person(by)
+	if !until.IsZero() {
 		s = s.text(" until ").moment(until)
 	}
 	return s.reason(reason)
@@ -119,7 +120,8 @@ func (s sentence) owner(e recipes.Entry) sentence { return s.process(entryOwner(
 // process appends an owner's program, host and label.
 func (s sentence) process(o ownerView) sentence {
 	if o.Foreign {
-		if s = s.text("another program"); !o.RawValue.empty() {
+		s = s.text("another program")
+		if !o.RawValue.empty() {
 			s = append(s.text(" ("), phrase{Quote: o.RawValue}).text(")")
 		}
 		return s
@@ -165,10 +167,12 @@ func (m detailModel) describeWaiters(s sentence) sentence {
 		s = s.text(" The next waiter is ")
 	}
 	first := waiting[0]
-	if s = s.owner(first).text(", which "); m.Kind == recipes.KindSemaphore && first.Permits > 1 {
+	s = s.owner(first).text(", which ")
+	if m.Kind == recipes.KindSemaphore && first.Permits > 1 {
 		s = s.text("needs %d permits and ", first.Permits)
 	}
-	if s = s.text("has waited ").since(first.Since); len(waiting) > 1 {
+	s = s.text("has waited ").since(first.Since)
+	if len(waiting) > 1 {
 		s = s.text(", followed by %d more", len(waiting)-1)
 	}
 	return s.text(".")
@@ -215,7 +219,8 @@ func (m detailModel) describeLock() sentence {
 	case m.hasLeader:
 		return m.describeWaiters(s.text("Led ").since(m.leader.Since).text(" by ").owner(first).text(" in term %d.", m.leader.Term))
 	}
-	if s = s.text("Held ").since(since).text(" by ").owner(first); m.otherHolders() > 0 {
+	s = s.text("Held ").since(since).text(" by ").owner(first)
+	if m.otherHolders() > 0 {
 		s = s.text(" and %s", human.Plural(m.otherHolders(), "other holder", "other holders"))
 	}
 	return m.describeWaiters(s.text("."))
@@ -231,11 +236,13 @@ func (m detailModel) describeQueue() (s sentence) {
 		if item.State(m.now) != recipes.ItemReady {
 			continue
 		}
-		if ready++; ready == 1 || item.At.Before(oldest) {
+		ready++
+		if ready == 1 || item.At.Before(oldest) {
 			oldest = item.At
 		}
 	}
-	switch ready += m.backlog().Omitted[recipes.ItemReady]; {
+	ready += m.backlog().Omitted[recipes.ItemReady]
+	switch {
 	case ready == 0:
 		s = s.text("No items are ready.")
 	case oldest.IsZero(): // workers have claimed all listed items

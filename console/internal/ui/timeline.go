@@ -100,7 +100,8 @@ func actionClass(a recipes.Act) string {
 // addObject adds a track for an object's holds.
 func (t *timeline) addObject(b BackendPast, o recipes.Object) *track {
 	added := t.addTrack(o.Name, "")
-	if added.Icon, added.base = newKindView(o.Kind).Icon, t.site.historyOf(b.Name, o); added.base != "" {
+	added.Icon, added.base = newKindView(o.Kind).Icon, t.site.historyOf(b.Name, o)
+	if added.base != "" {
 		added.Href = added.base + periodQuery(t.period)
 	}
 	var frozen []history.Period
@@ -122,7 +123,8 @@ func (t *track) drawFreeze(f history.Freeze, href string) {
 	if f.EndUnknown {
 		bar.Class, text = "maybe", text+"; the end was not recorded"
 	}
-	if bar.Title = formatUTC(f.At) + ": " + text; f.At.IsZero() {
+	bar.Title = formatUTC(f.At) + ": " + text
+	if f.At.IsZero() {
 		text = newText(f.Target).Shown + " frozen; the start is not in the history"
 		bar.Class, bar.Title = "maybe", text
 	}

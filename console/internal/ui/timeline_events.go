@@ -33,7 +33,8 @@ func (m timelineModel) events() (all []timelineEvent) {
 			h := &l.Holds[j]
 			for _, e := range holdEvents(h, m.Period) {
 				e.Backend, e.Object, e.Href = l.Backend, newText(l.Name), holdURL(m.Site.historyOf(l.Backend, laneObject(l)), h)
-				if all = append(all, e); e.Class == "broke" && h.By != (recipes.Owner{}) {
+				all = append(all, e)
+				if e.Class == "broke" && h.By != (recipes.Owner{}) {
 					broken[[3]string{l.Backend, l.Name, h.ID}] = true
 				}
 			}
@@ -102,7 +103,8 @@ func holdEvents(h *recipes.HoldRecord, p history.Period) (events []timelineEvent
 
 // processWithPID is like process, but distinguishes the processes of one host.
 func (s sentence) processWithPID(o recipes.Owner) sentence {
-	if s = s.process(newOwnerView(o)); o.PID != 0 {
+	s = s.process(newOwnerView(o))
+	if o.PID != 0 {
 		return s.text(", PID %d", o.PID)
 	}
 	return s

@@ -59,7 +59,8 @@ func (f TimelineFilter) selection() url.Values {
 // parameters returns all parameters, with the given names and values replaced.
 func (f TimelineFilter) parameters(pairs ...string) url.Values {
 	v := f.selection()
-	if v.Set("span", f.Span); f.Span == "" {
+	v.Set("span", f.Span)
+	if f.Span == "" {
 		maps.Copy(v, periodParameters(f.Period))
 	}
 	for pair := range slices.Chunk(pairs, 2) {
@@ -90,7 +91,8 @@ func (r *TimelineReport) AddAct(a record.Act) bool {
 	if a.Do == recipes.ActFreeze || !r.selects(a.Backend, concerns) { // Backends has the freezes
 		return true
 	}
-	if r.moreActs = len(r.acts) == maxEvents; !r.moreActs {
+	r.moreActs = len(r.acts) == maxEvents
+	if !r.moreActs {
 		r.acts = append(r.acts, a)
 	}
 	return !r.moreActs
@@ -219,7 +221,8 @@ func (m timelineModel) summary() string {
 	add(int(m.Total.Failures), "failure")
 	add(int(m.Total.Unknown), "unknown outcome")
 	add(freezes, "freeze")
-	if add(len(m.acts), "operator action"); m.moreActs {
+	add(len(m.acts), "operator action")
+	if m.moreActs {
 		counts[len(counts)-1] = "more than " + counts[len(counts)-1]
 	}
 	if len(m.Lanes) > 0 {
@@ -242,7 +245,8 @@ func (m timelineModel) holdersAt(l *record.Lane) (s sentence) {
 	switch {
 	case in.At.After(m.Now) || !m.Period.Contains(in.At):
 	case len(in.Held) > 0:
-		if s = s.processWithPID(in.Held[0].Owner); slices.ContainsFunc(in.Held, func(h recipes.HoldRecord) bool { return h.Owner != in.Held[0].Owner }) {
+		s = s.processWithPID(in.Held[0].Owner)
+		if slices.ContainsFunc(in.Held, func(h recipes.HoldRecord) bool { return h.Owner != in.Held[0].Owner }) {
 			s = s.text(" and others")
 		}
 		return s

@@ -83,13 +83,15 @@ func holdParts(h *recipes.HoldRecord, now time.Time) (wait, held holdPart, unobs
 	}
 	wait, held = holdPart{extent.From, h.Granted.At, "wait"}, holdPart{h.Granted.At, extent.Until, endClass(h)}
 	if !h.Granted.Exact() {
-		if wait.until = extent.From; h.Granted.After.After(extent.From) {
+		wait.until = extent.From
+		if h.Granted.After.After(extent.From) {
 			wait.until = h.Granted.After
 		}
 		unobserved = append(unobserved, holdPart{wait.until, held.from, "maybe"})
 	}
 	if !h.Ended.Exact() {
-		if held.until = held.from; h.Ended.After.After(held.from) {
+		held.until = held.from
+		if h.Ended.After.After(held.from) {
 			held.until = h.Ended.After
 		}
 		unobserved = append(unobserved, holdPart{held.until, extent.Until, "maybe"})
@@ -211,7 +213,8 @@ func (r *barRow) add(b rowBar) {
 	for i := len(r.bars) - 1; short && i >= 0 && i >= len(r.bars)-4; i-- {
 		last := &r.bars[i]
 		if last.class == b.class && b.from < last.to+minBarWidth/2 && b.from >= last.from && (last.to-last.from <= 2*minBarWidth || last.count > 1) {
-			if last.to = max(last.to, b.to); last.hold != b.hold {
+			last.to = max(last.to, b.to)
+			if last.hold != b.hold {
 				last.count++
 			}
 			return
@@ -246,7 +249,8 @@ func (t *track) layOut(upper, lower []barRow, lowerHeight int) {
 
 func (t *track) newBar(b rowBar, y, height int) timeBar {
 	bar := timeBar{X: percent(b.from), Width: percent(b.to - b.from), Y: y, Height: height, Class: b.class}
-	if t.classes[b.class] = true; b.count > 1 {
+	t.classes[b.class] = true
+	if b.count > 1 {
 		bar.Title = strconv.Itoa(b.count) + " holds or waits; select the bar to zoom in"
 		if t.base != "" {
 			bar.Href = t.base + periodQuery(history.Period{From: t.timeAt(b.from), Until: t.timeAt(b.to)}.Scale(1.1))
@@ -255,7 +259,8 @@ func (t *track) newBar(b rowBar, y, height int) timeBar {
 	}
 	bar.Title, bar.Href = holdTooltip(b.hold, t.now), holdURL(t.base, b.hold)
 	if b.to-b.from >= minLabelWidth && height >= barHeight {
-		if bar.Label = human.Escape(b.hold.Owner.Program+" "+b.hold.Owner.Host, human.Short); b.class == "wait" {
+		bar.Label = human.Escape(b.hold.Owner.Program+" "+b.hold.Owner.Host, human.Short)
+		if b.class == "wait" {
 			bar.Label = "waiting: " + bar.Label
 		}
 	}
@@ -300,7 +305,8 @@ func (t *track) markFailures(holds []recipes.HoldRecord) {
 			continue
 		}
 		m := timeMark{At: h.Ended.At, Y: t.middles[h], Class: failureClass(h), Title: holdTooltip(h, t.now), Href: holdURL(t.base, h)}
-		if m.Inexact = !h.Ended.Exact(); m.Inexact {
+		m.Inexact = !h.Ended.Exact()
+		if m.Inexact {
 			m.Title += "; this may have happened up to " + human.Duration(h.Ended.At.Sub(h.Ended.After)) + " before the marker"
 		}
 		t.mark(m)

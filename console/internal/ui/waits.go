@@ -110,7 +110,8 @@ func findChains(snapshots []*live.Snapshot, reported map[string]string) (chains 
 	start := func(root *waitLock) {
 		if !root.visited {
 			c := &waitChain{Root: root}
-			if root.visit(func(l *waitLock) { owners[l], c.Reported = c, c.Reported || reported[l.Key] != "" }); root.Blocks > 0 {
+			root.visit(func(l *waitLock) { owners[l], c.Reported = c, c.Reported || reported[l.Key] != "" })
+			if root.Blocks > 0 {
 				chains = append(chains, c)
 			}
 		}
@@ -230,7 +231,8 @@ func describeBlocker(o recipes.Object) (s sentence) {
 		if i > 0 {
 			s = s.text(", ")
 		}
-		if s = s.owner(e); i < len(o.HoldingSince) {
+		s = s.owner(e)
+		if i < len(o.HoldingSince) {
 			s = s.text(" ").since(o.HoldingSince[i])
 		}
 	}

@@ -91,7 +91,8 @@ func (m *Monitor) Campaign(ctx context.Context, campaign func(context.Context) e
 		})
 		err := campaign(waiting)
 		cancel()
-		if checks.Wait(); err == nil || failure == nil || ctx.Err() != nil {
+		checks.Wait()
+		if err == nil || failure == nil || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -151,7 +152,8 @@ func (m *Monitor) Lead(ctx context.Context, term Term, abort func(reason error))
 	})
 	return func() error {
 		cancel()
-		if checks.Wait(); reason != nil {
+		checks.Wait()
+		if reason != nil {
 			m.notBefore = start.Add(minCycle)
 		}
 		return reason

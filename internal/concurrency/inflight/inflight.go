@@ -203,7 +203,8 @@ func (r *waiter) moveTo(queue *list.List) {
 	if r.queue != nil {
 		r.queue.Remove(r.element)
 	}
-	if r.queue = queue; queue != nil {
+	r.queue = queue
+	if queue != nil {
 		r.element = queue.PushBack(r)
 	}
 }

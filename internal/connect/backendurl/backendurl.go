@@ -91,7 +91,8 @@ func (s Syntax) Parse(raw string) (URL, error) {
 		}
 	}
 	var err error
-	if u.Root, err = parseRoot(root); err != nil {
+	u.Root, err = parseRoot(root)
+	if err != nil {
 		return u, err
 	}
 	if queryErr != nil {
@@ -203,7 +204,8 @@ func RootProblem(root string) string {
 // applyParams stores the translated parameters of query in u.
 func (u *URL) applyParams(params Params, query string) (err error) {
 	if text := params.Take("ttl"); text != "" {
-		if u.TTL, err = parse.TTLRange(text); err != nil {
+		u.TTL, err = parse.TTLRange(text)
+		if err != nil {
 			text = redactValue(text, query)
 			_, err = parse.TTLRange(text) // the first error may quote the value
 			return fmt.Errorf("has an invalid ttl %.60q: %w", text, err)
@@ -220,7 +222,8 @@ func (u *URL) applyParams(params Params, query string) (err error) {
 	if socket != "" {
 		u.Servers = []string{socket}
 	}
-	if u.TLS, err = params.TakeTLS(); err != nil {
+	u.TLS, err = params.TakeTLS()
+	if err != nil {
 		return err
 	}
 	if u.TLS.Level == tlsconfig.Preferred {

@@ -47,7 +47,8 @@ func ApplyLeaseParams(ttlText, pollText string, o *recipes.LeaseOptions) (proble
 	}
 	if pollText != "" && o.Poll == 0 {
 		var err error
-		if o.Poll, err = parse.PositiveDuration(pollText); err != nil {
+		o.Poll, err = parse.PositiveDuration(pollText)
+		if err != nil {
 			return fmt.Sprintf("has an invalid poll %.60q: %v", pollText, err)
 		}
 	}

@@ -107,7 +107,8 @@ func (ps *Params) TakeTLS() (s tlsconfig.Settings, err error) {
 		s.MinVersion = tls.VersionTLS13
 	}
 	if params.Has("fingerprint") {
-		if s.Fingerprints, err = parseFingerprints(params.Get("fingerprint")); err != nil {
+		s.Fingerprints, err = parseFingerprints(params.Get("fingerprint"))
+		if err != nil {
 			return s, err
 		}
 	}

@@ -17,7 +17,8 @@ func CutUserinfo(raw string) (stripped string, user *url.Userinfo) {
 		return raw, nil
 	}
 	name, password, hasPassword := strings.Cut(rest[:at], ":")
-	if user = url.User(unescapeOrKeep(name)); hasPassword {
+	user = url.User(unescapeOrKeep(name))
+	if hasPassword {
 		user = url.UserPassword(unescapeOrKeep(name), unescapeOrKeep(password))
 	}
 	return scheme + "://" + rest[at+1:], user

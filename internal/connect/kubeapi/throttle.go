@@ -92,7 +92,8 @@ func (t *throttle) current(verb string) pause {
 	latest := t.pauses[verb]
 	if verb == watchVerb {
 		for other, p := range t.pauses {
-			if p.end = p.end.Add(watchLag); other != watchVerb && p.end.After(latest.end) {
+			p.end = p.end.Add(watchLag)
+			if other != watchVerb && p.end.After(latest.end) {
 				latest = p
 			}
 		}

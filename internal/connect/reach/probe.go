@@ -130,7 +130,8 @@ func (s Service) diagnoseServer(ctx context.Context, server string) diagnosis {
 	}
 	d.probed = true
 	detected := s.identify(ctx, conn, server)
-	if d.wantsCert = detected == mutualTLS; d.wantsCert {
+	d.wantsCert = detected == mutualTLS
+	if d.wantsCert {
 		detected = tlsServer
 	}
 	d.problem, d.mismatch = s.problem(detected)

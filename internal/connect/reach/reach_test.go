@@ -148,7 +148,8 @@ func TestConnectWaitsForFreeSlot(t *testing.T) {
 	s := reach.Service{Protocol: reach.PostgreSQL, CallerSupplied: true, Full: func(err error) bool { return errors.Is(err, full) }}
 	connect := func(timeout time.Duration, refusals int) error {
 		return s.Connect(t.Context(), timeout, func(ctx context.Context) error {
-			if refusals--; refusals < 0 {
+			refusals--
+			if refusals < 0 {
 				return nil
 			}
 			return cmp.Or(ctx.Err(), reach.StoreError(full, full.Error()))

@@ -71,7 +71,8 @@ func dialShared[C Client](
 		return none, s.loginDenied
 	}
 	if s.db == nil {
-		if s.db, err = openPool(); err != nil {
+		s.db, err = openPool()
+		if err != nil {
 			return none, err
 		}
 	}

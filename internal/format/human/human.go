@@ -33,7 +33,8 @@ func Clip(text string, limit int) string {
 	}
 	n := 0
 	for i := range text {
-		if n++; n == limit {
+		n++
+		if n == limit {
 			return text[:i] + "…"
 		}
 	}

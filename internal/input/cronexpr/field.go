@@ -68,7 +68,8 @@ func (f field) parse(element string) (s span, err error) {
 	first, last, isRange := strings.Cut(bounds, "-")
 	s = span{f.min, f.max, 1}
 	if hasStep {
-		if s.step, err = strconv.Atoi(step); err != nil || s.step < 1 {
+		s.step, err = strconv.Atoi(step)
+		if err != nil || s.step < 1 {
 			return s, fmt.Errorf("the step in %q must be a positive number", element)
 		}
 	}
@@ -78,7 +79,8 @@ func (f field) parse(element string) (s span, err error) {
 	case bounds == "*", bounds == "?":
 		return s, nil
 	}
-	if s.first, err = f.value(first); err != nil {
+	s.first, err = f.value(first)
+	if err != nil {
 		return s, err
 	}
 	switch {

@@ -121,7 +121,8 @@ func (p *parser) parseLine(line string) error {
 	settings, variable := p.settings, assignment().FindStringSubmatch(line)
 	p.settings = nil
 	if line != "" && line[0] != '#' && variable == nil {
-		if p.unusedZone = 0; p.disabled > 0 && p.disabled == p.line-1 {
+		p.unusedZone = 0
+		if p.disabled > 0 && p.disabled == p.line-1 {
 			p.Warnf(p.line, `the "# lockctl:" comment on line %d belongs to the commented-out job; move it down to apply it to this one`, p.line-2)
 		}
 		return p.parseEntry(line, settings)
@@ -139,7 +140,8 @@ func (p *parser) parseLine(line string) error {
 
 func (p *parser) parseEntry(line string, settings []string) (err error) {
 	e := Entry{Line: p.line, Env: Env{p.env, p.line}, Settings: settings}
-	if e.Schedule, line, err = cutSchedule(strings.TrimPrefix(line, "-")); err != nil { // "-" only disables cronie's logging
+	e.Schedule, line, err = cutSchedule(strings.TrimPrefix(line, "-"))
+	if err != nil { // "-" only disables cronie's logging
 		return err
 	}
 	if e.Schedule == "@reboot" {
@@ -200,7 +202,8 @@ func (p *parser) convertSchedules() {
 			continue
 		}
 		fields, err := cronexpr.FromCrontab([5]string(strings.Split(e.Schedule, " ")), e.Name)
-		if e.Schedule = strings.Join(fields, " "); errors.Is(err, cronexpr.ErrNever) {
+		e.Schedule = strings.Join(fields, " ")
+		if errors.Is(err, cronexpr.ErrNever) {
 			p.Warnf(e.Line, "skipping this line, because %v", err)
 		} else if err != nil {
 			p.Errorf(e.Line, "%v", err)

@@ -60,7 +60,8 @@ func (p *parser) assignNames() {
 	derived := map[string][]*Entry{}
 	for i := range p.Entries {
 		e := &p.Entries[i]
-		if p.takeName(e); e.Name == "" {
+		p.takeName(e)
+		if e.Name == "" {
 			e.Name = deriveName(e)
 			derived[e.Name] = append(derived[e.Name], e)
 		}

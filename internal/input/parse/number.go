@@ -88,7 +88,8 @@ func Size(text string) (int64, error) {
 	}
 	power := 1 + strings.IndexByte("kmgt", unit[0])
 	base := map[string]float64{"": 1024, "i": 1024, "ib": 1024, "b": 1000}[unit[1:]]
-	if x *= math.Pow(base, float64(power)); power == 0 || x <= 0 || x >= math.MaxInt64 {
+	x *= math.Pow(base, float64(power))
+	if power == 0 || x <= 0 || x >= math.MaxInt64 {
 		return 0, errNotSize
 	}
 	return max(int64(x), 1), nil

@@ -31,10 +31,12 @@ func TTLRange(text string) (ttl TTL, err error) {
 	case strings.HasPrefix(high, "."): // 5s...60s would otherwise end at 0.6 s
 		return TTL{}, errors.New("separate the ends of a range with exactly two dots, as in 5s..60s")
 	}
-	if ttl.Min, err = PositiveDuration(low); err != nil {
+	ttl.Min, err = PositiveDuration(low)
+	if err != nil {
 		return TTL{}, fmt.Errorf("the lower end of the range: %w", err)
 	}
-	if ttl.Max, err = PositiveDuration(high); err != nil {
+	ttl.Max, err = PositiveDuration(high)
+	if err != nil {
 		return TTL{}, fmt.Errorf("the upper end of the range: %w", err)
 	}
 	switch {

@@ -124,7 +124,8 @@ func (o Options) withDefaults() (Options, error) {
 		o.Name = "lockctl"
 	}
 	if o.Listen == "" {
-		if o.Listen, err = FreeAddr(); err != nil {
+		o.Listen, err = FreeAddr()
+		if err != nil {
 			return o, err
 		}
 	}

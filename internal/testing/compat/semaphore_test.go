@@ -43,7 +43,8 @@ func peakUse(t *testing.T, dir, name string) (peak int) {
 	require.NoError(t, err)
 	inUse := 0
 	for _, c := range log {
-		if inUse--; c == '+' {
+		inUse--
+		if c == '+' {
 			inUse += 2
 		}
 		peak = max(peak, inUse)

@@ -190,7 +190,8 @@ func plans(sc scenario, requests []seenRequest) []plan {
 			plans = append(plans, plan{Severed, request, sc.cutUntil - 1})
 		}
 		if request.write {
-			if writes[request.step]++; sc.writesPerStep != 0 && writes[request.step] > sc.writesPerStep {
+			writes[request.step]++
+			if sc.writesPerStep != 0 && writes[request.step] > sc.writesPerStep {
 				continue
 			}
 		}

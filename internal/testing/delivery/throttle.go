@@ -34,7 +34,8 @@ func (t *throttle) enter() {
 	defer func() { <-t.turn }()
 	t.active <- struct{}{}
 	for len(t.active) > minRuns {
-		if time.Sleep(loadInterval); !t.busy() {
+		time.Sleep(loadInterval)
+		if !t.busy() {
 			return
 		}
 	}
@@ -45,7 +46,8 @@ func (t *throttle) leave() { <-t.active }
 // cpusBusy reports whether a goroutine is waiting for a CPU or, on Linux, a thread of any process is.
 func cpusBusy() bool {
 	waiting := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
-	if metrics.Read(waiting); waiting[0].Value.Uint64() > 0 {
+	metrics.Read(waiting)
+	if waiting[0].Value.Uint64() > 0 {
 		return true
 	}
 	loadavg, err := os.ReadFile("/proc/loadavg")

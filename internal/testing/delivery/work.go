@@ -14,7 +14,8 @@ func (a *actor) work(ctx context.Context) (recipes.Held, error) {
 	defer stop()
 	second, failed, handled := make(chan recipes.Held), make(chan error, 1), 0
 	handle := func(_ context.Context, item *recipes.Item[string]) error { //nolint:unparam // Work defines the signature
-		if handled++; handled == 1 {
+		handled++
+		if handled == 1 {
 			c, err := a.run.oracle.grant(a.name, claimedItem{item}, exclusive)
 			a.report("acquire", err)
 			a.run.oracle.release(c)

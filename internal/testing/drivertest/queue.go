@@ -84,7 +84,8 @@ func (m *queueModel) remove(i int, broken bool) {
 		m.leave(p.client, p.own)
 	}
 	require.ErrorIs(m.t, p.client.session.Leave(m.ctx, p.own), driver.ErrGone)
-	if m.places = slices.Delete(m.places, i, i+1); i == len(m.places) {
+	m.places = slices.Delete(m.places, i, i+1)
+	if i == len(m.places) {
 		return
 	}
 	next := m.places[i]
@@ -107,7 +108,8 @@ func (m *queueModel) update(i int) {
 	require.Greater(m.t, updated.Version, p.own.Version)
 	stored := m.list(m.queue)[i]
 	require.Equal(m.t, []any{value, updated.Version}, []any{stored.Value, stored.Version})
-	if p.own = updated; i+1 < len(m.places) {
+	p.own = updated
+	if i+1 < len(m.places) {
 		next := m.places[i+1]
 		require.NoError(m.t, next.client.session.Await(m.ctx, *next.ahead))
 	}

@@ -84,7 +84,8 @@ func (e *external) start(ctx context.Context) error {
 		return err
 	}
 	var err error
-	if e.relay, err = newRelay(e.direct, e.options.GRPC); err != nil || e.options.CertFile != "" {
+	e.relay, err = newRelay(e.direct, e.options.GRPC)
+	if err != nil || e.options.CertFile != "" {
 		return err
 	}
 	return e.relay.listen(e.options.Listen)

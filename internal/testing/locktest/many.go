@@ -46,7 +46,8 @@ func Burst(t testing.TB, c *recipes.Client, names []string) map[string]error {
 		running.Go(func() {
 			hold, err := m.Lock(ctx)
 			locking.Done()
-			if locking.Wait(); err == nil {
+			locking.Wait()
+			if err == nil {
 				err = hold.Unlock(ctx)
 			}
 			mu.Lock()

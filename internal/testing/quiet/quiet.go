@@ -95,7 +95,8 @@ func AwaitsNotice(t testing.TB, server any) {
 // PromptTTL calls [AwaitsNotice], and returns the TTL for a client that must receive the notice within about two seconds.
 func PromptTTL(t testing.TB, server any) time.Duration {
 	t.Helper()
-	if AwaitsNotice(t, server); tier.IsRealTime(t) {
+	AwaitsNotice(t, server)
+	if tier.IsRealTime(t) {
 		return 6 * time.Second
 	}
 	return TTL

@@ -184,7 +184,8 @@ func resign(f *fixture, candidates int) func() {
 	lead := campaign().Granted(f.t)
 	next := campaign()
 	for n := 1; n <= candidates; n++ {
-		if f.awaitWaiters(n); n < candidates {
+		f.awaitWaiters(n)
+		if n < candidates {
 			campaign()
 		}
 	}

@@ -208,7 +208,8 @@ func (w *workload) startCommands() {
 	run := cli(w.t, w.url)
 	w.repeat("command", func(context.Context) error {
 		_, stderr, err := run("hold", w.prefix+"command", "--quiet", "--timeout", "30s", "--", "true")
-		if stderr = strings.TrimSpace(stderr); err != nil {
+		stderr = strings.TrimSpace(stderr)
+		if err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		} else if stderr != "" {
 			w.report("command", warned, errors.New(stderr))

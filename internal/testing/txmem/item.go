@@ -137,7 +137,8 @@ func (db *DB) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, e
 	return query(ctx, db, func() ([]bool, error) {
 		created := make([]bool, len(items))
 		for i, w := range items {
-			if created[i], w.Quiet = db.matches(w), true; created[i] {
+			created[i], w.Quiet = db.matches(w), true
+			if created[i] {
 				db.store(w, db.nextRevision())
 			}
 		}

@@ -14,7 +14,8 @@ import (
 func (db *DB) Join(ctx context.Context, session string, key txstore.Key) (txstore.Row, error) {
 	return withEntry(ctx, db, session, key, func(e *entry) (txstore.Row, error) {
 		before := e.Lease
-		if db.join(e); !db.isMember(e) {
+		db.join(e)
+		if !db.isMember(e) {
 			return txstore.Row{}, driver.ErrTaken
 		}
 		if e.Lease != before {
@@ -36,7 +37,8 @@ func (db *DB) join(e *entry) {
 		if queue[0].Token <= l.Token {
 			first := l.nextToken()
 			for i, other := range queue {
-				if other.Token = first + uint64(i)*driver.JointTokens; other != e {
+				other.Token = first + uint64(i)*driver.JointTokens
+				if other != e {
 					db.record(txstore.Change{Kind: txstore.Put, Row: other.Row}, txstore.Added, false)
 				}
 			}

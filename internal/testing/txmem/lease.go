@@ -28,7 +28,8 @@ func (l *lease) extend(until time.Time) { l.expires = later(l.expires, until) }
 func (l *lease) release()               { l.ID, l.Value, l.expires = "", nil, time.Time{} }
 
 func (l *lease) renew(value []byte, ttl time.Duration) {
-	if l.extend(l.db.now().Add(ttl)); !driver.Supersedes(l.Value, value) {
+	l.extend(l.db.now().Add(ttl))
+	if !driver.Supersedes(l.Value, value) {
 		l.Value = value
 	}
 }

@@ -41,7 +41,8 @@ func (db *DB) cursor() string { return strconv.Itoa(db.pruned + len(db.log)) }
 func (db *DB) Changes(ctx context.Context, scope driver.Scope, cursor string) (txstore.Batch, error) {
 	return query(ctx, db, func() (txstore.Batch, error) {
 		seen, err := strconv.Atoi(cursor)
-		if seen -= db.pruned; err != nil || seen < 0 || seen > len(db.log) || len(db.log)-seen > txstore.MaxChanges {
+		seen -= db.pruned
+		if err != nil || seen < 0 || seen > len(db.log) || len(db.log)-seen > txstore.MaxChanges {
 			return txstore.Batch{}, txstore.ErrCursorExpired
 		}
 		batch := txstore.Batch{Expiries: db.expiries(), Cursor: db.cursor()}

@@ -69,7 +69,8 @@ func (db *DB) enter(s *session, request txstore.Enter) *entry {
 	ahead := db.queues[q]
 	db.queues[q], s.entries = append(ahead, e), append(s.entries, e)
 	if q.Space == driver.SpaceLock {
-		if e.Token = db.lease(q.Name).nextToken(); len(ahead) > 0 {
+		e.Token = db.lease(q.Name).nextToken()
+		if len(ahead) > 0 {
 			e.Token = max(e.Token, ahead[len(ahead)-1].Token+driver.JointTokens)
 		}
 		db.join(e)
@@ -130,7 +131,8 @@ func (db *DB) Leave(ctx context.Context, session string, key txstore.Key) error 
 func (db *DB) remove(e *entry, kind txstore.ChangeKind, quiet bool) {
 	s, isRemoved := db.sessions[e.Session], func(other *entry) bool { return other == e }
 	s.entries = slices.DeleteFunc(s.entries, isRemoved)
-	if db.queues[e.Queue] = slices.DeleteFunc(db.queues[e.Queue], isRemoved); len(db.queues[e.Queue]) == 0 {
+	db.queues[e.Queue] = slices.DeleteFunc(db.queues[e.Queue], isRemoved)
+	if len(db.queues[e.Queue]) == 0 {
 		delete(db.queues, e.Queue)
 	}
 	db.record(txstore.Change{Kind: kind, Row: txstore.Row{Key: e.Key}}, txstore.Removed+txstore.Hint(e.ID), quiet)

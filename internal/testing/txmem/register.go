@@ -36,7 +36,8 @@ func (db *DB) store(w txstore.Write, version uint64) txstore.Row {
 
 func (db *DB) deleteIfMatches(w txstore.Write) bool {
 	matches := db.matches(w)
-	if w.Value = nil; matches {
+	w.Value = nil
+	if matches {
 		db.store(w, db.nextRevision())
 	}
 	return matches

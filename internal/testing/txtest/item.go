@@ -111,7 +111,8 @@ func (x *itemTest) list(state dispatch.State) (ids []string) {
 			require.Equal(x.t, stored.Version, row.Version)
 			ids = append(ids, idOf(row))
 		}
-		if page.Cursor = cursor; cursor == "" {
+		page.Cursor = cursor
+		if cursor == "" {
 			return ids
 		}
 	}

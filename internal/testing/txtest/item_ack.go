@@ -114,7 +114,8 @@ func work(ctx context.Context, t *testing.T, q *recipes.Queue[int], notify func(
 		values = append(values, item.Value)
 		return nil
 	}, &recipes.WorkOptions{Drain: true, Notify: func(e recipes.WorkEvent) {
-		if assert.Equal(t, recipes.WorkDone, e.Kind, e.Err); notify != nil {
+		assert.Equal(t, recipes.WorkDone, e.Kind, e.Err)
+		if notify != nil {
 			notify(e)
 		}
 	}})
@@ -195,7 +196,8 @@ func testWorkKeepsReplacedItem(t *testing.T, e env) {
 		_, q := e.worker(t, nil, nil)
 		var values []int
 		require.NoError(t, q.Work(x.ctx, func(ctx context.Context, item *recipes.Item[int]) (err error) {
-			if values = append(values, item.Value); item.Value == 1 {
+			values = append(values, item.Value)
+			if item.Value == 1 {
 				_, err = q.Put(ctx, 9, &recipes.PutOptions{ID: item.ID(), Replace: true})
 			}
 			return err

@@ -92,7 +92,8 @@ func testLargeQueueIsPaged(t *testing.T, e env) {
 		require.Equal(t, "0", s.Items[11].ID)
 	}
 	for event, err := range c.Follow(ctx, recipes.Position{}) {
-		if require.NoError(t, err); event.Type == recipes.EventSynced {
+		require.NoError(t, err)
+		if event.Type == recipes.EventSynced {
 			break
 		}
 	}

@@ -65,7 +65,8 @@ func testWorkersOfBothKinds(t *testing.T, e env) {
 			item, err := queues[i%2].Take(ctx)
 			started.Done()
 			for started.Wait(); err == nil; item, err = queues[i%2].TakeRemaining(ctx) {
-				if assert.EqualValues(t, attempts[item.Value].Add(1), item.Attempt()); item.Attempt() == 1 {
+				assert.EqualValues(t, attempts[item.Value].Add(1), item.Attempt())
+				if item.Attempt() == 1 {
 					assert.NoError(t, item.Return(ctx, time.Duration(item.Value%3)*time.Millisecond))
 				} else {
 					assert.NoError(t, item.Ack(ctx))

@@ -28,7 +28,8 @@ func Fit(text string) (stored string, truncated bool) {
 		default:
 			b = append(b, text[:size]...)
 		}
-		if text = text[size:]; len(b) <= MaxBytes-len(ellipsis) {
+		text = text[size:]
+		if len(b) <= MaxBytes-len(ellipsis) {
 			keep = len(b)
 		}
 	}

@@ -55,11 +55,13 @@ func Repair(value json.RawMessage) json.RawMessage {
 		end := i + len(token)
 		switch c := token[0]; {
 		case c == '[' || c == '{':
-			if depth++; depth == MaxDepth+1 {
+			depth++
+			if depth == MaxDepth+1 {
 				deepStart = i
 			}
 		case c == ']' || c == '}':
-			if depth--; depth == MaxDepth {
+			depth--
+			if depth == MaxDepth {
 				replace(deepStart, end, excerpt(value[deepStart:end]))
 			}
 		case depth > MaxDepth:

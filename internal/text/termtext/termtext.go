@@ -81,7 +81,8 @@ func Clip(text string, limit int) string {
 	}
 	n := 0
 	for i, r := range text {
-		if n += runeWidth(r); n > limit-1 {
+		n += runeWidth(r)
+		if n > limit-1 {
 			return text[:i] + "…"
 		}
 	}

@@ -58,7 +58,8 @@ func Rebalance(owners []int, candidates []Candidate) {
 		if from != NoOwner {
 			load[from]--
 		}
-		if load[m.to]++; load[m.to] == quotas[m.to] {
+		load[m.to]++
+		if load[m.to] == quotas[m.to] {
 			underloaded = slices.DeleteFunc(underloaded, func(i int) bool { return i == m.to })
 		}
 	}

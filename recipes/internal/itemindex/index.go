@@ -132,7 +132,8 @@ func (x *Index) RemoveItem(id, entryID string, now time.Time) {
 	if item == nil {
 		return
 	}
-	if item.stored.Remove(entryID); !item.stored.Empty() {
+	item.stored.Remove(entryID)
+	if !item.stored.Empty() {
 		x.setVersion(item, item.stored.Latest(), now)
 		return
 	}
@@ -206,11 +207,13 @@ func (x *Index) RemoveClaim(id, claimID string, now time.Time) {
 	if claims[i].counted {
 		x.rivals.addClaims(claims[i].session, -1, now)
 	}
-	if x.claims[id] = slices.Delete(claims, i, i+1); len(claims) == 1 {
+	x.claims[id] = slices.Delete(claims, i, i+1)
+	if len(claims) == 1 {
 		delete(x.claims, id)
 	}
 	if item := x.items[id]; item != nil {
-		if item.skipUntil = (time.Time{}); !item.requeued {
+		item.skipUntil = (time.Time{})
+		if !item.requeued {
 			x.awaitOutcome(item, now)
 		}
 		x.place(item, now)

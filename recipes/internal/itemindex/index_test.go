@@ -23,7 +23,8 @@ func (m naiveIndex) ready(now time.Time) (ids []string, pending int) {
 		if v.Dead {
 			continue
 		}
-		if pending++; !v.Due.After(now) && !m.claims[[2]string{id, "a"}] && !m.claims[[2]string{id, "b"}] {
+		pending++
+		if !v.Due.After(now) && !m.claims[[2]string{id, "a"}] && !m.claims[[2]string{id, "b"}] {
 			ids = append(ids, id)
 		}
 	}

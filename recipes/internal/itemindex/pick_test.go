@@ -60,13 +60,15 @@ func (s pickSimulation) run(t *testing.T) (lost float64, longestFirst time.Durat
 					x.RemoveItem(id, "value", now)
 				})
 			}
-			if w.item = ""; i == 0 && s.stop > 0 && len(taken) > s.stop {
+			w.item = ""
+			if i == 0 && s.stop > 0 && len(taken) > s.stop {
 				continue
 			}
 			w.index.Advance(now)
 			item := w.index.choose(w.session, now)
 			require.Contains(t, w.index.head(maxSpread), item)
-			if w.index.markPicked(item, now); taken[item.id] {
+			w.index.markPicked(item, now)
+			if taken[item.id] {
 				w.index.LostRace(now)
 				lost, w.busyTo = lost+1, now.Add(2*time.Millisecond)
 				continue

@@ -93,7 +93,8 @@ func (e *EnterSlots) leave(q driver.Queue) *queueSlots {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	slots := e.byQueue[q]
-	if slots.users--; slots.users == 0 {
+	slots.users--
+	if slots.users == 0 {
 		delete(e.byQueue, q)
 	}
 	return slots

@@ -52,7 +52,8 @@ func (t *UpdateTurn) AfterConflict(ctx context.Context) (waited bool) {
 func (t *UpdateTurn) await(ctx context.Context, create bool) (waited bool) {
 	g := t.gates
 	g.mu.Lock()
-	if t.gate = g.gates[t.register]; t.gate == nil {
+	t.gate = g.gates[t.register]
+	if t.gate == nil {
 		if !create {
 			g.mu.Unlock()
 			return false
@@ -95,7 +96,8 @@ func (t *UpdateTurn) End() {
 	}
 	t.gates.mu.Lock()
 	defer t.gates.mu.Unlock()
-	if t.gate.users--; t.gate.users == 0 && t.gates.gates[t.register] == t.gate {
+	t.gate.users--
+	if t.gate.users == 0 && t.gates.gates[t.register] == t.gate {
 		delete(t.gates.gates, t.register)
 	}
 }

@@ -71,7 +71,8 @@ func (o CombiningOps) Combine(ctx context.Context, calls []txstore.Call) ([]txst
 			continue
 		}
 		own, result := r[start:end], &results[rec.number]
-		if result.Err = own.failure(); calls[rec.number].Op == txstore.OpEnter {
+		result.Err = own.failure()
+		if calls[rec.number].Op == txstore.OpEnter {
 			result.Position, result.Err = own.position(result.Err)
 		}
 		start = end + 1

@@ -246,7 +246,8 @@ func (d *dialer) countRefusal(err error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.refusals++; d.refusals == len(d.servers) && d.attempts == d.refusals {
+	d.refusals++
+	if d.refusals == len(d.servers) && d.attempts == d.refusals {
 		close(d.refused)
 	}
 }

@@ -56,7 +56,8 @@ func (l *liveness) start(interval time.Duration, ping, fail func()) {
 func (l *liveness) stop() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.stopped = true; l.timer != nil {
+	l.stopped = true
+	if l.timer != nil {
 		l.timer.Stop()
 	}
 }

@@ -111,7 +111,8 @@ func (r *replyStream) feed(data []byte, emit func(packet []byte)) error {
 			r.err = errBadReply
 			return
 		case !r.established:
-			if _, r.established = parseHandshake(packet); !r.established || r.size() > maxHandshake {
+			_, r.established = parseHandshake(packet)
+			if !r.established || r.size() > maxHandshake {
 				r.err = errNotZooKeeper
 				return
 			}

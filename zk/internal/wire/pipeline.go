@@ -150,7 +150,8 @@ func (p *Pipeline) handlePacket(packet []byte) (inOrder bool) {
 		p.handleEvent(d.event())
 		return true
 	}
-	if p.inFlight--; p.inFlight == 0 {
+	p.inFlight--
+	if p.inFlight == 0 {
 		p.backlog = 0
 	}
 	if len(p.pending) == 0 || p.pending[0].rest[0].xid != xid {
@@ -167,7 +168,8 @@ func (p *Pipeline) handlePacket(packet []byte) (inOrder bool) {
 	if r.unwatch != nil {
 		p.fire(*r.unwatch, false)
 	}
-	if b.rest = b.rest[1:]; len(b.rest) == 0 {
+	b.rest = b.rest[1:]
+	if len(b.rest) == 0 {
 		p.pending[0], p.pending = nil, p.pending[1:]
 		close(b.done)
 	}
@@ -215,7 +217,8 @@ func (b *batch) fail(err error) {
 }
 
 func (r *Request) complete(err error) {
-	if r.err = err; r.watch != nil {
+	r.err = err
+	if r.watch != nil {
 		r.watch.onReply(r)
 	}
 }

@@ -202,7 +202,8 @@ type decoder struct {
 }
 
 func (d *decoder) take(n int) []byte {
-	if d.short = d.short || n > len(d.rest); d.short {
+	d.short = d.short || n > len(d.rest)
+	if d.short {
 		return make([]byte, min(n, 8))
 	}
 	taken := d.rest[:n]

@@ -29,7 +29,8 @@ func (s *xidSequence) avoid(xid int32) {
 func (s *xidSequence) next() int32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.last = (s.last + 1) & math.MaxInt32; !farApart(s.last, s.library) {
+	s.last = (s.last + 1) & math.MaxInt32
+	if !farApart(s.last, s.library) {
 		s.last = (s.library + 2*xidQuarter) & math.MaxInt32
 	}
 	return s.last

@@ -58,7 +58,8 @@ func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error)
 	defer r.Close(&err)
 	c := &candidate{Runner: r, o: o, health: monitor}
 	if o.podLabel != "" {
-		if c.podLabel, err = r.OpenPodLabel(ctx, o.podLabel); err != nil {
+		c.podLabel, err = r.OpenPodLabel(ctx, o.podLabel)
+		if err != nil {
 			return err
 		}
 		defer c.podLabel.Close()
@@ -87,7 +88,8 @@ func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error)
 			return interrupt.Ignore(err)
 		}
 		for round = nil; round == nil; round = c.nextRound(ctx) {
-			if retry.Sleep(ctx, runner.RejoinDelay); ctx.Err() != nil {
+			retry.Sleep(ctx, runner.RejoinDelay)
+			if ctx.Err() != nil {
 				return nil
 			}
 		}
@@ -228,7 +230,8 @@ func (c *candidate) awaitEnd(ctx context.Context, lead *election.Lead, l runner.
 		return nil // exiting implies the resignation, so no event is needed
 	}
 	event := c.event("resigned")
-	if event.Term = term; lost == nil {
+	event.Term = term
+	if lost == nil {
 		return output.WriteIfJSON(c.Env, event)
 	}
 	event.Type, event.Error = "lost", lost.Error()

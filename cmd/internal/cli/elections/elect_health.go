@@ -85,7 +85,8 @@ func (o *healthOptions) monitor(env *cmdutil.Env, name string) (_ *health.Monito
 	if o.url != "" {
 		check.Probe = runner.HTTPProbe(o.url)
 	} else if o.command != "" {
-		if check.Probe, err = runner.ShellProbe(o.command, env.Environ); err != nil {
+		check.Probe, err = runner.ShellProbe(o.command, env.Environ)
+		if err != nil {
 			return nil, fmt.Errorf("--health-cmd: %w; use --health-url", err)
 		}
 	}

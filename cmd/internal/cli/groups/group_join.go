@@ -45,7 +45,8 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 			}
 			if cmd.Flags().Changed("meta") {
 				var err error
-				if o.metaJSON, err = cmdline.ReadValue(env, o.meta, o.text); err != nil {
+				o.metaJSON, err = cmdline.ReadValue(env, o.meta, o.text)
+				if err != nil {
 					return err
 				}
 			}

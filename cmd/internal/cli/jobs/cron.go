@@ -93,7 +93,8 @@ func NewCronCommand(env *cmdutil.Env) *cobra.Command {
 
 // parse validates the flags, and derives their defaults from the file's path.
 func (o *cronOptions) parse(file string, isSet func(flag string) bool) (err error) {
-	if o.path, err = filepath.Abs(file); err != nil {
+	o.path, err = filepath.Abs(file)
+	if err != nil {
 		return err
 	}
 	o.file, o.defaults.Subcommand, o.defaults.Scheduler, o.defaults.Concurrent = file, "cron", true, true

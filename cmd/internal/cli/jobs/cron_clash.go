@@ -51,7 +51,8 @@ func (d *clashDetector) run(ctx context.Context, reloaded bool) {
 		}
 		first := due.Equal(start)
 		warned = d.check(ctx, first, !first || !reloaded)
-		if due = time.Now().Add(clashInterval); first && !reloaded {
+		due = time.Now().Add(clashInterval)
+		if first && !reloaded {
 			due = time.Now()
 		}
 	}

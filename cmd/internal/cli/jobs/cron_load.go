@@ -60,7 +60,8 @@ func loadCrontab(env *cmdutil.Env, o *cronOptions) (jobs []cronJob, err error) {
 		return nil, cmdutil.UsageErrorf("cannot read the crontab: %w", err)
 	}
 	l := &cronLoader{cronOptions: *o, File: crontab.Parse(text, o.userColumn), env: env}
-	if l.offline, err = memory.Open(memory.NewServer(), nil); err != nil {
+	l.offline, err = memory.Open(memory.NewServer(), nil)
+	if err != nil {
 		return nil, err
 	}
 	defer l.offline.Close()

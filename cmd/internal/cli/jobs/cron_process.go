@@ -40,7 +40,8 @@ func cronProcess(own *cmdutil.Env, e crontab.Entry, warn func(string)) (p runner
 	if err != nil {
 		return p, err
 	}
-	if p.User, err = credential(account, os.Geteuid()); err != nil {
+	p.User, err = credential(account, os.Geteuid())
+	if err != nil {
 		return p, err
 	}
 	env := map[string]string{"HOME": account.HomeDir, "LOGNAME": account.Username, "USER": account.Username, "PATH": searchPath(own, e, p.User == nil)}

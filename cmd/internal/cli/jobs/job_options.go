@@ -113,7 +113,8 @@ func (o *jobOptions) buildJobOptions(isSet func(flag string) bool) error {
 	}
 	policies := map[string]job.Missed{"skip": job.SkipMissed, "once": job.RunOnce, "each": job.RunEach}
 	var ok bool
-	if o.job.Missed, ok = policies[o.missed]; !ok {
+	o.job.Missed, ok = policies[o.missed]
+	if !ok {
 		return cmdutil.UsageErrorf("--missed must be skip, once or each, not %q", o.missed)
 	}
 	if o.atLeastOnce {

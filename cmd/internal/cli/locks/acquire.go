@@ -111,7 +111,8 @@ func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error
 // discardHold releases a hold whose key the user will not get, if there is one. Other steps may depend on a reused hold.
 func discardHold(ctx context.Context, r *runner.Runner, hold *recipes.DetachedHold) {
 	key, reused := hold.Key, hold.Reused
-	if *hold = (recipes.DetachedHold{}); key == (recipes.HoldKey{}) || reused {
+	*hold = (recipes.DetachedHold{})
+	if key == (recipes.HoldKey{}) || reused {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), runner.ReleaseTimeout)

@@ -82,8 +82,11 @@ func runRelease(ctx context.Context, env *cmdutil.Env, c *backend.Conn, ref hold
 	released := ref.names
 	if ref.id == "" {
 		result.Released, err = c.Client.ReleaseDetached(ctx, ref.key)
-	} else if released, result.Evicted, err = c.Client.CancelDetached(ctx, ref.id, ref.names...); len(released) > 0 {
-		result.Header, result.Released = output.NewHeader(c, released[0]), true
+	} else {
+		released, result.Evicted, err = c.Client.CancelDetached(ctx, ref.id, ref.names...)
+		if len(released) > 0 {
+			result.Header, result.Released = output.NewHeader(c, released[0]), true
+		}
 	}
 	if err != nil && ctx.Err() != nil {
 		env.Logf("%s may still be held; run this command again", locksText(ref.names))

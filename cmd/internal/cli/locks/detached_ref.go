@@ -48,7 +48,8 @@ func (r *holdRef) addTo(cmd *cobra.Command) {
 }
 
 func (r *holdRef) checkID(isSet func(flag string) bool) error {
-	if r.id = strings.TrimSpace(r.id); isSet("id") && (!strings.ContainsFunc(r.id, isAlphanumeric) || strings.HasPrefix(r.id, "-")) {
+	r.id = strings.TrimSpace(r.id)
+	if isSet("id") && (!strings.ContainsFunc(r.id, isAlphanumeric) || strings.HasPrefix(r.id, "-")) {
 		return cmdutil.UsageErrorf(`--id requires a value that is unique to this run and does not start with "-"; check that its variable is set`)
 	}
 	return nil
@@ -85,7 +86,8 @@ func (r *holdRef) setKey(where, text string) (err error) {
 	if text == "" || text == "--" {
 		return cmdutil.UsageErrorf("%s: the key is missing or empty; %s, and check that it succeeded", where, hint)
 	}
-	if r.key, err = recipes.ParseHoldKey(text); err != nil {
+	r.key, err = recipes.ParseHoldKey(text)
+	if err != nil {
 		return cmdutil.UsageErrorf(`%s: the argument is not a complete key; %s, or the lock's name and --id; `+
 			`for another process's lock, use "lockctl ask NAME" or "lockctl break NAME"`, where, hint)
 	}
@@ -95,7 +97,8 @@ func (r *holdRef) setKey(where, text string) (err error) {
 
 // configure selects the kind of client that can find the hold.
 func (r holdRef) configure(o *backend.Options) {
-	if o.NoCreate, o.RetryFor = true, refTimeout; r.id != "" {
+	o.NoCreate, o.RetryFor = true, refTimeout
+	if r.id != "" {
 		o.AllowMissing = true // a cleanup step also runs if nothing was ever acquired
 	} else {
 		o.Require, o.LeasesOnly = backend.WaitQueue.If(!r.key.IsLease()), r.key.IsLease()

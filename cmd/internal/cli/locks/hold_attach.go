@@ -61,7 +61,8 @@ func (o *holdOptions) parseAttach(isSet func(flag string) bool) error {
 		return cmdutil.UsageErrorf("--id refers to one hold; for a pool, add --any")
 	}
 	o.ref.names = o.Names
-	if o.Configure = o.ref.configure; isSet("for") {
+	o.Configure = o.ref.configure
+	if isSet("for") {
 		return checkHoldDuration(o.duration, isSet)
 	}
 	return nil

@@ -77,7 +77,8 @@ func (o *holdOptions) parse(args []string, dash int, isSet func(flag string) boo
 // parseCommon stores and validates what hold and acquire share. dash is 1 if "--" followed the names, 0 if it preceded them, and
 // otherwise -1.
 func (o *holdOptions) parseCommon(names, command []string, dash int, isSet func(flag string) bool) error {
-	if o.Names = names; !o.Any {
+	o.Names = names
+	if !o.Any {
 		o.Names = slices.Sorted(slices.Values(names))
 	}
 	limitFlag := "at-most"

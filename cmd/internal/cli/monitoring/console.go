@@ -37,7 +37,8 @@ Unless the console listens on a loopback address, they need API tokens from --ac
 		Args: cmdline.NameArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
-			if o.Rules, err = readRules(env, rulesFile); err != nil {
+			o.Rules, err = readRules(env, rulesFile)
+			if err != nil {
 				return err
 			}
 			o.Version = cmdutil.Version()

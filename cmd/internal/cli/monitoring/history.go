@@ -54,7 +54,8 @@ func (o *historyOptions) query(env *cmdutil.Env, cmd *cobra.Command) (q record.Q
 		if flag.text == "" {
 			continue
 		}
-		if *flag.time, err = cmdline.ParseTimeFlag(env, flag.name, flag.text, flag.parse, now); err != nil {
+		*flag.time, err = cmdline.ParseTimeFlag(env, flag.name, flag.text, flag.parse, now)
+		if err != nil {
 			return q, err
 		}
 	}
@@ -125,7 +126,8 @@ func runHistory(ctx context.Context, env *cmdutil.Env, sourceURL string, q recor
 	}
 	defer r.Close(&err)
 	q.Backend = r.Backend
-	if q.Limit = limit + 1; limit == 0 { // the extra entry reveals whether there are more
+	q.Limit = limit + 1
+	if limit == 0 { // the extra entry reveals whether there are more
 		q.Limit = -1
 	}
 	entries, found := holdEntries, false

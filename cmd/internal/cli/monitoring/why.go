@@ -55,10 +55,12 @@ func investigate(ctx context.Context, c *backend.Conn, name string) (why output.
 		Name: name, SummarizeAbove: recipes.LargeQueue,
 		Kinds: []recipes.Kind{recipes.KindQueue, recipes.KindBarrier, recipes.KindLatch, recipes.KindLimiter},
 	}
-	if why.Others, err = c.Recipes.Objects(ctx, others); err != nil {
+	why.Others, err = c.Recipes.Objects(ctx, others)
+	if err != nil {
 		return why, err
 	}
-	if why.Explanation, err = c.Recipes.Explain(ctx, name); err != nil {
+	why.Explanation, err = c.Recipes.Explain(ctx, name)
+	if err != nil {
 		return why, err
 	}
 	why.Silent, why.Unknown = probeHolders(ctx, c.Recipes, why.Lock)

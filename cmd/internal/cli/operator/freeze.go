@@ -68,7 +68,8 @@ Older versions and lease clients ignore freezes; the command names any that it s
 			if err := targetArgs(cmd, args); err != nil {
 				return err
 			}
-			if o.Until, err = end.Parse(env, isSet); err != nil {
+			o.Until, err = end.Parse(env, isSet)
+			if err != nil {
 				return err
 			}
 			return cmdrun.WithConn(env, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, args []string) error {
@@ -138,7 +139,8 @@ func runFreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target st
 	}
 	out := freezeResultJSON{output.NewFreezeJSON(c, result.Freeze), []string{}, append([]recipes.Owner{}, result.IgnoredBy...)}
 	for i, lock := range result.Held {
-		if out.Held = append(out.Held, lock.Name); i < maxListedHolders {
+		out.Held = append(out.Held, lock.Name)
+		if i < maxListedHolders {
 			env.Logf("%q is still held by %s", lock.Name, output.Owners(lock.Holders()))
 		}
 	}

@@ -75,7 +75,8 @@ func (w *queueWorker) reportDelay(ctx context.Context) {
 		if err != nil {
 			return
 		}
-		if delayed++; due.IsZero() || i.Due.Before(due) {
+		delayed++
+		if due.IsZero() || i.Due.Before(due) {
 			due = i.Due
 		}
 	}

@@ -43,7 +43,8 @@ func (o *putOptions) readLines(input io.Reader) iter.Seq2[line, error] {
 			}
 			data = bytes.TrimPrefix(bytes.TrimRight(data, "\r\n"), []byte(operate.ByteOrderMark)) // concatenated files have several
 			if number >= o.fromLine && len(bytes.TrimSpace(data)) > 0 {
-				if l.item, l.problem = o.parseLine(bytes.Clone(data), number); !yield(l, nil) {
+				l.item, l.problem = o.parseLine(bytes.Clone(data), number)
+				if !yield(l, nil) {
 					return
 				}
 			}
@@ -55,7 +56,8 @@ func (o *putOptions) readLines(input io.Reader) iter.Seq2[line, error] {
 }
 
 func (o *putOptions) parseLine(data []byte, number int) (item recipes.PutItem[json.RawMessage], err error) {
-	if item.Value, err = cmdline.ParseValue(data, o.text); err != nil {
+	item.Value, err = cmdline.ParseValue(data, o.text)
+	if err != nil {
 		return item, err
 	}
 	switch {

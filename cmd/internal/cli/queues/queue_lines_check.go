@@ -33,7 +33,8 @@ func newReplayable(ctx context.Context, source *os.File) (r *replayable, err err
 	} else if err == nil && info.IsDir() {
 		return nil, cmdutil.UsageErrorf("--lines: %s is a directory", source.Name())
 	}
-	if r.stored, err = os.CreateTemp("", "lockctl-lines-"); err != nil {
+	r.stored, err = os.CreateTemp("", "lockctl-lines-")
+	if err != nil {
 		return nil, fmt.Errorf("buffer the input: %w; set TMPDIR to a writable directory, or pass a regular file", err)
 	}
 	return r, os.Remove(r.stored.Name())
@@ -52,7 +53,8 @@ func (r *replayable) Read(p []byte) (int, error) {
 	case <-r.ctx.Done():
 		return 0, context.Cause(r.ctx)
 	case err := <-done:
-		if r.size += int64(n); err == nil && r.stored != r.source {
+		r.size += int64(n)
+		if err == nil && r.stored != r.source {
 			_, err = r.stored.Write(p[:n])
 		}
 		return n, err
@@ -74,7 +76,8 @@ func (b *bulkPut) check(input io.Reader) error {
 		if err != nil {
 			return err
 		}
-		if b.total++; b.total%1000 == 0 {
+		b.total++
+		if b.total%1000 == 0 {
 			b.progress.show("checked %d lines", b.total)
 		}
 		if l.problem == nil {
@@ -89,7 +92,8 @@ func (b *bulkPut) check(input io.Reader) error {
 		if b.total == 1 && errors.As(l.problem, new(*json.SyntaxError)) {
 			hint = `; use --text for plain text, or "jq -c" to put each JSON value on one line`
 		}
-		if bad++; bad <= maxBadLines {
+		bad++
+		if bad <= maxBadLines {
 			b.logf("line %d: %v", l.number, l.problem)
 		}
 	}

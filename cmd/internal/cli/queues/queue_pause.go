@@ -38,7 +38,8 @@ workers that it detects.`,
 				return err
 			}
 			return withQueue(cmd.Context(), env, args[0], backend.Connect, backend.WhileResponsive, func(ctx context.Context, c *backend.Conn, _ *queue) error {
-				if o.For = end.Duration; o.For == 0 && !until.IsZero() {
+				o.For = end.Duration
+				if o.For == 0 && !until.IsZero() {
 					o.For = max(time.Until(until), time.Nanosecond)
 				}
 				pauseCtx, cancel := context.WithTimeout(ctx, c.Timeout())

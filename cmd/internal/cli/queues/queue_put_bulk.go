@@ -61,7 +61,8 @@ func putLines(ctx context.Context, env *cmdutil.Env, name string, o putOptions) 
 		env: env, o: o, header: output.NewHeader(c, name), progress: newProgress(env),
 		chunkSize: firstChunk, counts: map[recipes.PutStatus]int{}, resumeAt: o.fromLine,
 	}
-	if b.queue, err = recipes.NewQueue[json.RawMessage](c.Recipes, name, &o.queue); err != nil {
+	b.queue, err = recipes.NewQueue[json.RawMessage](c.Recipes, name, &o.queue)
+	if err != nil {
 		return err
 	}
 	if cmdutil.IsTerminal(source) {
@@ -99,7 +100,8 @@ func (b *bulkPut) run(ctx context.Context, input *replayable) error {
 		b.logf("to continue, repeat the command on the same input with: --from-line %d%s", b.resumeAt, sameIDs)
 		return explainFull(err)
 	}
-	if b.progress.clear(); b.env.JSON() {
+	b.progress.clear()
+	if b.env.JSON() {
 		return nil
 	}
 	return output.WriteLine(b.env, b.summary())

@@ -130,7 +130,8 @@ func (w *queueWorker) handle(i *item) error {
 	signals := make(chan os.Signal, 16)
 	w.mu.Lock()
 	w.endIdle()
-	if w.busy++; w.busy == 1 && w.Concurrent {
+	w.busy++
+	if w.busy == 1 && w.Concurrent {
 		w.Env.NotifyStatus("processing items")
 	}
 	w.commands[i] = signals
@@ -169,7 +170,8 @@ func (w *queueWorker) report(e recipes.WorkEvent) {
 	}
 	w.mu.Lock()
 	w.finished, w.result = w.o.single() && !errors.Is(err, errIdle), err
-	if w.busy--; w.busy == 0 && w.ctx.Err() == nil {
+	w.busy--
+	if w.busy == 0 && w.ctx.Err() == nil {
 		w.startIdle()
 	}
 	w.mu.Unlock()

@@ -225,7 +225,8 @@ func runContextRm(ctx context.Context, file contextFile, name string) error {
 			}
 			return cmdutil.UsageErrorf("context %q is defined in %s; remove it with --system", name, c.File)
 		}
-		if e.Remove(name); e.Current == name {
+		e.Remove(name)
+		if e.Current == name {
 			e.SetCurrent("")
 		}
 		return nil

@@ -47,7 +47,8 @@ func Open(ctx context.Context, label, election, pod string) (*Label, error) {
 		return nil, err
 	}
 	l := &Label{key: key, value: value, election: election, pod: pod, path: "/api/v1/namespaces/" + url.PathEscape(namespace) + "/pods"}
-	if l.api, err = kubeapi.New(config); err != nil {
+	l.api, err = kubeapi.New(config)
+	if err != nil {
 		return nil, err
 	}
 	if err := l.api.Connect(ctx, 0, l.prepare); err != nil {

@@ -253,7 +253,8 @@ func (s *supervisor) scan(now time.Time) time.Duration {
 }
 
 func (s *supervisor) spawnWatcher() {
-	if s.watcher = startWatcher(s.tree.session, s.tree.all); s.watcher != nil && s.tree.all {
+	s.watcher = startWatcher(s.tree.session, s.tree.all)
+	if s.watcher != nil && s.tree.all {
 		s.tree.exclude(s.watcher.pid) // the watcher's separate session does not exclude it
 	}
 }
@@ -357,7 +358,8 @@ func (s *supervisor) terminate(cause error, killAt, now time.Time) {
 	}
 	sent := s.deliver(syscall.SIGTERM)
 	s.send(syscall.SIGCONT)
-	if s.termDenied = sent.denied(); s.termDenied {
+	s.termDenied = sent.denied()
+	if s.termDenied {
 		s.logSurvivors()
 		return
 	}

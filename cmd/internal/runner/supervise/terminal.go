@@ -174,7 +174,8 @@ func (s *supervisor) suspend(wantsTerminal bool) {
 	case <-time.After(suspendWait):
 	}
 
-	if s.checkLease(time.Now()); s.lost != nil {
+	s.checkLease(time.Now())
+	if s.lost != nil {
 		return
 	}
 	if wantsTerminal && s.tty.inForeground() {

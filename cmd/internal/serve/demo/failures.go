@@ -40,7 +40,8 @@ func nightlyActor() actor {
 		past, done := context.WithCancel(s.ctx)
 		defer done()
 		work := func(ctx context.Context, run *job.Run) error {
-			if runs++; runs == successes+failures {
+			runs++
+			if runs == successes+failures {
 				done() // Options.Finish lets this run end
 			}
 			retry.Sleep(ctx, s.jitter(500*time.Millisecond))
