@@ -64,7 +64,7 @@ func TestRecentSharesAResultUntilItsMaximumAge(t *testing.T) {
 		require.EqualValues(t, 1, result(t, Recent(&g, c.Request, time.Minute)))
 		time.Sleep(time.Minute - 1)
 		require.EqualValues(t, 1, result(t, Recent(&g, c.Request, time.Minute)))
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.EqualValues(t, 2, result(t, Recent(&g, c.Request, time.Minute)))
 
 		n, err := Fresh(t.Context(), &g, c.Request)
