@@ -93,8 +93,12 @@ func TestIdleHolderNoticesDeletionDespiteSilentMember(t *testing.T) {
 	require.NoError(t, err)
 
 	r.renewUntil(t, "the driver to distrust its watch", func() bool { return !r.watches(own) })
-	gone, err := r.Session.(driver.Verifier).Verify(t.Context(), []driver.Entry{own})
-	require.NoError(t, err)
+	// A renewal's read can reveal the deletion before the silent member is known. A client then repeats a lost Verify.
+	var gone []bool
+	r.renewUntil(t, "a reply to Verify", func() bool {
+		gone, err = r.Session.(driver.Verifier).Verify(t.Context(), []driver.Entry{own})
+		return err == nil
+	})
 	require.Equal(t, []bool{true}, gone)
 }
 
