@@ -114,6 +114,10 @@ func TestSimulatedChecks(t *testing.T) {
 
 		"5 a.1 1 called round r\n900" + withdrawn:   {},
 		"5 a.1 1 called round r\n20000" + withdrawn: {"cancel"},
+
+		"5 a.1 1 called queue q\n900 a.1 1 failed queue q err=timeout abandoned=true until=100":                {"cancel"},
+		"5 a.1 1 called queue q via=Work.Ack\n900 a.1 1 failed queue q err=timeout abandoned=true until=100":   {},
+		"5 a.1 1 called queue q via=Work.Ack\n20000 a.1 1 failed queue q err=timeout abandoned=true until=100": {"cancel"},
 	} {
 		require.Equal(t, want, failedChecksWith(t, check.Options{Simulated: true}, text), text)
 	}

@@ -56,7 +56,7 @@ func (c *checker) checkCancellation() {
 		}
 		c.countCase("cancel")
 		limit := replyTime
-		if slices.Contains(cleanupKinds, o.kind) {
+		if slices.Contains(cleanupKinds, o.kind) || o.via == history.ViaAck {
 			limit = cleanupTime
 		}
 		if e.Until != 0 && e.T-e.Until > limit && c.ranThroughout(o, e.Until, e.T) {

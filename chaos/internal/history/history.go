@@ -126,6 +126,7 @@ const (
 	ViaMulti         = "Multi"                       // the grant is recorded only when all locks are held
 	ViaOverride      = "OverrideFreeze"              // freezes do not apply
 	ViaDetachedLease = "LeaseClient.AcquireDetached" // likewise
+	ViaAck           = "Work.Ack"                    // Work returns only when the previous item's acknowledgment has ended
 	ViaRollback      = "Rollback"                    // the build number may decrease
 )
 

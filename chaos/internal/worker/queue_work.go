@@ -15,6 +15,9 @@ func (l *loop) consumeWithWork(ctx context.Context, q *recipes.Queue[int], n int
 	var current, next history.Event // next has no Op after the last item
 	call := func() {
 		next = history.Event{Loop: l.name, Op: l.ops.Add(1), Kind: history.Queue, Name: q.Name(), Type: history.Called}
+		if handled > 0 {
+			next.Via = history.ViaAck
+		}
 		l.log.Add(next)
 	}
 	stopRecording := func() {}
