@@ -171,12 +171,16 @@ func (s detachedHolds) acquire(ctx context.Context, r *detachedRequest, newMutex
 	return s.detachOrRelease(ctx, h, r.duration)
 }
 
-// undo removes a hold that the caller will not get. The result has its key if that fails, or if an unconfirmed hold
+// undo removes the hold of qe, which the caller will not get. The result has its key if that fails, or if an unconfirmed hold
 // is not found, because a read can overtake its creation.
-func (s detachedHolds) undo(ctx context.Context, key HoldKey) DetachedHold {
+func (s detachedHolds) undo(ctx context.Context, qe *queueEntry, key HoldKey) DetachedHold {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.client.opts.CloseTimeout)
 	defer cancel()
-	if removed, err := s.change(ctx, key, s.stored(key).remove); err != nil || !removed && !key.own {
+	removed, err := false, qe.prepareRemoval(ctx)
+	if err == nil {
+		removed, err = s.change(ctx, key, s.stored(key).remove)
+	}
+	if err != nil || !removed && !key.own {
 		key.own = false
 		return DetachedHold{Key: key}
 	}
@@ -191,6 +195,9 @@ func (s detachedHolds) detachOrRelease(ctx context.Context, h *Hold, d time.Dura
 	if s.leases != nil { // the store has granted a TTL, and never shortens it
 		d = max(d, h.entry.session.ttl())
 	}
+	if h.lock.holdID != "" {
+		s.protectTwins(h.entry, key)
+	}
 	err := s.prepareDetach(ctx, h)
 	if err == nil {
 		var hold DetachedHold
@@ -202,11 +209,22 @@ func (s detachedHolds) detachOrRelease(ctx context.Context, h *Hold, d time.Dura
 			return DetachedHold{}, err
 		}
 	}
-	left := s.undo(ctx, key)
+	left := s.undo(ctx, h.entry, key)
 	if left.Key != (HoldKey{}) && s.sharesSession() { // the entry would last as long as the client
 		h.unlockAsync()
 	}
 	return left, err
+}
+
+// protectTwins makes the removal of qe wait for attached work, as a release does. A twin can reuse the hold and attach work as
+// soon as the store has applied the first extension, and a break notice can reach this client before that reply.
+func (s detachedHolds) protectTwins(qe *queueEntry, key HoldKey) {
+	qe.session.mu.Lock()
+	defer qe.session.mu.Unlock()
+	qe.beforeRemove = func(ctx context.Context) error {
+		_, err := s.stopWork(ctx, key, s.client.newSeal(releaseReason), nil)
+		return err
+	}
 }
 
 // mayHaveDetached reports whether a valid hold may exist although detach returned err.

@@ -46,7 +46,7 @@ func (s detachedHolds) acquireFree(ctx context.Context, r *detachedRequest, l *l
 		detach.ReportSent(ctx, created.sent)
 		return DetachedHold{Key: s.keyOf(qe.stored), Expires: created.expires}, nil
 	case qe.stored.ID != "" && r.ID == "":
-		return s.undo(ctx, s.keyOf(qe.stored)), err
+		return s.undo(ctx, qe, s.keyOf(qe.stored)), err
 	}
 	return DetachedHold{}, err
 }

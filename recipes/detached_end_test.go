@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
+	"github.com/lockctl/lockctl/recipes/memory"
 )
 
 // disconnectable returns a function that cuts off the client under test. Call it before the client starts a watch.
@@ -32,20 +34,23 @@ func requireStopped(t testing.TB, work recipes.Held, reason recipes.Reason) {
 	require.False(t, locktest.RequireLost(t, context.Cause(work.Context()), reason).StopBy().After(time.Now()))
 }
 
+// endHold has the ways to end the hold of lock "x" with the ID "run".
+var endHold = map[string]func(context.Context, faultTest, recipes.HoldKey) error{
+	"release": func(ctx context.Context, f faultTest, key recipes.HoldKey) error {
+		_, err := f.other.ReleaseDetached(ctx, key)
+		return err
+	},
+	"cancel": func(ctx context.Context, f faultTest, _ recipes.HoldKey) error {
+		_, _, err := f.other.CancelDetached(ctx, "run", "x")
+		return err
+	},
+	"break": func(ctx context.Context, f faultTest, _ recipes.HoldKey) error {
+		return f.other.Break(ctx, "x", f.entries("x")[0], "stuck")
+	},
+}
+
 func TestHoldOutlastsDisconnectedWork(t *testing.T) {
-	for name, end := range map[string]func(context.Context, faultTest, recipes.HoldKey) error{
-		"release": func(ctx context.Context, f faultTest, key recipes.HoldKey) error {
-			_, err := f.other.ReleaseDetached(ctx, key)
-			return err
-		},
-		"cancel": func(ctx context.Context, f faultTest, _ recipes.HoldKey) error {
-			_, _, err := f.other.CancelDetached(ctx, "run", "x")
-			return err
-		},
-		"break": func(ctx context.Context, f faultTest, _ recipes.HoldKey) error {
-			return f.other.Break(ctx, "x", f.entries("x")[0], "stuck")
-		},
-	} {
+	for name, end := range endHold {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(f faultTest) {
 				disconnect, key := f.disconnectable(), acquireX(f, time.Hour, &recipes.DetachedOptions{ID: "run"})
@@ -265,4 +270,35 @@ func TestAttachedWorkIgnoresProbesOfTheCreator(t *testing.T) {
 		require.Len(f, f.list(driver.SpaceInbox), 1, "the announcement")
 		require.NoError(f, work.Context().Err())
 	})
+}
+
+// TestUnconfirmedHoldOutlastsTheWorkOfATwin ends a hold whose creator still waits for the reply to its first extension. The
+// creator receives the notice too, but must not remove the entry while work that has reused the hold may be running.
+func TestUnconfirmedHoldOutlastsTheWorkOfATwin(t *testing.T) {
+	for name, end := range endHold {
+		for _, sharesSession := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s/%v", name, sharesSession), func(t *testing.T) {
+				simulate(t, func(f faultTest) {
+					disconnect := f.disconnectable()
+					store := hookstore.New(f, f.server, &memory.Options{TTL: ttl})
+					store.SharesSession = sharesSession
+					store.Always("Extend", driver.SpaceLock, hookstore.LoseReply(errReset))
+					c := store.Open(f, quietWarnings)
+					creator := locktest.Async(f.Context(), func(ctx context.Context) (recipes.DetachedHold, error) {
+						return c.AcquireDetached(ctx, "x", time.Hour, &recipes.DetachedOptions{ID: "run"})
+					})
+					synctest.Wait()
+					key := acquireX(f, time.Hour, &recipes.DetachedOptions{ID: "run"})
+					work := attach(f, f.client, key)
+					disconnect()
+					ending := locktest.Async(f.Context(), func(ctx context.Context) (struct{}, error) { return struct{}{}, end(ctx, f, key) })
+					next := locktest.Lock(f, newMutex(f, f.other, "x", nil).Lock)
+					requireStopped(f, work, recipes.LostExpired)
+					locktest.Unlock(f, next)
+					ending.Granted(f)
+					require.Error(f, creator.Wait(f).Err)
+				})
+			})
+		}
+	}
 }

@@ -182,6 +182,8 @@ type queueEntry struct {
 	noReuse      bool               // the current hold must be the last
 	completing   bool               // a request other than Leave may have removed the entry; see beginCompleting
 	removed      chan struct{}      // nil until removal starts; closed when the entry is gone
+	// beforeRemove, if not nil, must succeed before the entry is removed. See detachedHolds.protectTwins.
+	beforeRemove func(context.Context) error
 }
 
 // enterAttempts is the maximum number of sessions that one call to enter tries.
@@ -409,6 +411,9 @@ func (qe *queueEntry) remove(retried bool) error {
 	s, name := qe.session, qe.lock.name
 	qe.markRemoving()
 	defer s.untrack(qe)
+	if err := qe.prepareRemoval(s.ctx); err != nil {
+		return err
+	}
 	for backoff := (retry.Backoff{}); ; retried = true {
 		if s.ended() { // the driver's session may already be closed
 			return qe.lock.annotate(s.lossError(name))

@@ -191,6 +191,17 @@ func (qe *queueEntry) markRemoving() bool {
 	return true
 }
 
+// prepareRemoval calls the entry's beforeRemove function, if it has one.
+func (qe *queueEntry) prepareRemoval(ctx context.Context) error {
+	qe.session.mu.Lock()
+	prepare := qe.beforeRemove
+	qe.session.mu.Unlock()
+	if prepare == nil {
+		return nil
+	}
+	return prepare(ctx)
+}
+
 // stale reports whether a previously granted entry is unsafe to reuse. That is the case if it is lost, or if the
 // machine may have been suspended past the deadline and no renewal has succeeded since.
 func (qe *queueEntry) stale() bool {
