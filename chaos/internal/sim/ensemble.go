@@ -48,6 +48,7 @@ type ensemble struct {
 	mu       sync.Mutex // makes a request of several steps atomic, and guards the profile's state
 	sessions map[string]driver.Session
 	aliases  map[string]string // see etcdStore.CreateEntry
+	elected  time.Time         // when the last election took place
 }
 
 // A profile is what distinguishes one store and its driver. The caller of extend, remove, timeLeft and restartExpiries must hold
@@ -120,9 +121,17 @@ func (e *ensemble) connect(ttl time.Duration) memorySession {
 func (e *ensemble) electLeader() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.elected = time.Now()
 	e.server.Restart()
 	maps.DeleteFunc(e.sessions, func(_ string, s driver.Session) bool { return s.Renew(context.Background()) != nil })
 	e.restartExpiries()
+}
+
+// sinceElection returns the time since the last election, which is very long if there has been none.
+func (e *ensemble) sinceElection() time.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return time.Since(e.elected)
 }
 
 func (e *ensemble) list(scope driver.Scope) []driver.Entry {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/chaos/internal/worker"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -45,7 +46,11 @@ func (o *observer) observe(context.Context) (next time.Duration, again bool) {
 	entries := o.run.backend.locks()
 	o.recordHolds(entries)
 	if e, ok := o.run.backend.(*ensemble); ok {
-		o.recordBlocked(entries, e.clock.spread()+o.run.clocks[skewedWorker].spread())
+		limit := reapTime
+		if e.sinceElection() < reapTime+retry.DefaultMax { // the election has aborted the waits, which resume after a backoff
+			limit += retry.DefaultMax
+		}
+		o.recordBlocked(entries, e.clock.spread()+o.run.clocks[skewedWorker].spread(), limit)
 	}
 	return observeInterval, true
 }
@@ -74,8 +79,8 @@ func (o *observer) recordHolds(entries []driver.Entry) {
 	o.holds = holds
 }
 
-// recordBlocked allows for skew, by which a wrong clock may delay an expiry.
-func (o *observer) recordBlocked(entries []driver.Entry, skew time.Duration) {
+// recordBlocked records the waiters that an expired hold has blocked for limit. It allows for skew, by which a wrong clock may delay an expiry.
+func (o *observer) recordBlocked(entries []driver.Entry, skew, limit time.Duration) {
 	blocked, now := map[string]time.Duration{}, o.run.log.Now()
 	for i := 1; i < len(entries); i++ {
 		waiter, due := entries[i], readExpiry(entries[i-1].Value).Due
@@ -85,7 +90,7 @@ func (o *observer) recordBlocked(entries []driver.Entry, skew time.Duration) {
 		switch since, ok := o.blocked[waiter.ID]; {
 		case !ok:
 			blocked[waiter.ID] = now
-		case now-since < reapTime:
+		case now-since < limit:
 			blocked[waiter.ID] = since
 		default:
 			o.run.log.Add(history.Event{Type: history.Blocked, Proc: readMeta(waiter).Label, Name: waiter.Queue.Name, Since: since})
