@@ -16,7 +16,7 @@ import (
 
 // A waiter that is paused or disconnected misses the notice of its eviction. It would take the loss of its session for an outage,
 // and acquire a lock that no step is left to release. CancelDetached therefore also records the ID, and such a waiter checks that.
-// So does one that replaces an entry that it has lost.
+// So does one that replaces an entry that it has lost, or that it lost while it moved to a new one.
 
 // maxCancellations is the number of cancellations that the store keeps.
 const maxCancellations = 256
@@ -105,8 +105,13 @@ func (s detachedHolds) checkCanceled(ctx context.Context, r *detachedRequest, ca
 		}
 		return err
 	})
-	recent := log.Value.Hashes
-	if added := log.Value.Total - *cmp.Or(r.earlierCancellations, new(uint64)); added < uint64(len(recent)) {
+	return log.Value.lossOf(r)
+}
+
+// lossOf returns a *LostError if the log has a cancellation that applies to r.
+func (log cancellations) lossOf(r *detachedRequest) error {
+	recent := log.Hashes
+	if added := log.Total - *cmp.Or(r.earlierCancellations, new(uint64)); added < uint64(len(recent)) {
 		recent = recent[len(recent)-int(added):]
 	}
 	for _, name := range r.names {
@@ -115,4 +120,46 @@ func (s detachedHolds) checkCanceled(ctx context.Context, r *detachedRequest, ca
 		}
 	}
 	return nil
+}
+
+// takeOverFrom must be called before old, which qe replaces, is removed. If old still exists, so that the two overlap,
+// CancelDetached finds qe. Otherwise, it may already have returned. On error, qe leaves the queue.
+func (qe *queueEntry) takeOverFrom(ctx context.Context, old *queueEntry) error {
+	l := qe.lock
+	if l.checkCanceled == nil {
+		return nil
+	}
+	limited, cancel := context.WithTimeout(ctx, l.client.opts.ConnectTimeout)
+	defer cancel()
+	_, err := old.session.queues.Ahead(limited, old.snapshot())
+	if err != nil {
+		err = l.checkCanceled(ctx)
+	}
+	if err != nil {
+		qe.removeAsync()
+	}
+	return err
+}
+
+// confirmMove is like takeOverFrom, for a detached waiter whose entry e replaces w.leaving. Only a loss is final.
+func (w *detachedWait) confirmMove(ctx context.Context, e *queuedEntry) error {
+	if w.leaving == nil || w.leaving.ID == e.ID {
+		return nil
+	}
+	_, err := w.holds.reread(ctx, w.leaving.Entry)
+	if errors.Is(err, driver.ErrGone) {
+		var log Versioned[cancellations]
+		log, err = cancellationLog(w.holds.client).Get(ctx)
+		if lost := log.Value.lossOf(w.request); lost != nil {
+			_, _ = w.holds.withdrawWaiter(ctx, e.Entry, withdrawnByCaller) // otherwise, it lapses
+			return lost
+		}
+		if !Retryable(err) { // as in checkCanceled
+			err = nil
+		}
+	}
+	if err == nil {
+		w.leaving = nil
+	}
+	return err
 }

@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/testing/hookstore"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
@@ -85,6 +87,103 @@ func TestCanceledWaiterDoesNotReplaceItsEntry(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A move is an event that makes a waiter of the lock "x" replace its entry with one in the given space.
+type move struct {
+	space string
+	block func(faultTest) (start func())
+}
+
+var moves = map[string]move{
+	"freeze": {driver.SpaceWait, func(f faultTest) func() {
+		release := holdX(f)
+		return func() {
+			time.AfterFunc(time.Minute, freezeX(f))
+			release()
+		}
+	}},
+	"thaw": {driver.SpaceLock, freezeX},
+	"failover": {driver.SpaceLock, func(f faultTest) func() {
+		failOverAfterFirstEntry(f)
+		return holdX(f)
+	}},
+}
+
+// eachMove runs test for each move of each kind of waiter. The waiter has the ID "run", and misses all notices.
+func eachMove(t *testing.T, test func(f faultTest, m move, startWaiter func() (result func() error))) {
+	for name, m := range moves {
+		for _, kind := range []string{"own_session", "shared_session", "detached"} {
+			detached := kind == "detached"
+			if detached && name == "failover" { // the in-memory store has no detach.Admitter
+				continue
+			}
+			t.Run(name+"/"+kind, func(t *testing.T) {
+				simulate(t, func(f faultTest) {
+					f.store.Filter = func(space string, _ driver.Event) bool { return space != driver.SpaceInbox }
+					f.store.SharesSession = kind == "shared_session"
+					f.client = f.store.Open(f, quietWarnings)
+					ctx := f.Context()
+					if detached {
+						ctx = detach.WithWait(ctx, &detach.Wait{Since: time.Now(), Until: time.Now().Add(time.Hour)})
+					}
+					test(f, m, func() func() error {
+						result := make(chan error, 1)
+						go func() {
+							_, err := f.client.AcquireDetached(ctx, "x", time.Hour, &recipes.DetachedOptions{ID: "run"})
+							result <- err
+						}()
+						time.Sleep(time.Second)
+						return func() error { return <-result }
+					})
+				})
+			})
+		}
+	}
+}
+
+// CancelDetached evicts the old entry, and finishes before the new one exists.
+func TestCanceledWaiterDoesNotMove(t *testing.T) {
+	for name, failure := range map[string]hookstore.Request{
+		"no_fault":   {},
+		"log_unread": {Method: "List", Space: driver.SpaceCanceled, N: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachMove(t, func(f faultTest, m move, startWaiter func() func() error) {
+				start := m.block(f)
+				result := startWaiter()
+				f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
+					switch r {
+					case failure:
+						return hookstore.Fail(errors.New("connection reset"))
+					case hookstore.Request{Method: "Enter", Space: m.space, N: 1}:
+						return hookstore.Before(func() {
+							_, evicted, err := f.other.CancelDetached(f.Context(), "run", "x")
+							assert.NoError(f, err)
+							assert.Equal(f, 1, evicted)
+						})
+					}
+					return nil
+				})
+				start()
+				require.Contains(f, locktest.RequireLost(f, result(), recipes.LostBroken).Why, `ID "run"`)
+				require.Greater(f, f.store.Sent("List", driver.SpaceCanceled), failure.N)
+				synctest.Wait()
+				require.Empty(f, append(f.list(driver.SpaceLock), f.list(driver.SpaceWait)...))
+			})
+		})
+	}
+}
+
+func TestWaiterMovesDespiteAnEarlierCancellation(t *testing.T) {
+	eachMove(t, func(f faultTest, m move, startWaiter func() func() error) {
+		_, _, err := f.other.CancelDetached(f.Context(), "run", "x")
+		require.NoError(f, err)
+		start := m.block(f)
+		result := startWaiter()
+		start()
+		require.NoError(f, result())
+	})
 }
 
 // CancelDetached finds a hold and no waiter, so it records no cancellation.

@@ -49,6 +49,7 @@ type detachedWait struct {
 	keepAt   time.Time    // when entry needs its next renewal
 	unseen   bool         // this call has created entry, and no view has shown it yet
 	replaced string       // the entry that this call has moved the waiter from
+	leaving  *queuedEntry // the old entry of a move, until confirmMove succeeds
 	outdated bool         // the next step must not rely on the mirror
 	blocked  bool         // the call has waited, so its caller may have left
 }
@@ -146,6 +147,9 @@ func (w *detachedWait) advance(ctx context.Context) (none DetachedHold, _ error)
 	e := w.chooseEntry()
 	if e != nil && !e.isHold() {
 		if err := w.keep(ctx, e); err != nil { // first, because the mirror may show an entry that is gone
+			return none, err
+		}
+		if err := w.confirmMove(ctx, e); err != nil { // an earlier step may have failed during a move
 			return none, err
 		}
 	}
@@ -285,10 +289,14 @@ func (w *detachedWait) enter(ctx context.Context, f *Freeze) error {
 
 // move replaces old with a new entry; see enter. It removes old last, so that the waiter behind cannot overtake.
 func (w *detachedWait) move(ctx context.Context, old *queuedEntry, f *Freeze, why withdrawal) error {
+	w.leaving = old
 	if err := w.enter(ctx, f); err != nil {
 		return err
 	}
 	w.replaced = old.ID
+	if err := w.confirmMove(ctx, w.entry); err != nil {
+		return err
+	}
 	_, err := w.holds.withdrawWaiter(ctx, old.Entry, why)
 	return cmp.Or(err, errBlocked)
 }

@@ -117,11 +117,11 @@ func (a *acquisition) join(ctx context.Context) (qe *queueEntry, err error) {
 		err = a.contender.checkFree(ctx, a.lock)
 	}
 	err = a.beforeJoin(ctx, err) // hook
-	defer a.afterJoin()          // hook
 	if err == nil {
 		value, send := a.newEntry()
 		qe, err = a.lock.enterVia(ctx, value, send)
 	}
+	err = a.afterJoin(ctx, qe, err) // hook
 	switch {
 	case err == nil:
 		if a.waits {

@@ -65,8 +65,15 @@ func (a *acquisition) beforeJoin(ctx context.Context, busy error) error {
 	return busy
 }
 
-// afterJoin follows every call of beforeJoin. Only now may the next parked waiter join.
-func (a *acquisition) afterJoin() { a.unpark() }
+// afterJoin follows every call of beforeJoin, with the new entry or the reason that there is none. Only now may the next parked
+// waiter join. On error, the caller has no entry.
+func (a *acquisition) afterJoin(ctx context.Context, qe *queueEntry, err error) error {
+	defer a.unpark()
+	if err == nil && a.parked != nil {
+		return qe.takeOverFrom(ctx, a.parked)
+	}
+	return err
+}
 
 // waitingAt is called when the caller starts to wait in the store's queue.
 func (a *acquisition) waitingAt(qe *queueEntry) {

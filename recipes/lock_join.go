@@ -103,6 +103,9 @@ func (a *acquisition) rejoin(ctx context.Context, old *queueEntry) (*queueEntry,
 	}
 	value, send := a.newEntry()
 	qe, err := a.lock.enterVia(ctx, value, send)
+	if err == nil {
+		err = qe.takeOverFrom(ctx, old)
+	}
 	if err != nil {
 		a.turn.enterFailed(ctx, err)
 		return nil, err

@@ -59,6 +59,9 @@ func (a *acquisition) giveWay(ctx context.Context, qe *queueEntry, f *Freeze) er
 		multiCallOf(ctx).giveWay()
 		err = a.park(ctx, f) // first, so that the waiter behind cannot overtake
 	}
+	if err == nil {
+		err = a.parked.takeOverFrom(ctx, qe)
+	}
 	if err == nil && a.turn.detach(qe) {
 		qe.withdraw(withdrawnForFreeze)
 		return nil
