@@ -127,7 +127,9 @@ func ParseRunArgs(o *runner.Options, usage, what string, args []string, dash int
 	switch {
 	case dash == 0:
 		return cmdutil.UsageErrorf("the %s name must come before \"--\": lockctl %s -- CMD", what, usage)
-	case dash < 0 && len(o.Command) > 0, dash > 1:
+	case dash > 1:
+		return cmdutil.UsageErrorf("unexpected argument %q before \"--\"; put quotes around a value that contains spaces: lockctl %s -- CMD", args[1], usage)
+	case dash < 0 && len(o.Command) > 0:
 		return cmdutil.UsageErrorf("put \"--\" between the %s name and the command: lockctl %s -- CMD", what, usage)
 	case dash == 1 && len(o.Command) == 0:
 		return NoCommandError(usage)
