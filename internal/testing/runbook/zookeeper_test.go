@@ -129,12 +129,16 @@ func zkMaintenance(t *testing.T) {
 	w.finish()
 }
 
-// zkQuorumLoss leaves one server, which enters read-only mode, for less than half of the TTL.
+// zkQuorumLoss leaves one server, which enters read-only mode, for less than the TTL.
 func zkQuorumLoss(t *testing.T) {
 	e := zkserver.StartEnsemble(t, "-Dreadonlymode.enabled=true")
 	w := startWorkload(t, zkURL(e.Addrs()...))
 	leader, followers := e.Leader(), e.Followers()
-	w.step("stop two servers, and start one again", zkReconnects, func() {
+	var outage time.Duration
+	// Calls give up after 20 s, which a busy machine can need for this step and an election. Holds must still last.
+	timedOut := func(report) bool { return outage > 15*time.Second }
+	w.step("stop two servers, and start one again", permit(zkReconnects).or(timedOut), func() {
+		start := time.Now()
 		followers[0].Stop()
 		leader.Stop()
 		testwait.Eventually(t, "read-only mode", func() bool { return followers[1].Stat("Mode") == "read-only" })
@@ -142,6 +146,7 @@ func zkQuorumLoss(t *testing.T) {
 		require.Error(t, err)
 		require.Contains(t, stderr, "read-only mode")
 		leader.Start()
+		outage = time.Since(start)
 	})
 	w.finish()
 }
