@@ -125,6 +125,7 @@ func TestCheck(t *testing.T) {
 		"renamed":      {"TestWithdraw/all", "a.debit(n) => {}", "does not exist"},
 		"always fails": {"TestBroken", "a.debit(n) => {}", "fails without a mutation"},
 		"stale":        {"TestWithdraw", "a.frozen => false", `bank.txt:3: account.withdraw has no expression or statement "a.frozen"`},
+		"assigned":     {"TestWithdraw", "n #2 => 1", `"n #2" is the target of an assignment`},
 		"malformed":    {"TestWithdraw", "a.closed", "bank.txt:3: want"},
 		"no test":      {"TestWithdraw\n\tharmless: unused", "a.closed => false", "bank.txt:4: want"},
 		"wrong type":   {"TestWithdraw", `a.closed => "no"`, "account.go:9:"},

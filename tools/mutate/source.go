@@ -97,11 +97,26 @@ func (s *sources) find(path, name, change string) (*mutation, error) {
 	}
 	old, replacement, _ := strings.Cut(change, arrow)
 	for node, label := range f.functions[i].labels {
-		if label == old {
+		switch {
+		case label != old:
+		case f.functions[i].assignsTo(node):
+			return nil, fmt.Errorf("in %s, %q is the target of an assignment", name, old)
+		default:
 			return &mutation{f.functions[i], node, replacement}, nil
 		}
 	}
 	return nil, fmt.Errorf("%s has no expression or statement %q", name, old)
+}
+
+// assignsTo reports whether node is on the left of an assignment, where its mutation would not compile.
+func (fn *function) assignsTo(node ast.Node) bool {
+	target, _ := node.(ast.Expr)
+	for n := range ast.Preorder(fn.body) {
+		if assignment, ok := n.(*ast.AssignStmt); ok && slices.Contains(assignment.Lhs, target) {
+			return true
+		}
+	}
+	return false
 }
 
 func functionName(decl *ast.FuncDecl) string {
