@@ -79,6 +79,20 @@ func TestLeaseOutlastsAttachedWork(t *testing.T) {
 	}
 }
 
+func TestLeaseWithWorkIsNotReleasedWithoutASeal(t *testing.T) {
+	simulateLeases(t, func(l leaseTest) {
+		owner, key := l.operator()
+		work := noError(owner.AttachDetached(l.Context(), key, 0))
+		restricted, _ := l.worker()
+		l.leaser.Always("Renew", "", hookstore.Fail(driver.ErrDenied))
+		ctx, cancel := context.WithTimeout(l.Context(), time.Minute)
+		defer cancel()
+		_, err := restricted.ReleaseDetached(ctx, key)
+		require.ErrorIs(l, err, recipes.ErrDenied, "nothing can tell the work to stop")
+		require.NoError(l, work.Context().Err())
+	})
+}
+
 func TestFinishedWorkDoesNotDelayTheReleaseOfALease(t *testing.T) {
 	simulateLeases(t, func(l leaseTest) {
 		operator, key := l.operator()
