@@ -85,6 +85,16 @@ func TestDeniedLockFailsNoOther(t *testing.T) {
 	_, err := locktest.Multi(t, c, names).Lock(ctx)
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	require.ErrorContains(t, err, `acquire "payroll"`)
+
+	// The burst may not have put the denied lock into a batch.
+	team, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, Username: o.User, Password: o.Password})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, team.Close()) })
+	session := connectStore(t, etcd.NewStore(team, o.Root, quiet.TTL, quiet.Timeout)).(batch.Session)
+	_, err = session.EnterBatch(ctx, []driver.Entry{
+		{Queue: driver.Queue{Space: driver.SpaceLock, Name: "order"}}, {Queue: driver.Queue{Space: driver.SpaceLock, Name: "payroll"}},
+	})
+	require.ErrorIs(t, err, batch.ErrDeclined)
 }
 
 func newRootClient(t *testing.T, addr string) *clientv3.Client {

@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -77,12 +78,16 @@ func TestCombinedOnceFindsAResultThatWasBeingWritten(t *testing.T) {
 		_, err := p.pay(f.Context(), "key", "first")
 		require.Error(f, err)
 		f.removeEntries()
+		var entered atomic.Bool
 		f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
-			if r.Method == "Swap" && f.store.Sent("Enter", driver.SpaceOnce) == 0 {
+			if r.Method == "Swap" && !entered.Load() {
 				return hookstore.Fail(driver.ErrRefused)
 			}
 			if r.Method == "Enter" {
-				return hookstore.After(func() { time.Sleep(5 * time.Second) })
+				return hookstore.After(func() {
+					entered.Store(true)
+					time.Sleep(5 * time.Second)
+				})
 			}
 			return nil
 		})
