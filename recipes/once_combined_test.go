@@ -52,6 +52,7 @@ func TestCombinedOnceIsListedAgainAfterRemove(t *testing.T) {
 		require.NoError(f, f.other.Remove(f.Context(), recipes.KindOnce, "pay"))
 		time.Sleep(6 * time.Second)
 		require.Empty(f, f.list(driver.SpaceRetention))
+		f.store.Always("Count", driver.SpaceRecord, hookstore.Fail(errReset)) // a sweep would list it too
 		noError(p.pay(f.Context(), "key", "result"))
 		require.Len(f, f.list(driver.SpaceRetention), 1)
 	})
