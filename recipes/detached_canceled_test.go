@@ -186,6 +186,26 @@ func TestWaiterMovesDespiteAnEarlierCancellation(t *testing.T) {
 	})
 }
 
+// The old entry is gone, as if it had lapsed, and the waiter's role may not read the cancellations.
+func TestDetachedWaiterMovesWithoutAccessToCancellations(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		time.AfterFunc(time.Second, freezeX(f))
+		f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
+			switch parked := f.list(driver.SpaceWait); {
+			case r.Space == driver.SpaceCanceled:
+				return hookstore.Fail(driver.ErrDenied)
+			case r.Method == "Enter" && r.Space == driver.SpaceLock && len(parked) > 0:
+				assert.NoError(f, f.otherStore.Remove(f.Context(), parked[0]))
+			}
+			return nil
+		})
+		ctx := detach.WithWait(f.Context(), &detach.Wait{Since: time.Now(), Until: time.Now().Add(time.Hour)})
+		_, err := f.client.AcquireDetached(ctx, "x", time.Hour, &recipes.DetachedOptions{ID: "run"})
+		require.NoError(f, err)
+		require.Equal(f, 1, f.store.Sent("List", driver.SpaceCanceled))
+	})
+}
+
 // CancelDetached finds a hold and no waiter, so it records no cancellation.
 func TestHoldThatIsCanceledBeforeItsReplyStaysReleased(t *testing.T) {
 	simulate(t, func(f faultTest) {
