@@ -95,10 +95,10 @@
 // # Compatibility
 //
 // A job's state is stored in a register that has the job's name, in the space "job" (see
-// [recipes.NewRegisterIn]). Fields may be added to the state but are never renamed. Processes with different
-// options can share a job; the options of the lock holder apply. If a new holder's schedule differs from the
-// stored one, it replaces the stored schedule, and the job does not catch up on earlier ticks. Schedules
-// are compared by their ticks, so "@hourly" equals "@every 1h", and Etc/UTC equals UTC.
+// [recipes.NewRegisterIn]). Processes with different options can share a job; the options of the lock holder
+// apply. If a new holder's schedule differs from the stored one, it replaces the stored schedule, and the job
+// does not catch up on earlier ticks. Schedules are compared by their ticks, so "@hourly" equals "@every 1h",
+// and Etc/UTC equals UTC.
 //
 // Each process publishes its schedule in its queue entry. A waiting process reports [ScheduleDiffers] if the
 // holder has another one. It reads the wait queue once, or about every 10 seconds for as long as the processes

@@ -120,9 +120,7 @@
 //
 // [recipes.ClientOptions.Trace] receives every decision.
 //
-// # Compatibility
+// # Storage
 //
-// A limiter's state is stored in a register in the space "rate" (see [recipes.NewRegisterIn]). New releases only
-// add fields to the state, so processes that run different releases can share a limiter. The upper bound holds
-// throughout a rolling update, and the lower bound holds once the update is complete.
+// A limiter's state is stored in a register in the space "rate" (see [recipes.NewRegisterIn]).
 package ratelimit

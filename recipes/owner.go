@@ -80,11 +80,8 @@ func (o Owner) sanitized() Owner {
 	return o
 }
 
-// entryMeta is the metadata that is stored as an entry's value.
-//
-// Different versions share a backend, so this and every other stored format may only gain data that older versions can
-// ignore, and can drop when they rewrite a record. For example, Upgrading and ExactFreeze affect only listings, and a
-// version that lacks Expires sees a detached hold as an ordinary holder that ignores release requests.
+// entryMeta is the metadata that is stored as an entry's value. A detached hold outlasts an upgrade, so the entries of
+// every release must still decode.
 type entryMeta struct {
 	Kind       Kind      `json:"kind"`           // the recipe, such as "mutex"
 	Mode       string    `json:"mode,omitempty"` // modeShared, or "" for exclusive

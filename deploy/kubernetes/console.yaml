@@ -39,7 +39,7 @@ spec:
       containers:
         - name: console
           # No image is published. Build one with "make release", push it to your registry, and use that name here.
-          image: lockctl:v0.2.0
+          image: lockctl:v0.3.0
           # The console rejects unknown host names. These are the Service's; add the name of any Ingress.
           args: [console, --listen, ":8700", --allow-host=lockctl-console, --allow-host=lockctl-console.$(POD_NAMESPACE), --allow-host=lockctl-console.$(POD_NAMESPACE).svc, --allow-host=lockctl-console.$(POD_NAMESPACE).svc.cluster.local]
           env:

@@ -18,7 +18,7 @@ spec:
       initContainers:
         - name: lockctl
           # No image is published. Build one with "make release", push it to your registry, and use that name here.
-          image: lockctl:v0.2.0
+          image: lockctl:v0.3.0
           # This makes lockctl a native sidecar, which receives SIGTERM only after the application has exited.
           # As a regular container, it would resign while the application was still working.
           restartPolicy: Always
