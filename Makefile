@@ -63,8 +63,8 @@ SOAK_SEED ?= 7
 # The vulnerability database for "make vuln".
 VULNDB   ?= https://vuln.go.dev
 
-.PHONY: test test-all test-unit test-essential test-support test-core test-stores test-system test-race test-current check mutants
-.PHONY: all build release sim soak versions fuzz setup setup-essential kubernetes oauth2-proxy vet lint lint-scripts api generate generated
+.PHONY: test test-all test-unit test-essential test-support test-core test-compat test-stores test-system test-race test-current check mutants
+.PHONY: all build release sim soak versions fuzz setup setup-essential kubernetes oauth2-proxy vet lint lint-scripts generate generated
 .PHONY: modules tidy update vuln bench figures chaos cluster-up cluster-down cluster-test clean
 
 all: build test
@@ -93,7 +93,10 @@ test-support: ## run the short tests of the documentation, examples, deployment 
 test-core: setup ## run the tests of the recipes, etcd and ZooKeeper that "make test" omits, except the delivery tests
 	SKIP="^TestDelivery\$$|$$(./tools/essential.sh --pattern)" $(TESTS) -exec "'$(CURDIR)/tools/remaining.sh'" $(CORE)
 
-check: lint lint-scripts generated modules api ## run the static checks, and test the tools
+test-compat: setup ## test the stored data, the locks and the documented programs of the latest release
+	$(TESTS) -skip /^earlier- ./internal/testing/compat
+
+check: lint lint-scripts generated modules ## run the static checks, and test the tools
 	@# Build it first: two tests that did so at once could run the binary while it is being written.
 	$(GO) -C tools tool -n gotestsum >/dev/null
 	$(GO) -C tools test -count 1 ./stages ./versions ./jsondoc ./scripts ./mutate
@@ -154,17 +157,19 @@ vet: # the libraries must also compile on 32-bit platforms
 	$(GO) vet ./...
 	GOARCH=386 $(GO) build ./recipes/... ./etcd ./zk
 
+# The compatibility tests' writer compiles only against released code, so it is linted in a workspace with the latest release.
+WRITER = $(CURDIR)/internal/testing/compat/testdata/writer
+LATEST = $(shell grep -m 1 '^| \[*v[0-9]' docs/reference/compatibility.md | cut -d '`' -f 2)
 lint:
 	lint=$$($(TOOL) -n golangci-lint) || exit; failed=0; \
-	for module in . tools tools/release; do (cd $$module && "$$lint" run ./...) || failed=1; done; exit $$failed
+	for module in . tools tools/release; do (cd $$module && "$$lint" run ./...) || failed=1; done; \
+	work=$$(mktemp -d); $(GO) -C "$$work" work init "$$(./tools/checkout.sh $(LATEST))" '$(WRITER)' && \
+		(cd '$(WRITER)' && GOWORK="$$work/go.work" "$$lint" run ./...) || failed=1; \
+	rm -r "$$work"; exit $$failed
 
 lint-scripts: ## lint and type-check the Python, JavaScript and shell scripts
 	./tools/setup.sh linters
 	./tools/scripts/lint.sh
-
-api: ## fail if the exported Go API is incompatible with a released commit; see tools/apigate/releases.txt
-	$(GO) -C tools test ./apigate
-	$(GO) -C tools run ./apigate
 
 generate: ## generate Go files from the templates, and the CLI and JSON references from the code
 	$(GO) generate ./...

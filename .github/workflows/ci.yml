@@ -28,7 +28,7 @@ jobs:
       - &checkout
         uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the API gate and the compatibility tests need the released commits
+          fetch-depth: 0 # the compatibility tests need the released commits
           persist-credentials: false
       - &trust
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

@@ -95,7 +95,6 @@ func TestOperations(t *testing.T) {
 		"SecondSchema":   {"PostgreSQL", func(t *testing.T, d database) { d.releasedCLI = secondCLI; testSecondSchema(t, d) }},
 		"AdminUpgrade":   {"PostgreSQL", testUpgradeByAdministrator},
 		"LostFunction":   {"PostgreSQL", testOneMissingFunction},
-		"Downgrade":      {sqlServers, testReleaseOnNewSchema},
 		"ClockSetBack":   {all, testClockSetBack},
 		"Connections":    {sqlServers, testConnections},
 		"CanceledCalls":  {sqlServers, testCanceledCalls},

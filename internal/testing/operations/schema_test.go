@@ -130,15 +130,6 @@ func testOneMissingFunction(t *testing.T, d database) {
 	require.Contains(t, lockctl(t, d.cli, d.url, 0, "queue take mail --drain -- cat"), "first")
 }
 
-// testReleaseOnNewSchema checks that the released version can use a schema that it has not created, and could not create.
-func testReleaseOnNewSchema(t *testing.T, d database) {
-	dial(t, d.url, 0).freeze(t)
-	url := d.role("older", true)
-	require.Contains(t, lockctl(t, d.releasedCLI, url, 75, "hold deploy --try -- true"), "month end")
-	lockctl(t, d.releasedCLI, url, 0, "queue put mail hello")
-	require.Contains(t, lockctl(t, d.releasedCLI, url, 0, "queue take mail --drain -- cat"), "hello")
-}
-
 func testSecondRole(t *testing.T, d database) {
 	leaseMutex(t, d.url, "deploy", 0) // creates the lock table
 	early := d.role("early", false)
