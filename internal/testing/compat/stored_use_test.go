@@ -38,7 +38,7 @@ var uses = []struct {
 	{"Job", "v0.0.1", useJob},
 	{"PausedQueue", "v0.0.2", usePausedQueue},
 	{"AuditLog", "v0.0.2", useAuditLog},
-	{"Journal", "v0.0.3", func(t *testing.T, c *recipes.Client) { requireResults(t, once(c, "journaled", nil), 40) }},
+	{"Journal", "v0.0.3", func(t *testing.T, c *recipes.Client) { requireResults(t, once(c, "journaled", nil), 5) }},
 	{"Freeze", "v0.0.3", useFreeze},
 	{"HoldTimes", "v0.0.3", useHoldTimes},
 	{"Records", "v0.1.0", useRecords},
@@ -152,7 +152,7 @@ func requireResults(t *testing.T, o *recipes.Once[string], count int) {
 	for i := range count {
 		result, err := o.Do(testwait.Context(t), fmt.Sprint(i), runAgain)
 		require.NoError(t, err, "key %d", i)
-		require.Equal(t, fmt.Sprint("paid ", i), strings.TrimSpace(result))
+		require.Equal(t, fmt.Sprint("paid ", i), result)
 	}
 }
 

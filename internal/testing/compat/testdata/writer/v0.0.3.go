@@ -61,11 +61,12 @@ func writePausedJob(c *recipes.Client) {
 	observers["runs reports"] = func() any { return must(job.Inspect(ctx, c, "reports")).Recent() }
 }
 
-// writeJournal keeps a Once busy and its register large, so that the last results are only in the journal.
+// writeJournal makes the register of a Once large, so that the next second's results are only in the journal.
 func writeJournal(c *recipes.Client) {
 	once := must(recipes.NewOnce[string](c, "journaled", nil))
-	for i := range 40 {
-		recordResult(once, fmt.Sprint(i), fmt.Sprint("paid ", i, strings.Repeat(" ", 200)))
+	recordResult(once, "large", strings.Repeat(".", 10<<10))
+	for i := range 5 {
+		recordResult(once, fmt.Sprint(i), fmt.Sprint("paid ", i))
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 
 func init() {
 	lockSteps = append(lockSteps, writeHoldWithID)
-	recipeSteps = append(recipeSteps, writeBuild, writeSecondFreeze, writeBulk, writeRecords)
+	recipeSteps = append(recipeSteps, writeRecords, writeBuild, writeSecondFreeze, writeBulk)
 	finalSteps = append([]func(*recipes.Client){enqueue}, finalSteps...)
 	historySteps = append(historySteps, observeCoverage)
 }
@@ -44,7 +44,10 @@ func writeBulk(c *recipes.Client) {
 	must(newQueue(c, "bulk", nil).PutMany(ctx, numberedItems(150)))
 }
 
-func writeRecords(c *recipes.Client) {
+// writeRecords closes its own client, whose background sweep would change the state after the observations.
+func writeRecords(*recipes.Client) {
+	c := fullDialers[scheme()](os.Args[2])
+	defer func() { check(c.Close()) }()
 	once := must(recipes.NewOnce[string](c, "requests", &recipes.OnceOptions{Retention: 24 * time.Hour}))
 	for i := range 3 {
 		must(once.DoWithFingerprint(ctx, fmt.Sprint(i), []byte("body"), func(context.Context, *recipes.Hold) (string, error) {
