@@ -56,7 +56,7 @@ func hold(t *testing.T, program, url string) (token string, release func()) {
 	stdin, stdout := must(cmd.StdinPipe()), must(cmd.StdoutPipe())
 	cmd.Stderr = t.Output()
 	require.NoError(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // after a failure, the end of the test kills the process
+	t.Cleanup(func() { _, _ = stdin.Close(), cmd.Wait() }) // needed only after a failure
 	line, err := bufio.NewReader(stdout).ReadString('\n')
 	require.NoError(t, err)
 	return strings.TrimSpace(line), func() {
