@@ -28,10 +28,12 @@ func TestStoredData(t *testing.T) {
 				t.Parallel()
 				u := upgrade{r, s, writer, s.backends(t)}
 				if hasLeases {
-					t.Run("Leases", u.testLeases)
+					t.Run("Leases", func(t *testing.T) { u.testLeases(t, dialLeases) })
 				}
 				if hasLeases && s.recipes != never {
-					t.Run("LeasesToRecipes", u.testLeasesToRecipes)
+					t.Run("LeasesToRecipes", func(t *testing.T) {
+						u.testLeases(t, func(t *testing.T, url string) lockClient { return dial(t, url) })
+					})
 				}
 				if hasRecipes {
 					t.Run("Recipes", u.testRecipes)
@@ -49,19 +51,11 @@ type upgrade struct {
 	backend backendFactory
 }
 
-func (u upgrade) testLeases(t *testing.T) {
+// testLeases opens a backend that only a lease client has used.
+func (u upgrade) testLeases(t *testing.T, open func(t *testing.T, url string) lockClient) {
 	url := u.backend(t)
 	stored := write(t, u.writer, "leases", url)
-	c := dialLeases(t, url)
-	stored.requireSame(t, map[string]reader{"objects": objects(t, c)})
-	u.useLocks(t, c, stored.Issued)
-}
-
-// testLeasesToRecipes opens a database that only lease clients have used with a full client.
-func (u upgrade) testLeasesToRecipes(t *testing.T) {
-	url := u.backend(t)
-	stored := write(t, u.writer, "leases", url)
-	c := dial(t, url)
+	c := open(t, url)
 	stored.requireSame(t, map[string]reader{"objects": objects(t, c)})
 	u.useLocks(t, c, stored.Issued)
 }
@@ -100,6 +94,9 @@ func (u upgrade) testRecipes(t *testing.T) {
 		if u.from.since(use.since) {
 			t.Run(use.name, func(t *testing.T) { use.test(t, c) })
 		}
+	}
+	if u.from.since("v0.1.0") && u.store.isSQL() {
+		t.Run("Enqueued", func(t *testing.T) { requireDeliveries(t, queue(c, "enqueued"), "0", "1", "2") })
 	}
 	u.useLocks(t, c, stored.Issued)
 }

@@ -133,9 +133,6 @@ func useBulk(t *testing.T, c *recipes.Client) {
 		numbers = append(numbers, fmt.Sprint(i))
 	}
 	requireDeliveries(t, queue(c, "bulk"), numbers...)
-	if engine := c.Engine(); engine == "postgres" || engine == "mysql" || engine == "sqlite" {
-		requireDeliveries(t, queue(c, "enqueued"), numbers[:3]...)
-	}
 }
 
 func runAgain(context.Context, *recipes.Hold) (string, error) {

@@ -42,6 +42,10 @@ type store struct {
 	start                     func(t *testing.T) backendFactory
 }
 
+func (s store) isSQL() bool {
+	return s.name == "PostgreSQL" || s.name == "MariaDB" || s.name == "SQLite"
+}
+
 func (s store) isFenced() bool { return s.name != "Redlock" }
 
 var stores = []store{
