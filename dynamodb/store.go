@@ -351,6 +351,14 @@ func (s *store) Release(ctx context.Context, l driver.Lease) error {
 	}, noRetry)
 }
 
+// Reassign implements driver.Leaser. Like a renewal, the new version makes contenders wait for another TTL.
+func (s *store) Reassign(ctx context.Context, l driver.Lease, id string) error {
+	return s.whileHeld(ctx, l, change{
+		update: "SET " + attrOwner + " = :heir, " + attrVersion + " = :version",
+		values: attributes{":heir": text(id)},
+	})
+}
+
 // List implements driver.Leaser.
 func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	leases, err := s.list(ctx, scope)

@@ -140,6 +140,14 @@ func (l lease) released() lease {
 	return l
 }
 
+// reassigned returns the Lease with another ID for its hold.
+func (l lease) reassigned(id string) lease {
+	l.Spec.Holder = strings.TrimSuffix(l.Spec.Holder, l.Annotations[idKey]) + id
+	l.Annotations = maps.Clone(l.Annotations)
+	l.Annotations[idKey], l.Annotations[tokenKey] = id, strconv.FormatUint(l.token(), 10)
+	return l
+}
+
 // heldBy returns the Lease as acquired or renewed by hold.
 func (l lease) heldBy(hold driver.Lease, ttl time.Duration, now time.Time) lease {
 	next := l.released()

@@ -164,6 +164,14 @@ func (s *store) Release(ctx context.Context, hold driver.Lease) error {
 	return err
 }
 
+// Reassign implements driver.Leaser. Like a renewal, the write makes contenders wait for another TTL.
+func (s *store) Reassign(ctx context.Context, hold driver.Lease, id string) error {
+	return s.whileHeld(ctx, hold, func(l lease) error {
+		_, err := s.put(ctx, l.reassigned(id))
+		return err
+	})
+}
+
 // whileHeld calls write with the cached Lease. After a conflict it rereads the Lease and retries, until the write goes
 // through or the hold is gone.
 func (s *store) whileHeld(ctx context.Context, hold driver.Lease, write func(lease) error) (err error) {

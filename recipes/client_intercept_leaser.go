@@ -32,6 +32,10 @@ func (w *interceptedLeaser) Release(ctx context.Context, lease driver.Lease) err
 	return w.i.do(ctx, "release", lease.Name, func() error { return w.Leaser.Release(ctx, lease) })
 }
 
+func (w *interceptedLeaser) Reassign(ctx context.Context, lease driver.Lease, id string) error {
+	return w.i.do(ctx, "update", lease.Name, func() error { return w.Leaser.Reassign(ctx, lease, id) })
+}
+
 func (w *interceptedLeaser) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	return send(ctx, w.i, "list", scopeName(scope), func() ([]driver.Lease, error) { return w.Leaser.List(ctx, scope) })
 }

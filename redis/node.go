@@ -363,6 +363,10 @@ func (n *node) renew(ctx context.Context, l driver.Lease, ttl time.Duration) err
 	return err
 }
 
+func (n *node) reassign(ctx context.Context, l driver.Lease, id string) error {
+	return n.modify(ctx, reassignScript, n.keysOf(l.Name).keys[:2], l.ID, id)
+}
+
 // release releases l. If anyAttempt is set, it also matches l.ID followed by a Redlock attempt number.
 func (n *node) release(ctx context.Context, l driver.Lease, anyAttempt bool) error {
 	mode := "0"
@@ -376,7 +380,7 @@ func (n *node) release(ctx context.Context, l driver.Lease, anyAttempt bool) err
 	return n.modify(ctx, releaseScript, k.keys[:2], l.ID, k.channel, mode)
 }
 
-// modify runs renewScript or releaseScript, and converts the reply to an error.
+// modify runs a script that changes a held lease, and converts the reply to an error.
 func (n *node) modify(ctx context.Context, s script, keys []string, args ...string) error {
 	reply, err := n.run(ctx, s, keys, args...)
 	switch {

@@ -120,6 +120,10 @@ func (s *store) Release(ctx context.Context, l driver.Lease) error {
 	return s.node.release(ctx, l, false)
 }
 
+func (s *store) Reassign(ctx context.Context, l driver.Lease, id string) error {
+	return s.node.reassign(ctx, l, id)
+}
+
 func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	return s.node.list(ctx, scope)
 }

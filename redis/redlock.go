@@ -253,6 +253,13 @@ func (r *redlock) Renew(ctx context.Context, l driver.Lease, ttl time.Duration) 
 	}, nil, r.needQuorum)
 }
 
+// Reassign implements driver.Leaser. A node that already has the new ID counts, so that a retry completes an earlier attempt.
+func (r *redlock) Reassign(ctx context.Context, l driver.Lease, id string) error {
+	return r.broadcast(ctx, defaultRequestTimeout, func(ctx context.Context, n *node) error {
+		return n.reassign(ctx, l, id)
+	}, nil, r.needQuorum)
+}
+
 // needQuorum is a decide function for broadcast that requires success on a majority of the nodes.
 func (r *redlock) needQuorum(done, gone, failed int) (bool, error) {
 	switch {

@@ -211,6 +211,14 @@ redis.call('PEXPIRE', KEYS[1], ttl)
 save_metadata('id', ARGV[1], 'token', ARGV[4], 'value', value)
 return 1`)
 
+	// reassignScript takes the arguments id and new id. A key that is about to expire can have 0 ms left.
+	reassignScript = newScript(luaPrelude + `
+if non_string or holder ~= ARGV[1] and holder ~= ARGV[2] then` + luaRequireMaster + `return 0 end
+redis.call('SET', KEYS[1], ARGV[2], 'PX', math.max(redis.call('PTTL', KEYS[1]), 0) + 1)
+redis.call('HSET', KEYS[2], 'id', ARGV[2])
+redis.call('PEXPIRE', KEYS[2], redis.call('PTTL', KEYS[1]))
+return 1`)
+
 	// releaseScript takes the arguments id, channel and mode. Mode 1 also matches id followed by an attempt number, and
 	// mode 2 asserts that id belongs to a real lock. The script does not delete a key that is not a lock, and returns
 	// its placeholder ID instead. It releases the lock even if the user may not publish.

@@ -49,7 +49,10 @@ type Dialect struct {
 	// Release returns the statement that releases a lease. Its parameters are the name, ID, and fencing
 	// token or 0.
 	Release func(table string) string
-	// Queried indicates that Renew and Release report success by returning a row. Otherwise, success is
+	// Reassign returns the statement that changes a lease's ID. Its parameters are the new ID, and the name, ID and
+	// fencing token that the lease must have.
+	Reassign func(table string) string
+	// Queried indicates that Renew, Release and Reassign report success by returning a row. Otherwise, success is
 	// determined from the number of affected rows.
 	Queried bool
 	// Get and List return queries that select held locks: the name, followed by the columns of Acquire. The

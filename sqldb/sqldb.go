@@ -338,6 +338,11 @@ func (s *Store) Release(ctx context.Context, l driver.Lease) error {
 	return s.updateRow(ctx, s.release(), l.Name, l.ID, int64(l.Token))
 }
 
+// Reassign implements driver.Leaser.
+func (s *Store) Reassign(ctx context.Context, l driver.Lease, id string) error {
+	return s.updateRow(ctx, s.dialect.Reassign(s.table), id, l.Name, l.ID, int64(l.Token))
+}
+
 // updateRow executes a statement that changes one row. It returns ErrGone if no row matches.
 func (s *Store) updateRow(ctx context.Context, statement string, args ...any) error {
 	return s.write(ctx, func(conn *sql.Conn) error {

@@ -167,3 +167,7 @@ func (l limitedLeaser) List(ctx context.Context, scope driver.Scope) (leases []d
 func (l limitedLeaser) Release(ctx context.Context, lease driver.Lease) error {
 	return l.store.send(ctx, func(ctx context.Context) error { return l.Leaser.Release(ctx, lease) })
 }
+
+func (l limitedLeaser) Reassign(ctx context.Context, lease driver.Lease, id string) error {
+	return l.store.send(ctx, func(ctx context.Context) error { return l.Leaser.Reassign(ctx, lease, id) })
+}

@@ -44,6 +44,11 @@ type Leaser interface {
 	// another owner's lease.
 	Release(ctx context.Context, lease Lease) error
 
+	// Reassign changes the ID of a lease to id, so that its owner can no longer renew it. The lease keeps its fencing token
+	// and its Value, and expires no earlier than it would have. If lease.ID does not hold the lease, Reassign changes
+	// nothing and returns [ErrGone]. The lease comes from List, and may belong to another client.
+	Reassign(ctx context.Context, lease Lease, id string) error
+
 	// List returns the unexpired leases in scope, in any order. It uses only the scope's Name and Prefix.
 	List(ctx context.Context, scope Scope) ([]Lease, error)
 

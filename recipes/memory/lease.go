@@ -147,6 +147,17 @@ func (l *leaser) Release(ctx context.Context, lease driver.Lease) error {
 	})
 }
 
+func (l *leaser) Reassign(ctx context.Context, lease driver.Lease, id string) error {
+	return l.call(ctx, func(s *LeaseServer, _ time.Time) error {
+		r, err := s.held(lease)
+		if err != nil || r.Token != lease.Token {
+			return driver.ErrGone
+		}
+		r.ID = id
+		return nil
+	})
+}
+
 func (l *leaser) Prune(ctx context.Context, request driver.PruneRequest) (driver.Pruned, error) {
 	removed := 0
 	err := l.call(ctx, func(s *LeaseServer, now time.Time) error {

@@ -32,6 +32,7 @@ func dialect() sqldb.Dialect {
 		FromNow:       func(n string) string { return "DATE_ADD(UTC_TIMESTAMP(6), INTERVAL " + n + " MICROSECOND)" },
 		NeverShortens: true,
 		Release:       release,
+		Reassign:      reassign,
 		Get:           func(table string) string { return list(table, "name = ?") },
 		List:          func(table string) string { return list(table, "COALESCE(INSTR(name, ?), 1) = 1") }, // '' can arrive as NULL
 		Guard:         guard,
@@ -137,6 +138,10 @@ WHERE name = ? AND id = ? AND token = ?`, table)
 
 func rewind(table, expiry string) string {
 	return fmt.Sprintf("UPDATE %s SET expires_at = %s WHERE locked_by = ? AND name = ? AND id = ? AND token = ?", table, expiry)
+}
+
+func reassign(table string) string {
+	return fmt.Sprintf("UPDATE %s SET id = ? WHERE name = ? AND id = ? AND token = ?", table)
 }
 
 func release(table string) string {

@@ -55,6 +55,7 @@ func dialect() sqldb.Dialect {
 		FromNow:       func(microseconds string) string { return "clock_timestamp() + " + microseconds + micros },
 		NeverShortens: true,
 		Release:       release,
+		Reassign:      reassign,
 		Queried:       true,
 		Get:           func(table string) string { return list(table, "name = $1") },
 		List:          func(table string) string { return list(table, "name >= $1 AND starts_with(name, $1)") + byName },
@@ -160,6 +161,10 @@ WHERE name = $3 AND id = $4 AND token = $5 RETURNING 1`, table)
 
 func rewind(table, expiry string) string {
 	return fmt.Sprintf("UPDATE %s SET expires_at = %s WHERE locked_by = $1 AND name = $2 AND id = $3 AND token = $4 RETURNING 1", table, expiry)
+}
+
+func reassign(table string) string {
+	return fmt.Sprintf("UPDATE %s SET id = $1 WHERE name = $2 AND id = $3 AND token = $4 RETURNING 1", table)
 }
 
 func release(table string) string {

@@ -54,6 +54,7 @@ func dialect() sqldb.Dialect {
 		FromNow:       nowPlus,
 		NeverShortens: true,
 		Release:       release,
+		Reassign:      reassign,
 		Queried:       true,
 		Get:           func(table string) string { return list(table, "name = ?") },
 		List:          func(table string) string { return list(table, "substr(name, 1, length(?1)) = ?1") },
@@ -141,6 +142,10 @@ WHERE name = ?3 AND id = ?4 AND token = ?5 RETURNING 1`, table, extended("expire
 
 func rewind(table, expiry string) string {
 	return fmt.Sprintf("UPDATE %s SET expires_at = %s WHERE locked_by = ? AND name = ? AND id = ? AND token = ? RETURNING 1", table, expiry)
+}
+
+func reassign(table string) string {
+	return fmt.Sprintf("UPDATE %s SET id = ? WHERE name = ? AND id = ? AND token = ? RETURNING 1", table)
 }
 
 func release(table string) string {

@@ -71,6 +71,15 @@ func (s store) Release(ctx context.Context, l driver.Lease) error {
 	return err
 }
 
+// Reassign implements driver.Leaser.
+func (s store) Reassign(ctx context.Context, l driver.Lease, id string) error {
+	err := s.use(ctx, 0, false, func(table *sqldb.Store, _ string) error { return table.Reassign(ctx, l, id) })
+	if fileIsGone(err) {
+		return driver.ErrGone
+	}
+	return err
+}
+
 // List implements driver.Leaser.
 func (s store) List(ctx context.Context, scope driver.Scope) (leases []driver.Lease, err error) {
 	err = s.use(ctx, 0, false, func(table *sqldb.Store, _ string) error {

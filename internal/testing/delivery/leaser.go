@@ -56,6 +56,13 @@ func (l *gatedLeaser) Release(ctx context.Context, lease driver.Lease) error {
 	return err
 }
 
+func (l *gatedLeaser) Reassign(ctx context.Context, lease driver.Lease, id string) error {
+	_, err := PassCall(ctx, l.gate, Request{Name: "Reassign", Write: true}, func(ctx context.Context) (any, error) {
+		return nil, l.Leaser.Reassign(ctx, lease, id)
+	})
+	return err
+}
+
 func (l *gatedLeaser) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	return PassCall(ctx, l.gate, Request{Name: "List"}, func(ctx context.Context) ([]driver.Lease, error) {
 		return l.Leaser.List(ctx, scope)

@@ -31,3 +31,8 @@ func (l *Leaser) Renew(ctx context.Context, lease driver.Lease, ttl time.Duratio
 func (l *Leaser) Release(ctx context.Context, lease driver.Lease) error {
 	return l.do(ctx, "Release", "", func() error { return l.Leaser.Release(ctx, lease) })
 }
+
+// Reassign implements [driver.Leaser].
+func (l *Leaser) Reassign(ctx context.Context, lease driver.Lease, id string) error {
+	return l.do(ctx, "Reassign", "", func() error { return l.Leaser.Reassign(ctx, lease, id) })
+}

@@ -85,6 +85,17 @@ func (s leaser) Release(ctx context.Context, own driver.Lease) error {
 	})
 }
 
+func (s leaser) Reassign(ctx context.Context, lease driver.Lease, id string) error {
+	return s.db.exec(ctx, func() error {
+		l := s.db.lease(lease.Name)
+		if l.ID != lease.ID || l.Token != lease.Token {
+			return driver.ErrGone
+		}
+		l.ID = id
+		return nil
+	})
+}
+
 func (s leaser) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	return query(ctx, s.db, func() (held []driver.Lease, _ error) {
 		for name, l := range s.db.leases {

@@ -215,6 +215,10 @@ func (i interceptedLeaser) Release(ctx context.Context, lease driver.Lease) erro
 	return i.around.write(ctx, "Release", func(ctx context.Context) error { return i.databaseLeaser.Release(ctx, lease) })
 }
 
+func (i interceptedLeaser) Reassign(ctx context.Context, lease driver.Lease, id string) error {
+	return i.around.write(ctx, "Reassign", func(ctx context.Context) error { return i.databaseLeaser.Reassign(ctx, lease, id) })
+}
+
 func (i interceptedLeaser) List(ctx context.Context, scope driver.Scope) ([]driver.Lease, error) {
 	return through(ctx, i.around, "List", false, func(ctx context.Context) ([]driver.Lease, error) { return i.databaseLeaser.List(ctx, scope) })
 }
