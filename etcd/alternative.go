@@ -38,7 +38,7 @@ func (c *connection) findAlternative(ctx context.Context, conn *trackedConn, int
 			}
 			due = due.Add(interval)
 			attempts.Go(func() {
-				if c.responds(ctx, server) {
+				if c.responds(ctx, server) && c.admit(ctx, server) == nil {
 					select {
 					case found <- server:
 					case <-ctx.Done():
@@ -62,15 +62,20 @@ func (c *connection) findAlternative(ctx context.Context, conn *trackedConn, int
 // responds reports whether server replies to a read on a new connection. The read carries no auth token, so a denial
 // counts as a reply.
 func (c *connection) responds(ctx context.Context, server string) bool {
-	target := server
-	if !strings.HasPrefix(server, "unix://") {
-		target = "passthrough:///" + url.PathEscape(server) // the dialer resolves the name, as for the client library
-	}
-	client, err := grpc.NewClient(target, grpc.WithTransportCredentials(c.probeCredentials))
+	client, err := c.dialSide(server)
 	if err != nil {
 		return false
 	}
 	defer func() { _ = client.Close() }()
 	_, err = pb.NewKVClient(client).Range(ctx, localRead(c.probeKey))
 	return err == nil || isDenied(serverError(err))
+}
+
+// dialSide returns a separate connection to one server, which the caller must close. It connects on first use.
+func (c *connection) dialSide(server string) (*grpc.ClientConn, error) {
+	target := server
+	if !strings.HasPrefix(server, "unix://") {
+		target = "passthrough:///" + url.PathEscape(server) // the dialer resolves the name, as for the client library
+	}
+	return grpc.NewClient(target, grpc.WithTransportCredentials(c.probeCredentials))
 }

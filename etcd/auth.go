@@ -35,6 +35,7 @@ import (
 //     unanswered, the authenticator makes the library request a token, which tests the current one.
 type authenticator struct {
 	store    *store
+	user     string
 	password *reload.Password
 	started  atomic.Bool // the client has been created
 	token    atomic.Pointer[string]

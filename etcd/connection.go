@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/lockctl/lockctl/internal/connect/onecluster"
 )
 
 const (
@@ -36,8 +38,10 @@ const (
 type connection struct {
 	setEndpoints func(...string) // gives gRPC a new list
 
-	probeCredentials credentials.TransportCredentials // for the connections of findAlternative
+	probeCredentials credentials.TransportCredentials // for the connections of dialSide
 	probeKey         string
+	auth             *authenticator
+	guard            *onecluster.Guard // nil for a single server; see clusterid.go
 
 	mu       sync.Mutex
 	servers  []string // in order of preference
@@ -55,7 +59,9 @@ type problem struct {
 func newConnection(servers []string) *connection {
 	servers = slices.Clone(servers)
 	rand.Shuffle(len(servers), func(i, j int) { servers[i], servers[j] = servers[j], servers[i] })
-	return &connection{servers: servers, problems: map[string]problem{}}
+	c := &connection{servers: servers, problems: map[string]problem{}}
+	c.guard = onecluster.New(servers, c.startSurvey)
+	return c
 }
 
 // hasAlternatives reports whether there are several servers.
@@ -170,6 +176,9 @@ type trackingCredentials struct {
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (c *trackingCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if err := c.owner.admit(ctx, authority); err != nil {
+		return nil, nil, err
+	}
 	start := time.Now()
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	if err != nil {
@@ -197,6 +206,7 @@ type trackedConn struct {
 	firstRead, lastRead, lastBulkRead atomic.Int64 // as a time.Duration since createdAt; 0 until data arrives
 
 	leftBecause atomic.Pointer[string] // set before leave closes the connection
+	verified    atomic.Bool            // see connection.verify
 }
 
 // explain replaces the error that results from leave with the reason for leaving.

@@ -61,11 +61,12 @@ type diagnosis struct {
 
 // A memberState is what one member has reported about its cluster.
 type memberState struct {
-	header *pb.ResponseHeader // nil if the member is unreachable
-	voters int
-	votes  bool  // the member is not a learner
-	proxy  bool  // the server is a gRPC proxy, which hides the members
-	err    error // why voters is unknown
+	header  *pb.ResponseHeader // nil if the member is unreachable
+	cluster string             // see readClusterID; "" if unknown, or if there is nothing to compare
+	voters  int
+	votes   bool  // the member is not a learner
+	proxy   bool  // the server is a gRPC proxy, which hides the members
+	err     error // why voters is unknown
 }
 
 func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
@@ -93,6 +94,12 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	state.header = local.Header
 	state.voters, state.votes, state.err = s.countVoters(ctx, local.Header.MemberId)
 	state.proxy = s.checkProxy(ctx)
+	if len(d.members) > 1 {
+		state.cluster, err = readClusterID(ctx, s.client.ActiveConnection())
+		if err != nil {
+			m.Unknown(checkup.MixedClusters, s.mapError(err), "")
+		}
+	}
 	s.checkStatus(ctx, m, o.tls)
 	d.shared.Do(func() {
 		s.checkPermissions(ctx, d.report)
@@ -121,7 +128,7 @@ func (d *diagnosis) checkMembership(servers []string) {
 			unreachable++
 			continue
 		}
-		clusters[i] = fmt.Sprintf("cluster %x", state.header.ClusterId)
+		clusters[i] = state.cluster
 		if state.votes {
 			distinct[state.header.MemberId] = true
 		}

@@ -69,7 +69,7 @@ func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 
 // createClient creates the etcd client that the store owns, without waiting for a connection.
 func (s *store) createClient(servers []string, o Options) error {
-	auth := &authenticator{store: s, password: o.password}
+	auth := &authenticator{store: s, user: o.User, password: o.password}
 	options := []grpc.DialOption{
 		grpc.WithChainUnaryInterceptor(retryOnLearner, s.recordError, auth.intercept), grpc.WithPerRPCCredentials(auth),
 		grpc.WithStaticStreamWindowSize(flowControlWindow), grpc.WithStaticConnWindowSize(flowControlWindow),
@@ -87,7 +87,7 @@ func (s *store) createClient(servers []string, o Options) error {
 		options = append(options, grpc.WithDisableServiceConfig()) // selects gRPC's default policy, pick_first
 	}
 	conn := newConnection(endpoints(servers))
-	conn.probeCredentials, conn.probeKey = probeCreds, s.root+"/"
+	conn.probeCredentials, conn.probeKey, conn.auth = probeCreds, s.root+"/", auth
 	options = append(options, grpc.WithTransportCredentials(&trackingCredentials{creds, conn}))
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:            conn.servers,

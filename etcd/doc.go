@@ -17,7 +17,8 @@
 // A queue is ordered by create revision, and its first entry holds the lock. Entry keys are never reused. Every
 // key except a register value is attached to a session's lease, so a dead client leaves nothing else behind.
 // A detached hold keeps its session's ID in its keys, but attaches them to a lease of its own.
-// One permanent lease per cluster, 006c6f636b63746c, measures the retention of a Once.
+// A cluster has up to two permanent leases: 006c6f636b63746c measures the retention of a Once, and 006c6f636b63746d
+// distinguishes it from other clusters.
 //
 // # Guarantees
 //
@@ -43,6 +44,8 @@
 // The driver acquires a free lock as a detached hold with two commits. A renewal with the original duration costs a
 // keepalive and a concurrent read, and then one commit. A release costs one commit, and another in the background.
 // While a client writes or expires detached holds, it sends GET /version to each endpoint every 5 minutes.
+//
+// With several addresses, Dial also sends one request to each of them, concurrently with its first read.
 //
 // Each new keepalive stream costs one MemberList request in the background, which detects a gRPC proxy. Through a
 // proxy, each renewal also reads the lease's remaining time.
@@ -98,6 +101,7 @@ package etcd
 //
 //	etcd.go         Open and Dial; dial.go connects, using credentials.go for TLS and auth.go for passwords
 //	  connection.go moves the connection from one member to the next
+//	  clusterid.go  keeps it away from the servers of other clusters
 //	  health.go     finds out why requests are stalled; check.go sends its reads, and check_shared.go shares them
 //	  overload.go   lengthens timeouts and pauses while etcd is slow
 //	  router.go     keeps a caller-supplied client away from silent members; reconnect.go resets its backoff

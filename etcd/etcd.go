@@ -153,7 +153,8 @@ func clientProblem(client *clientv3.Client) string {
 // password-file or the LOCKCTL_PASSWORD environment variable. Password and certificate files are reread for each
 // connection.
 //
-// Dial returns the same errors as [Open]. If the server is not etcd, the error reports that.
+// Dial returns the same errors as [Open]. If the server is not etcd, the error reports that. Servers that belong to different
+// clusters cause [recipes.ErrInvalid].
 func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, error) {
 	u, o, err := resolveURL(url, opts)
 	if err != nil {
@@ -222,7 +223,7 @@ func open(ctx context.Context, s *store, o Options, service reach.Service) (*rec
 		}
 		if err = cmp.Or(err, ctx.Err()); err == nil {
 			overlap.Start(ctx)
-			err = s.probe(ctx)
+			err = s.probeCluster(ctx)
 		}
 		return s.explainConnectError(err)
 	}

@@ -161,7 +161,10 @@ func (s *store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Sessi
 	err := s.withRetry(ctx, func(ctx context.Context) error {
 		var err error
 		granted, err = s.api().Grant(ctx, leaseSeconds(ttl))
-		return err
+		if err != nil {
+			return err
+		}
+		return s.conn.verify(ctx)
 	})
 	if err != nil {
 		return nil, asRefusal(err)

@@ -10,6 +10,7 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/connect/onecluster"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
@@ -30,8 +31,8 @@ type conn struct {
 }
 
 // dialConn starts connecting to the servers, in order, and keeps trying until the conn is closed.
-func dialConn(servers []string, timeout time.Duration, o *Options) (*conn, error) {
-	lib, transport, err := wire.Connect(servers, timeout, o.tls, o.sasl)
+func dialConn(servers []string, timeout time.Duration, o *Options, guard *onecluster.Guard) (*conn, error) {
+	lib, transport, err := wire.Connect(servers, timeout, o.tls, o.sasl, guard)
 	if err != nil {
 		return nil, err
 	}

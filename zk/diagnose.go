@@ -41,7 +41,7 @@ func Diagnose(ctx context.Context, url string, r *checkup.Report) error {
 	if err := r.Each(ctx, u.Servers, d.checkMember); err != nil {
 		return err
 	}
-	d.checkMembership(u.Servers)
+	d.checkMembership(ctx, u.Servers)
 	return nil
 }
 
@@ -55,11 +55,10 @@ type diagnosis struct {
 
 // A memberState is what one server has reported about its ensemble.
 type memberState struct {
-	voters      []string // the sorted lines of the configuration; empty for a standalone server
-	self        string   // the server's ID, or "" unless it is one of the voters
-	observer    string   // the server's ID, or "" unless it is an observer
-	rootCreated int64    // the root node's ctime, or 0 if it does not exist
-	err         error    // why the other fields are unknown
+	voters   []string // the sorted lines of the configuration; empty for a standalone server
+	self     string   // the server's ID, or "" unless it is one of the voters
+	observer string   // the server's ID, or "" unless it is an observer
+	err      error    // why the other fields are unknown
 }
 
 func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
@@ -80,7 +79,7 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	if err != nil {
 		return reach.Service{Protocol: reach.ZooKeeper, Servers: servers}.WrapError(err)
 	}
-	state := z.readMembership(ctx, o.Root)
+	state := z.readMembership(ctx)
 	d.members[m.Index] = state
 	granted := z.conn.transport.SessionTimeout()
 	if granted < o.TTL.Truncate(time.Millisecond) {
@@ -103,7 +102,7 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	return nil
 }
 
-func (z *zkSession) readMembership(ctx context.Context, root string) *memberState {
+func (z *zkSession) readMembership(ctx context.Context) *memberState {
 	config, err := call(ctx, z, func() ([]byte, error) {
 		data, _, err := z.conn.lib.Get("/zookeeper/config")
 		return data, err
@@ -120,50 +119,35 @@ func (z *zkSession) readMembership(ctx context.Context, root string) *memberStat
 		}
 	}
 	slices.Sort(state.voters)
-	if stat, err := z.stat(ctx, root); err == nil {
-		state.rootCreated = stat.Ctime
-	} else if state.err == nil {
-		state.err = ignoreNoNode(err)
-	}
 	return state
 }
 
-// checkMembership compares the servers' answers. An ensemble has no ID, and its servers' configurations can differ in how
-// they name themselves, so the root node's creation time decides if the configurations differ.
-func (d *diagnosis) checkMembership(servers []string) {
-	reached := slices.DeleteFunc(slices.Clone(d.members), func(s *memberState) bool { return s == nil })
-	some := func(match func(*memberState) bool) bool { return slices.ContainsFunc(reached, match) }
-	if i := slices.IndexFunc(reached, func(s *memberState) bool { return s.err != nil }); i >= 0 {
-		d.report.Unknown(checkup.SingleMember, reached[i].err, "")
-		d.report.Unknown(checkup.MixedClusters, reached[i].err, "")
-		return
-	}
-	standalone := some(func(s *memberState) bool { return len(s.voters) == 0 })
-	sameConfig := !standalone && !some(func(s *memberState) bool { return !slices.Equal(s.voters, reached[0].voters) })
-	hasRoot := some(func(s *memberState) bool { return s.rootCreated != 0 })
-	ensembles := make([]string, len(servers))
-	for i, s := range d.members {
-		switch {
-		case s == nil:
-		case sameConfig:
-			ensembles[i] = "one ensemble"
-		case s.rootCreated != 0:
-			ensembles[i] = "a root node from " + time.UnixMilli(s.rootCreated).UTC().Format(time.RFC3339Nano)
-		case hasRoot:
-			ensembles[i] = "no root node"
-		case len(s.voters) == 0:
-			ensembles[i] = "the standalone server " + servers[i]
-		case standalone:
-			ensembles[i] = "an ensemble"
+// checkMembership checks that the servers that have responded form one ensemble, and then its size.
+func (d *diagnosis) checkMembership(ctx context.Context, servers []string) {
+	var reached []*memberState
+	compared := make([]string, len(servers))
+	for i, state := range d.members {
+		if state != nil {
+			reached, compared[i] = append(reached, state), servers[i]
 		}
 	}
-	if !sameConfig && !hasRoot && !standalone {
-		d.report.Unknown(checkup.MixedClusters, errors.New("the servers' configurations differ, and there is no root node to compare yet"),
-			"run the check again after the first lock")
+	if len(reached) > 1 {
+		ctx, cancel := context.WithTimeout(ctx, maxClientTimeout)
+		defer cancel()
+		s := newStore(nil, nil, d.options)
+		defer s.Close()
+		ensembles, err := s.nameEnsembles(ctx, compared)
+		if err != nil {
+			d.report.Unknown(checkup.MixedClusters, err, "")
+		} else if !d.report.SameCluster(servers, ensembles) {
+			return
+		}
 	}
-	if d.report.SameCluster(servers, ensembles) {
-		d.checkVoters(reached, len(servers)-len(reached))
+	if i := slices.IndexFunc(reached, func(s *memberState) bool { return s.err != nil }); i >= 0 {
+		d.report.Unknown(checkup.SingleMember, reached[i].err, "")
+		return
 	}
+	d.checkVoters(reached, len(servers)-len(reached))
 }
 
 // checkVoters checks that the ensemble and the URL can lose a server. Clients may be meant to use only observers.

@@ -69,7 +69,7 @@ func (slot *sideSlot) dial(s *store) *sideConn {
 	if slot.dialer == nil {
 		slot.dialer = wire.NewTreeDialer(wire.TreeConfig{
 			Servers: s.orderServers(s.servers), Timeout: s.opts.TTL, TLS: s.opts.tls, SASL: s.opts.sasl,
-			User: s.opts.digestUser(), Password: s.opts.password, Group: &s.background,
+			User: s.opts.digestUser(), Password: s.opts.password, Guard: s.guard, Group: &s.background,
 		})
 	}
 	ctx, cancel := context.WithCancel(s.ctx)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/connect/onecluster"
 	"github.com/lockctl/lockctl/internal/overlap"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
@@ -24,6 +25,7 @@ type store struct {
 	opts         Options
 	userConn     *conn                           // nil with Dial
 	servers      []string                        // nil with Open
+	guard        *onecluster.Guard               // nil unless there are several servers
 	orderServers func(servers []string) []string // returns the order in which a connection tries the servers
 
 	ctx        context.Context // canceled by Close
@@ -51,7 +53,7 @@ var errAllRefused = errors.New("no server accepts connections")
 
 func newStore(userConn *conn, servers []string, o Options) *store {
 	s := &store{opts: o, userConn: userConn, servers: servers, orderServers: shuffled, openSem: make(chan struct{}, 1)}
-	s.requestLimit = newRequestLimit(&o)
+	s.requestLimit, s.guard = newRequestLimit(&o), onecluster.New(servers, s.startSurvey)
 	s.timeout.Store(int64(o.TTL))
 	if userConn != nil {
 		userConn.budget = joinBudget(userConn.lib) // until Close
@@ -172,7 +174,7 @@ func (s *store) open(ctx context.Context, timeout time.Duration) (*zkSession, er
 		z.watches.refused = s.warnIfWatchRefused
 		return z, z.open(ctx, &s.opts)
 	}
-	c, err := dialConn(s.orderServers(s.servers), timeout, &s.opts)
+	c, err := dialConn(s.orderServers(s.servers), timeout, &s.opts, s.guard)
 	if err != nil {
 		return nil, err
 	}
@@ -196,6 +198,10 @@ func (s *store) open(ctx context.Context, timeout time.Duration) (*zkSession, er
 	if err := z.open(ctx, &s.opts); err != nil {
 		s.discard(z)
 		return nil, cmp.Or(context.Cause(denied), c.withDialError(err))
+	}
+	if err := s.checkEnsemble(ctx, c.transport.Server()); err != nil {
+		s.discard(z)
+		return nil, err
 	}
 	return z, nil
 }

@@ -113,9 +113,9 @@ func (e *etcdStore) leftovers(ctx context.Context, root string) ([]string, error
 	if err != nil {
 		return nil, err
 	}
-	const stopwatchLease = 0x6c6f636b63746c // permanent; see package etcd
+	const stopwatchLease, markLease = 0x6c6f636b63746c, 0x6c6f636b63746d // permanent; see package etcd
 	for _, l := range leases.Leases {
-		if l.ID != stopwatchLease {
+		if l.ID != stopwatchLease && l.ID != markLease {
 			left = append(left, fmt.Sprintf("lease %x", int64(l.ID)))
 		}
 	}

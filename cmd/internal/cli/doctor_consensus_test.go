@@ -247,9 +247,7 @@ func TestDoctorZooKeeperEnsemble(t *testing.T) {
 	doctor(t, url+"?ttl=15s").finds(checkup.FailoverTime, checkup.Warning, "at least 33s")
 	doctor(t, joinURL("zk", addrs[0], addrs[1], closedAddr(t))).finds(checkup.Connection, checkup.Warning, "refused")
 	doctor(t, joinURL("zk", addrs[0])).finds(checkup.UnlistedMembers, checkup.Warning, "1 of 3")
-	doctor(t, mixed).finds(checkup.MixedClusters, checkup.Critical, "standalone")
-	mustRun(t, url, "set", "x", "1")
-	doctor(t, mixed).finds(checkup.MixedClusters, checkup.Critical, "no root node at "+other)
+	doctor(t, mixed).finds(checkup.MixedClusters, checkup.Critical, "ensemble 2 at "+other)
 }
 
 // TestDoctorZooKeeperClock checks a server that reveals its clock only through a write.

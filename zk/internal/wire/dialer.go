@@ -13,6 +13,7 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/connect/onecluster"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/sasl"
@@ -37,8 +38,10 @@ type dialer struct {
 	servers []string
 	tls     *tlsconfig.Loader // nil without TLS
 	sasl    sasl.Mechanism    // nil without SASL
+	guard   *onecluster.Guard // may be nil
 	timeout time.Duration     // the requested session timeout
 	lib     *gozk.Conn        // nil in a TreeDialer
+	resumes bool              // later connections attach to the first one's session
 	xids    xidSequence
 
 	ctx     context.Context // canceled by shutdown
@@ -63,6 +66,7 @@ type dialer struct {
 	granted  handshake     // the handshake that established the session
 	attached time.Time     // when the last connection on which a server accepted the session was opened
 	ended    bool          // a server has reported that the session has ended
+	server   string        // the server that last accepted the session
 	current  *tappedConn
 	failures failures // see LastErr
 
@@ -87,10 +91,10 @@ type nopLogger struct{}
 func (nopLogger) Printf(string, ...any) {}
 
 // Connect returns a go-zookeeper connection that tries the servers in order until its Transport is closed. It does not
-// wait for a session. secure is nil for plaintext connections, and mechanism is nil without SASL.
-func Connect(servers []string, timeout time.Duration, secure *tlsconfig.Loader, mechanism sasl.Mechanism) (*gozk.Conn, Transport, error) {
+// wait for a session. secure is nil for plaintext connections, mechanism is nil without SASL, and guard is nil for one server.
+func Connect(servers []string, timeout time.Duration, secure *tlsconfig.Loader, mechanism sasl.Mechanism, guard *onecluster.Guard) (*gozk.Conn, Transport, error) {
 	d := newDialer(servers, timeout, secure)
-	d.sasl = mechanism
+	d.sasl, d.guard, d.resumes = mechanism, guard, true
 	lib, events, err := gozk.Connect(servers, timeout, gozk.WithHostProvider(d), gozk.WithDialer(d.dial),
 		gozk.WithEventCallback(d.handleEvent), gozk.WithLogger(nopLogger{}), gozk.WithLogInfo(false))
 	if err != nil {
@@ -131,6 +135,12 @@ func (d *dialer) Dials() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.dials
+}
+
+func (d *dialer) Server() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.server
 }
 
 func (d *dialer) Pipeline() *Pipeline {
@@ -180,6 +190,10 @@ func (d *dialer) dial(network, address string, _ time.Duration) (net.Conn, error
 // connect opens a network connection, and records a failure to do so.
 func (d *dialer) connect(ctx context.Context, network, address string) (net.Conn, error) {
 	start := time.Now()
+	if err := d.admit(ctx, address); err != nil {
+		d.attemptFailed(newFailure(address, false, err), start)
+		return nil, err
+	}
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err == nil && d.tls != nil {
 		conn, err = d.tls.Handshake(ctx, conn, address)
@@ -190,6 +204,14 @@ func (d *dialer) connect(ctx context.Context, network, address string) (net.Conn
 		return nil, f.err
 	}
 	return conn, nil
+}
+
+// admit returns an error if address may belong to another ensemble than the client's.
+func (d *dialer) admit(ctx context.Context, address string) error {
+	if d.resumes && d.SessionTimeout() > 0 {
+		return d.guard.AdmitSession(ctx, address)
+	}
+	return d.guard.Admit(ctx, address)
 }
 
 // handshakeTimeout returns the timeout for connecting, and separately for the handshake. A paused server accepts
@@ -287,6 +309,12 @@ func (d *dialer) handshakeDone(h handshake, opened time.Time) {
 	defer d.mu.Unlock()
 	if h.session != 0 {
 		d.attached = opened
+	}
+	if h.session != 0 && d.current != nil {
+		d.server = d.current.server
+		if h.session == d.granted.session {
+			d.guard.Trust(d.server)
+		}
 	}
 	switch {
 	case h.session != 0 && d.granted.session == 0:

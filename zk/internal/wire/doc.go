@@ -37,6 +37,8 @@ type Transport interface {
 	Pipeline() *Pipeline
 	// SessionTimeout returns the session timeout that the server granted.
 	SessionTimeout() time.Duration
+	// Server returns the address of the server that last accepted the session.
+	Server() string
 	// Dials returns the number of connection attempts so far.
 	Dials() int
 	// LastErr summarizes the latest failure of each server since the last successful attempt, or returns nil.

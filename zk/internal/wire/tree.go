@@ -16,6 +16,7 @@ import (
 	gozk "github.com/go-zookeeper/zk"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/connect/onecluster"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/connect/reload"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
@@ -34,7 +35,8 @@ type TreeConfig struct {
 	SASL     sasl.Mechanism    // optional
 	User     string            // for digest authentication; optional
 	Password *reload.Password
-	Group    *lifetime.Group // owns the goroutines of each connection
+	Guard    *onecluster.Guard // nil for one server
+	Group    *lifetime.Group   // owns the goroutines of each connection
 }
 
 // A TreeDialer opens TreeConns. It remembers the next server and adapts its handshake timeout, so reuse it for retries.
@@ -46,7 +48,7 @@ type TreeDialer struct {
 // NewTreeDialer returns a dialer for the given configuration.
 func NewTreeDialer(cfg TreeConfig) *TreeDialer {
 	d := newDialer(cfg.Servers, cfg.Timeout, cfg.TLS)
-	d.sasl = cfg.SASL
+	d.sasl, d.guard = cfg.SASL, cfg.Guard
 	return &TreeDialer{cfg, d}
 }
 
@@ -130,11 +132,7 @@ func (td *TreeDialer) dialServer(ctx context.Context, server string, onEvent fun
 }
 
 func openSession(ctx context.Context, conn net.Conn, timeout time.Duration) (handshake, error) {
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // interrupts the I/O below
-	if _, err := conn.Write(frame(connectRequest(newSessionRequest(timeout)))); err != nil {
-		return handshake{}, err
-	}
-	reply, err := readSmallPacket(conn)
+	reply, err := exchange(ctx, conn, frame(connectRequest(newSessionRequest(timeout))))
 	if err != nil {
 		return handshake{}, err
 	}
