@@ -48,7 +48,7 @@ var stores = map[string]store{
 // such as the TTL, are URL parameters. The driver's warnings go to Trace.Warned, or else to the default logger of
 // log/slog. ctx limits only the call, not the lifetime of the client. Dial is safe for concurrent use.
 //
-// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, the driver is not imported, or the store has only
+// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, the driver is not imported, or the URL selects only
 // leases. It returns [recipes.ErrDenied] if access is denied, and [recipes.ErrUnavailable] if the backend is
 // unreachable. Errors never contain the URL's password.
 func Dial(ctx context.Context, url string, opts *recipes.ClientOptions) (*recipes.Client, error) {

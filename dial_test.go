@@ -203,7 +203,7 @@ func TestWrongPasswordIsNotAnOutage(t *testing.T) {
 	server, ctx := redisserver.Start(t), testwait.Context(t)
 	url, restore := cutOff(t, "redis://app:s3cret@"+server.Addr())
 	opts, denials := allowUnavailable(t, "wrong password")
-	client := must(redis.Dial(ctx, url, &redis.Options{Lease: recipes.LeaseOptions{Client: *opts}}))
+	client := must(redis.DialLeases(ctx, url, &redis.Options{Lease: recipes.LeaseOptions{Client: *opts}}))
 	defer func() { assert.NoError(t, client.Close()) }()
 	mutex := must(client.Mutex("mutex", nil))
 
@@ -224,4 +224,17 @@ func TestWrongDatabaseIsNotAnOutage(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.NotErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorContains(t, err, "selects database 9999")
+}
+
+func TestDialRefusesURLOfLeaseClient(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "locks.db")
+	for _, url := range []string{"sqlite:" + file, "redis://127.0.0.1:1", "postgres://127.0.0.1:1/db", "mysql://127.0.0.1:1/db"} {
+		_, err := lockctl.Dial(t.Context(), url+"?leases=true", nil)
+		require.ErrorIs(t, err, recipes.ErrInvalid, url)
+		require.ErrorContains(t, err, "DialLeases", url)
+	}
+	client, err := lockctl.Dial(t.Context(), "sqlite:"+file+"?leases=false", nil)
+	require.NoError(t, err)
+	require.NoError(t, client.Close())
 }

@@ -12,9 +12,7 @@
 //
 // To use an existing connection, a driver's own options, or a store that has only leases, call the driver directly:
 //
-//   - etcd, zk: Dial and Open return a client for every recipe
-//   - sqldb/postgres, sqldb/mysql, sqldb/sqlite, redis: DialRecipes and OpenRecipes return a client for every
-//     recipe; Dial and Open return one for mutexes and elections only
+//   - etcd, zk, sqldb/postgres, sqldb/mysql, sqldb/sqlite, redis: Dial and Open return a client for every recipe
 //   - k8s, dynamodb: Dial and Open return a client for mutexes and elections only
 //   - recipes/memory: an in-process store that supports every recipe, for unit tests
 //

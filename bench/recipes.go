@@ -25,13 +25,13 @@ type recipeStore struct {
 type recipeDial func(ctx context.Context, url string) (*recipes.Client, error)
 
 var (
-	postgresRecipes = recipeStore{"postgres", "PostgreSQL", startPostgres, postgresURL, dialPostgres, withDefaults(postgres.DialRecipes)}
-	sqliteRecipes   = recipeStore{"sqlite", "SQLite", startSQLite, sqliteURL, dialSQLite, withDefaults(sqlite.DialRecipes)}
-	redisRecipes    = recipeStore{"redis", "Redis", startRedis, redisURL, dialRedis, withDefaults(redis.DialRecipes)}
-	mariaRecipes    = recipeStore{"mariadb", "MariaDB", startMaria, mariaURL, dialMySQL, withDefaults(mysql.DialRecipes)}
+	postgresRecipes = recipeStore{"postgres", "PostgreSQL", startPostgres, postgresURL, dialPostgres, withDefaults(postgres.Dial)}
+	sqliteRecipes   = recipeStore{"sqlite", "SQLite", startSQLite, sqliteURL, dialSQLite, withDefaults(sqlite.Dial)}
+	redisRecipes    = recipeStore{"redis", "Redis", startRedis, redisURL, dialRedis, withDefaults(redis.Dial)}
+	mariaRecipes    = recipeStore{"mariadb", "MariaDB", startMaria, mariaURL, dialMySQL, withDefaults(mysql.Dial)}
 )
 
-// withDefaults returns a function that calls a driver's DialRecipes without options.
+// withDefaults returns a function that calls a driver's Dial without options.
 func withDefaults[O any](dial func(context.Context, string, *O) (*recipes.Client, error)) recipeDial {
 	return func(ctx context.Context, url string) (*recipes.Client, error) { return dial(ctx, url, nil) }
 }

@@ -69,7 +69,7 @@ func limiterScenarios(keys int) []scenario {
 }
 
 func lockctlLimiter(ctx context.Context, c *clientSet, url, name string, l limit) (decideFunc, error) {
-	client, err := redis.DialRecipes(ctx, url, nil)
+	client, err := redis.Dial(ctx, url, nil)
 	if err != nil {
 		return nil, err
 	}

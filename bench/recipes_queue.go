@@ -120,7 +120,7 @@ func (w *workerSet) close() error {
 func openRecipeQueue(ctx context.Context, w *workerSet, env benchEnv, prefix string) error {
 	w.table = prefix + "_entries"
 	for range env.clients {
-		client, err := postgres.DialRecipes(ctx, postgresURL(env.backend.addrs(), ""), &postgres.Options{Options: sqldb.Options{Table: prefix}})
+		client, err := postgres.Dial(ctx, postgresURL(env.backend.addrs(), ""), &postgres.Options{Options: sqldb.Options{Table: prefix}})
 		if err != nil {
 			return err
 		}

@@ -88,19 +88,19 @@ func redlockURL(addrs []string, _ string) string { return "redlock://" + strings
 type leaseDial func(ctx context.Context, url string) (*recipes.LeaseClient, error)
 
 func dialPostgres(ctx context.Context, url string) (*recipes.LeaseClient, error) {
-	return postgres.Dial(ctx, url, nil)
+	return postgres.DialLeases(ctx, url, nil)
 }
 
 func dialMySQL(ctx context.Context, url string) (*recipes.LeaseClient, error) {
-	return mysql.Dial(ctx, url, nil)
+	return mysql.DialLeases(ctx, url, nil)
 }
 
 func dialSQLite(ctx context.Context, url string) (*recipes.LeaseClient, error) {
-	return sqlite.Dial(ctx, url, nil)
+	return sqlite.DialLeases(ctx, url, nil)
 }
 
 func dialRedis(ctx context.Context, url string) (*recipes.LeaseClient, error) {
-	return redis.Dial(ctx, url, nil)
+	return redis.DialLeases(ctx, url, nil)
 }
 
 // dialDynamo sets placeholder credentials if there are none. The SDK requires them, but dynalite doesn't check them.

@@ -105,7 +105,7 @@ func (b ttlBench) runTrial(ctx context.Context, name string, ttl parse.TTL, phas
 // dialMutex returns a new client, which the caller must close, and its mutex.
 func (b ttlBench) dialMutex(ctx context.Context, addr, name string, ttl parse.TTL) (*recipes.LeaseClient, *recipes.LeaseMutex, error) {
 	scaled := parse.TTL{Min: b.scale(ttl.Min), Max: b.scale(ttl.Max)}
-	client, err := redis.Dial(ctx, "redis://"+addr+"?ttl="+scaled.String(), nil)
+	client, err := redis.DialLeases(ctx, "redis://"+addr+"?ttl="+scaled.String(), nil)
 	if err != nil {
 		return nil, nil, err
 	}

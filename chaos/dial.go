@@ -38,11 +38,11 @@ func (d realDialer) Redial(ctx context.Context) (*recipes.Client, error) {
 	case "etcd":
 		return etcd.Dial(ctx, d.URL, &etcd.Options{TTL: d.TTL, Client: d.clientOptions()})
 	case "postgres":
-		return postgres.DialRecipes(ctx, d.URL, d.postgresOptions())
+		return postgres.Dial(ctx, d.URL, d.postgresOptions())
 	case "mysql":
-		return mysql.DialRecipes(ctx, d.URL, &sqldb.Options{Lease: d.leaseOptions()})
+		return mysql.Dial(ctx, d.URL, &sqldb.Options{Lease: d.leaseOptions()})
 	case "redis":
-		return redis.DialRecipes(ctx, d.URL, &redis.Options{Lease: d.leaseOptions()})
+		return redis.Dial(ctx, d.URL, &redis.Options{Lease: d.leaseOptions()})
 	}
 	return zk.Dial(ctx, d.URL, &zk.Options{TTL: d.TTL, Client: d.clientOptions()})
 }
@@ -50,11 +50,11 @@ func (d realDialer) Redial(ctx context.Context) (*recipes.Client, error) {
 func (d realDialer) DialLeases(ctx context.Context) (*recipes.LeaseClient, error) {
 	switch d.scheme() {
 	case "mysql":
-		return mysql.Dial(ctx, d.LeaseURL, &sqldb.Options{Lease: d.leaseOptions()})
+		return mysql.DialLeases(ctx, d.LeaseURL, &sqldb.Options{Lease: d.leaseOptions()})
 	case "postgres":
-		return postgres.Dial(ctx, d.LeaseURL, d.postgresOptions())
+		return postgres.DialLeases(ctx, d.LeaseURL, d.postgresOptions())
 	}
-	return redis.Dial(ctx, d.LeaseURL, &redis.Options{Lease: d.leaseOptions()})
+	return redis.DialLeases(ctx, d.LeaseURL, &redis.Options{Lease: d.leaseOptions()})
 }
 
 func (d realDialer) scheme() string {

@@ -39,14 +39,14 @@ func startOn(t *testing.T, b Backend, when problems.Condition, history Recorder)
 // holdLease returns the URL of a lease store in which the lock "deploy" is held.
 func holdLease(t *testing.T) string {
 	file := "sqlite:" + filepath.Join(t.TempDir(), "locks.db")
-	client := must(sqlite.Dial(t.Context(), file, nil))
+	client := must(sqlite.DialLeases(t.Context(), file, nil))
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	must(must(client.Mutex("deploy", nil)).Lock(t.Context()))
 	return file
 }
 
 func startLeaseConsole(t *testing.T, file string, history Recorder) (s fixture, stop func()) {
-	client := must(sqlite.Dial(t.Context(), file, nil))
+	client := must(sqlite.DialLeases(t.Context(), file, nil))
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	s, stop = startOn(t, Backend{Name: "db", Client: client}, problems.Held, history)
 	awaitLive(t, s.c)

@@ -95,11 +95,11 @@ func TestActionsNameTheUser(t *testing.T) {
 func TestBreakOnLeasesNamesTheUser(t *testing.T) {
 	t.Parallel()
 	ctx, file := t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "locks.db")
-	client := must(sqlite.Dial(ctx, file, nil))
+	client := must(sqlite.DialLeases(ctx, file, nil))
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	must(must(client.Mutex("deploy", nil)).Lock(ctx))
 	backend := Backend{Name: "db", Client: client, Act: func(ctx context.Context, by recipes.Owner) (*operate.Client, error) {
-		client, err := sqlite.Dial(ctx, file, &sqldb.Options{Lease: recipes.LeaseOptions{Client: recipes.ClientOptions{Owner: by}}})
+		client, err := sqlite.DialLeases(ctx, file, &sqldb.Options{Lease: recipes.LeaseOptions{Client: recipes.ClientOptions{Owner: by}}})
 		return operate.New(client), err
 	}}
 	s := fixture{t: t, c: must(New([]Backend{backend}, optionsForAnn(t)))}

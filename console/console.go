@@ -56,8 +56,7 @@ type LateWatcher interface {
 	Watcher
 	// Connected blocks until the underlying client is connected or ctx is done. The console uses that client to read
 	// the audit log and queue items, and does not close it. If it is a [*recipes.Client], the console ignores
-	// Backend.LocksOnly from then on. A watcher can therefore start with the lease client of a database, and return from
-	// Connected once the tables for recipes exist.
+	// Backend.LocksOnly from then on.
 	Connected(ctx context.Context) (Watcher, error)
 }
 

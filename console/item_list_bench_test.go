@@ -23,10 +23,10 @@ func BenchmarkItemList(b *testing.B) {
 			return etcd.Dial(b.Context(), "etcd://"+etcdtest.Start(b).Addr()+"/items", nil)
 		},
 		"postgres": func(b *testing.B) (*recipes.Client, error) {
-			return postgres.DialRecipes(b.Context(), pgserver.Start(b).Database(b), nil)
+			return postgres.Dial(b.Context(), pgserver.Start(b).Database(b), nil)
 		},
 		"redis": func(b *testing.B) (*recipes.Client, error) {
-			return redis.DialRecipes(b.Context(), "redis://"+redisserver.Start(b).Addr(), nil)
+			return redis.Dial(b.Context(), "redis://"+redisserver.Start(b).Addr(), nil)
 		},
 		"zk": func(b *testing.B) (*recipes.Client, error) {
 			return zk.Dial(b.Context(), "zk://"+zkserver.StartForBenchmark(b, 1).Addrs()[0]+"/items", nil)

@@ -141,7 +141,7 @@ func TestLostNamesTheCauseOnEachStore(t *testing.T) {
 		},
 		"postgres": func(t *testing.T) dialer {
 			url := pgserver.Start(t).Database(t) + "&ttl=3s"
-			return func(ctx context.Context) (*recipes.Client, error) { return postgres.DialRecipes(ctx, url, nil) }
+			return func(ctx context.Context) (*recipes.Client, error) { return postgres.Dial(ctx, url, nil) }
 		},
 	} {
 		t.Run(store, func(t *testing.T) {

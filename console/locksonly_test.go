@@ -25,11 +25,11 @@ import (
 // is not set.
 func startOnSQLite(t *testing.T, adjust func(*Backend)) (fixture, recipes.Entry) {
 	file := "sqlite:" + filepath.Join(t.TempDir(), "locks.db")
-	client := must(sqlite.Dial(t.Context(), file, nil))
+	client := must(sqlite.DialLeases(t.Context(), file, nil))
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	must(must(client.Mutex("deploy", nil)).Lock(t.Context()))
 	backend := Backend{Name: "db", Client: client, Act: func(ctx context.Context, _ recipes.Owner) (*operate.Client, error) {
-		client, err := sqlite.Dial(ctx, file, nil)
+		client, err := sqlite.DialLeases(ctx, file, nil)
 		return operate.New(client), err
 	}}
 	adjust(&backend)

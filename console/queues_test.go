@@ -128,7 +128,7 @@ func TestThroughputCountsOutcomes(t *testing.T) {
 			return dialEtcd(t, "etcd://"+etcdtest.Start(t).Addr()+"/trend", nil)
 		},
 		"sqlite": func(t *testing.T) *recipes.Client {
-			client := must(sqlite.DialRecipes(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "locks.db"), nil))
+			client := must(sqlite.Dial(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "locks.db"), nil))
 			t.Cleanup(func() { client.Close() })
 			return client
 		},

@@ -86,7 +86,7 @@ func NewOnLeases(c *recipes.LeaseClient, name string, opts *Options) (*Election,
 		o = *opts
 	}
 	if o.Priority != 0 {
-		return nil, fmt.Errorf("election: %w", &recipes.InvalidError{Field: "Options.Priority", Problem: "is not supported on lease stores; use etcd, ZooKeeper or a client from DialRecipes"})
+		return nil, fmt.Errorf("election: %w", &recipes.InvalidError{Field: "Options.Priority", Problem: "is not supported on lease stores; use etcd, ZooKeeper or a client from Dial"})
 	}
 	mutex, err := c.Mutex(name, &recipes.LeaseMutexOptions{Label: o.Label, Kind: recipes.KindElection, Publish: candidacy{}})
 	if err != nil {

@@ -60,7 +60,7 @@ func (c *Client) requireRecipes(feature string) error {
 	}
 	return &recipes.InvalidError{
 		Field:   "backend",
-		Problem: fmt.Sprintf("has a lease client, which does not support %s; use etcd, ZooKeeper, or DialRecipes on a SQL database or Redis", feature),
+		Problem: fmt.Sprintf("has a lease client, which does not support %s; use etcd, ZooKeeper, or Dial on a SQL database or Redis", feature),
 	}
 }
 

@@ -129,7 +129,7 @@ func TestItemsStopsAtConflictButSweepSkips(t *testing.T) {
 func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	client, err := sqlite.Dial(ctx, "sqlite:"+filepath.Join(t.TempDir(), "locks.db"), nil)
+	client, err := sqlite.DialLeases(ctx, "sqlite:"+filepath.Join(t.TempDir(), "locks.db"), nil)
 	require.NoError(t, err)
 	c := operate.New(client)
 	defer c.Close()

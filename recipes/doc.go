@@ -36,7 +36,7 @@
 //
 // This package depends on no other module. Each store has a driver package, which returns one of three clients:
 //
-//   - A [Client] runs every recipe. Call lockctl.Dial, Dial in package etcd or zk, or DialRecipes in package
+//   - A [Client] runs every recipe. Call lockctl.Dial, Dial in package etcd or zk, or Dial in package
 //     postgres, mysql, sqlite or redis. For unit tests, memory.Open needs no server.
 //   - A [LeaseClient] provides only [LeaseMutex], which is not FIFO and ignores freezes. Dial returns one for
 //     Kubernetes, DynamoDB, SQL databases and Redis.

@@ -20,7 +20,7 @@ func TestRejectedCertificateAlwaysHasAdvice(t *testing.T) {
 	otherCert, otherKey := testcert.NewAuthority(t, "other").Client(t)
 	for _, params := range []string{"", "&cert=" + otherCert + "&key=" + otherKey} {
 		for range 15 {
-			_, err := redis.Dial(t.Context(), "rediss://"+addr+"?server-name=db.example&cacert="+ca.File+params, nil)
+			_, err := redis.DialLeases(t.Context(), "rediss://"+addr+"?server-name=db.example&cacert="+ca.File+params, nil)
 			require.Error(t, err)
 			require.Equal(t, 1, strings.Count(err.Error(), "cert=FILE and key=FILE"), err.Error())
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
@@ -20,14 +21,7 @@ import (
 const defaultTag = "{0}"
 
 // needsHashTag ends the errors for a Redis Cluster.
-const needsHashTag = "which supports only locks and elections unless the prefix has a hash tag, as in prefix={app}:"
-
-// SupportsRecipes reports whether [DialRecipes] accepts the deployment that rawURL selects, which is any except a Redis
-// Cluster whose prefix has no hash tag. It only parses the URL.
-func SupportsRecipes(rawURL string) bool {
-	u, err := syntaxOf("redis", deploymentParams).Parse(rawURL)
-	return err == nil && (!IsClusterURL(rawURL) || hashTag(u.DriverParams["prefix"]) != "")
-}
+const needsHashTag = "which needs a hash tag in the prefix, as in prefix={app}:; " + backendurl.LeasesAdvice
 
 // enforcesSlots reports whether the server is a cluster, possibly behind a proxy with one address. It asks only once.
 func (o *ops) enforcesSlots(ctx context.Context) (bool, error) {
@@ -71,7 +65,7 @@ func (o *ops) checkSlots(ctx context.Context) (tag string, _ error) {
 		return "", invalidURL("points to a Redis Cluster node: add cluster=true")
 	}
 	if hashTag(n.layout.prefix) == "" {
-		return "", &reach.Error{Kind: recipes.ErrInvalid, Cause: recipes.ErrNoStore, Text: "the server is a Redis Cluster behind one address, " + needsHashTag}
+		return "", invalidURL("points to a Redis Cluster behind one address, %s", needsHashTag)
 	}
 	return slotTag(n.layout.prefix), nil
 }

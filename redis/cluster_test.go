@@ -63,7 +63,7 @@ func TestMovedSlotIsTransient(t *testing.T) {
 func TestWrongServerKindIsInvalid(t *testing.T) {
 	t.Parallel()
 	servers, failover := redisserver.StartCluster(t), redisserver.StartFailover(t)
-	_, err := redis.Dial(t.Context(), "redis://"+failover.Sentinels[0]+"?master=typo", nil)
+	_, err := redis.DialLeases(t.Context(), "redis://"+failover.Sentinels[0]+"?master=typo", nil)
 	require.ErrorContains(t, err, `no Sentinel monitors a master named "typo"`)
 	for name, wrong := range map[string]struct{ url, wantErr string }{
 		"cluster node": {"redis://" + servers[0].Addr(), "add cluster=true"},
@@ -126,11 +126,11 @@ func TestAuthWithoutHello(t *testing.T) {
 		"redis://ann@":    "the URL's user requires a password: set LOCKCTL_PASSWORD",
 		"redis://:wrong@": `wrong password for user "default"`,
 	} {
-		_, err := redis.Dial(testContext(t), prefix+server.Addr(), nil)
+		_, err := redis.DialLeases(testContext(t), prefix+server.Addr(), nil)
 		require.ErrorIs(t, err, recipes.ErrDenied)
 		require.ErrorContains(t, err, "access denied: "+wantErr)
 	}
-	_, emptyErr := redis.Dial(testContext(t), "redis://"+server.Addr()+"?password-file=/dev/null", nil)
+	_, emptyErr := redis.DialLeases(testContext(t), "redis://"+server.Addr()+"?password-file=/dev/null", nil)
 	require.ErrorContains(t, emptyErr, `the password file "/dev/null" is empty`)
 	mu.Lock()
 	defer mu.Unlock()

@@ -27,7 +27,7 @@ func TestDelivery(t *testing.T) {
 	soak.Heavy(t)
 	server := redisserver.Start(t)
 	open := func(t testing.TB, o delivery.Options) leasetest.Client {
-		c, err := redis.Dial(t.Context(), "redis://"+gatedAddr(t, o, server), &redis.Options{Lease: o.Lease()})
+		c, err := redis.DialLeases(t.Context(), "redis://"+gatedAddr(t, o, server), &redis.Options{Lease: o.Lease()})
 		require.NoError(t, err)
 		return delivery.Fenced(c)
 	}

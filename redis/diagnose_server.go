@@ -196,7 +196,7 @@ return denied`
 const recipeCommands = `hset 1 1, hget 1, hdel 1, pexpireat 1, xadd * 1 1, xrange - +, xtrim maxlen 1, zadd 1 1, zrem 1, zrange 0 0,
 	zrangebyscore 0 0, zrangebylex - +, zrevrangebylex + -, zlexcount - +`
 
-// commandsToCheck returns a sample of each command that a lease client needs, and of those that only other features need.
+// commandsToCheck returns a sample of each command that locks need, and of those that only other features need.
 func (s *server) commandsToCheck() (required, optional [][]string) {
 	keys, channel := s.layout.keys(s.lock), s.layout.channel(s.lock)
 	lock, note, counter := keys[0], keys[1], keys[2]
@@ -210,9 +210,9 @@ func (s *server) commandsToCheck() (required, optional [][]string) {
 		tag = slotTag(s.layout.prefix)
 	}
 	if !clustered || hashTag(s.layout.prefix) != "" {
-		for sample := range strings.SplitSeq(recipeCommands, ",") {
+		for _, sample := range s.ForFullClient(strings.Split(recipeCommands, ",")) {
 			words := strings.Fields(sample)
-			optional = append(optional, slices.Insert(words, 1, s.layout.recipeKey(tag, "data")))
+			required = append(required, slices.Insert(words, 1, s.layout.recipeKey(tag, "data")))
 		}
 	}
 	return required, optional
@@ -254,7 +254,7 @@ func (s *server) checkPermissions(ctx context.Context) {
 			limiting = append(limiting, text)
 		}
 	}
-	s.CheckGrants(missing, limiting, "listing, prompt handoffs or the other recipes are unavailable", redisPage)
+	s.CheckGrants(missing, limiting, "listing or prompt handoffs are unavailable", redisPage)
 }
 
 // isUnrestricted reports whether the user may run all commands on all keys, on Redis 6.

@@ -24,33 +24,10 @@ const (
 	minReadTimeout        = defaultConnectTimeout
 )
 
-// Dial connects to Redis.
-//
-// Dial returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO order, and ignores
-// freezes. Choose [DialRecipes] unless that is enough and you need fewer ACL rules, or locks spread over a whole cluster.
-//
-// The URL has one of these forms:
-//
-//	redis://host:6379/0?ttl=15s                       a single server and a database number
-//	redis://host:26379,host,host/0?master=mymaster    Sentinels and the name of their master
-//	redis://host:6379,host,host?cluster=true          seed nodes of a Redis Cluster
-//	redis:///0?socket=/run/redis.sock                 a Unix socket
-//
-// Use rediss:// or tls=true to enable TLS. The other parameters are ttl, poll, prefix, user, password-file,
-// cacert, cert, key, server-name and fingerprint. Dial also accepts valkey:// and the URLs of other Redis clients; see
-// docs/reference/urls.md. Fields that are set in opts take precedence over the URL.
-//
-// The URL can include credentials, as in redis://user:password@host. Otherwise, the password comes from
-// password-file or, if a user is specified, from the LOCKCTL_PASSWORD environment variable. If the URL has a
-// password or password-file but no user, the user is "default", which is the user that requirepass applies to.
-//
-// Sentinels have separate credentials: sentinel-user, and either sentinel-password-file or the
-// LOCKCTL_SENTINEL_PASSWORD environment variable. Without sentinel-user, Dial does not authenticate to Sentinels.
-// Password and certificate files are reread for each connection, except for sentinel-password-file.
-//
-// Dial returns once a server has responded. It returns [recipes.ErrInvalid] if the URL or options are invalid,
-// [recipes.ErrDenied] if access is denied, and [recipes.ErrUnavailable] if the backend is unreachable.
-func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
+// DialLeases is like [Dial], but returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO
+// order, and ignores freezes. The two kinds of client exclude each other. The URL may have leases=true.
+// It needs fewer ACL rules, and spreads locks over a whole cluster, without a hash tag.
+func DialLeases(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
 	t, o, err := resolve(rawURL, opts)
 	if err != nil {
 		return nil, err

@@ -1,11 +1,11 @@
 // Package redis runs the recipes on Redis 6.2 or later and on Valkey.
 //
-// [DialRecipes] and [OpenRecipes] return a client for every recipe. On Redis Cluster, the prefix needs a hash tag.
+// [Dial] and [Open] return a client for every recipe. On Redis Cluster, the prefix needs a hash tag.
 //
-//	client, err := redis.DialRecipes(ctx, "redis://127.0.0.1:6379/0?ttl=15s", nil)
+//	client, err := redis.Dial(ctx, "redis://127.0.0.1:6379/0?ttl=15s", nil)
 //	mutex, err := client.Mutex("jobs/daily", nil)
 //
-// [Dial] and [Open] return a lease client, which has only mutexes and elections, needs fewer permissions, and also
+// [DialLeases] and [OpenLeases] return a lease client, which has only mutexes and elections, needs fewer permissions, and also
 // spreads locks over a cluster. The two kinds of client exclude each other. [DialRedlock] provides locks on several
 // independent servers.
 //

@@ -7,7 +7,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Backend returns the backend that DialRecipes would use, without sending a request.
+// Backend returns the backend that Dial would use, without sending a request.
 func Backend(rawURL string) (txstore.Backend, error) {
 	t, o, err := resolve(rawURL, nil)
 	if err != nil {

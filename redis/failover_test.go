@@ -80,7 +80,7 @@ func TestFirstRequestAfterFailoverReachesNewMaster(t *testing.T) {
 		"Dial": func(t *testing.T, addr string) *recipes.LeaseClient { return dial(t, "redis://"+addr, o) },
 		"Open": func(t *testing.T, addr string) *recipes.LeaseClient {
 			own := goredis.NewClient(&goredis.Options{Addr: addr})
-			c, err := redis.Open(own, o)
+			c, err := redis.OpenLeases(own, o)
 			require.NoError(t, err)
 			t.Cleanup(func() { _, _ = c.Close(), own.Close() })
 			return c
@@ -150,7 +150,7 @@ func TestListingLeavesDemotedMaster(t *testing.T) {
 					createUser(t, server, "viewer", "~* +@read +@scripting +ping")
 				}
 				own := goredis.NewClient(&goredis.Options{Addr: a.Addr(), Username: "viewer", Password: "secret", PoolFIFO: true})
-				opened, err := redis.Open(own, nil)
+				opened, err := redis.OpenLeases(own, nil)
 				require.NoError(t, err)
 				t.Cleanup(func() { _, _ = opened.Close(), own.Close() })
 				dialed := dial(t, "redis://viewer:secret@"+a.Addr(), &redis.Options{Warn: func(problem string) { t.Error(problem) }})

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
+	"github.com/lockctl/lockctl/internal/input/parse"
 )
 
 // Identify returns the identity of the data that a URL selects, without connecting. It is not intended for other programs.
@@ -22,7 +23,7 @@ func Identify(rawURL string) (id backendurl.Identity, err error) {
 		return id, err
 	}
 	id = u.Identity("/" + strconv.Itoa(db))
-	if IsClusterURL(rawURL) {
+	if cluster, _ := parse.Bool(u.DriverParams["cluster"]); cluster {
 		id = id.With("cluster", "true")
 	}
 	return id.With("master", u.DriverParams["master"]).With("prefix", u.DriverParams["prefix"]), nil

@@ -10,6 +10,6 @@ import (
 // Importing this package lets lockctl.Dial accept its URLs.
 func init() {
 	registry.Register("redis", func(ctx context.Context, url string, opts recipes.ClientOptions, warn func(string)) (*recipes.Client, error) {
-		return DialRecipes(ctx, url, &Options{Warn: warn, Lease: recipes.LeaseOptions{Client: opts}})
+		return Dial(ctx, url, &Options{Warn: warn, Lease: recipes.LeaseOptions{Client: opts}})
 	})
 }

@@ -47,10 +47,6 @@ func (l layout) recipeKey(tag, suffix string) string {
 	return tag + recipesPrefix + l.prefix + "#" + suffix
 }
 
-// markerKey returns the key that shows that recipes are in use. The ACL rules of a lease client cover it, because it looks
-// like the metadata of a lock without a name.
-func (l layout) markerKey(tag string) string { return tag + "lockctl:note:" + l.prefix }
-
 // queueMember returns the member of a register, which is also the start of the members of a queue's entries.
 func queueMember(q driver.Queue) string { return q.Space + " " + escape(q.Name) + " " }
 

@@ -39,7 +39,7 @@ type cluster []*redisserver.Server
 
 func (c cluster) Open(t testing.TB, o leasetest.Options) leasetest.Client {
 	t.Helper()
-	client, err := redis.Dial(t.Context(), c.URL(), options(o))
+	client, err := redis.DialLeases(t.Context(), c.URL(), options(o))
 	require.NoError(t, err)
 	return leasetest.Fenced(client)
 }
@@ -132,7 +132,7 @@ func TestSentinelAndServerPasswordsAreBothRequired(t *testing.T) {
 	} {
 		t.Setenv("LOCKCTL_PASSWORD", wrong.password)
 		t.Setenv("LOCKCTL_SENTINEL_PASSWORD", wrong.sentinel)
-		_, err := redis.Dial(t.Context(), url+wrong.more, nil)
+		_, err := redis.DialLeases(t.Context(), url+wrong.more, nil)
 		require.ErrorIs(t, err, recipes.ErrDenied, "%+v", wrong)
 		require.NotErrorIs(t, err, context.DeadlineExceeded, "%+v", wrong)
 		require.ErrorContains(t, err, wrong.wantErr)
@@ -231,7 +231,7 @@ func TestPasswordWithoutUserMatchesRequirepass(t *testing.T) {
 	t.Parallel()
 	server := redisserver.Start(t)
 	require.NoError(t, server.Client(t).ConfigSet(testContext(t), "requirepass", "secret").Err())
-	_, err := redis.Dial(t.Context(), "redis://"+server.Addr(), nil)
+	_, err := redis.DialLeases(t.Context(), "redis://"+server.Addr(), nil)
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	h := fencedLock(t, dial(t, "redis://"+server.Addr()+"?password-file="+passwordFile(t, "secret"), nil), "a")
 	require.NoError(t, h.Unlock(testContext(t)))
@@ -245,19 +245,19 @@ func TestDialRejectsInvalidURL(t *testing.T) {
 		"redis://a?user=u&password-file=/does/not/exist", "redis://a?ttl=1ms", "redis://a?sentinel-user=u", "redis://a?master=m&sentinel-password-file=f",
 		"redis://a?master=m&sentinel-user=u&sentinel-password-file=/does/not/exist",
 	} {
-		_, err := redis.Dial(t.Context(), url, nil)
+		_, err := redis.DialLeases(t.Context(), url, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, url)
 	}
 }
 
 func TestInvalidInputIsRejected(t *testing.T) {
 	t.Parallel()
-	_, err := redis.Dial(t.Context(), "redis://"+unusedAddr(t), nil)
+	_, err := redis.DialLeases(t.Context(), "redis://"+unusedAddr(t), nil)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	ring := goredis.NewRing(&goredis.RingOptions{Addrs: map[string]string{"a": unusedAddr(t)}})
 	t.Cleanup(func() { require.NoError(t, ring.Close()) })
 	for _, c := range []goredis.UniversalClient{nil, (*goredis.Client)(nil), (*goredis.ClusterClient)(nil), ring} {
-		_, err := redis.Open(c, nil)
+		_, err := redis.OpenLeases(c, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 	}
 	c := dial(t, "redis://"+redisserver.Start(t).Addr(), nil)
@@ -297,7 +297,7 @@ func TestEvictionPolicyWarning(t *testing.T) {
 	t.Parallel()
 	warningsFor := func(policy string) (warnings []string) {
 		server := redisserver.Start(t, "--maxmemory-policy", policy)
-		client, err := redis.Dial(testContext(t), "redis://"+server.Addr(), &redis.Options{Warn: func(problem string) { warnings = append(warnings, problem) }})
+		client, err := redis.DialLeases(testContext(t), "redis://"+server.Addr(), &redis.Options{Warn: func(problem string) { warnings = append(warnings, problem) }})
 		require.NoError(t, err)
 		for _, name := range []string{"a", "b"} {
 			require.NoError(t, fencedLock(t, client, name).Unlock(testContext(t)))

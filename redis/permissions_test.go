@@ -111,7 +111,7 @@ func TestWrongPasswordIsDenied(t *testing.T) {
 	server := redisserver.Start(t)
 	createUser(t, server, "ann", "+ping")
 	t.Setenv("LOCKCTL_PASSWORD", "wrong")
-	_, err := redis.Dial(t.Context(), "redis://"+server.Addr()+"?user=ann", nil)
+	_, err := redis.DialLeases(t.Context(), "redis://"+server.Addr()+"?user=ann", nil)
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	t.Setenv("LOCKCTL_PASSWORD", "secret")
 	dial(t, "redis://"+server.Addr()+"?user=ann", nil)

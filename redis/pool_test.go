@@ -25,7 +25,7 @@ func openWithOneConn(t *testing.T, ttl time.Duration) (*goredis.Client, *recipes
 	t.Helper()
 	own := goredis.NewClient(&goredis.Options{Addr: redisserver.Start(t).Addr(), PoolSize: 1, ContextTimeoutEnabled: true})
 	t.Cleanup(func() { require.NoError(t, own.Close()) })
-	c, err := redis.Open(own, &redis.Options{Lease: recipes.LeaseOptions{TTL: quiet.SessionTTL(t, ttl)}})
+	c, err := redis.OpenLeases(own, &redis.Options{Lease: recipes.LeaseOptions{TTL: quiet.SessionTTL(t, ttl)}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return own, c
@@ -114,7 +114,7 @@ func TestAbandonedAcquireIsNotSent(t *testing.T) {
 		return nil
 	}})
 	t.Cleanup(func() { require.NoError(t, own.Close()) })
-	c, err := redis.Open(own, &redis.Options{Lease: recipes.LeaseOptions{TTL: time.Hour}})
+	c, err := redis.OpenLeases(own, &redis.Options{Lease: recipes.LeaseOptions{TTL: time.Hour}})
 	require.NoError(t, err)
 	m, locked, closed := mutex(t, c, "job"), make(chan error, 1), make(chan error, 1)
 	go func() {

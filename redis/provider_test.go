@@ -54,7 +54,7 @@ func TestSharedTLSParameters(t *testing.T) {
 	t.Run("Redis", func(t *testing.T) {
 		tlstest.Run(t, tlstest.Store{Start: start("redis://", 1), Dial: func(ctx context.Context, url string, timeout time.Duration) (io.Closer, error) {
 			o := options(timeout)
-			return redis.Dial(ctx, url, &o)
+			return redis.DialLeases(ctx, url, &o)
 		}})
 	})
 	t.Run("Redlock", func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestForeignURLs(t *testing.T) {
 		"rediss://:hunter2@{tls}/3?ssl_cert_reqs=required&ssl_ca_certs={cert}&ssl_check_hostname=False": "job",
 	} {
 		t.Run(url, func(t *testing.T) {
-			client, err := redis.Dial(testwait.Context(t), expand(url), nil)
+			client, err := redis.DialLeases(testwait.Context(t), expand(url), nil)
 			require.NoError(t, err)
 			defer func() { require.NoError(t, client.Close()) }()
 			m, err := client.Mutex("job", nil)
@@ -120,7 +120,7 @@ func TestForeignURLs(t *testing.T) {
 		"rediss://{tls}?ssl_validate_ocsp=true":           "revoked",
 		"rediss://{tls}?ssl_cert_reqs=none&cacert={cert}": "contradict",
 	} {
-		_, err := redis.Dial(testwait.Context(t), expand(url), nil)
+		_, err := redis.DialLeases(testwait.Context(t), expand(url), nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, url)
 		require.ErrorContains(t, err, want, url)
 		require.NotContains(t, err.Error(), "hunter2")

@@ -8,25 +8,48 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// DialRecipes is like [Dial], but returns a client that runs every recipe. Its locks are FIFO, and exclude the locks of
-// clients from Dial and [Open], and of libraries such as redsync, that use the same key.
+// Dial connects to Redis, and returns a client that runs every recipe. Its locks are FIFO, and exclude those of libraries such as
+// redsync that use the same key. It uses a pool of connections for requests, and one connection for pub/sub.
 //
 // A failover or restart can undo writes that Redis has acknowledged. A job can then run twice, a queue item can vanish or
 // be delivered again, and a lock can have two holders. If that is unacceptable, use etcd, ZooKeeper or a SQL database.
 //
-// DialRecipes creates a key that marks Options.Prefix as one that uses recipes, if that key is missing. If
-// Options.Existing is set, it returns [recipes.ErrNoStore] instead. It returns [recipes.ErrDenied] for a user who may
-// access only the keys or commands that Dial needs, and [recipes.ErrInvalid] for a Redis Cluster unless the prefix has a
-// hash tag, such as "{app}:". One shard then stores all data of that prefix.
+// The URL has one of these forms:
 //
-// The client uses a pool of connections for requests, and one connection for pub/sub.
-func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Client, error) {
+//	redis://host:6379/0?ttl=15s                       a single server and a database number
+//	redis://host:26379,host,host/0?master=mymaster    Sentinels and the name of their master
+//	redis://host:6379,host,host?cluster=true          seed nodes of a Redis Cluster
+//	redis:///0?socket=/run/redis.sock                 a Unix socket
+//
+// Use rediss:// or tls=true to enable TLS. The other parameters are ttl, poll, prefix, user, password-file,
+// cacert, cert, key, server-name and fingerprint. Dial also accepts valkey:// and the URLs of other Redis clients; see
+// docs/reference/urls.md. Fields that are set in opts take precedence over the URL.
+//
+// The URL can include credentials, as in redis://user:password@host. Otherwise, the password comes from
+// password-file or, if a user is specified, from the LOCKCTL_PASSWORD environment variable. If the URL has a
+// password or password-file but no user, the user is "default", which is the user that requirepass applies to.
+//
+// Sentinels have separate credentials: sentinel-user, and either sentinel-password-file or the
+// LOCKCTL_SENTINEL_PASSWORD environment variable. Without sentinel-user, Dial does not authenticate to Sentinels.
+// Password and certificate files are reread for each connection, except for sentinel-password-file.
+//
+// Dial creates a key that marks Options.Prefix as one that uses recipes, if that key is missing. If Options.Existing is set, it
+// returns [recipes.ErrNoStore] instead. On Redis Cluster, the prefix needs a hash tag, such as "{app}:". One shard then stores
+// all data of that prefix.
+//
+// Dial returns [recipes.ErrInvalid] if the URL or options are invalid or the URL has leases=true, [recipes.ErrDenied] if access is
+// denied, and [recipes.ErrUnavailable] if the backend is unreachable.
+func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.Client, error) {
+	if err := backendurl.RefuseLeases(rawURL); err != nil {
+		return nil, err
+	}
 	t, o, err := resolve(rawURL, opts)
 	if err != nil {
 		return nil, err
@@ -52,11 +75,17 @@ func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Cl
 	return client, nil
 }
 
-// OpenRecipes is like [Open], but returns a client that runs every recipe; see [DialRecipes], which also describes what a
-// failover can undo. It sends no requests, and the client's first write creates the key that marks the prefix.
+// Open is like [Dial], but uses an existing go-redis client, which must be a *redis.Client (including a Sentinel failover client)
+// or a *redis.ClusterClient. Closing the result does not close the go-redis client. Open sends no requests, and the first write
+// creates the key that marks the prefix.
 //
-// A *redis.ClusterClient requires a hash tag in Options.Prefix. Otherwise OpenRecipes returns [recipes.ErrInvalid].
-func OpenRecipes(client redis.UniversalClient, opts *Options) (*recipes.Client, error) {
+// Open returns [recipes.ErrInvalid] if the options are invalid, and for a *redis.ClusterClient unless Options.Prefix has a hash
+// tag. It also rejects a *redis.Ring, which reassigns keys when a server is down and could therefore grant a lock to a second
+// holder.
+//
+// Set ContextTimeoutEnabled in the go-redis options. Otherwise, an abandoned request occupies its connection until the client's
+// ReadTimeout.
+func Open(client redis.UniversalClient, opts *Options) (*recipes.Client, error) {
 	if err := checkClient(client); err != nil {
 		return nil, err
 	}
@@ -85,7 +114,7 @@ func (o *ops) inspectKeys(ctx context.Context) txstore.Schema {
 	}
 	r := o.read(ctx, existsScript, o.keys)
 	if exists := r.flag(); exists || *r.err != nil {
-		return txstore.SchemaOf(o.explainDenied(ctx, tag, *r.err))
+		return txstore.SchemaOf(explainDenied(*r.err))
 	}
 	if err := o.checkImported(ctx, tag); err != nil {
 		return txstore.SchemaOf(err)
@@ -93,21 +122,15 @@ func (o *ops) inspectKeys(ctx context.Context) txstore.Schema {
 	missing := &reach.Error{Kind: recipes.ErrInvalid, Cause: recipes.ErrNoStore, Text: fmt.Sprintf(
 		"no recipes have been used in this database with the prefix %q", o.node.layout.prefix)}
 	return txstore.Schema{State: txstore.SchemaMissing, Err: missing, Migrate: func(ctx context.Context) error {
-		return o.explainDenied(ctx, tag, *o.write(ctx, createScript, o.keys).err)
+		return explainDenied(*o.write(ctx, createScript, o.keys).err)
 	}}
 }
 
-// explainDenied refines an error that matches driver.ErrDenied, with advice and with whether other clients use recipes.
-func (o *ops) explainDenied(ctx context.Context, tag string, err error) error {
+// explainDenied adds the remedies to an error that matches driver.ErrDenied.
+func explainDenied(err error) error {
 	if !errors.Is(err, driver.ErrDenied) {
 		return err
 	}
-	text := fmt.Sprintf("the user may not use the keys or commands that recipes need (%v): add the ACL rules in docs/reference/stores/redis.md", err)
-	switch unread := classifyError(o.node.client.Get(ctx, o.node.layout.markerKey(tag)).Err()); {
-	case unread == nil:
-		err = errors.Join(err, txstore.ErrInUse)
-	case !errors.As(unread, new(redis.Error)):
-		return unread
-	}
-	return reach.Denied(err, text)
+	return reach.Denied(err, fmt.Sprintf("the user may not use the keys or commands that recipes need (%v): "+
+		"add the ACL rules in docs/reference/stores/redis.md; %s", err, backendurl.LeasesAdvice))
 }

@@ -17,8 +17,8 @@ func TestRecipesOnCluster(t *testing.T) {
 	t.Parallel()
 	servers := redisserver.StartCluster(t)
 	url := "redis://" + servers[2].Addr() + "?cluster=true&prefix="
-	require.False(t, redis.SupportsRecipes(url+"{}app:"))
-	require.True(t, redis.SupportsRecipes(url+"{app}:"))
+	_, err := redis.Dial(t.Context(), url+"{}app:", nil)
+	require.ErrorContains(t, err, "needs a hash tag")
 	useRecipes(t, url+"{app}:", func() {})
 
 	warnings := make(chan string, 10)
@@ -39,12 +39,12 @@ func TestRecipesBehindClusterProxy(t *testing.T) {
 	t.Parallel()
 	server := redisserver.StartHiddenCluster(t)
 	url := "redis://" + server.Addr()
-	_, err := redis.DialRecipes(t.Context(), url, nil)
-	require.ErrorIs(t, err, recipes.ErrNoStore)
+	_, err := redis.Dial(t.Context(), url, nil)
+	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.ErrorContains(t, err, "hash tag")
 	useRecipes(t, url+"?prefix={app}:", func() {})
 
-	opened, err := redis.OpenRecipes(server.Client(t), &redis.Options{Prefix: "{app}:"})
+	opened, err := redis.Open(server.Client(t), &redis.Options{Prefix: "{app}:"})
 	require.NoError(t, err)
 	require.Equal(t, []string{"api"}, objectNames(t, opened))
 	require.NoError(t, opened.Close())
@@ -65,7 +65,7 @@ func TestImportedRecipesAreNotIgnored(t *testing.T) {
 		setRegister(t, dialRecipes(t, "redis://"+move.from.Addr()+"?prefix="+prefix, nil), "r", 1)
 		key := soleKey(t, move.from.Client(t), "*"+prefix+"#data")
 		require.NoError(t, move.to.Client(t).Restore(ctx, key, 0, move.from.Client(t).Dump(ctx, key).Val()).Err())
-		_, err := redis.DialRecipes(ctx, "redis://"+move.to.Addr()+"?prefix="+prefix, nil)
+		_, err := redis.Dial(ctx, "redis://"+move.to.Addr()+"?prefix="+prefix, nil)
 		require.ErrorContains(t, err, "rename them")
 		require.NotErrorIs(t, err, recipes.ErrNoStore)
 	}

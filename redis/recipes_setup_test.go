@@ -23,7 +23,7 @@ import (
 // dialRecipes returns a client that a cleanup closes.
 func dialRecipes(t testing.TB, url string, o *redis.Options) *recipes.Client {
 	t.Helper()
-	c, err := redis.DialRecipes(testContext(t), url, quietly(t, url, o))
+	c, err := redis.Dial(testContext(t), url, quietly(t, url, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -64,7 +64,7 @@ func TestRecipesExisting(t *testing.T) {
 	server := redisserver.Start(t)
 	url, existing := "redis://"+server.Addr()+"?prefix=", &redis.Options{Existing: true}
 	requireMissing := func(prefix string) {
-		_, err := redis.DialRecipes(t.Context(), url+prefix, existing)
+		_, err := redis.Dial(t.Context(), url+prefix, existing)
 		require.ErrorIs(t, err, recipes.ErrNoStore)
 	}
 	requireMissing("a:")
@@ -75,7 +75,7 @@ func TestRecipesExisting(t *testing.T) {
 	dialRecipes(t, url+"a:", existing)
 	requireMissing("a")
 
-	opened, err := redis.OpenRecipes(server.Client(t), &redis.Options{Prefix: "b:"})
+	opened, err := redis.Open(server.Client(t), &redis.Options{Prefix: "b:"})
 	require.NoError(t, err)
 	requireMissing("b:")
 	setRegister(t, opened, "r", 1)
@@ -86,26 +86,19 @@ func TestRecipesExisting(t *testing.T) {
 func TestRecipesRefuseCluster(t *testing.T) {
 	t.Parallel()
 	addr := unusedAddr(t)
-	for url, cluster := range map[string]bool{
-		"redis://" + addr + "?cluster=true": true, "rediss://u@" + addr + "?cluster=true&password-file=missing": true,
-		"valkey://" + addr + "?cluster=true": true, "redis://" + addr: false, "redis://" + addr + "?cluster=false": false,
-		"redis://" + addr + "?cluster=perhaps": false, "redlock://" + addr + "?cluster=true": false, "": false,
-	} {
-		require.Equal(t, cluster, redis.IsClusterURL(url), url)
-	}
-	_, err := redis.DialRecipes(t.Context(), "redis://"+addr+"?cluster=true", nil)
+	_, err := redis.Dial(t.Context(), "redis://"+addr+"?cluster=true", nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
-	require.ErrorContains(t, err, "supports only locks and elections")
+	require.ErrorContains(t, err, "needs a hash tag")
 
 	client := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: []string{addr}})
 	defer func() { require.NoError(t, client.Close()) }()
 	for _, invalid := range []goredis.UniversalClient{client, nil, (*goredis.Client)(nil)} {
-		_, err = redis.OpenRecipes(invalid, nil)
+		_, err = redis.Open(invalid, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 	}
 
 	for _, node := range redisserver.StartCluster(t) {
-		_, err = redis.DialRecipes(t.Context(), "redis://"+node.Addr(), nil)
+		_, err = redis.Dial(t.Context(), "redis://"+node.Addr(), nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 		require.ErrorContains(t, err, "Redis Cluster node")
 	}
@@ -157,7 +150,7 @@ func TestRecipesPermissions(t *testing.T) {
 			})
 		})
 		require.Empty(t, server.Client(t).Do(t.Context(), "acl", "log").Val())
-		_, err := redis.DialRecipes(t.Context(), url, &redis.Options{Prefix: "other:"})
+		_, err := redis.Dial(t.Context(), url, &redis.Options{Prefix: "other:"})
 		require.ErrorIs(t, err, recipes.ErrDenied)
 	})
 	t.Run("without channels", func(t *testing.T) {
@@ -167,9 +160,9 @@ func TestRecipesPermissions(t *testing.T) {
 	for user, rules := range map[string]string{"keys": leaseRules + " +@all", "commands": "~* " + strings.ReplaceAll(leaseRules, "~", "&")} {
 		t.Run("only the "+user+" of leases", func(t *testing.T) {
 			url := url(user, rules)
-			for range 2 { // without and with the marker
+			for range 2 { // without and with the keys
 				for _, existing := range []bool{false, true} {
-					_, err := redis.DialRecipes(t.Context(), url, &redis.Options{Existing: existing})
+					_, err := redis.Dial(t.Context(), url, &redis.Options{Existing: existing})
 					require.ErrorIs(t, err, recipes.ErrDenied)
 					require.ErrorContains(t, err, "add the ACL rules")
 				}
@@ -180,7 +173,7 @@ func TestRecipesPermissions(t *testing.T) {
 	}
 	t.Run("read-only", func(t *testing.T) {
 		url := url("reader", leaseRules+" "+recipeRules+" -@write")
-		_, err := redis.DialRecipes(t.Context(), url, nil)
+		_, err := redis.Dial(t.Context(), url, nil)
 		require.ErrorIs(t, err, recipes.ErrDenied)
 		locktest.Lock(t, queuedMutex(t, dialRecipes(t, "redis://"+server.Addr()+"?prefix=reader:", nil), "a").Lock)
 		c := dialRecipes(t, url, nil)

@@ -28,15 +28,14 @@ func TestSchemaStates(t *testing.T) {
 	const (
 		missing = "invalid nostore: no recipes have been used"
 		denied  = "denied: add the ACL rules"
-		inUse   = "denied inuse: add the ACL rules"
 	)
 	txtest.RunSchemaCases(t, func(ctx context.Context, url string, existing bool, warn func(string)) (*recipes.Client, error) {
-		return redis.DialRecipes(ctx, url, &redis.Options{Existing: existing, Warn: warn})
+		return redis.Dial(ctx, url, &redis.Options{Existing: existing, Warn: warn})
 	}, map[string]txtest.SchemaCase{
 		"current":               {Setup: as("a", allRules, true), Existing: "ok", Default: "ok"},
 		"absent":                {Setup: as("b", allRules, false), Existing: missing, Default: "ok", After: "ok"},
 		"absent, cannot create": {Setup: as("c", allRules+" -@write", false), Existing: missing, Default: denied},
 		"inaccessible, unused":  {Setup: as("d", leaseRules, false), Existing: denied, Default: denied},
-		"inaccessible":          {Setup: as("e", leaseRules, true), Existing: inUse, Default: inUse},
+		"inaccessible":          {Setup: as("e", leaseRules, true), Existing: denied, Default: denied},
 	})
 }

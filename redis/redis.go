@@ -15,7 +15,7 @@ type Options struct {
 	// Prefix is prepended to a lock's name to form its key. It is empty by default, in which case listing
 	// returns only the locks that this package created.
 	Prefix string
-	// Existing makes DialRecipes return [recipes.ErrNoStore] unless recipes have been used with Prefix in this database.
+	// Existing makes Dial return [recipes.ErrNoStore] unless recipes have been used with Prefix in this database.
 	// The other constructors ignore it.
 	Existing bool
 	// Warn, if not nil, receives human-readable warnings. It is called:
@@ -23,28 +23,17 @@ type Options struct {
 	//   - before the first lock is acquired or value is written, if the server's maxmemory-policy is not noeviction, because the
 	//     server can then evict held locks (the policy is checked only if Warn is set)
 	//   - once, when a lock cannot be acquired because the cluster is migrating its hash slot
-	//   - by Dial, DialRecipes and DialRedlock before connecting, if a password would be sent to a remote host without TLS
+	//   - by Dial, DialLeases and DialRedlock before connecting, if a password would be sent to a remote host without TLS
 	//   - when the server used for listing becomes a replica and its address does not lead to a master
-	//   - once, if a client from Dial or DialRecipes still renews locks after one TTL, and a Sentinel failover
+	//   - once, if a client from Dial or DialLeases still renews locks after one TTL, and a Sentinel failover
 	//     would take longer than they survive
 	Warn func(problem string)
 	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions
 }
 
-// Open returns a lock client that uses an existing go-redis client, which must be a *redis.Client (including a
-// Sentinel failover client) or a *redis.ClusterClient. Closing the lock client does not close the go-redis client.
-// Open sends no requests.
-//
-// Like [Dial], Open returns a lease client, which has only mutexes and elections and ignores freezes. Choose
-// [OpenRecipes] for FIFO locks, freezes and the other recipes.
-//
-// Open returns [recipes.ErrInvalid] if the options are invalid. It also rejects a *redis.Ring, which reassigns keys
-// when a server is down and could therefore grant a lock to a second holder.
-//
-// Set ContextTimeoutEnabled in the go-redis options. Otherwise, an abandoned request occupies its connection until
-// the client's ReadTimeout.
-func Open(client redis.UniversalClient, opts *Options) (*recipes.LeaseClient, error) {
+// OpenLeases is like [Open], but returns a lease client; see [DialLeases].
+func OpenLeases(client redis.UniversalClient, opts *Options) (*recipes.LeaseClient, error) {
 	return open(client, opts, false, nil)
 }
 
@@ -78,7 +67,7 @@ func checkClient(client redis.UniversalClient) error {
 // A store implements driver.Leaser and its optional interfaces, except for driver.Pruner: keys expire by themselves.
 type store struct {
 	node     *node
-	failover *failoverCheck // nil unless Dial connected to Sentinels
+	failover *failoverCheck // nil unless the client dialed Sentinels
 }
 
 var (

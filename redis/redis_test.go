@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 		if strings.HasPrefix(url, "redlock:") {
 			return openRedlock(ctx, url, o)
 		}
-		c, err := redis.Dial(ctx, url, options(o))
+		c, err := redis.DialLeases(ctx, url, options(o))
 		if err != nil {
 			return nil, err
 		}
@@ -40,7 +40,7 @@ func TestConformance(t *testing.T) {
 		t.Parallel()
 		leasetest.Run(t, func(t testing.TB) leasetest.Server {
 			return &singleServer{server: redisserver.Start(t), prefix: "dialed:", open: func(t testing.TB, addr string, o *redis.Options) (*recipes.LeaseClient, error) {
-				return redis.Dial(t.Context(), "redis://"+addr+"?prefix=dialed:", o)
+				return redis.DialLeases(t.Context(), "redis://"+addr+"?prefix=dialed:", o)
 			}}
 		})
 	})
@@ -56,7 +56,7 @@ func TestConformance(t *testing.T) {
 				own := goredis.NewClient(&goredis.Options{Addr: addr})
 				t.Cleanup(func() { require.NoError(t, own.Close()) })
 				o.Prefix = "opened:"
-				return redis.Open(own, o)
+				return redis.OpenLeases(own, o)
 			}}
 		}, soak.Or(subset, nil)...)
 	})
@@ -138,7 +138,7 @@ func quietly(t testing.TB, url string, o *redis.Options) *redis.Options {
 // dial returns a client that is closed when the test ends.
 func dial(t testing.TB, url string, o *redis.Options) *recipes.LeaseClient {
 	t.Helper()
-	c, err := redis.Dial(t.Context(), url, quietly(t, url, o))
+	c, err := redis.DialLeases(t.Context(), url, quietly(t, url, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c

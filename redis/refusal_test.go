@@ -38,7 +38,7 @@ func TestRefusedWritesNameTheCause(t *testing.T) {
 				testwait.Eventually(t, "the snapshot to fail", func() bool { return admin.Del(t.Context(), "x").Err() != nil })
 				defer admin.ConfigSet(t.Context(), "save", "") // or the server would refuse to stop
 			}
-			client, err := redis.Open(server.Client(t), nil)
+			client, err := redis.OpenLeases(server.Client(t), nil)
 			require.NoError(t, err)
 			t.Cleanup(func() { _ = client.Close() })
 			m, err := client.Mutex("x", nil)

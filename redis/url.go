@@ -71,18 +71,7 @@ func invalidURL(format string, args ...any) error {
 }
 
 // deploymentParams are the parameters of a redis:// URL that a redlock:// URL lacks.
-var deploymentParams = []string{"master", "cluster", "socket", sentinelUser, sentinelPasswordFile}
-
-// IsClusterURL reports whether rawURL selects a Redis Cluster; see also [SupportsRecipes]. It only
-// parses the URL, and returns false if that fails.
-func IsClusterURL(rawURL string) bool {
-	u, err := syntaxOf("redis", deploymentParams).Parse(rawURL)
-	if err != nil {
-		return false
-	}
-	cluster, err := parse.Bool(u.DriverParams["cluster"])
-	return err == nil && cluster
-}
+var deploymentParams = []string{backendurl.LeasesParam, "master", "cluster", "socket", sentinelUser, sentinelPasswordFile}
 
 func syntaxOf(scheme string, more []string) backendurl.Syntax {
 	return backendurl.Syntax{
@@ -97,6 +86,9 @@ func parseTarget(raw, scheme string, more ...string) (*target, error) {
 	syntax := syntaxOf(scheme, more)
 	u, err := syntax.Parse(raw)
 	if err != nil {
+		return nil, err
+	}
+	if _, err := backendurl.SelectsLeases(raw); err != nil {
 		return nil, err
 	}
 	_, userinfo := backendurl.CutUserinfo(raw)

@@ -17,7 +17,7 @@ func TestPasswordInPlaceOfUser(t *testing.T) {
 	for _, variable := range []string{"", "other"} {
 		t.Setenv("LOCKCTL_PASSWORD", variable)
 		for _, query := range []string{"", "?cluster=true"} {
-			_, err := redis.Dial(testContext(t), "redis://hunter2@"+server.Addr()+query, nil)
+			_, err := redis.DialLeases(testContext(t), "redis://hunter2@"+server.Addr()+query, nil)
 			require.ErrorIs(t, err, recipes.ErrDenied)
 			require.ErrorContains(t, err, "redis://:PASSWORD@host")
 			require.NotContains(t, err.Error(), "hunter2")

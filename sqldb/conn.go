@@ -41,6 +41,11 @@ func (s *Store) Do(ctx context.Context, request func(*sql.Conn) error) error {
 	return s.do(ctx, request)
 }
 
+// Write is like Do, but explains a timeout. It is intended for the subpackages.
+func (s *Store) Write(ctx context.Context, request func(*sql.Conn) error) error {
+	return s.write(ctx, request)
+}
+
 // write is like do, but explains a timeout of a statement that was sent. Such a statement is usually waiting for a
 // database lock, often one that the holder's own work has taken.
 func (s *Store) write(ctx context.Context, request func(*sql.Conn) error) error {

@@ -3,12 +3,12 @@
 //
 //	db, err := sql.Open("pgx", url)
 //	…
-//	err = postgres.MigrateRecipes(ctx, db, nil) // once
-//	client, err := postgres.OpenRecipes(db, nil)
+//	err = postgres.Migrate(ctx, db, nil) // once
+//	client, err := postgres.Open(db, nil)
 //	mutex, err := client.Mutex("jobs/daily", nil)
 //
 // Such a client runs every recipe, with the guarantees of package recipes as long as the database does not lose committed
-// writes. It needs a few tables besides the lock table. Migrate and Open need only the lock table, and provide a lease
+// writes. It needs a few tables besides the lock table. MigrateLeases and OpenLeases need only the lock table, and provide a lease
 // client, which has only mutexes and elections. The two kinds of client exclude each other. The rest of this overview
 // describes lease clients, although both kinds have the same clock, fencing tokens and Guard functions.
 //

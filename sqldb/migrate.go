@@ -15,7 +15,7 @@ import (
 
 // SchemaAdvice ends the error for tables and routines that are missing and cannot be created. It is intended for the
 // subpackages.
-const SchemaAdvice = `as a user with the CREATE privilege, run the SQL that "lockctl schema" prints, or call MigrateRecipes`
+const SchemaAdvice = `as a user with the CREATE privilege, run the SQL that "lockctl schema" prints, or call Migrate`
 
 // ErrCreateDenied is wrapped by the error of [Prepare] if the user may not create the missing lock table.
 var ErrCreateDenied = errors.New("creating the lock table was denied")
@@ -117,7 +117,7 @@ func Prepare(ctx context.Context, db *sql.DB, d Dialect, o *Options) error {
 		}
 		if err = s.mapError(err); errors.Is(err, driver.ErrDenied) {
 			err = reach.Denied(errors.Join(err, ErrCreateDenied), fmt.Sprintf("cannot create the lock table %s: %v: as a user with the CREATE privilege, "+
-				"call %s.Migrate or run the DDL shown in docs/reference/stores", s.table, err, d.Engine))
+				"call %s.MigrateLeases or run the DDL shown in docs/reference/stores", s.table, err, d.Engine))
 		}
 	}
 	return Fault(err)

@@ -34,15 +34,15 @@ type Options struct {
 	// Existing prevents Dial from creating anything. If the table or SQLite file is missing, Dial returns
 	// [recipes.ErrNoStore].
 	Existing bool
-	// AllowMissing, together with Existing, makes Dial accept a table or SQLite file that has not been created
+	// AllowMissing, together with Existing, makes DialLeases accept a table or SQLite file that has not been created
 	// yet. The client lists no locks until another client creates it. The database or directory must exist.
 	AllowMissing bool
 	// Warn, if not nil, receives human-readable warnings. Dial calls it before connecting if a password would
 	// be sent to a remote host without TLS. On PostgreSQL, Dial and Migrate also call it if an unqualified
-	// Table matches a lock table in another schema. Migrate calls it if it cannot add an index, and DialRecipes
+	// Table matches a lock table in another schema. Migrate calls it if it cannot add an index, and Dial
 	// if the schema is of an earlier version.
 	Warn func(problem string)
-	// MaxConns limits the pool of a client from Dial or DialRecipes, not counting a connection that listens. It must be at
+	// MaxConns limits the pool of a client from Dial or DialLeases, not counting a connection that listens. It must be at
 	// least 2, because one is reserved for renewals. Defaults to 5. SQLite ignores it.
 	//
 	// MariaDB can show many more connections for a lease client: a canceled statement leaves the pool, but stays on the

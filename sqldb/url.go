@@ -63,7 +63,7 @@ const maxURLLength = 64 << 10
 
 // ReadURL parses a database URL such as "postgres://user@host:5432/db?ttl=15s", whose scheme must be one of
 // schemes or another library's spelling of it, such as jdbc:postgresql. It returns a copy of opts in which the
-// parameters ttl, poll and table fill in any unset fields.
+// parameters ttl, poll and table fill in any unset fields. It validates and removes the leases parameter.
 //
 // The user comes from the user parameter or the URL's userinfo. The password comes from the userinfo, the file
 // named by the password-file parameter, or the LOCKCTL_PASSWORD environment variable. [Source.URL] returns both in
@@ -111,6 +111,10 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	if problem := backendurl.ApplyLeaseParams(take("ttl"), take("poll"), &o.Lease); problem != "" {
 		return nil, nil, invalidURL(problem)
 	}
+	if _, err := backendurl.SelectsLeases(raw); err != nil {
+		return nil, nil, err
+	}
+	take(backendurl.LeasesParam)
 	if table := take("table"); table != "" && o.Table == "" {
 		o.Table = table
 	}

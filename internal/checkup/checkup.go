@@ -93,6 +93,7 @@ type Options struct {
 	TTL    time.Duration // replaces the URL's TTL unless it is 0; the minimum of an adaptive TTL
 	MaxTTL time.Duration // the maximum of an adaptive TTL that replaces the URL's, or 0
 	Lock   string        // the lock name for which permissions are checked
+	Leases bool          // the backend has only leases
 	Warn   func(problem string)
 }
 

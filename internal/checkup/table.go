@@ -64,8 +64,13 @@ func (s Scope) CheckGrants(required, optional []string, limitation, page string)
 	}
 }
 
-// LeasesOnly is the limitation of a user who cannot use a database's tables for recipes.
-const LeasesOnly = "other recipes fail, and locks bypass the wait queue and ignore freezes"
+// ForFullClient returns the given permissions, which only the full client of a database needs, unless the URL selects the lease client.
+func (s Scope) ForFullClient(permissions []string) []string {
+	if s.report.Leases {
+		return nil
+	}
+	return permissions
+}
 
 // NoReplicas records that a database has no replica. Its storage may still be replicated, as by a hosting provider.
 func (s Scope) NoReplicas() {

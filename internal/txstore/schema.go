@@ -8,49 +8,35 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Errors that a driver's DialRecipes wraps, in addition to those of package recipes. [SchemaStateOf] interprets them.
-var (
-	// ErrInUse means that this client cannot run recipes, but that others do. A lease client would ignore their freezes.
-	ErrInUse = errors.New("recipes are in use")
-	// ErrIncomplete means that recipes have stored data, but that a part of their schema is missing.
-	ErrIncomplete = errors.New("the schema is incomplete")
-)
+// ErrIncomplete means that recipes have stored data, but that a part of their schema is missing. A driver's Dial wraps it.
+var ErrIncomplete = errors.New("the schema is incomplete")
 
 // A SchemaState is the state of the tables, routines or keys that recipes need, as one client sees it.
 type SchemaState int
 
 // The states of a schema. A client can use one that is current, slow or outdated.
 const (
-	SchemaUnknown    SchemaState = iota // the database is unreachable or being restored
+	SchemaUnusable   SchemaState = iota // the database is unreachable, misconfigured or being restored, or the user lacks access
 	SchemaCurrent                       // nothing needs to change
 	SchemaSlow                          // a later version is faster
 	SchemaOutdated                      // a later version has fixes
 	SchemaMissing                       // a part is missing, and there is no sign that recipes are in use
 	SchemaIncomplete                    // a part is missing, although recipes have been used
-	SchemaDenied                        // the user lacks access, and there is no sign that recipes are in use
-	SchemaInUse                         // other clients run recipes, but this client lacks access or server support
-	SchemaInvalid                       // the configuration cannot work, as when an unrelated table has a needed name
 )
 
-// SchemaStateOf returns the state that an error of a driver's DialRecipes reports, or SchemaCurrent for nil.
+// SchemaStateOf returns the state that an error of a driver's Dial reports, or SchemaCurrent for nil.
 func SchemaStateOf(err error) SchemaState {
 	// MySQL hides the routines from a user who may not call them, so ErrNoStore means little next to ErrDenied.
-	missing, denied := errors.Is(err, recipes.ErrNoStore), errors.Is(err, recipes.ErrDenied)
+	denied := errors.Is(err, recipes.ErrDenied) || errors.Is(err, driver.ErrDenied)
 	switch {
 	case err == nil:
 		return SchemaCurrent
 	case errors.Is(err, ErrIncomplete):
 		return SchemaIncomplete
-	case errors.Is(err, ErrInUse) && (missing || denied):
-		return SchemaInUse
-	case denied:
-		return SchemaDenied
-	case missing:
+	case errors.Is(err, recipes.ErrNoStore) && !denied:
 		return SchemaMissing
-	case errors.Is(err, recipes.ErrInvalid):
-		return SchemaInvalid
 	}
-	return SchemaUnknown
+	return SchemaUnusable
 }
 
 // A Schema is the result of a driver's inspection. [Schema.Prepare] decides what to do about it.
@@ -68,13 +54,7 @@ type Schema struct {
 }
 
 // SchemaOf returns the schema that the result of a driver's probe reports. It is current if err is nil.
-func SchemaOf(err error) Schema {
-	state := SchemaStateOf(err)
-	if errors.Is(err, driver.ErrDenied) { // DialRecipes may not have converted it yet
-		state = SchemaStateOf(errors.Join(err, recipes.ErrDenied))
-	}
-	return Schema{State: state, Err: err}
-}
+func SchemaOf(err error) Schema { return Schema{State: SchemaStateOf(err), Err: err} }
 
 // Prepare creates or upgrades the schema, unless existing is set. It returns an error if a client cannot use the result. It
 // calls warn, which may be nil, if the schema remains outdated or an upgrade fails.

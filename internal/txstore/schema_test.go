@@ -18,12 +18,9 @@ func TestSchemaStateOf(t *testing.T) {
 	t.Parallel()
 	for want, errs := range map[txstore.SchemaState][][]error{
 		txstore.SchemaCurrent:    {nil},
-		txstore.SchemaUnknown:    {{recipes.ErrUnavailable}, {recipes.ErrUnavailable, txstore.ErrInUse}},
+		txstore.SchemaUnusable:   {{recipes.ErrUnavailable}, {recipes.ErrInvalid}, {recipes.ErrDenied, recipes.ErrNoStore}, {driver.ErrDenied, recipes.ErrNoStore}},
 		txstore.SchemaMissing:    {{recipes.ErrInvalid, recipes.ErrNoStore}, {recipes.ErrUnavailable, recipes.ErrNoStore}},
 		txstore.SchemaIncomplete: {{recipes.ErrInvalid, txstore.ErrIncomplete}, {recipes.ErrNoStore, txstore.ErrIncomplete}},
-		txstore.SchemaDenied:     {{recipes.ErrDenied}, {recipes.ErrDenied, recipes.ErrNoStore}},
-		txstore.SchemaInUse:      {{recipes.ErrDenied, txstore.ErrInUse}, {recipes.ErrInvalid, recipes.ErrNoStore, txstore.ErrInUse}},
-		txstore.SchemaInvalid:    {{recipes.ErrInvalid}, {recipes.ErrInvalid, txstore.ErrInUse}},
 	} {
 		for _, sentinels := range errs {
 			assert.Equal(t, want, txstore.SchemaStateOf(errors.Join(sentinels...)), "%q", sentinels)
@@ -46,10 +43,7 @@ func TestSchemaPrepare(t *testing.T) {
 		{txstore.SchemaOutdated, unusable, refused, "migrate", "migrate " + refused},
 		{txstore.SchemaMissing, unusable, refused, "migrate", "migrate failed"},
 		{txstore.SchemaIncomplete, unusable, refused, "migrate", "migrate failed"},
-		{txstore.SchemaDenied, unusable, refused, refused, refused},
-		{txstore.SchemaInUse, unusable, refused, refused, refused},
-		{txstore.SchemaInvalid, unusable, refused, refused, refused},
-		{txstore.SchemaUnknown, unusable, refused, refused, refused},
+		{txstore.SchemaUnusable, unusable, refused, refused, refused},
 	} {
 		var log []string
 		step := func(name string, result error) func(context.Context) error {
@@ -72,7 +66,6 @@ func TestSchemaPrepare(t *testing.T) {
 		assert.Equal(t, test.migrated, prepare(false, step("migrate", nil)), "state %d", test.state)
 		assert.Equal(t, test.fails, prepare(false, step("migrate", failed)), "state %d", test.state)
 	}
-	assert.Equal(t, txstore.SchemaInUse, txstore.SchemaOf(errors.Join(driver.ErrDenied, txstore.ErrInUse)).State)
 	assert.Same(t, unusable, txstore.SchemaOf(unusable).Prepare(t.Context(), false, nil))
 	assert.NoError(t, txstore.Schema{State: txstore.SchemaOutdated}.Prepare(t.Context(), true, nil))
 }

@@ -53,7 +53,7 @@ func TestLocker(t *testing.T) {
 			return gocronlock.NewLocker(dial(t, server), o)
 		},
 		"sqlite": func(o *gocronlock.Options) (*gocronlock.Locker, error) {
-			client, err := sqlite.Dial(t.Context(), "sqlite:"+file, nil)
+			client, err := sqlite.DialLeases(t.Context(), "sqlite:"+file, nil)
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, client.Close()) })
 			return gocronlock.NewLockerOnLeases(client, o)

@@ -32,7 +32,6 @@ end
 -- create creates the data hash, which marks the prefix as one that uses recipes.
 local function create()
 	check_commands()
-	mark_in_use()
 	begin('')
 	commit()
 	return {'ok'}
@@ -43,7 +42,6 @@ local function open(session, ttl)
 	local refusal = replica_error()
 	if refusal then return refusal end
 	check_commands()
-	mark_in_use()
 	if not begin('', '~' .. session) then
 		save_session(session, ttl, now + 1 + ttl, now + 1 + ttl)
 		call('ZADD', index, '0', '~' .. session .. ' ')

@@ -66,6 +66,3 @@ local function hint(member, text)
 	local name = match(member, ' (%S*)')
 	try('PUBLISH', '{hints}' .. prefix .. sub(name, 1, (find(name, '%00', 1, true) or 0) - 1), text)
 end
-
--- mark_in_use creates the key that layout.markerKey describes, unless the user may not.
-local function mark_in_use() try('SET', match(data, '^{%d+}') .. 'lockctl:note:' .. prefix, 'recipes', 'NX') end

@@ -72,7 +72,6 @@ local function swap(member, version, quiet, ttl, value)
 	if version_of(old) ~= version then return fail('conflict', old or '') end
 	begin(space)
 	write(member, old, value, quiet, ttl)
-	if space == 'freeze' then mark_in_use() end
 	commit()
 	return {'ok', tonumber(revision), micros}
 end

@@ -24,7 +24,7 @@ func TestDelivery(t *testing.T) {
 		if o.Gate != nil {
 			addr = delivery.TCPProxy(t, o.Gate, delivery.MySQL, addr)
 		}
-		c, err := mysql.Dial(t.Context(), "mysql://root@"+addr+"/"+database, &sqldb.Options{Lease: o.Lease()})
+		c, err := mysql.DialLeases(t.Context(), "mysql://root@"+addr+"/"+database, &sqldb.Options{Lease: o.Lease()})
 		require.NoError(t, err)
 		return delivery.Fenced(c)
 	})

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
@@ -27,7 +28,7 @@ func (s *server) checkTable(ctx context.Context, o *sqldb.Options) {
 			failure = err
 		}
 	}
-	var required, optional []string
+	var required, forRecipes []string
 	switch s.CheckTable(s.table, s.readTable(ctx, o), "grant the privileges that "+mysqlPage+" lists") {
 	case checkup.TableUnusable:
 		return
@@ -38,16 +39,18 @@ func (s *server) checkTable(ctx context.Context, o *sqldb.Options) {
 		need(&required, "UPDATE", s.table, "UPDATE {table} SET id = '' WHERE FALSE")
 		// The catalog lists only the tables on which the user has a privilege.
 		if s.db.QueryRowContext(ctx, "SELECT 1 FROM information_schema.tables WHERE "+isTable(s.table+"_entries")).Scan(new(int)) == nil {
-			need(&optional, "DELETE", s.table+"_entries", "DELETE FROM {table} WHERE FALSE")
+			need(&forRecipes, "DELETE", s.table+"_entries", "DELETE FROM {table} WHERE FALSE")
 		}
 		outdated := false
 		err := prepareRecipes(ctx, s.db, &sqldb.Options{Table: s.table, Existing: true, Warn: func(string) { outdated = true }})
 		routines.ReportSchema(s.Scope, err, outdated)
 		if checkup.IsDenied(err) {
-			optional = append(optional, "EXECUTE")
+			forRecipes = append(forRecipes, "EXECUTE")
+		} else if errors.Is(err, recipes.ErrNoStore) {
+			need(&forRecipes, "CREATE", s.table+"_entries", "CREATE TABLE {table} (name INT)")
 		} else if err == nil && !outdated {
 			s.checkItemIndex(ctx)
-			if len(required)+len(optional) == 0 { // other users cannot run workers
+			if len(required)+len(forRecipes) == 0 { // other users cannot run workers
 				s.checkStaged(ctx)
 			}
 		}
@@ -58,7 +61,7 @@ func (s *server) checkTable(ctx context.Context, o *sqldb.Options) {
 		s.Unknown(checkup.Permissions, failure, "")
 		return
 	}
-	s.CheckGrants(required, optional, checkup.LeasesOnly, mysqlPage)
+	s.CheckGrants(append(required, s.ForFullClient(forRecipes)...), nil, "", mysqlPage)
 }
 
 // readTable returns an error unless the lock table is usable. A view is assumed to have a key.

@@ -24,8 +24,8 @@ func TestEnqueue(t *testing.T) {
 	url := func(user string) string { return "mysql://" + user + "@" + server.Addr() + "/" + database }
 	enqueuetest.Run(t, enqueuetest.Database{
 		Open:    func(t *testing.T) *sql.DB { return openAsRoot(t, server, database) },
-		Client:  func(db *sql.DB) (*recipes.Client, error) { return mysql.OpenRecipes(db, nil) },
-		Migrate: func(db *sql.DB) error { return mysql.MigrateRecipes(t.Context(), db, nil) },
+		Client:  func(db *sql.DB) (*recipes.Client, error) { return mysql.Open(db, nil) },
+		Migrate: func(db *sql.DB) error { return mysql.Migrate(t.Context(), db, nil) },
 		Backend: func() (txstore.Backend, error) { return mysql.Backend(url("root"), "") },
 		Other:   openAsRoot(t, other, other.Database(t)),
 	})
@@ -33,7 +33,7 @@ func TestEnqueue(t *testing.T) {
 		ctx, db := t.Context(), openAsRoot(t, server, database)
 		exec(t, db, "CREATE USER viewer", "GRANT SELECT, EXECUTE ON "+database+".* TO viewer")
 		open := func(user, name string) (*recipes.Client, *recipes.Queue[int]) {
-			c, err := mysql.DialRecipes(ctx, url(user), nil)
+			c, err := mysql.Dial(ctx, url(user), nil)
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, c.Close()) })
 			q, err := recipes.NewQueue[int](c, name, nil)
@@ -76,7 +76,7 @@ func TestEnqueue(t *testing.T) {
 		var opts sqldb.Options
 		warnings := make(chan error, 100)
 		opts.Lease.Client.Trace = &recipes.Trace{Warned: func(_ context.Context, err error) { warnings <- err }}
-		client, err := mysql.DialRecipes(t.Context(), url("app"), &opts)
+		client, err := mysql.Dial(t.Context(), url("app"), &opts)
 		require.NoError(t, err)
 		e := enqueuetest.NewEnv(t, openAsRoot(t, server, server.Database(t)), client) // with another default database
 		e.Put("a")
@@ -85,7 +85,7 @@ func TestEnqueue(t *testing.T) {
 		require.ErrorContains(t, <-warnings, warning)
 		require.Contains(t, diagnosis(), warning)
 
-		require.NoError(t, mysql.MigrateRecipes(t.Context(), db, nil))
+		require.NoError(t, mysql.Migrate(t.Context(), db, nil))
 		require.NoError(t, e.Commit("b"))
 		require.Equal(t, []string{"b"}, e.Drain())
 		require.Empty(t, warnings)

@@ -21,7 +21,7 @@ var Dialect = dialect
 // RecipesStatements exports recipesStatements.
 var RecipesStatements = recipesStatements
 
-// Backend returns the backend of a client from DialRecipes, without contacting the server.
+// Backend returns the backend of a client from Dial, without contacting the server.
 func Backend(url, table string) (b txstore.Backend, err error) {
 	_, err = dialURL(context.Background(), url, &sqldb.Options{Table: table},
 		func(db *sql.DB, o *sqldb.Options, owned bool) (bareClient, error) {

@@ -11,6 +11,6 @@ import (
 // Importing this package lets lockctl.Dial accept its URLs.
 func init() {
 	registry.Register("sqldb/mysql", func(ctx context.Context, url string, opts recipes.ClientOptions, warn func(string)) (*recipes.Client, error) {
-		return DialRecipes(ctx, url, &sqldb.Options{Warn: warn, Lease: recipes.LeaseOptions{Client: opts}})
+		return Dial(ctx, url, &sqldb.Options{Warn: warn, Lease: recipes.LeaseOptions{Client: opts}})
 	})
 }

@@ -1,12 +1,12 @@
 // Package mysql runs every recipe on MySQL or MariaDB. It has two kinds of client, whose locks exclude each other:
 //
-//   - [DialRecipes] and [OpenRecipes] return a client that runs every recipe, with FIFO locks and visible waiters. Each
+//   - [Dial] and [Open] return a client that runs every recipe, with FIFO locks and visible waiters. Each
 //     request is one call of a stored procedure, so a paused client holds no database lock. The writes to one set of
 //     tables commit one at a time. The user needs SELECT, INSERT, UPDATE and DELETE on the tables, and EXECUTE.
-//     [MigrateRecipes] also needs CREATE and CREATE ROUTINE.
-//   - [Dial] and [Open] return a client for locks and leader election on a single table; see package [sqldb] for the
+//     [Migrate] also needs CREATE and CREATE ROUTINE.
+//   - [DialLeases] and [OpenLeases] return a client for locks and leader election on a single table; see package [sqldb] for the
 //     guarantees. It also works on clusters with several writable nodes. The user needs SELECT, INSERT and UPDATE on the
-//     table, CREATE for [Migrate], and DELETE for pruning.
+//     table, CREATE for [MigrateLeases], and DELETE for pruning.
 //
 // Waiters and watches poll. [Guard] works with both kinds of client. The tables use InnoDB, and the session's isolation
 // level, SQL mode and time zone do not matter.
@@ -19,42 +19,28 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
-	"github.com/lockctl/lockctl/internal/database/sparepool"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
-// Migrate creates the lock table if it does not exist, and tries to add the indexes that older tables lack.
-func Migrate(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
+// MigrateLeases creates the lock table if it does not exist, and tries to add the indexes that older tables lack.
+func MigrateLeases(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
 	return sqldb.Migrate(ctx, db, dialect(), opts)
 }
 
-// DDL returns the CREATE TABLE statement that [Migrate] executes for the given table name.
+// DDL returns the CREATE TABLE statement that [MigrateLeases] executes for the given table name.
 func DDL(table string) string { return ddl(table)[0] }
 
-// Open returns a client that uses db, which must use the driver github.com/go-sql-driver/mysql. Closing the client
-// does not close db. Open sends no requests and does not create the table; see [Migrate]. It returns
-// [recipes.ErrInvalid] if the options are invalid.
-//
-// Like [Dial], Open returns a lease client, which has only mutexes and elections and ignores freezes. Choose
-// [OpenRecipes] for FIFO locks, freezes and the other recipes.
-func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
+// OpenLeases is like [Open], but returns a lease client; see [DialLeases] and [MigrateLeases].
+func OpenLeases(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	return sqldb.Open(db, dialect(), opts, false)
 }
 
-// Dial connects to a database and creates the lock table if it does not exist. The URL has the form
-// "mysql://user@host:3306/database?ttl=15s". Besides the parameters of [sqldb.ReadURL], it accepts socket (the
-// path of a Unix socket), the TLS parameters tls, cacert, cert, key, server-name and fingerprint, and the URLs of other
-// MySQL clients; see docs/reference/urls.md. Other parameters are passed to the MySQL driver, which sets those that it
-// does not know as session variables.
-//
-// Dial returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO order, and ignores
-// freezes. Choose [DialRecipes] unless that is enough and you want only one table and no stored procedures, or the server
-// supports only Dial, as Galera does.
-//
-// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if access is denied,
-// and [recipes.ErrUnavailable] if the backend is unreachable.
-func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.LeaseClient, error) {
+// DialLeases is like [Dial], but returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO
+// order, and ignores freezes. The two kinds of client exclude each other. The URL may have leases=true.
+// It needs only the lock table, which it creates, and also works on clusters with several writable nodes, such as Galera.
+func DialLeases(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	return dialURL(ctx, rawURL, opts,
 		func(db *sql.DB, o *sqldb.Options, owned bool) (*recipes.LeaseClient, error) {
 			return sqldb.Open(db, dialect(), o, owned)
@@ -65,24 +51,21 @@ func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Lea
 }
 
 // dialURL opens a pool for a URL, calls prepare, which sends the first requests, and returns a client that owns the pool.
-func dialURL[C sparepool.Client](ctx context.Context, rawURL string, opts *sqldb.Options,
+func dialURL[C routines.Client](ctx context.Context, rawURL string, opts *sqldb.Options,
 	open func(db *sql.DB, o *sqldb.Options, owned bool) (C, error), prepare func(context.Context, *sql.DB, *sqldb.Options) error,
 ) (none C, err error) {
 	t, o, err := resolveURL(rawURL, opts)
 	if err != nil {
 		return none, err
 	}
-	openPool := func() (*sql.DB, error) {
-		db, err := t.open(t.config.Params)
-		if err == nil {
-			sqldb.Bound(db)
-		}
-		return db, err
+	db, err := t.open(t.config.Params)
+	if err != nil {
+		return none, err
 	}
-	connect := func(ctx context.Context, db *sql.DB) error {
+	sqldb.Bound(db)
+	return routines.Dial(ctx, db, func() (C, error) { return open(db, o, true) }, func(ctx context.Context) error {
 		return t.connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error { return prepare(ctx, db, o) })
-	}
-	return sparepool.Dial(ctx, openPool, connect, func(db *sql.DB, owned bool) (C, error) { return open(db, o, owned) })
+	})
 }
 
 // resolveURL parses a URL, merges it with opts, and reports any warnings about the result.
@@ -108,10 +91,10 @@ func resolveURL(rawURL string, opts *sqldb.Options) (*target, *sqldb.Options, er
 // At REPEATABLE READ, InnoDB also locks gaps in the index, so tx can delay the locks whose names sort next to this one.
 // Roll back promptly if Guard fails.
 //
-// In two cases, which apply only to clients from [Dial] and [Open], Guard also
+// In two cases, which apply only to clients from [DialLeases] and [OpenLeases], Guard also
 // blocks the hold's own renewals, so call it immediately before Commit:
 //
-//   - The table lacks the "holder" index, which [Migrate] adds.
+//   - The table lacks the "holder" index, which [MigrateLeases] adds.
 //   - The cluster has several writable nodes (Galera or multi-primary Group Replication). In such a cluster, Commit
 //     fails if another node has granted the lock to a different client.
 func Guard(ctx context.Context, tx *sql.Tx, hold *recipes.Hold, opts *sqldb.Options) error {

@@ -27,7 +27,7 @@ import (
 	"github.com/lockctl/lockctl/sqldb/sqldbtest"
 )
 
-func TestMain(m *testing.M) { sqldbtest.Main(m, mysql.Dial) }
+func TestMain(m *testing.M) { sqldbtest.Main(m, mysql.DialLeases) }
 
 // openAsRoot opens a database, whose name may be followed by DSN parameters.
 func openAsRoot(t testing.TB, server *mariaserver.Server, database string) *sql.DB {
@@ -56,7 +56,7 @@ func quietly(t testing.TB, url string, o *sqldb.Options) *sqldb.Options {
 
 func dial(t testing.TB, url string) *recipes.LeaseClient {
 	t.Helper()
-	c, err := mysql.Dial(testwait.Context(t), url, quietly(t, url, nil))
+	c, err := mysql.DialLeases(testwait.Context(t), url, quietly(t, url, nil))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -80,13 +80,13 @@ func TestConformance(t *testing.T) {
 	sqldbtest.Run(t, sqldbtest.Database{
 		Addr: server.Addr(),
 		Dial: func(ctx context.Context, addr string, o *sqldb.Options) (*recipes.LeaseClient, error) {
-			return mysql.Dial(ctx, "mysql://root@"+addr+"/"+name, o)
+			return mysql.DialLeases(ctx, "mysql://root@"+addr+"/"+name, o)
 		},
 		URL:            "mysql://root@" + server.Addr() + "/" + name,
 		Restart:        server.Restart,
 		Open:           func(t testing.TB) *sql.DB { return openAsRoot(t, server, name+session) },
-		Client:         mysql.Open,
-		Migrate:        mysql.Migrate,
+		Client:         mysql.OpenLeases,
+		Migrate:        mysql.MigrateLeases,
 		Guard:          mysql.Guard,
 		GuardTx:        mysql.GuardTx,
 		Unindex:        "ALTER TABLE old DROP KEY holder",
@@ -117,7 +117,7 @@ func rowsExamined(t *testing.T, db *sql.DB) (examined int) {
 	db.SetMaxOpenConns(1)               // the counters belong to the session
 	exec(t, db, "ANALYZE TABLE listed") // as InnoDB would within seconds
 	exec(t, db, "FLUSH STATUS")
-	c, err := mysql.Open(db, &sqldb.Options{Table: "listed"})
+	c, err := mysql.OpenLeases(db, &sqldb.Options{Table: "listed"})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
 	_, err = c.Objects(t.Context(), recipes.Filter{})
@@ -232,7 +232,7 @@ func TestClientFollowsFailover(t *testing.T) {
 		Open: func(t testing.TB, addr string) *recipes.LeaseClient {
 			db, err := sql.Open("mysql", "ann@tcp("+addr+")/"+name)
 			require.NoError(t, err)
-			c, err := mysql.Open(db, nil)
+			c, err := mysql.OpenLeases(db, nil)
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, errors.Join(c.Close(), db.Close())) })
 			return c
@@ -267,7 +267,7 @@ func (c cluster) withClients(t *testing.T, ttl time.Duration) *cluster {
 	t.Helper()
 	c.clients = nil
 	for _, url := range c.urls {
-		client, err := mysql.Dial(testwait.Context(t), url+"?ttl="+quiet.SessionTTL(t, ttl).String(), nil)
+		client, err := mysql.DialLeases(testwait.Context(t), url+"?ttl="+quiet.SessionTTL(t, ttl).String(), nil)
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = client.Close() }) // fails for a client that is blocked
 		c.clients = append(c.clients, client)

@@ -40,7 +40,7 @@ func TestSharedTLSParameters(t *testing.T) {
 			return "mysql://ann@" + server.Addr() + "/" + server.Database(t)
 		},
 		Dial: func(ctx context.Context, url string, timeout time.Duration) (io.Closer, error) {
-			return mysql.Dial(ctx, url, &sqldb.Options{Lease: recipes.LeaseOptions{Client: recipes.ClientOptions{ConnectTimeout: timeout}}})
+			return mysql.DialLeases(ctx, url, &sqldb.Options{Lease: recipes.LeaseOptions{Client: recipes.ClientOptions{ConnectTimeout: timeout}}})
 		},
 	})
 }
@@ -101,7 +101,7 @@ func TestForeignURLs(t *testing.T) {
 		"mysql://root@{at}?ssl-mode=REQUIRED&allowFallbackToPlaintext=true": "remove allowFallbackToPlaintext",
 	} {
 		t.Run(raw, func(t *testing.T) {
-			_, err := mysql.Dial(testwait.Context(t), expand(raw), nil)
+			_, err := mysql.DialLeases(testwait.Context(t), expand(raw), nil)
 			require.ErrorContains(t, err, want)
 			require.NotContains(t, err.Error(), "hunter2")
 		})

@@ -25,7 +25,7 @@ func TestLockThroughSplittingProxy(t *testing.T) {
 	connector := func() sqldriver.Connector {
 		name := server.Database(t)
 		db := openAsRoot(t, server, name)
-		require.NoError(t, mysql.Migrate(t.Context(), db, nil))
+		require.NoError(t, mysql.MigrateLeases(t.Context(), db, nil))
 		c, err := driversql.NewConnector(&driversql.Config{User: "root", Net: "tcp", Addr: server.Addr(), DBName: name, AllowNativePasswords: true, InterpolateParams: true})
 		require.NoError(t, err)
 		return c
@@ -33,7 +33,7 @@ func TestLockThroughSplittingProxy(t *testing.T) {
 	db := sql.OpenDB(splitConnector{connector(), connector()})
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	mutex := func() *recipes.LeaseMutex {
-		c, err := mysql.Open(db, nil)
+		c, err := mysql.OpenLeases(db, nil)
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, c.Close()) })
 		return newMutex(t, c, "job")

@@ -5,29 +5,37 @@ import (
 	"database/sql"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
-// DialRecipes is like [Dial], but returns a client that runs every recipe. Its locks are FIFO, and exclude the locks of
-// clients from Dial and [Open] that use the same table. The client uses one connection while it is idle, and at most
-// Options.MaxConns.
+// Dial connects to a database, and returns a client that runs every recipe. The URL has the form
+// "mysql://user@host:3306/database?ttl=15s". Besides the parameters of [sqldb.ReadURL], it accepts socket (the path of a Unix
+// socket), the TLS parameters tls, cacert, cert, key, server-name and fingerprint, and the URLs of other MySQL clients; see
+// docs/reference/urls.md. Other parameters are passed to the MySQL driver, which sets those that it does not know as session
+// variables. The client uses one connection while it is idle, and at most Options.MaxConns.
 //
-// Unless Options.Existing is set, DialRecipes creates what [MigrateRecipes] creates, if that is missing. Otherwise it
-// returns [recipes.ErrNoStore]. Options.AllowMissing has no effect. If the schema is of an earlier version, DialRecipes
+// Unless Options.Existing is set, Dial creates what [Migrate] creates, if that is missing. Otherwise it returns
+// [recipes.ErrNoStore], as it also does if the user lacks the EXECUTE privilege. If the schema is of an earlier version, Dial
 // upgrades it, or else calls Options.Warn and uses it as it is.
 //
-// The error also matches ErrNoStore if the user lacks the EXECUTE privilege ([recipes.ErrDenied]), and if the server
-// supports only Dial ([recipes.ErrInvalid]): Galera, multi-primary Group Replication, and binlog_format=STATEMENT.
-func DialRecipes(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Client, error) {
+// Dial returns [recipes.ErrInvalid] if the URL or options are invalid or the URL has leases=true, [recipes.ErrDenied] if access is
+// denied, and [recipes.ErrUnavailable] if the backend is unreachable.
+// It also returns ErrInvalid for the servers that support only [DialLeases]: Galera, multi-primary Group Replication, and
+// binlog_format=STATEMENT.
+func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Client, error) {
+	if err := backendurl.RefuseLeases(rawURL); err != nil {
+		return nil, err
+	}
 	return dialURL(ctx, rawURL, opts, openRecipes, prepareRecipes)
 }
 
-// OpenRecipes is like [Open], but returns a client that runs every recipe; see [DialRecipes]. It sends no requests and
-// creates nothing; see [MigrateRecipes].
-func OpenRecipes(db *sql.DB, opts *sqldb.Options) (*recipes.Client, error) {
+// Open is like [Dial], but uses db, which must use the driver github.com/go-sql-driver/mysql. Closing the client does not close
+// db. Open sends no requests and creates nothing; see [Migrate]. It returns [recipes.ErrInvalid] if the options are invalid.
+func Open(db *sql.DB, opts *sqldb.Options) (*recipes.Client, error) {
 	return openRecipes(db, opts, false)
 }
 

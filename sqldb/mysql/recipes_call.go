@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -122,19 +123,18 @@ func checkServer(ctx context.Context, conn *sql.Conn) error {
 		return err
 	case multiPrimary(values):
 		return unsupported("Galera and multi-primary Group Replication support only locks and elections, because their row locks " +
-			"are local to one node: use Dial, or a server with a single primary")
+			"are local to one node: use a server with a single primary")
 	case values["log_bin"] == "ON" && values["sql_log_bin"] == "ON" && values["binlog_format"] == "STATEMENT":
 		return unsupported(statementLogAdvice)
 	}
 	return nil
 }
 
-const statementLogAdvice = "binlog_format=STATEMENT supports only locks and elections: set binlog_format to ROW or MIXED, or use Dial"
+const statementLogAdvice = "binlog_format=STATEMENT supports only locks and elections: set binlog_format to ROW or MIXED"
 
-// unsupported returns the error for a server that supports only leases. Like missing tables, it matches ErrNoStore, so
-// that callers can fall back to Dial.
+// unsupported returns the error for a server that supports only leases.
 func unsupported(text string) error {
-	return &reach.Error{Kind: recipes.ErrInvalid, Cause: recipes.ErrNoStore, Text: fmt.Sprintf("%v: %s", recipes.ErrInvalid, text)}
+	return fmt.Errorf("%w: %s; %s", recipes.ErrInvalid, text, backendurl.LeasesAdvice)
 }
 
 // retryable reports whether a procedure was rolled back because of another transaction.

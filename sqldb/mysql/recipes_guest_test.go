@@ -80,7 +80,7 @@ func testTablesStaySmall(t *testing.T, d testDB) {
 
 // testLostWritesExpireCursor undoes a write as a failover would, and then lets the log grow past it.
 func testLostWritesExpireCursor(t *testing.T, d testDB) {
-	require.NoError(t, mysql.MigrateRecipes(t.Context(), d.admin, nil))
+	require.NoError(t, mysql.Migrate(t.Context(), d.admin, nil))
 	ops := d.ops(t, "root")
 	put(t, ops, "kept")
 	kept := cursorOf(t, ops)
@@ -210,7 +210,7 @@ func testBreakOfGuardedLock(t *testing.T, d testDB) {
 
 // testKilledQuery checks that an interrupted procedure does not leave its locks to a pooled connection.
 func testKilledQuery(t *testing.T, d testDB) {
-	require.NoError(t, mysql.MigrateRecipes(t.Context(), d.admin, nil))
+	require.NoError(t, mysql.Migrate(t.Context(), d.admin, nil))
 	ops := d.ops(t, "root")
 	require.NoError(t, ops.OpenSession(t.Context(), "killed", time.Hour))
 	tx := d.lockCounter(t, "")

@@ -26,7 +26,7 @@ func newRecipeOps(ops *routines.Ops, db *sql.DB, owned bool, table string) recip
 const (
 	itemIndex       = "by_version"
 	itemIndexKey    = itemIndex + " (space, version, updates)"
-	itemIndexRemedy = `as the owner of the tables, call MigrateRecipes, or run the SQL that "lockctl schema" prints`
+	itemIndexRemedy = `as the owner of the tables, call Migrate, or run the SQL that "lockctl schema" prints`
 )
 
 // itemMacros is like macros, for work items.

@@ -34,7 +34,7 @@ type testQueue struct {
 }
 
 func newTestQueue(t *testing.T, d testDB) *testQueue {
-	require.NoError(t, mysql.MigrateRecipes(t.Context(), d.admin, nil))
+	require.NoError(t, mysql.Migrate(t.Context(), d.admin, nil))
 	ops := d.ops(t, "root")
 	require.NoError(t, ops.OpenSession(t.Context(), "worker", time.Hour))
 	return &testQueue{testDB: d, t: t, items: ops}
@@ -160,13 +160,13 @@ func testItemUpgrade(t *testing.T, d testDB) {
 	_, tallyErr := q.items.TallyItems(t.Context(), "q", false, time.Now())
 	for _, err := range []error{takeErr, peekErr, tallyErr} {
 		require.ErrorIs(t, err, dispatch.ErrUnsupported)
-		require.ErrorContains(t, err, "MigrateRecipes")
+		require.ErrorContains(t, err, "Migrate")
 	}
 	require.Contains(t, diagnosis(), "index of work items")
 	c := dialRecipes(t, d.url("root"), existing)
 	useRecipes(t, c, c)
 
-	require.NoError(t, mysql.MigrateRecipes(t.Context(), d.admin, nil))
+	require.NoError(t, mysql.Migrate(t.Context(), d.admin, nil))
 	require.NotContains(t, diagnosis(), "index of work items")
 	require.Equal(t, []string{"urgent", "first", "0"}, q.take(3))
 

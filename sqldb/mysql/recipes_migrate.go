@@ -10,11 +10,11 @@ import (
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
-// MigrateRecipes calls [Migrate], and then creates or upgrades the tables and stored procedures that [OpenRecipes] needs, in the
+// Migrate calls [MigrateLeases], and then creates or upgrades the tables and stored procedures that [Open] needs, in the
 // lock table's database. New tables inherit the lock table's grants, if the user has GRANT OPTION. [RecipesDDL] returns the
 // statements. It is safe to call concurrently, and while clients of any version are running. It completes the work of a call
 // that was interrupted, and indexes the work items that earlier versions wrote.
-func MigrateRecipes(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
+func Migrate(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
 	table, err := opts.TableName()
 	if err != nil {
 		return err
@@ -29,12 +29,12 @@ func MigrateRecipes(ctx context.Context, db *sql.DB, opts *sqldb.Options) error 
 	return err
 }
 
-// migrateSchema is the part of MigrateRecipes that clients cannot work without.
+// migrateSchema is the part of Migrate that clients cannot work without.
 func migrateSchema(ctx context.Context, db *sql.DB, opts *sqldb.Options, table string) error {
 	if err := withConn(ctx, db, func(conn *sql.Conn) error { return checkServer(ctx, conn) }); err != nil {
 		return err
 	}
-	if err := Migrate(ctx, db, opts); err != nil {
+	if err := MigrateLeases(ctx, db, opts); err != nil {
 		return err
 	}
 	return withConn(ctx, db, func(conn *sql.Conn) error { return createRecipes(ctx, conn, table) })

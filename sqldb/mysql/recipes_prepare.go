@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
@@ -51,7 +52,7 @@ func (s recipeSchema) inspect(ctx context.Context) txstore.Schema {
 	case err == nil && s.caller.outdatedAt.Load() != nil:
 		return txstore.Schema{State: txstore.SchemaOutdated, Probe: s.checkCopied, Migrate: s.upgrade, Warning: outdatedWarning}
 	case errorNumber(err) == deniedCommand: // the procedure exists
-		return txstore.SchemaOf(routines.InUse(sqldb.Fault(err)))
+		return txstore.SchemaOf(routines.Inaccessible(sqldb.Fault(err)))
 	case errors.Is(err, recipes.ErrNoStore) && errorNumber(err) != noSuchDatabase: // or the procedures are hidden
 		return txstore.Schema{State: txstore.SchemaMissing, Probe: explain, Migrate: s.create}
 	}
@@ -69,8 +70,8 @@ func (s recipeSchema) create(ctx context.Context) error {
 		failure = &reach.Error{Kind: recipes.ErrNoStore, Cause: failure, Text: fmt.Sprintf("%v: use the address of a writable primary", failure)}
 	case errors.Is(sqldb.Fault(mapped), recipes.ErrDenied):
 		return &reach.Error{Kind: recipes.ErrDenied, Cause: errors.Join(recipes.ErrNoStore, mapped), Text: fmt.Sprintf(
-			"cannot create or use the tables and procedures for %s, which also needs CREATE ROUTINE and EXECUTE: %s: %s",
-			s.caller.table, serverMessage(failure), sqldb.SchemaAdvice)}
+			"cannot create or use the tables and procedures for %s, which also needs CREATE ROUTINE and EXECUTE: %s: %s; %s",
+			s.caller.table, serverMessage(failure), sqldb.SchemaAdvice, backendurl.LeasesAdvice)}
 	case mapped != nil:
 		failure = mapped
 	}
@@ -121,11 +122,10 @@ func (s recipeSchema) checkCopied(ctx context.Context) error {
 
 // explainUnusable refines an error that matches recipes.ErrNoStore, if recipes turn out to be in use.
 func explainUnusable(ctx context.Context, db *sql.DB, table string, unusable error) error {
-	found, err := hasRow(ctx, db, table+"_entries WHERE lease IS NOT NULL AND version > 0")
-	denied := errors.Is(unusable, recipes.ErrDenied)
-	if denied && !found && err == nil { // the server does not reveal whether the other tables exist
-		found, err = hasRow(ctx, db, table+" WHERE name = "+marker)
+	if errors.Is(unusable, recipes.ErrDenied) { // the server does not reveal whether the procedures exist
+		return fmt.Errorf("%w; %s", unusable, backendurl.LeasesAdvice)
 	}
+	found, err := hasRow(ctx, db, table+"_entries WHERE lease IS NOT NULL AND version > 0")
 	if errorNumber(unusable) == noSuchTable && !found && err == nil { // the missing table may be that of entries
 		found, err = hasRow(ctx, db, table+"_revision WHERE revision > 0")
 	}
@@ -134,8 +134,6 @@ func explainUnusable(ctx context.Context, db *sql.DB, table string, unusable err
 		return sqldb.Fault(err)
 	case !found:
 		return unusable
-	case denied || errorNumber(unusable) == 0: // see unsupported
-		return routines.InUse(unusable)
 	}
 	return routines.Incomplete(table, "a dump without --routines")
 }

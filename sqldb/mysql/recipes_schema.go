@@ -26,7 +26,7 @@ const (
 	previousPrefix  = "_v1_"
 )
 
-// marker is the name of the row that shows that recipes are in use. No lock's name has a control character.
+// marker is the name of the row that shows that the lock table has been loaded. No lock's name has a control character.
 const marker = "x'0172656369706573'" // "\x01recipes"
 
 // delimiter ends each statement in the schema.
@@ -155,7 +155,7 @@ func expandAs(text, table, spelled string) string {
 	return text
 }
 
-// RecipesDDL returns a script for the mysql or mariadb shell that creates what [MigrateRecipes] creates for the given
+// RecipesDDL returns a script for the mysql or mariadb shell that creates what [Migrate] creates for the given
 // table name, which must be valid as Options.Table: the lock table, seven more tables and stored procedures, all named after
 // the lock table. The script upgrades an earlier version, and is safe to run again. MySQL before 8.0.29 then needs the
 // shell's --force option, because it reports each procedure that exists.
@@ -235,7 +235,7 @@ var (
 	parameterName   = lazyregexp.New(`\bp_\w+`)
 )
 
-// recipesStatements returns the statements that follow Migrate. DDL is not transactional, so each statement tolerates
+// recipesStatements returns the statements that follow MigrateLeases. DDL is not transactional, so each statement tolerates
 // the results of a concurrent or interrupted run.
 func recipesStatements(table string) []string {
 	script := strings.Split(strings.TrimSuffix(recipesScript(table), delimiter+"\n"), delimiter+"\n")

@@ -79,7 +79,7 @@ func patient(o *sqldb.Options) *sqldb.Options {
 
 func dialRecipes(t *testing.T, url string, o *sqldb.Options) *recipes.Client {
 	t.Helper()
-	c, err := mysql.DialRecipes(t.Context(), url, quietly(t, url, patient(o)))
+	c, err := mysql.Dial(t.Context(), url, quietly(t, url, patient(o)))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -134,13 +134,13 @@ func TestRecipesSetup(t *testing.T) {
 }
 
 func testConcurrentFirstUse(t *testing.T, d testDB) {
-	_, err := mysql.DialRecipes(t.Context(), d.url("root"), existing)
+	_, err := mysql.Dial(t.Context(), d.url("root"), existing)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
 	require.Zero(t, d.count(t, "information_schema.tables WHERE table_schema = DATABASE()"))
 	var wg sync.WaitGroup
 	for range 6 {
 		wg.Go(func() {
-			if c, err := mysql.DialRecipes(t.Context(), d.url("root"), patient(nil)); assert.NoError(t, err) {
+			if c, err := mysql.Dial(t.Context(), d.url("root"), patient(nil)); assert.NoError(t, err) {
 				m := queuedMutex(t, c, "first")
 				if hold, err := m.Lock(t.Context()); assert.NoError(t, err) {
 					assert.NoError(t, hold.Unlock(t.Context()))
@@ -154,7 +154,7 @@ func testConcurrentFirstUse(t *testing.T, d testDB) {
 	useRecipes(t, c, c)
 }
 
-// testInterruptedFirstUse checks that no incomplete set of procedures passes for a complete schema, and that DialRecipes
+// testInterruptedFirstUse checks that no incomplete set of procedures passes for a complete schema, and that Dial
 // completes one.
 func testInterruptedFirstUse(t *testing.T, d testDB) {
 	d.admin.SetMaxOpenConns(1) // some statements depend on session variables
@@ -163,7 +163,7 @@ func testInterruptedFirstUse(t *testing.T, d testDB) {
 		statements := mysql.RecipesStatements(table)
 		for _, statement := range statements[:stop(len(statements))] {
 			exec(t, d.admin, statement)
-			_, err := mysql.DialRecipes(t.Context(), d.url("root", "table="+table), patient(existing))
+			_, err := mysql.Dial(t.Context(), d.url("root", "table="+table), patient(existing))
 			require.ErrorIs(t, err, recipes.ErrNoStore, statement)
 		}
 		c := dialRecipes(t, d.url("root", "table="+table), nil)
@@ -178,7 +178,7 @@ func testRestoreWithoutRoutines(t *testing.T, d testDB) {
 	_, err = register.CompareAndSwap(t.Context(), 0, 42)
 	require.NoError(t, err)
 	exec(t, d.admin, "DROP PROCEDURE distributed_locks_v2_read")
-	_, err = mysql.DialRecipes(t.Context(), d.url("root"), patient(existing))
+	_, err = mysql.Dial(t.Context(), d.url("root"), patient(existing))
 	require.ErrorContains(t, err, "--routines")
 	require.NotErrorIs(t, err, recipes.ErrNoStore)
 }
@@ -190,7 +190,7 @@ func testDroppedTables(t *testing.T, d testDB) {
 		exec(t, d.admin, "DROP TABLE distributed_locks"+suffix)
 	}
 	require.Zero(t, d.count(t, "information_schema.tables WHERE table_schema = DATABASE()"))
-	_, err := mysql.DialRecipes(t.Context(), d.url("root"), existing)
+	_, err := mysql.Dial(t.Context(), d.url("root"), existing)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
 	second := locktest.Lock(t, queuedMutex(t, dialRecipes(t, d.url("root"), nil), "job").Lock)
 	require.Greater(t, second.Token(), first.Token())
@@ -198,7 +198,7 @@ func testDroppedTables(t *testing.T, d testDB) {
 
 func testTakenName(t *testing.T, d testDB) {
 	exec(t, d.admin, "CREATE TABLE app_sessions (id VARCHAR(64) PRIMARY KEY, data TEXT, expires BIGINT)")
-	_, err := mysql.DialRecipes(t.Context(), d.url("root", "table=app"), nil)
+	_, err := mysql.Dial(t.Context(), d.url("root", "table=app"), nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.ErrorContains(t, err, "app_sessions already exists")
 	require.ErrorContains(t, d.server.TryShell(t, d.name, mysql.RecipesDDL("app")), "app_sessions is not a table of lockctl")
@@ -253,16 +253,17 @@ func watchRelease(t *testing.T, c *recipes.Client, release func()) {
 }
 
 func testRecipePrivileges(t *testing.T, d testDB) {
-	require.NoError(t, mysql.Migrate(t.Context(), d.admin, nil))
+	require.NoError(t, mysql.MigrateLeases(t.Context(), d.admin, nil))
 	exec(t, d.admin, "CREATE USER leases", "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO leases")
 	for _, user := range []string{"app", "viewer", "installer"} {
 		d.createUser(t, user)
 	}
 	requireDenied := func(user string, o *sqldb.Options) {
-		_, err := mysql.DialRecipes(t.Context(), d.url(user), o)
+		_, err := mysql.Dial(t.Context(), d.url(user), o)
 		require.ErrorIs(t, err, recipes.ErrDenied, user)
 		require.ErrorIs(t, err, recipes.ErrNoStore, user)
-		require.True(t, strings.HasSuffix(err.Error(), sqldb.SchemaAdvice), err)
+		require.ErrorContains(t, err, sqldb.SchemaAdvice)
+		require.ErrorContains(t, err, "leases=true")
 		require.NotContains(t, err.Error(), "\n")
 	}
 	requireDenied("leases", nil)
@@ -318,17 +319,17 @@ func testSessionSettings(t *testing.T, d testDB) {
 func testOwnPool(t *testing.T, d testDB) {
 	db := openAsRoot(t, d.server, d.name+"?innodb_lock_wait_timeout=77&parseTime=true")
 	db.SetMaxOpenConns(1)
-	c, err := mysql.OpenRecipes(db, nil)
+	c, err := mysql.Open(db, nil)
 	require.NoError(t, err)
 	_, err = queuedMutex(t, c, "job").Lock(t.Context())
 	require.ErrorIs(t, err, recipes.ErrNoStore)
-	require.ErrorContains(t, err, "MigrateRecipes")
+	require.ErrorContains(t, err, "Migrate")
 	settings := func() (s string) {
 		require.NoError(t, db.QueryRow("SELECT CONCAT_WS(' ', @@innodb_lock_wait_timeout, @@lock_wait_timeout, @@sql_mode)").Scan(&s))
 		return s
 	}
 	before := settings()
-	require.NoError(t, mysql.MigrateRecipes(t.Context(), db, nil))
+	require.NoError(t, mysql.Migrate(t.Context(), db, nil))
 	useRecipes(t, c, c)
 	require.NoError(t, c.Close())
 	require.Equal(t, before, settings(), "the pool stays open and unchanged")
@@ -337,14 +338,14 @@ func testOwnPool(t *testing.T, d testDB) {
 // requireOnlyLeases checks that a server is refused for recipes, with an error that names the reason.
 func requireOnlyLeases(t *testing.T, url string, db *sql.DB, reason string) {
 	t.Helper()
-	_, dialErr := mysql.DialRecipes(t.Context(), url, nil)
-	c, err := mysql.OpenRecipes(db, nil)
+	_, dialErr := mysql.Dial(t.Context(), url, nil)
+	c, err := mysql.Open(db, nil)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
 	_, lockErr := queuedMutex(t, c, "refused").Lock(testwait.Context(t))
-	for _, err := range []error{dialErr, lockErr, mysql.MigrateRecipes(t.Context(), db, nil)} {
+	for _, err := range []error{dialErr, lockErr, mysql.Migrate(t.Context(), db, nil)} {
 		require.ErrorIs(t, err, recipes.ErrInvalid)
-		require.ErrorIs(t, err, recipes.ErrNoStore)
+		require.ErrorContains(t, err, "leases=true")
 		require.ErrorContains(t, err, reason)
 	}
 	locktest.Unlock(t, locktest.Lock(t, newMutex(t, dial(t, url), "refused").Lock))
@@ -374,6 +375,6 @@ func TestRecipesWithReplicationSettings(t *testing.T) {
 	suite.WaitForEntries(t, viewer, "job", 1)
 	require.ErrorIs(t, d.ops(t, "ann").OpenSession(t.Context(), "refused", testwait.Timeout), sqldb.ErrReadOnly)
 	watchRelease(t, viewer, func() { locktest.Unlock(t, hold) })
-	_, err := mysql.DialRecipes(t.Context(), d.url("ann", "table=missing"), nil)
+	_, err := mysql.Dial(t.Context(), d.url("ann", "table=missing"), nil)
 	require.ErrorContains(t, err, "writable primary")
 }

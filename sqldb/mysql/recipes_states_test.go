@@ -37,7 +37,7 @@ func TestSchemaStates(t *testing.T) {
 		uncreated  = "denied nostore: cannot create or use the tables and procedures"
 	)
 	txtest.RunSchemaCases(t, func(ctx context.Context, url string, existing bool, warn func(string)) (*recipes.Client, error) {
-		return mysql.DialRecipes(ctx, url, patient(&sqldb.Options{Existing: existing, Warn: warn}))
+		return mysql.Dial(ctx, url, patient(&sqldb.Options{Existing: existing, Warn: warn}))
 	}, map[string]txtest.SchemaCase{
 		"current":  {Setup: as("root", current), Existing: "ok", Default: "ok"},
 		"outdated": {Setup: as("root", previous), Existing: outdated, Default: "ok", After: "ok"},
@@ -58,8 +58,8 @@ func TestSchemaStates(t *testing.T) {
 		},
 		"incomplete":           {Setup: as("root", current, use, dropProcedure), Existing: incomplete, Default: "ok", After: "ok"},
 		"without a table":      {Setup: as("root", current, use, "DROP TABLE distributed_locks_members"), Existing: incomplete, Default: "ok", After: "ok"},
-		"inaccessible":         {Setup: as("guest", current, grantLeases), Existing: "denied nostore inuse: grant EXECUTE", Default: uncreated},
-		"inaccessible entries": {Setup: as("guest", current, grantLeases, "GRANT EXECUTE ON * TO guest"), Existing: "denied inuse: denied", Default: "denied inuse: denied"},
+		"inaccessible":         {Setup: as("guest", current, grantLeases), Existing: "denied nostore: grant EXECUTE", Default: uncreated},
+		"inaccessible entries": {Setup: as("guest", current, grantLeases, "GRANT EXECUTE ON * TO guest"), Existing: "denied: denied", Default: "denied: denied"},
 		"name taken": {
 			Setup:    as("root", leases, "CREATE TABLE distributed_locks_sessions (cookie TEXT)"),
 			Existing: missing, Default: "invalid: already exists",

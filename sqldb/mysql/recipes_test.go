@@ -26,7 +26,7 @@ func describeRecipes(t testing.TB, server *mariaserver.Server, database string) 
 	return txtest.Database{
 		Addr: server.Addr(), TwoCommitsPerExchange: true,
 		Create: func(t testing.TB, table string) {
-			require.NoError(t, mysql.MigrateRecipes(context.Background(), db, &sqldb.Options{Table: table}))
+			require.NoError(t, mysql.Migrate(context.Background(), db, &sqldb.Options{Table: table}))
 		},
 		Backend: func(t testing.TB, table string, link recipetest.Link) txstore.Backend {
 			b, err := mysql.Backend("mysql://root@"+txtest.AddrOf(server.Addr(), link)+"/"+database, table)

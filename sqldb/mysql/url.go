@@ -22,7 +22,7 @@ import (
 // vocabulary defines the parameters of a MySQL URL. Foreign must not capture the name of a session variable.
 var vocabulary = backendurl.Vocabulary{
 	Variables: true,
-	Native: strings.Fields(`ttl poll table user password password-file socket
+	Native: strings.Fields(`ttl poll table leases user password password-file socket
 		allowAllFiles allowCleartextPasswords allowFallbackToPlaintext allowNativePasswords allowOldPasswords charset
 		checkConnLiveness clientFoundRows collation columnsWithAlias compress connectionAttributes interpolateParams loc
 		maxAllowedPacket multiStatements parseTime readTimeout rejectReadOnly serverPubKey timeTruncate timeout writeTimeout`),

@@ -25,7 +25,7 @@ func TestURLParameters(t *testing.T) {
 		isolation = "tx_isolation"
 	}
 	dialAndLock := func(t *testing.T, dbURL string) error {
-		c, err := mysql.Dial(testwait.Context(t), dbURL, nil)
+		c, err := mysql.DialLeases(testwait.Context(t), dbURL, nil)
 		if err != nil {
 			return err
 		}

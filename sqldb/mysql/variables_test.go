@@ -14,10 +14,10 @@ func TestUnquotedVariableSuggestsQuotes(t *testing.T) {
 	t.Parallel()
 	server := mariaserver.Start(t)
 	url := "mysql://root@" + server.Addr() + "/" + server.Database(t) + "?lc_messages="
-	_, err := mysql.Dial(t.Context(), url+"en:US", nil)
+	_, err := mysql.DialLeases(t.Context(), url+"en:US", nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.ErrorContains(t, err, "lc_messages=%27VALUE%27")
-	client, err := mysql.Dial(t.Context(), url+"%27en_US%27", nil)
+	client, err := mysql.DialLeases(t.Context(), url+"%27en_US%27", nil)
 	require.NoError(t, err)
 	require.NoError(t, client.Close())
 }

@@ -21,7 +21,7 @@ func openMigrated(t *testing.T) *sql.DB {
 	db, err := sql.Open("pgx", pgserver.Start(t).Database(t))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	require.NoError(t, Migrate(testwait.Context(t), db, nil))
+	require.NoError(t, MigrateLeases(testwait.Context(t), db, nil))
 	return db
 }
 
@@ -110,8 +110,8 @@ func TestLongestTableName(t *testing.T) {
 	_, err := db.ExecContext(ctx, "CREATE SCHEMA "+schema)
 	require.NoError(t, err)
 	o := &Options{Options: sqldb.Options{Table: schema + "." + strings.Repeat("t", 48)}}
-	require.NoError(t, Migrate(ctx, db, o))
-	client, err := Open(db, o)
+	require.NoError(t, MigrateLeases(ctx, db, o))
+	client, err := OpenLeases(db, o)
 	require.NoError(t, err)
 	m, err := client.Mutex("a", nil)
 	require.NoError(t, err)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
@@ -54,7 +55,7 @@ func (s server) checkTable(ctx context.Context, o *sqldb.Options) {
 		err = errors.Join(err, s.db.QueryRowContext(ctx, query, s.table).Scan(&list))
 		return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 	}
-	var required, optional []string
+	var required, forRecipes []string
 	var rowSecurity bool
 	switch s.CheckTable(s.table, s.readTable(ctx, o), "grant the privileges that "+postgresPage+" lists") {
 	case checkup.TableUnusable:
@@ -62,10 +63,10 @@ func (s server) checkTable(ctx context.Context, o *sqldb.Options) {
 	case checkup.TableMissing:
 		required = missing(missingForCreation)
 	case checkup.TableReadable:
-		required, optional = missing(missingForLocks), append(missing(missingForRecipes), missing(missingForFunctions)...)
+		required, forRecipes = missing(missingForLocks), append(missing(missingForRecipes), missing(missingForFunctions)...)
 		err = errors.Join(err, s.db.QueryRowContext(ctx, "SELECT row_security_active($1::text)", s.table).Scan(&rowSecurity))
-		if len(optional) == 0 { // a denial would add an error to the server's log on every run
-			s.checkRecipes(ctx)
+		if len(forRecipes) == 0 && s.checkRecipes(ctx) == txstore.SchemaMissing { // a denial would add an error to the server's log on every run
+			forRecipes = missing(missingForCreation)
 		}
 		s.checkLogged(ctx)
 		s.checkChangeLog(ctx)
@@ -77,15 +78,16 @@ func (s server) checkTable(ctx context.Context, o *sqldb.Options) {
 		s.Unknown(checkup.Permissions, errors.New("row-level security restricts the user's access to "+s.table),
 			"disable row-level security, or acquire a lock to check the policies")
 	default:
-		s.CheckGrants(required, optional, checkup.LeasesOnly, postgresPage)
+		s.CheckGrants(append(required, s.ForFullClient(forRecipes)...), nil, "", postgresPage)
 	}
 }
 
-func (s server) checkRecipes(ctx context.Context) {
+// checkRecipes checks the schema for recipes, and returns its state.
+func (s server) checkRecipes(ctx context.Context) txstore.SchemaState {
 	err := prepareRecipes(ctx, s.db, &sqldb.Options{Table: s.table, Existing: true})
 	if errors.Is(err, errRestoring) {
 		s.Add(checkup.LockTable, checkup.Critical, "let the restore finish, or repeat it", "%v", err)
-		return
+		return txstore.SchemaUnusable
 	}
 	found, unread := readInstallation(ctx, s.db, s.table)
 	routines.ReportSchema(s.Scope, cmp.Or(err, unread), found.version < routines.Version)
@@ -95,6 +97,7 @@ func (s server) checkRecipes(ctx context.Context) {
 			s.Add(checkup.LockTable, checkup.Info, routines.SchemaRemedy, "work queues with many clients are faster with version %d of the schema for recipes", schemaVersion)
 		}
 	}
+	return txstore.SchemaStateOf(err)
 }
 
 func (s server) checkItemIndex(ctx context.Context) {

@@ -1,12 +1,12 @@
-// Package postgres provides distributed locks and the other recipes on PostgreSQL. [DialRecipes] returns a client for
-// every recipe, and [Dial] one for mutexes and elections. See package [sqldb] for the guarantees.
+// Package postgres provides distributed locks and the other recipes on PostgreSQL. [Dial] returns a client for
+// every recipe, and [DialLeases] one for mutexes and elections. See package [sqldb] for the guarantees.
 //
 // Releases are announced with NOTIFY. To receive them, a client opens a dedicated LISTEN connection while it has
 // waiters, and keeps it for 5 s afterward. That connection must not go through a transaction-mode pooler. [Dial]
 // listens by default, whereas [Open] listens only if Options.ListenURL is set. Without a listener, waiters poll.
 //
 // The database user needs the SELECT, INSERT and UPDATE privileges on the table, and CREATE on the schema for
-// [Migrate]. Pruning also needs DELETE. docs/reference/stores/postgresql.md lists the privileges for the other recipes.
+// [MigrateLeases]. Pruning also needs DELETE. docs/reference/stores/postgresql.md lists the privileges for the other recipes.
 package postgres
 
 import (

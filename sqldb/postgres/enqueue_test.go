@@ -23,8 +23,8 @@ func TestEnqueue(t *testing.T) {
 	url := server.Database(t)
 	enqueuetest.Run(t, enqueuetest.Database{
 		Open:    func(t *testing.T) *sql.DB { return openDB(t, url) },
-		Client:  func(db *sql.DB) (*recipes.Client, error) { return postgres.OpenRecipes(db, nil) },
-		Migrate: func(db *sql.DB) error { return postgres.MigrateRecipes(t.Context(), db, nil) },
+		Client:  func(db *sql.DB) (*recipes.Client, error) { return postgres.Open(db, nil) },
+		Migrate: func(db *sql.DB) error { return postgres.Migrate(t.Context(), db, nil) },
 		Backend: func() (txstore.Backend, error) { return postgres.Backend(url, "") },
 		Other:   openDB(t, server.Database(t)),
 	})
@@ -39,7 +39,7 @@ func TestEnqueue(t *testing.T) {
 	t.Run("Restart", func(t *testing.T) {
 		db := openDB(t, url)
 		db.SetMaxIdleConns(0)
-		client, err := postgres.OpenRecipes(db, nil)
+		client, err := postgres.Open(db, nil)
 		require.NoError(t, err)
 		e := enqueuetest.NewEnv(t, db, client)
 		require.NoError(t, e.Commit("a"))
@@ -50,7 +50,7 @@ func TestEnqueue(t *testing.T) {
 }
 
 func enqueueEnv(t *testing.T, clientURL, txURL string) *enqueuetest.Env {
-	client, err := postgres.DialRecipes(t.Context(), clientURL, nil)
+	client, err := postgres.Dial(t.Context(), clientURL, nil)
 	require.NoError(t, err)
 	return enqueuetest.NewEnv(t, openDB(t, txURL), client)
 }
@@ -112,7 +112,7 @@ func testEnqueueRole(t *testing.T, url string) {
 	for _, damage := range []string{"DROP TABLE distributed_locks_staged", "ALTER TABLE distributed_locks_staged DISABLE TRIGGER ALL"} {
 		exec(t, db, damage)
 		require.ErrorIs(t, e.Commit("x"), recipes.ErrInvalid)
-		require.NoError(t, postgres.MigrateRecipes(t.Context(), db, nil))
+		require.NoError(t, postgres.Migrate(t.Context(), db, nil))
 	}
 	require.NoError(t, e.Commit("b"))
 	require.Equal(t, []string{"a", "b"}, e.Drain())

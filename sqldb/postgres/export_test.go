@@ -24,7 +24,7 @@ var ItemIndex = itemIndex
 // Dialect exports dialect.
 var Dialect = dialect
 
-// Backend returns the backend of a client from DialRecipes, without contacting the server.
+// Backend returns the backend of a client from Dial, without contacting the server.
 func Backend(url, table string) (b txstore.Backend, err error) {
 	_, err = dial(context.Background(), url, &Options{Options: sqldb.Options{Table: table}},
 		func(db *sql.DB, o Options, listen connectFunc, owned bool) (bareClient, error) {

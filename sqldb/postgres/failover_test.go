@@ -36,7 +36,7 @@ func TestClientFollowsFailover(t *testing.T) {
 		Open: func(t testing.TB, addr string) *recipes.LeaseClient {
 			db, err := sql.Open("pgx", urlAt(addr))
 			require.NoError(t, err)
-			c, err := postgres.Open(db, nil)
+			c, err := postgres.OpenLeases(db, nil)
 			require.NoError(t, err)
 			t.Cleanup(func() { require.NoError(t, errors.Join(c.Close(), db.Close())) })
 			return c
@@ -83,7 +83,7 @@ func TestListenerLeavesDemotedPrimary(t *testing.T) {
 	other := dial(t, nextURL+"&ttl=1h")
 	lock(t, other, "early")
 	quickClose := recipes.LeaseOptions{Client: recipes.ClientOptions{CloseTimeout: 100 * time.Millisecond}}
-	early, err := postgres.Dial(testwait.Context(t), formerURL+"&ttl=1h", &postgres.Options{Options: sqldb.Options{Lease: quickClose}})
+	early, err := postgres.DialLeases(testwait.Context(t), formerURL+"&ttl=1h", &postgres.Options{Options: sqldb.Options{Lease: quickClose}})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = early.Close() }) // it cannot release its lock on a read-only server
 	lock(t, early, "early")

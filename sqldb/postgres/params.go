@@ -12,7 +12,7 @@ const execMode = "default_query_exec_mode"
 // vocabulary defines the parameters of a PostgreSQL URL. Foreign must not capture the name of a run-time parameter.
 var vocabulary = backendurl.Vocabulary{
 	Variables: true,
-	Native: strings.Fields(`ttl poll table user password password-file listen pgbouncer schema socket
+	Native: strings.Fields(`ttl poll table leases user password password-file listen pgbouncer schema socket
 		host port dbname database passfile service servicefile connect_timeout target_session_attrs
 		sslmode sslrootcert sslcert sslkey sslpassword sslsni sslnegotiation sslcertmode channel_binding require_auth
 		krbsrvname krbspn min_protocol_version max_protocol_version

@@ -28,7 +28,7 @@ func TestPoolerErrorsSuggestTheParameter(t *testing.T) {
 		require.Equal(t, 1, strings.Count(err.Error(), "add pgbouncer=true"), err.Error())
 	}
 	dial(t, pooled+"&pgbouncer=true") // creates the lock table, with a statement that the history also uses
-	client, err := postgres.Dial(t.Context(), pooled, nil)
+	client, err := postgres.DialLeases(t.Context(), pooled, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close() })
 	_, err = client.Inspect(t.Context(), "x")
@@ -40,12 +40,12 @@ func TestPoolerErrorsSuggestTheParameter(t *testing.T) {
 	require.NoError(t, err)
 
 	// The only server session already has the statements of the first clients.
-	_, err = postgres.Dial(t.Context(), pooled, nil)
+	_, err = postgres.DialLeases(t.Context(), pooled, nil)
 	requireAdvice(err)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	_, err = recordurl.Open(t.Context(), pooled, nil)
 	requireAdvice(err)
-	fixed, err := postgres.Dial(t.Context(), pooled+"&pgbouncer=true", nil)
+	fixed, err := postgres.DialLeases(t.Context(), pooled+"&pgbouncer=true", nil)
 	require.NoError(t, err)
 	require.NoError(t, fixed.Close())
 
@@ -84,7 +84,7 @@ func TestPoolerLoginErrors(t *testing.T) {
 		{"postgres", "/missing", recipes.ErrInvalid, "create the database"},
 	} {
 		address := "postgres://" + test.user + "@" + pooler.Addr() + test.database + "?pgbouncer=true"
-		client, lockErr := postgres.Dial(t.Context(), address, nil)
+		client, lockErr := postgres.DialLeases(t.Context(), address, nil)
 		history, historyErr := recordurl.Open(t.Context(), address, nil)
 		if test.want == nil {
 			require.NoError(t, lockErr)

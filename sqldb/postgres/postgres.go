@@ -11,11 +11,11 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/lockctl/lockctl/internal/database/sparepool"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
 // Options configures a client. A nil *Options selects the defaults.
@@ -48,16 +48,16 @@ func (o *Options) listenFunc() connectFunc {
 	return func(ctx context.Context) (*pgx.Conn, error) { return login(ctx, pgx.Connect, o.ListenURL) }
 }
 
-// Migrate creates the lock table if it does not exist, and tries to add the indexes that older tables lack.
+// MigrateLeases creates the lock table if it does not exist, and tries to add the indexes that older tables lack.
 //
-// Locks in different tables do not exclude each other, so Migrate checks an unqualified table name against all
-// schemas. If the table exists only outside the search_path, Migrate returns [recipes.ErrInvalid], unless the client
-// set search_path itself. If the table exists in several schemas, Migrate calls Options.Warn. A schema-qualified
+// Locks in different tables do not exclude each other, so MigrateLeases checks an unqualified table name against all
+// schemas. If the table exists only outside the search_path, MigrateLeases returns [recipes.ErrInvalid], unless the client
+// set search_path itself. If the table exists in several schemas, MigrateLeases calls Options.Warn. A schema-qualified
 // Options.Table disables both checks.
 //
-// Migrate also calls Options.Warn if a publication with a replication slot includes the new table. [Dial] does the same,
+// MigrateLeases also calls Options.Warn if a publication with a replication slot includes the new table. [Dial] does the same,
 // but refuses to create the table if it detects a subscriber.
-func Migrate(ctx context.Context, db *sql.DB, opts *Options) error {
+func MigrateLeases(ctx context.Context, db *sql.DB, opts *Options) error {
 	if err := sqldb.Migrate(ctx, db, creatingDialect(migratePolicy(opts)), opts.common()); err != nil {
 		return err
 	}
@@ -65,17 +65,12 @@ func Migrate(ctx context.Context, db *sql.DB, opts *Options) error {
 	return nil
 }
 
-// DDL returns the CREATE TABLE statement that [Migrate] executes for the given table name. Migrate also creates an
+// DDL returns the CREATE TABLE statement that [MigrateLeases] executes for the given table name. MigrateLeases also creates an
 // index of the held locks, which docs/reference/stores/postgresql.md shows.
 func DDL(table string) string { return ddl(table)[0] }
 
-// Open returns a client that uses db, which can use any PostgreSQL driver. Closing the client does not close db.
-// Open sends no requests and does not create the table; see [Migrate]. It returns [recipes.ErrInvalid] if the
-// options are invalid.
-//
-// Like [Dial], Open returns a lease client, which has only mutexes and elections and ignores freezes. Choose
-// [OpenRecipes] for FIFO locks, freezes and the other recipes.
-func Open(db *sql.DB, opts *Options) (*recipes.LeaseClient, error) {
+// OpenLeases is like [Open], but returns a lease client; see [DialLeases] and [MigrateLeases].
+func OpenLeases(db *sql.DB, opts *Options) (*recipes.LeaseClient, error) {
 	o := opts.orDefaults()
 	return open(db, o, o.listenFunc(), false)
 }
@@ -154,25 +149,15 @@ func (s *store) acquireOnce(ctx context.Context, want driver.Lease, ttl time.Dur
 	return s.plain.Acquire(ctx, want, ttl)
 }
 
-// Dial connects to a database and, if the lock table does not exist, creates it as [Migrate] does. The URL has the
-// form "postgres://user@host:5432/database?ttl=15s". Besides the parameters of [sqldb.ReadURL], it accepts listen,
-// pgbouncer, socket (the path of a Unix socket), the TLS parameters tls, cacert, cert, key, server-name and fingerprint,
-// and the URLs of other PostgreSQL clients; see docs/reference/urls.md. Other parameters are passed to pgx.
-//
-// Dial returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO order, and ignores
-// freezes. Choose [DialRecipes] unless that is enough and you want only one table and no stored functions.
-//
-// The client listens for release notifications unless the URL has listen=false. Behind a transaction-mode pooler,
-// set pgbouncer=true, which disables listening and prepared statements. Options.ListenURL can then bypass the pooler.
-//
-// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if access is denied,
-// and [recipes.ErrUnavailable] if the backend is unreachable.
-func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
+// DialLeases is like [Dial], but returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO
+// order, and ignores freezes. The two kinds of client exclude each other. The URL may have leases=true.
+// It needs only the lock table, which it creates as [MigrateLeases] does, and no stored functions.
+func DialLeases(ctx context.Context, rawURL string, opts *Options) (*recipes.LeaseClient, error) {
 	return dial(ctx, rawURL, opts, open, prepare)
 }
 
 // dial opens a pool for a URL, calls prepare, which sends the first requests, and returns a client that owns the pool.
-func dial[C sparepool.Client](
+func dial[C routines.Client](
 	ctx context.Context, rawURL string, opts *Options,
 	open func(db *sql.DB, o Options, listen connectFunc, owned bool) (C, error),
 	prepare func(context.Context, *sql.DB, *sqldb.Options) error,
@@ -192,8 +177,8 @@ func dial[C sparepool.Client](
 	if listen == nil && connector.listen {
 		listen = connector.connect
 	}
-	openPool := func() (*sql.DB, error) { return connector.open(), nil }
-	connect := func(ctx context.Context, db *sql.DB) error {
+	db := connector.open()
+	connect := func(ctx context.Context) error {
 		return connector.tls.Explain(connector.service().Connect(ctx, o.Lease.Client.ConnectTimeout, func(ctx context.Context) error {
 			if o.Table != common.Table { // the schema parameter qualified it
 				if err := checkSchemaParameter(ctx, db, &o.Options); err != nil {
@@ -203,7 +188,7 @@ func dial[C sparepool.Client](
 			return connector.explainError(prepare(ctx, db, &o.Options))
 		}))
 	}
-	return sparepool.Dial(ctx, openPool, connect, func(db *sql.DB, owned bool) (C, error) { return open(db, o, listen, owned) })
+	return routines.Dial(ctx, db, func() (C, error) { return open(db, o, listen, true) }, connect)
 }
 
 // Connect opens a connection pool in the same way as [Dial], for use with tables other than the lock table. It
@@ -238,12 +223,12 @@ func Fault(err error) error { return sqldb.Fault(cmp.Or(classify(err), err)) }
 // Guard returns ErrLost. If the lock was only released in that time, Guard returns nil and still blocks other
 // clients.
 //
-// For a hold from [DialRecipes] or [OpenRecipes], the serialization error also occurs if a waiter has arrived in that
+// For a hold from [Dial] or [Open], the serialization error also occurs if a waiter has arrived in that
 // time. Until tx ends, Unlock waits and no further reader or semaphore holder is admitted.
 //
 // Rolling back to a savepoint undoes any Guard call made after that savepoint.
 //
-// If the table lacks the unique index on (name, token), which [Migrate] adds, Guard also blocks the hold's own
+// If the table lacks the unique index on (name, token), which [MigrateLeases] adds, Guard also blocks the hold's own
 // renewals. In that case, call it immediately before Commit.
 func Guard(ctx context.Context, tx *sql.Tx, hold *recipes.Hold, opts *Options) error {
 	return sqldb.Guard(ctx, tx, dialect(), opts.common(), hold)

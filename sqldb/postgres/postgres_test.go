@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) {
 	sqldbtest.Main(m, func(ctx context.Context, url string, o *sqldb.Options) (*recipes.LeaseClient, error) {
-		return postgres.Dial(ctx, url, &postgres.Options{Options: *o})
+		return postgres.DialLeases(ctx, url, &postgres.Options{Options: *o})
 	})
 }
 
@@ -48,7 +48,7 @@ func describeDatabase(t *testing.T, serverAddr, url, dialURL, listenURL string) 
 		Addr: serverAddr,
 		Dial: func(ctx context.Context, addr string, o *sqldb.Options) (*recipes.LeaseClient, error) {
 			if dialURL != "" {
-				return postgres.Dial(ctx, strings.Replace(dialURL, serverAddr, addr, 1), wrapOptions(o))
+				return postgres.DialLeases(ctx, strings.Replace(dialURL, serverAddr, addr, 1), wrapOptions(o))
 			}
 			db, err := sql.Open("pgx", strings.Replace(url, serverAddr, addr, 1))
 			if err != nil {
@@ -57,20 +57,20 @@ func describeDatabase(t *testing.T, serverAddr, url, dialURL, listenURL string) 
 			db.SetMaxOpenConns(2)
 			t.Cleanup(func() { require.NoError(t, db.Close()) })
 			options := wrapOptions(o)
-			if err := postgres.Migrate(ctx, db, options); err != nil {
+			if err := postgres.MigrateLeases(ctx, db, options); err != nil {
 				return nil, err
 			}
-			return postgres.Open(db, options)
+			return postgres.OpenLeases(db, options)
 		},
 		URL:  cmp.Or(dialURL, url),
 		Open: func(t testing.TB) *sql.DB { return openDB(t, url) },
 		Client: func(db *sql.DB, o *sqldb.Options) (*recipes.LeaseClient, error) {
 			options := wrapOptions(o)
 			options.ListenURL = listenURL
-			return postgres.Open(db, options)
+			return postgres.OpenLeases(db, options)
 		},
 		Migrate: func(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
-			return postgres.Migrate(ctx, db, wrapOptions(o))
+			return postgres.MigrateLeases(ctx, db, wrapOptions(o))
 		},
 		Guard: func(ctx context.Context, tx *sql.Tx, h *recipes.Hold, o *sqldb.Options) error {
 			return postgres.Guard(ctx, tx, h, wrapOptions(o))
@@ -153,7 +153,7 @@ func quietly(t testing.TB, url string, o *postgres.Options) *postgres.Options {
 
 func dial(t *testing.T, url string) *recipes.LeaseClient {
 	t.Helper()
-	c, err := postgres.Dial(testwait.Context(t), url, quietly(t, url, nil))
+	c, err := postgres.DialLeases(testwait.Context(t), url, quietly(t, url, nil))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -198,7 +198,7 @@ func TestDelivery(t *testing.T) {
 		if o.Gate != nil {
 			url = strings.Replace(url, server.Addr(), delivery.TCPProxy(t, o.Gate, delivery.PostgreSQL, server.Addr()), 1)
 		}
-		c, err := postgres.Dial(t.Context(), url, &postgres.Options{Options: sqldb.Options{Lease: o.Lease()}})
+		c, err := postgres.DialLeases(t.Context(), url, &postgres.Options{Options: sqldb.Options{Lease: o.Lease()}})
 		require.NoError(t, err)
 		return delivery.Fenced(c)
 	})

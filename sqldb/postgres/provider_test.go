@@ -34,7 +34,7 @@ func TestSharedTLSParameters(t *testing.T) {
 		},
 		Dial: func(ctx context.Context, url string, timeout time.Duration) (io.Closer, error) {
 			lease := recipes.LeaseOptions{Client: recipes.ClientOptions{ConnectTimeout: timeout}}
-			return postgres.Dial(ctx, url, &postgres.Options{Options: sqldb.Options{Lease: lease}})
+			return postgres.DialLeases(ctx, url, &postgres.Options{Options: sqldb.Options{Lease: lease}})
 		},
 	})
 }
@@ -104,7 +104,7 @@ func TestForeignURLs(t *testing.T) {
 		"postgres://postgres@/{db}?socket={dir}&port={port}&tls=true":      "Unix socket",
 	} {
 		t.Run(raw, func(t *testing.T) {
-			_, err := postgres.Dial(testwait.Context(t), expand(raw), nil)
+			_, err := postgres.DialLeases(testwait.Context(t), expand(raw), nil)
 			require.ErrorContains(t, err, want)
 		})
 	}

@@ -9,29 +9,41 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
-// DialRecipes is like [Dial], but returns a client that runs every recipe. Its locks are FIFO, and exclude the locks of
-// clients from Dial and [Open] that use the same table.
+// Dial connects to a database, and returns a client that runs every recipe. The URL has the form
+// "postgres://user@host:5432/database?ttl=15s". Besides the parameters of [sqldb.ReadURL], it accepts listen, pgbouncer, socket
+// (the path of a Unix socket), the TLS parameters tls, cacert, cert, key, server-name and fingerprint, and the URLs of other
+// PostgreSQL clients; see docs/reference/urls.md. Other parameters are passed to pgx.
 //
-// Unless Options.Existing is set, DialRecipes creates what [MigrateRecipes] creates, if that is missing. Otherwise it
-// returns [recipes.ErrNoStore]. Options.AllowMissing has no effect. If the schema is of an earlier version, DialRecipes
-// upgrades it. If it cannot, it uses the schema as it is, and calls Options.Warn if that lacks fixes.
+// Unless Options.Existing is set, Dial creates what [Migrate] creates, if that is missing. Otherwise it returns
+// [recipes.ErrNoStore]. If the schema is of an earlier version, Dial upgrades it. If it cannot, it uses the schema as it is, and
+// calls Options.Warn if that lacks fixes.
 //
-// The client uses one connection while it is idle and at most Options.MaxConns, plus one that listens while it waits or
-// watches.
-func DialRecipes(ctx context.Context, rawURL string, opts *Options) (*recipes.Client, error) {
+// The client uses one connection while it is idle and at most Options.MaxConns, plus one that listens while it waits or watches,
+// unless the URL has listen=false. Behind a transaction-mode pooler, set pgbouncer=true, which disables listening and prepared
+// statements. Options.ListenURL can then bypass the pooler.
+//
+// Dial returns [recipes.ErrInvalid] if the URL or options are invalid or the URL has leases=true, [recipes.ErrDenied] if access is
+// denied, and [recipes.ErrUnavailable] if the backend is unreachable.
+func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.Client, error) {
+	if err := backendurl.RefuseLeases(rawURL); err != nil {
+		return nil, err
+	}
 	return dial(ctx, rawURL, opts, openRecipes, prepareRecipes)
 }
 
-// OpenRecipes is like [Open], but returns a client that runs every recipe; see [DialRecipes]. It sends no requests and
-// creates nothing; see [MigrateRecipes]. Renewals need a connection of db, so a lock is lost if the application, including
-// its guarded transactions, occupies the whole pool for about a TTL.
-func OpenRecipes(db *sql.DB, opts *Options) (*recipes.Client, error) {
+// Open is like [Dial], but uses db, which can use any PostgreSQL driver. Closing the client does not close db. Open sends no
+// requests and creates nothing; see [Migrate]. It returns [recipes.ErrInvalid] if the options are invalid.
+//
+// Renewals need a connection of db, so a lock is lost if the application, including its guarded transactions, occupies the whole
+// pool for about a TTL.
+func Open(db *sql.DB, opts *Options) (*recipes.Client, error) {
 	o := opts.orDefaults()
 	return openRecipes(db, o, o.listenFunc(), false)
 }

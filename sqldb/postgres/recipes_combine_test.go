@@ -17,7 +17,7 @@ func TestRecipesUnderLoad(t *testing.T) {
 	t.Parallel()
 	url, ctx := pgserver.Start(t).Database(t), t.Context()
 	db := openDB(t, url)
-	require.NoError(t, postgres.MigrateRecipes(ctx, db, nil))
+	require.NoError(t, postgres.Migrate(ctx, db, nil))
 	b, err := postgres.Backend(url, "distributed_locks")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, b.Leaser.Close()) }()

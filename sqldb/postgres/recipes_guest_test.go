@@ -133,7 +133,7 @@ func TestRenewalSeesConcurrentEndOfSession(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
 	db := openDB(t, pgserver.Start(t).Database(t))
-	require.NoError(t, postgres.MigrateRecipes(ctx, db, nil))
+	require.NoError(t, postgres.Migrate(ctx, db, nil))
 	for _, tc := range []struct{ statement, want string }{
 		{"UPDATE distributed_locks_sessions SET expires_at = 'epoch'", "over"},
 		{"DELETE FROM distributed_locks_sessions", "over"},

@@ -43,7 +43,7 @@ func hasItemIndex(table string) string {
 }
 
 func itemIndexRemedy(table string) string {
-	return `as the owner of the tables, call MigrateRecipes, or run the SQL that "lockctl schema" prints, which creates ` +
+	return `as the owner of the tables, call Migrate, or run the SQL that "lockctl schema" prints, which creates ` +
 		table + "_by_order or shows how to"
 }
 

@@ -80,7 +80,7 @@ func TestItemIndex(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			q := openItemQueue(t, server.Database(t))
-			require.NoError(t, postgres.MigrateRecipes(t.Context(), q.db, nil))
+			require.NoError(t, postgres.Migrate(t.Context(), q.db, nil))
 			require.NoError(t, q.OpenSession(t.Context(), "s", time.Hour))
 			test(t, q)
 		})
@@ -157,7 +157,7 @@ func testOldItems(t *testing.T, q *itemQueue) {
 	exec(t, q.db, `UPDATE distributed_locks_entries SET value = '`+string(storedItem(""))+`' WHERE name = '\x710064'`)
 	_, err = q.PeekItems(t.Context(), "q", time.Now())
 	require.ErrorIs(t, err, dispatch.ErrUnsupported)
-	require.NoError(t, postgres.MigrateRecipes(t.Context(), q.db, nil))
+	require.NoError(t, postgres.Migrate(t.Context(), q.db, nil))
 	tallies, err := q.TallyItems(t.Context(), "q", false, time.Now())
 	require.NoError(t, err)
 	require.Equal(t, []dispatch.Tally{{Queue: "q", Claimed: 3, Ready: 1, Oldest: "d"}}, tallies)
@@ -192,7 +192,7 @@ func testLargeItemTable(t *testing.T, q *itemQueue) {
 	require.NoError(t, err)
 	var wg sync.WaitGroup
 	for range 2 {
-		wg.Go(func() { assert.NoError(t, postgres.MigrateRecipes(t.Context(), q.db, nil)) })
+		wg.Go(func() { assert.NoError(t, postgres.Migrate(t.Context(), q.db, nil)) })
 		testwait.Eventually(t, "the build", func() bool { return count(t, q.db, "pg_stat_progress_create_index WHERE phase LIKE '%snapshots'") == 1 })
 	}
 	q.put(t, "", "a")

@@ -14,22 +14,22 @@ import (
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
-// MigrateRecipes calls [Migrate], and then creates or upgrades the tables and functions that [OpenRecipes] needs, in the lock
+// Migrate calls [MigrateLeases], and then creates or upgrades the tables and functions that [Open] needs, in the lock
 // table's schema. New tables inherit the lock table's grants. [RecipesDDL] returns the statements.
 //
 // It is safe to call concurrently, and while clients of any version are running. An upgrade requires ownership, and fails
-// after a few attempts if a long transaction, such as a dump, has read the tables. MigrateRecipes returns
+// after a few attempts if a long transaction, such as a dump, has read the tables. Migrate returns
 // [recipes.ErrInvalid] if an unrelated table has one of the names.
 //
-// Unlike [DialRecipes], it also adds the index of work items to a table of more than 32 MB. That blocks no client, but waits
+// Unlike [Dial], it also adds the index of work items to a table of more than 32 MB. That blocks no client, but waits
 // for the database's open transactions.
-func MigrateRecipes(ctx context.Context, db *sql.DB, opts *Options) error {
+func Migrate(ctx context.Context, db *sql.DB, opts *Options) error {
 	const lockNotAvailable, attempts = "55P03", 5
 	table, err := opts.common().TableName()
 	if err != nil {
 		return err
 	}
-	if err := Migrate(ctx, db, opts); err != nil {
+	if err := MigrateLeases(ctx, db, opts); err != nil {
 		return err
 	}
 	for attempt := 1; ; attempt++ {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
@@ -67,7 +68,7 @@ func (s recipeSchema) inspect(ctx context.Context, ops txstore.Ops) txstore.Sche
 	}
 	switch err := sqldb.Fault(txstore.Check(ctx, ops)); {
 	case errors.Is(err, recipes.ErrDenied):
-		return txstore.SchemaOf(routines.InUse(err))
+		return txstore.SchemaOf(routines.Inaccessible(err))
 	case errors.Is(err, recipes.ErrNoStore): // a single function is missing
 		return txstore.SchemaOf(s.explainPartial(ctx, err))
 	case err != nil, found.version >= schemaVersion:
@@ -136,7 +137,7 @@ func checkUnused(ctx context.Context, db *sql.DB, table string) error {
 	case err == nil:
 		return routines.Incomplete(table, "pg_dump --table or a renamed schema")
 	case errors.Is(Fault(err), recipes.ErrDenied):
-		return routines.InUse(Fault(err))
+		return routines.Inaccessible(Fault(err))
 	default:
 		return Fault(err)
 	}
@@ -144,5 +145,5 @@ func checkUnused(ctx context.Context, db *sql.DB, table string) error {
 
 func cannotCreate(table string, cause error) error {
 	return &reach.Error{Kind: recipes.ErrDenied, Cause: errors.Join(cause, recipes.ErrNoStore), Text: fmt.Sprintf(
-		"cannot create the tables and functions for %s: %s: %s", table, serverMessage(cause), sqldb.SchemaAdvice)}
+		"cannot create the tables and functions for %s: %s: %s; %s", table, serverMessage(cause), sqldb.SchemaAdvice, backendurl.LeasesAdvice)}
 }

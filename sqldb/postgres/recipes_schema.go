@@ -67,7 +67,7 @@ var functionNames = sync.OnceValue(func() string {
 	return strings.Join(names, ",")
 })
 
-// RecipesDDL returns the SQL script that [MigrateRecipes] executes for the given table name, which must be valid as
+// RecipesDDL returns the SQL script that [Migrate] executes for the given table name, which must be valid as
 // Options.Table. It creates the lock table, six more tables, a sequence and functions, all named after the lock table.
 // It upgrades those of an earlier version, and is safe to run again while clients are running. If the table of entries
 // exceeds 32 MB and lacks the index of work items, the script raises a warning with the statements that build it concurrently.

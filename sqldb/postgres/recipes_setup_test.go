@@ -23,7 +23,7 @@ var existing = &postgres.Options{Options: sqldb.Options{Existing: true}}
 
 func dialRecipes(t *testing.T, url string, o *postgres.Options) *recipes.Client {
 	t.Helper()
-	c, err := postgres.DialRecipes(t.Context(), url, quietly(t, url, o))
+	c, err := postgres.Dial(t.Context(), url, quietly(t, url, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -78,18 +78,18 @@ func TestRecipesSetup(t *testing.T) {
 }
 
 func testConcurrentFirstUse(t *testing.T, url string) {
-	_, err := postgres.DialRecipes(t.Context(), url, existing)
+	_, err := postgres.Dial(t.Context(), url, existing)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
-	leases, err := postgres.Dial(t.Context(), url, nil)
+	leases, err := postgres.DialLeases(t.Context(), url, nil)
 	require.NoError(t, err)
 	require.NoError(t, leases.Close())
-	_, err = postgres.DialRecipes(t.Context(), url, existing)
+	_, err = postgres.Dial(t.Context(), url, existing)
 	require.ErrorIs(t, err, recipes.ErrNoStore, "Dial creates only the lock table")
 
 	var wg sync.WaitGroup
 	for range 4 {
 		wg.Go(func() {
-			if c, err := postgres.DialRecipes(t.Context(), url, nil); assert.NoError(t, err) {
+			if c, err := postgres.Dial(t.Context(), url, nil); assert.NoError(t, err) {
 				assert.NoError(t, c.Close())
 			}
 		})
@@ -117,10 +117,10 @@ func testTakenNames(t *testing.T, url string) {
 	for table, message := range map[string]string{
 		"app": "app_sessions already exists", "doc": "doc_revision already exists", "users": "not a lock table",
 	} {
-		err := postgres.MigrateRecipes(t.Context(), db, &postgres.Options{Options: sqldb.Options{Table: table}})
+		err := postgres.Migrate(t.Context(), db, &postgres.Options{Options: sqldb.Options{Table: table}})
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 		require.ErrorContains(t, err, message)
-		_, err = postgres.DialRecipes(t.Context(), url+"&table="+table, nil)
+		_, err = postgres.Dial(t.Context(), url+"&table="+table, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 		require.ErrorContains(t, err, message)
 	}
@@ -136,9 +136,9 @@ func testDroppedTable(t *testing.T, url string) {
 	c, db := dialRecipes(t, url, nil), openDB(t, url)
 	for _, object := range []string{"TABLE distributed_locks_lanes", "TABLE distributed_locks_pruning", "SEQUENCE distributed_locks_revision"} {
 		exec(t, db, "DROP "+object)
-		_, err := postgres.DialRecipes(t.Context(), url, existing)
+		_, err := postgres.Dial(t.Context(), url, existing)
 		require.ErrorIs(t, err, recipes.ErrNoStore, object)
-		require.NoError(t, postgres.MigrateRecipes(t.Context(), db, nil))
+		require.NoError(t, postgres.Migrate(t.Context(), db, nil))
 		locktest.Unlock(t, locktest.Lock(t, queuedMutex(t, c, "job").Lock))
 	}
 }
@@ -157,18 +157,18 @@ func testRecipePrivileges(t *testing.T, url string) {
 	admin := openDB(t, url)
 	as := func(role string) string { return strings.Replace(url, "://postgres@", "://"+role+"@", 1) }
 	exec(t, admin, "REVOKE CREATE ON SCHEMA public FROM PUBLIC", "CREATE ROLE app LOGIN", "CREATE ROLE viewer LOGIN", "CREATE ROLE leases LOGIN")
-	_, err := postgres.DialRecipes(t.Context(), as("app"), nil)
+	_, err := postgres.Dial(t.Context(), as("app"), nil)
 	require.ErrorContains(t, err, "lockctl schema")
-	require.NoError(t, postgres.Migrate(t.Context(), admin, nil))
+	require.NoError(t, postgres.MigrateLeases(t.Context(), admin, nil))
 	exec(t, admin, "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO leases")
-	_, err = postgres.DialRecipes(t.Context(), as("leases"), nil)
+	_, err = postgres.Dial(t.Context(), as("leases"), nil)
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
 	require.ErrorContains(t, err, "lockctl schema")
 	require.NotContains(t, err.Error(), "\n")
 
 	exec(t, admin, "REVOKE ALL ON distributed_locks FROM leases") // or the new tables would inherit the grants
-	require.NoError(t, postgres.MigrateRecipes(t.Context(), admin, nil))
+	require.NoError(t, postgres.Migrate(t.Context(), admin, nil))
 	exec(t, admin, "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO leases")
 	grants := documentedGrants(t, "app")
 	exec(t, admin, grants[0])
@@ -185,9 +185,9 @@ func testRecipePrivileges(t *testing.T, url string) {
 	_, err = queuedMutex(t, viewer, "other").Lock(t.Context())
 	require.ErrorIs(t, err, recipes.ErrDenied)
 
-	_, err = postgres.DialRecipes(t.Context(), as("leases"), nil)
+	_, err = postgres.Dial(t.Context(), as("leases"), nil)
 	require.ErrorIs(t, err, recipes.ErrDenied)
-	leases, err := postgres.Dial(t.Context(), as("leases"), nil)
+	leases, err := postgres.DialLeases(t.Context(), as("leases"), nil)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, leases.Close()) }()
 	m, err := leases.Mutex("job", nil)
@@ -229,12 +229,12 @@ func testStrictIsolation(t *testing.T, url string) {
 func testOwnPool(t *testing.T, url string) {
 	db := openDB(t, url)
 	db.SetMaxOpenConns(1)
-	c, err := postgres.OpenRecipes(db, nil)
+	c, err := postgres.Open(db, nil)
 	require.NoError(t, err)
 	_, err = queuedMutex(t, c, "job").Lock(t.Context())
 	require.ErrorIs(t, err, recipes.ErrNoStore)
-	require.ErrorContains(t, err, "MigrateRecipes")
-	require.NoError(t, postgres.MigrateRecipes(t.Context(), db, nil))
+	require.ErrorContains(t, err, "Migrate")
+	require.NoError(t, postgres.Migrate(t.Context(), db, nil))
 	useEveryFunction(t, c, c)
 	require.NoError(t, c.Close())
 	require.NoError(t, db.PingContext(context.Background()), "the pool stays open")

@@ -42,13 +42,13 @@ func TestSchemaStates(t *testing.T) {
 		incomplete = "invalid incomplete: as after pg_dump --table"
 		outdated   = "warning: lacks the fixes of version 2: as its owner"
 		restoring  = "unavailable: the database is being restored"
-		inUse      = "denied inuse: permission denied"
+		inUse      = "denied: permission denied"
 		uncreated  = "denied nostore: cannot create the tables and functions"
 	)
 	txtest.RunSchemaCases(t, func(ctx context.Context, url string, existing bool, warn func(string)) (*recipes.Client, error) {
 		o := sqldb.Options{Existing: existing, Warn: warn}
 		o.Lease.Client.ConnectTimeout = testwait.Timeout
-		return postgres.DialRecipes(ctx, url, &postgres.Options{Options: o})
+		return postgres.Dial(ctx, url, &postgres.Options{Options: o})
 	}, map[string]txtest.SchemaCase{
 		"current":             {Setup: as("postgres", current), Existing: "ok", Default: "ok"},
 		"slow, cannot change": {Setup: as("postgres", version("2"), refuseDDL), Existing: "ok", Default: "warning: version 3, which failed: no DDL"},

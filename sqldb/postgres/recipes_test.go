@@ -30,7 +30,7 @@ func describeRecipes(t testing.TB, addr, url, parameters string) txtest.Database
 	return txtest.Database{
 		Addr: addr,
 		Create: func(t testing.TB, table string) {
-			require.NoError(t, postgres.MigrateRecipes(context.Background(), db, options(table)))
+			require.NoError(t, postgres.Migrate(context.Background(), db, options(table)))
 		},
 		Backend: func(t testing.TB, table string, link recipetest.Link) txstore.Backend {
 			b, err := postgres.Backend(strings.Replace(url, addr, txtest.AddrOf(addr, link), 1)+parameters, table)

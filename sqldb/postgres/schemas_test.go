@@ -36,7 +36,7 @@ func (s twoSchemas) exec(user, statement string) {
 // dial returns the client and its warnings.
 func (s twoSchemas) dial(user, parameters string, existing bool) (c *recipes.LeaseClient, warnings string, err error) {
 	o := sqldb.Options{Existing: existing, Warn: func(problem string) { warnings += problem }}
-	if c, err = postgres.Dial(testwait.Context(s), s.urlFor(user)+parameters, &postgres.Options{Options: o}); err == nil {
+	if c, err = postgres.DialLeases(testwait.Context(s), s.urlFor(user)+parameters, &postgres.Options{Options: o}); err == nil {
 		s.Cleanup(func() { require.NoError(s, c.Close()) })
 	}
 	return c, warnings, err
@@ -80,7 +80,7 @@ func testSecondTableIsRefused(s twoSchemas) {
 	lock(s.T, s.mustDial("web", ""), "deploy")
 	_, _, dialed := s.dial("batch", "", false)
 	_, _, upper := s.dial("batch", "&table=Distributed_Locks", false)
-	for _, err := range []error{dialed, upper, postgres.Migrate(testwait.Context(s), s.open("batch"), nil)} {
+	for _, err := range []error{dialed, upper, postgres.MigrateLeases(testwait.Context(s), s.open("batch"), nil)} {
 		require.ErrorIs(s, err, recipes.ErrInvalid)
 		require.ErrorContains(s, err, "table=web.distributed_locks")
 		require.ErrorContains(s, err, "table=batch.distributed_locks")
@@ -106,7 +106,7 @@ func testSimultaneousStart(s twoSchemas) {
 		errs := make([]error, len(dbs))
 		var wg sync.WaitGroup
 		for i, db := range dbs {
-			wg.Go(func() { errs[i] = postgres.Migrate(testwait.Context(s), db, o) })
+			wg.Go(func() { errs[i] = postgres.MigrateLeases(testwait.Context(s), db, o) })
 		}
 		wg.Wait()
 		winner, loser := "web", 1
@@ -129,7 +129,7 @@ func testExistingTables(s twoSchemas) {
 		lock(s.T, c, "deploy")
 		var migrated string
 		o := sqldb.Options{Warn: func(problem string) { migrated += problem }}
-		require.NoError(s, postgres.Migrate(testwait.Context(s), s.open(user), &postgres.Options{Options: o}))
+		require.NoError(s, postgres.MigrateLeases(testwait.Context(s), s.open(user), &postgres.Options{Options: o}))
 		for _, warning := range []string{dialed, migrated} {
 			require.Contains(s, warning, "web.distributed_locks")
 			require.Regexp(s, `to share locks, stop [^;]* set table=batch\.distributed_locks in every`, warning, "both logins get the same advice")
@@ -155,7 +155,7 @@ func testTenants(s twoSchemas) {
 func testSharedTableIsNotShadowed(s twoSchemas) {
 	s.mustDial("postgres", "")
 	s.exec("postgres", "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO web")
-	require.NoError(s, postgres.Migrate(testwait.Context(s), s.open("web"), nil))
+	require.NoError(s, postgres.MigrateLeases(testwait.Context(s), s.open("web"), nil))
 	s.mustDial("web", "")
 	_, _, err := s.dial("batch", "", false)
 	require.ErrorIs(s, err, recipes.ErrDenied)

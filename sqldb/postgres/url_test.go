@@ -16,7 +16,7 @@ import (
 
 // dialAndLock acquires and releases a lock in the database. It returns the error from Dial or Unlock.
 func dialAndLock(t *testing.T, database string) error {
-	c, err := postgres.Dial(testwait.Context(t), database, nil)
+	c, err := postgres.DialLeases(testwait.Context(t), database, nil)
 	if err != nil {
 		return err
 	}

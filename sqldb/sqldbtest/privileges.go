@@ -30,7 +30,7 @@ func (r Rights) documented(t testing.TB) (table, migrate string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "stores", r.Page))
 	require.NoError(t, err)
-	found := regexp.MustCompile(`(?m)^- Locking requires (.*)\n- .Migrate. also requires (.*)$`).FindSubmatch(text)
+	found := regexp.MustCompile(`(?m)^- Locking requires (.*)\n- .MigrateLeases. also requires (.*)$`).FindSubmatch(text)
 	require.NotNil(t, found)
 	list := func(text []byte) string {
 		var rights []string

@@ -12,7 +12,7 @@ import (
 func TestDialNamesDirectory(t *testing.T) {
 	t.Parallel()
 	for _, o := range []sqldb.Options{{}, {Existing: true}, {Existing: true, AllowMissing: true}} {
-		_, err := sqlite.Dial(t.Context(), "sqlite:"+t.TempDir(), &o)
+		_, err := sqlite.DialLeases(t.Context(), "sqlite:"+t.TempDir(), &o)
 		require.ErrorContains(t, err, "is a directory: specify a file")
 	}
 }

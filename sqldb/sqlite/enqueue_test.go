@@ -26,14 +26,14 @@ func TestEnqueue(t *testing.T) {
 	}
 	enqueuetest.Run(t, enqueuetest.Database{
 		Open:    func(t *testing.T) *sql.DB { return open(t, file) },
-		Client:  func(db *sql.DB) (*recipes.Client, error) { return sqlite.OpenRecipes(db, patient()) },
-		Migrate: func(db *sql.DB) error { return sqlite.MigrateRecipes(t.Context(), db, nil) },
+		Client:  func(db *sql.DB) (*recipes.Client, error) { return sqlite.Open(db, patient()) },
+		Migrate: func(db *sql.DB) error { return sqlite.Migrate(t.Context(), db, nil) },
 		Backend: func() (txstore.Backend, error) { return sqlite.Backend(file, &sqldb.Options{}) },
 		Other:   open(t, file+"2"), SingleWriter: true,
 	})
 	t.Run("Dialed", func(t *testing.T) {
 		require.NoError(t, os.Symlink(file, file+".link"))
-		client, err := sqlite.DialRecipes(t.Context(), "sqlite:"+escape(file), patient())
+		client, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file), patient())
 		require.NoError(t, err)
 		e := enqueuetest.NewEnv(t, open(t, file+".link"), client)
 		require.NoError(t, e.Commit("a"))

@@ -15,7 +15,7 @@ const (
 	PruneBatchSize = pruneBatchSize
 )
 
-// Backend returns the backend that DialRecipes uses for a file, without opening the file.
+// Backend returns the backend that Dial uses for a file, without opening the file.
 func Backend(file string, o *sqldb.Options) (txstore.Backend, error) {
 	b, _, err := newBackend(file, o)
 	return b, err

@@ -54,7 +54,7 @@ func lacksIndex(err error) bool { return err != nil && strings.Contains(err.Erro
 // explainIndex converts the error of a statement that needs the index.
 func explainIndex(err error) error {
 	if lacksIndex(err) {
-		return fmt.Errorf("%w: an index is missing; call MigrateRecipes, or run the script from lockctl schema", dispatch.ErrUnsupported)
+		return fmt.Errorf("%w: an index is missing; call Migrate, or run the script from lockctl schema", dispatch.ErrUnsupported)
 	}
 	return err
 }

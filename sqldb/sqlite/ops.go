@@ -54,7 +54,11 @@ func transact[T any](ctx context.Context, o *ops, a access, body func(*operation
 	var result T
 	var answer error
 	err := o.use(ctx, a, func(table *sqldb.Store, files string) error {
-		return table.Do(ctx, func(conn *sql.Conn) error {
+		do := table.Do
+		if a.urgent { // the holder's error then names what may have blocked it
+			do = table.Write
+		}
+		return do(ctx, func(conn *sql.Conn) error {
 			// A read takes the time before its snapshot, so that a session is not reported as expired after a renewal.
 			op := &operation{tx: newTx(ctx, conn, o.statements), files: files, ops: o, now: time.Now()}
 			return op.run(a.write, func() {

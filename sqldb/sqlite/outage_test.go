@@ -23,7 +23,7 @@ func TestHoldSurvivesLockedFile(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
 	file := escape(filepath.Join(t.TempDir(), "locks.db"))
-	c, err := sqlite.Dial(t.Context(), "sqlite:"+file, &sqldb.Options{Lease: recipes.LeaseOptions{TTL: outagetest.TTL}})
+	c, err := sqlite.DialLeases(t.Context(), "sqlite:"+file, &sqldb.Options{Lease: recipes.LeaseOptions{TTL: outagetest.TTL}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
 	m, err := c.Mutex("outage", nil)

@@ -20,7 +20,7 @@ func TestFindContinuesWhileTheQueueChanges(t *testing.T) {
 	for name, open := range map[string]func(*testing.T) (*recipes.Client, error){
 		"memory": func(*testing.T) (*recipes.Client, error) { return memory.Open(memory.NewServer(), nil) },
 		"sqlite": func(t *testing.T) (*recipes.Client, error) {
-			return sqlite.DialRecipes(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "locks.db"), nil)
+			return sqlite.Dial(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "locks.db"), nil)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -29,7 +29,7 @@ type reader struct {
 
 	missing atomic.Bool   // Options.AllowMissing is set, and no read has found the table yet
 	pinning chan struct{} // a cancelable mutex for sqlitefile.Pin
-	// attached means that a client from DialRecipes has opened the file for writing. Reads then use those connections.
+	// attached means that a client from Dial has opened the file for writing. Reads then use those connections.
 	attached atomic.Bool
 }
 
@@ -39,7 +39,7 @@ func newReader(source *fileSource, o *sqldb.Options) *reader {
 	return &reader{store: store{source}, file: source.path, dialect: source.profile.dialect, options: &strict, pinning: make(chan struct{}, 1)}
 }
 
-// openExisting implements Dial for Options.Existing.
+// openExisting implements DialLeases for Options.Existing.
 func openExisting(ctx context.Context, file string, o *sqldb.Options) (*recipes.LeaseClient, error) {
 	source, err := newFileSource(file, leaseProfile(), o)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/database/sqlitefile"
 	"github.com/lockctl/lockctl/internal/text/oneline"
@@ -24,17 +25,23 @@ const (
 	defaultConnectTimeout = 5 * time.Second
 )
 
-// DialRecipes is like [Dial], but returns a client that runs every recipe. Its locks are FIFO, and exclude the locks of
-// clients from Dial and [Open] that use the same table.
+// Dial opens a SQLite file, and returns a client that runs every recipe. The URL has the form "sqlite:locks.db?ttl=15s" or
+// "sqlite:///var/lib/locks.db", and its parameters are ttl, poll and table. For tests, "sqlite::memory:" opens a database that
+// no other client can see. Options.Lease.Poll defaults to 50 ms, or to 250 ms for a user who cannot write to the file.
 //
-// Unless Options.Existing is set, DialRecipes creates the file and what [MigrateRecipes] creates, if they are missing.
-// Otherwise it returns [recipes.ErrNoStore], and a client that only reads needs no write permission.
-// Options.AllowMissing has no effect. Options.Lease.Poll defaults to 50 ms, or to 250 ms for a user who cannot write to
-// the file.
+// By default, Dial creates the file and what [Migrate] creates, if they are missing, and enables write-ahead logging (WAL). With
+// Options.Existing, it returns [recipes.ErrNoStore] instead, and a client that only reads does not modify the file or need write
+// permission.
 //
-// If the file is deleted or replaced, the client's session is lost, and its next session is in the new file at the same
+// Dial returns [recipes.ErrInvalid] if the URL or options are invalid or the URL has leases=true, [recipes.ErrDenied] if the user
+// lacks permission for the file or its directory, and [recipes.ErrUnavailable] if the file cannot be used for another reason.
+//
+// If the file is deleted or replaced, holds are lost at their next renewal, and the client switches to the new file at the same
 // path.
-func DialRecipes(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Client, error) {
+func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.Client, error) {
+	if err := backendurl.RefuseLeases(rawURL); err != nil {
+		return nil, err
+	}
 	file, o, err := parseURL(rawURL, opts)
 	if err != nil {
 		return nil, err
@@ -59,11 +66,17 @@ func DialRecipes(ctx context.Context, rawURL string, opts *sqldb.Options) (*reci
 	return client, nil
 }
 
-// OpenRecipes is like [Open], but returns a client that runs every recipe; see [DialRecipes]. It sends no requests and
-// creates nothing; see [MigrateRecipes].
+// Open is like [Dial], but uses db. Closing the client does not close db. Open sends no requests and creates nothing; see
+// [Migrate]. It returns [recipes.ErrInvalid] if the options are invalid. The client uses at most 4 of db's connections at a time,
+// and works with a pool of one.
 //
-// The client uses at most 4 of db's connections at a time, and works with a pool of one.
-func OpenRecipes(db *sql.DB, opts *sqldb.Options) (*recipes.Client, error) {
+// Set busy_timeout on db. Otherwise, concurrent requests fail and are retried later. Durability follows db's
+// synchronous setting. To use an attached database, set Options.Table to "SCHEMA.TABLE", and attach it on every connection.
+//
+// If the file is deleted or replaced, holds are lost at their next renewal and later calls return ErrInvalid. To
+// recover, close db, then open a new database and a new client. A replacement before the client's first request is
+// detected only if another client, Migrate or Guard has already used the same connection.
+func Open(db *sql.DB, opts *sqldb.Options) (*recipes.Client, error) {
 	o := copyOf(opts)
 	o.AllowMissing = false
 	source, err := newPoolSource(db, recipesDialect(), o, false)
@@ -73,11 +86,11 @@ func OpenRecipes(db *sql.DB, opts *sqldb.Options) (*recipes.Client, error) {
 	return txstore.NewClient(backendOf(newOps(source, o), store{source}), &o.Lease)
 }
 
-// MigrateRecipes calls [Migrate], and then creates the tables that [OpenRecipes] needs, unless they exist. [RecipesDDL]
+// Migrate calls [MigrateLeases], and then creates the tables that [Open] needs, unless they exist. [RecipesDDL]
 // returns the statements. Existing clients are unaffected, and concurrent calls are safe if db has a busy_timeout. While
-// the file is locked, MigrateRecipes may wait until ctx is done.
-func MigrateRecipes(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
-	if err := Migrate(ctx, db, opts); err != nil {
+// the file is locked, Migrate may wait until ctx is done.
+func Migrate(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
+	if err := MigrateLeases(ctx, db, opts); err != nil {
 		return err
 	}
 	o := copyOf(opts)
@@ -97,7 +110,7 @@ func backendOf(o *ops, leaser driver.Leaser) txstore.Backend {
 	return txstore.Backend{Ops: o, Leaser: leaser, Poll: recipesPoll, WatchInbox: true}
 }
 
-// recipesProfile is the profile of a client from DialRecipes.
+// recipesProfile is the profile of a client from Dial.
 func recipesProfile() profile {
 	return profile{dialect: recipesDialect(), pool: sqlitefile.CachingDB, prepare: func(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 		if err := sqldb.Prepare(ctx, db, recipesDialect(), o); err != nil {

@@ -108,7 +108,7 @@ func increment(ctx context.Context, locker recipes.Locker[*recipes.Hold], file s
 }
 
 func countQueued(ctx context.Context, file string) error {
-	c, err := sqlite.DialRecipes(ctx, "sqlite:"+escape(file), patient())
+	c, err := sqlite.Dial(ctx, "sqlite:"+escape(file), patient())
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func countQueued(ctx context.Context, file string) error {
 }
 
 func countLeased(ctx context.Context, file string) error {
-	c, err := sqlite.Dial(ctx, "sqlite:"+escape(file)+"?poll=20ms", patient())
+	c, err := sqlite.DialLeases(ctx, "sqlite:"+escape(file)+"?poll=20ms", patient())
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func TestProcessesShareLock(t *testing.T) {
 
 // holdAndClaim holds a lock and a work item until it is killed.
 func holdAndClaim(ctx context.Context, file string) error {
-	c, err := sqlite.DialRecipes(ctx, "sqlite:"+escape(file)+"?ttl=5s", patient())
+	c, err := sqlite.Dial(ctx, "sqlite:"+escape(file)+"?ttl=5s", patient())
 	if err != nil {
 		return err
 	}
@@ -190,7 +190,7 @@ func TestKilledProcess(t *testing.T) {
 
 // flood writes as fast as it can until it is killed.
 func flood(ctx context.Context, file string) error {
-	c, err := sqlite.DialRecipes(ctx, "sqlite:"+escape(file), patient())
+	c, err := sqlite.Dial(ctx, "sqlite:"+escape(file), patient())
 	if err != nil {
 		return err
 	}
@@ -240,10 +240,10 @@ func viewReadOnly(ctx context.Context, file string) error {
 	}
 	url := "sqlite:" + escape(file)
 	for _, table := range []string{"", "missing"} {
-		_, err := sqlite.DialRecipes(ctx, url, &sqldb.Options{Table: table})
+		_, err := sqlite.Dial(ctx, url, &sqldb.Options{Table: table})
 		report(err)
 	}
-	c, err := sqlite.DialRecipes(ctx, url, &sqldb.Options{Existing: true})
+	c, err := sqlite.Dial(ctx, url, &sqldb.Options{Existing: true})
 	if err != nil {
 		return err
 	}

@@ -20,13 +20,13 @@ func TestFileLostDuringSession(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
 	for name, client := range map[string]func(t *testing.T, file string, o *sqldb.Options) *recipes.Client{
-		"DialRecipes": dialRecipes,
+		"Dial": dialRecipes,
 		"Existing": func(t *testing.T, file string, o *sqldb.Options) *recipes.Client {
 			require.NoError(t, dialRecipes(t, file, nil).Close())
 			o.Existing = true
 			return dialRecipes(t, file, o)
 		},
-		"OpenRecipes": func(t *testing.T, file string, o *sqldb.Options) *recipes.Client {
+		"Open": func(t *testing.T, file string, o *sqldb.Options) *recipes.Client {
 			return openRecipes(t, openPool(t, file, "WAL"), o)
 		},
 	} {

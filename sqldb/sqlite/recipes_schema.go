@@ -17,7 +17,7 @@ import (
 //go:embed schema.sql
 var schema string
 
-// RecipesDDL returns a script for the sqlite3 shell that creates what [MigrateRecipes] creates: the lock table, and four
+// RecipesDDL returns a script for the sqlite3 shell that creates what [Migrate] creates: the lock table, and four
 // more tables that are named after it. The table name must be valid as Options.Table. The script is safe to run again.
 func RecipesDDL(table string) string {
 	return "BEGIN IMMEDIATE;\n\n" + DDL(table) + ";\n" + heldIndex(table)[0] + ";\n\n" + expand(schema, table) + "\nCOMMIT;\n"

@@ -27,7 +27,7 @@ func newFile(t *testing.T) string { return filepath.Join(t.TempDir(), "locks.db"
 
 func dialRecipes(t *testing.T, file string, o *sqldb.Options) *recipes.Client {
 	t.Helper()
-	c, err := sqlite.DialRecipes(testwait.Context(t), "sqlite:"+escape(file), quietly(t, o))
+	c, err := sqlite.Dial(testwait.Context(t), "sqlite:"+escape(file), quietly(t, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -36,8 +36,8 @@ func dialRecipes(t *testing.T, file string, o *sqldb.Options) *recipes.Client {
 // openRecipes creates the tables, and returns a client of db.
 func openRecipes(t *testing.T, db *sql.DB, o *sqldb.Options) *recipes.Client {
 	t.Helper()
-	require.NoError(t, sqlite.MigrateRecipes(testwait.Context(t), db, o))
-	c, err := sqlite.OpenRecipes(db, quietly(t, o))
+	require.NoError(t, sqlite.Migrate(testwait.Context(t), db, o))
+	c, err := sqlite.Open(db, quietly(t, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -98,17 +98,17 @@ func useRecipes(t *testing.T, a, b *recipes.Client) {
 func TestDialRecipesRejectsBadInput(t *testing.T) {
 	t.Parallel()
 	for _, u := range []string{"", "sqlite:", "sqlite:f?x=1", "sqlite:f?ttl=-1s", "sqlite:f?table=a-b", "mysql:f"} {
-		_, err := sqlite.DialRecipes(t.Context(), u, nil)
+		_, err := sqlite.Dial(t.Context(), u, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, u)
 	}
 	for file, problem := range map[string]string{t.TempDir(): "is a directory", filepath.Join(newFile(t), "locks.db"): "does not exist"} {
 		for _, o := range []*sqldb.Options{nil, {Existing: true}} {
-			_, err := sqlite.DialRecipes(t.Context(), "sqlite:"+escape(file), o)
+			_, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file), o)
 			require.ErrorIs(t, err, recipes.ErrUnavailable)
 			require.ErrorContains(t, err, problem)
 		}
 	}
-	_, err := sqlite.OpenRecipes(nil, nil)
+	_, err := sqlite.Open(nil, nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 }
 
@@ -117,7 +117,7 @@ func TestDialRecipesLeavesUnrelatedTableAlone(t *testing.T) {
 	file := newFile(t)
 	db := openPool(t, file, "WAL")
 	execute(t, db, "CREATE TABLE app_sessions (id TEXT, cookie TEXT)")
-	_, err := sqlite.DialRecipes(t.Context(), "sqlite:"+escape(file)+"?table=app", nil)
+	_, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file)+"?table=app", nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.ErrorContains(t, err, "set table=")
 	require.Zero(t, count(t, db, "sqlite_master WHERE name = 'app_entries'"))
@@ -126,11 +126,11 @@ func TestDialRecipesLeavesUnrelatedTableAlone(t *testing.T) {
 func TestExistingRecipes(t *testing.T) {
 	t.Parallel()
 	file, existing := newFile(t), &sqldb.Options{Existing: true, AllowMissing: true}
-	_, err := sqlite.DialRecipes(t.Context(), "sqlite:"+escape(file), existing)
+	_, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file), existing)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
 	require.NoFileExists(t, file)
 	require.NoError(t, dial(t, file, nil).Close())
-	_, err = sqlite.DialRecipes(t.Context(), "sqlite:"+escape(file), existing)
+	_, err = sqlite.Dial(t.Context(), "sqlite:"+escape(file), existing)
 	require.ErrorIs(t, err, recipes.ErrNoStore, "only the lock table exists")
 	require.ErrorContains(t, err, sqldb.SchemaAdvice)
 
@@ -157,7 +157,7 @@ func TestRecipesDDL(t *testing.T) {
 	file, o := newFile(t), &sqldb.Options{Table: "main.locks", Existing: true}
 	scripted, migrated := rawPool(t, file, "_pragma=busy_timeout(10000)"), rawPool(t, newFile(t), "")
 	execute(t, scripted, sqlite.RecipesDDL(o.Table))
-	require.NoError(t, sqlite.MigrateRecipes(t.Context(), migrated, o))
+	require.NoError(t, sqlite.Migrate(t.Context(), migrated, o))
 	require.Equal(t, describe(migrated), describe(scripted))
 	c := dialRecipes(t, file, o)
 	hold := locktest.Lock(t, queued(t, c, "kept").Lock)
@@ -173,7 +173,7 @@ func TestConcurrentFirstUse(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 8 {
 			wg.Go(func() {
-				c, err := sqlite.DialRecipes(t.Context(), "sqlite:"+escape(file), patient())
+				c, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file), patient())
 				if !assert.NoError(t, err) {
 					return
 				}
@@ -194,7 +194,7 @@ func TestConcurrentFirstDial(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 4 {
 			wg.Go(func() {
-				if c, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file), patient()); assert.NoError(t, err) {
+				if c, err := sqlite.DialLeases(t.Context(), "sqlite:"+escape(file), patient()); assert.NoError(t, err) {
 					assert.NoError(t, c.Close())
 				}
 			})
@@ -229,7 +229,7 @@ func TestOpenRecipes(t *testing.T) {
 			t.Parallel()
 			db := rawPool(t, newFile(t), pool.parameters)
 			db.SetMaxOpenConns(pool.size)
-			early, err := sqlite.OpenRecipes(db, nil)
+			early, err := sqlite.Open(db, nil)
 			require.NoError(t, err)
 			_, err = queued(t, early, "job").TryLock(t.Context())
 			require.ErrorIs(t, err, recipes.ErrNoStore)

@@ -34,7 +34,7 @@ func TestSchemaStates(t *testing.T) {
 	txtest.RunSchemaCases(t, func(ctx context.Context, url string, existing bool, warn func(string)) (*recipes.Client, error) {
 		o := patient()
 		o.Existing, o.Warn = existing, warn
-		return sqlite.DialRecipes(ctx, url, o)
+		return sqlite.Dial(ctx, url, o)
 	}, map[string]txtest.SchemaCase{
 		"current":            {Setup: with(current), Existing: "ok", Default: "ok"},
 		"without an index":   {Setup: with(current, "DROP INDEX distributed_locks_by_item"), Existing: "ok", Default: "ok"},

@@ -38,7 +38,7 @@ func describeRecipes(t testing.TB) txtest.Database {
 	}
 	return txtest.Database{
 		Create: func(t testing.TB, namespace string) {
-			c, err := sqlite.DialRecipes(context.Background(), "sqlite:"+escape(file(namespace)), patient())
+			c, err := sqlite.Dial(context.Background(), "sqlite:"+escape(file(namespace)), patient())
 			require.NoError(t, err)
 			require.NoError(t, c.Close())
 		},

@@ -76,7 +76,7 @@ func quietly(t testing.TB, o *sqldb.Options) *sqldb.Options {
 
 func dial(t *testing.T, file string, o *sqldb.Options) *recipes.LeaseClient {
 	t.Helper()
-	c, err := sqlite.Dial(testwait.Context(t), "sqlite:"+escape(file), quietly(t, o))
+	c, err := sqlite.DialLeases(testwait.Context(t), "sqlite:"+escape(file), quietly(t, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -90,13 +90,13 @@ func openPool(t *testing.T, file, journal string) *sql.DB {
 	t.Cleanup(func() { _ = db.Close() }) // SQLite may fail to checkpoint a deleted log
 	_, err = db.ExecContext(testwait.Context(t), "PRAGMA journal_mode = "+journal)
 	require.NoError(t, err)
-	require.NoError(t, sqlite.Migrate(testwait.Context(t), db, nil))
+	require.NoError(t, sqlite.MigrateLeases(testwait.Context(t), db, nil))
 	return db
 }
 
 func open(t *testing.T, db *sql.DB, o *sqldb.Options) *recipes.LeaseClient {
 	t.Helper()
-	c, err := sqlite.Open(db, quietly(t, o))
+	c, err := sqlite.OpenLeases(db, quietly(t, o))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	return c
@@ -308,7 +308,7 @@ func TestWatchSurvivesEmptyFile(t *testing.T) {
 		case change.Kind == recipes.WatchLost && !lost:
 			lost = true
 			require.ErrorIs(t, change.Err, recipes.ErrUnavailable)
-			_, err = sqlite.Dial(testwait.Context(t), "sqlite:"+escape(file), o)
+			_, err = sqlite.DialLeases(testwait.Context(t), "sqlite:"+escape(file), o)
 			require.ErrorIs(t, err, recipes.ErrInvalid, "a new client still refuses the file")
 			mustLock(t, dial(t, file, nil), "job")
 		case change.Kind == recipes.ObjectChanged:
@@ -326,7 +326,7 @@ func TestMissingDirectoryIsNamed(t *testing.T) {
 	c := dial(t, file, nil)
 	require.NoError(t, os.RemoveAll(dir))
 	_, locked := tryLock(t, c, "job")
-	_, dialed := sqlite.Dial(testwait.Context(t), "sqlite:"+escape(file), nil)
+	_, dialed := sqlite.DialLeases(testwait.Context(t), "sqlite:"+escape(file), nil)
 	for _, err := range []error{locked, dialed} {
 		require.ErrorIs(t, err, recipes.ErrUnavailable)
 		require.ErrorContains(t, err, "directory "+dir+" does not exist")

@@ -28,14 +28,14 @@ const (
 
 var errNoFile = errors.New("the file does not exist")
 
-// A profile has what differs between the clients of Dial and DialRecipes.
+// A profile has what differs between the clients of DialLeases and Dial.
 type profile struct {
 	dialect sqldb.Dialect
 	pool    func(file, parameters string) (*sql.DB, error)
 	prepare func(context.Context, *sql.DB, *sqldb.Options) error // creates the missing tables
 }
 
-// leaseProfile is the profile of a client from Dial.
+// leaseProfile is the profile of a client from DialLeases.
 func leaseProfile() profile {
 	return profile{dialect: dialect(), pool: sqlitefile.DB, prepare: func(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 		return sqldb.Prepare(ctx, db, dialect(), o)

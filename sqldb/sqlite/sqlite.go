@@ -1,7 +1,7 @@
 // Package sqlite provides every recipe for processes that share a SQLite file on one machine. It needs no server.
 //
-// [DialRecipes] and [OpenRecipes] return a client for FIFO locks, semaphores, elections, jobs, work queues and rate
-// limits. [Dial] and [Open] return a client that needs only one table, and supports only mutexes and elections. Both
+// [Dial] and [Open] return a client for FIFO locks, semaphores, elections, jobs, work queues and rate
+// limits. [DialLeases] and [OpenLeases] return a client that needs only one table, and supports only mutexes and elections. Both
 // kinds of client can use the same locks. See package [sqldb] for the guarantees.
 //
 // Waiters and watches poll. SQLite executes one write at a time, so an application write transaction in the same file
@@ -22,8 +22,8 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-// Migrate creates the lock table if it does not exist, and tries to add the index that older tables lack.
-func Migrate(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
+// MigrateLeases creates the lock table if it does not exist, and tries to add the index that older tables lack.
+func MigrateLeases(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
 	if err := sqldb.Migrate(ctx, db, dialect(), opts); err != nil {
 		return err
 	}
@@ -43,23 +43,12 @@ func Migrate(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {
 	return err
 }
 
-// DDL returns the CREATE TABLE statement that [Migrate] executes for the given table name. Migrate also creates an
+// DDL returns the CREATE TABLE statement that [MigrateLeases] executes for the given table name. MigrateLeases also creates an
 // index of the held locks, which docs/reference/stores/sqlite.md shows.
 func DDL(table string) string { return ddl(table)[0] }
 
-// Open returns a client that uses db. Closing the client does not close db. Open sends no requests and does not
-// create the table; see [Migrate]. It returns [recipes.ErrInvalid] if the options are invalid.
-//
-// Like [Dial], Open returns a lease client, which has only mutexes and elections and ignores freezes. Choose
-// [OpenRecipes] for FIFO locks, freezes and the other recipes.
-//
-// Set busy_timeout on db. Otherwise, concurrent requests fail and are retried later. Durability follows db's
-// synchronous setting. To use an attached database, set Options.Table to "SCHEMA.TABLE", and attach it on every connection.
-//
-// If the file is deleted or replaced, holds are lost at their next renewal and later calls return ErrInvalid. To
-// recover, close db, then open a new database and a new client. A replacement before the client's first request is
-// detected only if another client, Migrate or Guard has already used the same connection.
-func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
+// OpenLeases is like [Open], but returns a lease client; see [DialLeases] and [MigrateLeases].
+func OpenLeases(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	source, err := newPoolSource(db, dialect(), opts, false)
 	if err != nil {
 		return nil, err
@@ -67,23 +56,10 @@ func Open(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	return newClient(store{source}, opts)
 }
 
-// Dial opens a SQLite file. The URL has the form "sqlite:locks.db?ttl=15s" or "sqlite:///var/lib/locks.db", and its
-// parameters are ttl, poll and table. For tests, "sqlite::memory:" opens a database that no other client can see.
-//
-// Dial returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO order, and ignores
-// freezes. Choose [DialRecipes] unless that is enough and you want only one table.
-//
-// By default, Dial creates the file and the table if they are missing, and enables write-ahead logging (WAL). With
-// Options.Existing, it does neither, and a client that only reads does not modify the file or need write
-// permission.
-//
-// Dial returns [recipes.ErrInvalid] if the URL or options are invalid, [recipes.ErrDenied] if the user lacks
-// permission for the file or its directory, and [recipes.ErrUnavailable] if the file cannot be used for another
-// reason.
-//
-// If the file is deleted or replaced, holds are lost at their next renewal, and the client switches to the new file
-// at the same path.
-func Dial(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.LeaseClient, error) {
+// DialLeases is like [Dial], but returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO
+// order, and ignores freezes. The two kinds of client exclude each other. The URL may have leases=true.
+// It needs only the lock table.
+func DialLeases(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.LeaseClient, error) {
 	file, o, err := parseURL(rawURL, opts)
 	switch {
 	case err != nil:
@@ -128,7 +104,7 @@ func parseURL(rawURL string, opts *sqldb.Options) (file string, o *sqldb.Options
 		return "", nil, err
 	}
 	if u.RawQuery != "" || u.User != nil {
-		return "", nil, &recipes.InvalidError{Field: "URL", Problem: "has an unknown parameter; valid parameters are ttl, poll and table"}
+		return "", nil, &recipes.InvalidError{Field: "URL", Problem: "has an unknown parameter; valid parameters are ttl, poll, table and leases"}
 	}
 	if file == sqlitefile.Memory && o.Warn != nil {
 		o.Warn("an in-memory database is private to one client, so its locks exclude no other process: name a file, as in sqlite:locks.db")
@@ -163,7 +139,7 @@ func memoryPool(open func(file, parameters string) (*sql.DB, error)) (*sql.DB, e
 	return db, nil
 }
 
-// openMemory implements Dial for an in-memory database.
+// openMemory implements DialLeases for an in-memory database.
 func openMemory(ctx context.Context, o *sqldb.Options) (*recipes.LeaseClient, error) {
 	db, err := memoryPool(sqlitefile.DB)
 	if err != nil {

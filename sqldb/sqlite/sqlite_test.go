@@ -22,7 +22,7 @@ import (
 	"github.com/lockctl/lockctl/sqldb/sqlite"
 )
 
-func TestMain(m *testing.M) { sqldbtest.Main(m, sqlite.Dial) }
+func TestMain(m *testing.M) { sqldbtest.Main(m, sqlite.DialLeases) }
 
 func TestConformance(t *testing.T) {
 	tier.Long(t)
@@ -31,7 +31,7 @@ func TestConformance(t *testing.T) {
 	sqldbtest.Run(t, sqldbtest.Database{
 		URL: "sqlite:" + escape(file),
 		Dial: func(ctx context.Context, _ string, o *sqldb.Options) (*recipes.LeaseClient, error) {
-			return sqlite.Dial(ctx, "sqlite:"+escape(file), o)
+			return sqlite.DialLeases(ctx, "sqlite:"+escape(file), o)
 		},
 		Open: func(t testing.TB) *sql.DB {
 			t.Helper()
@@ -40,8 +40,8 @@ func TestConformance(t *testing.T) {
 			t.Cleanup(func() { require.NoError(t, db.Close()) })
 			return db
 		},
-		Client:  sqlite.Open,
-		Migrate: sqlite.Migrate,
+		Client:  sqlite.OpenLeases,
+		Migrate: sqlite.MigrateLeases,
 		Guard:   sqlite.Guard,
 		GuardTx: sqlite.GuardTx,
 		Listing: sqldbtest.Listing{
@@ -80,10 +80,10 @@ func TestDialRejectsBadURLs(t *testing.T) {
 		"", "sqlite:", "sqlite://host/file", "sqlite:f?x=1", "sqlite:f?ttl=x", "sqlite:f?ttl=-1s", "sqlite:f?poll=0s", "sqlite:f?table=a-b", "mysql:f",
 		"sqlite:/x/C# apps/locks.db", "sqlite:f#", "sqlite:f?ttl=5s;poll=1s", "sqlite:f?user=ann",
 	} {
-		_, err := sqlite.Dial(t.Context(), u, nil)
+		_, err := sqlite.DialLeases(t.Context(), u, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, u)
 	}
-	_, err := sqlite.Dial(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "no", "such", "dir"), nil)
+	_, err := sqlite.DialLeases(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "no", "such", "dir"), nil)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 }
 
@@ -106,7 +106,7 @@ func TestTryLockDuringWriteTransaction(t *testing.T) {
 
 func TestInMemoryDatabaseExcludesGoroutines(t *testing.T) {
 	t.Parallel()
-	c, err := sqlite.Dial(t.Context(), "sqlite::memory:?poll=10ms", nil)
+	c, err := sqlite.DialLeases(t.Context(), "sqlite::memory:?poll=10ms", nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	var wg sync.WaitGroup
@@ -129,12 +129,12 @@ func TestExistingCreatesNothing(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locks.db")
 	existing := &sqldb.Options{Existing: true}
-	_, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file), existing)
+	_, err := sqlite.DialLeases(t.Context(), "sqlite:"+escape(file), existing)
 	require.ErrorIs(t, err, recipes.ErrUnavailable)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
 	require.NoFileExists(t, file)
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
-	_, err = sqlite.Dial(t.Context(), "sqlite:"+escape(file), existing)
+	_, err = sqlite.DialLeases(t.Context(), "sqlite:"+escape(file), existing)
 	require.ErrorIs(t, err, recipes.ErrInvalid) // there is no table
 	require.ErrorIs(t, err, recipes.ErrNoStore)
 	for _, o := range []*sqldb.Options{nil, existing} {
@@ -153,13 +153,13 @@ func TestListingModifiesNothing(t *testing.T) {
 			file := filepath.Join(dir, "app.db")
 			db, err := sql.Open("sqlite", "file:"+escape(file)+"?_pragma=journal_mode("+mode+")")
 			require.NoError(t, err)
-			require.NoError(t, sqlite.Migrate(t.Context(), db, nil))
+			require.NoError(t, sqlite.MigrateLeases(t.Context(), db, nil))
 			insertLock := func(name string) {
 				_, err := db.ExecContext(t.Context(), "INSERT INTO distributed_locks VALUES (?, 'x', 1, '', '2000-01-01', '9999-12-31')", name)
 				require.NoError(t, err)
 			}
 			insertLock("a")
-			client, err := sqlite.Dial(t.Context(), "sqlite:"+escape(file), &sqldb.Options{Existing: true})
+			client, err := sqlite.DialLeases(t.Context(), "sqlite:"+escape(file), &sqldb.Options{Existing: true})
 			require.NoError(t, err)
 			requireLocks := func(n int) {
 				t.Helper()

@@ -19,7 +19,7 @@ connections and background work cannot slow down the next contender.
   SQLite has no server, so the *lock* scenario counts the commits in its write-ahead log instead.
 - *Client CPU* is the CPU time of all clients per operation, summed over all cores.
 
-**Locks (lock, contention).** The queued mutex comes from DialRecipes, and the lease mutex from Dial. Each client requests
+**Locks (lock, contention).** The queued mutex comes from Dial, and the lease mutex from Dial. Each client requests
 the lock again as soon as it has released it.
 
 - *Out of order* is the percentage of holds that did not go to the client whose previous hold was longest ago.

@@ -46,13 +46,9 @@ type Options struct {
 	NoCreate bool // fail instead of creating missing tables or a database file
 	// AllowMissing, with NoCreate, treats missing tables or a missing database file as empty, and logs a note.
 	AllowMissing bool
-	// Writes declares that the command acquires or breaks locks. On a database, it then gets the full client only if that
-	// client can open a session.
-	Writes bool
-	// LeasesOnly selects the lease client of a database.
+	Writes       bool // has no effect
+	// LeasesOnly selects the lease client of a database, for a command that is about a plain lease.
 	LeasesOnly bool
-	// PreferQueue creates the tables for the full client of a database, if the user may.
-	PreferQueue bool
 	// MaxConns limits the pool of a SQL database; see sqldb.Options.
 	MaxConns int
 	// RenewalsPerTTL defaults to the constant of that name.
@@ -73,12 +69,8 @@ type Conn struct {
 	// Recipes is the same client if Backend supports Recipes, and otherwise nil. See also [ConnectReader].
 	Recipes *recipes.Client
 
-	// RecipesDenied means that Client is the lease client of a database because the user may not use the full one.
-	RecipesDenied bool
-
-	monitor    *monitor
-	noTablesAt time.Time                            // when a database had no tables for recipes
-	openFull   func(context.Context) (*Conn, error) // nil unless noTablesAt is set
+	monitor *monitor
+	redial  func(context.Context) (*Conn, error) // nil unless a database had no tables
 
 	ctx  context.Context // the context that ConnectWith returned
 	stop func()          // releases ctx

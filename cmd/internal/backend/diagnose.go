@@ -18,7 +18,7 @@ import (
 // Diagnose checks whether the backend is fit for locks, without changing it. If the backend is unusable, it returns an error
 // along with a report. The report is nil only if the URL is invalid.
 func (b Backend) Diagnose(ctx context.Context, o checkup.Options) (*checkup.Report, error) {
-	o.Lock, o.Warn = cmp.Or(o.Lock, scratch.Shared), b.warn
+	o.Lock, o.Warn, o.Leases = cmp.Or(o.Lock, scratch.Shared), b.warn, !b.Supports(Recipes)
 	r := checkup.New(o)
 	err := b.explainUnavailable(ctx, b.Store.diagnose(ctx, b.url, r))
 	switch {

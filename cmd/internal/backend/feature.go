@@ -60,14 +60,12 @@ var workarounds = map[Feature]string{
 	Recipes:         `; to run a scheduled job on this store, call "lockctl hold --try --min-hold DURATION" from cron`,
 }
 
-// redisCluster is the name of the store for a Redis Cluster whose prefix has no hash tag.
-const redisCluster = "Redis Cluster"
-
-func (b Backend) workaround(missing Feature) string {
-	if b.Store.Name == redisCluster && missing&databaseFeatures != 0 {
-		return "; to use it on this cluster, give the URL a prefix with a hash tag, as in prefix={app}:"
+// checkLeases returns a usage error if only the URL's leases parameter keeps a database from having the features.
+func (b Backend) checkLeases(features Feature) error {
+	if !b.Store.leases || b.Supports(features) || features&^databaseFeatures != 0 {
+		return nil
 	}
-	return workarounds[missing]
+	return cmdutil.UsageErrorf("with leases=true, %s supports only exclusive locks and elections: remove that parameter from the URL", b.Store.Name)
 }
 
 // If returns f if used is true, and no features otherwise.
@@ -89,9 +87,12 @@ func (b Backend) Require(features Feature) error {
 	if missing == 0 {
 		return nil
 	}
+	if err := b.checkLeases(features); err != nil {
+		return err
+	}
 	first := missing & -missing
 	format := cmp.Or(unsupportedFormats[first], "%s supports only locks and elections: this command requires %s")
-	return cmdutil.UsageErrorf("%s%s", fmt.Sprintf(format, b.Store.Name, storesWith(first)), b.workaround(first))
+	return cmdutil.UsageErrorf("%s%s", fmt.Sprintf(format, b.Store.Name, storesWith(first)), workarounds[first])
 }
 
 // checkCommand returns a usage error if the store lacks a feature without which the command cannot run at all.
@@ -99,11 +100,14 @@ func (b Backend) checkCommand(features Feature) error {
 	if b.Supports(features) {
 		return nil
 	}
+	if err := b.checkLeases(features); err != nil {
+		return err
+	}
 	problem := "supports only " + strings.Replace(b.Store.Recipes(), ", ", " and ", 1)
 	if features == ReleaseRequests {
 		problem = "does not support release requests"
 	}
-	return cmdutil.UsageErrorf("%s %s: this command requires %s%s", b.Store.Name, problem, storesWith(features), b.workaround(features))
+	return cmdutil.UsageErrorf("%s %s: this command requires %s%s", b.Store.Name, problem, storesWith(features), workarounds[features])
 }
 
 // storesWith names the stores that have the given features, such as "etcd or ZooKeeper".
@@ -115,4 +119,12 @@ func storesWith(features Feature) string {
 		}
 	}
 	return human.JoinWords(names, "or")
+}
+
+// LeasesHint ends a message about missing tables, which a database that has only lease clients never gets. It may be empty.
+func (b Backend) LeasesHint() string {
+	if b.Store.database == nil || b.Store.leases {
+		return ""
+	}
+	return "; if it has only lease clients, add leases=true to the URL"
 }

@@ -38,6 +38,7 @@ type Store struct {
 	diagnose  func(ctx context.Context, url string, r *checkup.Report) error
 	hasVoters bool      // Guarantees.Failover depends on the number of members, which diagnose reports
 	database  *database // nil unless the store has both a lease client, which dial returns, and a full client
+	leases    bool      // the store is a database, as its lease client sees it
 
 	identify   func(url string) (backendurl.Identity, error)
 	locate     func(ctx context.Context, url string) (string, error) // resolves an identity that has a Login; may be nil
@@ -57,7 +58,7 @@ type database struct {
 }
 
 // missingTables is database.missing for a SQL database.
-const missingTables = "the tables for recipes do not exist yet"
+const missingTables = "the tables do not exist yet"
 
 // Recipes summarizes which recipes the store runs.
 func (s Store) Recipes() string {
@@ -77,6 +78,7 @@ func (s Store) HasLeases() bool { return s.database != nil || s.features&WaitQue
 func (s Store) leasesOnly() Store {
 	if s.database != nil {
 		s.features, s.Guarantees.Order, s.Guarantees.WakeUp = fencedFeatures, "unordered", s.database.leaseWakeUp
+		s.leases = true
 	}
 	return s
 }
@@ -132,12 +134,12 @@ var stores = []Store{
 		identify: postgres.Identify, locate: postgres.Locate,
 		Guarantees: Guarantees{"single primary", "FIFO", "yes", "next waiter (NOTIFY)", "unreplicated writes"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
-			return asClient(postgres.Dial(ctx, url, &postgres.Options{Options: o.database()}))
+			return asClient(postgres.DialLeases(ctx, url, &postgres.Options{Options: o.database()}))
 		},
 		database: &database{
 			ddl: postgres.RecipesDDL, missing: missingTables, leaseWakeUp: "all waiters (NOTIFY)", slowNotices: true, syncReplicas: true,
 			dial: func(ctx context.Context, url string, o Options) (Client, error) {
-				return asClient(postgres.DialRecipes(ctx, url, &postgres.Options{Options: o.database()}))
+				return asClient(postgres.Dial(ctx, url, &postgres.Options{Options: o.database()}))
 			},
 		},
 	},
@@ -147,12 +149,12 @@ var stores = []Store{
 		Guarantees: Guarantees{"single primary", "FIFO", "yes", "polling", "unreplicated writes"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			options := o.database()
-			return asClient(mysql.Dial(ctx, url, &options))
+			return asClient(mysql.DialLeases(ctx, url, &options))
 		},
 		database: &database{
 			ddl: mysql.RecipesDDL, missing: missingTables, leaseWakeUp: "polling", slowNotices: true, syncReplicas: true,
 			dial: func(ctx context.Context, url string, o Options) (Client, error) {
-				return asClient(mysql.DialRecipes(ctx, url, new(o.database())))
+				return asClient(mysql.Dial(ctx, url, new(o.database())))
 			},
 		},
 	},
@@ -172,17 +174,17 @@ var stores = []Store{
 		identify:   redis.Identify,
 		Guarantees: Guarantees{"single server", "FIFO", "yes", "next waiter (pub/sub)", "acknowledged writes"},
 		Caveat: "On Redis, a failover or restart can undo acknowledged writes: a job can run twice, a queue item can vanish, " +
-			"and a lock can have two holders. Without a hash tag in the prefix, Redis Cluster supports only unordered locks and elections.",
+			"and a lock can have two holders. Redis Cluster needs a hash tag in the prefix, or leases=true.",
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			options := o.redis()
-			return asClient(redis.Dial(ctx, url, &options))
+			return asClient(redis.DialLeases(ctx, url, &options))
 		},
 		database: &database{
-			missing: "no recipes have been used with this database and prefix yet", leaseWakeUp: "all waiters (pub/sub)",
+			missing: "the keys for this database and prefix do not exist yet", leaseWakeUp: "all waiters (pub/sub)",
 			dial: func(ctx context.Context, url string, o Options) (Client, error) {
 				options := o.redis()
 				options.Existing = o.NoCreate
-				return asClient(redis.DialRecipes(ctx, url, &options))
+				return asClient(redis.Dial(ctx, url, &options))
 			},
 		},
 	},
@@ -200,12 +202,12 @@ var stores = []Store{
 		Guarantees: Guarantees{"local file", "FIFO", "yes", "polling", "no failover"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
 			options := o.database()
-			return asClient(sqlite.Dial(ctx, url, &options))
+			return asClient(sqlite.DialLeases(ctx, url, &options))
 		},
 		database: &database{
 			ddl: sqlite.RecipesDDL, missing: missingTables, leaseWakeUp: "polling",
 			dial: func(ctx context.Context, url string, o Options) (Client, error) {
-				return asClient(sqlite.DialRecipes(ctx, url, new(o.database())))
+				return asClient(sqlite.Dial(ctx, url, new(o.database())))
 			},
 		},
 	},
@@ -217,9 +219,8 @@ func storeFor(url string) Store {
 		if !slices.Contains(store.Schemes, Scheme(url)) {
 			continue
 		}
-		if redis.IsClusterURL(url) && !redis.SupportsRecipes(url) {
-			store = store.leasesOnly()
-			store.Name, store.database = redisCluster, nil
+		if leases, _ := backendurl.SelectsLeases(url); leases { // the driver reports errors
+			return store.leasesOnly()
 		}
 		return store
 	}

@@ -62,12 +62,7 @@ func TestRecipesOnDatabases(t *testing.T) {
 	for name, start := range databaseBackends {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := start(t)
-			t.Run("WithoutTables", func(t *testing.T) { runScripts(t, s, "database/*") })
-			prepared := s
-			prepared.setUpRecipes = true
-			prepared.rootURL = func(dir, addr, root string) string { return s.rootURL(dir, addr, root+"_prepared") }
-			t.Run("WithTables", func(t *testing.T) { runScripts(t, prepared, recipeScripts()...) })
+			runScripts(t, start(t), append(recipeScripts(), "database/*")...)
 		})
 	}
 }
@@ -87,15 +82,14 @@ func mustOutput(t *testing.T, backend, command string) string {
 	return stdout
 }
 
-// testLeaseRights checks that a user who can write only the leases still has locks that exclude those of admin.
-func testLeaseRights(t *testing.T, admin, restricted string, recipesInUse bool) {
+// testLeaseRights checks that a user who can write only the leases is refused, unless its URL selects the lease client, whose
+// locks exclude those of admin.
+func testLeaseRights(t *testing.T, admin, restricted string) {
 	t.Helper()
 	const hold = "hold x --try -- true"
-	warning := "^$"
-	if recipesInUse {
-		warning = "warning: .* ignoring any freeze"
-	}
-	requireFailure(t, restricted, "elect leaders -- true", cmdutil.ExitOK, warning)
+	requireFailure(t, restricted, hold, cmdutil.ExitDenied, `^[^\n]*denied[^\n]*\n$`)
+	restricted = withLeases(restricted)
+	requireFailure(t, restricted, "elect leaders -- true", cmdutil.ExitOK, "^$")
 	for holder, other := range map[string]string{admin: restricted, restricted: admin} {
 		p := startLogged(t, holder, "hold", "x")
 		p.awaitOutput(t, "holding lock")
@@ -108,7 +102,7 @@ func testLeaseRights(t *testing.T, admin, restricted string, recipesInUse bool) 
 	p.awaitOutput(t, "holding lock")
 	mustOutput(t, restricted, "break x --yes --reason stuck")
 	p.requireExit(t, cmdutil.ExitLost)
-	requireFailure(t, restricted, "set config 1", cmdutil.ExitDenied, "denied")
+	requireFailure(t, restricted, "set config 1", cmdutil.ExitUsage, "remove that parameter")
 }
 
 func TestRestrictedRoleOnPostgres(t *testing.T) {
@@ -117,28 +111,27 @@ func TestRestrictedRoleOnPostgres(t *testing.T) {
 	server := pgserver.Start(t)
 	admin := server.Database(t)
 	db, restricted := openSQL(t, "pgx", admin), admin+"&user=ann"
-	mustRun(t, admin, "hold", "first", "--", "true")
+	mustRun(t, withLeases(admin), "hold", "first", "--", "true")
 	execSQL(t, db, "CREATE ROLE ann LOGIN", "REVOKE CREATE ON SCHEMA public FROM PUBLIC", "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO ann")
-	requireFailure(t, restricted, "set config 1", cmdutil.ExitDenied, `run the SQL that "lockctl schema" prints`)
-	testLeaseRights(t, admin, restricted, false)
+	requireFailure(t, restricted, "hold x -- true", cmdutil.ExitDenied, `run the SQL that "lockctl schema" prints.*add leases=true`)
+	testLeaseRights(t, withLeases(admin), restricted) // admin must not create the tables yet
 
 	execSQL(t, db, "REVOKE ALL ON distributed_locks FROM ann") // or the new tables would inherit the grants
 	execSQL(t, db, mustOutput(t, restricted, "schema"), "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO ann")
-	testLeaseRights(t, admin, restricted, true)
-	require.Contains(t, mustOutput(t, restricted, "why x"), "freezes, waiters and deadlocks are unknown")
+	testLeaseRights(t, admin, restricted)
+	requireFailure(t, restricted, "why x", cmdutil.ExitDenied, "grant the privileges.*add leases=true")
 
 	execSQL(t, db, "GRANT SELECT ON ALL TABLES IN SCHEMA public TO ann")
 	mustOutput(t, admin, "set config 7")
 	require.Equal(t, "7\n", mustOutput(t, restricted, "get config"))
 	require.Contains(t, mustOutput(t, restricted, "ls"), "config")
-	testLeaseRights(t, admin, restricted, true)
+	testLeaseRights(t, admin, restricted)
 
 	execSQL(t, db, "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO ann", "GRANT USAGE, UPDATE ON ALL SEQUENCES IN SCHEMA public TO ann")
 	mustOutput(t, restricted, "set config 8")
 	mustRun(t, restricted, "hold", "x", "--shared", "--", "true")
 }
 
-// TestCommandsLogInOnce covers the fallback to the lease client, which must reuse the first connection.
 func TestCommandsLogInOnce(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{"PostgreSQL", "MySQL"} {
@@ -157,9 +150,6 @@ func TestCommandsLogInOnce(t *testing.T) {
 				return len(maps.Collect(connections.Range))
 			}
 			const hold = "hold x -- true"
-			require.Equal(t, 1, logins("ls", cmdutil.ExitOK), "without any table")
-			require.Equal(t, 1, logins(hold, cmdutil.ExitOK), "creating the lock table")
-			require.Equal(t, 1, logins(hold, cmdutil.ExitOK), "with only the lock table")
 			require.Equal(t, 1, logins(hold, cmdutil.ExitDenied, "root@", "nobody:wrong@", "&table", "&user=nobody&table"), "denied")
 			mustOutput(t, s.rootURL("", s.addr, "locks"), "set config 1")
 			// One write in 32 also prunes the change log, which can take a second connection.
@@ -219,22 +209,21 @@ func TestSchemaFollowsPostgresURL(t *testing.T) {
 		execSQL(t, db, "CREATE SCHEMA web", mustOutput(t, url+params, "schema"))
 		code, _, stderr := run(t, []string{"LOCKCTL_BACKEND=" + url + params}, "queue", "ls", "mails")
 		require.Equal(t, cmdutil.ExitOK, code, stderr)
-		require.NotContains(t, stderr, "nothing to read", params)
+		require.NotContains(t, stderr, "do not exist yet", params)
 	}
 }
 
-// TestPasswordFromPipe checks that both of a database's clients get a password that can be read only once.
+// TestPasswordFromPipe checks that a command that dials twice gets a password that can be read only once.
 func TestPasswordFromPipe(t *testing.T) {
 	t.Parallel()
 	url := pgserver.Start(t).Database(t)
 	execSQL(t, openSQL(t, "pgx", url), "CREATE ROLE "+pgserver.PasswordRole, "CREATE ROLE ann SUPERUSER LOGIN PASSWORD 's3cret' IN ROLE "+pgserver.PasswordRole)
-	for _, want := range []string{"unordered", "FIFO"} {
-		cmd := lockctlCommand(t, url+"&user=ann&password-file=/dev/stdin", "backends", "--cycles", "1")
+	for params, want := range map[string]string{"&leases=true": "unordered", "": "FIFO"} {
+		cmd := lockctlCommand(t, url+params+"&user=ann&password-file=/dev/stdin", "backends", "--cycles", "1")
 		cmd.Stdin = strings.NewReader("s3cret\n")
 		out, err := cmd.CombinedOutput()
 		require.NoError(t, err, string(out))
 		require.Contains(t, string(out), want)
-		mustOutput(t, url, "set config 1")
 	}
 }
 
@@ -242,7 +231,7 @@ func TestPasswordFromPipe(t *testing.T) {
 func TestReadersCreateNoSQLiteFile(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locks.db")
-	requireFailure(t, "sqlite:"+file, "get config", cmdutil.ExitNotAcquired, "nothing to read")
+	requireFailure(t, "sqlite:"+file, "get config", cmdutil.ExitNotAcquired, "do not exist yet")
 	requireFailure(t, "sqlite:"+file+".d/locks.db", "get config", cmdutil.ExitUnavailable, "locks.db.d")
 	require.NoFileExists(t, file)
 	execSQL(t, openSQL(t, "sqlite", "file:"+file), mustOutput(t, "sqlite:"+file, "schema"))
@@ -258,14 +247,14 @@ func TestRestrictedUserOnRedis(t *testing.T) {
 	}
 	setUser("on", ">pw", "~locks:*", "~{*}lockctl:note:locks:*", "~{*}lockctl:token", "&*", "+@all")
 	admin, restricted := "redis://"+server.Addr()+"?prefix=locks:", "redis://ann:pw@"+server.Addr()+"?prefix=locks:"
-	testLeaseRights(t, admin, restricted, false)
+	testLeaseRights(t, admin, restricted)
 
 	mustOutput(t, admin, "set config 7")
-	requireFailure(t, restricted, "get config", cmdutil.ExitDenied, "ACL rules")
-	testLeaseRights(t, admin, restricted, true)
+	requireFailure(t, restricted, "get config", cmdutil.ExitDenied, "ACL rules.*add leases=true")
+	testLeaseRights(t, admin, restricted)
 
 	setUser("%R~*")
-	testLeaseRights(t, admin, restricted, true)
+	testLeaseRights(t, admin, restricted)
 }
 
 func TestRestrictedUserOnMySQL(t *testing.T) {
@@ -273,18 +262,26 @@ func TestRestrictedUserOnMySQL(t *testing.T) {
 	server := mariaserver.Start(t)
 	name := server.Database(t)
 	admin, restricted := "mysql://root@"+server.Addr()+"/"+name, "mysql://ann@"+server.Addr()+"/"+name
-	mustRun(t, admin, "hold", "first", "--", "true")
+	mustRun(t, withLeases(admin), "hold", "first", "--", "true")
 	server.Exec(t, "CREATE USER ann", "GRANT SELECT, INSERT, UPDATE ON "+name+".distributed_locks TO ann")
-	requireFailure(t, restricted, "set config 1", cmdutil.ExitDenied, `"lockctl schema"`)
+	requireFailure(t, restricted, "hold x -- true", cmdutil.ExitDenied, `"lockctl schema".*add leases=true`)
 	require.Contains(t, mustOutput(t, restricted, "schema"), "CREATE TABLE IF NOT EXISTS distributed_locks_entries")
 
 	server.Exec(t, "REVOKE ALL ON "+name+".distributed_locks FROM ann") // or the new tables would inherit the grants
 	mustOutput(t, admin, "set config 7")
 	server.Exec(t, "GRANT SELECT, INSERT, UPDATE ON "+name+".distributed_locks TO ann")
 	requireFailure(t, restricted, "get config", cmdutil.ExitDenied, "denied")
-	testLeaseRights(t, admin, restricted, true)
+	testLeaseRights(t, admin, restricted)
 
 	server.Exec(t, "GRANT SELECT, EXECUTE ON "+name+".* TO ann")
 	require.Equal(t, "7\n", mustOutput(t, restricted, "get config"))
-	testLeaseRights(t, admin, restricted, true)
+	testLeaseRights(t, admin, restricted)
+}
+
+// withLeases returns a URL that selects the lease client.
+func withLeases(url string) string {
+	if strings.Contains(url, "?") {
+		return url + "&leases=true"
+	}
+	return url + "?leases=true"
 }

@@ -67,16 +67,16 @@ func TestDoctorRedisPermissions(t *testing.T) {
 		as(documented).finds(checkup.Permissions, checkup.Unknown, "before Redis 7")
 		return
 	}
-	as(documented).finds(checkup.Permissions, checkup.Info, "HSET on {0}lockctl:recipes:locks:#data")
+	as(documented).finds(checkup.Permissions, checkup.Critical, "HSET on {0}lockctl:recipes:locks:#data")
 	const forRecipes = ` ~{0}lockctl:recipes:locks:#* &lockctl:hints:locks:* +hget +hdel +pexpireat +xadd +xrange +xtrim
 		+zadd +zrem +zrange +zrangebyscore +zrangebylex +zrevrangebylex +zlexcount`
 	as(documented + forRecipes).passes(checkup.Permissions)
-	as(documented+forRecipes+" -zrem").finds(checkup.Permissions, checkup.Info, "lacks ZREM on")
+	as(documented+forRecipes+" -zrem").finds(checkup.Permissions, checkup.Critical, "without ZREM on")
 	as(documented+" -evalsha").finds(checkup.Permissions, checkup.Critical, "without EVALSHA")
 	as(documented+" -pexpire").finds(checkup.Permissions, checkup.Critical, "without PEXPIRE on locks:")
-	narrow := strings.Replace(documented, "~locks:*", "~locks:jobs/*", 1)
+	narrow := strings.Replace(documented+forRecipes, "~locks:*", "~locks:jobs/*", 1)
 	as(narrow).finds(checkup.Permissions, checkup.Critical, "")
-	as(narrow, "--lock", "jobs/daily").finds(checkup.Permissions, checkup.Info, "")
+	as(narrow, "--lock", "jobs/daily").passes(checkup.Permissions)
 }
 
 func TestDoctorRedisCertificate(t *testing.T) {
@@ -209,7 +209,7 @@ func TestDoctorRedisClusterFailures(t *testing.T) {
 	testwait.Eventually(t, "a healthy cluster", func() bool { return !doctor(t, url).has(checkup.SingleMember, checkup.Warning, "") })
 	require.NoError(t, masters[0].Client(t).Do(t.Context(), "acl", "setuser", "default", "-zrem").Err())
 	doctor(t, url).passes(checkup.ReadOnly, checkup.Permissions)
-	doctor(t, url+"&prefix={app}:").finds(checkup.Permissions, checkup.Info, "lacks ZREM on")
+	doctor(t, url+"&prefix={app}:").finds(checkup.Permissions, checkup.Critical, "without ZREM on")
 	require.NoError(t, replica.Client(t).ConfigSet(t.Context(), "cluster-replica-no-failover", "yes").Err())
 	awaitFinding(t, url, checkup.SingleMember, checkup.Warning, "no replica of the master "+masters[0].Addr())
 	require.NoError(t, replica.Process().Kill())

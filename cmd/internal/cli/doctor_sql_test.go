@@ -32,21 +32,23 @@ func TestDoctorPostgres(t *testing.T) {
 	doctor(t, url, "--latency").finds(checkup.LockTable, checkup.Warning, "does not exist").passes(checkup.Permissions).finds(checkup.Latency, checkup.Unknown, "")
 	doctor(t, ann).finds(checkup.LockTable, checkup.Warning, "does not exist").finds(checkup.Permissions, checkup.Critical, "CREATE on the schema public")
 
-	mustRun(t, url, "hold", "x", "--", "true")
+	mustRun(t, withLeases(url), "hold", "x", "--", "true")
 	doctor(t, ann).finds(checkup.Permissions, checkup.Critical, "cannot read")
 	execSQL(t, db, "GRANT SELECT, INSERT ON distributed_locks TO ann")
 	doctor(t, ann).finds(checkup.Permissions, checkup.Critical, "without UPDATE on distributed_locks")
 	execSQL(t, db, "GRANT UPDATE ON distributed_locks TO ann")
-	doctor(t, ann).passes(databaseChecks...).finds(checkup.SingleMember, checkup.Info, "no replica").exits(cmdutil.ExitOK)
+	doctor(t, ann).finds(checkup.Permissions, checkup.Critical, "CREATE on the schema public")
+	doctor(t, withLeases(ann)).passes(databaseChecks...).finds(checkup.SingleMember, checkup.Info, "no replica").exits(cmdutil.ExitOK)
 	requireSkewFound(t, ann)
 	mustOutput(t, url, "set x 1")
 	doctor(t, ann).passes(checkup.Permissions, checkup.ChangeLog) // the new tables inherit the lock table's grants
 	execSQL(t, db, "REVOKE ALL ON distributed_locks_entries, distributed_locks_changes FROM ann")
-	doctor(t, ann).finds(checkup.Permissions, checkup.Info, "distributed_locks_entries").lacks(checkup.ChangeLog, checkup.OK).exits(cmdutil.ExitOK)
+	doctor(t, ann).finds(checkup.Permissions, checkup.Critical, "distributed_locks_entries").lacks(checkup.ChangeLog, checkup.OK)
+	doctor(t, withLeases(ann)).exits(cmdutil.ExitOK)
 	doctor(t, url).passes(checkup.Permissions, checkup.Durability)
 	doctor(t, url+"&table=mistyped.locks").finds(checkup.Permissions, checkup.Critical, "mistyped (which does not exist)")
 	execSQL(t, db, "CREATE TABLE copy (LIKE distributed_locks)")
-	requireKeyMissed(t, url+"&table=copy")
+	requireKeyMissed(t, withLeases(url+"&table=copy"))
 
 	for _, c := range []struct {
 		change, undo string
@@ -62,7 +64,7 @@ func TestDoctorPostgres(t *testing.T) {
 			checkup.Durability, checkup.Warning, "distributed_locks_lanes is unlogged"},
 		{"ALTER TABLE distributed_locks ENABLE ROW LEVEL SECURITY", "ALTER TABLE distributed_locks DISABLE ROW LEVEL SECURITY",
 			checkup.Permissions, checkup.Unknown, "row-level security"},
-		{"REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA public FROM PUBLIC", "SELECT", checkup.Permissions, checkup.Info, "EXECUTE on the functions"},
+		{"REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA public FROM PUBLIC", "SELECT", checkup.Permissions, checkup.Critical, "EXECUTE on the functions"},
 		{"CREATE SCHEMA web; CREATE TABLE web.distributed_locks (LIKE distributed_locks)", "SELECT",
 			checkup.DuplicateTables, checkup.Critical, "public.distributed_locks do not exclude locks in web.distributed_locks; to share locks, "},
 	} {
@@ -102,7 +104,7 @@ func TestDoctorPgBouncer(t *testing.T) {
 	t.Parallel()
 	server := pgserver.Start(t)
 	url := pgbouncer.Start(t, server).URL(server.Database(t)) + "&pgbouncer=true"
-	mustRun(t, url, "hold", "x", "--", "true")
+	mustRun(t, withLeases(url), "hold", "x", "--", "true")
 	d := doctor(t, url).passes(checkup.Permissions, checkup.LockTable, checkup.Version, checkup.DuplicateTables)
 	if strings.Contains(d.output, "PgBouncer 1.18") {
 		d.finds(checkup.PoolerVersion, checkup.Warning, "can crash on a cancel request")
@@ -121,16 +123,19 @@ func TestDoctorMySQL(t *testing.T) {
 	doctor(t, url).finds(checkup.LockTable, checkup.Warning, "does not exist").passes(checkup.Permissions)
 	doctor(t, ann).finds(checkup.LockTable, checkup.Warning, "does not exist").finds(checkup.Permissions, checkup.Critical, "CREATE on")
 
-	mustRun(t, url, "hold", "x", "--", "true")
+	mustRun(t, withLeases(url), "hold", "x", "--", "true")
 	doctor(t, ann).finds(checkup.Permissions, checkup.Critical, "INSERT on distributed_locks, UPDATE on distributed_locks")
 	server.Exec(t, "GRANT INSERT, UPDATE ON "+table+" TO ann")
-	doctor(t, ann).finds(checkup.Permissions, checkup.Info, "lacks EXECUTE").exits(cmdutil.ExitOK)
+	doctor(t, ann).finds(checkup.Permissions, checkup.Critical, "EXECUTE")
+	doctor(t, withLeases(ann)).exits(cmdutil.ExitOK)
 	server.Exec(t, "GRANT EXECUTE ON "+name+".* TO ann")
-	doctor(t, ann).passes(databaseChecks...).exits(cmdutil.ExitOK)
+	doctor(t, ann).finds(checkup.Permissions, checkup.Critical, "CREATE on distributed_locks_entries")
+	doctor(t, withLeases(ann)).passes(databaseChecks...).exits(cmdutil.ExitOK)
 	doctor(t, ann+"?cacert="+ca).finds(checkup.Certificate, checkup.Warning, expiringServer)
 	requireSkewFound(t, ann)
 	mustOutput(t, url, "set x 1")
-	doctor(t, ann).finds(checkup.Permissions, checkup.Info, "DELETE on")
+	doctor(t, ann).finds(checkup.Permissions, checkup.Critical, "DELETE on")
+	server.Exec(t, "GRANT INSERT, UPDATE, DELETE ON "+name+".* TO ann")
 	doctor(t, url).passes(checkup.Permissions, checkup.Durability)
 	server.Exec(t, "CREATE TABLE "+name+".copy AS SELECT * FROM "+table)
 	doctor(t, url+"?table=copy").finds(checkup.LockTable, checkup.Critical, "not its primary key")

@@ -124,6 +124,9 @@ func TestEmptyBackend(t *testing.T) {
 	for name, start := range emptyBackends {
 		t.Run(name, func(t *testing.T) {
 			b := start(t)
+			if name != "DynamoDB" && name != "Redlock" && name != "etcd" { // database/upgrade.txtar covers the full client
+				b.url = withLeases(b.url)
+			}
 			for _, command := range []string{"ls", "show x", "history", "stats", "ls"} {
 				code, stdout, stderr := run(t, []string{"LOCKCTL_BACKEND=" + b.url}, strings.Fields(command)...)
 				require.Equal(t, cmdutil.ExitOK, code, "%s: %s", command, stderr)
@@ -159,7 +162,7 @@ func TestEmptyBackend(t *testing.T) {
 func TestBackendsWithoutDeletePrivilege(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "locks.db")
-	url, db := "sqlite:"+file, openSQL(t, "sqlite", "file:"+file+"?_pragma=busy_timeout(30000)")
+	url, db := withLeases("sqlite:"+file), openSQL(t, "sqlite", "file:"+file+"?_pragma=busy_timeout(30000)")
 	mustRun(t, url, "hold", "x", "--", "true")
 	execSQL(t, db, "CREATE TRIGGER keep BEFORE DELETE ON distributed_locks BEGIN SELECT RAISE(ABORT, 'denied'); END")
 	for range 2 {

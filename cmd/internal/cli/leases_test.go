@@ -29,7 +29,7 @@ func leaseScripts() []string {
 func TestSQLite(t *testing.T) {
 	t.Parallel()
 	s := scriptBackend{customURL: func(dir, _ string) string {
-		return "sqlite:" + filepath.Join(dir, "locks.db")
+		return "sqlite:" + filepath.Join(dir, "locks.db") + "?leases=true"
 	}}
 	runScripts(t, s, "core/hold", "core/names", "core/health", "detached/pipelines", "leases/*")
 }
@@ -74,7 +74,7 @@ func TestPostgres(t *testing.T) {
 	require.NoError(t, err)
 	testPasswords(t, database)
 	s := scriptBackend{addr: server.Addr(), customURL: func(_, addr string) string {
-		return strings.Replace(server.Database(t), server.Addr(), addr, 1)
+		return strings.Replace(server.Database(t), server.Addr(), addr, 1) + "&leases=true"
 	}}
 	runScripts(t, s, append(leaseScripts(), "tables/*")...)
 }
@@ -92,7 +92,7 @@ func TestMySQL(t *testing.T) {
 	}
 	testPasswords(t, "mysql://"+database)
 	s := scriptBackend{addr: server.Addr(), customURL: func(_, addr string) string {
-		return "mysql://root@" + addr + "/" + server.Database(t)
+		return "mysql://root@" + addr + "/" + server.Database(t) + "?leases=true"
 	}}
 	runScripts(t, s, append(leaseScripts(), "tables/*")...)
 }
@@ -125,7 +125,7 @@ func TestRedis(t *testing.T) {
 		if _, ok := databases[dir]; !ok {
 			databases[dir] = len(databases)
 		}
-		return fmt.Sprintf("redis://%s/%d", addr, databases[dir])
+		return fmt.Sprintf("redis://%s/%d?leases=true", addr, databases[dir])
 	}}
 	runScripts(t, s, leaseScripts()...)
 }

@@ -93,9 +93,11 @@ func execSQL(t *testing.T, db sqlExecer, statements ...string) {
 	}
 }
 
-// testRefusal checks that every way to wait reports cause, and that waiters continue once the server accepts writes.
+// testRefusal checks that every way to wait reports cause, and that a lease client's waiters continue once the server accepts writes.
 func testRefusal(t *testing.T, backend, cause string, repair func()) {
 	t.Helper()
+	requireFailure(t, backend, "hold c -- true", cmdutil.ExitUnavailable, cause)
+	backend = withLeases(backend)
 	waiters := []loggedProcess{startLogged(t, backend, "hold", "-q", "a", "--", "true"), startLogged(t, backend, "elect", "b", "--", "true")}
 	code, stderr := runSubprocess(t, backend, "hold", "--try", "c", "--", "true")
 	require.Equal(t, cmdutil.ExitUnavailable, code, stderr)

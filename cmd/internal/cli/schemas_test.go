@@ -31,10 +31,10 @@ func TestPostgresSchemas(t *testing.T) {
 	code, stderr = runSubprocess(t, batch, "ls")
 	require.Equal(t, cmdutil.ExitUsage, code)
 	require.Contains(t, stderr, "table=web.distributed_locks")
-	require.NotContains(t, stderr, "the first lock", "acquiring a lock would not create the table")
+	require.NotContains(t, stderr, "creates them", "acquiring a lock would not create the table")
 
 	_, stderr = runSubprocess(t, batch+"&search_path=batch", "ls")
-	require.Contains(t, stderr, "the first lock")
+	require.Contains(t, stderr, "creates them")
 
 	code, stderr = runSubprocess(t, batch+"&table=web.other", hold...)
 	require.Equal(t, cmdutil.ExitDenied, code)
@@ -44,7 +44,7 @@ func TestPostgresSchemas(t *testing.T) {
 	require.NoError(t, err)
 	code, stderr = runSubprocess(t, batch+"&table=public.locks", hold...)
 	require.Equal(t, cmdutil.ExitDenied, code)
-	require.Regexp(t, `cannot create the lock table public\.locks: permission denied for schema public: .*Migrate.*DDL`, stderr)
+	require.Regexp(t, `cannot create the tables and functions for public\.locks: permission denied for schema public: .*"lockctl schema"`, stderr)
 
 	code, stderr = runSubprocess(t, batch+"&table=batch.orders", "ls")
 	require.Equal(t, cmdutil.ExitUsage, code)

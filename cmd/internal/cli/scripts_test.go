@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 	"os"
@@ -38,8 +36,6 @@ type scriptBackend struct {
 	customURL func(dir string, addr string) string
 	// rootURL is like customURL, for a store that separates roots by a parameter.
 	rootURL func(dir, addr, root string) string
-	// setUpRecipes creates a database's tables for recipes before each script.
-	setUpRecipes bool
 	// env holds environment variables that lockctl needs for this backend.
 	env map[string]string
 }
@@ -127,12 +123,6 @@ func (s scriptBackend) setUp(env *testscript.Env, root int64) error {
 	}
 	for name, value := range s.env {
 		env.Setenv(name, value)
-	}
-	if s.setUpRecipes {
-		code, _, stderr, err := runInProcess(context.Background(), env.Vars, []string{"rm", "nothing"})
-		if code != 0 || err != nil {
-			return errors.Join(err, fmt.Errorf("create the tables: %s", stderr))
-		}
 	}
 	env.Setenv("ADDR", s.addr)
 	env.Setenv("ROOT", fmt.Sprintf("/script%d", root))

@@ -31,9 +31,10 @@ func TestSQLiteFileOfAnotherUser(t *testing.T) {
 	installed, err := exec.LookPath("lockctl")
 	require.NoError(t, err)
 	require.NoError(t, exec.CommandContext(t.Context(), "install", "-m", "755", installed, filepath.Join(dir, "lockctl")).Run())
+	url := "sqlite:locks.db?leases=true"
 	command := func(user uint32, line string) *exec.Cmd {
 		cmd := exec.CommandContext(t.Context(), "sh", "-c", "umask 022; "+line)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "LOCKCTL_BACKEND=sqlite:locks.db")
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "LOCKCTL_BACKEND="+url)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: user}}
 		return cmd
 	}
@@ -61,7 +62,7 @@ func TestSQLiteFileOfAnotherUser(t *testing.T) {
 	expect(other, "lockctl doctor", cmdutil.ExitCritical, "CRITICAL permissions\n  cannot write to")
 	expect(owner, "mkdir private; mkdir -m 700 hidden; cp locks.db private; cp locks.db secret.db; chmod 600 secret.db", 0, "^$")
 	expect(other, "lockctl --backend sqlite:private/new.db hold x -- true", cmdutil.ExitDenied, `cannot create files in \S+/private`)
-	expect(other, "lockctl --backend sqlite:private/locks.db ls", cmdutil.ExitOK, "^$")
+	expect(other, "lockctl --backend sqlite:private/locks.db?leases=true ls", cmdutil.ExitOK, "^$")
 	expect(other, "lockctl --backend sqlite:secret.db ls", cmdutil.ExitDenied, "cannot read")
 	expect(other, "lockctl --backend sqlite:hidden/locks.db hold x -- true", cmdutil.ExitDenied, "permission denied")
 
@@ -84,6 +85,7 @@ func TestSQLiteFileOfAnotherUser(t *testing.T) {
 	watch.awaitOutput(t, "last")
 
 	// The same user can read the tables for recipes, but cannot create or write them.
+	url = "sqlite:locks.db"
 	expect(other, "lockctl set config 1", cmdutil.ExitDenied, `"lockctl schema"`)
 	expect(owner, "lockctl set config 7", cmdutil.ExitOK, "")
 	expect(other, "lockctl get config", cmdutil.ExitOK, "^7\n$")

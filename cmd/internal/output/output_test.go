@@ -71,7 +71,7 @@ func newTestScreen(t *testing.T) *screen {
 	t.Cleanup(func() { _ = null.Close() })
 	b, err := backend.Parse("etcd://h")
 	require.NoError(t, err)
-	return newScreen(&cmdutil.Env{Stdout: null}, func() *backend.Conn { return &backend.Conn{Backend: b} })
+	return newScreen(&cmdutil.Env{Stdout: null}, &backend.Conn{Backend: b})
 }
 
 func TestScreenFitsTheTerminal(t *testing.T) {

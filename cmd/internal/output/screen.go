@@ -37,7 +37,7 @@ const (
 // A screen is a Viewer that shows a full-screen table, and redraws it when an object changes.
 type screen struct {
 	env     *cmdutil.Env
-	conn    func() *backend.Conn
+	conn    *backend.Conn
 	objects map[string]recipes.Object // by key
 	lost    error
 	synced  bool
@@ -45,7 +45,7 @@ type screen struct {
 	drawn   time.Time
 }
 
-func newScreen(env *cmdutil.Env, conn func() *backend.Conn) *screen {
+func newScreen(env *cmdutil.Env, conn *backend.Conn) *screen {
 	fmt.Fprint(env.Stdout, enterScreen)
 	return &screen{env: env, conn: conn, objects: map[string]recipes.Object{}}
 }
@@ -91,7 +91,7 @@ func (s *screen) lines(now time.Time, width, height int) []string {
 	case !s.synced:
 		state = "connecting"
 	}
-	title := fmt.Sprintf("%s  %s  %s  %s", termtext.Escape(s.conn().Backend.Name()), now.UTC().Format("15:04:05 UTC"),
+	title := fmt.Sprintf("%s  %s  %s  %s", termtext.Escape(s.conn.Backend.Name()), now.UTC().Format("15:04:05 UTC"),
 		human.Count(len(s.objects), "object"), state)
 	lines := []string{bold(s.env, termtext.Clip(title, width)), ""}
 
@@ -105,7 +105,7 @@ func (s *screen) lines(now time.Time, width, height int) []string {
 		more = fmt.Sprintf("… and %d more; use a longer prefix to see them", len(objects)-rows+1)
 		objects = objects[:rows-1]
 	}
-	for _, line := range objectsTable(s.conn().Backend, objects, now).Lines() {
+	for _, line := range objectsTable(s.conn.Backend, objects, now).Lines() {
 		lines = append(lines, termtext.Clip(line, width))
 	}
 	if more != "" {

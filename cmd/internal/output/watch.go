@@ -19,8 +19,7 @@ type Viewer interface {
 }
 
 // NewViewer returns the Viewer for the output format: JSON lines, a live table on a terminal, or else lines of text.
-// conn returns the current connection.
-func NewViewer(env *cmdutil.Env, conn func() *backend.Conn) Viewer {
+func NewViewer(env *cmdutil.Env, conn *backend.Conn) Viewer {
 	switch {
 	case env.JSON():
 		return &jsonViewer{env: env, conn: conn}
@@ -52,19 +51,19 @@ type watchEventJSON struct {
 // jsonViewer writes each change as a JSON object.
 type jsonViewer struct {
 	env    *cmdutil.Env
-	conn   func() *backend.Conn
+	conn   *backend.Conn
 	warned bool // about omitted items
 }
 
 func (v *jsonViewer) Change(c recipes.Change) error {
-	event := watchEventJSON{Time: time.Now().UTC(), Backend: v.conn().Backend.Address(), Engine: v.conn().Client.Engine()}
+	event := watchEventJSON{Time: time.Now().UTC(), Backend: v.conn.Backend.Address(), Engine: v.conn.Client.Engine()}
 	switch c.Kind {
 	case recipes.ObjectChanged:
 		if note := omittedNote(c.Object); note != "" && !v.warned {
 			v.warned = true
 			v.env.Logf("%s", note)
 		}
-		object := newObjectJSON(v.conn(), c.Object)
+		object := newObjectJSON(v.conn, c.Object)
 		if isLock(c.Object) {
 			event.Event, event.Lock = "lock", &object
 		} else {
@@ -86,7 +85,7 @@ func (v *jsonViewer) Close()               {}
 // lineViewer writes each change as a line of text.
 type lineViewer struct {
 	env     *cmdutil.Env
-	conn    func() *backend.Conn
+	conn    *backend.Conn
 	holders map[string]string // ID of the last reported holder's entry, by lock name
 	synced  bool              // the initial state is complete, so further events are changes
 	lost    bool
@@ -96,12 +95,12 @@ func (v *lineViewer) Change(c recipes.Change) error {
 	switch c.Kind {
 	case recipes.WatchLost:
 		if !v.lost {
-			v.env.Logf("%s is unreachable, retrying: %v", v.conn().Backend.Name(), c.Err)
+			v.env.Logf("%s is unreachable, retrying: %v", v.conn.Backend.Name(), c.Err)
 		}
 		v.lost = true
 	case recipes.WatchSynced:
 		if v.lost {
-			v.env.Logf("%s is reachable again", v.conn().Backend.Name())
+			v.env.Logf("%s is reachable again", v.conn.Backend.Name())
 		}
 		v.synced, v.lost = true, false
 	case recipes.ObjectChanged:
@@ -150,7 +149,7 @@ func (v *lineViewer) describeLock(lock recipes.Object) string {
 		token = "token " + statejson.Token(holder.Token)
 	}
 	waiting := fmt.Sprintf("%d waiting", len(lock.Waiters()))
-	if !v.conn().Backend.Supports(backend.WaitQueue) {
+	if !v.conn.Backend.Supports(backend.WaitQueue) {
 		waiting = "waiters unknown"
 	}
 	return fmt.Sprintf("%s by %s%s  %s  %s", verb, Owner(holder), more, token, waiting)

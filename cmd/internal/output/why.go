@@ -20,7 +20,6 @@ type Why struct {
 	Unknown []recipes.Entry  // the holders that could not be probed
 	Others  []recipes.Object // the queue, barrier and latch of the same name
 	Queued  bool             // the store shows waiters
-	Denied  bool             // the user may read only the leases of a database
 }
 
 // A cause is one finding of "lockctl why".
@@ -95,9 +94,6 @@ func (w Why) deadlockCauses() []cause {
 }
 
 func (w Why) freezeCauses(now time.Time) (causes []cause) {
-	if w.Denied {
-		return []cause{{Cause: "unknown", Text: "this user may read only leases, so freezes, waiters and deadlocks are unknown"}}
-	}
 	for _, f := range w.Freezes {
 		text := strings.TrimPrefix(lockFreezeText(f, w.Lock, now), "frozen ")
 		c := cause{Cause: "frozen", Blocks: true, Text: text, Owner: &f.By, Until: f.Until}
@@ -180,7 +176,7 @@ func (w Why) jobCauses(now time.Time) (causes []cause) {
 func (w Why) waiterCauses(now time.Time) []cause {
 	waiters := w.Lock.Waiters()
 	switch {
-	case !w.Queued && !w.Denied && w.Lock.Holding > 0:
+	case !w.Queued && w.Lock.Holding > 0:
 		return []cause{{Cause: "waiters", Text: "unknown, as are deadlocks, because this backend has no wait queues"}}
 	case len(waiters) == 0:
 		return nil

@@ -75,7 +75,7 @@ func enableActions(shown *console.Backend, monitored backend.Backend, candidates
 		if err != nil {
 			return nil, err
 		}
-		c, err := b.Open(ctx, backend.Options{NoCreate: true, Writes: true, Owner: by})
+		c, err := b.Open(ctx, backend.Options{NoCreate: true, Owner: by})
 		if err != nil {
 			return nil, err
 		}

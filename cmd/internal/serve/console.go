@@ -84,7 +84,7 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 	for i, name := range consoleNames(backends, env.Logf) {
 		defer watchers[i].Close()
 		if watchers[i].noStore { // the console logs unreachable backends itself
-			env.Logf("%s has no lock table or database file yet; retrying in the background", backends[i].Name())
+			env.Logf("%s has no tables or keys yet; retrying in the background%s", backends[i].Name(), backends[i].LeasesHint())
 		}
 		b := watchers[i].consoleBackend(name, recorded[i])
 		enableActions(&b, backends[i], writable[i], recorder)
@@ -119,7 +119,7 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 // consoleBackend describes the watcher's backend to the console. An alias takes precedence over name.
 func (w *lazyWatcher) consoleBackend(name, recorded string) console.Backend {
 	b := console.Backend{
-		Name: name, Client: w, Recorded: recorded, LocksOnly: w.locksOnly(),
+		Name: name, Client: w, Recorded: recorded, LocksOnly: !w.backend.Supports(backend.Recipes),
 		URL: w.backend.Name(), Address: w.backend.Address(), Identity: w.backend.ID(),
 	}
 	if alias := w.backend.Alias; alias != "" {

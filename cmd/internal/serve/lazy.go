@@ -16,7 +16,7 @@ import (
 )
 
 // openWatchers connects to the backends concurrently, and fails unless at least one of them responds. The watcher of a
-// backend that is unreachable or has no lock table yet connects later.
+// backend that is unreachable or has no tables yet connects later.
 func openWatchers(ctx context.Context, backends []backend.Backend) ([]*lazyWatcher, error) {
 	watchers := make([]*lazyWatcher, len(backends))
 	errs := make([]error, len(backends))
@@ -46,15 +46,14 @@ func isTemporary(err error) bool {
 }
 
 // A lazyWatcher monitors a backend for the console. Unless it is connected, it connects when it is watched or followed, and
-// retries until it succeeds. A backend without a lock table or database file appears to have no locks.
+// retries until it succeeds. A backend without its tables, keys or database file appears to be empty.
 type lazyWatcher struct {
 	backend backend.Backend
-	noStore bool // at startup, the backend was reachable but had no lock table or database file
+	noStore bool // at startup, the backend was reachable but had no tables, keys or database file
 
 	once   sync.Once
-	conn   *backend.Conn     // the first connection to succeed; shared by all callers
-	client *backend.Upgrader // of conn
-	ready  chan struct{}     // closed once conn and client are set
+	client backend.Client // the first to connect; shared by all callers
+	ready  chan struct{}  // closed once client is set
 }
 
 var (
@@ -66,7 +65,7 @@ var (
 const redialInterval = 2 * time.Second
 
 // current returns the client, or nil if it has not connected yet.
-func (w *lazyWatcher) current() *backend.Upgrader {
+func (w *lazyWatcher) current() backend.Client {
 	select {
 	case <-w.ready:
 		return w.client
@@ -75,33 +74,20 @@ func (w *lazyWatcher) current() *backend.Upgrader {
 	}
 }
 
-// locksOnly reports whether the console must start by treating the backend as a lease store.
-func (w *lazyWatcher) locksOnly() bool {
-	if client := w.current(); client != nil {
-		return !client.Conn().Backend.Supports(backend.Recipes)
-	}
-	return w.backend.Store.HasLeases()
-}
-
-// Connected waits until Watch or Follow has connected. On a database, it also waits for the tables for recipes.
+// Connected waits until Watch or Follow has connected.
 func (w *lazyWatcher) Connected(ctx context.Context) (console.Watcher, error) {
 	select {
 	case <-w.ready:
+		return w.client, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	c, err := w.client.Final(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return c.Client, nil
 }
 
 // Close closes the connection, if there is one. Call it after Watch and Follow have returned.
 func (w *lazyWatcher) Close() {
 	if client := w.current(); client != nil {
-		client.Close()
-		_ = w.conn.Client.Close() // it has only read
+		_ = client.Close() // it has only read
 	}
 }
 
@@ -115,7 +101,7 @@ func (w *lazyWatcher) Engine() string {
 
 // connect returns the client, dialing once if there is none. Callers dial concurrently, because a dial can be slow to
 // fail.
-func (w *lazyWatcher) connect(ctx context.Context) (*backend.Upgrader, error) {
+func (w *lazyWatcher) connect(ctx context.Context) (backend.Client, error) {
 	if client := w.current(); client != nil {
 		return client, nil
 	}
@@ -124,10 +110,10 @@ func (w *lazyWatcher) connect(ctx context.Context) (*backend.Upgrader, error) {
 		return nil, err
 	}
 	w.once.Do(func() {
-		w.conn, w.client = c, backend.NewUpgrader(c)
+		w.client = c.Client
 		close(w.ready)
 	})
-	if c != w.conn {
+	if c.Client != w.client {
 		c.Client.Close()
 	}
 	return w.client, nil
@@ -135,7 +121,7 @@ func (w *lazyWatcher) connect(ctx context.Context) (*backend.Upgrader, error) {
 
 // awaitClient dials until the backend responds. It passes each temporary error to report, and returns nil, nil as soon as
 // report returns false.
-func (w *lazyWatcher) awaitClient(ctx context.Context, report func(err error) bool) (*backend.Upgrader, error) {
+func (w *lazyWatcher) awaitClient(ctx context.Context, report func(err error) bool) (backend.Client, error) {
 	for {
 		client, err := w.connect(ctx)
 		if !isTemporary(err) || ctx.Err() != nil {

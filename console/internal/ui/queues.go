@@ -228,7 +228,7 @@ func (m queuesModel) emptyMessage(objects, when string) (title, advice string) {
 	case len(notLive) > 0:
 		return "No " + objects + " to show yet.", "They may appear when the console connects to " + backendNames(notLive) + "."
 	case !slices.ContainsFunc(m.Backends, func(b live.Backend) bool { return !b.Leases }):
-		return "Lease stores have no " + objects + ".", "They require etcd, ZooKeeper, or a SQL database or Redis that is set up for recipes and lets the console’s user read them."
+		return "Lease stores have no " + objects + ".", "They require etcd, ZooKeeper, or a SQL database or Redis without leases=true in its URL."
 	}
 	return "No " + objects + ".", when
 }

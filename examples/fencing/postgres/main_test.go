@@ -126,7 +126,7 @@ func testGuarded(t *testing.T, f *fixture) {
 	pool, err := pgxpool.New(t.Context(), f.database)
 	require.NoError(t, err)
 	defer pool.Close()
-	client, err := postgres.Dial(t.Context(), f.database, nil)
+	client, err := postgres.DialLeases(t.Context(), f.database, nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	mutex, err := client.Mutex("report", nil)

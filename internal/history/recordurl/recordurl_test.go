@@ -87,7 +87,7 @@ func TestForeignFilesAreRejectedUnchanged(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "text"), []byte("something else\n"), 0o600))
-	locks, err := sqlite.Dial(t.Context(), "sqlite:"+dir+"/locks.db", &sqldb.Options{})
+	locks, err := sqlite.DialLeases(t.Context(), "sqlite:"+dir+"/locks.db", &sqldb.Options{})
 	require.NoError(t, err)
 	require.NoError(t, locks.Close())
 	before := hashFiles(t, dir)

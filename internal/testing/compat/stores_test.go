@@ -132,13 +132,13 @@ func dialLeases(t *testing.T, url string) (c lockClient) {
 	var err error
 	switch scheme, _, _ := strings.Cut(url, ":"); scheme {
 	case "postgres":
-		c, err = postgres.Dial(t.Context(), url, nil)
+		c, err = postgres.DialLeases(t.Context(), url, nil)
 	case "mysql":
-		c, err = mysql.Dial(t.Context(), url, nil)
+		c, err = mysql.DialLeases(t.Context(), url, nil)
 	case "sqlite":
-		c, err = sqlite.Dial(t.Context(), url, nil)
+		c, err = sqlite.DialLeases(t.Context(), url, nil)
 	case "redis":
-		c, err = redis.Dial(t.Context(), url, nil)
+		c, err = redis.DialLeases(t.Context(), url, nil)
 	case "redlock":
 		c, err = redis.DialRedlock(t.Context(), url, nil)
 	case "dynamodb":

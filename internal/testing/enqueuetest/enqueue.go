@@ -25,8 +25,8 @@ import (
 // A Database has the tables for recipes, with their default names.
 type Database struct {
 	Open    func(*testing.T) *sql.DB               // returns a new pool
-	Client  func(*sql.DB) (*recipes.Client, error) // calls OpenRecipes
-	Migrate func(*sql.DB) error                    // calls MigrateRecipes
+	Client  func(*sql.DB) (*recipes.Client, error) // calls Open
+	Migrate func(*sql.DB) error                    // calls Migrate
 	Backend func() (txstore.Backend, error)
 	// Other is a database from which the first one is out of reach.
 	Other *sql.DB
@@ -313,7 +313,7 @@ func testOutdated(e *Env) {
 	e.Exec(e.db, "DROP TABLE distributed_locks_staged")
 	err := e.Commit("x")
 	assert.ErrorIs(e, err, recipes.ErrInvalid)
-	assert.ErrorContains(e, err, "MigrateRecipes")
+	assert.ErrorContains(e, err, "Migrate")
 	require.NoError(e, e.d.Migrate(e.db))
 	require.NoError(e, e.Commit("a"))
 	require.Equal(e, []string{"a"}, e.Drain())

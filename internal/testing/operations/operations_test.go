@@ -173,13 +173,13 @@ func dial(t *testing.T, url string, ttl time.Duration) client {
 	var err error
 	switch scheme, _, _ := strings.Cut(url, ":"); scheme {
 	case "postgres":
-		c.Client, err = postgres.DialRecipes(t.Context(), url, &postgres.Options{Options: o})
+		c.Client, err = postgres.Dial(t.Context(), url, &postgres.Options{Options: o})
 	case "mysql":
-		c.Client, err = mysql.DialRecipes(t.Context(), url, &o)
+		c.Client, err = mysql.Dial(t.Context(), url, &o)
 	case "sqlite":
-		c.Client, err = sqlite.DialRecipes(t.Context(), url, &o)
+		c.Client, err = sqlite.Dial(t.Context(), url, &o)
 	default:
-		c.Client, err = redis.DialRecipes(t.Context(), url, &redis.Options{Lease: o.Lease})
+		c.Client, err = redis.Dial(t.Context(), url, &redis.Options{Lease: o.Lease})
 	}
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() }) // some clients are cut off
@@ -193,13 +193,13 @@ func leaseClient(t *testing.T, url string, ttl time.Duration) *recipes.LeaseClie
 	var err error
 	switch scheme, _, _ := strings.Cut(url, ":"); scheme {
 	case "postgres":
-		c, err = postgres.Dial(t.Context(), url, &postgres.Options{Options: o})
+		c, err = postgres.DialLeases(t.Context(), url, &postgres.Options{Options: o})
 	case "mysql":
-		c, err = mysql.Dial(t.Context(), url, &o)
+		c, err = mysql.DialLeases(t.Context(), url, &o)
 	case "sqlite":
-		c, err = sqlite.Dial(t.Context(), url, &o)
+		c, err = sqlite.DialLeases(t.Context(), url, &o)
 	default:
-		c, err = redis.Dial(t.Context(), url, &redis.Options{Lease: o.Lease})
+		c, err = redis.DialLeases(t.Context(), url, &redis.Options{Lease: o.Lease})
 	}
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() }) // a standby may have stopped first

@@ -69,8 +69,8 @@ func TestNewTablesDoNotStopSubscriber(t *testing.T) {
 	for _, step := range []struct {
 		table   string
 		migrate func(context.Context, *sql.DB, *postgres.Options) error
-	}{{"distributed_locks", postgres.Migrate}, {"distributed_locks_entries", postgres.MigrateRecipes}} {
-		_, err := postgres.DialRecipes(t.Context(), app, p.options())
+	}{{"distributed_locks", postgres.MigrateLeases}, {"distributed_locks_entries", postgres.Migrate}} {
+		_, err := postgres.Dial(t.Context(), app, p.options())
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 		require.ErrorContains(t, err, `publication "everything"`)
 		require.False(t, p.has(t, step.table))
@@ -88,7 +88,7 @@ func TestNewTablesDoNotStopSubscriber(t *testing.T) {
 func TestSlotWithoutSubscriberOnlyWarns(t *testing.T) {
 	t.Parallel()
 	p := newPublisher(t)
-	c, err := postgres.DialRecipes(t.Context(), p.url, p.options())
+	c, err := postgres.Dial(t.Context(), p.url, p.options())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Close()) }()
 	p.requireWarning(t, "distributed_locks")

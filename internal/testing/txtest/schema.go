@@ -16,10 +16,10 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A SchemaCase has the outcomes of three consecutive calls of a driver's DialRecipes for one state of the schema.
+// A SchemaCase has the outcomes of three consecutive calls of a driver's Dial for one state of the schema.
 //
 // An outcome is "ok", "warning: TEXT", or the sentinels that the error matches followed by ": TEXT". TEXT is a part of the
-// message. The sentinels are invalid, unavailable, denied, nostore, inuse and incomplete, in that order.
+// message. The sentinels are invalid, unavailable, denied, nostore and incomplete, in that order.
 type SchemaCase struct {
 	Setup    func(t *testing.T) (url string)
 	Existing string // with Options.Existing
@@ -27,7 +27,7 @@ type SchemaCase struct {
 	After    string // with it again, which shows what the second call has changed; empty if it is the same as Existing
 }
 
-// A SchemaDialer calls a driver's DialRecipes with the given Options.Existing and Options.Warn.
+// A SchemaDialer calls a driver's Dial with the given Options.Existing and Options.Warn.
 type SchemaDialer func(ctx context.Context, url string, existing bool, warn func(string)) (*recipes.Client, error)
 
 // RunSchemaCases checks the cases in parallel.
@@ -51,7 +51,7 @@ func dialOutcome(t *testing.T, dial SchemaDialer, url string, existing bool) str
 	var warnings []string
 	client, err := dial(testwait.Context(t), url, existing, func(problem string) { warnings = append(warnings, problem) })
 	if err != nil {
-		matched := slices.DeleteFunc([]string{"invalid", "unavailable", "denied", "nostore", "inuse", "incomplete"},
+		matched := slices.DeleteFunc([]string{"invalid", "unavailable", "denied", "nostore", "incomplete"},
 			func(name string) bool { return !errors.Is(err, schemaSentinels[name]) })
 		return strings.Join(matched, " ") + ": " + err.Error()
 	}
@@ -64,5 +64,5 @@ func dialOutcome(t *testing.T, dial SchemaDialer, url string, existing bool) str
 
 var schemaSentinels = map[string]error{
 	"invalid": recipes.ErrInvalid, "unavailable": recipes.ErrUnavailable, "denied": recipes.ErrDenied,
-	"nostore": recipes.ErrNoStore, "inuse": txstore.ErrInUse, "incomplete": txstore.ErrIncomplete,
+	"nostore": recipes.ErrNoStore, "incomplete": txstore.ErrIncomplete,
 }

@@ -28,7 +28,7 @@ type Database struct {
 	Addr string
 	// Create prepares a namespace. It is called once for each. It may be nil.
 	Create func(t testing.TB, namespace string)
-	// Backend returns a backend as the driver's DialRecipes would create it, and sends no requests. It connects through
+	// Backend returns a backend as the driver's Dial would create it, and sends no requests. It connects through
 	// link, which is nil for a direct connection.
 	Backend func(t testing.TB, namespace string, link recipetest.Link) txstore.Backend
 	// Link returns a new link. If it is nil, links are of type TCPLink.

@@ -53,5 +53,5 @@ func Finished(err error) error { return fmt.Errorf("%w: tx must be open: %w", re
 // Outdated returns the error for a schema that cannot stage items.
 func Outdated(table string) error {
 	return fmt.Errorf(`%w: the transaction cannot use the table %s_staged, because the schema is outdated or missing: `+
-		`as its owner, run the SQL that "lockctl schema" prints, or call MigrateRecipes`, recipes.ErrInvalid, table)
+		`as its owner, run the SQL that "lockctl schema" prints, or call Migrate`, recipes.ErrInvalid, table)
 }

@@ -43,7 +43,7 @@ func (o Items) call(ctx context.Context, routine string, args ...any) (result, e
 	case r.find("unindexed").tag != "":
 		return nil, fmt.Errorf("%w: the index of work items is missing or outdated: %s", dispatch.ErrUnsupported, o.IndexRemedy)
 	case r.find("unsorted").tag != "":
-		return nil, fmt.Errorf("%w: items from before the schema upgrade are not indexed yet: start a worker, or call MigrateRecipes", dispatch.ErrUnsupported)
+		return nil, fmt.Errorf("%w: items from before the schema upgrade are not indexed yet: start a worker, or call Migrate", dispatch.ErrUnsupported)
 	}
 	return r, nil
 }
@@ -81,7 +81,7 @@ func StagedWarning(table string) string {
 }
 
 // StagedRemedy is the remedy for a StagedWarning.
-const StagedRemedy = "grant SELECT, INSERT and DELETE on the table, or call MigrateRecipes if it is missing"
+const StagedRemedy = "grant SELECT, INSERT and DELETE on the table, or call Migrate if it is missing"
 
 // A listedClaim is an element of the JSON array that is the first argument of CompleteItems.
 type listedClaim struct {

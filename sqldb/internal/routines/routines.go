@@ -84,8 +84,11 @@ func (r result) failure() error {
 
 // query calls a routine, and returns its rows.
 func (o *Ops) query(ctx context.Context, routine string, args ...any) (r result, err error) {
-	sent := false
-	err = o.Store.Do(ctx, func(conn *sql.Conn) error {
+	sent, do := false, o.Store.Do
+	if routine == "renew" { // the holder's error then names what may have blocked it
+		do = o.Store.Write
+	}
+	err = do(ctx, func(conn *sql.Conn) error {
 		sent = true
 		err := o.Call(ctx, conn, routine, args, func(rows *sql.Rows) (err error) {
 			r, err = readResult(rows)

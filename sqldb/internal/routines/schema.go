@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 	"github.com/lockctl/lockctl/internal/text/oneline"
@@ -21,7 +22,7 @@ import (
 // change can add rows to a result, but cannot alter parameters or columns.
 const Version = 2
 
-const upgradeRemedy = `as its owner, run the SQL that "lockctl schema" prints, or call MigrateRecipes`
+const upgradeRemedy = `as its owner, run the SQL that "lockctl schema" prints, or call Migrate`
 
 // OutdatedWarning returns the warning for a client that continues with an older schema. failure is why the upgrade failed,
 // or nil. serverMessage extracts the server's text from it.
@@ -53,9 +54,10 @@ func ReportSchema(s checkup.Scope, err error, outdated bool) {
 	}
 }
 
-// InUse makes err match txstore.ErrInUse.
-func InUse(err error) error {
-	return &reach.Error{Text: err.Error(), Kind: txstore.ErrInUse, Cause: err}
+// Inaccessible adds the remedies to the error for a user who may not use the tables or routines for recipes.
+func Inaccessible(err error) error {
+	return &reach.Error{Kind: recipes.ErrDenied, Cause: err, Text: fmt.Sprintf(
+		"%v: grant the privileges that docs/reference/stores lists; %s", err, backendurl.LeasesAdvice)}
 }
 
 // Template concatenates the files in a driver's schema directory, with their macros.

@@ -30,7 +30,7 @@ END//
 -- Clients of version 1 call these procedures. An upgraded database keeps the original ones.
 {forwarders}
 
--- DialRecipes calls this procedure to check that the schema is complete, so it must be created last.
+-- Dial calls this procedure to check that the schema is complete, so it must be created last.
 {procedure}read({scope_parameters}, p_limit BIGINT, p_one_lock BOOLEAN) {invoker}
 BEGIN
 	{reader};

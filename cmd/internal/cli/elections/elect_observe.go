@@ -21,9 +21,7 @@ func runObserve(ctx context.Context, env *cmdutil.Env, name string) (err error) 
 		return err
 	}
 	defer c.Close(&err)
-	u := backend.NewUpgrader(c)
-	defer u.Close()
-	return u.Run(ctx, func(ctx context.Context, c *backend.Conn) error { return observe(ctx, env, c, name) })
+	return c.KeepReading(ctx, func(ctx context.Context, c *backend.Conn) error { return observe(ctx, env, c, name) })
 }
 
 func observe(ctx context.Context, env *cmdutil.Env, c *backend.Conn, name string) error {

@@ -66,11 +66,9 @@ func runGroupWatch(ctx context.Context, env *cmdutil.Env, name string) (err erro
 		return err
 	}
 	defer c.Close(&err)
-	u := backend.NewUpgrader(c)
-	defer u.Close()
 	var last []recipes.Member
 	first := true
-	return u.Run(ctx, func(ctx context.Context, c *backend.Conn) error {
+	return c.KeepReading(ctx, func(ctx context.Context, c *backend.Conn) error {
 		group, err := c.Recipes.Group(name)
 		if err != nil {
 			return err

@@ -71,7 +71,6 @@ func acquireArgs(cmd *cobra.Command, args []string, pool bool) error {
 // runAcquire acquires a detached hold and prints its key.
 func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error) {
 	o.Options.Features = o.LockOptions.Features()
-	o.Configure = func(b *backend.Options) { b.PreferQueue = o.ref.id != "" } // "release" can evict only a stored waiter
 	r, err := runner.Start(ctx, env, o.Options, backend.NoFeatures)
 	if err != nil {
 		return err
@@ -80,17 +79,17 @@ func runAcquire(ctx context.Context, env *cmdutil.Env, o holdOptions) (err error
 
 	waiting, stop := interrupt.OnSignal(ctx, r.Signals)
 	var hold recipes.DetachedHold
-	err = awaitLocks(waiting, r, o, func(ctx context.Context) (_ string, err error) {
+	err = awaitLocks(waiting, r, o, func(ctx context.Context) (err error) {
 		if hold.Key != (recipes.HoldKey{}) { // this attempt would wait behind the hold that the last one may have left
 			if _, err := r.Conn.Client.ReleaseDetached(ctx, hold.Key); err != nil {
-				return "", err
+				return err
 			}
 		}
 		hold, err = r.Conn.Client.AcquireAnyDetached(ctx, o.Names, o.duration, &recipes.DetachedOptions{
 			Try: o.Try, OverrideFreeze: o.OverrideFreeze, Build: o.Build, Rollback: o.Rollback, ID: o.ref.id, Backend: r.Conn.Backend.ID(),
 		})
-		return hold.Key.Name(), explainDetached(r.Conn, err)
-	}, func(ctx context.Context) { discardHold(ctx, r, &hold) })
+		return explainDetached(r.Conn, err)
+	})
 	stop()
 	if err = interrupt.Cause(waiting, cmp.Or(err, interrupt.Err(waiting))); err == nil {
 		reportDetached(env, hold, r.ReportsWaits() || (o.Any || hold.Reused) && !o.Quiet && !env.JSON())

@@ -117,11 +117,7 @@ func (r holdRef) connect(ctx context.Context, env *cmdutil.Env, run func(context
 		return err
 	}
 	defer c.Close(&err)
-	err = run(ctx, c)
-	if invalid := (*recipes.InvalidError)(nil); c.RecipesDenied && errors.As(err, &invalid) && invalid.Field == "key" {
-		return cmdutil.Errorf(cmdutil.ExitDenied, "access denied: the hold is in a wait queue, so this user needs the permissions for recipes")
-	}
-	return explainDetached(c, err)
+	return explainDetached(c, run(ctx, c))
 }
 
 // use calls f with the hold's key. If the hold has ended, the error explains that.

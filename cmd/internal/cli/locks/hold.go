@@ -150,12 +150,10 @@ func acquireLocks(ctx context.Context, r *runner.Runner, o holdOptions) (locks b
 	if o.attaches() {
 		return attachLocks(ctx, r, o)
 	}
-	err = awaitLocks(ctx, r, o, func(ctx context.Context) (_ string, err error) {
-		if locks, err = r.Conn.Lock(ctx, o.LockOptions); err != nil {
-			return "", err
-		}
-		return locks.Holds[0].Name(), nil
-	}, func(context.Context) {}) // closing the client releases them
+	err = awaitLocks(ctx, r, o, func(ctx context.Context) (err error) {
+		locks, err = r.Conn.Lock(ctx, o.LockOptions)
+		return err
+	})
 	return locks, err
 }
 

@@ -13,15 +13,10 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// awaitLocks is the wait of "hold" and "acquire". It calls lock, which must use the current r.Conn and return the name
-// of a lock that it got. It explains a failure. If the locks turn out to be frozen, it calls undo, replaces r.Conn and
-// starts over.
-func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(context.Context) (string, error), undo func(context.Context)) (err error) {
+// awaitLocks is the wait of "hold" and "acquire". It calls lock, and explains a failure.
+func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(context.Context) error) (err error) {
 	if o.Path == "" {
 		r.Conn.PrefetchFreezes(ctx)
-	}
-	if o.OverrideFreeze != "" && r.Conn.RecipesDenied {
-		r.Env.Logf("warning: --override-freeze is not recorded, because this user has no access to freezes and ignores them")
 	}
 	if !o.Try && o.Path == "" {
 		if err := checkNested(ctx, r, o); err != nil && !o.reusesHold(ctx, r) {
@@ -31,15 +26,7 @@ func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(
 	}
 	var held *recipes.HeldError // from the last attempt
 	attempt := func(ctx context.Context) (_ struct{}, err error) {
-		name, err := lock(ctx)
-		if err == nil {
-			if full := r.Conn.ReopenIfFrozen(ctx, name); full != nil {
-				undo(ctx)
-				_ = r.Conn.Client.Close() // releases the lease, which otherwise expires
-				r.Conn = full
-				_, err = lock(ctx)
-			}
-		}
+		err = lock(ctx)
 		held = explain.AsHeld(err)
 		return struct{}{}, err
 	}

@@ -153,6 +153,9 @@ func checkBackends(ctx context.Context, env *cmdutil.Env, rules []problems.Rule,
 
 func checkBackend(ctx context.Context, b backend.Backend, rules []problems.Rule, prefix string) ([]problems.Problem, error) {
 	c, err := b.Open(ctx, backend.Options{NoCreate: true}) // a missing lock table must fail a monitoring check
+	if errors.Is(err, recipes.ErrNoStore) && !errors.Is(err, recipes.ErrDenied) {
+		return nil, fmt.Errorf("%w%s", err, b.LeasesHint())
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -62,16 +62,16 @@ func runWatch(ctx context.Context, env *cmdutil.Env, filter recipes.Filter) (err
 		return err
 	}
 	defer c.Close(&err)
-	u := backend.NewUpgrader(c)
-	defer u.Close()
-	v := output.NewViewer(env, u.Conn)
-	defer v.Close()
-	return streamChanges(ctx, u, filter, v)
+	return c.KeepReading(ctx, func(ctx context.Context, c *backend.Conn) error {
+		v := output.NewViewer(env, c)
+		defer v.Close()
+		return streamChanges(ctx, c.Client, filter, v)
+	})
 }
 
 // streamChanges passes changes and periodic ticks to v. The watch runs in a goroutine that exits before streamChanges
 // returns.
-func streamChanges(ctx context.Context, client *backend.Upgrader, filter recipes.Filter, v output.Viewer) error {
+func streamChanges(ctx context.Context, client backend.Client, filter recipes.Filter, v output.Viewer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	changes, errc := make(chan recipes.Change), make(chan error, 1)
 	go func() {

@@ -46,7 +46,6 @@ The exit code is 0 whether or not the name is blocked.`,
 // investigate collects what blocks a name.
 func investigate(ctx context.Context, c *backend.Conn, name string) (why output.Why, err error) {
 	if c.Recipes == nil {
-		why.Denied = c.RecipesDenied
 		why.Lock, err = c.Client.Inspect(ctx, name)
 		return why, err
 	}

@@ -34,8 +34,7 @@ error, and honor it only if they were started with --release-when-asked. To forc
 "lockctl break". If the lock is not held, the command reports this and exits successfully.
 
 Exits with code 75 if the lock is not released within --timeout, or if the holder cannot receive requests
-because it holds a plain lease. That applies to older clients of a SQL database or Redis, and to holders that
-started before the backend was set up for recipes.`,
+because it holds a plain lease, as a client with leases=true in its URL does.`,
 		Example: `  lockctl ask deploy --reason "urgent fix" --timeout 1m`,
 		Args:    cmdline.NameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

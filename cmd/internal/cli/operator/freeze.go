@@ -152,8 +152,7 @@ func runFreeze(ctx context.Context, env *cmdutil.Env, c *backend.Conn, target st
 		if owner == (recipes.Owner{}) {
 			env.Logf("warning: another program uses a covered lock, and ignores freezes")
 		} else {
-			env.Logf("warning: %s ignores freezes, because it is an older version, uses a lease client, or started before the database "+
-				"was set up for recipes; wait for it to finish, or stop it", owner)
+			env.Logf("warning: %s ignores freezes, because it is an older version or uses a lease client; wait for it to finish, or stop it", owner)
 		}
 	}
 	return output.WriteIfJSON(env, out)

@@ -139,7 +139,6 @@ func describeBackend(ctx context.Context, env *cmdutil.Env, b backend.Backend, c
 
 // measureBackend measures a backend as "lockctl hold" would use it, and returns the store as that client sees it.
 func measureBackend(ctx context.Context, env *cmdutil.Env, b backend.Backend, o backend.Options, cycles int) (backend.Store, *latencyJSON, error) {
-	o.Writes = true
 	c, err := b.Open(ctx, o)
 	if err != nil {
 		return backend.Store{}, nil, err

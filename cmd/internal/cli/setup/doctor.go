@@ -175,7 +175,7 @@ func checkLatency(ctx context.Context, env *cmdutil.Env, b backend.Backend, r *c
 	_, m, err := measureBackend(ctx, env, b, backend.Options{NoCreate: true, TTL: parse.TTL{Min: max(r.TTL, measuringTTL)}}, o.cycles)
 	switch {
 	case errors.Is(err, recipes.ErrNoStore):
-		r.Unknown(checkup.Latency, errors.New("the lock table does not exist"), "run the check again after the first lock")
+		r.Unknown(checkup.Latency, errors.New("a table or key does not exist yet"), "run the check again after the first lock")
 	case err != nil:
 		r.Unknown(checkup.Latency, err, "make sure that the user can acquire locks")
 	default:
