@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,12 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 )
 
-// TestUnkillableWarningPrecedesAcquisition runs a setuid program, like sudo, as an unprivileged user. The backend is
-// inaccessible, so the warning can appear only if it is logged before the lock is acquired.
-func TestUnkillableWarningPrecedesAcquisition(t *testing.T) {
+// TestUnkillableCommandIsRefused runs a setuid program, like sudo, as an unprivileged user. The backend is
+// inaccessible, so a command that is accepted fails with another exit code.
+func TestUnkillableCommandIsRefused(t *testing.T) {
 	t.Parallel()
 	setpriv, err := exec.LookPath("setpriv")
 	if os.Getuid() != 0 || err != nil {
@@ -34,12 +36,50 @@ func TestUnkillableWarningPrecedesAcquisition(t *testing.T) {
 	require.NoError(t, os.WriteFile(sudo, []byte("#!/bin/sh\n"), 0o755))
 	require.NoError(t, os.Chown(sudo, 65533, 0))
 	require.NoError(t, os.Chmod(sudo, 0o755|os.ModeSetuid))
-	cmd := exec.CommandContext(t.Context(), setpriv, "--reuid=65534", "--clear-groups", "./lockctl", "--backend", "sqlite:missing/locks.db", "hold", "x", "--", "./sudo")
-	cmd.Dir = dir
-	out, err := cmd.CombinedOutput()
-	require.Error(t, err)
-	require.Equal(t, cmdutil.ExitDenied, cmd.ProcessState.ExitCode(), "%s", out)
-	lines := strings.Split(string(out), "\n")
-	require.Contains(t, lines[0], "cannot kill processes started by ./sudo (owned by another user)")
-	require.Equal(t, 1, strings.Count(string(out), "owned by another user"))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte("@daily nobody true\n"), 0o644))
+	const nobody, noKill = "--reuid=65534 --clear-groups", "--bounding-set -kill"
+	for _, c := range []struct {
+		as, args, refusal string
+	}{
+		{nobody, "hold x -- ./sudo", "started by ./sudo (owned by another user)"},
+		{nobody, "job x --every 1m -- env A=b timeout 5s ./sudo", "LOCKCTL_CONFIG lockctl job"},
+		{nobody, "queue take x -- sh -ec ./sudo", "--allow-unkillable"},
+		{nobody, "hold x --allow-unkillable -- ./sudo", ""},
+		{nobody, "hold x -- timeout 5s ls ./sudo", ""},
+		{noKill, "elect x -- setpriv --reuid 65534 true", "CAP_KILL"},
+		{noKill, "cron crontab --user-column", "CAP_KILL"},
+		{noKill, "elect x -- setpriv --no-new-privs true", ""},
+		{"--bounding-set +kill", "hold x -- ./sudo", ""},
+	} {
+		args := slices.Concat(strings.Fields(c.as), []string{"./lockctl", "--backend", "sqlite:missing/locks.db"}, strings.Fields(c.args))
+		cmd := exec.CommandContext(t.Context(), setpriv, args...)
+		cmd.Dir, cmd.Env = dir, []string{"PATH=/usr/bin:/bin", "LOCKCTL_CONFIG=" + os.DevNull}
+		out, err := cmd.CombinedOutput()
+		require.Error(t, err)
+		require.Equal(t, c.refusal != "", strings.Contains(string(out), "cannot kill"), "%s: %s", c.args, out)
+		if c.refusal != "" {
+			require.Equal(t, cmdutil.ExitUsage, cmd.ProcessState.ExitCode(), "%s", out)
+			require.Contains(t, string(out), c.refusal)
+		}
+	}
+}
+
+// TestInitExitsIfCommandIsUnkillable runs lockctl as PID 1 without CAP_KILL, both with and without a supervisor process.
+func TestInitExitsIfCommandIsUnkillable(t *testing.T) {
+	t.Parallel()
+	tier.RealTime(t)
+	container := strings.Fields("--pid --fork --mount-proc --kill-child setpriv --bounding-set -kill")
+	if exec.CommandContext(t.Context(), "unshare", append(container, "true")...).Run() != nil {
+		tier.Unavailable(t, "a PID namespace requires root, unshare and setpriv")
+	}
+	dir := t.TempDir()
+	crontab := filepath.Join(dir, "crontab")
+	require.NoError(t, os.WriteFile(crontab, []byte("HOME=/\n# lockctl: max-run=100ms\n@every 1s nobody sleep 600\n"), 0o644))
+	for _, args := range []string{"hold x --max-hold 2s -- setpriv --reuid 65534 sleep 600", "cron " + crontab + " --user-column"} {
+		lockctl := []string{"lockctl", "--backend", "sqlite:" + filepath.Join(dir, "locks.db")}
+		cmd := exec.CommandContext(testwait.Context(t), "unshare", slices.Concat(container, lockctl, strings.Fields(args))...)
+		out, _ := cmd.CombinedOutput()
+		require.Equal(t, cmdutil.ExitLost, cmd.ProcessState.ExitCode(), "%s", out)
+		require.Contains(t, string(out), "exiting as PID 1")
+	}
 }

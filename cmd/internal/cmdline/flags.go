@@ -98,8 +98,10 @@ func AddRunFlags(flags *pflag.FlagSet, o *runner.Options, ttl string) {
 		"(default: the backend URL's ttl, or 15s; 40s on ZooKeeper)")
 	AddOwnerFlags(flags, o)
 	flags.BoolVar(&o.AllProcesses, "all-processes", false,
-		"treat all descendants as part of the command, including daemons and processes started by su(1), sudo(8) or script(1): "+
-			"wait for them to exit, and terminate them if the command is terminated")
+		"treat daemons and other processes in a new session, as under su(1) or script(1), as part of the command: "+
+			"forward signals to them, and wait for them to exit; a loss or timeout terminates them in any case")
+	flags.BoolVar(&o.AllowUnkillable, "allow-unkillable", false,
+		"run a command that lockctl cannot kill, as under sudo(8), although it can then outlive the hold")
 	AddSignalFlag(flags, o)
 	flags.BoolVarP(&o.Verbose, "verbose", "v", false, "log progress to standard error")
 }
@@ -135,6 +137,8 @@ func ParseRunArgs(o *runner.Options, usage, what string, args []string, dash int
 		return NoCommandError(usage)
 	case len(o.Command) == 0 && o.AllProcesses:
 		return cmdutil.UsageErrorf("--all-processes requires a command: lockctl %s -- CMD", usage)
+	case len(o.Command) == 0 && o.AllowUnkillable:
+		return cmdutil.UsageErrorf("--allow-unkillable requires a command: lockctl %s -- CMD", usage)
 	case len(o.Command) == 0 && o.CommandOnly:
 		return cmdutil.UsageErrorf("--signal-command-only requires a command: lockctl %s -- CMD", usage)
 	}

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/lockctl/lockctl/cmd/internal/runner/supervise"
 )
 
 // AbortOn returns a Runner whose command is terminated once abort is closed: it receives SIGTERM, and SIGKILL 5 seconds later. The
@@ -29,7 +31,7 @@ func (r *Runner) AbortOn(abort <-chan struct{}, onShutdown func()) (relayed *Run
 				send(sig)
 			case <-abort:
 				abort, kill = nil, time.After(killAfter)
-				send(syscall.SIGTERM)
+				send(supervise.Abort)
 				send(syscall.SIGCONT) // a stopped process cannot handle SIGTERM
 			case <-kill:
 				kill = time.After(time.Second) // in case a new process has escaped the signal

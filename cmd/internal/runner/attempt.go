@@ -127,7 +127,7 @@ func (a *attempt) relaySignals(done <-chan struct{}) {
 			a.send(a.shutdown)
 		case <-timeout:
 			a.timedOut, kill = true, time.After(killAfter)
-			a.send(syscall.SIGTERM)
+			a.send(supervise.Abort)
 		case <-kill:
 			a.kill()
 		case <-done:

@@ -52,6 +52,9 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 	if r.Conn != nil {
 		c.TTL = r.Conn.TTL
 	}
+	if os.Getpid() == 1 {
+		c.Exit = func(reason string) { r.exitAsInit(l.explain(reason)) }
+	}
 	if r.Concurrent {
 		c.Log = func(message string) { r.Env.Logf("%s: %s", l.What, message) }
 	} else {
@@ -146,13 +149,18 @@ var leaseVariables = []string{
 	"LOCKCTL_DEADLINE", "LOCKCTL_ID", "LOCKCTL_ITEM", "LOCKCTL_ATTEMPT", "LOCKCTL_TICK", "LOCKCTL_MISSED", "LOCKCTL_MANUAL",
 }
 
+// Environ returns a copy of lockctl's environment, with the variables that make a nested lockctl use the same backend.
+func (r *Runner) Environ() []string {
+	return setVariables(slices.Clone(r.Env.Environ), r.Conn.Backend.Exports()...)
+}
+
 // commandEnv returns the command's environment: lockctl's own, with the variables that describe l in place of those
 // from an enclosing lockctl, and with those that select the same backend.
 func (r *Runner) commandEnv(l Lease) []string {
 	_, unlimited := l.Lease.(Unlimited)
 	var env []string
 	if r.process.User == nil {
-		env = setVariables(slices.Clone(r.Env.Environ), r.Conn.Backend.Exports()...)
+		env = r.Environ()
 	}
 	if r.process.Env != nil {
 		env = setVariables(env, r.process.Env()...)

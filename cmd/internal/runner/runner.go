@@ -50,12 +50,13 @@ type Options struct {
 	Quiet      bool
 	Features   backend.Feature // that the flags and arguments select
 
-	Stdio        bool     // a parent process does the work, and closes standard input when it is done
-	Within       []string // the sessions of other holds that cannot end before this one; see WithEnclosing
-	AllProcesses bool     // see supervise.Command
-	CommandOnly  bool     // see supervise.Command.SignalCommandOnly
-	HoldsNothing bool     // the child runs without a lease that could be lost
-	Concurrent   bool     // several children can run at a time; see supervise.Command.Isolated
+	Stdio           bool     // a parent process does the work, and closes standard input when it is done
+	Within          []string // the sessions of other holds that cannot end before this one; see WithEnclosing
+	AllProcesses    bool     // see supervise.Command
+	CommandOnly     bool     // see supervise.Command.SignalCommandOnly
+	AllowUnkillable bool     // see CheckKillable
+	HoldsNothing    bool     // the child runs without a lease that could be lost
+	Concurrent      bool     // several children can run at a time; see supervise.Command.Isolated
 
 	// Scheduler is for a command that reloads on SIGHUP. Start then waits for an unreachable backend.
 	Scheduler bool
@@ -84,7 +85,7 @@ type unconfirmedRelease struct {
 	done string // the message for --verbose
 }
 
-// Start connects to a backend that has the required features. It first finds the executable, so that a typo is reported
+// Start connects to a backend that has the required features. It first checks the command, so that a mistake is reported
 // before the wait. A signal cancels the connection attempt, and later signals are delivered to the Runner's Signals.
 // The caller must defer [Runner.Close].
 func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Feature) (r *Runner, err error) {
@@ -99,7 +100,9 @@ func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Fea
 			return nil, err
 		}
 		owner.Program = filepath.Base(o.Command[0])
-		r.warnIfChangesUser()
+		if err := o.CheckKillable(env, Process{Args: o.Command}); err != nil {
+			return nil, err
+		}
 	}
 	b, err := backend.One(env)
 	if err != nil {

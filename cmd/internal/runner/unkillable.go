@@ -1,41 +1,67 @@
 package runner
 
 import (
+	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
+	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/runner/supervise"
 )
 
-// warnIfChangesUser warns about commands such as sudo before the wait starts.
-func (r *Runner) warnIfChangesUser() {
-	if supervise.ChangesUser(r.path) {
-		r.warnUnkillable("processes started by " + r.Command[0])
+// acceptsUnkillable reports whether lockctl may run a command that it cannot kill. As PID 1, it stops any command by exiting.
+func (o Options) acceptsUnkillable() bool {
+	return o.AllowUnkillable || o.HoldsNothing || os.Getpid() == 1
+}
+
+// CheckKillable returns a usage error if lockctl is known to be unable to kill p after a loss.
+func (o Options) CheckKillable(env *cmdutil.Env, p Process) error {
+	if o.acceptsUnkillable() {
+		return nil
+	}
+	what, changer := "the command", userChanger(p.Args)
+	if changer != "" {
+		what = "processes started by " + changer
+	} else if p.User == nil || int(p.User.Uid) == os.Geteuid() || supervise.MayKillOthers() {
+		return nil
+	}
+	return cmdutil.UsageErrorf("%s; or accept that risk with --allow-unkillable", o.unkillableProblem(env, what, changer))
+}
+
+// warnUnkillable logs, once, that a running command has switched to another user. Terminating it for that would do more harm.
+func (r *Runner) warnUnkillable(what string) {
+	if !r.acceptsUnkillable() {
+		r.warnedUnkillable.Do(func() { r.Env.Logf("%s", r.unkillableProblem(r.Env, what, "")) })
 	}
 }
 
-// warnUnkillable logs, once, that lockctl cannot kill processes that run as another user, and how to fix that.
-func (r *Runner) warnUnkillable(what string) {
-	if r.HoldsNothing {
-		return // there is no hold to lose
+// exitAsInit makes the kernel kill every process in the PID namespace. It releases nothing, because those processes run until then.
+func (r *Runner) exitAsInit(reason string) {
+	exit := func() { os.Exit(cmdutil.ExitLost) }
+	time.AfterFunc(20*time.Millisecond, exit) // the log may be blocked
+	r.Env.Logf("%s; exiting as PID 1, which kills every process in the container", reason)
+	exit()
+}
+
+// unkillableProblem describes the risk and its remedy. changer is the program that switches the user, or "" if that is unknown.
+func (o Options) unkillableProblem(env *cmdutil.Env, what, changer string) string {
+	remedy := "run lockctl as that user instead: " + o.rerunCommand(env, filepath.Base(changer))
+	if os.Geteuid() == 0 && !supervise.MayKillOthers() {
+		remedy = "give lockctl CAP_KILL, or run it as that user"
 	}
-	r.warnedUnkillable.Do(func() {
-		r.Env.Logf("cannot kill %s (owned by another user), so the command may keep running if the hold is lost; "+
-			"run lockctl as that user instead: %s",
-			what, r.rerunCommand())
-	})
+	return "cannot kill " + what + " (owned by another user), so the command may keep running if the hold is lost; " + remedy
 }
 
 // rerunCommand returns an example command line that runs lockctl as the other user.
-func (r *Runner) rerunCommand() string {
-	call := "lockctl " + r.Subcommand + " … -- …"
+func (o Options) rerunCommand(env *cmdutil.Env, changer string) string {
+	call := "lockctl " + o.Subcommand + " … -- …"
 	var keep []string // variables that sudo and similar programs would drop
 	for _, name := range []string{"LOCKCTL_BACKEND", "LOCKCTL_CONTEXT", "LOCKCTL_CONFIG", "LOCKCTL_PASSWORD", "LOCKCTL_SENTINEL_PASSWORD"} {
-		if r.Env.Getenv(name) != "" {
+		if env.Getenv(name) != "" {
 			keep = append(keep, name)
 		}
 	}
-	changer := filepath.Base(r.Command[0])
 	switch {
 	case changer == "su":
 		return "su -c '" + call + "'"

@@ -92,7 +92,10 @@ func (l *cronLoader) load(e crontab.Entry) (j cronJob, ok bool) {
 	}
 	j = cronJob{e, options}
 	l.noteSchedule(j)
-	_, err = cronProcess(l.env, e, func(warning string) { l.Warnf(e.Line, "%s", warning) })
+	p, err := cronProcess(l.env, e, func(warning string) { l.Warnf(e.Line, "%s", warning) })
+	if err == nil {
+		err = options.CheckKillable(l.env, p)
+	}
 	if err == nil && l.guessed {
 		err = checkNoUserColumn(e.Command, searchPath(l.env, e, true))
 	}

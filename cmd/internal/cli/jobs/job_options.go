@@ -95,7 +95,8 @@ func (o *jobOptions) parseStateOrReset(args []string, dash int, isSet func(flag 
 		return cmdutil.UsageErrorf("--state and --reset are mutually exclusive")
 	}
 	for _, flag := range []string{"every", "cron", "location", "at-least-once", "attempts", "retry-pause", "missed",
-		"max-missed", "grace", "min-hold", "rotate", "finish", "max-run", "ttl", "label", "link", "all-processes", "signal-command-only"} {
+		"max-missed", "grace", "min-hold", "rotate", "finish", "max-run", "ttl", "label", "link", "all-processes", "allow-unkillable",
+		"signal-command-only"} {
 		if isSet(flag) {
 			return cmdutil.UsageErrorf("%s and --%s are mutually exclusive", mode, flag)
 		}

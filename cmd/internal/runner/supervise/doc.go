@@ -2,8 +2,8 @@
 //
 // The command's descendants count as part of it: they receive forwarded signals, they are terminated if the lock is
 // lost, and the command is finished only when the last of them has exited. A process that leaves the command's session,
-// as a daemon does, is included only if Command.AllProcesses is set. Command.SignalCommandOnly spares the descendants
-// forwarded signals and SIGTERM, but never SIGKILL.
+// as a daemon does, is included only if Command.AllProcesses is set, or once the command has to be terminated.
+// Command.SignalCommandOnly spares the descendants forwarded signals and SIGTERM, but never SIGKILL.
 //
 // # Guarantees
 //
@@ -16,10 +16,10 @@
 //
 // # Limitations
 //
-//   - A process that belongs to another user cannot be signaled, so it is only waited for. Programs such as sudo, which
+//   - A process that belongs to another user cannot be signaled, so it is only waited for (but see Command.Exit). Programs such as sudo, which
 //     can relay SIGTERM to it, are then not killed either.
-//   - Without /bin/sh, nothing kills the command's descendants when this process is killed. On Linux, the kernel still
-//     kills the command itself.
+//   - As PID 1, this process also inherits unrelated orphans. It recognizes a daemon of the command only if a scan found
+//     the daemon's session in time, or if it can read the daemon's environment.
 //   - Only Linux can attribute an orphan to the command. Other systems recognize an orphan by its process group, if an
 //     earlier scan found that group.
 //   - While this process is stopped by SIGSTOP, the command runs unsupervised.
@@ -30,7 +30,7 @@
 // /proc. A signal is sent once to each process group. All members of a group therefore receive it simultaneously, and a
 // process that a signal handler starts does not receive it.
 //
-// If this process is killed, a shell that runs alongside the command finds and kills what remains. See watcher.sh.
+// If this process is killed, a copy of it that runs alongside the command finds and kills what remains. See watcherMain.
 //
 // A process cannot attribute an orphan to one of several commands. Concurrent commands therefore each get a supervisor
 // process, to which this process relays the lease through a pipe. See Command.Isolated.

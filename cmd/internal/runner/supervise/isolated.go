@@ -18,7 +18,7 @@ import (
 // IsolatedArg is the only argument of a supervisor process. A program that sets Command.Isolated must call
 // [IsolatedMain] when it is started with this argument. Change the number with the messages below, because outside Linux,
 // an upgrade replaces the executable that a running process starts.
-const IsolatedArg = "__supervise1"
+const IsolatedArg = "__supervise2"
 
 // A startMessage is the first message to a supervisor process.
 type startMessage struct {
@@ -27,6 +27,7 @@ type startMessage struct {
 	User         *syscall.Credential
 	AllProcesses bool
 	CommandOnly  bool // Command.SignalCommandOnly
+	CanExit      bool // Command.Exit is set
 	Grace        time.Duration
 	Program      string // the parent's process name
 	Lease        leaseMessage
@@ -40,11 +41,12 @@ type leaseMessage struct {
 	Lost       string         // the reason, or "" while the lease is held
 	StopBy     time.Duration  // see StopBy; 0 if there is no such time
 	Signal     syscall.Signal // to forward, or 0
+	Abort      bool           // see Abort
 }
 
 // A statusMessage comes from a supervisor process. It is either the argument of a callback, or the result.
 type statusMessage struct {
-	Log, Trace, Unkillable string
+	Log, Trace, Unkillable, Exit string
 
 	Done                     bool
 	StartError               syscall.Errno
@@ -97,11 +99,9 @@ func runIsolated(lease Lease, c Command) (Result, error) {
 // startSupervisor starts a supervisor process with the command's standard streams. The process gets its own session and
 // no other inherited files, so that a command of another user cannot reach the controlling terminal or a credential.
 func startSupervisor(c Command) (_ *os.Process, requests, replies *os.File, err error) {
-	self := "/proc/self/exe" // remains valid when an upgrade replaces the file
-	if _, err := os.Stat(self); err != nil {
-		if self, err = os.Executable(); err != nil {
-			return nil, nil, nil, err
-		}
+	self, err := ownExecutable()
+	if err != nil {
+		return nil, nil, nil, err
 	}
 	in, requests, err := os.Pipe()
 	if err != nil {
@@ -129,8 +129,8 @@ func relayLease(to *gob.Encoder, lease Lease, c Command, done <-chan struct{}) {
 	self, _ := readProcess(os.Getpid()) // without a process table, the name is not used
 	err := to.Encode(startMessage{
 		Path: c.Path, Dir: c.Dir, Args: c.Args, Env: c.Env, User: c.User, AllProcesses: c.AllProcesses, Grace: c.Grace,
-		CommandOnly: c.SignalCommandOnly,
-		Program:     self.name, Lease: describeLease(lease, c),
+		CommandOnly: c.SignalCommandOnly, CanExit: c.Exit != nil,
+		Program: self.name, Lease: describeLease(lease, c),
 	})
 	for lost := lease.Context().Done(); err == nil; {
 		var sig os.Signal
@@ -144,6 +144,7 @@ func relayLease(to *gob.Encoder, lease Lease, c Command, done <-chan struct{}) {
 		}
 		m := describeLease(lease, c)
 		m.Signal, _ = sig.(syscall.Signal)
+		m.Abort = sig == Abort
 		err = to.Encode(m)
 	}
 }
@@ -177,6 +178,8 @@ func awaitResult(from *gob.Decoder, c Command) statusMessage {
 			return statusMessage{}
 		case m.Done:
 			return m
+		case m.Exit != "":
+			c.Exit(m.Exit)
 		case m.Log != "":
 			reporter.send(c.Log, m.Log)
 		case m.Trace != "":

@@ -34,7 +34,7 @@ func IsolatedMain() error {
 		return replies.Encode(statusMessage{Done: true, Lost: true, Expiring: !lost, Code: 128 + int(syscall.SIGKILL)})
 	}
 	send := func(m statusMessage) { _ = replies.Encode(m) } // fails only if the parent has died, which follow handles
-	result, err := Run(l, Command{
+	c := Command{
 		Path: start.Path, Dir: start.Dir, Args: start.Args, Env: start.Env, User: start.User,
 		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
 		Signals: l.signals, AllProcesses: start.AllProcesses, SignalCommandOnly: start.CommandOnly, Grace: start.Grace, program: start.Program,
@@ -43,7 +43,11 @@ func IsolatedMain() error {
 		Log:          func(text string) { send(statusMessage{Log: text}) },
 		Trace:        func(text string) { send(statusMessage{Trace: text}) },
 		OnUnkillable: func(text string) { send(statusMessage{Unkillable: text}) },
-	})
+	}
+	if start.CanExit {
+		c.Exit = func(text string) { send(statusMessage{Exit: text}) }
+	}
+	result, err := Run(l, c)
 	status := statusMessage{
 		Done: true, Code: result.Code, Lost: result.Lost != nil, Expiring: errors.Is(result.Lost, ErrExpiring), Survived: result.Survived,
 	}
@@ -91,9 +95,13 @@ func (l *relayedLease) apply(m leaseMessage) {
 		}
 		l.lose(loss)
 	}
-	if m.Signal != 0 {
+	sig := os.Signal(m.Signal)
+	if m.Abort {
+		sig = Abort
+	}
+	if sig != syscall.Signal(0) {
 		select {
-		case l.signals <- m.Signal:
+		case l.signals <- sig:
 		default: // the command already has plenty of signals pending
 		}
 	}

@@ -35,6 +35,7 @@ func TestMain(m *testing.M) {
 
 // runnerMain runs script under a fileLease and returns the exit code. It reads these environment variables:
 //   - ALL sets Command.AllProcesses.
+//   - ABORT turns the first signal into Abort.
 //   - USER_ID is the user to run as.
 //   - IDLE names a file to wait for after the script has exited.
 func runnerMain(script string) int {
@@ -51,6 +52,11 @@ func runnerMain(script string) int {
 	c.Suspender = supervise.NewSuspender()
 	defer c.Suspender.Stop()
 	c.Signals, c.AllProcesses = signals, os.Getenv("ALL") != ""
+	if os.Getenv("ABORT") != "" {
+		abort := make(chan os.Signal, 1)
+		go func() { <-signals; abort <- supervise.Abort }()
+		c.Signals = abort
+	}
 	c.Stdin, c.Stdout = os.Stdin, os.Stdout
 	c.Log = func(message string) { fmt.Fprintln(os.Stderr, "log:", message) }
 	c.OnUnkillable = func(processes string) { fmt.Fprintln(os.Stderr, "unkillable:", processes) }

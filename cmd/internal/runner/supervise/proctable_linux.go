@@ -7,6 +7,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,8 +24,8 @@ var errNoProcfs = errors.New("/proc does not match this process's PID namespace"
 // The children of an exited process have been reparented, possibly to a process that the scan had already visited.
 func descendants() (living []process, ended []int, err error) {
 	self := os.Getpid()
-	if name, err := os.Readlink("/proc/self"); err != nil || name != strconv.Itoa(self) {
-		return nil, nil, errNoProcfs // /proc is missing or belongs to another namespace
+	if !hasProcfs() {
+		return nil, nil, errNoProcfs
 	}
 	children := childrenByTask
 	if _, err := os.Stat(fmt.Sprintf("/proc/%d/task/%d/children", self, self)); err != nil {
@@ -72,29 +73,50 @@ func childrenByTask(pid int) ([]int, error) {
 	return children, nil
 }
 
-// childrenByParent reads every process on the system, and returns a substitute for childrenByTask.
+// childrenByParent returns a substitute for childrenByTask.
 func childrenByParent() (func(pid int) ([]int, error), error) {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil, err
-	}
+	table, err := allProcesses()
 	children := map[int][]int{}
+	for _, p := range table {
+		children[p.parent] = append(children[p.parent], p.pid)
+	}
+	return func(pid int) ([]int, error) { return children[pid], nil }, err
+}
+
+// hasProcfs reports whether /proc is mounted, and belongs to this process's PID namespace.
+var hasProcfs = sync.OnceValue(func() bool {
+	name, err := os.Readlink("/proc/self")
+	return err == nil && name == strconv.Itoa(os.Getpid())
+})
+
+// allProcesses reads every process on the system.
+func allProcesses() (table []process, err error) {
+	if !hasProcfs() {
+		return nil, errNoProcfs
+	}
+	entries, err := os.ReadDir("/proc")
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
 		if err != nil {
 			continue
 		}
 		if p, err := readProcess(pid); err == nil {
-			children[p.parent] = append(children[p.parent], pid)
+			table = append(table, p)
 		}
 	}
-	return func(pid int) ([]int, error) { return children[pid], nil }, nil
+	return table, err
+}
+
+// hasVariable reports whether a process was started with variable, which has the form "name=value".
+func hasVariable(pid int, variable string) bool {
+	environ, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // another user's may be unreadable
+	return bytes.Contains(append([]byte{0}, environ...), []byte("\x00"+variable+"\x00"))
 }
 
 // readProcess reads a process from /proc.
 func readProcess(pid int) (process, error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
+	if err != nil || !hasProcfs() {
 		return readHiddenProcess(pid)
 	}
 	open, end := bytes.IndexByte(stat, '('), bytes.LastIndexByte(stat, ')') // the name may contain any character

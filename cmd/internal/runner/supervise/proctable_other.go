@@ -20,16 +20,15 @@ const inheritsOrphans = false
 // pipeBuf is PIPE_BUF, the size of the largest atomic write to a pipe.
 const pipeBuf = 512
 
-// descendants returns the living descendants of this process, parents first.
-func descendants() (living []process, ended []int, err error) {
+// allProcesses returns every living process on the system, without its session.
+func allProcesses() (all []process, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	table, err := exec.CommandContext(ctx, "/bin/ps", "-A",
 		"-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "stat=", "-o", "ucomm=").Output()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	children := map[int][]process{}
 	for line := range strings.Lines(string(table)) {
 		fields := strings.Fields(line)
 		if len(fields) < 5 || fields[3][0] == 'Z' {
@@ -39,6 +38,22 @@ func descendants() (living []process, ended []int, err error) {
 		for i, number := range []*int{&p.pid, &p.parent, &p.group} {
 			*number, _ = strconv.Atoi(fields[i]) // ps prints valid numbers
 		}
+		all = append(all, p)
+	}
+	return all, nil
+}
+
+// hasVariable reports false, because the environment of another process is unknown.
+func hasVariable(int, string) bool { return false }
+
+// descendants returns the living descendants of this process, parents first.
+func descendants() (living []process, ended []int, err error) {
+	all, err := allProcesses()
+	if err != nil {
+		return nil, nil, err
+	}
+	children := map[int][]process{}
+	for _, p := range all {
 		children[p.parent] = append(children[p.parent], p)
 	}
 	living = children[os.Getpid()]
@@ -49,9 +64,10 @@ func descendants() (living []process, ended []int, err error) {
 	return living, nil, nil
 }
 
-// readProcess returns what is known without running ps. It is valid only for this process and its children.
+// readProcess returns what is known without running ps. The name is valid only for this process.
 func readProcess(pid int) (process, error) {
-	return process{pid: pid, name: filepath.Base(os.Args[0])}, nil
+	group, err := unix.Getpgid(pid)
+	return process{pid: pid, group: group, name: filepath.Base(os.Args[0])}, err
 }
 
 // lastPID returns 0, because the most recently allocated PID is unknown.

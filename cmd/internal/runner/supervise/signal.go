@@ -111,6 +111,42 @@ func (s *supervisor) sendTo(groups []int, sig syscall.Signal) (total delivery) {
 	return total
 }
 
+// handleSignal handles a value from Command.Signals.
+func (s *supervisor) handleSignal(sig os.Signal) {
+	if sig == Abort {
+		sig, s.aborted, s.tree.all = syscall.SIGTERM, true, true
+	}
+	terminates := sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2
+	if terminates {
+		s.tree.noteAttached()
+	}
+	if s.forward(sig) && terminates {
+		s.signal = sig
+	}
+}
+
+// terminateAbandoned acts once a signal has made the command fail. A program such as su signals only its own child in the other
+// session, and the rest of that session would continue without the lock. Those processes therefore become part of the command.
+func (s *supervisor) terminateAbandoned() {
+	if !s.exited || s.tree.attached == nil {
+		return
+	}
+	sessions := s.tree.attached
+	s.tree.attached = nil
+	if s.tree.all || s.status.Exited() && s.status.ExitStatus() == 0 {
+		return
+	}
+	s.tree.adopted = sessions
+	s.tree.refresh()
+	groups := map[int]bool{}
+	for _, p := range s.tree.members {
+		if sessions[p.session] && !p.forwarded {
+			groups[p.group] = true
+		}
+	}
+	s.sendTo(slices.Collect(maps.Keys(groups)), syscall.SIGTERM)
+}
+
 // forward sends sig to the command, and reports whether that was permitted.
 func (s *supervisor) forward(sig os.Signal) bool {
 	num, ok := sig.(syscall.Signal)

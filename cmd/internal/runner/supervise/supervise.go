@@ -10,6 +10,8 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -47,8 +49,8 @@ type Command struct {
 	// SIGWINCH, which Run handles itself.
 	Signals <-chan os.Signal
 
-	// AllProcesses treats all descendants as part of the command, even those that start a new session, as daemons, su
-	// and script do.
+	// AllProcesses treats all descendants as part of the command from the start. By default, those that start a new session, as
+	// daemons, su and script do, count only once the command has to be terminated.
 	AllProcesses bool
 
 	// SignalCommandOnly leaves it to the command to pass signals on to its descendants, for as long as it runs. SIGKILL and
@@ -81,6 +83,10 @@ type Command struct {
 	// if the lease were lost, because they run as another user.
 	OnUnkillable func(processes string)
 
+	// Exit, if not nil, is called with the reason when SIGKILL is due and some processes cannot be killed. It is for PID 1, whose
+	// exit makes the kernel kill them. It must not block, and need not return.
+	Exit func(reason string)
+
 	program string // the process name of a nested lockctl, if this process has another
 }
 
@@ -96,6 +102,17 @@ type Result struct {
 	// Signal is the last SIGHUP, SIGINT, SIGQUIT or SIGTERM that was forwarded to the command, or nil.
 	Signal os.Signal
 }
+
+// Abort is a value for Command.Signals. It sends SIGTERM, and makes all descendants part of the command, as a loss does.
+var Abort os.Signal = abortSignal{}
+
+type abortSignal struct{}
+
+func (abortSignal) Signal()        {}
+func (abortSignal) String() string { return "abort" }
+
+// runVariable has a different value for each command, so it identifies the orphans that have kept their environment.
+const runVariable = "LOCKCTL_RUN="
 
 // ErrExpiring is the reason for terminating a command whose lease is about to expire, because it was not renewed or
 // has reached its maximum duration.
@@ -127,9 +144,14 @@ func Run(lease Lease, c Command) (Result, error) {
 
 	defer c.Suspender.pause()()
 
+	marker := fmt.Sprintf("%s%d-%d", runVariable, os.Getpid(), time.Now().UnixNano())
+	if c.Env == nil {
+		c.Env = os.Environ()
+	}
+	env := slices.DeleteFunc(slices.Clone(c.Env), func(e string) bool { return strings.HasPrefix(e, runVariable) })
 	s := &supervisor{
 		lease: lease, cmd: c, grace: c.Grace,
-		tty: openTerminal(), reporter: newReporter(), tree: newProcessTree(c.AllProcesses),
+		tty: openTerminal(), reporter: newReporter(), tree: newProcessTree(c.AllProcesses, marker),
 	}
 	defer s.reporter.close()
 	s.tree.name = cmp.Or(c.program, s.tree.name)
@@ -150,7 +172,7 @@ func Run(lease Lease, c Command) (Result, error) {
 	sys := sysProcAttr(s.watcher != nil)
 	sys.Credential = c.User
 	process, err := os.StartProcess(c.Path, c.Args, &os.ProcAttr{
-		Env:   c.Env,
+		Env:   append(env, marker),
 		Files: []*os.File{c.Stdin, c.Stdout, c.Stderr},
 		Dir:   c.Dir,
 		Sys:   sys,
@@ -194,6 +216,7 @@ type supervisor struct {
 	lost          error
 	killAt        time.Time
 	killed        bool
+	aborted       bool      // Abort was received
 	signal        os.Signal // the last termination signal that was forwarded
 
 	warnedUnkillable bool             // OnUnkillable has been called
@@ -209,6 +232,7 @@ func (s *supervisor) loop() Result {
 	lost := s.lease.Context().Done()
 	for {
 		s.reap()
+		s.terminateAbandoned()
 		if s.allExited() {
 			s.reap() // processes may have exited since the last call
 			return s.result()
@@ -222,9 +246,7 @@ func (s *supervisor) loop() Result {
 		case <-lost:
 			lost = nil // a closed channel would fire on every iteration
 		case sig := <-s.cmd.Signals:
-			if s.forward(sig) && sig != syscall.SIGUSR1 && sig != syscall.SIGUSR2 {
-				s.signal = sig
-			}
+			s.handleSignal(sig)
 		case sig := <-s.jobSignals:
 			s.forward(sig)
 		case sig := <-s.sigcont:
@@ -253,9 +275,12 @@ func (s *supervisor) scan(now time.Time) time.Duration {
 }
 
 func (s *supervisor) spawnWatcher() {
-	s.watcher = startWatcher(s.tree.session, s.tree.all)
-	if s.watcher != nil && s.tree.all {
-		s.tree.exclude(s.watcher.pid) // the watcher's separate session does not exclude it
+	if os.Getpid() == 1 { // the kernel kills every other process when this one dies
+		return
+	}
+	s.watcher = startWatcher(s.tree.marker)
+	if s.watcher != nil {
+		s.tree.exclude(s.watcher.pid)
 	}
 }
 
@@ -295,6 +320,7 @@ func (s *supervisor) checkLease(now time.Time) time.Duration {
 	lead := min(s.grace/8, killLead)
 	if s.termDenied && ctx.Err() == nil && remaining > s.grace {
 		s.lost, s.termDenied, s.survived = nil, false, false
+		s.tree.all = s.cmd.AllProcesses || s.aborted
 		s.log("the lock was renewed in time; the command continues to run under it")
 	}
 	switch {
@@ -347,7 +373,7 @@ func (s *supervisor) maxSleep() time.Duration {
 // terminate sends SIGTERM, followed by SIGCONT so that stopped processes can handle it. If killAt has already passed,
 // it sends nothing and leaves the processes to kill.
 func (s *supervisor) terminate(cause error, killAt, now time.Time) {
-	s.lost, s.killAt = cause, killAt
+	s.lost, s.killAt, s.tree.all = cause, killAt, true
 	if timeLeft(killAt, now) <= 0 {
 		return
 	}
@@ -375,6 +401,9 @@ func (s *supervisor) kill() time.Duration {
 		s.log("sending SIGKILL to the command")
 	}
 	unkillable := len(s.tree.unkillable())
+	if s.cmd.Exit != nil && (sent.refused || unkillable > 0) {
+		s.cmd.Exit(s.survivorsMessage())
+	}
 	if sent.denied() || unkillable > 0 && unkillable == len(s.tree.members) && again {
 		s.logSurvivors()
 		return min(maxScanInterval, s.maxSleep()) // only their own exit or a renewal can change anything

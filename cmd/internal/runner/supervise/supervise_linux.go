@@ -38,6 +38,15 @@ func honorsSetuid(path string) bool {
 	return err != nil || noNewPrivileges == 0
 }
 
+// MayKillOthers reports whether this process may signal the processes of other users.
+func MayKillOthers() bool {
+	var sets [2]unix.CapUserData
+	if err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0]); err != nil {
+		return unix.Geteuid() == 0
+	}
+	return sets[0].Effective&(1<<unix.CAP_KILL) != 0
+}
+
 // reapTargets returns wait4 pid arguments that select all children except those in this process's own group.
 func reapTargets(known []int) []int {
 	own := unix.Getpgrp()

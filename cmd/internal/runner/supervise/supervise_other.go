@@ -14,5 +14,8 @@ func adoptOrphans() (undo func()) { return func() {} }
 // honorsSetuid reports whether the setuid bit of an executable would take effect.
 func honorsSetuid(string) bool { return true }
 
+// MayKillOthers reports whether this process may signal the processes of other users.
+func MayKillOthers() bool { return syscall.Geteuid() == 0 }
+
 // reapTargets returns the wait4 pid arguments for all children. Without orphans, there are no unknown ones.
 func reapTargets(known []int) []int { return known }

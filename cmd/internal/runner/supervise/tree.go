@@ -28,16 +28,23 @@ type process struct {
 	relay      bool // it can relay signals to an unkillable process, as sudo does
 }
 
-// A processTree tracks the command and its descendants: all descendants of this process that are in its session, except
-// those that predate the command, and their descendants.
+// A processTree tracks the command and its descendants: all descendants of this process, except those that predate the
+// command, and their descendants. Those in other sessions are members only if all is set or their session is adopted.
 type processTree struct {
 	all     bool           // include processes in other sessions
 	session int            // this process's session
 	name    string         // this process's name, which identifies a nested lockctl
+	marker  string         // a variable in the command's environment; see runVariable
 	foreign map[int]string // start times of excluded processes, by PID
 	relays  map[int]string // start times of the relays seen so far, by PID
-	members []process      // as of the last refresh, parents first
+	owned   []process      // the command and all of its descendants as of the last refresh, parents first
+	members []process      // the subset of owned that counts as part of the command
 	groups  map[int]*group // the members' groups, and earlier groups that may contain orphans
+
+	sessions map[int]bool // the other sessions as of the last refresh: true for the command's, and false for excluded ones
+	attached map[int]bool // see noteAttached
+	adopted  map[int]bool // other sessions whose processes are members
+	isInit   bool         // this process also inherits unrelated orphans, such as those of "docker exec"
 }
 
 // A group is a process group in the tree. Each flag is set only if it is set for all members.
@@ -47,15 +54,16 @@ type group struct {
 }
 
 // newProcessTree returns a tree that excludes the current descendants. Call it before starting the command.
-func newProcessTree(all bool) *processTree {
-	t := &processTree{all: all, foreign: map[int]string{}, relays: map[int]string{}, groups: map[int]*group{}}
+func newProcessTree(all bool, marker string) *processTree {
+	t := &processTree{all: all, marker: marker, foreign: map[int]string{}, relays: map[int]string{}, groups: map[int]*group{}}
+	t.sessions, t.isInit = map[int]bool{}, os.Getpid() == 1 && !all
 	t.session, _ = unix.Getsid(0)       // can't fail
 	self, _ := readProcess(os.Getpid()) // without a process table, the name is not used
 	t.name = self.name
 	if inheritsOrphans {
 		before, _, _ := descendants() // likewise
 		for _, p := range before {
-			t.foreign[p.pid] = p.start
+			t.foreign[p.pid], t.sessions[p.session] = p.start, false
 		}
 	}
 	return t
@@ -127,28 +135,53 @@ func isSubset(some, all []int) bool {
 
 // selectMembers returns those descendants of this process that belong to the tree.
 func (t *processTree) selectMembers(living []process) []process {
-	foreign, forwarded := map[int]bool{}, map[int]bool{}
-	var members []process
+	foreign, forwarded, sessions := map[int]bool{}, map[int]bool{}, map[int]bool{}
+	t.owned = nil
 	for _, p := range living {
 		start, before := t.foreign[p.pid]
-		if foreign[p.parent] || before && start == p.start || p.group == unix.Getpgrp() {
+		owned, known := t.sessions[p.session]
+		orphan := p.parent == os.Getpid() && p.session != t.session
+		switch {
+		case foreign[p.parent] || before && start == p.start || p.group == unix.Getpgrp() || orphan && known && !owned:
 			foreign[p.pid] = true
-			continue
+			if !owned {
+				sessions[p.session] = false
+			}
+		case orphan && !known && t.isInit && !hasVariable(p.pid, t.marker):
+			// Its session stays unknown, because a process has no environment while it executes a program.
+			foreign[p.pid] = true
+		default:
+			p.forwarded = forwarded[p.parent]
+			forwarded[p.pid] = p.forwarded || p.name == t.name
+			t.owned, sessions[p.session] = append(t.owned, p), true
 		}
-		p.forwarded = forwarded[p.parent]
-		forwarded[p.pid] = p.forwarded || p.name == t.name
-		members = append(members, p)
 	}
-	t.markUnkillable(members)
-	return slices.DeleteFunc(members, func(p process) bool { return !t.all && p.session != t.session })
+	t.sessions = sessions
+	t.markUnkillable(t.owned)
+	return slices.DeleteFunc(slices.Clone(t.owned), func(p process) bool { return !t.all && p.session != t.session && !t.adopted[p.session] })
+}
+
+// noteAttached records the other sessions whose processes still descend from one in this session. A daemon has no such parent.
+func (t *processTree) noteAttached() {
+	t.refresh()
+	linked := map[int]bool{}
+	for _, p := range t.owned {
+		linked[p.pid] = p.session == t.session || linked[p.parent]
+		if linked[p.pid] && p.session != t.session {
+			if t.attached == nil {
+				t.attached = map[int]bool{}
+			}
+			t.attached[p.session] = true
+		}
+	}
 }
 
 // roots returns the processes from which the watcher finds all others, as PID:START. They are the group leaders, and
-// the children of this process, which would be unreachable after its death.
+// the children of this process, which would be unreachable after its death. START is "ended" if a group has outlived its leader.
 func (t *processTree) roots() []string {
 	var roots []string
 	hasLeader := map[int]bool{}
-	for _, p := range t.members {
+	for _, p := range t.owned {
 		hasLeader[p.group] = hasLeader[p.group] || p.pid == p.group
 		if p.parent == os.Getpid() || p.pid == p.group {
 			roots = append(roots, fmt.Sprintf("%d:%s", p.pid, p.start))

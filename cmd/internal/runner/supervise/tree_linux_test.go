@@ -184,10 +184,15 @@ func TestWatcherIsIsolatedAndExitsWithRunner(t *testing.T) {
 	require.NotEmpty(t, watcher)
 	number, err := strconv.Atoi(watcher)
 	require.NoError(t, err)
-	waitFor(t, "the watcher has only its standard streams open", func() bool {
-		files, err := os.ReadDir("/proc/" + watcher + "/fd")
-		return err == nil && len(files) == 3
-	})
+	inherited, err := os.Readlink("/proc/self/fd/" + strconv.Itoa(int(r.Fd())))
+	require.NoError(t, err)
+	files, err := filepath.Glob("/proc/" + watcher + "/fd/*")
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	for _, file := range files {
+		target, _ := os.Readlink(file) // the Go runtime opens and closes files while it starts
+		require.NotEqual(t, inherited, target, "the watcher must not inherit the descriptor")
+	}
 	require.NoError(t, syscall.Kill(-number, syscall.SIGTERM), "the watcher must lead its own group")
 
 	require.NoError(t, os.WriteFile("go", nil, 0o600))

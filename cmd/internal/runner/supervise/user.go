@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -16,16 +17,27 @@ import (
 // real user ID, so the caller can still signal them.
 var userChangers = []string{"doas", "dzdo", "ksu", "pkexec", "su", "sudo", "sudo-rs"}
 
-// ChangesUser reports whether an executable, such as sudo, is known to run as a user whose processes this one cannot
+// ChangesUser reports whether an executable, such as sudo, is known to switch to a user whose processes this one cannot
 // signal. Other such programs are detected only once they run; see Command.OnUnkillable.
-func ChangesUser(path string) bool {
+func ChangesUser(path string, args []string) bool {
+	name := filepath.Base(path)
+	if MayKillOthers() {
+		return false
+	}
+	if os.Geteuid() == 0 { // without CAP_KILL
+		setsUser := slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--reuid") })
+		return slices.Contains(userChangers, name) || slices.Contains(rootDroppers, name) || name == "setpriv" && setsUser
+	}
 	info, err := os.Stat(path)
-	if err != nil || info.Mode()&os.ModeSetuid == 0 || !slices.Contains(userChangers, filepath.Base(path)) {
+	if err != nil || info.Mode()&os.ModeSetuid == 0 || !slices.Contains(userChangers, name) {
 		return false
 	}
 	stat, ok := info.Sys().(*syscall.Stat_t)
-	return ok && os.Geteuid() != 0 && int(stat.Uid) != os.Getuid() && honorsSetuid(path)
+	return ok && int(stat.Uid) != os.Getuid() && honorsSetuid(path)
 }
+
+// rootDroppers are programs with which root switches to another user.
+var rootDroppers = []string{"gosu", "runuser", "s6-setuidgid", "setuidgid", "su-exec"}
 
 // markUnkillable sets the unkillable and relay flags of processes, which must be ordered parents first.
 func (t *processTree) markUnkillable(processes []process) {
@@ -92,9 +104,13 @@ func (s *supervisor) logSurvivors() {
 		return
 	}
 	s.survived = true
+	s.log(s.survivorsMessage())
+}
+
+func (s *supervisor) survivorsMessage() string {
 	list := describeProcesses(s.tree.unkillable())
 	if list == "" {
 		list = "the command"
 	}
-	s.log("cannot kill " + list + " (owned by another user): " + s.lost.Error())
+	return "cannot kill " + list + " (owned by another user): " + s.lost.Error()
 }

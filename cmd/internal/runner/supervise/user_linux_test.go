@@ -106,9 +106,9 @@ func TestUnkillableCommandGetsTerminal(t *testing.T) {
 }
 
 func TestChangesUser(t *testing.T) {
-	require.False(t, supervise.ChangesUser("/bin/sh"))
-	require.False(t, supervise.ChangesUser("missing/sudo"))
+	require.False(t, supervise.ChangesUser("/bin/sh", nil))
+	require.False(t, supervise.ChangesUser("missing/sudo", nil))
 	if su, err := exec.LookPath("su"); err == nil {
-		require.Equal(t, os.Getuid() != 0, supervise.ChangesUser(su))
+		require.Equal(t, os.Getuid() != 0, supervise.ChangesUser(su, nil))
 	}
 }

@@ -3,19 +3,16 @@
 package supervise
 
 import (
-	_ "embed" // the watcher's script
 	"errors"
 	"os"
+	"os/exec"
 	"strconv"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-//go:embed watcher.sh
-var watcherScript string
-
-// A watcher is a shell that sleeps until this process dies, and then kills the process tree. It runs in its own
+// A watcher is a process that sleeps until this one dies, and then kills the process tree (see watcherMain). It runs in its own
 // session, so terminal and job control signals do not reach it.
 type watcher struct {
 	pid  int      // 0 after the watcher has been reaped
@@ -23,14 +20,25 @@ type watcher struct {
 	sent string   // the last line that was written to pipe
 }
 
-// startWatcher starts a watcher for the descendants in the given session, or for all descendants. It returns nil on
-// failure, for example if there is no shell.
-func startWatcher(session int, all bool) *watcher {
-	sid := strconv.Itoa(session)
-	args := []string{"sh", "-c", watcherScript, "sh", strconv.Itoa(os.Getpid()), sid, sid}
-	if all {
-		args[len(args)-1] = "any"
+// ownExecutable returns a path that starts this program.
+func ownExecutable() (string, error) {
+	const link = "/proc/self/exe" // remains valid when an upgrade replaces the file
+	if _, err := os.Stat(link); err == nil {
+		return link, nil
 	}
+	if path, err := os.Executable(); err == nil {
+		return path, nil
+	}
+	return exec.LookPath(os.Args[0]) // Linux without /proc
+}
+
+// startWatcher starts a watcher for the command that has marker in its environment. It returns nil on failure.
+func startWatcher(marker string) *watcher {
+	self, err := ownExecutable()
+	if err != nil {
+		return nil
+	}
+	args := []string{watcherName, strconv.Itoa(os.Getpid()), strconv.Itoa(unix.Getpgrp()), marker}
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	if err != nil {
 		return nil
@@ -41,8 +49,8 @@ func startWatcher(session int, all bool) *watcher {
 		return nil
 	}
 	defer r.Close()
-	process, err := os.StartProcess("/bin/sh", args, &os.ProcAttr{
-		Dir: "/", Env: []string{},
+	process, err := os.StartProcess(self, args, &os.ProcAttr{
+		Env:   []string{"GOMAXPROCS=1"},
 		Files: append([]*os.File{r, null, null}, make([]*os.File, inheritedFiles())...), // nil closes the descriptor
 		Sys:   &syscall.SysProcAttr{Setsid: true},
 	})
