@@ -58,10 +58,9 @@ func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 	check, cancel := context.WithTimeout(ctx, s.health.stallAfter())
 	defer cancel()
 	switch {
-	case o.Warn == nil:
-	case s.checkProxy(check):
-		o.Warn(proxyWithPassword)
-	case disabled:
+	case !disabled && s.checkProxy(check):
+		return errProxyWithPassword
+	case disabled && o.Warn != nil:
 		o.Warn(`etcd has authentication disabled, so any client can modify every lock: the password has no effect until you run "etcdctl auth enable"`)
 	}
 	return nil

@@ -59,7 +59,7 @@ type Options struct {
 	// implies FailFast.
 	FailFast bool
 	// Warn, if not nil, receives human-readable warnings. Dial calls it once before connecting if a password
-	// would be sent to a remote host without TLS, and after connecting if etcd ignores the password or is a gRPC proxy. Open calls it if
+	// would be sent to a remote host without TLS, and after connecting if etcd ignores the password. Open calls it if
 	// the client uses a password with etcd 3.4.
 	Warn func(problem string)
 	// Client holds the options that are common to all drivers.

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // "etcd grpc-proxy" differs from a member in two ways:
@@ -48,8 +49,8 @@ func (s *store) checkProxy(ctx context.Context) bool {
 }
 
 // The proxy renews leases without the client's auth token, and keeps watches on a token that has expired.
-const proxyWithPassword = "etcd's gRPC proxy does not support password authentication, so holders can lose their locks and " +
-	"waiters can miss their turn: connect to the members, or through a TCP load balancer"
+var errProxyWithPassword = &recipes.InvalidError{Field: "backend URL", Problem: "leads to etcd's gRPC proxy, which does not support password " +
+	"authentication, so holders could lose their locks and waiters could miss their turn: connect to the members, or through a TCP load balancer"}
 
 // detectProxy calls checkProxy in the background for a new keepalive stream, and closes the stream if it leads to the proxy.
 func (s *store) detectProxy(ctx context.Context, closeStream func()) {

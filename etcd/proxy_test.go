@@ -101,26 +101,14 @@ func TestDoctorRecognizesProxy(t *testing.T) {
 	require.Contains(t, findings, "raise the TTL to at least 8s")
 }
 
-// TestPasswordThroughProxy also replaces the token, which must not be tested against the proxy's cache.
-func TestPasswordThroughProxy(t *testing.T) {
+func TestPasswordThroughProxyIsRefused(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
-	server, opts := etcdtest.Start(t), teamOptions()
+	server := etcdtest.Start(t)
 	addr, _ := etcdtest.StartProxy(t, server.Addr())
+	dial(t, "etcd://"+addr, teamOptions()) // the password has no effect yet
 	enableAuth(t, server.Client(t))
-	var warning string
-	opts.Warn = func(problem string) { warning = problem }
-	c := dial(t, "etcd://"+addr, opts)
-	require.Contains(t, warning, "does not support password authentication")
-	for range 2 {
-		_, err := rootClient(t, server).UserChangePassword(t.Context(), "team", "secret")
-		require.NoError(t, err)
-		eventually(t, "a new login", func() bool { return c.Ping(t.Context()) == nil })
-		for change, err := range c.Watch(testwait.Context(t), recipes.Filter{}) { // tests the token
-			require.NoError(t, err)
-			if change.Kind == recipes.WatchSynced {
-				break
-			}
-		}
-	}
+	_, err := etcd.DialPatiently(testwait.Context(t), "etcd://"+addr, teamOptions())
+	require.ErrorIs(t, err, recipes.ErrInvalid)
+	require.ErrorContains(t, err, "does not support password authentication")
 }
