@@ -32,7 +32,8 @@ If leadership cannot be renewed, the command and its child processes receive SIG
 SIGKILL before another candidate can be elected.
 
 With --health-cmd or --health-url, a leader that fails its health check terminates the command
-and then resigns. Without a command, a candidate campaigns only while the check passes.
+and then resigns. Without a command, or with --health-standby, a candidate campaigns only while
+the check passes.
 
 ` + cmdrun.StdioHelp + `
 
@@ -52,6 +53,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
   127  command not found`,
 		Example: `  lockctl elect scheduler --value 10.0.0.7:8080 -- ./scheduler
   lockctl elect scheduler --health-url http://127.0.0.1:8080/healthz -- ./scheduler
+  lockctl elect primary --health-cmd pg_isready --health-standby -- ./replicate
   lockctl elect scheduler --backend k8s:// --again --listen :8701
   lockctl elect scheduler --observe
   lockctl elect scheduler --observe -o json | jq -r .value`,

@@ -47,11 +47,12 @@ func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error)
 		defer cancel()
 	}
 	o.Features = backend.Elections | backend.Priorities.If(o.priority != 0) | backend.ReleaseRequests.If(o.releaseWhenAsked)
-	monitor, err := o.health.monitor(env, o.Name)
+	var r *runner.Runner
+	monitor, err := o.health.monitor(env, o.Name, func() []string { return r.Environ() })
 	if err != nil {
 		return err
 	}
-	r, err := runner.Start(ctx, env, o.Options, backend.NoFeatures)
+	r, err = runner.Start(ctx, env, o.Options, backend.NoFeatures)
 	if err != nil {
 		return err
 	}
@@ -145,7 +146,7 @@ func resigned(round context.Context) bool {
 // campaign blocks until the candidate is elected.
 func (c *candidate) campaign(ctx context.Context) (*election.Lead, error) {
 	r, o, gate := c.Runner, c.o, c.health
-	if len(o.Command) > 0 { // there is nothing to check until the command runs
+	if len(o.Command) > 0 && !o.health.standby { // the check may depend on the command
 		gate = nil
 	}
 	e, err := r.Conn.Election(o.Name, &election.Options{Priority: o.priority})

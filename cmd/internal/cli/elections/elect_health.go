@@ -26,10 +26,11 @@ import (
 // healthOptions are the flags of the health check.
 type healthOptions struct {
 	command, url string
+	standby      bool // also check a candidate whose command has not started
 	check        health.Check
 }
 
-// healthSettings are the flags that require a health check.
+// healthSettings are the advanced flags of a health check.
 var healthSettings = []string{"health-interval", "health-timeout", "health-retries", "health-start-period"}
 
 func (o *healthOptions) addFlags(flags *pflag.FlagSet) {
@@ -40,11 +41,13 @@ func (o *healthOptions) addFlags(flags *pflag.FlagSet) {
 	flags.IntVar(&o.check.Retries, "health-retries", health.DefaultRetries, "`NUMBER` of consecutive failed health checks after which the leader resigns")
 	flags.DurationVar(&o.check.StartPeriod, "health-start-period", 0,
 		"`DURATION` after the election in which failed health checks do not count, until one has passed")
+	flags.BoolVar(&o.standby, "health-standby", false,
+		"campaign only while the health check passes, also with a command; the check must not depend on that command")
 	help.MarkAdvanced(flags, healthSettings...)
 }
 
 func (o *healthOptions) validate(isSet func(flag string) bool) error {
-	for _, flag := range healthSettings {
+	for _, flag := range append([]string{"health-standby"}, healthSettings...) {
 		if isSet(flag) && !isSet("health-cmd") && !isSet("health-url") {
 			return cmdutil.UsageErrorf("--%s requires --health-cmd or --health-url", flag)
 		}
@@ -79,13 +82,13 @@ func isHTTPURL(text string) bool {
 	return err == nil
 }
 
-// monitor returns the monitor for an election, or nil if there is no health check.
-func (o *healthOptions) monitor(env *cmdutil.Env, name string) (_ *health.Monitor, err error) {
+// monitor returns the monitor for an election, or nil if there is no health check. Each check calls environ.
+func (o *healthOptions) monitor(env *cmdutil.Env, name string, environ func() []string) (_ *health.Monitor, err error) {
 	check := o.check
 	if o.url != "" {
 		check.Probe = runner.HTTPProbe(o.url)
 	} else if o.command != "" {
-		check.Probe, err = runner.ShellProbe(o.command, env.Environ)
+		check.Probe, err = runner.ShellProbe(o.command, environ)
 		if err != nil {
 			return nil, fmt.Errorf("--health-cmd: %w; use --health-url", err)
 		}
