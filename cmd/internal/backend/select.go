@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 
@@ -17,7 +18,7 @@ const (
 	URLVariable     = "LOCKCTL_BACKEND"
 	ContextVariable = "LOCKCTL_CONTEXT"
 	// parentVariable passes a lockctl's context on to nested ones, in JSON. It is a copy, because the contexts may change
-	// while the command runs.
+	// while the command runs. For --backend, it has a URL and no name.
 	parentVariable = "LOCKCTL_PARENT"
 )
 
@@ -41,13 +42,16 @@ func choose(env *cmdutil.Env) (s selection, err error) {
 	case len(names) > 0:
 	case len(s.urls) > 0:
 		if len(env.Backends) == 0 && variable != "" && variable != parent.Name {
-			s.warning = overrideWarning(config, s.urls[0], variable)
+			return s, checkVariables(config, s.urls[0], variable)
 		}
 		return s, nil
 	case variable != "":
 		names, origin = []string{variable}, ContextVariable
 	case parent.Name != "":
 		names = []string{parent.Name}
+	case parent.Backend != "":
+		s.urls = []string{parent.Backend}
+		return s, nil
 	default:
 		if config.Skipped != nil {
 			s.warning = fmt.Sprintf("ignoring your contexts: %v", config.Skipped)
@@ -84,15 +88,15 @@ func parentContext(env *cmdutil.Env) (c contexts.Context) {
 func isExportOf(c contexts.Context, backendURL string) bool {
 	withFile := c.URL()
 	c.PasswordFile = ""
-	return c.Name != "" && (backendURL == withFile || backendURL == c.URL())
+	return c.Backend != "" && (backendURL == withFile || backendURL == c.URL())
 }
 
-// overrideWarning returns the warning for a context that LOCKCTL_BACKEND overrides, or "" if both have the same backend.
-func overrideWarning(config *contexts.Config, backendURL, name string) string {
+// checkVariables is like checkConflict, for the context that ContextVariable names.
+func checkVariables(config *contexts.Config, backendURL, name string) error {
 	if c, err := config.Get(name, ""); err == nil && sameBackend(backendURL, c) {
-		return ""
+		return nil
 	}
-	return fmt.Sprintf("%s is ignored, because %s takes precedence; unset one of them", ContextVariable, URLVariable)
+	return cmdutil.UsageErrorf("%s and %s select different backends; unset one of them", ContextVariable, URLVariable)
 }
 
 // checkConflict refuses --context together with the URL of another backend. Either choice could be the wrong one.
@@ -204,7 +208,7 @@ func (s selection) parseURLs(env *cmdutil.Env) ([]Backend, error) {
 	}
 	for i := range all {
 		b := &all[i]
-		b.isDefault = isDefault
+		b.isDefault, b.exports = isDefault, exportURL(b.url, len(env.Backends) > 0)
 		if len(s.contexts) > 0 {
 			b.Context = s.contexts[0].Name
 		}
@@ -212,12 +216,27 @@ func (s selection) parseURLs(env *cmdutil.Env) ([]Backend, error) {
 	return distinguish(all), nil
 }
 
+// exportURL returns the variables that pass a URL on to a nested lockctl, which may run in another directory.
+func exportURL(backendURL string, fromFlag bool) []string {
+	c := contexts.Context{Backend: backendURL}
+	if dir, err := os.Getwd(); err == nil {
+		c.ResolvePaths(dir, "")
+	}
+	switch {
+	case fromFlag:
+		return []string{exportContext(c), ContextVariable + "=", URLVariable + "=" + c.Backend}
+	case c.Backend != backendURL:
+		return []string{URLVariable + "=" + c.Backend}
+	}
+	return nil
+}
+
 func exportContext(c contexts.Context) string {
 	data, _ := json.Marshal(c) // it has only strings
 	return parentVariable + "=" + string(data)
 }
 
-// Exports returns the environment variables, as "name=value", that pass the backend's context on to a nested lockctl.
+// Exports returns the environment variables, as "name=value", that pass the backend on to a nested lockctl.
 func (b Backend) Exports() []string { return b.exports }
 
 // announce names the context that a destructive command is about to act on. If LOCKCTL_BACKEND overrides the current

@@ -48,8 +48,9 @@ func TestEveryStoreReportsMisplacedParameters(t *testing.T) {
 		_, err := dialForWarnings(ctx, t, prefix+separator+"tls=true")
 		require.ErrorIs(t, err, recipes.ErrInvalid, prefix)
 		require.ErrorContains(t, err, separator+`tls=" in `, prefix)
-		warnings, _ := dialForWarnings(ctx, t, prefix+separator+"ttl=5s")
-		require.Contains(t, warnings, separator+`ttl=" in `, prefix)
+		_, err = dialForWarnings(ctx, t, prefix+separator+"ttl=5s")
+		require.ErrorIs(t, err, recipes.ErrInvalid, prefix)
+		require.ErrorContains(t, err, separator+`ttl=" in `, prefix)
 	}
 }
 
@@ -57,7 +58,6 @@ func TestSQLiteWarnsOfPrivateLocks(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "l.db")
 	for url, want := range map[string]string{
-		"sqlite:" + file + "&ttl=5s":   "write ?ttl=",
 		"sqlite::memory:":              "exclude no other process",
 		"sqlite:" + file + "%26ttl=5s": "",
 	} {

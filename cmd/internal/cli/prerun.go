@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"strings"
 	"unicode"
 
@@ -13,12 +14,11 @@ import (
 
 // preRun applies the checks that all commands share, and completes env.
 func preRun(env *cmdutil.Env, cmd *cobra.Command, args []string) error {
-	if err := cmdline.CheckSplitValues(env, cmd); err != nil {
+	err := cmp.Or(cmdline.CheckSplitValues(env, cmd), cmdline.CheckNames(cmd, args), cmdline.CheckHoldID(cmd), cmdline.CheckRepeatedFlags(cmd.Flags()))
+	if err != nil {
 		return err
 	}
 	warnAboutVariables(env)
-	cmdline.WarnAboutNames(env, cmd, args)
-	cmdline.WarnAboutOverriddenFlags(env, cmd.Flags())
 	cmdline.WarnAboutTruncatedFlags(env, cmd.Flags())
 	env.Destructive = isDestructive(cmd, args)
 	env.Idempotent = env.Destructive || cmdline.CommandName(cmd) == "latch down"

@@ -65,8 +65,8 @@ func OptionalArg(args []string) string {
 	return args[0]
 }
 
-// NormalizeDash returns the arguments and the index of "--" as if a name that starts with "-" were an ordinary name.
-// Such a name follows its own "--", and the command, if any, follows a second "--". Anything else directly after the
+// NormalizeDash returns the arguments and the index of "--" as if a name that starts with "-", or that CheckNames refuses,
+// were an ordinary name. Such a name follows its own "--", and the command, if any, follows a second "--". Anything else directly after the
 // first "--" is a command without a name.
 func NormalizeDash(args []string, dash int) ([]string, int) {
 	if dash != 0 {
@@ -75,7 +75,8 @@ func NormalizeDash(args []string, dash int) ([]string, int) {
 	if next := slices.Index(args, "--"); next > 0 {
 		return slices.Delete(slices.Clone(args), next, next+1), next
 	}
-	if strings.HasPrefix(args[0], "-") {
+	unusual := len(args) == 1 && nameProblem(args[0], !strings.Contains(args[0], " "), false) != ""
+	if unusual || strings.HasPrefix(args[0], "-") {
 		return args, -1
 	}
 	return args, dash

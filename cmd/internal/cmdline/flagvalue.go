@@ -76,7 +76,7 @@ func (v ttlValue) String() string {
 // Type implements [pflag.Value].
 func (ttlValue) Type() string { return ttlType }
 
-// notRepeatable lists the flags that look as if they could be repeated to add a value, although the last one wins.
+// notRepeatable lists the flags that look as if they could be repeated to add a value.
 var notRepeatable = []string{"cron", "prefix", "by", "rate", "lines", "id-field"}
 
 // A singleValue remembers the distinct values that a flag in notRepeatable was given.
@@ -108,13 +108,14 @@ func WrapFlagValues(root *cobra.Command) {
 	})
 }
 
-// WarnAboutOverriddenFlags reports each flag in notRepeatable that lost a value to a later one.
-func WarnAboutOverriddenFlags(env *cmdutil.Env, flags *pflag.FlagSet) {
+// CheckRepeatedFlags refuses a flag in notRepeatable that was given different values.
+func CheckRepeatedFlags(flags *pflag.FlagSet) (err error) {
 	flags.Visit(func(flag *pflag.Flag) {
 		if v, ok := flag.Value.(*singleValue); ok && len(v.given) > 1 {
-			env.Logf("warning: --%s takes one value, so only the last one, %q, applies", flag.Name, v.String())
+			err = cmdutil.UsageErrorf("--%s takes one value, but was given %q and %q; specify it once", flag.Name, v.given[0], v.given[1])
 		}
 	})
+	return err
 }
 
 // WarnAboutTruncatedFlags reports each reason or label that is too long to be stored in full. It is not an error,
@@ -141,7 +142,7 @@ func ParseTimeFlag(env *cmdutil.Env, flag, text string, read TimeParser, now tim
 		return t, cmdutil.UsageErrorf("%s %q is not a valid time: %w", flag, text, err)
 	}
 	if parse.MayBeTimeRange(text) {
-		env.Logf("warning: %s %q is one time with the UTC offset %s, not a range", flag, text, t.Format("-0700"))
+		return t, cmdutil.UsageErrorf("%s %q looks like a range; specify one time, and write a UTC offset as %s", flag, text, t.Format("-0700"))
 	}
 	zone := strings.TrimPrefix(env.Getenv("TZ"), ":")
 	if _, err := time.LoadLocation(zone); err == nil || strings.HasPrefix(zone, "/") || UTCRule().MatchString(zone) {

@@ -1,32 +1,61 @@
 package cmdline
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/internal/text/lazyregexp"
 )
 
-// WarnAboutNames warns about the names among a command's arguments that are valid, but usually a mistake. It refuses none,
-// so that every stored object stays reachable.
-func WarnAboutNames(env *cmdutil.Env, cmd *cobra.Command, args []string) {
+// CheckNames refuses the names among a command's arguments that are valid but usually a mistake, because the command would
+// not exclude those that have the intended name. It accepts any name after "--", so that every stored object stays reachable.
+func CheckNames(cmd *cobra.Command, args []string) error {
+	if cmd.ArgsLenAtDash() == 0 {
+		return nil
+	}
 	names := objectNames(cmd, args)
 	for _, name := range names {
-		switch trimmed := strings.TrimSpace(name); {
-		case trimmed != name:
-			env.Logf("warning: the name %q has leading or trailing white space, so it is not the same as %q", name, trimmed)
-		case len(names) > 1 && name != "" && strings.Trim(name, `.,-–—…=+&\`) == "":
-			env.Logf("warning: %q is taken as the name of a lock", name)
-		case strings.IndexAny(name, "–—") == 0:
-			env.Logf(`warning: %q starts with a typographic dash, so it is taken as a name; a flag starts with "--"`, name)
-		case takesSeveralNames(cmd) && strings.Contains(name, ","):
-			env.Logf("warning: %q is one lock; to hold several, separate their names with spaces", name)
-		case len(names) > 1 && (name == "true" || name == "false"):
-			env.Logf(`warning: %q is taken as the name of a lock; to give a flag this value, write --FLAG=%[1]s`, name)
+		if problem := nameProblem(name, takesSeveralNames(cmd), len(names) > 1); problem != "" {
+			return cmdutil.UsageErrorf(`%s; to use this name anyway, put "--" before the names`, problem)
 		}
 	}
+	return nil
+}
+
+// nameProblem describes the likely mistake in a name, or returns "". inList means that the command accepts several names, and
+// hasOthers that it was given several.
+func nameProblem(name string, inList, hasOthers bool) string {
+	switch trimmed := strings.TrimSpace(name); {
+	case trimmed != name:
+		return fmt.Sprintf("the name %q has leading or trailing white space, so it is not the same as %q", name, trimmed)
+	case hasOthers && name != "" && strings.Trim(name, `.,-–—…=+&\`) == "":
+		return fmt.Sprintf("%q would be the name of a lock", name)
+	case strings.IndexAny(name, "–—") == 0:
+		return fmt.Sprintf("%q starts with a typographic dash, but a flag starts with two hyphens", name)
+	case inList && strings.Contains(name, ","):
+		return fmt.Sprintf("%q would be one lock: separate several names with spaces", name)
+	case hasOthers && (name == "true" || name == "false"):
+		return fmt.Sprintf("%q would be the name of a lock: to give a flag this value, write --FLAG=%[1]s", name)
+	}
+	return ""
+}
+
+// brokenID matches an ID that starts or ends with a separator, or has a variable of a shell, a template or cmd.exe.
+var brokenID = lazyregexp.New(`^[_:.#]|[-_/:.#]$|\$|\{\{|%[A-Z_]{3,}%`)
+
+// CheckHoldID refuses an --id that lacks its variable part, because all runs would then share one hold. "release" accepts any
+// ID, so that it can end a hold that another program has acquired.
+func CheckHoldID(cmd *cobra.Command) error {
+	id, _ := cmd.Flags().GetString("id") // most commands have no such flag
+	if slices.Contains([]string{"acquire", "hold", "renew"}, CommandName(cmd)) && brokenID().MatchString(strings.TrimSpace(id)) {
+		return cmdutil.UsageErrorf("--id %q has an empty or unexpanded variable, so all runs would share the lock; "+
+			"set the variable, and make the ID start and end with a letter or digit", id)
+	}
+	return nil
 }
 
 // objectNames returns the arguments that name objects. It goes by the command's synopsis, so it covers new commands too.

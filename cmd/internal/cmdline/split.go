@@ -36,16 +36,16 @@ func (s splitValue) String() string {
 	return fmt.Sprintf("--%s takes one duration, not the range %q", s.flag.Name, whole)
 }
 
-// CheckSplitValues keeps the rest of an unquoted value from becoming a name without notice. It refuses a range, and only
-// warns about other values, because a name such as "30m" is valid.
+// CheckSplitValues keeps the rest of an unquoted value from becoming a name, which would also shorten a duration such as --for.
 func CheckSplitValues(env *cmdutil.Env, cmd *cobra.Command) error {
-	for _, s := range splitValues(cmd, env.Args) {
-		if s.isRange() {
-			return cmdutil.UsageErrorf("%v", s)
-		}
-		env.Logf("warning: %v", s)
+	switch split := splitValues(cmd, env.Args); {
+	case len(split) == 0:
+		return nil
+	case split[0].isRange():
+		return cmdutil.UsageErrorf("%v", split[0])
+	default:
+		return cmdutil.UsageErrorf("%v, and otherwise put the names before the flag", split[0])
 	}
-	return nil
 }
 
 // ExplainSplitValues makes a complete command tree report the missing quotes if they cause an invalid value or a surplus

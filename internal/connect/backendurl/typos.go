@@ -2,6 +2,8 @@ package backendurl
 
 import (
 	"fmt"
+	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -11,34 +13,79 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// CheckTypos finds the mistakes that change a URL's meaning without making it malformed: a parameter that follows the
-// wrong separator and so becomes part of the path or of another value, and trailing white space.
+// CheckTypos returns a *recipes.InvalidError for the mistakes that change a URL's meaning without making it malformed: a
+// parameter that follows the wrong separator, trailing white space, and a mistyped root, file name or prefix. The client would
+// otherwise lose a setting, or not exclude the clients with the correct URL.
 //
-// Other clients may hold locks under such a URL, so it is never reinterpreted. CheckTypos returns a
-// *recipes.InvalidError if the URL would lose a security parameter, and otherwise calls warn, which may be nil. It skips
-// passwords and percent-encoded separators, and reports no values.
-func CheckTypos(raw string, warn func(problem string)) error {
-	if problem := StartProblem(raw); problem != "" {
+// Other clients may hold locks under such a URL, so it is never reinterpreted, and percent-encoding still selects it.
+// CheckTypos skips passwords, and reports no values.
+func CheckTypos(raw string, _ func(problem string)) error {
+	problem := StartProblem(raw)
+	if problem == "" {
+		raw, _ = CutUserinfo(raw)
+		problem = findTypo(raw)
+	}
+	if problem != "" {
 		return &recipes.InvalidError{Field: "URL", Problem: problem}
 	}
-	raw, _ = CutUserinfo(raw)
-	isFile := strings.HasPrefix(raw, "sqlite:") // has no security parameters
-	found := findMisplaced(raw)
-	for _, m := range found {
-		if !isFile && (isTLSName(m.name) || isCredential(m.name)) {
-			return &recipes.InvalidError{Field: "URL", Problem: m.problem()}
-		}
-	}
-	if warn == nil {
-		return nil
-	}
-	if len(found) > 0 {
-		warn("the URL " + found[0].problem())
+	return nil
+}
+
+// findTypo describes the first mistake in a URL that has no userinfo, or returns "".
+func findTypo(raw string) string {
+	if found := findMisplaced(raw); len(found) > 0 {
+		// A lost security parameter explains more than the others.
+		i := slices.IndexFunc(found, func(m misplaced) bool { return isTLSName(m.name) || isCredential(m.name) })
+		return found[max(i, 0)].problem()
 	}
 	if last, _ := utf8.DecodeLastRuneInString(raw); unicode.IsSpace(last) {
-		warn("the URL ends with " + DescribeSpace(last) + ", which counts as part of it: remove it" + moveWarning)
+		return "ends with " + DescribeSpace(last) + ": remove it, or percent-encode it" + moveWarning
 	}
-	return nil
+	location, query, _ := strings.Cut(Canonical(raw), "?")
+	scheme, rest, _ := strings.Cut(location, ":")
+	switch {
+	case scheme == "sqlite":
+		return nameProblem("file name", path.Base(rest), strayText)
+	case strings.Contains(rest, "@"): // the path may be part of a password, which the driver reports
+	case scheme == "etcd" || scheme == "zk":
+		_, root, _ := strings.Cut(strings.TrimPrefix(rest, "//"), "/")
+		return nameProblem("root", "/"+strings.TrimSuffix(root, "/"), strayText, strayInRoot)
+	}
+	for parameter := range strings.SplitSeq(query, "&") {
+		if prefix, ok := strings.CutPrefix(parameter, "prefix="); ok {
+			return nameProblem("prefix", prefix, strayText)
+		}
+	}
+	return ""
+}
+
+// A typo is a pattern whose first group is the character that percent-encoding must hide.
+type typo struct {
+	pattern func() *regexp.Regexp
+	what    string
+}
+
+var (
+	strayText = []typo{
+		{lazyregexp.New(`(\$)[\w{(]`), "contains an unexpanded variable"},
+		{lazyregexp.New(`(\{)\{`), "contains an unexpanded template"},
+		{lazyregexp.New("([\"'`\\\\,;])$"), "ends with stray punctuation"},
+	}
+	strayInRoot = []typo{
+		{lazyregexp.New(`[/,:](?:ttl|tls|user|password-file|cacert|cert|key|acl|sasl)(=)`), `contains a parameter, which must follow "?"`},
+		{lazyregexp.New(`(,)[\w.\[\]:-]+(?::\d|/)`), "contains a server, which must precede the root"},
+		{lazyregexp.New(`[^/.]([&.:_-])$`), "ends with a separator, as if a variable were empty"},
+	}
+)
+
+// nameProblem describes the first typo in a root, a file name or a prefix, or returns "".
+func nameProblem(kind, name string, typos ...[]typo) string {
+	for _, t := range slices.Concat(typos...) {
+		if m := t.pattern().FindStringSubmatch(name); m != nil {
+			return fmt.Sprintf("has a %s that %s: correct it, or write %%%X for a literal %[3]q%s", kind, t.what, m[1], moveWarning)
+		}
+	}
+	return ""
 }
 
 // StartProblem describes the quote or white space that precedes a URL's scheme, or returns "" if there is none.

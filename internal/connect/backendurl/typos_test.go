@@ -1,7 +1,6 @@
 package backendurl_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,7 +11,7 @@ import (
 
 func TestCheckTypos(t *testing.T) {
 	t.Parallel()
-	for raw, want := range map[string]struct{ err, warning string }{
+	for raw, want := range map[string]struct{ err string }{
 		"postgres://h/db?pool=1?sslmode=verify-full":       {err: `"?sslmode=" in the value of "pool", where it sets no parameter: write &sslmode=, or %3F for a literal "?"`},
 		"postgres://h/db?a=1?b=2?channel_binding=require":  {err: `"?channel_binding="`},
 		"postgres://h/db?a=1?gssencmode=require":           {err: `"?gssencmode="`},
@@ -31,14 +30,28 @@ func TestCheckTypos(t *testing.T) {
 		"etcd://h:2379&tls=true":                           {err: `"&tls="`},
 		" etcd://h/l":                                      {err: "begins with white space"},
 		`"etcd://h/l"`:                                     {err: "quotation mark"},
-		"etcd://h/l&ttl=5s":                                {warning: "write ?ttl="},
-		"etcd://h/l;ttl=5s?tls=true":                       {warning: "write ?ttl="},
-		"sqlite:l.db&ttl=5s":                               {warning: "switch all clients"},
-		"sqlite:a&key=1/l.db":                              {warning: `"&key="`},
-		"redis://h?prefix=a:?ttl=5s":                       {warning: `in the value of "prefix"`},
-		"redis://h?prefix=a\r":                             {warning: "carriage return"},
-		"sqlite:l.db ":                                     {warning: "ends with white space"},
-		"redis://:1/a&hunter2=1@h":                         {warning: "percent-encode"},
+		"etcd://h/l&ttl=5s":                                {err: "write ?ttl="},
+		"etcd://h/l;ttl=5s?tls=true":                       {err: "write ?ttl="},
+		"sqlite:l.db&ttl=5s":                               {err: "switch all clients"},
+		"sqlite:a&key=1/l.db":                              {err: `"&key="`},
+		"redis://h?prefix=a:?ttl=5s":                       {err: `in the value of "prefix"`},
+		"redis://h?prefix=a\r":                             {err: "carriage return"},
+		"sqlite:l.db ":                                     {err: "ends with white space"},
+		"redis://:1/a&hunter2=1@h":                         {err: "percent-encode"},
+		"etcd://h/locks/$ENV":                              {err: `root that contains an unexpanded variable: correct it, or write %24 for a literal "$"; if`},
+		"zk://h/{{.Env}}?ttl=5s":                           {err: "template"},
+		`etcd://h/locks"`:                                  {err: "stray punctuation"},
+		"etcd://h/locks/ttl=5s":                            {err: "contains a parameter"},
+		"zk://a:2181/locks,b:2181/locks":                   {err: "contains a server"},
+		"zk://h/locks-/?ttl=5s":                            {err: "%2D"},
+		"sqlite:data/${APP}.db":                            {err: "file name that contains"},
+		"redis://h?prefix=$APP:":                           {err: "prefix that contains"},
+		"redis://h?prefix={app}-":                          {},
+		"redis://:a/b$hunter2@h":                           {},
+		"etcd://h/locks/%24ENV":                            {},
+		"etcd://h/team-a/locks_v1.2/":                      {},
+		"etcd://a:1,b:2":                                   {},
+		"sqlite:$RECYCLE/locks.db":                         {},
 		"etcd://h/l?ttl=5s&tls=true":                       {},
 		"etcd://h/r&d/a=b":                                 {},
 		"etcd://h/l%26tls=true":                            {},
@@ -49,13 +62,7 @@ func TestCheckTypos(t *testing.T) {
 		"postgres://h/db?sslpassword=a?ttl=1":              {},
 		"postgres://h/db?options=-c%20statement_timeout=1": {},
 	} {
-		var warnings []string
-		err := backendurl.CheckTypos(raw, func(problem string) { warnings = append(warnings, problem) })
-		all := strings.Join(warnings, "\n")
-		require.NotContains(t, all, "hunter2", raw)
-		require.Contains(t, all, want.warning, raw)
-		require.Equal(t, want.warning == "", all == "", "%s: %s", raw, all)
-		require.Equal(t, err, backendurl.CheckTypos(raw, nil), raw)
+		err := backendurl.CheckTypos(raw, nil)
 		if want.err == "" {
 			require.NoError(t, err, raw)
 			continue
