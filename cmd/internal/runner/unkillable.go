@@ -32,7 +32,7 @@ func (o Options) CheckKillable(env *cmdutil.Env, p Process) error {
 // warnUnkillable logs, once, that a running command has switched to another user. Terminating it for that would do more harm.
 func (r *Runner) warnUnkillable(what string) {
 	if !r.acceptsUnkillable() {
-		r.warnedUnkillable.Do(func() { r.Env.Logf("%s", r.unkillableProblem(r.Env, what, "")) })
+		r.warnedUnkillable.Do(func() { r.Env.Logf("%s", r.unkillableProblem(r.Env, what, r.Command[0])) })
 	}
 }
 
@@ -44,7 +44,7 @@ func (r *Runner) exitAsInit(reason string) {
 	exit()
 }
 
-// unkillableProblem describes the risk and its remedy. changer is the program that switches the user, or "" if that is unknown.
+// unkillableProblem describes the risk and its remedy. changer is the program that probably switches the user.
 func (o Options) unkillableProblem(env *cmdutil.Env, what, changer string) string {
 	remedy := "run lockctl as that user instead: " + o.rerunCommand(env, filepath.Base(changer))
 	if os.Geteuid() == 0 && !supervise.MayKillOthers() {
