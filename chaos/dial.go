@@ -42,7 +42,7 @@ func (d realDialer) Redial(ctx context.Context) (*recipes.Client, error) {
 	case "mysql":
 		return mysql.Dial(ctx, d.URL, &sqldb.Options{Lease: d.leaseOptions()})
 	case "redis":
-		return redis.Dial(ctx, d.URL, &redis.Options{Lease: d.leaseOptions()})
+		return redis.Dial(ctx, d.URL, d.redisOptions())
 	}
 	return zk.Dial(ctx, d.URL, &zk.Options{TTL: d.TTL, Client: d.clientOptions()})
 }
@@ -54,7 +54,7 @@ func (d realDialer) DialLeases(ctx context.Context) (*recipes.LeaseClient, error
 	case "postgres":
 		return postgres.DialLeases(ctx, d.LeaseURL, d.postgresOptions())
 	}
-	return redis.DialLeases(ctx, d.LeaseURL, &redis.Options{Lease: d.leaseOptions()})
+	return redis.DialLeases(ctx, d.LeaseURL, d.redisOptions())
 }
 
 func (d realDialer) scheme() string {
@@ -72,4 +72,12 @@ func (d realDialer) leaseOptions() recipes.LeaseOptions {
 
 func (d realDialer) postgresOptions() *postgres.Options {
 	return &postgres.Options{Options: sqldb.Options{Lease: d.leaseOptions()}}
+}
+
+func (d realDialer) redisOptions() *redis.Options {
+	o := &redis.Options{Lease: d.leaseOptions()}
+	if d.Mutant == volatileServer {
+		o.Accept = []string{"restart"}
+	}
+	return o
 }

@@ -85,6 +85,10 @@ func (o *ops) combinePuts(ctx context.Context, calls []txstore.Call) ([]txstore.
 
 // combineCalls runs the calls of locks and rate limiters; lua/combine.lua describes the script's arguments.
 func (o *ops) combineCalls(ctx context.Context, calls []txstore.Call) ([]txstore.Result, error) {
+	enters := slices.ContainsFunc(calls, func(c txstore.Call) bool { return c.Op == txstore.OpEnter })
+	if enters && o.node.refuseEviction(ctx, o.anyKey()) != nil { // the other calls may still succeed
+		return nil, txstore.ErrDeclined
+	}
 	keys, args := slices.Clone(o.keys), make([]string, 0, 10*len(calls))
 	script, keysOfCall := combineRegistersScript, make([][]string, len(calls))
 	for i, c := range calls {

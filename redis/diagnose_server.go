@@ -175,7 +175,7 @@ func (s *server) checkReplication() {
 		s.NoReplicas()
 	case s.info["min_slaves_good_slaves"] == "" || checkup.Older(s.info["redis_version"], "7"): // 6.2 exempts scripts
 		s.Add(checkup.Replication, checkup.Warning, "set min-replicas-to-write and min-replicas-max-lag, on Redis 7 or later",
-			risk+"; nothing stops a partitioned master from granting locks")
+			risk+"; a partitioned master grants locks again once it has disconnected its replicas")
 	default:
 		s.Add(checkup.Replication, checkup.Info, "make the protected resource check fencing tokens", risk)
 	}

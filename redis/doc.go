@@ -16,6 +16,8 @@
 //   - A lock always has an expiry. One script atomically acquires the lock and sets its fencing token and expiry.
 //   - Fencing tokens and register versions never fall behind the server's clock. They keep increasing even after
 //     data loss, unless the clock is set back.
+//   - Unless [Options.Accept] names the risk, a server that evicts keys is refused, a server that has just started without an
+//     append-only file grants no lock, and a replica must confirm each grant and renewal.
 //   - A watch detects that the server has lost writes, and starts again from the current state.
 //
 // # Limitations
@@ -24,15 +26,11 @@
 //     always", a restart can lose the last second of writes, or all data. A job can then run a tick again, a queue
 //     item can vanish or be delivered again, a value can revert, and a rate limiter can forget spent tokens. If that
 //     is unacceptable, use etcd, ZooKeeper or a SQL database.
-//   - A lock that is lost in this way can have two holders. Another client can acquire it immediately, while the
-//     original holder continues until its next renewal, at most a quarter of the TTL later. A resource that checks
-//     fencing tokens rejects the former holder, because the new holder's token is greater.
-//   - A partitioned master keeps granting locks to the clients on its side of the partition until it learns of the
-//     new master. The server settings min-replicas-to-write and min-replicas-max-lag limit this period, but only from
-//     Redis 7, because earlier versions do not apply them to scripts.
+//   - A lock can have two holders after the promotion of a replica that had not confirmed it, or if the append-only file is
+//     lost. A resource that checks fencing tokens rejects the former holder, because the new holder's token is greater.
+//   - A partitioned master grants locks again once it has disconnected its replicas, by default after a minute. The server
+//     setting min-replicas-to-write prevents that, but only from Redis 7, because earlier versions do not apply it to scripts.
 //   - Setting the server's clock forward expires locks early.
-//   - A server under memory pressure can evict held locks and stored values. Set maxmemory-policy to
-//     noeviction.
 //   - Lease clients do not serve waiters in FIFO order, and ignore freezes.
 //   - Redlock has no fencing tokens and makes additional assumptions. See [OpenRedlock] and
 //     docs/reference/stores/redlock.md.
@@ -63,7 +61,7 @@
 // With the prefix "locks:", a lease client needs the following ACL rules. The last line is needed only for Redis Cluster.
 //
 //	~locks:* ~{*}lockctl:note:locks:* ~{*}lockctl:token &lockctl:released:locks:* +@scripting +ping
-//	+get +set +del +pexpire +pttl +hset +hmget +time +publish +subscribe +unsubscribe +scan +info
+//	+get +set +del +pexpire +pttl +hset +hmget +time +publish +subscribe +unsubscribe +scan +info +wait
 //	+cluster|slots +cluster|shards +command +asking
 //
 // A client for every recipe also needs these:
@@ -71,13 +69,13 @@
 //	~{0}lockctl:recipes:locks:#* &lockctl:hints:locks:* +hget +hdel +pexpireat +xadd +xrange +xtrim
 //	+zadd +zrem +zrange +zrangebyscore +zrangebylex +zrevrangebylex +zlexcount
 //
-// Without access to the channels, waiters poll. The +info rule is needed only for Options.Warn, and to give waiters
-// new fencing tokens after a failover. All prefixes share the
-// fencing token counters, so any user who can write them can make other users' tokens jump.
+// Without access to the channels, waiters poll. All prefixes share the fencing token counters,
+// so any user who can write them can make other users' tokens jump.
 //
 // # Costs
 //
-// Acquiring, renewing and releasing each cost one round trip, which runs one script. Waiting uses a subscription,
+// Acquiring, renewing and releasing each cost one round trip, which runs one script. A client that locks
+// also sends INFO every 10 seconds. Waiting uses a subscription,
 // and all waiters of a client share one pub/sub connection. Recipes are indexed, and large reads are paged.
 // However, a listing that includes locks scans every key on every master to find the leases, and a Watch of such a
 // listing does so once per LeaseOptions.Poll. Avoid both on a database that has millions of other keys.

@@ -29,10 +29,18 @@ func refusedByReplica(err error) bool {
 
 // evalOnMaster is eval, retried on a new connection if a replica refuses it.
 func (n *node) evalOnMaster(ctx context.Context, s script, keys, args []string) (any, error) {
-	reply, err := eval(ctx, n.client, s, keys, args)
+	attempt := func() (any, error) {
+		server, err := n.serverFor(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		return eval(ctx, server, s, keys, args)
+	}
+	reply, err := attempt()
 	if client, single := n.client.(*redis.Client); single && refusedByReplica(err) {
 		n.redial(ctx, client, func(bool) bool {
-			reply, err = eval(ctx, client, s, keys, args)
+			n.cacheOf(client).latest.Store(nil) // those were the replica's settings
+			reply, err = attempt()
 			return refusedByReplica(err)
 		})
 	}

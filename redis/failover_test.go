@@ -30,7 +30,7 @@ type movingAddress struct {
 
 func newMovingAddress(t *testing.T) *movingAddress {
 	t.Helper()
-	a := &movingAddress{old: redisserver.StartEphemeral(t), next: redisserver.StartEphemeral(t)}
+	a := &movingAddress{old: redisserver.Start(t), next: redisserver.Start(t)}
 	a.Link = linkTo(t, a.old.Addr())
 	return a
 }
@@ -221,7 +221,7 @@ func TestReplicaIsUnavailable(t *testing.T) {
 func TestRedlockFollowsFailoverOfMajority(t *testing.T) {
 	t.Parallel()
 	a, b := newMovingAddress(t), newMovingAddress(t)
-	c, err := redis.DialRedlock(testContext(t), "redlock://"+a.Addr()+","+b.Addr()+","+redisserver.StartEphemeral(t).Addr()+"?ttl=1m", nil)
+	c, err := redis.DialRedlock(testContext(t), "redlock://"+a.Addr()+","+b.Addr()+","+redisserver.Start(t).Addr()+"?ttl=1m", nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	for _, name := range []string{"before", "after"} {
@@ -266,7 +266,7 @@ func TestSubscriptionLeavesDemotedMaster(t *testing.T) {
 // timeout setting does.
 func TestClosedIdleConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
-	server := redisserver.StartEphemeral(t)
+	server := redisserver.Start(t)
 	front, admin := tlsfront.Start(t, server.Addr()), server.Client(t)
 	for _, url := range []string{
 		"redis://" + server.Addr(),
@@ -283,7 +283,7 @@ func TestClosedIdleConnectionIsReplaced(t *testing.T) {
 func TestFlushAllLosesHoldAndKeepsTokensIncreasing(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
-	server := redisserver.StartEphemeral(t)
+	server := redisserver.Start(t)
 	c := dial(t, "redis://"+server.Addr()+"?ttl=4s", nil)
 	h := fencedLock(t, c, "job")
 	require.NoError(t, server.Client(t).FlushAll(testContext(t)).Err())

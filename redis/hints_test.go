@@ -13,7 +13,7 @@ import (
 
 func TestNotifications(t *testing.T) {
 	t.Parallel()
-	server := redisserver.StartEphemeral(t)
+	server := redisserver.Start(t)
 	admin := server.Client(t)
 	backend, err := redis.Backend("redis://" + server.Addr())
 	require.NoError(t, err)

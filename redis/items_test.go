@@ -39,7 +39,7 @@ type itemEnv struct {
 
 func newItemEnv(t *testing.T) *itemEnv {
 	t.Helper()
-	server := redisserver.StartEphemeral(t)
+	server := redisserver.Start(t)
 	open := func(user string, rules ...string) txstore.Ops {
 		createUser(t, server, user, append(documentedACL(t, "doc.go"), rules...)...)
 		b, err := redis.Backend("redis://" + user + ":secret@" + server.Addr() + "?prefix=locks:")

@@ -151,7 +151,7 @@ func TestDataLossLosesHoldAndKeepsTokensIncreasing(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
 	server := redisserver.StartEphemeral(t)
-	c, other := dial(t, "redis://"+server.Addr()+"?ttl=2s", nil), dial(t, "redis://"+server.Addr(), nil)
+	c, other := dial(t, "redis://"+server.Addr()+"?ttl=2s&accept=restart", nil), dial(t, "redis://"+server.Addr()+"?accept=restart", nil)
 	first := fencedLock(t, c, "forgotten")
 	server.Restart(t)
 	second := fencedLock(t, other, "forgotten")
@@ -287,28 +287,9 @@ func TestUncontendedLockCommandCounts(t *testing.T) {
 	require.Equal(t, map[string]int{"evalsha": 1, "get": 1, "del": 1, "publish": 1}, calls(func() {
 		require.NoError(t, h.Unlock(testContext(t)))
 	}))
-	require.Equal(t, map[string]int{"evalsha": 1, "get": 1, "time": 1, "set": 2, "hset": 1, "pexpire": 1}, calls(func() {
-		h = fencedLock(t, c, "b")
-	}))
+	acquire := calls(func() { h = fencedLock(t, c, "b") })
+	require.LessOrEqual(t, acquire["info"], 3) // the uptime, the persistence of a new server, and the periodic check
+	delete(acquire, "info")
+	require.Equal(t, map[string]int{"evalsha": 1, "get": 1, "time": 1, "set": 2, "hset": 1, "pexpire": 1}, acquire)
 	require.NoError(t, h.Unlock(testContext(t)))
-}
-
-func TestEvictionPolicyWarning(t *testing.T) {
-	t.Parallel()
-	warningsFor := func(policy string) (warnings []string) {
-		server := redisserver.Start(t, "--maxmemory-policy", policy)
-		client, err := redis.DialLeases(testContext(t), "redis://"+server.Addr(), &redis.Options{Warn: func(problem string) { warnings = append(warnings, problem) }})
-		require.NoError(t, err)
-		for _, name := range []string{"a", "b"} {
-			require.NoError(t, fencedLock(t, client, name).Unlock(testContext(t)))
-		}
-		require.NoError(t, client.Close())
-		return warnings
-	}
-	for _, policy := range []string{"allkeys-lru", "volatile-ttl"} {
-		warnings := warningsFor(policy)
-		require.Len(t, warnings, 1, "only one warning")
-		require.Contains(t, warnings[0], policy)
-	}
-	require.Empty(t, warningsFor("noeviction"))
 }

@@ -35,7 +35,7 @@ type node struct {
 	owned            bool // closing the node closes the client
 	inRedlock        bool // the node is one of a Redlock's independent servers
 	warn             func(problem string)
-	evictionWarning  sync.Once // see warnIfEvicting
+	safety           safety
 	migrationWarning sync.Once // see warnMigrating
 	servedSlots      sync.Map  // set of the hash tags of slots in which a script has succeeded
 	lastKeys         atomic.Pointer[lockKeys]
@@ -50,7 +50,10 @@ type node struct {
 }
 
 func newNode(client redis.UniversalClient, o *Options, owned bool) *node {
-	return &node{client: client, layout: layout{o.Prefix}, notifier: newNotifier(client), owned: owned, warn: o.Warn}
+	return &node{
+		client: client, layout: layout{o.Prefix}, notifier: newNotifier(client), owned: owned, warn: o.Warn,
+		safety: safety{accepts: func(risk string) bool { return slices.Contains(o.Accept, risk) }},
+	}
 }
 
 // poolSize returns the number of connections per server. All requests to a cluster may go to the same server.
@@ -333,8 +336,10 @@ func (n *node) acquire(ctx context.Context, s script, want driver.Lease, ttl tim
 	if k.reserved {
 		return want, errReservedName
 	}
-	n.warnIfEvicting(ctx)
-	reply, err := n.run(ctx, s, k.keys, want.ID, milliseconds(ttl), string(want.Value))
+	if err := n.checkHolder(ctx, k.keys[0], ttl); err != nil {
+		return want, err
+	}
+	reply, err := n.run(ctx, s, k.keys, want.ID, milliseconds(ttl), string(want.Value), n.restartArg())
 	if err != nil {
 		return want, err
 	}
@@ -358,6 +363,9 @@ func (n *node) acquire(ctx context.Context, s script, want driver.Lease, ttl tim
 }
 
 func (n *node) renew(ctx context.Context, l driver.Lease, ttl time.Duration) error {
+	if err := n.checkTTL(ctx, n.keysOf(l.Name).keys[0], ttl); err != nil {
+		return err
+	}
 	err := n.modify(ctx, renewScript, n.keysOf(l.Name).keys[:2], l.ID, milliseconds(ttl), string(l.Value), decimal(l.Token), milliseconds(l.MaxTTL))
 	n.dropIdleAfterTimeout(err)
 	return err
@@ -398,6 +406,7 @@ func (n *node) modify(ctx context.Context, s script, keys []string, args ...stri
 var foreignKeyDescriptions = map[any]string{
 	withoutExpiry: "a key without an expiry",
 	anotherType:   "a non-string key",
+	restartHolder: "any holder from before the server started",
 }
 
 // parseLease parses the reply of the Lua function describe, which has already sanitized what other programs may have

@@ -2,11 +2,13 @@ package redis
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -45,7 +47,7 @@ func (o *ops) run(ctx context.Context, s recipeScript, keys []string, args ...st
 }
 
 func (o *ops) request(s recipeScript, keys, args []string) func(context.Context) (any, error) {
-	args = append([]string{o.node.layout.prefix}, args...)
+	args = append([]string{o.node.layout.prefix, o.node.restartArg()}, args...)
 	return func(ctx context.Context) (any, error) {
 		placed, err := o.placeKeys(ctx, keys)
 		if err != nil {
@@ -104,7 +106,9 @@ func appendValue(args []string, value []byte) []string {
 }
 
 func (o *ops) OpenSession(ctx context.Context, session string, ttl time.Duration) error {
-	o.node.warnIfEvicting(ctx)
+	if err := o.node.checkHolder(ctx, o.anyKey(), ttl); err != nil {
+		return err
+	}
 	r := o.write(ctx, openSessionScript, o.keys, session, milliseconds(ttl))
 	o.servers.Observe(r.text())
 	return *r.err
@@ -112,6 +116,9 @@ func (o *ops) OpenSession(ctx context.Context, session string, ttl time.Duration
 
 // Renew costs one request per page of the session's entries.
 func (o *ops) Renew(ctx context.Context, session string, ttl time.Duration) (renewal txstore.Renewal, err error) {
+	if err := o.node.checkTTL(ctx, o.anyKey(), ttl); err != nil {
+		return renewal, err
+	}
 	for after, target := "", int64(0); ; {
 		r := o.write(ctx, renewSessionScript, o.keys, session, milliseconds(ttl), after, strconv.FormatInt(target, 10))
 		o.servers.Observe(r.text())
@@ -147,6 +154,9 @@ func (o *ops) EndSession(ctx context.Context, session string, ifExpired bool) (r
 }
 
 func (o *ops) Enter(ctx context.Context, request txstore.Enter) (txstore.Position, error) {
+	if err := o.node.refuseEviction(ctx, o.anyKey()); err != nil {
+		return txstore.Position{}, err
+	}
 	q := request.Queue
 	if q.Space == driver.SpaceLock {
 		if o.node.keysOf(q.Name).reserved {
@@ -154,9 +164,17 @@ func (o *ops) Enter(ctx context.Context, request txstore.Enter) (txstore.Positio
 		}
 		o.node.scratch.Add(q.Name)
 	}
-	r, outcome := o.run(ctx, enterScript.on(q), o.keysFor(q), enterArgs(request)...)
-	position := r.entered(outcome)
-	return position, *r.err
+	for {
+		r, outcome := o.run(ctx, enterScript.on(q), o.keysFor(q), enterArgs(request)...)
+		if outcome != "restarted" {
+			position := r.entered(outcome)
+			return position, *r.err
+		}
+		left := time.Duration(r.number()) * time.Millisecond
+		if err := retry.Sleep(ctx, left); err != nil {
+			return txstore.Position{}, fmt.Errorf("%w: %w", restartError(left), err)
+		}
+	}
 }
 
 func enterArgs(request txstore.Enter) []string {
@@ -193,7 +211,9 @@ func (o *ops) Complete(ctx context.Context, key txstore.Key, register txstore.Wr
 }
 
 func (o *ops) Swap(ctx context.Context, write txstore.Write) (txstore.Row, error) {
-	o.node.warnIfEvicting(ctx)
+	if err := o.checkWrite(ctx, write.Register.Space, write.Value); err != nil {
+		return txstore.Row{}, err
+	}
 	send := call[any]
 	if write.TTL > 0 { // a rate limiter's round has its own goroutine, and its callers can stop waiting for it
 		send = callDirectly[any]

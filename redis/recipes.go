@@ -18,8 +18,8 @@ import (
 // Dial connects to Redis, and returns a client that runs every recipe. Its locks are FIFO, and exclude those of libraries such as
 // redsync that use the same key. It uses a pool of connections for requests, and one connection for pub/sub.
 //
-// A failover or restart can undo writes that Redis has acknowledged. A job can then run twice, a queue item can vanish or
-// be delivered again, and a lock can have two holders. If that is unacceptable, use etcd, ZooKeeper or a SQL database.
+// A failover or restart can undo writes that Redis has acknowledged. A job can then run twice, and a queue item can vanish or
+// be delivered again. If that is unacceptable, use etcd, ZooKeeper or a SQL database.
 //
 // The URL has one of these forms:
 //
@@ -28,7 +28,7 @@ import (
 //	redis://host:6379,host,host?cluster=true          seed nodes of a Redis Cluster
 //	redis:///0?socket=/run/redis.sock                 a Unix socket
 //
-// Use rediss:// or tls=true to enable TLS. The other parameters are ttl, poll, prefix, user, password-file,
+// Use rediss:// or tls=true to enable TLS. The other parameters are ttl, poll, prefix, accept, user, password-file,
 // cacert, cert, key, server-name and fingerprint. Dial also accepts valkey:// and the URLs of other Redis clients; see
 // docs/reference/urls.md. Fields that are set in opts take precedence over the URL.
 //
@@ -86,10 +86,10 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.Client, e
 // Set ContextTimeoutEnabled in the go-redis options. Otherwise, an abandoned request occupies its connection until the client's
 // ReadTimeout.
 func Open(client redis.UniversalClient, opts *Options) (*recipes.Client, error) {
-	if err := checkClient(client); err != nil {
+	o := cmp.Or(opts, &Options{})
+	if err := cmp.Or(checkClient(client), o.checkAccept()); err != nil {
 		return nil, err
 	}
-	o := cmp.Or(opts, &Options{})
 	if _, cluster := client.(*redis.ClusterClient); cluster && hashTag(o.Prefix) == "" {
 		return nil, &recipes.InvalidError{Field: "client", Problem: "is for Redis Cluster, " + needsHashTag}
 	}

@@ -38,7 +38,7 @@ func TestIdleLimiterKeysExpire(t *testing.T) {
 	require.NoError(t, c.Close())
 
 	const base = "{0}lockctl:recipes:#"
-	want := []string{"{0}lockctl:note:", base + "data", base + "index", base + "rate api ", base + "rate api/configured "}
+	want := []string{base + "data", base + "index", base + "rate api ", base + "rate api/configured "}
 	require.Eventually(t, func() bool { return admin.DBSize(ctx).Val() <= int64(len(want)) }, 2*time.Minute, 100*time.Millisecond)
 	require.ElementsMatch(t, want, admin.Keys(ctx, "*").Val())
 	require.Equal(t, []string{"rate api ", "rate api/configured "}, admin.ZRange(ctx, base+"index", 0, -1).Val())

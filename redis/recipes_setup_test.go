@@ -221,21 +221,6 @@ func useRecipes(t *testing.T, url string, waiting func()) {
 	})
 }
 
-func TestRecipesWarnAboutEviction(t *testing.T) {
-	t.Parallel()
-	for policy, want := range map[string]int{"noeviction": 0, "allkeys-lru": 1} {
-		url := "redis://" + redisserver.Start(t, "--maxmemory-policy", policy).Addr()
-		for _, use := range []func(*recipes.Client){
-			func(c *recipes.Client) { setRegister(t, c, "r", 1) },
-			func(c *recipes.Client) { locktest.Lock(t, queuedMutex(t, c, "a").Lock) },
-		} {
-			warnings := make(chan string, 10)
-			use(dialRecipes(t, url, &redis.Options{Warn: func(problem string) { warnings <- problem }}))
-			require.Len(t, warnings, want, policy)
-		}
-	}
-}
-
 func TestOnceMakesRoomOnAFullServer(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()

@@ -48,26 +48,31 @@ var luaConstants = strings.NewReplacer(
 // A recipeScript returns a script that calls one Lua function. It builds the script on first use.
 //
 // KEYS are the data hash and the index, followed by a lock's three keys if the request is about one lock. ARGV[1] is
-// Options.Prefix, and the other arguments are those of the function. The scripts derive further keys, so on a cluster,
+// Options.Prefix, ARGV[2] is node.restartArg, and the other arguments are those of the function. The scripts derive further keys, so on a cluster,
 // all of them must be in one slot.
 type recipeScript func() script
 
 func newRecipeScript(function string) recipeScript {
-	return newLinkedScript("return " + function + "(unpack(ARGV, 2))")
+	return newLinkedScript("return " + function + "(unpack(ARGV, 3))")
 }
 
 // newIndexedScript is like newRecipeScript, but the script then updates the item index.
 func newIndexedScript(function string) recipeScript {
-	return newLinkedScript("return indexed(" + function + "(unpack(ARGV, 2)))")
+	return newLinkedScript("return indexed(" + function + "(unpack(ARGV, 3)))")
 }
 
 func newLinkedScript(main string) recipeScript {
 	return sync.OnceValue(func() script { return newScript(link(luaStatements(), main, false)) })
 }
 
+// confirmed returns a variant of the script that waits for a replica.
+func (s recipeScript) confirmed() recipeScript {
+	return sync.OnceValue(func() script { return newConfirmedScript(s().source) })
+}
+
 // luaStatements returns the top-level statements of the Lua files, without comments. Each starts with an unindented "local".
 var luaStatements = sync.OnceValue(func() (statements []string) {
-	source := luaBase + luaReads + luaLog + luaRegisters + luaLease + luaEntries + luaCombine + luaItemHeader + luaItemIndex + luaItemWrites + luaItemReads
+	source := luaRestart + luaBase + luaReads + luaLog + luaRegisters + luaLease + luaEntries + luaCombine + luaItemHeader + luaItemIndex + luaItemWrites + luaItemReads
 	for line := range strings.Lines(luaConstants.Replace(source)) {
 		switch {
 		case strings.HasPrefix(line, "local "):
@@ -154,10 +159,10 @@ var (
 
 	createScript       = newRecipeScript("create")
 	openSessionScript  = newRecipeScript("open")
-	renewSessionScript = newRecipeScript("renew")
+	renewSessionScript = newRecipeScript("renew").confirmed()
 	endSessionScript   = newIndexedScript("end_session")
-	enterScript        = newWriteScript("enter")
-	joinScript         = newRecipeScript("join")
+	enterScript        = writeScript{newIndexedScript("enter"), newRecipeScript("enter").confirmed()}
+	joinScript         = newRecipeScript("join").confirmed()
 	updateScript       = newWriteScript("update")
 	leaveScript        = newWriteScript("leave")
 	completeScript     = newWriteScript("complete")
@@ -171,6 +176,6 @@ var (
 	tallyItemsScript    = newReadScript("tally_items")
 	pageItemsScript     = newReadScript("page_items")
 
-	combineScript          = newRecipeScript("combine")
+	combineScript          = newRecipeScript("combine").confirmed()
 	combineRegistersScript = newRecipeScript("combine_registers")
 )

@@ -1,11 +1,13 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -18,10 +20,18 @@ type Options struct {
 	// Existing makes Dial return [recipes.ErrNoStore] unless recipes have been used with Prefix in this database.
 	// The other constructors ignore it.
 	Existing bool
+	// Accept lists the risks that the client accepts instead of guarding against them. Each can give a lock two holders. It
+	// defaults to the URL's accept parameter, and any other value is an error.
+	//
+	//   - "eviction": use a server that evicts keys. Otherwise, only rate limiters work there.
+	//   - "restart": trust a server without an append-only file. Otherwise, it grants no lock for 16 seconds after it
+	//     starts, and refuses TTLs and detached holds of more than 15 seconds.
+	//   - "failover": don't wait until a replica has confirmed a grant or a renewal.
+	Accept []string
 	// Warn, if not nil, receives human-readable warnings. It is called:
 	//
-	//   - before the first lock is acquired or value is written, if the server's maxmemory-policy is not noeviction, because the
-	//     server can then evict held locks (the policy is checked only if Warn is set)
+	//   - once, when a lock has to wait because a server without an append-only file has just started
+	//   - once, when a grant or a renewal fails because no replica has confirmed it
 	//   - once, when a lock cannot be acquired because the cluster is migrating its hash slot
 	//   - by Dial, DialLeases and DialRedlock before connecting, if a password would be sent to a remote host without TLS
 	//   - when the server used for listing becomes a replica and its address does not lead to a master
@@ -42,10 +52,14 @@ func open(client redis.UniversalClient, opts *Options, owned bool, check *failov
 	if opts != nil {
 		o = *opts
 	}
-	if err := checkClient(client); err != nil {
+	if err := cmp.Or(checkClient(client), o.checkAccept()); err != nil {
 		return nil, err
 	}
 	return recipes.NewLeaseClient(&store{newNode(client, &o, owned), check}, &o.Lease)
+}
+
+func (o *Options) checkAccept() error {
+	return backendurl.CheckRisks("Options.Accept", o.Accept, allRisks)
 }
 
 func checkClient(client redis.UniversalClient) error {

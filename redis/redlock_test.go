@@ -100,7 +100,7 @@ func newRedlockFixture(t testing.TB) *redlockFixture {
 
 func (n *redlockFixture) dial(t testing.TB, via *link, ttl time.Duration) *recipes.UnfencedClient {
 	t.Helper()
-	c, err := redis.DialRedlock(t.Context(), n.url(via), &redis.RedlockOptions{
+	c, err := redis.DialRedlock(t.Context(), n.url(via)+"?accept=restart", &redis.RedlockOptions{
 		Options:     redis.Options{Lease: quiet.Lease(t, "", recipes.LeaseOptions{TTL: ttl, Poll: 50 * time.Millisecond})},
 		NodeTimeout: ttl / 4, // tolerate a slow machine
 	})

@@ -51,7 +51,7 @@ func (o *RedlockOptions) withDefaults() (RedlockOptions, error) {
 	if opts.NodeTimeout < 0 || opts.NodeTimeout > ttl/4 {
 		return opts, &recipes.InvalidError{Field: "RedlockOptions.NodeTimeout", Problem: fmt.Sprintf("must be between 0 and a quarter of the TTL (%v)", ttl)}
 	}
-	return opts, nil
+	return opts, opts.checkAccept()
 }
 
 // OpenRedlock returns a Redlock client that uses existing go-redis clients for three or more independent servers.
@@ -67,7 +67,7 @@ func (o *RedlockOptions) withDefaults() (RedlockOptions, error) {
 //
 //   - The clocks of the servers and the client run at about the same rate, and are never stepped.
 //   - No client is paused without noticing.
-//   - A server that has lost its data stays offline for the longest TTL in use.
+//   - A server with an append-only file does not lose it. A server without one does not vote for 16 seconds after it starts.
 //
 // Whether these assumptions are realistic is disputed. Read docs/reference/stores/redlock.md before you choose
 // Redlock.

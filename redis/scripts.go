@@ -12,6 +12,7 @@ import (
 type script struct {
 	source, sha string
 	acquires    bool // must not be sent after its caller has abandoned it; see cancelableArg
+	confirmed   bool // grants or renews a lock; see confirm.go
 }
 
 func newScript(source string) script {
@@ -20,8 +21,15 @@ func newScript(source string) script {
 	return script{source: source, sha: hex.EncodeToString(sum[:])}
 }
 
-func newAcquireScript(source string) script {
+func newConfirmedScript(source string) script {
 	s := newScript(source)
+	s.confirmed = true
+	return s
+}
+
+// newAcquireScript returns a script whose last argument is the result of node.restartArg.
+func newAcquireScript(source string) script {
+	s := newConfirmedScript(luaRestart + "block_after_restart(KEYS[1], ARGV[4])" + source)
 	s.acquires = true
 	return s
 }
@@ -202,7 +210,7 @@ return grant()`)
 
 	// renewScript takes the arguments id, ttl, value, token and Lease.MaxTTL. A different token in the metadata means that a
 	// late request granted the lock to the same id again after a break.
-	renewScript = newScript(luaPrelude + luaNumber + luaSaveMetadata + luaNewest + `
+	renewScript = newConfirmedScript(luaPrelude + luaNumber + luaSaveMetadata + luaNewest + `
 if non_string or holder ~= ARGV[1] then` + luaRequireMaster + `return 0 end
 local value, token = newest()
 if ARGV[4] ~= '0' and number(token) ~= '0' and token ~= ARGV[4] then return 0 end

@@ -56,6 +56,7 @@ type target struct {
 	master, prefix   string
 	cluster          bool
 	poll             time.Duration
+	accept           []string
 	db               int
 	password         *reload.Password
 	sentinelPassword *reload.Password  // the Sentinels' password, or nil
@@ -76,7 +77,7 @@ var deploymentParams = []string{backendurl.LeasesParam, "master", "cluster", "so
 func syntaxOf(scheme string, more []string) backendurl.Syntax {
 	return backendurl.Syntax{
 		Scheme: scheme, TLSScheme: scheme + "s", DefaultPort: portFor,
-		Params: slices.Concat(more, []string{"poll", "prefix", "db", "password"}), Foreign: foreignParams,
+		Params: slices.Concat(more, []string{"poll", "prefix", backendurl.AcceptParam, "db", "password"}), Foreign: foreignParams,
 	}
 }
 
@@ -104,6 +105,10 @@ func parseTarget(raw, scheme string, more ...string) (*target, error) {
 		if err != nil {
 			return nil, invalidURL("has an invalid poll %.60q: %v", text, err)
 		}
+	}
+	t.accept, err = backendurl.ParseAccept(t.DriverParams[backendurl.AcceptParam], allRisks)
+	if err != nil {
+		return nil, err
 	}
 	t.cluster, err = parse.Bool(cmp.Or(t.DriverParams["cluster"], "false"))
 	if err != nil {
@@ -166,12 +171,15 @@ func (t *target) apply(o *Options) error {
 		return invalidURL("lists several servers: add master=NAME for Sentinel or cluster=true for Redis Cluster, or use redlock:// for independent servers")
 	}
 	t.applyCommon(o)
-	return nil
+	return o.checkAccept()
 }
 
 func (t *target) applyCommon(o *Options) {
 	if o.Prefix == "" {
 		o.Prefix = t.prefix
+	}
+	if o.Accept == nil {
+		o.Accept = t.accept
 	}
 	t.TTL.Default(&o.Lease.TTL, &o.Lease.MaxTTL)
 	if o.Lease.Poll == 0 {

@@ -7,7 +7,7 @@ local function accepts_writes() return type(try('SET', base .. 'none', '', 'XX')
 -- run_each returns a reply or an error for each operation.
 local function run_each(run)
 	if not accepts_writes() then return {'declined'} end
-	local replies, i, arguments = {'ok'}, 2, ARGV
+	local replies, i, arguments = {'ok'}, 3, ARGV
 	combined = true
 	while arguments[i] do
 		local last = i + 1 + arguments[i + 1]

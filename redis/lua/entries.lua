@@ -121,8 +121,11 @@ local function enter(session, lane, sequence, queue, id, value, quiet, register,
 	if highest and tonumber(highest) >= tonumber(sequence) then
 		local member = referenced(call('ZRANGEBYLEX', index, '(' .. ref, '(' .. ref .. '\255', 'LIMIT', 0, 1)[1] or '')
 		local row = member and entry_row(member, id)
+		try('HSET', data, lane, highest) -- a write makes WAIT cover the first attempt
 		return replica_error() or row and position(member, row) or {'duplicate'}
 	end
+	local wait = (starts(queue, 'once ') or starts(queue, 'shard ')) and restart_wait(ARGV[2]) -- these have no lease to block
+	if wait then return fail('restarted', wait) end
 	local claimed = register and get_row(register)
 	if register and version_of(claimed) ~= version then return fail('conflict') end
 	local member = queue .. sub('000000000000000', #revision) .. revision

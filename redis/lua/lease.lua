@@ -85,7 +85,7 @@ local function join_lease(e, last, horizon, alone)
 	local key, note = lock_key, note_key
 	local id = try('GET', key)
 	local expires = joint_id(id) ~= '' and lease_expiry(id)
-	if id and not expires then return false end
+	if id and not expires or not id and block_after_restart(key, ARGV[2]) then return false end
 	local first = not id and (alone and e or renumber(e, last))
 	local token, expiry = decimal(e.token + TOKENS - 1), decimal(horizon)
 	local raises = e.token + TOKENS - 1 > last

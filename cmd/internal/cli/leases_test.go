@@ -130,13 +130,19 @@ func TestRedis(t *testing.T) {
 	runScripts(t, s, leaseScripts()...)
 }
 
-// TestRedisEvictionWarning checks that lockctl warns, but continues, if the server can evict held locks.
-func TestRedisEvictionWarning(t *testing.T) {
+func TestRedisThatCanLoseLocks(t *testing.T) {
 	t.Parallel()
-	url := "redis://" + redisserver.Start(t, "--maxmemory-policy", "allkeys-lru").Addr()
-	code, stderr := runSubprocess(t, url, "hold", "job", "--", "true")
-	require.Equal(t, cmdutil.ExitOK, code)
-	require.Contains(t, stderr, "lockctl: "+url+": the server can evict held locks when it runs out of memory")
+	evicting := "redis://" + redisserver.Start(t, "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru").Addr()
+	for _, command := range []string{"hold job -- true", "elect job -- true", "queue put mail hello", "set config 1"} {
+		requireFailure(t, evicting, command, cmdutil.ExitUsage, `^lockctl: .*can evict held locks.*accept=eviction in the URL\n$`)
+		mustOutput(t, evicting+"?accept=eviction&prefix=other:", command)
+	}
+	mustOutput(t, evicting, "limit set api --rate 10/s")
+	mustOutput(t, evicting, "limit run api -- true")
+
+	started := "redis://" + redisserver.StartEphemeral(t).Addr()
+	requireFailure(t, started, "hold job --try -- true", cmdutil.ExitNotAcquired, "has just started without an append-only file")
+	requireFailure(t, started, "hold job --ttl 1m -- true", cmdutil.ExitUsage, "set appendonly yes")
 }
 
 func TestRedlock(t *testing.T) {
