@@ -26,7 +26,7 @@
 // # Limitations
 //
 //   - Waiters poll and are not served in FIFO order. Waiters in one process share their requests.
-//   - An eventually consistent global table provides no mutual exclusion across regions. Use it from one region.
+//   - A global table provides no mutual exclusion across regions. The client refuses one only if it may call DescribeTable.
 //   - After a table is restored from a backup, fencing tokens continue from the restored values.
 //
 // # Table schema

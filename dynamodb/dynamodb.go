@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,6 +46,9 @@ type Options struct {
 	// AllowMissing, together with Existing, makes Dial accept a table that has not been created yet. The client
 	// lists no locks until another client creates it.
 	AllowMissing bool
+	// Accept lists the risks that the client accepts, and defaults to the URL's accept parameter. The only one is "global-table".
+	// Without it, acquiring a lock returns [recipes.ErrInvalid] if DescribeTable shows that the table has replicas.
+	Accept []string
 	// Lease holds the options that are common to all lease stores.
 	Lease recipes.LeaseOptions
 }
@@ -66,7 +70,7 @@ func (o *Options) withDefaults() (Options, error) {
 		return opts, &recipes.InvalidError{Field: "Options.Table", Problem: fmt.Sprintf(
 			"%q must consist of 3 to 255 letters, digits, underscores, periods and hyphens", opts.Table)}
 	}
-	return opts, nil
+	return opts, backendurl.CheckRisks("Options.Accept", opts.Accept, allRisks)
 }
 
 // Open returns a lock client that uses an existing DynamoDB client. It sends no requests and does not create the
@@ -83,13 +87,14 @@ func open(client *dynamodb.Client, opts *Options, cleanup func()) (*recipes.Leas
 	if client == nil {
 		return nil, &recipes.InvalidError{Field: "client", Problem: "is nil"}
 	}
-	s := newStore(client, o.Table, cleanup)
+	s := &regionalStore{store: newStore(client, o.Table, cleanup)}
+	s.checked.Store(slices.Contains(o.Accept, riskGlobalTable))
 	s.missing.Store(o.Existing && o.AllowMissing)
 	return recipes.NewLeaseClient(s, &o.Lease)
 }
 
 // Dial connects to DynamoDB and creates the lock table if it does not exist. The URL has the form
-// "dynamodb://region/table?ttl=15s". Its parameters are ttl, poll and endpoint, which overrides the region's
+// "dynamodb://region/table?ttl=15s". Its parameters are ttl, poll, accept and endpoint, which overrides the region's
 // endpoint URL. Fields that are set in opts take precedence over the URL. Credentials come from the default AWS
 // credential chain: the environment, the shared configuration files, or the machine's IAM role.
 //
@@ -256,6 +261,13 @@ func parseURL(raw string, o *Options) (region, endpoint string, err error) {
 	if table := strings.Trim(u.Path, "/"); o.Table == "" {
 		o.Table = table
 	}
-	values, err := backendurl.ParseLeaseParams(u.RawQuery, &o.Lease, "endpoint")
+	values, err := backendurl.ParseLeaseParams(u.RawQuery, &o.Lease, "endpoint", backendurl.AcceptParam)
+	if err != nil {
+		return "", "", err
+	}
+	accept, err := backendurl.ParseAccept(values.Get(backendurl.AcceptParam), allRisks)
+	if o.Accept == nil {
+		o.Accept = accept
+	}
 	return u.Host, values.Get("endpoint"), err
 }

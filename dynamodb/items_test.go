@@ -278,8 +278,10 @@ func testRequestCounts(t *testing.T, server *dynaserver.Server) {
 	f := newCountingProxy(t, server)
 	c, other := dial(t, url(f.addr)), dial(t, url(server.Addr()))
 	f.reset(0)
-	require.NoError(t, lock(t, c, "cost").Unlock(testContext(t)))
-	require.Equal(t, map[string]int{"UpdateItem": 2}, f.count())
+	for range 2 {
+		require.NoError(t, lock(t, c, "cost").Unlock(testContext(t)))
+	}
+	require.Equal(t, map[string]int{"DescribeTable": 1, "UpdateItem": 4}, f.count()) // only the first lock checks for replicas
 
 	h := lock(t, other, "cost")
 	m := mutex(t, c, "cost")
@@ -298,7 +300,8 @@ func testRequestCounts(t *testing.T, server *dynaserver.Server) {
 // TryLock retries.
 func testThrottlingIsNotReportedAsHeld(t *testing.T, server *dynaserver.Server) {
 	f := newCountingProxy(t, server)
-	c := dial(t, url(f.addr)+"&ttl=4m") // a request may take a quarter of the TTL
+	c := dial(t, url(f.addr)+"&ttl=4m")                            // a request may take a quarter of the TTL
+	require.NoError(t, lock(t, c, "first").Unlock(testContext(t))) // checks for replicas
 	m := mutex(t, c, "throttled")
 	f.reset(2)
 	h, err := m.TryLock(testContext(t))

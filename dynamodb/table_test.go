@@ -21,11 +21,16 @@ import (
 // withStatus returns the address of a proxy that reports the table's status, most of which dynalite does not implement.
 // If code is set, the proxy rejects all other requests with that error.
 func withStatus(t *testing.T, server *dynaserver.Server, status func() string, code string) string {
+	return withDescription(t, server, func() string { return fmt.Sprintf(`{"TableStatus": %q}`, status()) }, code)
+}
+
+// withDescription is like withStatus, for the whole JSON description of the table.
+func withDescription(t *testing.T, server *dynaserver.Server, table func() string, code string) string {
 	forward := httputil.NewSingleHostReverseProxy(&neturl.URL{Scheme: "http", Host: server.Addr()})
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case strings.HasSuffix(r.Header.Get("X-Amz-Target"), ".DescribeTable"):
-			fmt.Fprintf(w, `{"Table": {"TableStatus": %q}}`, status())
+			fmt.Fprintf(w, `{"Table": %s}`, table())
 		case code != "":
 			w.WriteHeader(http.StatusBadRequest)
 			fmt.Fprintf(w, `{"__type": "com.amazonaws.dynamodb.v20120810#%s", "message": "rejected"}`, code)
@@ -85,4 +90,19 @@ func testDialWaitsForCreation(t *testing.T, server *dynaserver.Server) {
 		return "UPDATING"
 	}, "")))
 	require.EqualValues(t, 4, polls.Load())
+}
+
+func TestGlobalTableIsRefused(t *testing.T) {
+	t.Parallel()
+	server := dynaserver.Start(t)
+	dial(t, url(server.Addr())) // creates the table
+	global := url(withDescription(t, server, func() string { return `{"TableStatus": "ACTIVE", "Replicas": [{"RegionName": "eu-west-1"}]}` }, ""))
+	m, err := dial(t, global).Mutex("global", nil)
+	require.NoError(t, err)
+	_, err = m.Lock(testContext(t))
+	require.ErrorIs(t, err, recipes.ErrInvalid)
+	require.ErrorContains(t, err, "accept=global-table")
+	require.NoError(t, lock(t, dial(t, global+"&accept=global-table"), "global").Unlock(testContext(t)))
+	_, err = dynamodb.Dial(testContext(t), global+"&accept=eviction", nil)
+	require.ErrorContains(t, err, "valid risks are global-table")
 }

@@ -38,8 +38,7 @@ type Options struct {
 	// yet. The client lists no locks until another client creates it. The database or directory must exist.
 	AllowMissing bool
 	// Warn, if not nil, receives human-readable warnings. Dial calls it before connecting if a password would
-	// be sent to a remote host without TLS. On PostgreSQL, Dial and Migrate also call it if an unqualified
-	// Table matches a lock table in another schema. Migrate calls it if it cannot add an index, and Dial
+	// be sent to a remote host without TLS. Migrate calls it if it cannot add an index, and Dial
 	// if the schema is of an earlier version.
 	Warn func(problem string)
 	// MaxConns limits the pool of a client from Dial or DialLeases, not counting a connection that listens. It must be at

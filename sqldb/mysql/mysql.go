@@ -34,20 +34,16 @@ func DDL(table string) string { return ddl(table)[0] }
 
 // OpenLeases is like [Open], but returns a lease client; see [DialLeases] and [MigrateLeases].
 func OpenLeases(db *sql.DB, opts *sqldb.Options) (*recipes.LeaseClient, error) {
-	return sqldb.Open(db, dialect(), opts, false)
+	return openLeases(db, opts, false)
 }
 
 // DialLeases is like [Dial], but returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO
 // order, and ignores freezes. The two kinds of client exclude each other. The URL may have leases=true.
 // It needs only the lock table, which it creates, and also works on clusters with several writable nodes, such as Galera.
 func DialLeases(ctx context.Context, rawURL string, opts *sqldb.Options) (*recipes.LeaseClient, error) {
-	return dialURL(ctx, rawURL, opts,
-		func(db *sql.DB, o *sqldb.Options, owned bool) (*recipes.LeaseClient, error) {
-			return sqldb.Open(db, dialect(), o, owned)
-		},
-		func(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
-			return sqldb.Prepare(ctx, db, dialect(), o)
-		})
+	return dialURL(ctx, rawURL, opts, openLeases, func(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
+		return sqldb.Prepare(ctx, db, dialect(), o)
+	})
 }
 
 // dialURL opens a pool for a URL, calls prepare, which sends the first requests, and returns a client that owns the pool.

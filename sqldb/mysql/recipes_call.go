@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -20,8 +21,9 @@ import (
 
 // A caller calls the procedures in the schema.
 type caller struct {
-	table   string
-	checked atomic.Bool // checkServer has succeeded
+	table    string
+	checked  atomic.Bool // checkServer has succeeded
+	demotion demotionCheck
 	// outdatedAt is when the current procedures were last found missing, but the previous ones were not.
 	outdatedAt atomic.Pointer[time.Time]
 }
@@ -36,6 +38,11 @@ func (c *caller) call(ctx context.Context, conn *sql.Conn, routine string, args 
 			return err
 		}
 		c.checked.Store(true)
+	}
+	if slices.Contains(grantingRoutines, routine) {
+		if err := c.demotion.check(ctx, conn); err != nil {
+			return err
+		}
 	}
 	if at := c.outdatedAt.Load(); at != nil && time.Since(*at) < upgradeCheckInterval {
 		return callProcedure(ctx, conn, c.table+previousPrefix+routine, args, read)

@@ -135,19 +135,19 @@ func (s server) checkChangeLog(ctx context.Context) {
 	s.CheckLog(log, func(query string, result *int64) error { return Fault(s.db.QueryRowContext(ctx, query).Scan(result)) })
 }
 
-// checkDuplicates applies the rules by which Dial warns about lock tables in other schemas. bySchema means that the URL's
+// checkDuplicates applies the rules by which Dial refuses lock tables in other schemas. bySchema means that the URL's
 // schema parameter has qualified the table.
 func (s server) checkDuplicates(ctx context.Context, bySchema bool) {
 	if strings.Contains(s.table, ".") {
 		var problem string
 		var err error
 		if bySchema {
-			err = checkSchemaParameter(ctx, s.db, &sqldb.Options{Table: s.table, Warn: func(text string) { problem = text }})
+			err = checkSchemaParameter(ctx, s.db, &sqldb.Options{Table: s.table})
 		}
 		if errors.Is(err, recipes.ErrInvalid) {
 			problem, err = strings.TrimPrefix(err.Error(), recipes.ErrInvalid.Error()+": "), nil
 		}
-		s.reportDuplicates(problem, checkup.Warning, err)
+		s.reportDuplicates(problem, checkup.Critical, err)
 		return
 	}
 	l, err := readLayout(ctx, s.db, s.table)

@@ -5,9 +5,11 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"github.com/jackc/pgx/v5"
 
@@ -50,10 +52,9 @@ func (o *Options) listenFunc() connectFunc {
 
 // MigrateLeases creates the lock table if it does not exist, and tries to add the indexes that older tables lack.
 //
-// Locks in different tables do not exclude each other, so MigrateLeases checks an unqualified table name against all
-// schemas. If the table exists only outside the search_path, MigrateLeases returns [recipes.ErrInvalid], unless the client
-// set search_path itself. If the table exists in several schemas, MigrateLeases calls Options.Warn. A schema-qualified
-// Options.Table disables both checks.
+// Locks in different tables do not exclude each other, so MigrateLeases, like every client, returns [recipes.ErrInvalid] if
+// an unqualified name matches a lock table in another schema. A schema-qualified Options.Table, or a search_path that the
+// client has set itself, disables that check.
 //
 // MigrateLeases also calls Options.Warn if a publication with a replication slot includes the new table. [Dial] does the same,
 // but refuses to create the table if it detects a subscriber.
@@ -61,8 +62,7 @@ func MigrateLeases(ctx context.Context, db *sql.DB, opts *Options) error {
 	if err := sqldb.Migrate(ctx, db, creatingDialect(migratePolicy(opts)), opts.common()); err != nil {
 		return err
 	}
-	warnOfOtherTables(ctx, db, opts.common())
-	return nil
+	return checkOtherTables(ctx, db, opts.common())
 }
 
 // DDL returns the CREATE TABLE statement that [MigrateLeases] executes for the given table name. MigrateLeases also creates an
@@ -85,6 +85,9 @@ func open(db *sql.DB, o Options, listen connectFunc, owned bool) (*recipes.Lease
 		return nil, err
 	}
 	d := dialect()
+	if !owned { // otherwise, dial checks the table
+		d.Check = checkOnFirstUse(&o.Options)
+	}
 	var releases *listener
 	if listen != nil {
 		releases = newListener(listen, channel(table))
@@ -114,6 +117,7 @@ type store struct {
 	*sqldb.Store
 	plain           *sqldb.Store
 	setConfigDenied atomic.Bool
+	sameEncoding    atomic.Bool // checkEncoding has succeeded
 }
 
 func newStore(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, owned bool) (s *store, err error) {
@@ -129,6 +133,9 @@ func newStore(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, owned bool) (s *sto
 
 // Acquire implements driver.Leaser.
 func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+	if err := s.checkEncoding(ctx, want.Name); err != nil {
+		return want, err
+	}
 	got, err := s.acquireOnce(ctx, want, ttl)
 	if sqlState(err) == uniqueViolation {
 		// ON CONFLICT (name) does not cover UNIQUE (name, token), which two clients violate if they insert a lock's row in
@@ -136,6 +143,23 @@ func (s *store) Acquire(ctx context.Context, want driver.Lease, ttl time.Duratio
 		return s.acquireOnce(ctx, want, ttl)
 	}
 	return got, err
+}
+
+// checkEncoding returns an error if the server would convert a name, so that other clients would use another row for it.
+func (s *store) checkEncoding(ctx context.Context, name string) error {
+	if s.sameEncoding.Load() || !strings.ContainsFunc(name, func(r rune) bool { return r > unicode.MaxASCII }) {
+		return nil
+	}
+	var client, server string
+	err := s.Do(ctx, func(conn *sql.Conn) error {
+		return conn.QueryRowContext(ctx, "SELECT pg_client_encoding()::text, getdatabaseencoding()::text").Scan(&client, &server)
+	})
+	if err == nil && client != server && client != "SQL_ASCII" && server != "SQL_ASCII" {
+		return fmt.Errorf("%w: client_encoding is %s, but the database uses %s, so other clients would not see a lock whose name is not ASCII: "+
+			"set client_encoding=%[3]s, or use an ASCII name", recipes.ErrInvalid, client, server)
+	}
+	s.sameEncoding.Store(err == nil)
+	return err
 }
 
 func (s *store) acquireOnce(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {

@@ -54,11 +54,7 @@ func TestForeignURLs(t *testing.T) {
 		"{other}", testcert.NewAuthority(t, "other").File, "{dir}", server.SocketDir(), "{escaped}", url.PathEscape(server.SocketDir()), "{port}", port).Replace
 	db := openDB(t, direct)
 	exec(t, db, "CREATE SCHEMA app", "CREATE SCHEMA fresh", `CREATE SCHEMA "App"`)
-	for _, schema := range []string{"public", "app", `"App"`} {
-		locktest.Lock(t, mutex(t, dial(t, direct+"&search_path="+schema), strings.Trim(schema, `"`)).TryLock)
-	}
-
-	for raw, schema := range map[string]string{
+	schemaOf := map[string]string{
 		"postgresql://postgres@{at}?sslmode=require&channel_binding=prefer&gssencmode=disable":                         "public",
 		"postgresql://postgres@{at}?keepalives=1&keepalives_idle=30&sslcompression=0&ssl_min_protocol_version=TLSv1.3": "public",
 		"postgres://postgres@{at}?sslmode=no-verify&pool=5&encoding=unicode&pool_max_conns=4":                          "public",
@@ -79,11 +75,18 @@ func TestForeignURLs(t *testing.T) {
 		"postgres://postgres@localhost:{port}/{db}?socket={dir}":                                            "public",
 		"postgresql+pg8000://postgres@/{db}?unix_sock={dir}/.s.PGSQL.{port}":                                "public",
 		"postgres://postgres@{escaped}:{port}/{db}":                                                         "public",
-	} {
-		t.Run(raw, func(t *testing.T) {
-			_, err := mutex(t, dial(t, expand(raw)), schema).TryLock(testwait.Context(t))
-			require.ErrorIs(t, err, recipes.ErrHeld)
-		})
+	}
+	for _, quoted := range []string{"public", "app", `"App"`} { // a second table makes the default name ambiguous
+		schema := strings.Trim(quoted, `"`)
+		locktest.Lock(t, mutex(t, dial(t, direct+"&search_path="+quoted), schema).TryLock)
+		for raw := range schemaOf {
+			if schemaOf[raw] == schema {
+				t.Run(raw, func(t *testing.T) {
+					_, err := mutex(t, dial(t, expand(raw)), schema).TryLock(testwait.Context(t))
+					require.ErrorIs(t, err, recipes.ErrHeld)
+				})
+			}
+		}
 	}
 	for raw, want := range map[string]string{
 		"jdbc:postgresql://{at}?user=postgres&ssl=true":                    "add cacert=FILE",
@@ -109,7 +112,7 @@ func TestForeignURLs(t *testing.T) {
 		})
 	}
 	t.Run("channel binding", func(t *testing.T) {
-		err := dialAndLock(t, expand("postgresql://ann@{at}?sslmode=require&channel_binding=require&password-file=")+createPasswordUser(t, db))
+		err := dialAndLock(t, expand("postgresql://ann@{at}?sslmode=require&channel_binding=require&search_path=public&password-file=")+createPasswordUser(t, db))
 		if postgres.PgxSupports("channel_binding") {
 			require.NoError(t, err)
 		} else {

@@ -70,6 +70,9 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 		Call: (&caller{table: table}).call, Commit: emptyCommit(table),
 		Log: "SELECT kind, (entry).space, (entry).name, (entry).revision, (entry).id FROM " + table + "_changes ORDER BY xid DESC",
 	}
+	if !owned { // otherwise, dial checks the table
+		d.Check = checkOnFirstUse(&o.Options)
+	}
 	b = txstore.Backend{Ops: newRecipeOps(ops, db, owned, table), Failovers: &ops.Failovers, Poll: txstore.DefaultPoll, CancelGrace: retry.StatementGrace}
 	b.Restoring = func(ctx context.Context) bool { return errors.Is(checkRestore(ctx, db, table), errRestoring) }
 	b.LacksTable = ops.LacksTable("_sessions", "_lanes", "_entries", "_changes", "_pruning", "_revision")

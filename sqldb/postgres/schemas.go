@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 
-	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/database/publication"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
@@ -60,8 +60,9 @@ func (l layout) sharedTable() string {
 	return l.other
 }
 
-// refused reports whether create must refuse to add another lock table.
-func (l layout) refused() bool { return !l.exists && l.other != "" && !l.explicit }
+// ambiguous reports whether another login could resolve the name to another lock table. A client that sets search_path has
+// chosen its schema, as with a qualified name.
+func (l layout) ambiguous() bool { return l.other != "" && !l.view && !l.explicit }
 
 // problem returns a message that names both tables and explains the fix.
 func (l layout) problem() string {
@@ -104,7 +105,7 @@ func create(ctx context.Context, db *sql.DB, table string, policy publication.Po
 		switch {
 		case err != nil || l.exists:
 			return err
-		case l.refused():
+		case l.ambiguous():
 			return fmt.Errorf("%w: %s", recipes.ErrInvalid, l.problem())
 		}
 	}
@@ -123,47 +124,56 @@ func create(ctx context.Context, db *sql.DB, table string, policy publication.Po
 	return tx.Commit()
 }
 
-// warnOfOtherTables calls Options.Warn if an unqualified name also matches a lock table in another schema. It returns
-// the layout if it did.
-func warnOfOtherTables(ctx context.Context, db *sql.DB, o *sqldb.Options) layout {
+// checkOtherTables returns an error if an unqualified name is ambiguous.
+func checkOtherTables(ctx context.Context, q querier, o *sqldb.Options) error {
 	table, err := o.TableName()
-	if err != nil || o == nil || o.Warn == nil || strings.Contains(table, ".") {
-		return layout{}
+	if err != nil || strings.Contains(table, ".") {
+		return err
 	}
-	// A login that cannot read the catalogs can still use its table.
-	l, err := readLayout(ctx, db, table)
-	if err != nil || l.other == "" || l.view {
-		return layout{}
+	switch l, err := readLayout(ctx, q, table); {
+	case sqlState(err) == "42501": // a login that cannot read the catalogs can still use its table
+		return nil
+	case err != nil:
+		return err
+	case l.ambiguous():
+		return fmt.Errorf("%w: %s", recipes.ErrInvalid, l.problem())
 	}
-	o.Warn(l.problem())
-	return l
+	return nil
+}
+
+// checkOnFirstUse returns a Dialect.Check that calls checkOtherTables until that succeeds, because Open sends no requests.
+func checkOnFirstUse(o *sqldb.Options) func(context.Context, *sql.Conn) error {
+	var passed atomic.Bool
+	return func(ctx context.Context, conn *sql.Conn) error {
+		if passed.Load() {
+			return nil
+		}
+		if err := checkOtherTables(ctx, conn, o); err != nil {
+			return err
+		}
+		passed.Store(true)
+		return nil
+	}
 }
 
 // checkSchemaParameter checks a table that the URL's schema parameter has qualified. Some poolers drop unknown parameters,
 // so an older version with the same URL may be using the table in the default search_path. If that table exists,
-// checkSchemaParameter refuses to add another one, or warns if both exist.
+// checkSchemaParameter refuses to add another one.
 func checkSchemaParameter(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	l, err := readLayout(ctx, db, unqualified(o.Table))
-	var exists, differs bool
+	var adds bool
 	if err == nil && l.exists && !l.view {
-		const query = `SELECT to_regclass($1) IS NOT NULL, to_regclass($1) IS DISTINCT FROM to_regclass($2)`
-		err = db.QueryRowContext(ctx, query, o.Table, l.own).Scan(&exists, &differs)
+		const query = `SELECT to_regclass($1) IS NULL`
+		err = db.QueryRowContext(ctx, query, o.Table).Scan(&adds)
 	}
 	if err != nil {
 		return Fault(oneline.Error(err))
 	}
-	if !differs {
+	if !adds {
 		return nil
 	}
-	problem := fmt.Sprintf("the URL's schema parameter selects %s, whose locks do not exclude those in %s: "+
-		"to share locks, set table=%[2]s; to keep them separate, set table=%[1]s", o.Table, l.own)
-	if !exists {
-		return fmt.Errorf("%w: %s", recipes.ErrInvalid, problem)
-	}
-	if o.Warn != nil {
-		o.Warn(problem)
-	}
-	return nil
+	return fmt.Errorf("%w: the URL's schema parameter selects %s, whose locks do not exclude those in %s: "+
+		"to share locks, set table=%[3]s; to keep them separate, set table=%[2]s", recipes.ErrInvalid, o.Table, l.own)
 }
 
 // prepare is sqldb.Prepare with the check for other tables.
@@ -174,9 +184,8 @@ func prepare(ctx context.Context, db *sql.DB, o *sqldb.Options) error {
 	if err != nil && (!o.Existing || !errors.Is(err, recipes.ErrNoStore)) {
 		return err
 	}
-	if l := warnOfOtherTables(ctx, db, o); err != nil && l.refused() { // err advises creating the table
-		text := fmt.Sprintf("%v: this login's search_path has no lock table: set table=%s in the URL (Options.Table)", recipes.ErrInvalid, l.sharedTable())
-		return &reach.Error{Text: text, Kind: recipes.ErrInvalid, Cause: err}
+	if err := checkOtherTables(ctx, db, o); err != nil { // a missing table's error would advise creating it
+		return Fault(err)
 	}
 	if err != nil && o.AllowMissing {
 		return sqldb.Prepare(ctx, db, dialect(), o)

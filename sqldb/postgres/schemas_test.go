@@ -2,6 +2,7 @@ package postgres_test
 
 import (
 	"database/sql"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -87,9 +88,8 @@ func testSecondTableIsRefused(s twoSchemas) {
 	}
 	require.Equal(s, "web", s.schemasWithTable("distributed_locks"))
 
-	_, warnings, err := s.dial("batch", "", true)
-	require.ErrorIs(s, err, recipes.ErrNoStore)
-	require.Contains(s, warnings, "table=web.distributed_locks", "a read-only client gets a warning that names the table")
+	_, _, err := s.dial("batch", "", true)
+	require.ErrorContains(s, err, "table=web.distributed_locks", "a read-only client learns the table's name too")
 
 	_, _, err = s.dial("batch", "&table=web.distributed_locks", false)
 	require.ErrorIs(s, err, recipes.ErrDenied)
@@ -124,17 +124,19 @@ func testExistingTables(s twoSchemas) {
 		s.exec(user, postgres.DDL("distributed_locks"))
 	}
 	for _, user := range []string{"web", "batch"} {
-		c, dialed, err := s.dial(user, "", false)
+		ctx := testwait.Context(s)
+		_, _, dialed := s.dial(user, "", false)
+		leases, err := postgres.OpenLeases(s.open(user), nil)
 		require.NoError(s, err)
-		lock(s.T, c, "deploy")
-		var migrated string
-		o := sqldb.Options{Warn: func(problem string) { migrated += problem }}
-		require.NoError(s, postgres.MigrateLeases(testwait.Context(s), s.open(user), &postgres.Options{Options: o}))
-		for _, warning := range []string{dialed, migrated} {
-			require.Contains(s, warning, "web.distributed_locks")
-			require.Regexp(s, `to share locks, stop [^;]* set table=batch\.distributed_locks in every`, warning, "both logins get the same advice")
-			require.Contains(s, warning, "separate, set table="+user+".distributed_locks")
+		_, leased := mutex(s, leases, "deploy").TryLock(ctx)
+		full, err := postgres.Open(s.open(user), nil)
+		require.NoError(s, err)
+		for _, err := range []error{dialed, leased, full.Connect(ctx), postgres.Migrate(ctx, s.open(user), nil)} {
+			require.ErrorIs(s, err, recipes.ErrInvalid)
+			require.Regexp(s, `to share locks, stop [^;]* set table=batch\.distributed_locks in every`, err, "both logins get the same advice")
+			require.ErrorContains(s, err, "separate, set table="+user+".distributed_locks")
 		}
+		require.NoError(s, errors.Join(leases.Close(), full.Close()))
 		s.mustDial(user, "&table="+user+".distributed_locks")
 	}
 }
@@ -143,10 +145,7 @@ func testTenants(s twoSchemas) {
 	lock(s.T, s.mustDial("web", ""), "deploy")
 	lock(s.T, s.mustDial("batch", "&table=batch.distributed_locks"), "deploy")
 	s.exec("postgres", `CREATE SCHEMA "Tenant 3"`)
-	c, warnings, err := s.dial("postgres", "&search_path=%22Tenant%203%22", false)
-	require.NoError(s, err)
-	require.Contains(s, warnings, `"Tenant 3".distributed_locks`)
-	lock(s.T, c, "deploy")
+	lock(s.T, s.mustDial("postgres", "&search_path=%22Tenant%203%22"), "deploy")
 	require.Equal(s, "Tenant 3 batch web", s.schemasWithTable("distributed_locks"))
 }
 
@@ -163,11 +162,22 @@ func testSharedTableIsNotShadowed(s twoSchemas) {
 }
 
 // testUnrelatedTables checks that another library's table of the same name, or a view of the lock table, causes no
-// warning.
+// error.
 func testUnrelatedTables(s twoSchemas) {
 	s.exec("postgres", "CREATE SCHEMA other; CREATE TABLE other.distributed_locks (key text, owner text)")
 	s.mustDial("web", "")
 	s.exec("postgres", "CREATE VIEW batch.distributed_locks AS SELECT * FROM web.distributed_locks; GRANT ALL ON batch.distributed_locks TO batch")
 	s.mustDial("batch", "")
 	s.mustDial("web", "")
+}
+
+func TestConvertedNameIsRefused(t *testing.T) {
+	t.Parallel()
+	s := twoSchemas{t, pgserver.Start(t).Database(t)}
+	converting := s.mustDial("postgres", "&client_encoding=LATIN1")
+	lock(t, converting, "ascii")
+	lock(t, s.mustDial("postgres", ""), "café")
+	_, err := mutex(t, converting, "café").TryLock(testwait.Context(t))
+	require.ErrorIs(t, err, recipes.ErrInvalid)
+	require.ErrorContains(t, err, "set client_encoding=UTF8")
 }

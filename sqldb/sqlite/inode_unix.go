@@ -16,3 +16,12 @@ func inode(info fs.FileInfo) string {
 	}
 	return fmt.Sprint(stat.Dev, stat.Ino)
 }
+
+// hardLinks returns the number of a file's names.
+func hardLinks(info fs.FileInfo) int {
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return 1
+	}
+	return int(stat.Nlink)
+}

@@ -77,6 +77,9 @@ func newFileSource(file string, p profile, o *sqldb.Options) (*fileSource, error
 	if err != nil {
 		return nil, sqldb.Fault(err)
 	}
+	if err := checkOnePath(path); err != nil {
+		return nil, err
+	}
 	d := &fileSource{path: path, profile: p, options: o, requests: make(chan struct{}, maxRequests), mu: make(chan struct{}, 1)}
 	d.sweeper.Go(func() { d.sweep(d.sweeper.Context()) })
 	return d, nil

@@ -74,12 +74,27 @@ func (b *poolSource) locate(ctx context.Context) error {
 	}
 	var id identity
 	if path != "" {
+		if err := b.checkAliases(ctx, path); err != nil {
+			return err
+		}
 		if id, err = identify(path); err != nil {
 			return err
 		}
 	}
 	b.first.CompareAndSwap(nil, &pooledFile{path, identity{database: id.database}})
 	return nil
+}
+
+// checkAliases calls checkOnePath, unless the database has a rollback journal, whose locks are on the file itself.
+func (b *poolSource) checkAliases(ctx context.Context, path string) error {
+	aliased := checkOnePath(path)
+	if aliased == nil {
+		return nil
+	}
+	if wal, err := usesWAL(ctx, b.db, b.schema); !wal {
+		return err
+	}
+	return aliased
 }
 
 // mapError reports a closed pool with the same error as sqldb.Store.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/database/sqlitefile"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -38,8 +39,11 @@ func (b Backend) Open(ctx context.Context, o Options) (c *Conn, err error) {
 const Forever = 100 * 365 * 24 * time.Hour
 
 // OpenRetrying calls Open until the backend is reachable or o.RetryFor has elapsed. It does not wait for the default
-// backend, which suggests that the user forgot to select one.
+// backend, which suggests that the user forgot to select one. It refuses a database that would vanish with the command.
 func (b Backend) OpenRetrying(ctx context.Context, env *cmdutil.Env, o Options) (*Conn, error) {
+	if b.identity.Path == sqlitefile.Memory {
+		return nil, cmdutil.UsageErrorf("an in-memory database is private to one command, so its locks exclude no other process: name a file, as in sqlite:locks.db")
+	}
 	deadline := time.Now().Add(o.RetryFor)
 	for first := true; ; first = false {
 		c, err := b.Open(ctx, o)

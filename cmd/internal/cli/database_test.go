@@ -285,3 +285,8 @@ func withLeases(url string) string {
 	}
 	return url + "?leases=true"
 }
+
+func TestInMemoryDatabaseIsRefused(t *testing.T) {
+	t.Parallel()
+	requireFailure(t, "sqlite::memory:", "hold x -- true", cmdutil.ExitUsage, "^lockctl: .*name a file, as in sqlite:locks.db\n$")
+}

@@ -56,7 +56,7 @@ func TestPostgresSchemas(t *testing.T) {
 
 	for _, args := range [][]string{hold, {"ls"}} {
 		code, stderr = runSubprocess(t, batch, args...)
-		require.Equal(t, cmdutil.ExitOK, code)
+		require.Equal(t, cmdutil.ExitUsage, code)
 		require.Contains(t, stderr, "locks in batch.distributed_locks do not exclude locks in web.distributed_locks")
 	}
 }
