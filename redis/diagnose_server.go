@@ -103,7 +103,8 @@ func (s *server) checkPersistence(ctx context.Context) {
 		return
 	}
 	if s.info["aof_enabled"] == "0" {
-		s.Add(checkup.Durability, checkup.Warning, remedy, "appendonly is no, so %s", checkup.CrashRisk)
+		s.Add(checkup.Durability, checkup.Warning, remedy,
+			"appendonly is no, so a restart loses recent writes and delays locks, and a hold may last at most %v without a renewal", maxVolatileTTL)
 		return
 	}
 	const skipSetting = "no-appendfsync-on-rewrite"

@@ -406,7 +406,7 @@ func (n *node) modify(ctx context.Context, s script, keys []string, args ...stri
 var foreignKeyDescriptions = map[any]string{
 	withoutExpiry: "a key without an expiry",
 	anotherType:   "a non-string key",
-	restartHolder: "any holder from before the server started",
+	restartHolder: "a possible holder before a restart",
 }
 
 // parseLease parses the reply of the Lua function describe, which has already sanitized what other programs may have

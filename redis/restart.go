@@ -56,7 +56,7 @@ func restartError(left time.Duration) error {
 
 // checkTTL returns an error if a holder with this TTL could outlast the wait after a restart.
 func (n *node) checkTTL(ctx context.Context, key string, ttl time.Duration) error {
-	if ttl <= maxVolatileTTL {
+	if ttl <= maxVolatileTTL+maxVolatileTTL/100 { // a detached hold is stored with a margin for clock drift
 		return nil
 	}
 	s, err := n.settingsFor(ctx, key)
@@ -64,7 +64,7 @@ func (n *node) checkTTL(ctx context.Context, key string, ttl time.Duration) erro
 		return err
 	}
 	return fmt.Errorf("%w: a restart could give the lock a second holder, because the server has no append-only file and %v exceeds "+
-		"its longest safe TTL of %v: set appendonly yes, shorten the TTL, or %s", recipes.ErrInvalid, ttl, maxVolatileTTL, backendurl.AcceptAdvice(riskRestart))
+		"its longest safe TTL of %v: set appendonly yes, shorten the TTL, or %s", recipes.ErrInvalid, ttl.Truncate(time.Second/10), maxVolatileTTL, backendurl.AcceptAdvice(riskRestart))
 }
 
 // checkHolder returns an error unless the server that stores a key can keep a new holder with this TTL. It reports, once, if

@@ -2,6 +2,7 @@ package redis_test
 
 import (
 	"context"
+	"crypto/rand"
 	"net"
 	"sync"
 	"testing"
@@ -152,7 +153,9 @@ func TestLockAfterRestart(t *testing.T) {
 	for _, acquire := range []func(context.Context, string, time.Duration, *recipes.DetachedOptions) (recipes.DetachedHold, error){
 		full.AcquireDetached, leases.AcquireDetached,
 	} {
-		_, err := acquire(ctx, "full", time.Hour, nil)
+		_, err := acquire(ctx, rand.Text(), 15*time.Second, nil)
+		require.NoError(t, err)
+		_, err = acquire(ctx, "full", time.Hour, nil)
 		require.ErrorContains(t, err, "longest safe TTL")
 		requireLocks(t, url, nil, "")
 	}
