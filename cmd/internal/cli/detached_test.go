@@ -90,7 +90,7 @@ func TestReleaseWaitsForRestart(t *testing.T) {
 func TestAcquireReportsExpiryOfLongTTL(t *testing.T) {
 	t.Parallel()
 	url := "sqlite:" + filepath.Join(t.TempDir(), "locks.db") + "?ttl=1h"
-	for _, name := range []string{"lease", "queued"} {
+	for name, url := range map[string]string{"lease": withLeases(url), "queued": url} {
 		var hold struct {
 			Key     recipes.HoldKey
 			Expires time.Time
@@ -99,6 +99,5 @@ func TestAcquireReportsExpiryOfLongTTL(t *testing.T) {
 		require.NoError(t, json.Unmarshal([]byte(mustOutput(t, url, "acquire "+name+" --for 1s -o json")), &hold))
 		require.Equal(t, name == "lease", hold.Key.IsLease())
 		require.WithinRange(t, hold.Expires, start.Add(time.Hour), time.Now().Add(time.Hour))
-		mustOutput(t, url, "set x 1") // creates the tables for recipes
 	}
 }

@@ -73,6 +73,7 @@ func TestActBackendSelectsSameData(t *testing.T) {
 	_, err = db.Exec("CREATE SCHEMA prod; CREATE SCHEMA staging; CREATE ROLE prod LOGIN SUPERUSER; CREATE ROLE staging LOGIN SUPERUSER")
 	require.NoError(t, err)
 	as := func(user string) string { return strings.Replace(database, "://postgres@", "://"+user+"@", 1) }
+	own := func(user string) string { return as(user) + "&search_path=%22$user%22" }
 	prod, staging := database+"&schema=prod", database+"&schema=staging"
 
 	for name, test := range map[string]struct {
@@ -81,7 +82,7 @@ func TestActBackendSelectsSameData(t *testing.T) {
 		refusal       string
 	}{
 		"schemas":    {prod, staging, []string{as("prod") + "&schema=prod", as("prod") + "&search_path=staging"}, ""},
-		"users":      {as("prod"), as("staging"), []string{as("prod"), as("staging")}, ""},
+		"users":      {own("prod"), own("staging"), []string{own("prod"), own("staging")}, ""},
 		"other-user": {prod, staging, []string{as("prod")}, "selects prod.distributed_locks instead of staging.distributed_locks"},
 	} {
 		outputOn(t, prod, "queue", "put", name, "hello", "--id", "mail-1")

@@ -133,7 +133,7 @@ func testOneMissingFunction(t *testing.T, d database) {
 func testSecondRole(t *testing.T, d database) {
 	leaseMutex(t, d.url, "deploy", 0) // creates the lock table
 	early := d.role("early", false)
-	require.Empty(t, lockctl(t, d.cli, early, 0, "hold deploy --try -- true"), "no recipes are in use")
+	require.Contains(t, lockctl(t, d.cli, early, 77, "hold deploy --try -- true"), "leases=true")
 	dial(t, d.url, 0).freeze(t)
 	if d.admin != nil { // the new tables have inherited the grants
 		require.Contains(t, lockctl(t, d.cli, early, 75, "hold deploy --try -- true"), "month end")
@@ -143,9 +143,9 @@ func testSecondRole(t *testing.T, d database) {
 	if d.shell != nil {
 		d.shell(lockctl(t, d.cli, d.url, 0, "schema")) // grants nothing, because no table is new
 	}
-	require.Contains(t, lockctl(t, d.cli, late, 0, "hold deploy --try -- true"), "ignoring any freeze")
-	require.Contains(t, lockctl(t, d.cli, late, 0, "ls"), "only the holders of locks are visible")
-	lockctl(t, d.cli, late, 77, "queue ls mail")
+	for _, command := range []string{"hold deploy --try -- true", "ls", "queue ls mail"} {
+		require.Contains(t, lockctl(t, d.cli, late, 77, command), "leases=true")
+	}
 }
 
 func testLatin1(t *testing.T, d database) {

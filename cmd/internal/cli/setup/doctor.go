@@ -172,10 +172,11 @@ func diagnose(ctx context.Context, env *cmdutil.Env, b backend.Backend, o doctor
 
 func checkLatency(ctx context.Context, env *cmdutil.Env, b backend.Backend, r *checkup.Report, o doctorOptions) {
 	// With a longer TTL than the one to check, a slow backend still completes the measurement.
-	_, m, err := measureBackend(ctx, env, b, backend.Options{NoCreate: true, TTL: parse.TTL{Min: max(r.TTL, measuringTTL)}}, o.cycles)
+	options := backend.Options{NoCreate: true, AllowMissing: true, TTL: parse.TTL{Min: max(r.TTL, measuringTTL)}}
+	_, m, err := measureBackend(ctx, env, b, options, o.cycles)
 	switch {
 	case errors.Is(err, recipes.ErrNoStore):
-		r.Unknown(checkup.Latency, errors.New("a table or key does not exist yet"), "run the check again after the first lock")
+		r.Unknown(checkup.Latency, errors.New("the lock table does not exist"), "run the check again after the first lock")
 	case err != nil:
 		r.Unknown(checkup.Latency, err, "make sure that the user can acquire locks")
 	default:
