@@ -71,6 +71,7 @@ func TestEvictingServerIsRefused(t *testing.T) {
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	limiter, err := ratelimit.New(c, "api", &ratelimit.Options{Config: ratelimit.Config{Rate: ratelimit.PerSecond(10)}})
 	require.NoError(t, err)
+	defer func() { require.NoError(t, limiter.Close(ctx)) }()
 	_, err = limiter.Wait(ctx, "")
 	require.NoError(t, err)
 }
