@@ -120,7 +120,7 @@ func TestNewVolatileServerGrantsNothing(t *testing.T) {
 
 	redlock, err := redis.DialRedlock(ctx, "redlock://"+addr+","+redisserver.StartEphemeral(t).Addr()+","+redisserver.Start(t).Addr(), nil)
 	require.NoError(t, err)
-	defer redlock.Close()
+	defer func() { require.NoError(t, redlock.Close()) }()
 	m, err := redlock.Mutex("vote", nil)
 	require.NoError(t, err)
 	_, err = m.TryLock(ctx)

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/lockctl/lockctl/internal/input/limitfile"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -33,7 +34,7 @@ var mountEscaper = strings.NewReplacer(" ", `\040`, "\t", `\011`, "\n", `\012`, 
 // isMountPoint reports whether something is mounted at an absolute path without symbolic links. Only Linux reports that.
 // Device numbers cannot, because a bind mount keeps that of its source.
 func isMountPoint(path string) bool {
-	mounts, _ := os.ReadFile("/proc/self/mountinfo")
+	mounts, _ := limitfile.Read("/proc/self/mountinfo", limitfile.Config)
 	escaped := mountEscaper.Replace(path)
 	for line := range strings.Lines(string(mounts)) {
 		if fields := strings.Split(line, " "); len(fields) > 4 && fields[4] == escaped {
