@@ -106,7 +106,8 @@ func instrument(f *sourceFile, mutations []*mutation) []byte {
 	insertions := slices.Concat(closing, opening)
 	slices.SortStableFunc(insertions, func(a, b insertion) int { return cmp.Compare(a.offset, b.offset) })
 
-	code := []byte("/*line " + filepath.Base(f.path) + ":1:1*/") // so that the compiler names the original file
+	// The directive makes the compiler name the original file. It has its own line, because a build constraint may follow.
+	code := []byte("//line " + filepath.Base(f.path) + ":1:1\n")
 	copied := 0
 	for _, in := range insertions {
 		code = append(append(code, f.text[copied:in.offset]...), in.text...)
