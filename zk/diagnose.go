@@ -135,7 +135,7 @@ func (d *diagnosis) checkMembership(ctx context.Context, servers []string) {
 		ctx, cancel := context.WithTimeout(ctx, maxClientTimeout)
 		defer cancel()
 		s := newStore(nil, nil, d.options)
-		defer s.Close()
+		defer func() { _ = s.Close() }() // it fails only for a connection passed to Open
 		ensembles, err := s.nameEnsembles(ctx, compared)
 		if err != nil {
 			d.report.Unknown(checkup.MixedClusters, err, "")
