@@ -29,7 +29,8 @@ func tryLocks(t *testing.T, url string) map[string]error {
 		"full": queuedMutex(t, dialRecipes(t, url, nil), "full"), "lease": leaseMutex(t, dial(t, url, nil), "lease"),
 	} {
 		hold, err := m.TryLock(testwait.Context(t))
-		if errs[kind] = err; err == nil {
+		errs[kind] = err
+		if err == nil {
 			locktest.Unlock(t, hold)
 		}
 	}

@@ -77,10 +77,12 @@ func TestConformance(t *testing.T) {
 	if mariaserver.IsMariaDB(t) {
 		session = "?innodb_snapshot_isolation=1" // the default since MariaDB 11.6
 	}
+	// The tests of lost replies need the write to be the first request, and an administrator's client checks read_only before it.
+	server.Exec(t, "CREATE USER conformance", "GRANT ALL ON "+name+".* TO conformance")
 	sqldbtest.Run(t, sqldbtest.Database{
 		Addr: server.Addr(),
 		Dial: func(ctx context.Context, addr string, o *sqldb.Options) (*recipes.LeaseClient, error) {
-			return mysql.DialLeases(ctx, "mysql://root@"+addr+"/"+name, o)
+			return mysql.DialLeases(ctx, "mysql://conformance@"+addr+"/"+name, o)
 		},
 		URL:            "mysql://root@" + server.Addr() + "/" + name,
 		Restart:        server.Restart,
