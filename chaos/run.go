@@ -254,6 +254,9 @@ func (r *run) leftovers(ctx context.Context) ([]string, error) {
 	if err := r.reapSessions(ctx); err != nil {
 		return nil, err
 	}
+	if err := r.admin.ExpireNotices(ctx, dataRoot); err != nil {
+		return nil, err
+	}
 	return r.admin.Leftovers(ctx, dataRoot)
 }
 

@@ -176,7 +176,7 @@ type actionResult struct {
 	Left      int  `json:"left,omitempty"`
 	Skipped   int  `json:"passed,omitempty"`    // the number of items skipped because another process had changed them
 	Ignoring  int  `json:"ignoring,omitempty"`  // for "freeze", the number of processes that were seen to ignore freezes
-	Pending   bool `json:"pending,omitempty"`   // for "run", true if the run was requested but has not started yet
+	Pending   bool `json:"pending,omitempty"`   // true if a run has not started yet, or a broken entry still exists
 	Unaudited bool `json:"unaudited,omitempty"` // true if the action succeeded, but its audit entry could not be written
 	// ReasonTruncated is true if the reason was too long, so that only its first 256 bytes were stored.
 	ReasonTruncated bool `json:"reason_truncated,omitempty"`

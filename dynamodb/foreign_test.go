@@ -54,9 +54,9 @@ func testForeignItemIsNeverModified(t *testing.T, server *dynaserver.Server) {
 		require.NoError(t, err)
 		for _, e := range o.Entries {
 			require.Equal(t, "an item that is not a lock", string(e.Value))
-			require.ErrorIs(t, c.Break(testContext(t), name, e), recipes.ErrInvalid)
+			require.ErrorIs(t, c.BreakNow(testContext(t), name, e), recipes.ErrInvalid)
 		}
-		require.ErrorIs(t, c.Break(testContext(t), name, recipes.Entry{ID: "ann"}), recipes.ErrConflict)
+		require.ErrorIs(t, c.BreakNow(testContext(t), name, recipes.Entry{ID: "ann"}), recipes.ErrConflict)
 		require.Equal(t, item, get(t, client, name))
 	}
 }

@@ -147,7 +147,7 @@ func testFutureVersionIsTolerated(t *testing.T, server *dynaserver.Server) {
 		require.NoError(t, h.Unlock(testContext(t)))
 
 		put(t, client, foreignLock(name, version, nil))
-		require.NoError(t, operator.Break(testContext(t), name, recipes.Entry{ID: "java"}))
+		require.NoError(t, operator.BreakNow(testContext(t), name, recipes.Entry{ID: "java"}))
 		require.Equal(t, text("1"), get(t, client, name)["isReleased"])
 	}
 }

@@ -354,7 +354,7 @@ func (s *store) Release(ctx context.Context, l driver.Lease) error {
 // Reassign implements driver.Leaser. Like a renewal, the new version makes contenders wait for another TTL.
 func (s *store) Reassign(ctx context.Context, l driver.Lease, id string) error {
 	return s.whileHeld(ctx, l, change{
-		update: "SET " + attrOwner + " = :heir, " + attrVersion + " = :version",
+		update: "SET " + attrOwner + " = :heir, " + attrVersion + " = :version, #data = #data", // each change must name #data
 		values: attributes{":heir": text(id)},
 	})
 }

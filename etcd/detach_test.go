@@ -36,7 +36,7 @@ func TestDetachedHoldLeavesNoLeases(t *testing.T) {
 	detachtest.First(t, c, "broken")
 	broken, err := c.Inspect(ctx, "broken")
 	require.NoError(t, err)
-	require.NoError(t, c.Break(ctx, "broken", broken.Entries[0], "stuck"))
+	require.NoError(t, c.BreakNow(ctx, "broken", broken.Entries[0], "stuck"))
 	require.NoError(t, c.Close())
 	leases, err := server.Client(t).Leases(ctx)
 	require.NoError(t, err)

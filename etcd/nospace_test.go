@@ -58,11 +58,10 @@ func TestNoSpaceAllowsBreak(t *testing.T) {
 	}
 	fillQuota(t, server.Client(t))
 	for name, operator := range operators {
-		var warning error
 		held, err := operator.Inspect(ctx, name)
 		require.NoError(t, err)
-		require.NoError(t, operator.Break(recipes.WithWarnings(ctx, func(err error) { warning = err }), name, held.Entries[0], "hung"))
-		require.ErrorIs(t, warning, recipes.ErrNotNotified)
+		require.ErrorIs(t, operator.Break(ctx, name, held.Entries[0], "hung"), recipes.ErrNotNotified)
+		require.NoError(t, operator.BreakNow(recipes.WithWarnings(ctx, func(error) {}), name, held.Entries[0], "hung"))
 	}
 	require.Empty(t, keys(t, server, "/lockctl/lock/"))
 }
@@ -85,7 +84,8 @@ func TestNoSpaceWithAttachedWork(t *testing.T) {
 	require.NoError(t, context.Cause(work.Context()))
 	held, err := operator.Inspect(ctx, "deploy")
 	require.NoError(t, err)
-	require.NoError(t, operator.Break(recipes.WithWarnings(ctx, func(error) {}), "deploy", held.Entries[0], "hung"))
+	require.ErrorIs(t, operator.Break(ctx, "deploy", held.Entries[0], "hung"), recipes.ErrNotNotified)
+	require.NoError(t, operator.BreakNow(recipes.WithWarnings(ctx, func(error) {}), "deploy", held.Entries[0], "hung"))
 	testwait.Await(t, work.Context().Done(), "the work to stop")
 	require.NoError(t, ctx.Err())
 }

@@ -170,7 +170,7 @@ func testForeignFieldsArePreserved(t *testing.T, c *cluster) {
 	require.EqualError(t, err, `lock "z" is held by another program: pod-1`)
 	seen, err = client.Inspect(testContext(t), "z")
 	require.NoError(t, err)
-	require.NoError(t, client.Break(testContext(t), "z", seen.Entries[0]))
+	require.NoError(t, client.BreakNow(testContext(t), "z", seen.Entries[0]))
 	locktest.Lock(t, mutex(t, client, "z").TryLock)
 }
 

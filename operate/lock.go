@@ -26,51 +26,62 @@ func (c *Client) InspectEntry(ctx context.Context, name, id string) (recipes.Obj
 	return lock, err
 }
 
-// Break force-releases the hold that entry describes. It never affects a different hold; see
+// Break makes the owner of entry give up the lock, and waits for that. It never affects a different hold; see
 // [recipes.Client.Break]. The holder does not receive the reason if it, or Service, is a lease client.
 func (c *Client) Break(ctx context.Context, name string, entry recipes.Entry, reason string) error {
-	if c.Recipes != nil {
-		return c.breakEntry(ctx, name, entry, reason)
+	return c.breakWith(ctx, name, entry, reason, (*recipes.Client).Break, leaseBreaker.Break)
+}
+
+// BreakNow is like Break, but lets the next holder start while the owner may still be working; see [recipes.Client.BreakNow].
+func (c *Client) BreakNow(ctx context.Context, name string, entry recipes.Entry, reason string) error {
+	return c.breakWith(ctx, name, entry, reason, (*recipes.Client).BreakNow, leaseBreaker.BreakNow)
+}
+
+type leaseBreaker interface {
+	Break(context.Context, string, recipes.Entry) error
+	BreakNow(context.Context, string, recipes.Entry) error
+}
+
+func (c *Client) breakWith(
+	ctx context.Context, name string, entry recipes.Entry, reason string,
+	full func(*recipes.Client, context.Context, string, recipes.Entry, string) error,
+	lease func(leaseBreaker, context.Context, string, recipes.Entry) error,
+) error {
+	if c.Recipes != nil { // it writes its own audit entry
+		var auditErr error
+		err := full(c.Recipes, recipes.WithWarnings(ctx, func(err error) { auditErr = err }), name, entry, reason)
+		switch {
+		case auditErr == nil:
+		case tookEffect(err) && c.Unnoted != nil:
+			c.Unnoted(auditErr)
+		default:
+			c.Recipes.Warn(ctx, auditErr)
+		}
+		return err
 	}
-	s, ok := c.Service.(interface {
-		Break(context.Context, string, recipes.Entry) error
-	})
+	s, ok := c.Service.(leaseBreaker)
 	if !ok {
 		return &recipes.InvalidError{Field: "backend", Problem: fmt.Sprintf("is %s, which does not support breaking locks", c.Engine())}
-	}
-	if err := s.Break(ctx, name, entry); err != nil || c.Keep == nil {
-		return err
 	}
 	act := recipes.Act{
 		Do: recipes.ActBreak, Kind: recipes.KindLock, Name: name, Part: entry.ID, Reason: reason, By: c.Owner(), At: time.Now(),
 		Before: "holder " + entry.Owner.String(),
 	}
-	c.audit(ctx, func(ctx context.Context) error {
-		return c.Keep(ctx, act, recipes.HoldRecord{
-			Kind: entry.Kind, Name: name, ID: entry.ID, Session: entry.Session, Owner: entry.Owner, Token: entry.Token, Since: entry.Since,
+	err := lease(s, ctx, name, entry)
+	if tookEffect(err) && c.Keep != nil {
+		c.audit(ctx, func(ctx context.Context) error {
+			return c.Keep(ctx, act, recipes.HoldRecord{
+				Kind: entry.Kind, Name: name, ID: entry.ID, Session: entry.Session, Owner: entry.Owner, Token: entry.Token, Since: entry.Since,
+			})
 		})
-	})
-	return nil
-}
-
-// breakEntry calls the full client's Break, which writes its own audit entry before it knows the outcome.
-func (c *Client) breakEntry(ctx context.Context, name string, entry recipes.Entry, reason string) error {
-	var auditErr error
-	err := c.Recipes.Break(recipes.WithWarnings(ctx, func(err error) {
-		if errors.Is(err, recipes.ErrNotNotified) {
-			c.Recipes.Warn(ctx, err)
-		} else {
-			auditErr = err
-		}
-	}), name, entry, reason)
-	switch {
-	case auditErr == nil:
-	case err == nil && c.Unnoted != nil:
-		c.Unnoted(auditErr)
-	default:
-		c.Recipes.Warn(ctx, auditErr)
 	}
 	return err
+}
+
+// tookEffect reports whether a break that returned err was stored.
+func tookEffect(err error) bool {
+	_, pending := errors.AsType[*recipes.BreakPendingError](err)
+	return err == nil || pending
 }
 
 // askRetryDelay is the approximate delay before a lost release request is resent.

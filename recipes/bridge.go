@@ -9,7 +9,6 @@ import (
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
-	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
 // On a database, a lock has both a wait queue and a lease, because lease clients use the same names. This file presents
@@ -124,7 +123,7 @@ func (b *bridge) awaitRelease(ctx context.Context, lease driver.Entry) error {
 	}
 }
 
-// release breaks a plain lease.
+// release removes a plain lease.
 func (b *bridge) release(ctx context.Context, lease driver.Entry) error {
 	ctx, cancel := context.WithTimeout(ctx, b.leases.timeout)
 	defer cancel()
@@ -132,7 +131,7 @@ func (b *bridge) release(ctx context.Context, lease driver.Entry) error {
 	if err != nil {
 		return err
 	}
-	return b.leases.requests.Do(ctx, throttle.Release, func() error { return b.leases.leaser.Release(ctx, stored) })
+	return b.leases.release(ctx, stored)
 }
 
 // awaitEntry blocks until an entry that List returned changes or is removed. It may return early.

@@ -33,9 +33,8 @@ type ClientOptions struct {
 	// CloseTimeout limits the duration of Close. It also limits cleanup that must run after a caller's
 	// context is done, such as the release in [Mutex.Do]. Its default is that of ConnectTimeout.
 	CloseTimeout time.Duration
-	// BreakGrace is how long [Client.Break] waits for a holder to stop working and release the lock before it
-	// removes the holder's entry. Defaults to 2 s. On PostgreSQL and MySQL, Break waits up to 5 s longer, because a
-	// holder learns of a break from its next renewal.
+	// BreakGrace is twice the time that [Client.Break] gives the work of another process to stop, once that process knows of the
+	// break. It is also how long [Client.BreakNow] waits for a response. Defaults to 2 s.
 	BreakGrace time.Duration
 	// RenewalsPerTTL is how many times per TTL a session or lease is renewed, from 4 to 16. Defaults to 4. A driver
 	// may renew more often.

@@ -30,7 +30,7 @@ type DetachedOptions struct {
 	// ID makes the call idempotent. If a hold with this ID exists, or a concurrent call acquires one, the call renews
 	// and returns that hold. The ID must be unique to the work, as that of a CI run is, and is at most 256 bytes
 	// without control characters. See [Client.FindDetached] and [Client.CancelDetached]. Defaults to none.
-	// Reusing a hold with another Build fails with [ErrConflict].
+	// Reusing a hold with another Build fails with [ErrConflict], and reusing a broken one with [ErrLost] until it is released.
 	ID string
 	// Backend is any text that identifies the backend, for [HoldKey.MatchesBackend]. Defaults to none.
 	Backend string

@@ -24,7 +24,7 @@ import (
 //	state     after a crash or the end of its session   after a lost reply, the same call
 //	waiting   is gone within the TTL                    finds the entry by its ID
 //	detached  is gone at its expiry                     extends again; a retry with the same ID reuses the hold
-//	sealed    is gone at its expiry                     continues; so does any release, or a retry with the same ID
+//	sealed    is gone at its expiry                     continues; so does any release or, unless it was broken, a retry
 //
 // A waiting entry is an ordinary one, and so is its grant. A renewal is another extension, and never shortens the hold.
 // A call that cannot tell whether it has extended or created a hold removes it, or returns its key.

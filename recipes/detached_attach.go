@@ -25,8 +25,8 @@ const (
 // or about to expire. If d is 0, it is the duration with which the hold was acquired, but at least 15 s.
 //
 // The work has the guarantee of an ordinary hold: its context is also canceled if the client cannot renew its session
-// within the TTL, and the detached hold outlasts such an outage. A release or a break waits for Unlock, but only for
-// about one TTL.
+// within the TTL, and the detached hold outlasts such an outage. A release waits for Unlock, but only for about
+// one TTL.
 //
 // Unlock does not release the lock: it renews the detached hold one last time, and leaves it for the next step.
 // Several processes can attach at once, and do not exclude each other. The returned hold supports neither Publish
@@ -219,8 +219,8 @@ func (a *attachment) Renew(ctx context.Context) error {
 	}
 }
 
-// Leave keeps the entry, and its renewal proves that the lock was held until the work ended. After a break, the last
-// attachment removes the entry instead, in case the process that began the break has died.
+// Leave keeps the entry, and its renewal proves that the lock was held until the work ended. During a release, the last
+// attachment removes the entry instead, in case the process that began the release has died.
 func (a *attachment) Leave(ctx context.Context, _ driver.Entry) error {
 	if lost := (*LostError)(nil); !errors.As(a.own.lossError(), &lost) || lost.Reason != LostBroken {
 		x := &extension{key: a.key, duration: a.duration}
@@ -239,6 +239,9 @@ func (a *attachment) Leave(ctx context.Context, _ driver.Entry) error {
 	}
 	stored := a.holds.stored(a.key)
 	_, err := a.holds.change(ctx, a.key, func(ctx context.Context, e driver.Entry) error {
+		if meta, _ := decodeMeta(e.Value); meta.Seal == nil || meta.Seal.Waits {
+			return nil
+		}
 		if work, err := stored.work(ctx, e); len(work) > 0 || err != nil {
 			return err
 		}

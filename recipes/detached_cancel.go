@@ -13,7 +13,7 @@ import (
 )
 
 // CancelDetached undoes every call that passed the given DetachedOptions.ID for one of the named locks. It releases
-// their hold, and evicts those that still wait, as [Client.Break] does. Use it in a cleanup step, which needs no key.
+// their hold, and evicts those that still wait. Use it in a cleanup step, which needs no key.
 //
 // It returns the names of the locks that it released, and the number of waiters that it evicted. It is idempotent,
 // and retries and fails as [Client.ReleaseDetached] does. A waiter that is paused or disconnected fails with
@@ -150,13 +150,21 @@ func (s detachedHolds) evictWaiter(ctx context.Context, id string, entries []dri
 	if w, _ := readWaitRecord(entries[0]); entries[0].Queue.Space == driver.SpaceWait {
 		first.frozen = w.Frozen
 	}
-	forced, err := s.client.breakEntry(ctx, entries[0].Queue.Name, first, cancellationReason(id))
+	var gone, notified bool
+	target, n, err := s.client.prepareBreak(ctx, entries[0].Queue.Name, first, cancellationReason(id))
+	if err == nil {
+		gone, notified, err = s.client.giveNotice(ctx, *target, first, n)
+	}
+	if errors.Is(err, driver.ErrRefused) { // beforeBreak fails if there is work that it cannot stop
+		err = nil
+	}
 	// A waiter that responds removes its other entries itself, unless it has just acquired one. The caller then finds that hold.
-	for _, e := range entries[1:] {
-		if !forced || err != nil {
+	// Removing a silent waiter is safe, because no work starts under its entry before that is detached, which the seal prevents.
+	for _, e := range entries {
+		if gone || err != nil {
 			break
 		}
-		if e, err = s.beforeBreak(ctx, e, cancellationReason(id), true); err == nil {
+		if e, err = s.beforeBreak(ctx, e, n.Why, notified); err == nil {
 			err = s.client.forceRemove(ctx, e)
 		}
 	}

@@ -19,11 +19,13 @@ import (
 // A release or a break first seals a hold, and then waits for the work that has announced itself. Work first announces itself,
 // and then checks for a seal. Whatever the order of these steps, at least one side sees the other.
 
-// A seal is stored in a hold that is about to be removed. The hold can no longer be renewed, reused or attached to.
+// A seal is stored in a hold that is ending. The hold can no longer be renewed, reused or attached to.
 type seal struct {
 	By    Owner  `json:"by"`
 	Why   string `json:"why"`
 	Grace int64  `json:"grace"` // as in a notice
+	// Waits is set by Break. The owner may have work that is not attached, so only a release or the expiry ends the hold.
+	Waits bool `json:"waits,omitempty"`
 }
 
 func (c *Client) newSeal(why string) *seal {
@@ -68,15 +70,23 @@ func (s detachedHolds) release(ctx context.Context, key HoldKey) (released bool,
 	return released, nil
 }
 
-// breakLease is the Break of a lease client, for a detached hold.
-func (s detachedHolds) breakLease(ctx context.Context, key HoldKey) error {
-	switch removed, err := s.removeSafely(ctx, key, "an operator broke the lock"); {
-	case err != nil:
-		return fmt.Errorf("break lock %q: %w", key.name, err)
-	case !removed:
-		return fmt.Errorf("break lock %q: %w: lease %s no longer exists", key.name, ErrConflict, key.id)
+// sealForBreak keeps a hold from being renewed. If its release was interrupted, it completes that instead.
+func (s detachedHolds) sealForBreak(ctx context.Context, key HoldKey, reason string) error {
+	releasing := false
+	_, err := s.change(ctx, key, func(ctx context.Context, e driver.Entry) error {
+		meta, _ := decodeMeta(e.Value)
+		if meta.Seal != nil {
+			releasing = !meta.Seal.Waits
+			return nil
+		}
+		meta.Seal = s.client.newSeal(reason)
+		meta.Seal.Waits = true
+		return s.stored(key).write(ctx, e, meta, MinDetachedDuration)
+	})
+	if releasing {
+		_, err = s.removeSafely(ctx, key, reason)
 	}
-	return nil
+	return err
 }
 
 // removeSafely removes a hold once no work runs under it. It returns false if the hold had already ended.
@@ -145,7 +155,7 @@ func (s detachedHolds) stopWork(ctx context.Context, key HoldKey, seal *seal, no
 		case err == nil && notify != nil, ctx.Err() != nil:
 			return err
 		case refusal != nil, key.queued && !s.isSealed(ctx, key):
-			return fmt.Errorf("cannot tell the work under the hold to stop, so stop it yourself or break the lock: %w",
+			return fmt.Errorf("cannot tell the work under the hold to stop, so stop it yourself, or break the lock without waiting: %w",
 				cmp.Or(err, mapError(fmt.Errorf("%w: the backend is out of space", driver.ErrRefused))))
 		case err != nil:
 			s.client.warn(ctx, slog.LevelWarn, "cannot announce a release",
@@ -212,7 +222,7 @@ func (s detachedHolds) keyOf(e driver.Entry) HoldKey {
 func (s detachedHolds) beforeBreak(ctx context.Context, target driver.Entry, reason string, notified bool) (driver.Entry, error) {
 	key := s.keyOf(target)
 	// Any entry may have been detached while its owner had time to react, because not all drivers mark detachable ones.
-	if target.Queue.Space != driver.SpaceLock || !notified && !readEntry(target).IsDetached() || s.checkKey(key) != nil {
+	if target.Queue.Space != driver.SpaceLock || !notified && !isDetachable(target) && !readEntry(target).IsDetached() || s.checkKey(key) != nil {
 		return target, nil
 	}
 	var notify func(driver.Entry) error

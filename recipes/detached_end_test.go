@@ -44,9 +44,6 @@ var endHold = map[string]func(context.Context, faultTest, recipes.HoldKey) error
 		_, _, err := f.other.CancelDetached(ctx, "run", "x")
 		return err
 	},
-	"break": func(ctx context.Context, f faultTest, _ recipes.HoldKey) error {
-		return f.other.Break(ctx, "x", f.entries("x")[0], "stuck")
-	},
 }
 
 func TestHoldOutlastsDisconnectedWork(t *testing.T) {
@@ -70,7 +67,7 @@ func TestHoldOutlastsDisconnectedWork(t *testing.T) {
 	}
 }
 
-func TestBreakOfAWaiterWaitsForTheWorkThatFollows(t *testing.T) {
+func TestBreakOfAWaiterSealsTheHoldThatFollows(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		f.store.Filter = func(space string, _ driver.Event) bool { return space != driver.SpaceInbox }
 		unmarked := noError(recipes.NewClient(unmarkingStore{f.store}, quietWarnings))
@@ -80,8 +77,10 @@ func TestBreakOfAWaiterWaitsForTheWorkThatFollows(t *testing.T) {
 			return unmarked.AttachDetached(ctx, noError(unmarked.AcquireDetached(ctx, "x", time.Hour, nil)).Key, 0)
 		})
 		time.AfterFunc(time.Second, func() { noError(f.other.ReleaseDetached(f.Context(), blocker)) })
-		require.NoError(f, f.other.Break(f.Context(), "x", f.entries("x")[1], "stuck"))
+		require.ErrorAs(f, f.other.Break(f.Context(), "x", f.entries("x")[1], "stuck"), new(*recipes.BreakPendingError))
+		time.Sleep(ttl)
 		requireStopped(f, step.Granted(f), recipes.LostBroken)
+		require.True(f, f.entries("x")[0].IsEnding())
 	})
 }
 

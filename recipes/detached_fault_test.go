@@ -229,7 +229,7 @@ func TestReusedHoldMustHaveTheSameBuild(t *testing.T) {
 func TestBreakDuringTheFirstExtension(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		f.store.Once(f, "Extend", driver.SpaceLock, hookstore.After(func() {
-			require.NoError(f, f.other.Break(f.Context(), "x", f.entries("x")[0], "stuck"))
+			require.NoError(f, f.other.BreakNow(f.Context(), "x", f.entries("x")[0], "stuck"))
 			synctest.Wait()
 		}))
 		_, err := f.client.AcquireDetached(f.Context(), "x", time.Hour, nil)

@@ -67,8 +67,7 @@ func (h leasedHold) write(ctx context.Context, e driver.Entry, meta entryMeta, t
 }
 
 func (h leasedHold) remove(ctx context.Context, _ driver.Entry) error {
-	lease := driver.Lease{Name: h.key.name, ID: h.key.id, Token: h.key.token}
-	return h.leases.requests.Do(ctx, throttle.Release, func() error { return h.leases.leaser.Release(ctx, lease) })
+	return h.leases.release(ctx, driver.Lease{Name: h.key.name, ID: h.key.id, Token: h.key.token})
 }
 
 func (h leasedHold) removeIdle(context.Context) error { return errBusy }

@@ -68,7 +68,11 @@ func TestLeaseOutlastsAttachedWork(t *testing.T) {
 					if method == "release" {
 						require.True(l, noError(operator.ReleaseDetached(l.Context(), key)))
 					} else {
-						require.NoError(l, operator.Break(l.Context(), "a", noError(operator.Inspect(l.Context(), "a")).Entries[0]))
+						err := operator.Break(l.Context(), "a", noError(operator.Inspect(l.Context(), "a")).Entries[0])
+						require.ErrorAs(l, err, new(*recipes.BreakPendingError))
+						<-work.Context().Done()
+						require.True(l, noError(operator.ReleaseDetached(l.Context(), key)), "only a release ends the hold")
+						tc.within += ttl
 					}
 					requireStopped(l, work, tc.reason)
 					require.Less(l, time.Since(start), tc.within)

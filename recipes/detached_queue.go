@@ -95,8 +95,9 @@ func (h queuedHold) removeIdle(ctx context.Context) error {
 	return err
 }
 
+// needsSeal is also true for another client's waiter, which could be detached and get work just before its removal.
 func (h queuedHold) needsSeal(e driver.Entry, meta entryMeta) bool {
-	return !meta.Expires.IsZero() && firstToken(e) == h.key.token
+	return (!meta.Expires.IsZero() || !h.key.own && !meta.isWaiter()) && firstToken(e) == h.key.token
 }
 
 func (h queuedHold) work(ctx context.Context, e driver.Entry) (work []attachedWork, err error) {

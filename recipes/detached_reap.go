@@ -27,9 +27,9 @@ const snapshotReapDelay = 2 * time.Second
 
 func isDetachable(e driver.Entry) bool { return strings.Contains(e.ID, driver.DetachableMark) }
 
-// mayBeDetached reports whether a scope can have detached entries, which include parked waiters.
+// mayBeDetached reports whether a scope can have detached entries, which include parked waiters and the notices of breaks.
 func mayBeDetached(scope driver.Scope) bool {
-	return includesLocks(scope) || scope.Space == driver.SpaceWait
+	return includesLocks(scope) || scope.Space == driver.SpaceWait || scope.Space == driver.SpaceInbox
 }
 
 // A reapingStore is a storeReader that removes overdue entries.

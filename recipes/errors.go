@@ -58,9 +58,9 @@ var (
 	// of members in a group. Nothing was stored. The call can succeed once the object has shrunk.
 	ErrFull = errors.New("size limit reached")
 
-	// ErrNotNotified is the warning of a [Client.Break] that has removed an entry without notifying its owner, because the
-	// backend refused to store the notification.
-	ErrNotNotified = errors.New("the owner was not notified")
+	// ErrNotNotified means that [Client.Break] cannot tell an entry's owner to stop, and has changed nothing. See
+	// [Client.BreakNow].
+	ErrNotNotified = errors.New("cannot notify the owner")
 
 	// ErrClosed means that the client is closed.
 	ErrClosed = errors.New("client closed")

@@ -63,11 +63,16 @@ func TestBreakOnAFullStore(t *testing.T) {
 			simulate(t, func(f faultTest) {
 				hold, unrelated := acquire(f), noError(noError(f.client.Mutex("y", nil)).Lock(f.Context()))
 				operator, ctx, warnings := f.openFull()
-				require.NoError(f, operator.Break(ctx, "x", f.entries("x")[0], "hung"))
+				err := operator.Break(ctx, "x", f.entries("x")[0], "hung")
+				require.ErrorIs(f, err, recipes.ErrNotNotified)
+				require.ErrorContains(f, err, "out of space")
+				time.Sleep(ttl)
+				require.NoError(f, hold.Context().Err())
+
+				require.NoError(f, operator.BreakNow(ctx, "x", f.entries("x")[0], "hung"))
 				require.Empty(f, f.entries("x"))
 				require.Len(f, *warnings, 1)
-				require.ErrorIs(f, (*warnings)[0], recipes.ErrNotNotified)
-				require.ErrorContains(f, (*warnings)[0], "the audit log has no entry")
+				require.ErrorContains(f, (*warnings)[0], "audit entry")
 				require.ErrorContains(f, (*warnings)[0], "out of space")
 
 				time.Sleep(ttl / 2)

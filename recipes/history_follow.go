@@ -439,11 +439,11 @@ func (h *historyBuilder) applyAuditLog(e driver.Entry) {
 	}
 }
 
-// applyBreak records an audited break as the outcome of its hold, if the notice may not have done so. A lease client gets
-// no notice. A plain watch can miss it, and the holder can react to it before the break is audited.
+// applyBreak records an audited break as the outcome of its hold, because the notice may not have done so. A lease and a detached
+// hold get no notice. A plain watch can miss it, and the holder can react to it before the break is audited.
 func (h *historyBuilder) applyBreak(act Act) {
 	hold := h.queues[driver.Queue{Space: driver.SpaceLock, Name: act.Name}].hold(act.Part)
-	if hold != nil && (h.watchOnly || hold.attrs.Value().plain) {
+	if hold != nil && act.After == "" {
 		outcome := hold.ensureOutcome()
 		outcome.end, outcome.by, outcome.reason = EndBroken, act.By, act.Reason
 	}

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/recipes/internal/throttle"
@@ -208,57 +207,6 @@ func (c *leaseCore) Lock(ctx context.Context, name string) (Object, error) {
 	return c.Inspect(ctx, name)
 }
 
-// Break force-releases a lock. It removes exactly the lease that entry describes, as returned by Inspect,
-// Objects or Watch, and never a later one.
-//
-// The holder is not notified. It finds out at its next renewal, within a quarter of its TTL, when its context
-// is canceled with a [*LostError] whose Reason is [LostUnknown]. Until then it keeps working, and only a
-// resource that checks the fencing token can reject that work. A detached hold is removed only once the work under it has
-// stopped; see [Client.ReleaseDetached].
-//
-// Break returns nil once the backend has confirmed the removal. If the lease no longer exists, it changes
-// nothing and returns [ErrConflict]. After [ErrUnavailable] or the context's error, the lease may or may not
-// have been removed. Break retries through backend failures until ctx is done, and then reports the cause of
-// the last one. Other errors are [ErrInvalid], [ErrDenied] and [ErrClosed].
-func (c *leaseCore) Break(ctx context.Context, name string, entry Entry) error {
-	if err := validateName(name); err != nil {
-		return err
-	}
-	if entry.ID == "" {
-		return &InvalidError{Field: "entry", Problem: "has no ID"}
-	}
-	if c.client.ctx.Err() != nil {
-		return ErrClosed
-	}
-	if entry.IsDetached() {
-		target := driver.Entry{Queue: driver.Queue{Space: driver.SpaceLock, Name: name}, ID: entry.ID, Token: entry.Token}
-		holds := c.detachedHolds()
-		if key := holds.keyOf(target); holds.checkKey(key) == nil {
-			return holds.breakLease(ctx, key)
-		}
-	}
-	retried := false
-	var cause retryCause
-	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
-		attempt, cancel := context.WithTimeout(ctx, c.client.opts.ConnectTimeout)
-		lease, err := c.store.leaseOf(attempt, name, entry.ID, entry.Token)
-		if err == nil {
-			err = c.release(attempt, lease)
-		}
-		cancel()
-		err = cause.explain(ctx, err)
-		switch {
-		case err == nil, retried && errors.Is(err, driver.ErrGone):
-			return nil
-		case errors.Is(err, driver.ErrGone):
-			return fmt.Errorf("break lock %q: %w: lease %s no longer exists", name, ErrConflict, entry.ID)
-		case isPermanent(err), ctx.Err() != nil:
-			return fmt.Errorf("break lock %q: %w", name, mapError(withContextError(ctx, err)))
-		}
-		retried = true
-	}
-}
-
 // Close releases all of the client's holds and abandons its waits. The context of each hold is canceled with
 // a [*LostError] whose Reason is [LostClosed], and blocked calls return [ErrClosed].
 //
@@ -362,6 +310,7 @@ func (c *leaseCore) checkRoom() error {
 // already ended. The caller must be running under Client.spawn or Client.runInline.
 func (c *leaseCore) startSession(lease *leaseSession, start time.Time) *session {
 	s := newSession(c.client, lease, start)
+	lease.owner = s
 	if c.variable {
 		s.variable = lease
 	}

@@ -21,6 +21,8 @@ import (
 
 // pooledLeaser grants every lease. Each request occupies a connection of a FIFO pool for a while.
 type pooledLeaser struct {
+	driver.Leaser // for the methods that the tests don't call
+
 	pool           chan struct{}
 	latency, lists time.Duration
 	waited         atomic.Int64 // requests that found the pool exhausted

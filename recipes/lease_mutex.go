@@ -327,9 +327,7 @@ func (w *leaseWaiter) nextRequest() (driver.Lease, time.Duration) {
 	if !w.since.IsZero() {
 		request.Value = w.mutex.template.encodeAttempt(w.since, time.Now())
 	}
-	if c.client.ttlPolicy != nil {
-		request.Value = appendTTL(request.Value, w.ttl)
-	}
+	request.Value = c.client.withTTL(request.Value, w.ttl)
 	return request, w.ttl
 }
 

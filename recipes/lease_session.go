@@ -16,6 +16,7 @@ import (
 // single entry.
 type leaseSession struct {
 	core     *leaseCore
+	owner    *session
 	firstTTL time.Duration // the TTL of the acquisition
 
 	// An earlier acquire request that got no reply, and the time until which it may still arrive. If it arrived
@@ -70,6 +71,9 @@ func (s *leaseSession) RenewFor(ctx context.Context, ttl time.Duration) error {
 	if s.isReleasing() {
 		return errReleasing
 	}
+	if errors.Is(err, driver.ErrGone) {
+		return s.checkBroken(ctx, err)
+	}
 	return err
 }
 
@@ -112,7 +116,7 @@ func (s *leaseSession) Update(ctx context.Context, own driver.Entry, value []byt
 	defer s.core.requests.Leave(throttle.Normal)
 	ctx, stop := context.WithTimeout(ctx, timeout)
 	defer stop()
-	return own, s.renew(ctx, 0, func() driver.Lease {
+	err := s.renew(ctx, 0, func() driver.Lease {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.revision++
@@ -120,6 +124,10 @@ func (s *leaseSession) Update(ctx context.Context, own driver.Entry, value []byt
 		s.lease.Value = withRevision(value, s.revision)
 		return s.lease
 	})
+	if errors.Is(err, driver.ErrGone) {
+		err = s.checkBroken(ctx, err)
+	}
+	return own, err
 }
 
 // withRevision adds a revision, which must be below 10^12, to an entry's value. See driver.Supersedes.
@@ -134,10 +142,14 @@ func (s *leaseSession) isReleased() bool {
 }
 
 func (s *leaseSession) Leave(ctx context.Context, _ driver.Entry) error {
+	return s.leave(ctx, s.core.store.release)
+}
+
+func (s *leaseSession) leave(ctx context.Context, release func(context.Context, driver.Lease) error) error {
 	s.mu.Lock()
 	s.releasing = true
 	s.mu.Unlock()
-	err := s.core.release(ctx, s.current())
+	err := release(ctx, s.current())
 	if err == nil || errors.Is(err, driver.ErrGone) {
 		s.mu.Lock()
 		first := !s.released
@@ -151,12 +163,12 @@ func (s *leaseSession) Leave(ctx context.Context, _ driver.Entry) error {
 	return err
 }
 
-// Close releases the lease unless it is already released.
+// Close releases the lease unless it is already released. It leaves a broken lease to expire, because the work may not have stopped.
 func (s *leaseSession) Close(ctx context.Context) error {
 	if s.isReleased() {
 		return nil
 	}
-	if err := s.Leave(ctx, driver.Entry{}); !errors.Is(err, driver.ErrGone) {
+	if err := s.leave(ctx, s.core.release); !errors.Is(err, driver.ErrGone) {
 		return err
 	}
 	return nil

@@ -61,6 +61,7 @@ const maxLeaseValue = 2 * maxPublished
 // entryOfLease converts a lease to an entry. It sanitizes the fields, because another program may have written
 // them.
 func entryOfLease(l driver.Lease) driver.Entry {
+	l = asListed(l)
 	id := sanitizeID(l.ID, maxText)
 	e := driver.Entry{
 		Queue: driver.Queue{Space: driver.SpaceLock, Name: sanitizeID(l.Name, driver.MaxName)}, ID: id, Session: id,

@@ -200,7 +200,7 @@ type enterFunc func(qe *queueEntry, value []byte) (own driver.Entry, ahead *driv
 
 // sendEnter is the default enterFunc.
 func (qe *queueEntry) sendEnter(value []byte) (driver.Entry, *driver.Entry, error) {
-	if enterer := qe.session.queues.detachable; qe.lock.mark != "" && qe.lock.queue.Space == driver.SpaceLock && enterer != nil {
+	if enterer := qe.session.queues.detachable; qe.lock.mark != "" && qe.lock.queue.Space != driver.SpaceWait && enterer != nil {
 		return enterer.EnterDetachable(qe.session.ctx, qe.lock.queue, value, qe.lock.mark)
 	}
 	if b := qe.session.batcher; b.mayEnter(qe) {
@@ -287,7 +287,7 @@ func (l *lockable) noReplyError(ctx context.Context) error {
 
 // create sends the request that adds the entry to the queue.
 func (qe *queueEntry) create(value []byte, send enterFunc) error {
-	return qe.created(send(qe, appendTTL(value, qe.session.displayedTTL(qe.lock.queue))))
+	return qe.created(send(qe, qe.session.withTTL(qe.lock.queue, value)))
 }
 
 // created handles the results of that request.

@@ -1,123 +1,81 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// Break force-releases the named lock, or evicts a waiter from its wait queue. It removes exactly the given
-// entry, as returned by [Client.Inspect], [Client.Objects] or [Client.Watch], and never a later one.
+// A break never removes an entry whose owner may still rely on it. It marks the entry, and the mark outlives the operator:
+//
+//	entry            mark                                   who removes the entry
+//	of a session     a notice in the session's inbox        its owner, or the store when the session ends
+//	detached hold    a seal, after which no renewal works   a release, or the store at the hold's expiry
+//	lease            another ID; see lease_break.go         its owner, or the store at the lease's expiry
+//	detached waiter  a withdrawal, which excludes a grant   the operator
+//
+// A timer could not replace the owner's confirmation, because a session can be renewed without reading its inbox. The same
+// goes for a waiter, which can be granted the lock between the operator's read and a removal. lock_break_now.go takes that risk.
+
+// Break makes a holder give up the named lock, or evicts a waiter from its wait queue, without letting two holders overlap.
+// It affects exactly the given entry, as returned by [Client.Inspect], [Client.Objects] or [Client.Watch], and never a later one.
 //
 // The reason must not be empty. It is escaped and truncated as described for [Owner], and is delivered to the
 // entry's owner in a [*LostError] whose Reason is [LostBroken]. That error is the cause of a holder's
 // context, or the result of a waiter's Lock.
 //
-// Break notifies the owner first. The owner cancels its context, gives its work half of
-// ClientOptions.BreakGrace to stop (at most one eighth of its session's TTL), and removes the entry itself.
-// If the entry still exists after BreakGrace, or 5 s later on PostgreSQL and MySQL, Break removes it.
+// The owner cancels its context, gives its work half of ClientOptions.BreakGrace to stop (at most one eighth of its session's
+// TTL), and removes the entry. If the owner is dead, paused or disconnected, the entry ends with its session. A lease client's
+// hold and a detached hold can no longer be renewed, and end when they are released or expire. See [Entry.BreakDelay].
 //
-// A detached hold is removed only once the work under it has stopped; see [Client.ReleaseDetached].
+// Break returns nil once the entry is gone. It waits for at most about a minute, and not at all for a detached hold that has longer
+// left. If the entry still exists then, or when ctx is done, the error is a [*BreakPendingError], and the break takes effect
+// without this client. If the entry no longer exists when Break starts, it changes nothing and returns [ErrConflict].
 //
-// A holder that is paused or disconnected misses the notification. It finds out after its next renewal, without the
-// reason, or loses its session. Only a resource that checks the fencing token can reject its work until then. A waiter
-// that misses the notification gets its error when its predecessor leaves the wait queue.
+// Break changes nothing and returns [ErrNotNotified] if another library holds the lock, or the backend is out of space. Only
+// [Client.BreakNow] works then. After [ErrUnavailable] or the context's error, the break may or may not take effect. Other errors
+// are [ErrInvalid], [ErrDenied] and [ErrClosed].
 //
-// If the backend is out of space and refuses the notification, Break removes the entry immediately, even if work runs under
-// a detached hold, and reports [ErrNotNotified] to [Trace].Warned. The holder finds out by its next renewal, or at once on
-// etcd and ZooKeeper if it has held the lock for a few seconds.
-//
-// Break returns nil once the backend has confirmed that the entry is gone. If the entry no longer exists when
-// Break starts, it changes nothing and returns [ErrConflict]. After [ErrUnavailable] or the context's error,
-// the entry may or may not have been removed. Other errors are [ErrInvalid], [ErrDenied] and [ErrClosed].
-//
-// Break writes an audit entry, and reports to [Trace].Warned if it cannot. It costs three reads and three or four commits.
+// Break writes an audit entry, and reports to [Trace].Warned if it cannot. It polls up to four times per second while it waits.
 func (c *Client) Break(ctx context.Context, name string, entry Entry, reason string) error {
+	if err := validateBreak(name, entry, reason); err != nil {
+		return err
+	}
+	_, n, err := c.prepareBreak(ctx, name, entry, reason)
+	if err == nil {
+		b := &breakCall{holds: c.detachedHolds(), entry: entry, notice: n, audit: sync.OnceFunc(func() { c.auditOrWarn(ctx, n.act()) })}
+		if c.bridge != nil {
+			b.leases = c.bridge.leases
+		}
+		err = b.run(ctx)
+	}
+	return breakError(name, err)
+}
+
+func validateBreak(name string, entry Entry, reason string) error {
 	if err := validateNameAndReason(name, reason); err != nil {
 		return err
 	}
 	if entry.ID == "" {
 		return &InvalidError{Field: "entry", Problem: "has no ID"}
 	}
-	if _, err := c.breakEntry(ctx, name, entry, reason); err != nil {
-		return fmt.Errorf("break lock %q: %w", name, err)
-	}
 	return nil
 }
 
-// breakEntry implements Break. forced is false if the entry's owner has removed it in time.
-func (c *Client) breakEntry(ctx context.Context, name string, entry Entry, reason string) (forced bool, _ error) {
-	target, n, err := c.prepareBreak(ctx, name, entry, reason)
-	if err != nil {
-		return false, err
-	}
-	sent, err := c.sendNotice(ctx, *target, n)
-	if errors.Is(err, driver.ErrRefused) {
-		return true, c.breakWithoutNotice(ctx, *target, n, err)
-	}
-	if err != nil {
-		return false, err
-	}
-	if sent != nil && hasNoSession(*target) { // no owner reads the notice, and beforeBreak waits for any work
-		defer sent.leave()
-	} else if sent != nil {
-		grace, cancel := context.WithTimeout(ctx, c.opts.BreakGrace+sent.session.noticeDelay())
-		defer cancel()
-		if c.awaitGone(grace, sent.session, name, entry) == nil {
-			sent.leave()
-			return false, nil
-		}
-		defer c.spawn(func() { // keep the notice for a while, so that a slow owner still receives it
-			retry.Sleep(c.ctx, noticeLinger)
-			sent.leave()
-		})
-		// The owner's watch sees only the inbox's current state, so a paused owner would miss a notice that ends with this client.
-		if s := sent.session; s.queues.joiner != nil && target.Session != s.drv.ID() {
-			if err := s.queues.joiner.Deliver(ctx, target.Session, sent.snapshot().Value); err != nil {
-				return false, mapError(err)
-			}
-		}
-	}
-	*target, err = c.detachedHolds().beforeBreak(ctx, *target, reason, sent != nil)
+func breakError(name string, err error) error {
 	if err == nil {
-		err = c.forceRemove(ctx, *target)
+		return nil
 	}
-	if err != nil {
-		if errors.Is(err, ErrDenied) {
-			act := n.act()
-			act.After, act.At = "not removed: access denied", time.Now()
-			c.auditOrWarn(ctx, act)
-		}
-		return false, err
-	}
-	return true, nil
-}
-
-// breakWithoutNotice removes an entry although the store has refused its notice. A lack of space must not keep a lock held.
-func (c *Client) breakWithoutNotice(ctx context.Context, target driver.Entry, n notice, refusal error) error {
-	target, err := c.detachedHolds().beforeBreak(ctx, target, n.Why, false)
-	if err != nil && !errors.Is(err, driver.ErrRefused) { // without a seal, the work stops only after the removal
-		return err
-	}
-	if err := c.forceRemove(ctx, target); err != nil {
-		return err
-	}
-	audit, cancel := context.WithTimeout(ctx, defaultBreakGrace)
-	defer cancel()
-	unrecorded := ""
-	if c.NoteAct(audit, n.act()) != nil { // most likely for the same reason
-		unrecorded = ", and the audit log has no entry"
-	}
-	c.warn(ctx, slog.LevelWarn, "holder removed without notice",
-		fmt.Errorf("removed %s, but %w, so it had no time to stop%s: %w", n.Target, ErrNotNotified, unrecorded, refusal))
-	return nil
+	return fmt.Errorf("break lock %q: %w", name, err)
 }
 
 // prepareBreak returns the current state of the entry to break, and the notice for its owner.
@@ -128,7 +86,7 @@ func (c *Client) prepareBreak(ctx context.Context, name string, entry Entry, rea
 	case err != nil:
 		return nil, n, err
 	case i < 0:
-		return nil, n, fmt.Errorf("%w: entry %s no longer holds or waits for the lock", ErrConflict, entry.ID)
+		return nil, n, errEntryGone(entry)
 	}
 	queue := make([]Entry, len(entries))
 	for j, e := range entries {
@@ -139,208 +97,164 @@ func (c *Client) prepareBreak(ctx context.Context, name string, entry Entry, rea
 	if !n.Parked && i < countHolders(queue) {
 		role = RoleHolder
 	}
-	if w, _ := readWaitRecord(entries[i]); n.Parked && !w.Ordered {
-		return nil, n, fmt.Errorf("%w: %s runs an older version, which cannot be evicted during a freeze; stop that process instead", ErrConflict, queue[i].who())
-	}
 	n.Grace, n.Target = c.opts.BreakGrace.Milliseconds(), describeTarget(role, queue[i])
 	return &entries[i], n, nil
 }
 
-func describeTarget(role Role, e Entry) string { return sanitize(string(role) + " " + e.who()) }
+func errEntryGone(entry Entry) error {
+	return fmt.Errorf("%w: entry %s no longer holds or waits for the lock", ErrConflict, entry.ID)
+}
 
-// noticeLinger is how long a break notice stays in the inbox if the owner did not act on it in time.
-const noticeLinger = 10 * time.Second
+// A BreakPendingError reports that a break has been stored, but that its entry still exists. It matches [ErrHeld].
+type BreakPendingError struct {
+	Holder Owner // the entry's owner; treat it as untrusted
+	// Until is when the entry should be gone at the latest, by the local clock. If that has passed, the owner is renewing its
+	// session without acting on the break, for example because it may not read its inbox.
+	Until time.Time
+}
 
-// Ask sends a release request to the current holders of the named lock, and blocks until all of them have
-// released it. Holders receive the request from [Hold.Asked]. The reason follows the same rules as in
-// [Client.Break].
-//
-// Ask returns nil immediately if the lock is free. Waiters do not receive the request, so one of them may
-// hold the lock by the time Ask returns.
-//
-// If ctx is done first, Ask withdraws the request and returns a [*HeldError] that names a holder and matches
-// the context's error. If ctx is done before the backend has confirmed the request, the error is
-// [ErrUnavailable] instead. Ask returns [ErrLost] if the session ends. Other errors are ErrUnavailable,
-// [ErrDenied], [ErrInvalid] and [ErrClosed].
-//
-// Ask costs one read and three commits per holder.
-func (c *Client) Ask(ctx context.Context, name, reason string) error {
-	if err := validateNameAndReason(name, reason); err != nil {
+// Overdue reports whether Until has passed.
+func (e *BreakPendingError) Overdue() bool { return time.Now().After(e.Until) }
+
+// Error implements the error interface.
+func (e *BreakPendingError) Error() string {
+	if e.Overdue() {
+		return fmt.Sprintf("%s is still connected, but has not confirmed the break", e.Holder)
+	}
+	return fmt.Sprintf("the break takes effect when %s has stopped, or by %s", e.Holder, e.Until.UTC().Format(time.RFC3339))
+}
+
+// Is reports whether target is [ErrHeld].
+func (e *BreakPendingError) Is(target error) bool { return target == ErrHeld }
+
+// BreakDelay returns how long [Client.Break] may take from now if the entry's owner does not respond. That is the time that a
+// detached hold has left, and otherwise 1.5 times the owner's TTL, because stores end sessions late. An election in the store
+// can add to it.
+func (e Entry) BreakDelay(now time.Time) time.Duration {
+	switch {
+	case e.IsDetachedWaiter() && !e.IsDetached():
+		return 0
+	case e.IsDetached():
+		return max(0, e.Expires().Add(time.Second).Sub(now)) // Expires is rounded down
+	}
+	return workTTL(cmp.Or(e.TTL.Milliseconds(), int64(e.ttlSeconds)*1000)) * 3 / 2
+}
+
+// CanConfirmBreak reports whether [Client.Break] works on the entry. It does not if another library owns it.
+func (e Entry) CanConfirmBreak() bool { return e.current }
+
+// maxBreakWait limits the wait of Break, apart from BreakGrace.
+const maxBreakWait = time.Minute
+
+// A breakCall is one call of Break, on any kind of client.
+type breakCall struct {
+	holds  detachedHolds
+	leases *leaseStore // nil if the client sees no leases
+	entry  Entry
+	notice notice
+	audit  func() // only the first call may have an effect
+
+	withdraw func() // removes the notice; nil until it has been delivered
+	written  bool   // a seal or another ID was written
+}
+
+func (b *breakCall) run(ctx context.Context) error {
+	e, err := b.find(ctx)
+	if e == nil {
+		return cmp.Or(err, errEntryGone(b.entry))
+	}
+	for e != nil && err == nil { // a waiter can become a detached hold, which needs another mark
+		if b.isMarked(*e) {
+			b.audit()
+			e, err = b.awaitEnd(ctx, readEntry(*e))
+		} else if err = b.mark(ctx, *e); err == nil {
+			e, err = b.find(ctx)
+		}
+	}
+	if err != nil {
 		return err
 	}
-	lock, err := c.Inspect(ctx, name)
-	if err != nil {
-		return fmt.Errorf("request release of lock %q: %w", name, err)
-	}
-	sessions := make([]*session, len(lock.Holders()))
-	for i, e := range lock.Holders() {
-		n := c.newNotice(noticeAsk, name, e.ID, reason)
-		n.Target = describeTarget(RoleHolder, e)
-		sent, err := c.sendNotice(ctx, e.stored, n)
-		if sent != nil {
-			defer sent.leave()
-			sessions[i] = sent.session
-		} else if err == nil {
-			sessions[i], err = c.session(ctx)
-			defer sessions[i].done()
-		}
-		if err != nil {
-			return fmt.Errorf("request release of lock %q: %w", name, err)
-		}
-	}
-	for i, e := range lock.Holders() {
-		err := c.awaitGone(ctx, sessions[i], name, e)
-		if ctx.Err() != nil {
-			return &HeldError{Name: name, Holder: e.Owner, Since: e.Since, Err: ctx.Err(), foreign: e.Kind == ""}
-		}
-		if err != nil {
-			return fmt.Errorf("request release of lock %q: %w", name, err)
-		}
+	b.audit()
+	if b.withdraw != nil {
+		b.withdraw()
 	}
 	return nil
 }
 
-func validateNameAndReason(name, reason string) error {
-	if err := validateName(name); err != nil {
-		return err
+// find returns the current state of the entry, or nil if it is gone. A waiter on a database can get another token, so that
+// identifies only a lease, whose ID a late request can use again.
+func (b *breakCall) find(ctx context.Context) (*driver.Entry, error) {
+	q := b.notice.queue()
+	for scope := (driver.Scope{Space: q.Space, Name: q.Name, First: true, ID: b.entry.ID}); ; scope.First, scope.ID = false, "" {
+		entries, err := b.holds.list(ctx, scope)
+		i := slices.IndexFunc(entries, func(e driver.Entry) bool { return e.ID == b.entry.ID && (!b.isLease(e) || e.Token == b.entry.Token) })
+		if i >= 0 {
+			return &entries[i], nil
+		}
+		if err != nil || !scope.First {
+			return nil, err
+		}
 	}
-	if reason == "" {
-		return &InvalidError{Field: "reason", Problem: "is empty"}
-	}
-	return nil
 }
 
-// findEntry returns the current state of an entry, or nil if it no longer exists.
-func (c *Client) findEntry(ctx context.Context, name string, entry Entry) (*driver.Entry, error) {
-	entries, i, err := c.locateEntry(ctx, name, entry)
-	if i < 0 {
-		return nil, err
+func (b *breakCall) isLease(e driver.Entry) bool { return e.Plain || b.holds.client.store == nil }
+
+func (b *breakCall) isMarked(e driver.Entry) bool {
+	if meta, _ := decodeMeta(e.Value); b.isLease(e) || hasNoSession(e) {
+		return meta.Seal != nil && meta.Seal.Waits
 	}
-	return &entries[i], nil
+	return b.withdraw != nil
 }
 
-// locateEntry returns the queue of an entry and its index, or -1. It also compares fencing tokens, because another
-// program can reuse an ID but not a revision.
-func (c *Client) locateEntry(ctx context.Context, name string, entry Entry) ([]driver.Entry, int, error) {
-	scope := driver.Scope{Space: driver.SpaceLock, Name: name}
-	if entry.frozen != nil {
-		scope.Space = driver.SpaceWait
+// mark stores the break. The caller then reads the entry again, because it may have changed in the meantime.
+func (b *breakCall) mark(ctx context.Context, e driver.Entry) (err error) {
+	switch entry := readEntry(e); {
+	case !entry.CanConfirmBreak():
+		return fmt.Errorf("%w: %s does not use lockctl", ErrNotNotified, entry.who())
+	case strings.HasPrefix(e.ID, driver.JointLeasePrefix):
+		return fmt.Errorf("%w: a lease client cannot reach a holder in a wait queue", ErrNotNotified)
+	case b.written: // when it is out of space, a store can extend a hold but keep its value
+		err = fmt.Errorf("%w: the backend is out of space", driver.ErrRefused)
+	case entry.IsDetached():
+		b.written, err = true, b.holds.sealForBreak(ctx, b.holds.keyOf(e), b.notice.Why)
+	case entry.IsDetachedWaiter():
+		b.audit() // which is where the waiter's caller finds the reason
+		_, err = b.holds.withdrawWithRetries(ctx, e)
+	case b.isLease(e):
+		b.written = true
+		_, err = b.holds.try(ctx, func(ctx context.Context) error { return b.leases.markBroken(ctx, e) })
+	default:
+		b.withdraw, err = b.holds.client.deliver(ctx, e, b.notice)
 	}
-	entries, err := c.list(ctx, scope)
-	if err != nil {
-		return nil, -1, err
+	if errors.Is(err, driver.ErrRefused) {
+		return fmt.Errorf("%w: %w", ErrNotNotified, err)
 	}
-	return entries, slices.IndexFunc(entries, func(e driver.Entry) bool {
-		return e.ID == entry.ID && (entry.frozen != nil || firstToken(e) == entry.Token)
-	}), nil
+	return err
 }
 
-// newNotice returns a notice from this client to the owner of the given entry.
-func (c *Client) newNotice(kind, lock, entry, why string) notice {
-	return notice{Kind: kind, Lock: lock, Entry: entry, Why: sanitize(why), Owner: c.opts.Owner, At: time.Now().UTC().Round(0)}
-}
-
-// auditOrWarn writes an audit entry. A failure is only a warning, because it must not prevent a break.
-func (c *Client) auditOrWarn(ctx context.Context, act Act) {
-	limited, cancel := context.WithTimeout(ctx, max(c.opts.BreakGrace, defaultBreakGrace))
+// awaitEnd polls a marked entry. It returns nil once the entry is gone, and the entry if it needs another mark.
+func (b *breakCall) awaitEnd(ctx context.Context, marked Entry) (*driver.Entry, error) {
+	start, grace := time.Now(), b.holds.client.opts.BreakGrace
+	delay := marked.BreakDelay(start)
+	pending := &BreakPendingError{Holder: marked.Owner, Until: start.Add(delay)}
+	if marked.IsDetached() && delay > maxBreakWait {
+		return nil, pending
+	}
+	wait := min(2*delay, maxBreakWait) + grace // an election in the store can double the delay
+	detach.AllowWait(ctx, wait)
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	if err := c.NoteAct(limited, act); err != nil {
-		c.warn(ctx, slog.LevelWarn, "cannot write an audit entry", err)
-	}
-}
-
-// sendNotice adds n to the inbox of the session that owns entry, and returns the inbox entry. It returns nil if
-// entry belongs to another program or to a lease client, which would not read the notice.
-// It also writes the audit entry, unless the notice was denied or refused.
-func (c *Client) sendNotice(ctx context.Context, entry driver.Entry, n notice) (sent *queueEntry, err error) {
-	if _, ours := decodeMeta(entry.Value); ours && entry.Session != "" && !entry.Plain {
-		sent, err = c.enterInbox(ctx, entry.Session, n)
-	}
-	if !errors.Is(err, ErrDenied) && !errors.Is(err, driver.ErrRefused) {
-		c.auditOrWarn(ctx, n.act())
-	}
-	return sent, err
-}
-
-// enterInbox adds n to the inbox of a session.
-func (c *Client) enterInbox(ctx context.Context, session string, n notice) (*queueEntry, error) {
-	value, err := json.Marshal(n)
-	if err != nil { // strings and numbers always encode
-		panic(err)
-	}
-	inbox := &lockable{
-		client: c, name: n.Lock, lockConfig: &c.defaultConfig,
-		queue: driver.Queue{Space: driver.SpaceInbox, Name: session},
-	}
-	return inbox.enter(ctx, value)
-}
-
-// awaitGone blocks until the entry has been removed from the lock's wait queue.
-func (c *Client) awaitGone(ctx context.Context, s *session, name string, entry Entry) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(s.ctx, cancel)()
-	for backoff := (retry.Backoff{}); ; {
-		target, err := c.findEntry(ctx, name, entry)
-		if err == nil && target == nil {
-			return nil
-		}
-		if err == nil {
-			err = s.awaitEntry(ctx, *target)
-		}
-		switch {
-		case s.ended():
-			return s.lossError(name)
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case err == nil:
-			backoff.Reset()
-			continue
-		case errors.Is(err, driver.ErrGone): // the next listing confirms it
-		case isPermanent(err), errors.Is(err, ErrClosed), errors.Is(err, ErrDenied):
-			return mapError(err)
-		}
-		backoff.Wait(ctx)
-	}
-}
-
-// forceRemove removes another owner's entry. Removal is idempotent, so it retries until ctx is done.
-func (c *Client) forceRemove(ctx context.Context, target driver.Entry) error {
-	for backoff := (retry.Backoff{}); ; {
-		s, err := c.session(ctx)
-		switch {
-		case errors.Is(err, driver.ErrRefused):
-			err = c.removeWithoutSession(ctx, target, err)
-		case err != nil:
-			return err
-		default:
-			err = s.removeEntry(ctx, target)
-			s.done()
-		}
-		switch {
-		case err == nil, errors.Is(err, driver.ErrGone):
-			return nil
-		case errors.Is(err, driver.ErrSessionOver) && s != nil:
-			s.terminate(&LostError{Reason: LostSession, Err: err}) // retry with a new session
-		case isPermanent(err):
-			return mapError(err)
-		}
-		backoff.Wait(ctx)
-		if ctx.Err() != nil {
-			return fmt.Errorf("%w: outcome unknown: %w", mapError(err), ctx.Err())
+	report := sync.OnceFunc(func() {
+		detach.ReportWait(ctx, fmt.Sprintf("still waiting for %s; the break takes effect even if you stop waiting", marked.who()))
+	})
+	for backoff := (retry.Backoff{Max: maxWorkPoll}); retry.Sleep(ctx, backoff.Next()) == nil; {
+		switch e, err := b.find(ctx); {
+		case err != nil && ctx.Err() != nil:
+		case e == nil || !b.isMarked(*e):
+			return e, err
+		case time.Since(start) > max(grace, defaultBreakGrace):
+			report()
 		}
 	}
-}
-
-// removeWithoutSession is like session.removeEntry. It returns refusal if the driver needs a session.
-func (c *Client) removeWithoutSession(ctx context.Context, e driver.Entry, refusal error) error {
-	switch store := c.store; {
-	case e.Plain:
-		return c.bridge.release(ctx, e)
-	case store.detacher != nil && hasNoSession(e):
-		return store.detacher.Remove(ctx, e)
-	case store.evicter != nil:
-		return store.evicter.Evict(ctx, e)
-	}
-	return refusal
+	return nil, pending
 }

@@ -212,8 +212,8 @@ func TestSupersededBuildFailsDespiteAnyFault(t *testing.T) {
 	})
 }
 
-// TestBreakSucceedsOnlyIfTheEntryIsGone breaks the lock of an owner that ignores the notice.
-func TestBreakSucceedsOnlyIfTheEntryIsGone(t *testing.T) {
+// TestBreakNowSucceedsOnlyIfTheEntryIsGone breaks the lock of an owner that ignores the notice.
+func TestBreakNowSucceedsOnlyIfTheEntryIsGone(t *testing.T) {
 	t.Parallel()
 	injectEachFault(t, map[string]func(injection){"deaf": func(in injection) {
 		deaf := hookstore.New(in, in.server, nil)
@@ -221,7 +221,7 @@ func TestBreakSucceedsOnlyIfTheEntryIsGone(t *testing.T) {
 		lock(in.T, deaf.Open(in, nil), "x")
 		holder := in.entries("x")[0]
 		in.during(func() {
-			err := in.client.Break(in.within(outageTime/2), "x", holder, "stuck")
+			err := in.client.BreakNow(in.within(outageTime/2), "x", holder, "stuck")
 			in.requireExplained(err)
 			if in.transient && in.follows("Enter", driver.SpaceInbox) {
 				require.NoError(in, err)

@@ -13,9 +13,9 @@ import (
 )
 
 // Each session has an inbox, which is a queue in driver.SpaceInbox that is named after the session. To send a
-// release request or a break, a client adds a notice to the inbox of the entry's owner. The notice belongs to the
-// sender's session, so it disappears with the sender. A session watches its inbox from its first hold or wait until
-// it ends. Correctness does not depend on delivery: Break removes the entry regardless.
+// release request or a break, a client adds a notice to the inbox of the entry's owner. Only the notice of a
+// break outlives its sender. A session watches its inbox from its first hold or wait until it ends. Mutual exclusion does
+// not depend on delivery, because an owner that misses a notice keeps its entry.
 
 // A Request is a release request: it asks a holder to release its lock. See [Hold.Asked]. By and Why were
 // written by another process; treat them as untrusted.
@@ -93,8 +93,8 @@ func (c *Client) startInboxWatch(ctx context.Context, scope driver.Scope, sink f
 	c.spawn(func() {
 		if err := c.reader.Watch(ctx, scope, sink); errors.Is(err, driver.ErrDenied) {
 			c.warn(ctx, slog.LevelWarn, "cannot read the inbox",
-				fmt.Errorf("this client cannot read inbox/ under its root, so it notices a break only after it has lost "+
-					"the lock, misses release requests, and appears unresponsive: %w", mapError(err)))
+				fmt.Errorf("this client cannot read inbox/ under its root, so it misses breaks and release requests, "+
+					"and appears unresponsive: %w", mapError(err)))
 		}
 	})
 }

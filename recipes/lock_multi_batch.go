@@ -151,7 +151,7 @@ func (b *lockBatcher) createEach(entries []*queueEntry, since time.Time) []error
 	members, errs := make([]driver.Entry, len(entries)), make([]error, len(entries))
 	for i, qe := range entries {
 		l := qe.lock
-		members[i] = driver.Entry{Queue: l.queue, Value: appendTTL(l.mutexMode.meta.encode(since), b.session.displayedTTL(l.queue))}
+		members[i] = driver.Entry{Queue: l.queue, Value: b.session.withTTL(l.queue, l.mutexMode.meta.encode(since))}
 	}
 	b.enterAll(members, func(i int, entered batch.Entered) { errs[i] = entries[i].created(entered(b.session.ctx)) })
 	return errs

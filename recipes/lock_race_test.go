@@ -51,7 +51,7 @@ func TestNoticeOvertakesTheReplyToEnter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(f faultTest) {
 				block(f)
-				overtake(f, func(own recipes.Entry) { _ = f.other.Break(f.Context(), "x", own, "stuck") })
+				overtake(f, func(own recipes.Entry) { _ = f.other.BreakNow(f.Context(), "x", own, "stuck") })
 				start := time.Now()
 				_, err := newMutex(f, f.client, "x", nil).Lock(f.within(time.Minute))
 				require.Equal(f, "stuck", locktest.RequireLost(f, err, recipes.LostBroken).Why)
@@ -73,7 +73,7 @@ func TestBreakSparesAnEntryWithAnotherToken(t *testing.T) {
 		hold := lock(f.T, f.client, "x")
 		earlier := f.entries("x")[0]
 		earlier.Token--
-		require.ErrorIs(f, f.other.Break(f.Context(), "x", earlier, "stuck"), recipes.ErrConflict)
+		require.ErrorIs(f, f.other.BreakNow(f.Context(), "x", earlier, "stuck"), recipes.ErrConflict)
 		require.NoError(f, hold.Context().Err())
 	})
 }

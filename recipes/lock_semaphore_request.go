@@ -105,7 +105,7 @@ func (r *permitRequest) step(ctx context.Context) (bool, error) {
 	}
 	r.permitInfo.Limit, r.unconfirmed = r.limit, true // the limit was lowered; stop looking like a holder
 	meta, _ := r.entry()
-	own, err := s.drv.Update(ctx, r.qe.snapshot(), appendTTL(meta.encode(r.qe.joined), s.displayedTTL(r.qe.lock.queue)))
+	own, err := s.drv.Update(ctx, r.qe.snapshot(), s.withTTL(r.qe.lock.queue, meta.encode(r.qe.joined)))
 	if err != nil {
 		return false, err
 	}

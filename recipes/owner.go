@@ -101,7 +101,7 @@ type entryMeta struct {
 	Lapses time.Time `json:"lapses,omitzero"`
 	Server string    `json:"server,omitempty"` // on which such a waiter was created; see detach.Admitter
 
-	Seal *seal            `json:"seal,omitempty"` // set for a detached hold that is about to be removed
+	Seal *seal            `json:"seal,omitempty"` // set for a detached hold or a lease that is ending
 	Work map[string]int64 `json:"work,omitempty"` // the TTL in milliseconds of each leaseAnnouncement
 
 	Build    uint64     `json:"build,omitempty"`    // see MutexOptions.Build
@@ -114,7 +114,8 @@ type entryMeta struct {
 
 	Failure string `json:"failure,omitempty"` // see Hold.NoteFailure
 
-	TTL string `json:"adaptive_ttl,omitempty"` // a Go duration; see Entry.TTL
+	TTL        string `json:"adaptive_ttl,omitempty"` // a Go duration; see Entry.TTL
+	TTLSeconds int64  `json:"ttl_s,omitempty"`        // a fixed TTL, rounded up, unless it is the default
 
 	Published json.RawMessage `json:"published,omitempty"` // see Hold.Publish
 }

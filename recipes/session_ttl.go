@@ -68,15 +68,31 @@ func (s *session) observeDelay() {
 // ttlField is the name of entryMeta.TTL in JSON.
 const ttlField = "adaptive_ttl"
 
-// appendTTL adds an adaptive TTL to the metadata of a new entry. It returns meta itself if ttl is 0.
+// appendTTL adds an adaptive TTL to metadata.
 func appendTTL(meta []byte, ttl time.Duration) []byte {
-	if ttl == 0 {
-		return meta
-	}
-	return appendRawField(bytes.Clone(meta), ttlField, strconv.AppendQuote(nil, ttl.String()))
+	return appendRawField(meta, ttlField, strconv.AppendQuote(nil, ttl.String()))
 }
 
-// displayedTTL returns the TTL to record in an entry of q, or 0 if there is none.
+// withTTL adds a TTL to the metadata of a lock's new entry, so that an operator can tell how long a break may take.
+func (c *Client) withTTL(meta []byte, ttl time.Duration) []byte {
+	switch seconds := int64((ttl + time.Second - 1) / time.Second); {
+	case c.ttlPolicy != nil:
+		return appendTTL(meta, ttl)
+	case ttl != defaultLeaseTTL: // which readers assume
+		return appendRawField(meta, "ttl_s", strconv.AppendInt(nil, seconds, 10))
+	}
+	return meta
+}
+
+// withTTL is Client.withTTL for an entry of q.
+func (s *session) withTTL(q driver.Queue, meta []byte) []byte {
+	if q.Space != driver.SpaceLock {
+		return meta
+	}
+	return s.client.withTTL(meta, time.Duration(s.settledTTL.Load()))
+}
+
+// displayedTTL returns the adaptive TTL to record in an entry of q, or 0 if there is none.
 func (s *session) displayedTTL(q driver.Queue) time.Duration {
 	if s.client.ttlPolicy == nil || q.Space != driver.SpaceLock {
 		return 0

@@ -51,8 +51,8 @@ func (e Entry) IsDetached() bool { return e.deployment().expires != 0 }
 // gets the lock only with its next request. It receives neither release requests nor probes.
 func (e Entry) IsDetachedWaiter() bool { return e.deployment().waiter }
 
-// IsEnding reports whether a release or a break of a detached hold has begun. It may be waiting for attached work, or may have
-// been interrupted. The hold can no longer be renewed.
+// IsEnding reports whether a detached hold or a lease can no longer be renewed. Either it was broken and has not yet been released,
+// or its release is waiting for attached work or was interrupted.
 func (e Entry) IsEnding() bool { return e.deployment().sealed }
 
 // OwnerID returns the ID that stands for the entry in [WithEnclosingSessions]. That is its Session, except for a detached hold

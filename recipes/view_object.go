@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 	"unique"
@@ -102,16 +103,17 @@ type Entry struct {
 	plain         bool        // see driver.Entry.Plain
 	pending       bool        // see driver.Entry.Pending
 	sharesSession bool        // see driver.Entry.SharesSession
+	ttlSeconds    int32       // see entryMeta.TTLSeconds
+	admission     admission   // set only for semaphores
 	acquired      time.Time   // see acquiredTime
 	deploy        *deployment // nil for most entries
 	frozen        *Freeze     // set for a parked waiter; see lock_park.go
-	admission     admission   // set only for semaphores
 	*source                   // set only if a recipe needs it, to save memory
 }
 
 // admission holds the fields of permitInfo that Entry does not export.
 type admission struct {
-	Limit   int
+	Limit   int32
 	Granted bool
 }
 
@@ -129,8 +131,8 @@ func readEntry(e driver.Entry) Entry {
 			entry.Since = meta.Since
 		}
 		entry.Shared, entry.Published = meta.Mode == modeShared || meta.Upgrading, compactJSON(meta.Published)
-		entry.exactFreeze = meta.ExactFreeze
-		entry.Permits, entry.admission = meta.Permits, admission{meta.Limit, meta.Granted}
+		entry.exactFreeze, entry.ttlSeconds = meta.ExactFreeze, clampInt32(meta.TTLSeconds)
+		entry.Permits, entry.admission = meta.Permits, admission{clampInt32(int64(meta.Limit)), meta.Granted}
 		entry.pausable, entry.current, entry.withdrawn = meta.Mode == modePausable, meta.Version >= versionWithFreezes, meta.withdrawal()
 		entry.deploy = newDeployment(meta)
 		if meta.TTL != "" {
@@ -142,6 +144,8 @@ func readEntry(e driver.Entry) Entry {
 	}
 	return entry
 }
+
+func clampInt32(n int64) int32 { return int32(min(max(n, 0), math.MaxInt32)) }
 
 // An identity describes the creator of an entry. Typically a few processes create very many entries.
 type identity struct {

@@ -30,7 +30,7 @@ func TestHolderWithoutInbox(t *testing.T) {
 
 		lock, err := c.Inspect(ctx, "deploy")
 		require.NoError(t, err)
-		require.NoError(t, c.Break(ctx, "deploy", lock.Entries[0], "stuck"))
+		require.NoError(t, c.BreakNow(ctx, "deploy", lock.Entries[0], "stuck"))
 		time.Sleep(time.Until(hold.Deadline()))
 		require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost)
 	})

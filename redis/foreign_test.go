@@ -44,12 +44,12 @@ func TestBreakRefusesApplicationData(t *testing.T) {
 		holder := soleHolder(t, c, name)
 		require.NotContains(t, holder.ID+string(holder.Value)+err.Error(), "secret")
 		require.Contains(t, string(holder.Value), wantErr)
-		err = c.Break(testContext(t), name, holder)
+		err = c.BreakNow(testContext(t), name, holder)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 		require.ErrorContains(t, err, wantErr)
 	}
-	require.ErrorIs(t, c.Break(testContext(t), "cart:17", recipes.Entry{ID: "secret"}), recipes.ErrInvalid, "even with the key's value as the ID")
-	require.ErrorIs(t, c.Break(testContext(t), "cart:17", recipes.Entry{ID: "other"}), recipes.ErrConflict)
+	require.ErrorIs(t, c.BreakNow(testContext(t), "cart:17", recipes.Entry{ID: "secret"}), recipes.ErrInvalid, "even with the key's value as the ID")
+	require.ErrorIs(t, c.BreakNow(testContext(t), "cart:17", recipes.Entry{ID: "other"}), recipes.ErrConflict)
 	require.Equal(t, "secret", admin.Get(testContext(t), "cart:17").Val())
 	require.Equal(t, "1", admin.HGet(testContext(t), "hash", "secret").Val())
 
@@ -57,7 +57,7 @@ func TestBreakRefusesApplicationData(t *testing.T) {
 		require.NoError(t, admin.Set(testContext(t), "other", id, time.Hour).Err())
 		holder := soleHolder(t, c, "other")
 		require.Less(t, len(holder.ID), 50)
-		require.NoError(t, c.Break(testContext(t), "other", holder))
+		require.NoError(t, c.BreakNow(testContext(t), "other", holder))
 		require.ErrorIs(t, admin.Get(testContext(t), "other").Err(), goredis.Nil)
 	}
 }
@@ -70,7 +70,7 @@ func TestRedlockBreakRefusesApplicationData(t *testing.T) {
 	}
 	c := n.dial(t, nil, quiet.TTL)
 	require.ErrorIs(t, tryUnfenced(t, c, "cart:17"), recipes.ErrHeld)
-	err := c.Break(testContext(t), "cart:17", soleHolder(t, c, "cart:17"))
+	err := c.BreakNow(testContext(t), "cart:17", soleHolder(t, c, "cart:17"))
 	require.ErrorIs(t, err, recipes.ErrInvalid)
 	require.ErrorContains(t, err, "invalid input: name refers to a key without an expiry")
 	require.Equal(t, "secret,secret,secret,secret,secret", strings.Join(n.holders(t, "cart:17"), ","))

@@ -47,12 +47,12 @@ func testBreakUnderFullQuota(t *testing.T, s *zkserver.Server) {
 		s.SetQuota(t, root+quota.subtree, quota.limits)
 
 		for _, name := range []string{"held", "detached"} {
-			var warning error
 			lock, err := operator.Inspect(testCtx(t), name)
 			require.NoError(t, err)
-			require.NoError(t, operator.Break(recipes.WithWarnings(testCtx(t), func(err error) { warning = err }), name, lock.Entries[0], "hung"))
-			require.ErrorIs(t, warning, recipes.ErrNotNotified)
-			require.ErrorContains(t, warning, "quota exceeded")
+			err = operator.Break(testCtx(t), name, lock.Entries[0], "hung")
+			require.ErrorIs(t, err, recipes.ErrNotNotified)
+			require.ErrorContains(t, err, "quota exceeded")
+			require.NoError(t, operator.BreakNow(recipes.WithWarnings(testCtx(t), func(error) {}), name, lock.Entries[0], "hung"))
 		}
 		require.NoError(t, waiter.Granted(t).Unlock(testCtx(t)))
 	}

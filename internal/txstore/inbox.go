@@ -81,7 +81,8 @@ func (s *session) Deliver(ctx context.Context, session string, value []byte) err
 	// All senders share the lane, so its numbers come from the clock. Another sender's may be ahead.
 	for skew := time.Duration(0); ; skew = max(time.Millisecond, 4*skew) {
 		request.Sequence = uint64(time.Now().Add(skew).UnixMicro())
-		request.ID, _ = s.newEntryID()
+		id, _ := s.newEntryID()
+		request.ID = deliveredPrefix + id
 		err := s.store.resend(ctx, func(ctx context.Context) error {
 			_, err := s.store.ops.Enter(ctx, request)
 			return err
@@ -94,6 +95,9 @@ func (s *session) Deliver(ctx context.Context, session string, value []byte) err
 		}
 	}
 }
+
+// deliveredPrefix keeps a notice that a session delivers to itself from looking like one of its own entries.
+const deliveredPrefix = "to-"
 
 // maxSkew is how far Deliver assumes that clocks can differ.
 const maxSkew = 365 * 24 * time.Hour

@@ -52,7 +52,7 @@ func TestBreakIsNoticedWithoutReadingInbox(t *testing.T) {
 			defer down.Store(false)
 			seen, err := operator.Inspect(t.Context(), "broken")
 			require.NoError(t, err)
-			require.NoError(t, operator.Break(t.Context(), "broken", seen.Entries[0], "stuck"))
+			require.NoError(t, operator.BreakNow(t.Context(), "broken", seen.Entries[0], "stuck"))
 			time.Sleep(ttl / 4)
 			renewOnce.Store(true)
 			time.Sleep(ttl * 3 / 4)

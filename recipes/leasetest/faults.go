@@ -41,7 +41,7 @@ func testBroken(t *testing.T, env *testEnv) {
 	c, other := env.client(t, Options{TTL: keptTTL}), env.client(t, Options{})
 	h := lock(t, env.mutex(t, c, "broken"))
 	entry := env.object(t, other, "broken").Entries[0]
-	require.NoError(t, other.Break(testwait.Context(t), env.prefix+"broken", entry))
+	require.NoError(t, other.BreakNow(testwait.Context(t), env.prefix+"broken", entry))
 	next := lock(t, env.mutex(t, other, "broken"))
 	testwait.Await(t, h.Context().Done(), "the former holder to detect the loss")
 	var lost *recipes.LostError
@@ -50,6 +50,48 @@ func testBroken(t *testing.T, env *testEnv) {
 	require.ErrorIs(t, h.Unlock(testwait.Context(t)), recipes.ErrLost)
 	require.NoError(t, next.Context().Err())
 	require.Equal(t, next.SessionID(), env.object(t, other, "broken").Entries[0].ID)
+	unlock(t, next)
+}
+
+// testBreakWaitsForHolder checks that a broken lease blocks the lock until its holder has stopped, and no longer.
+func testBreakWaitsForHolder(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
+	link, ctx := env.link(t), testwait.Context(t)
+	c, other := env.client(t, Options{TTL: keptTTL, Link: link}), env.client(t, Options{Poll: 20 * time.Millisecond})
+	h := lock(t, env.mutex(t, c, "waits"))
+	entry := env.object(t, other, "waits").Entries[0]
+	link.StallBoth()
+	broken := locktest.Async(ctx, func(ctx context.Context) (any, error) { return nil, other.Break(ctx, env.prefix+"waits", entry) })
+	testwait.Eventually(t, "the mark", func() bool {
+		entries := env.object(t, other, "waits").Entries
+		return len(entries) == 1 && entries[0].IsEnding() && entries[0].ID == entry.ID && entries[0].Token == entry.Token
+	})
+	_, err := tryLock(t, env.mutex(t, other, "waits"))
+	require.ErrorIs(t, err, recipes.ErrHeld)
+	require.True(t, broken.Waiting())
+
+	link.Resume()
+	broken.Granted(t)
+	locktest.RequireLost(t, context.Cause(h.Context()), recipes.LostBroken)
+	require.True(t, time.Now().Before(h.Deadline()), "the holder must release the lease, instead of letting it expire")
+	unlock(t, lock(t, env.mutex(t, other, "waits")))
+}
+
+// testBreakOfUnreachableHolder checks that a broken lease expires, but only after its holder's deadline.
+func testBreakOfUnreachableHolder(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
+	link, other := env.link(t), env.client(t, Options{Poll: 20 * time.Millisecond})
+	m := env.mutex(t, other, "unreachable")
+	h := lock(t, env.mutex(t, env.client(t, Options{TTL: shortTTL, Link: link}), "unreachable"))
+	link.StallBoth()
+	defer link.Resume()
+	for _, entry := range env.object(t, other, "unreachable").Entries { // on a busy machine, it may have expired
+		if err := other.Break(testwait.Context(t), env.prefix+"unreachable", entry); !errors.Is(err, recipes.ErrConflict) {
+			require.NoError(t, err)
+		}
+	}
+	next := lock(t, m)
+	require.True(t, time.Now().After(h.Deadline()), "the lock was free before the holder had lost it")
 	unlock(t, next)
 }
 

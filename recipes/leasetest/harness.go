@@ -64,6 +64,7 @@ type Client interface {
 	Objects(ctx context.Context, filter recipes.Filter) ([]recipes.Object, error)
 	Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error]
 	Break(ctx context.Context, name string, entry recipes.Entry) error
+	BreakNow(ctx context.Context, name string, entry recipes.Entry) error
 	Close() error
 }
 
@@ -107,6 +108,7 @@ type commonClient interface {
 	Objects(ctx context.Context, filter recipes.Filter) ([]recipes.Object, error)
 	Watch(ctx context.Context, filter recipes.Filter) iter.Seq2[recipes.Change, error]
 	Break(ctx context.Context, name string, entry recipes.Entry) error
+	BreakNow(ctx context.Context, name string, entry recipes.Entry) error
 	Follow(ctx context.Context, from recipes.Position) iter.Seq2[recipes.Event, error]
 	Ping(ctx context.Context) error
 	detachtest.Client

@@ -56,6 +56,8 @@ var sharedTests = []testCase{
 	{"RenewalKeeps", testRenewalKeeps},
 	{"OwnLoad", testOwnLoad},
 	{"BrokenIsNotRenewed", testBroken},
+	{"BreakWaitsForHolder", testBreakWaitsForHolder},
+	{"BreakOfUnreachableHolder", testBreakOfUnreachableHolder},
 	{"BreakTouchesNoOther", testBreakTouchesNoOther},
 	{"Trace", testTrace},
 	{"Objects", testObjects},

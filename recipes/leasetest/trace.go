@@ -36,7 +36,7 @@ func testTrace(t *testing.T, env *testEnv) {
 	unlock(t, taken)
 
 	hold = lock(t, env.mutex(t, c, "a"))
-	require.NoError(t, other.Break(testwait.Context(t), name, env.object(t, other, "a").Entries[0]))
+	require.NoError(t, other.BreakNow(testwait.Context(t), name, env.object(t, other, "a").Entries[0]))
 	events.Expect(t, "waiting: mutex "+name, "granted: mutex "+name, "lost: mutex "+name+": lost (span of "+name+")")
 	require.ErrorIs(t, hold.Unlock(testwait.Context(t)), recipes.ErrLost)
 }

@@ -80,14 +80,65 @@ func testBreakChangedHands(t *testing.T, env *testEnv) {
 	unlock(t, hold)
 }
 
-// testBreakUnreachable checks that Break succeeds even if the holder cannot be notified.
-func testBreakUnreachable(t *testing.T, env *testEnv) {
+// startBreak calls Break for the holder of a lock in the background, and returns once the break is stored.
+func (env *testEnv) startBreak(ctx context.Context, t testing.TB, operator *recipes.Client, name, why string) *locktest.Attempt[any] {
+	t.Helper()
+	seen := env.entry(t, operator, name, 0)
+	call := locktest.Async(ctx, func(ctx context.Context) (any, error) { return nil, operator.Break(ctx, name, seen, why) })
+	eventually(t, "the break to be audited", func() bool {
+		acts, err := operator.Acts(testContext(t))
+		return err == nil && len(acts) > 0 && acts[0].Part == seen.ID
+	})
+	return call
+}
+
+// testBreakOutlivesOperator reconnects a holder, whose session is still alive, after the operator has exited.
+func testBreakOutlivesOperator(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	holder, next := env.client(t, Options{Link: link, TTL: quiet.PromptTTL(t, env.server)}), env.client(t, Options{})
+	operator := env.client(t, Options{Label: "operator"})
+	hold := lock(t, mutex(t, holder, "break"))
+	waiter := lockAsync(t.Context(), mutex(t, next, "break"))
+	env.waitForEntries(t, operator, "break", 2)
+	link.StallBoth()
+	ctx, exit := context.WithCancel(t.Context())
+	defer exit()
+	broken := env.startBreak(ctx, t, operator, "break", "it is cut off")
+	exit()
+	require.ErrorAs(t, broken.Wait(t).Err, new(*recipes.BreakPendingError))
+	require.NoError(t, operator.Close())
+	require.Len(t, env.entries(t, next, "break"), 2)
+	require.True(t, waiter.Waiting())
+
+	link.Cut()
+	link.Resume()
+	await(t, hold.Context().Done(), "the holder to notice the break")
+	requireBrokenBy(t, hold.Unlock(t.Context()), "break", "operator", "it is cut off")
+	unlock(t, waiter.Granted(t))
+}
+
+func testBreakWaitsForSession(t *testing.T, env *testEnv) {
+	link := env.server.Link(t)
+	holder, operator := env.client(t, Options{Link: link}), env.client(t, Options{})
+	hold := lock(t, mutex(t, holder, "break"))
+	require.Greater(t, env.entry(t, operator, "break", 0).BreakDelay(time.Now()), time.Until(hold.Deadline()))
+	link.StallBoth()
+	broken := env.startBreak(t.Context(), t, operator, "break", "it is cut off")
+	require.Len(t, env.entries(t, operator, "break"), 1)
+	require.True(t, broken.Waiting())
+	env.server.Expire(t, hold.SessionID())
+	broken.Granted(t)
+	unlock(t, lock(t, mutex(t, operator, "break")))
+}
+
+// testBreakNow checks that BreakNow succeeds even if the holder cannot be notified.
+func testBreakNow(t *testing.T, env *testEnv) {
 	link := env.server.Link(t)
 	holder, operator := env.client(t, Options{Link: link}), env.client(t, Options{})
 	hold := lock(t, mutex(t, holder, "break"))
 	seen := env.entry(t, operator, "break", 0)
 	link.StallBoth()
-	require.NoError(t, operator.Break(context.Background(), "break", seen, "it is cut off"))
+	require.NoError(t, operator.BreakNow(context.Background(), "break", seen, "it is cut off"))
 	require.Empty(t, env.entries(t, operator, "break"))
 	next := lock(t, mutex(t, operator, "break"))
 	require.Greater(t, next.Token(), hold.Token())
@@ -106,7 +157,7 @@ func testHolderNoticesMissedBreak(t *testing.T, env *testEnv) {
 	hold := lock(t, mutex(t, holder, "break"))
 	seen := env.entry(t, operator, "break", 0)
 	link.StallBoth()
-	require.NoError(t, operator.Break(testContext(t), "break", seen, "it is cut off"))
+	require.NoError(t, operator.BreakNow(testContext(t), "break", seen, "it is cut off"))
 	require.NoError(t, operator.Close())
 	link.Cut()
 	link.Resume()

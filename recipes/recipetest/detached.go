@@ -49,7 +49,7 @@ func testDetachedAmongOthers(t *testing.T, env *testEnv) {
 	session := env.entry(t, operator, "deploy", 2).Session
 	eventually(t, "the history to start", func() bool { return len(p.Holds("deploy")) == 3 })
 
-	require.NoError(t, operator.Break(ctx, "deploy", env.entry(t, operator, "deploy", 0), "stuck"))
+	require.NoError(t, operator.BreakNow(ctx, "deploy", env.entry(t, operator, "deploy", 0), "stuck"))
 	_, err := operator.RenewDetached(ctx, first.Key, time.Hour)
 	require.ErrorIs(t, err, recipes.ErrLost)
 	unlock(t, ordinary.Granted(t))
@@ -73,6 +73,17 @@ func testDetachedAmongOthers(t *testing.T, env *testEnv) {
 		require.Equal(t, recipes.EndReleased, holds[2].End)
 		require.Equal(t, []any{recipes.EndSession, recipes.ReasonDetached + expiring.Expires.Format(time.RFC3339)}, []any{holds[3].End, holds[3].Reason})
 	}
+}
+
+// testDetachedBreakEndsAtExpiry checks that a break neither shortens a detached hold, nor keeps it from expiring.
+func testDetachedBreakEndsAtExpiry(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
+	c := env.client(t, Options{TTL: detachtest.TTL})
+	hold, err := c.AcquireDetached(testContext(t), "deploy", detachtest.TTL, nil)
+	require.NoError(t, err)
+	require.NoError(t, c.Break(testContext(t), "deploy", env.entry(t, c, "deploy", 0), "stuck"))
+	require.True(t, time.Now().After(hold.Expires), "the lock was free before the hold had expired")
+	require.Empty(t, env.entries(t, c, "deploy"))
 }
 
 // testDetachedLateRelease checks that a hold has ended at its expiry, even if no client has come across it since.
@@ -131,11 +142,20 @@ func testDetachedAttach(t *testing.T, env *testEnv) {
 
 	h := attach(first)
 	require.True(t, waiter.Waiting())
-	require.NoError(t, a.Break(testContext(t), "deploy", env.entry(t, a, "deploy", 0), "stuck"))
-	require.Equal(t, "stuck", locktest.RequireLost(t, context.Cause(h.Context()), recipes.LostBroken).Why)
-	unlock(t, waiter.Granted(t))
+	var pending *recipes.BreakPendingError
+	require.ErrorAs(t, a.Break(testContext(t), "deploy", env.entry(t, a, "deploy", 0), "stuck"), &pending)
+	require.WithinDuration(t, time.Now().Add(time.Hour), pending.Until, time.Minute)
+	await(t, h.Context().Done(), "the work to stop")
+	require.Equal(t, "stuck", locktest.RequireLost(t, h.Unlock(testContext(t)), recipes.LostBroken).Why)
 	_, err := step.AttachDetached(testContext(t), first.Key, 0)
 	require.ErrorIs(t, err, recipes.ErrLost)
+	_, err = step.RenewDetached(testContext(t), first.Key, time.Hour)
+	require.Equal(t, "stuck", locktest.RequireLost(t, err, recipes.LostBroken).Why)
+	require.True(t, env.entry(t, a, "deploy", 0).IsEnding(), "other work may rely on the hold until it is released")
+	require.True(t, waiter.Waiting())
+	_, err = step.ReleaseDetached(testContext(t), first.Key)
+	require.NoError(t, err)
+	unlock(t, waiter.Granted(t))
 
 	second := detachtest.First(t, a, "deploy")
 	h = attach(second)

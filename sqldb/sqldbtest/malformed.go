@@ -45,7 +45,7 @@ func testMalformedRows(t *testing.T, d Database) {
 		if m, err := c.Mutex(o.Name, nil); err == nil && !strings.ContainsAny(o.Name, `\…`) {
 			_, err = m.TryLock(ctx)
 			require.ErrorIs(t, err, recipes.ErrHeld, o.Name)
-			require.NoError(t, c.Break(ctx, o.Name, o.Entries[0]), o.Name)
+			require.NoError(t, c.BreakNow(ctx, o.Name, o.Entries[0]), o.Name)
 		}
 	}
 	names, err := db.QueryContext(ctx, "SELECT name FROM rubbish WHERE name NOT LIKE 'held%'")

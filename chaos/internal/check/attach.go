@@ -36,8 +36,8 @@ func (c *checker) mayHaveExpiredEarly(e history.Event) bool {
 	return c.jointTokens && expiry < until && expiry <= e.T
 }
 
-// checkWork checks that the context of an attached hold is canceled before the next grant. Unlike for an ordinary hold, a break
-// permits no overlap, and neither does a release by another process.
+// checkWork checks that the context of an attached hold is canceled before the next grant, also after a break or a
+// release by another process.
 func (c *checker) checkWork() {
 	for _, e := range c.events {
 		o := c.byKey[opKey{e.Proc, e.Op}]
@@ -61,10 +61,10 @@ func (c *checker) checkWork() {
 func (c *checker) mayOverlap(o *op, e history.Event, gone time.Duration) bool {
 	recent := func(at time.Duration) bool { return min(e.Since, gone-c.ttl) <= at && at <= gone }
 	switch {
-	case c.jointTokens && slices.ContainsFunc(c.steps, func(s clockStep) bool { return recent(s.at) }):
+	case len(o.forcedBreaks()) > 0, c.jointTokens && slices.ContainsFunc(c.steps, func(s clockStep) bool { return recent(s.at) }):
 		return true
 	case o.isLease(): // a lease has no compare-and-swap, so a release that has already read it can miss the work
-		return o.revoked < o.working || slices.ContainsFunc(o.breaks, func(b *breakAttempt) bool { return b.T < o.working })
+		return o.revoked < o.working
 	}
 	return slices.ContainsFunc(c.expireSent[e.Proc], recent)
 }

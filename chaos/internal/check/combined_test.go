@@ -83,7 +83,7 @@ func TestPermittedOverlapsAreBounded(t *testing.T) {
 		2 a.1 1 granted mutex m token=4096
 		3 b.1 1 called mutex m
 		4 c.1 1 called operator m
-		5 c.1 1 breaking operator m token=4096 id=a.1
+		5 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
 		6 b.1 1 granted mutex m token=8192
 		7 c.1 1 failed operator m err=unavailable
 	`

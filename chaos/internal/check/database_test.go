@@ -72,7 +72,7 @@ func TestChecksOnDatabases(t *testing.T) {
 			2 a.1 1 granted seized m token=4121
 			3 b.1 1 called seized m
 			4 c.1 1 called operator m
-			5 c.1 1 breaking operator m token=4090 id=a.1
+			5 c.1 1 breaking operator m token=4090 id=a.1 via=BreakNow
 			6 b.1 1 granted seized m token=5000
 			7 a.1 1 ended seized m`},
 		"break does not excuse the next entry": {[]string{"exclusion", "model"}, `
@@ -80,7 +80,7 @@ func TestChecksOnDatabases(t *testing.T) {
 			2 a.1 1 granted seized m token=1032
 			3 b.1 1 called seized m
 			4 c.1 1 called operator m
-			5 c.1 1 breaking operator m token=1000 id=a.1
+			5 c.1 1 breaking operator m token=1000 id=a.1 via=BreakNow
 			6 b.1 1 granted seized m token=5000
 			7 a.1 1 ended seized m`},
 	} {

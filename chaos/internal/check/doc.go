@@ -15,7 +15,7 @@
 // A [Violation] names one of these checks. The harness and the workers perform some of them, and record the result.
 //
 //   - exclusion: at a grant, every earlier holder's context is canceled. Semaphores stay within their limits.
-//   - overlap: after a break or a terminated session, the holder stops within one TTL of the next grant.
+//   - overlap: after BreakNow or a terminated session, the holder stops within one TTL of the next grant.
 //   - tokens, terms: fencing tokens and election terms increase.
 //   - fence: a holder whose write is rejected either knows that it lost the lock or was paused.
 //   - model: register and lock histories are linearizable.

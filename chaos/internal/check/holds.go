@@ -81,7 +81,7 @@ func (c *checker) checkOverlap(active []holdInterval, s holdInterval) []holdInte
 	return append(kept, s)
 }
 
-// checkOverlapBounds checks that a holder stops within one TTL of a conflicting grant, even if a break or a terminated
+// checkOverlapBounds checks that a holder stops within one TTL of a conflicting grant, even if BreakNow or a terminated
 // session permits the overlap. A detached hold has no process to notify, so only its expiry limits the overlap.
 func (c *checker) checkOverlapBounds() {
 	for _, kinds := range heldKinds {

@@ -130,6 +130,9 @@ func (c *checker) checkRetries() {
 		if o.build != 0 && o.build != holder.build { // a hold is not reused as another build
 			return
 		}
+		if slices.ContainsFunc(holder.breaks, func(b *breakAttempt) bool { return b.T <= by }) { // nor after a break
+			return
+		}
 		c.countCase("retry")
 		if o.granted > by {
 			c.violation("retry", by, "%v did not get the hold of %v, which has the same ID", o, holder)

@@ -11,11 +11,16 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// A breakAttempt is an operator's call of Break.
+// A breakAttempt is an operator's call of Break or BreakNow.
 type breakAttempt struct {
 	history.Event               // of type Breaking
 	gone          time.Duration // when the operator knew that the entry was gone, or never
 	removed       bool          // the entry still existed when the call started
+}
+
+// forcedBreaks returns the calls of BreakNow that target o. Only they can end a hold before its process knows.
+func (o *op) forcedBreaks() []*breakAttempt {
+	return slices.DeleteFunc(slices.Clone(o.breaks), func(b *breakAttempt) bool { return b.Via != history.ViaNow })
 }
 
 // indexBreaks sets timeline.breaks and op.breaks.
@@ -74,10 +79,10 @@ func (t *timeline) leaseBetween(name string, from, to uint64) bool {
 	})
 }
 
-// grantedAfterBreak reports whether o was granted before its process could know that an operator had broken its entry. That
+// grantedAfterBreak reports whether o was granted before its process could know that an operator had removed its entry. That
 // takes replyTime. During a fault, checkBreaks sets the limit.
 func (t *timeline) grantedAfterBreak(o *op) bool {
-	return slices.ContainsFunc(o.breaks, func(b *breakAttempt) bool {
+	return slices.ContainsFunc(o.forcedBreaks(), func(b *breakAttempt) bool {
 		return b.T < o.granted && (o.granted-replyTime < b.gone || !t.faultFree(o.key.proc, b.T, b.gone+replyTime))
 	})
 }
@@ -116,6 +121,9 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 	return slices.ContainsFunc(candidates, func(b *breakAttempt) bool {
 		if reason != nil && reason[1] != (opKey{b.Proc, b.Op}).String() {
 			return false
+		}
+		if b.T <= e.T && slices.ContainsFunc(c.twins[o.id], func(p *op) bool { return slices.Contains(p.breaks, b) }) { // a retry finds the broken hold
+			return true
 		}
 		// The goroutines that share a mutex pass its entry on, so the break may precede the call.
 		return b.T <= e.T && (o.reused || b.ID == e.Proc && (o.called <= b.T || o.kind == history.Mutex))

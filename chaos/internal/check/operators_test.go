@@ -10,12 +10,21 @@ import (
 func TestBreakAndReleaseRequestChecks(t *testing.T) {
 	t.Parallel()
 	runHistoryTests(t, map[string]historyTest{
-		"overlap after a break": {nil, `
+		"overlap after a break that waits": {[]string{"exclusion", "model"}, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			3 b.1 1 called seized m
 			4 c.1 1 called operator m
 			5 c.1 1 breaking operator m token=4096 id=a.1
+			6 b.1 1 granted seized m token=8192
+			7 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else
+			10 c.1 1 granted operator m token=4096`},
+		"overlap after BreakNow": {nil, `
+			1 a.1 1 called seized m
+			2 a.1 1 granted seized m token=4096
+			3 b.1 1 called seized m
+			4 c.1 1 called operator m
+			5 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
 			6 b.1 1 granted seized m token=8192
 			7 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else
 			8 a.1 1 release seized m
@@ -24,7 +33,7 @@ func TestBreakAndReleaseRequestChecks(t *testing.T) {
 		"grant during a break": {nil, `
 			1 a.1 1 called seized m
 			4 c.1 1 called operator m
-			5 c.1 1 breaking operator m token=4096 id=a.1
+			5 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
 			6 a.1 1 granted seized m token=4096
 			7 b.1 1 called seized m
 			8 b.1 1 granted seized m token=8192
@@ -33,7 +42,7 @@ func TestBreakAndReleaseRequestChecks(t *testing.T) {
 			1 a.1 1 called seized m
 			2 b.1 1 called seized m
 			4 c.1 1 called operator m
-			5 c.1 1 breaking operator m token=4096 id=a.1
+			5 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
 			6 c.1 1 granted operator m token=4096
 			7 b.1 1 granted seized m token=8192
 			8 a.1 1 granted seized m token=4096
@@ -43,7 +52,7 @@ func TestBreakAndReleaseRequestChecks(t *testing.T) {
 			1 a.1 1 called seized m
 			2 b.1 1 called seized m
 			4 c.1 1 called operator m
-			5 c.1 1 breaking operator m token=4096 id=a.1
+			5 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
 			6 c.1 1 granted operator m token=4096
 			7 b.1 1 granted seized m token=8192
 			300 a.1 1 granted seized m token=4096
@@ -54,7 +63,7 @@ func TestBreakAndReleaseRequestChecks(t *testing.T) {
 			2 a.1 1 granted seized m token=4096
 			3 b.1 1 called seized m
 			4 c.1 1 called operator m
-			5 c.1 1 breaking operator m token=12288 id=a.1
+			5 c.1 1 breaking operator m token=12288 id=a.1 via=BreakNow
 			6 b.1 1 granted seized m token=8192
 			7 a.1 1 ended seized m err=the_entry_was_removed_by_someone_else
 			10 c.1 1 granted operator m token=12288`},
@@ -62,7 +71,7 @@ func TestBreakAndReleaseRequestChecks(t *testing.T) {
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			4 c.1 1 called operator m
-			5 c.1 1 breaking operator m token=4096 id=a.1
+			5 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
 			10 c.1 1 granted operator m token=4096
 			3100 a.1 1 release seized m
 			3101 a.1 1 released seized m`},
@@ -70,7 +79,7 @@ func TestBreakAndReleaseRequestChecks(t *testing.T) {
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			4 c.1 1 called operator m
-			5 c.1 1 breaking operator m token=4096 id=a.1
+			5 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
 			10 c.1 1 granted operator m token=4096
 			3100 a.1 0 paused since=3
 			3101 a.1 1 release seized m
@@ -79,7 +88,7 @@ func TestBreakAndReleaseRequestChecks(t *testing.T) {
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			4 c.1 1 called operator m
-			5 c.1 1 breaking operator m token=4096 id=a.1
+			5 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
 			10 c.1 1 failed operator m err=unavailable
 			3100 a.1 1 release seized m
 			3101 a.1 1 released seized m`},
@@ -87,23 +96,23 @@ func TestBreakAndReleaseRequestChecks(t *testing.T) {
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			5 c.1 2 called operator m
-			6 c.1 2 breaking operator m token=4096 id=a.1
+			6 c.1 2 breaking operator m token=4096 id=a.1 via=BreakNow
 			7 a.1 1 ended seized m err=lost:_broken_by_c:_c.1/2`},
 		"holder receives a different reason": {[]string{"broken"}, `
 			1 a.1 1 called seized m
 			2 a.1 1 granted seized m token=4096
 			5 c.1 2 called operator m
-			6 c.1 2 breaking operator m token=4096 id=a.1
+			6 c.1 2 breaking operator m token=4096 id=a.1 via=BreakNow
 			7 a.1 1 ended seized m err=lost:_broken_by_c:_c.1/3`},
 		"waiter's entry is broken": {nil, `
 			1 a.1 1 called seized m
 			5 c.1 1 called operator m
-			6 c.1 1 breaking operator m token=4096 id=a.1
+			6 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
 			7 a.1 1 failed seized m err=the_entry_was_removed_by_someone_else`},
 		"operator broke a different waiter's entry": {[]string{"broken"}, `
 			1 a.1 1 called seized m
 			5 c.1 1 called operator m
-			6 c.1 1 breaking operator m token=4096 id=b.1
+			6 c.1 1 breaking operator m token=4096 id=b.1 via=BreakNow
 			7 a.1 1 failed seized m err=the_entry_was_removed_by_someone_else`},
 		"holder honors a release request": {nil, `
 			1 a.1 1 called seized m
@@ -155,13 +164,13 @@ func TestBreakOfALeaseWhoseReplyWasLost(t *testing.T) {
 		22 b.1 1 granted lease m token=12288
 		30 a.1 2 ended lease m
 	`
-	const inFlight = "12 c.1 1 breaking operator m token=4096 id=a.1\n25 c.1 1 granted operator m token=4096\n"
+	const inFlight = "12 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow\n25 c.1 1 granted operator m token=4096\n"
 	const earlierHold = "1 a.1 1 called lease m\n2 a.1 1 granted lease m token=4096\n3 a.1 1 release lease m\n4 a.1 1 released lease m\n"
 	violated := []string{"exclusion", "model"}
 	runHistoryTests(t, map[string]historyTest{
 		"may remove the call's next grant": {nil, overlap + inFlight},
-		"finished before the grant":        {violated, overlap + "12 c.1 1 breaking operator m token=4096 id=a.1\n13 c.1 1 granted operator m token=4096"},
-		"started after the grant":          {violated, overlap + "21 c.1 1 breaking operator m token=4096 id=a.1\n25 c.1 1 granted operator m token=4096"},
+		"finished before the grant":        {violated, overlap + "12 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow\n13 c.1 1 granted operator m token=4096"},
+		"started after the grant":          {violated, overlap + "21 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow\n25 c.1 1 granted operator m token=4096"},
 		"aimed at another call":            {violated, earlierHold + overlap + inFlight},
 	})
 }
@@ -173,7 +182,7 @@ func TestBreakOfALeaseDoesNotTargetTheNextEntry(t *testing.T) {
 		1 a.1 1 called %[1]s m
 		2 a.1 1 granted %[1]s m token=100
 		4 c.1 1 called operator m
-		5 c.1 1 breaking operator m token=100 id=a.1
+		5 c.1 1 breaking operator m token=100 id=a.1 via=BreakNow
 		6 a.1 1 release %[1]s m
 		7 a.1 1 released %[1]s m
 		10 c.1 1 granted operator m token=100

@@ -265,7 +265,7 @@ func (t *timeline) releasedCleanly(o *op) bool {
 }
 
 // holdEnd returns the end of the period in which o's process rightly considered itself the holder. A terminated session,
-// a step of a database's clock or a break ends a hold before the process can detect it.
+// a step of a database's clock or BreakNow ends a hold before the process can detect it.
 func (t *timeline) holdEnd(o *op) time.Duration {
 	end := t.reliedOnUntil(o)
 	end = min(end, t.steppedOut(o, end))
@@ -277,7 +277,7 @@ func (t *timeline) holdEnd(o *op) time.Duration {
 	if t.grantedAfterExpiry(o) || t.grantedAfterBreak(o) {
 		return o.granted
 	}
-	for _, b := range o.breaks {
+	for _, b := range o.forcedBreaks() {
 		end = min(end, max(b.T, o.granted, o.extended))
 	}
 	for _, s := range t.revocations {

@@ -127,6 +127,7 @@ const (
 	ViaOverride      = "OverrideFreeze"              // freezes do not apply
 	ViaDetachedLease = "LeaseClient.AcquireDetached" // likewise
 	ViaAck           = "Work.Ack"                    // Work returns only when the previous item's acknowledgment has ended
+	ViaNow           = "BreakNow"                    // the break does not wait, so it permits an overlap
 	ViaRollback      = "Rollback"                    // the build number may decrease
 )
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -178,18 +179,22 @@ func (e *ensemble) checkIdle(want, current driver.Entry) error {
 	return nil
 }
 
-// leftovers omits the entries that the next client would reap.
+// leftovers omits the entries that the next client would reap, and the notices of breaks, which expire only after an hour.
 func (e *ensemble) leftovers(sessions bool) (left []string, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	entries := e.list(driver.Scope{Prefix: true})
+	notices := 0 // each can have a session
 	for _, entry := range entries {
-		if !isDetachable(entry) || e.timeLeft(entry, witness{now: time.Now()}) > 0 {
+		switch {
+		case entry.Queue.Space == driver.SpaceInbox && bytes.Contains(entry.Value, []byte(`"kind":"break"`)):
+			notices++
+		case !isDetachable(entry) || e.timeLeft(entry, witness{now: time.Now()}) > 0:
 			left = appendLeftover(left, entry.Queue, entry.Value)
 		}
 	}
 	records := e.list(driver.Scope{Space: driver.SpaceRecord, Name: history.AgedOnce + driver.PartSeparator, Prefix: true})
-	if sessions && len(e.server.Left("")) > len(entries)+len(records)+1 { // 1 is e.admin
+	if sessions && len(e.server.Left("")) > len(entries)+len(records)+notices+1 { // 1 is e.admin
 		left = append(left, "a session")
 	}
 	return left, nil

@@ -66,8 +66,12 @@ func (l *loop) reasonOf(e history.Event) string { return fmt.Sprintf("%s/%d", l.
 
 func (l *loop) breakEntry(ctx context.Context, client *recipes.Client, e *history.Event, entry recipes.Entry) error {
 	e.Type, e.Token, e.ID = history.Breaking, entry.Token, entry.Owner.Label
+	breakEntry := client.Break
+	if l.oneIn(3) {
+		e.Via, breakEntry = history.ViaNow, client.BreakNow
+	}
 	l.log.Add(*e)
-	return client.Break(ctx, e.Name, entry, l.reasonOf(*e))
+	return breakEntry(ctx, e.Name, entry, l.reasonOf(*e))
 }
 
 // EndHold does what a cleanup step or an operator does to the detached hold under which work has started: it cancels the

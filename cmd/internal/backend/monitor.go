@@ -104,7 +104,7 @@ func (c *Conn) ReportRetries(log func(message string)) (stop func()) { return c.
 
 // ReportBreakRetries is like ReportRetries, for attempts to break a lock.
 func (c *Conn) ReportBreakRetries(log func(message string)) (stop func()) {
-	return c.report(log, "release")
+	return c.report(log, "release", "update")
 }
 
 // ReportLimiterRetries is like ReportRetries, for attempts to take tokens from a rate limiter.

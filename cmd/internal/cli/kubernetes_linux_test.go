@@ -100,7 +100,7 @@ func requireConsoleService(t *testing.T, n *namespace, console *pod) {
 
 func testSidecar(t *testing.T, n *namespace) {
 	breakElection := func() {
-		code, stderr := n.lockctl(t, "break", "scheduler", "--yes", "--reason", "a test can't wait for the TTL")
+		code, stderr := n.lockctl(t, "break", "scheduler", "--yes", "--now", "--reason", "a test can't wait for the TTL")
 		require.Equal(t, cmdutil.ExitOK, code, stderr)
 	}
 	a := n.createPod(t, "scheduler", "a", "")

@@ -33,7 +33,7 @@ func TestBreakOnReadOnlyServer(t *testing.T) {
 	t.Run("until the timeout", func(t *testing.T) {
 		t.Parallel()
 		server := pgserver.Start(t)
-		backend := server.Database(t)
+		backend := server.Database(t) + "&leases=true"
 		const readOnly = "&default_transaction_read_only=on"
 		requireCause(t, startLogged(t, backend+readOnly, "hold", "x", "--", "true"), "writable primary") // no table yet
 		startHolder(t, backend)
@@ -42,12 +42,12 @@ func TestBreakOnReadOnlyServer(t *testing.T) {
 	t.Run("until a failover", func(t *testing.T) {
 		t.Parallel()
 		server := redisserver.Start(t)
-		backend, client := "redis://"+server.Addr(), server.Client(t)
+		backend, client := "redis://"+server.Addr()+"?leases=true", server.Client(t)
 		startHolder(t, backend)
 		host, port, err := net.SplitHostPort(server.Addr()) // a replica of itself never syncs, so it keeps its keys
 		require.NoError(t, err)
 		require.NoError(t, client.Do(t.Context(), "REPLICAOF", host, port).Err())
-		p := startLogged(t, backend, breakArgs...)
+		p := startLogged(t, backend, append(breakArgs, "--now")...)
 		p.awaitOutput(t, "retrying: the server is a read-only replica")
 		require.NoError(t, client.Do(t.Context(), "REPLICAOF", "NO", "ONE").Err())
 		p.requireExit(t, cmdutil.ExitOK)
@@ -74,7 +74,6 @@ func TestOperatorCommandsOnFullEtcd(t *testing.T) {
 	for _, p := range commands {
 		requireCause(t, p, "etcdctl alarm disarm")
 	}
-	broken := startLogged(t, backend, "break", "x", "--yes", "--reason", "stuck")
-	broken.requireExit(t, cmdutil.ExitOK)
-	require.Contains(t, broken.output(), "the owner was not notified")
+	requireCause(t, startLogged(t, backend, "break", "x", "--yes", "--reason", "stuck"), "cannot notify the owner.*add --now")
+	startLogged(t, backend, "break", "x", "--yes", "--reason", "stuck", "--now").requireExit(t, cmdutil.ExitOK)
 }

@@ -126,7 +126,7 @@ func lockTitle(b backend.Backend, name string, o recipes.Object, now time.Time) 
 		text = fmt.Sprintf("%s is held, %s", name, human.Count(len(o.Waiters()), "waiter"))
 	}
 	if o.Holding > 0 && o.Entries[0].IsEnding() {
-		return text + "\ndetached and being released, at most " + UntilText(o.Entries[0].Expires(), now, "")
+		return text + "\nbroken or being released, held at most " + UntilText(o.Entries[0].Expires(), now, "its TTL ends")
 	}
 	if o.Holding > 0 && o.Entries[0].IsDetached() {
 		return text + "\ndetached, " + UntilText(o.Entries[0].Expires(), now, "")

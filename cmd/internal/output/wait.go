@@ -49,7 +49,7 @@ func heldText(lock recipes.Object, now time.Time) string {
 	}
 	switch e := lock.Entries[0]; {
 	case e.IsEnding():
-		text += ", but its release has begun; if that was interrupted, release or break it again"
+		text += ", but it was broken or is being released, and lasts at most " + UntilText(e.Expires(), now, "its TTL ends")
 	case e.Expires().After(now):
 		text += ", " + UntilText(e.Expires(), now, "") + " unless it is released or renewed"
 	case e.IsDetached():

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/input/parse"
 	"github.com/lockctl/lockctl/internal/statejson"
@@ -82,7 +83,7 @@ var lockActions = []*Action{
 	},
 	{
 		Name: "break", Label: "Break", Permission: access.Break, Kinds: []recipes.Kind{recipes.KindLock},
-		Params:   []string{"entry", "token", "typed"},
+		Params:   []string{"entry", "token", "typed", "now"},
 		OnLeases: true, Destructive: true, NotifiesHolder: true, Strict: true,
 		Unavailable: func(o recipes.Object, _ time.Time) string {
 			return unless(len(o.Entries) > 0, "The lock has no holder or waiter to remove.")
@@ -92,20 +93,27 @@ var lockActions = []*Action{
 			if r.DeniedReason != "" {
 				return []Field{Participants{}}
 			}
-			return []Field{Participants{Selectable: true}, Input{
+			return []Field{Participants{Selectable: true}, whenField, Input{
 				Name: "typed", Label: "Lock name", Hint: "Type " + human.Escape(r.Object.Name, human.Long) + " to confirm.",
 				Required: true, Verbatim: true,
 			}}
 		},
 		Run: breakLock,
 		Command: func(r *Request) string {
+			flags := r.withReason()
 			if id, _ := r.Entry(); id != "" {
-				return r.command("break", r.withReason("--entry", id))
+				flags = append(flags, "--entry", id)
 			}
-			return r.command("break", r.withReason())
+			if r.value("now") == "true" {
+				flags = append(flags, "--now")
+			}
+			return r.command("break", flags)
 		},
 		Done: func(o Outcome) string {
-			if o.Waiter {
+			switch {
+			case o.Pending:
+				return "The break takes effect when the process has stopped, or its TTL or detached hold has ended."
+			case o.Waiter:
 				return "The waiter was removed from the wait queue."
 			}
 			return "The lock was broken."
@@ -167,24 +175,61 @@ func (r *Request) HolderMissesNotices() bool {
 }
 
 func describeBreak(r *Request) string {
-	const unchanged = " If the selected process has released the lock or left the wait queue by the time you confirm, the action is canceled."
-	const waiter = "A selected waiter is removed from the wait queue, or loses the lock if it has acquired it by then."
-	if r.Object.Holding > 0 && r.Object.Entries[0].IsDetached() {
-		return "The hold is detached, so breaking it does not stop the work that it protects, unless that runs under lockctl hold. " +
-			"Such a command is stopped first, which takes its TTL if it is unreachable. " +
-			"Other work finds out only when it next renews the hold. " +
-			waiter + unchanged
+	const waiter = "A selected waiter is removed from the wait queue, or loses the lock if it has acquired it by then. " +
+		"If the selected process has released the lock or left the wait queue by the time you confirm, the action is canceled."
+	if r.Object.Holding == 0 {
+		return waiter
 	}
-	if r.Backend.Leases || r.HolderMissesNotices() {
-		return "Breaking the lock deletes the holder's lease, so another process can acquire the lock immediately. " +
-			"The holder cannot be notified, and keeps working until its next lease renewal fails (within a quarter of its TTL). " +
-			"Until then, two processes may both act as the holder." + unchanged
+	var delay time.Duration
+	for _, e := range r.Object.Holders() {
+		delay = max(delay, e.BreakDelay(r.Now))
 	}
-	return "The selected holder is notified and loses the lock. " + waiter +
-		" A holder that is paused or unreachable may keep working until it detects the loss." + unchanged
+	switch holder, longest := r.Object.Entries[0], human.Compact(delay); {
+	case !holder.CanConfirmBreak():
+		return "The holder uses another library, so it cannot be told to stop. Stop it yourself, and then break the lock without waiting. " + waiter
+	case holder.IsDetached():
+		return "The hold is detached. A break stops its renewals, and any command that runs under lockctl hold. " +
+			"The lock stays held until its owner releases it, or for up to " + longest + ". " + waiter
+	case r.Backend.Leases || holder.IsLease():
+		return "The holder finds out at its next renewal. The lock stays held until the holder has stopped, or for up to " + longest + ". " + waiter
+	default:
+		return "The selected holder is notified. The lock stays held until the holder has stopped, or for up to " + longest +
+			" if it does not respond. " + waiter
+	}
 }
 
-// breakLock removes exactly the entry that the user selected. It retries once if the lock changes during the attempt.
+// whenField lets the user skip the wait for the holder.
+var whenField = Choice{
+	Name: "now", Label: "Free the lock", Default: "false",
+	Options: []Option{{"false", "After the holder has stopped"}, {"true", "Now, without waiting"}},
+	Hint:    "Without the wait, the next holder can start while this one is still working. Only a fencing token can then reject its writes.",
+}
+
+// breakEntry breaks an entry. The break outlasts the request, so it stops waiting once the holder has missed its grace period.
+func breakEntry(ctx context.Context, c *operate.Client, r *Request, entry recipes.Entry) (pending bool, _ error) {
+	switch r.value("now") {
+	case "true":
+		return false, c.BreakNow(ctx, r.Object.Name, entry, r.reason())
+	case "false", "":
+	default:
+		return false, invalid("now", "The now field must be true or false.")
+	}
+	ctx, stopWaiting := context.WithCancel(ctx)
+	defer stopWaiting()
+	ctx, cancel := detach.WithTimeout(ctx, Timeout, func(string) { stopWaiting() })
+	defer cancel()
+	err := c.Break(ctx, r.Object.Name, entry, r.reason())
+	if errors.Is(err, recipes.ErrNotNotified) {
+		return false, errorf(Conflict, "The lock was not broken, because its holder uses another library or the backend is out of space. "+
+			"Make sure that the holder has stopped, and then break the lock without waiting.")
+	}
+	if _, pending = errors.AsType[*recipes.BreakPendingError](err); pending {
+		return true, nil
+	}
+	return false, err
+}
+
+// breakLock breaks exactly the entry that the user selected. It retries once if the lock changes during the attempt.
 func breakLock(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
 	if !termtext.Confirms(r.Form.Get("typed"), r.Object.Name) {
 		return Outcome{}, invalid("typed", "The name you typed does not match the lock's name. The lock was not broken.")
@@ -206,8 +251,9 @@ func breakLock(ctx context.Context, c *operate.Client, r *Request) (Outcome, err
 		default:
 			return Outcome{}, changedHands(r, lock)
 		}
-		if err = c.Break(ctx, r.Object.Name, lock.Entries[i], r.reason()); !errors.Is(err, recipes.ErrConflict) {
-			return Outcome{Waiter: i >= lock.Holding}, err
+		pending, err := breakEntry(ctx, c, r, lock.Entries[i])
+		if !errors.Is(err, recipes.ErrConflict) {
+			return Outcome{Waiter: i >= lock.Holding, Pending: pending}, err
 		}
 	}
 	return Outcome{}, errorf(Conflict, "The lock keeps changing hands, so it was not broken.")

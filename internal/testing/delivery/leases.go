@@ -147,7 +147,7 @@ func (c *leaseClient) inspect(ctx context.Context) (recipes.Object, error) {
 }
 
 func (c *leaseClient) breakEntry(ctx context.Context, entry recipes.Entry) error {
-	return c.Break(ctx, c.name, entry)
+	return c.BreakNow(ctx, c.name, entry)
 }
 
 // blocked infers a wait from another owner's lease, because lease stores do not list waiters.

@@ -42,7 +42,7 @@ func (c *queueClient) lock(ctx context.Context) (recipes.Held, error)    { retur
 func (c *queueClient) tryLock(ctx context.Context) (recipes.Held, error) { return c.rw.TryLock(ctx) }
 
 func (c *queueClient) breakEntry(ctx context.Context, entry recipes.Entry) error {
-	return c.Break(ctx, c.name, entry, "scripted break")
+	return c.BreakNow(ctx, c.name, entry, "scripted break")
 }
 
 func (c *queueClient) inspect(ctx context.Context) (recipes.Object, error) {

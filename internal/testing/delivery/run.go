@@ -24,7 +24,7 @@ const (
 	// stalledTime limits how long a step may take while the subject is stalled, because the step may depend on the
 	// subject.
 	stalledTime = time.Second
-	// breakGrace is how long Break waits for an owner to release voluntarily.
+	// breakGrace is how long BreakNow waits for an owner to release voluntarily.
 	breakGrace = 200 * time.Millisecond
 )
 

@@ -65,7 +65,7 @@ func testFailoverAfterBreak(t *testing.T, d database) {
 	for name := range granted {
 		lock, err := c.Inspect(ctx, name)
 		require.NoError(t, err)
-		require.NoError(t, c.Break(ctx, name, lock.Entries[0], "stuck"))
+		require.NoError(t, c.BreakNow(ctx, name, lock.Entries[0], "stuck"))
 		onOld[name] = locktest.Lock(t, c.mutex(t, name).Lock).Token()
 	}
 	link.Retarget(addr)

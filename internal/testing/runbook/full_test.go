@@ -85,15 +85,15 @@ func (f *fullStore) requireCause(cause string) {
 // freeLocks ends the holds and the wait, each in another way.
 func (f *fullStore) freeLocks() {
 	ctx := testwait.Context(f.t)
-	f.run("break f/unlocked --yes --reason stuck --entry " + f.waiter)
+	f.run("break f/unlocked --yes --now --reason stuck --entry " + f.waiter)
 	require.NoError(f.t, f.unlocked.Unlock(ctx))
 	require.ErrorIs(f.t, <-f.evicted, recipes.ErrLost)
-	f.run("break f/broken --yes --reason hung", "release "+f.released.String(), "release f/canceled --id run")
+	f.run("break f/broken --yes --now --reason hung", "release "+f.released.String(), "release f/canceled --id run")
 	testwait.Await(f.t, f.broken.Context().Done(), "the holder to notice the break")
 	if _, err := f.client.ReleaseDetached(ctx, f.working); err != nil { // only some quotas let it tell the work to stop
-		require.ErrorContains(f.t, err, "stop it yourself or break the lock")
+		require.ErrorContains(f.t, err, "stop it yourself, or break the lock")
 		require.NoError(f.t, context.Cause(f.work.Context()))
-		f.run("break f/detached --yes --reason abandoned")
+		f.run("break f/detached --yes --now --reason abandoned")
 	}
 	testwait.Await(f.t, f.work.Context().Done(), "the work to stop")
 	require.Empty(f.t, must(f.client.Objects(ctx, recipes.Filter{Prefix: "f/", Kinds: []recipes.Kind{recipes.KindLock}})))

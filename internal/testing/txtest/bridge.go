@@ -209,7 +209,8 @@ func testLeaseClientBreaksHold(t *testing.T, e env) {
 	seen, err := operator.Inspect(t.Context(), lockName)
 	require.NoError(t, err)
 	require.Equal(t, "holder", seen.Holders()[0].Owner.Label)
-	require.NoError(t, operator.Break(t.Context(), lockName, seen.Holders()[0]))
+	require.ErrorIs(t, operator.Break(t.Context(), lockName, seen.Holders()[0]), recipes.ErrNotNotified)
+	require.NoError(t, operator.BreakNow(t.Context(), lockName, seen.Holders()[0]))
 	lease := locktest.Lock(t, e.leaseMutex(t, "plain", 0).Lock)
 	require.Greater(t, lease.Token(), hold.Token())
 	link.Resume()
@@ -232,7 +233,7 @@ func testBrokenDetachedHold(t *testing.T, e env) {
 		require.NoError(t, err)
 		seen, err := operator.Inspect(t.Context(), lockName)
 		require.NoError(t, err)
-		require.NoError(t, operator.Break(t.Context(), lockName, seen.Holders()[0]))
+		require.NoError(t, operator.BreakNow(t.Context(), lockName, seen.Holders()[0]))
 		waiter := locktest.Async(t.Context(), lockers(t, c)["exclusive"].Lock)
 		suite.WaitForEntries(t, c, lockName, 2)
 		if renew {
@@ -254,7 +255,7 @@ func testLateJoinRevivesNoDetachedHold(t *testing.T, e env) {
 	require.NoError(t, err)
 	seen, err := operator.Inspect(t.Context(), lockName)
 	require.NoError(t, err)
-	require.NoError(t, operator.Break(t.Context(), lockName, seen.Holders()[0]))
+	require.NoError(t, operator.BreakNow(t.Context(), lockName, seen.Holders()[0]))
 	locktest.Unlock(t, locktest.Lock(t, e.leaseMutex(t, "", 0).Lock))
 	e.withBackend(t, e.name, func(ctx context.Context, b txstore.Backend) {
 		snapshot, err := b.Ops.Read(ctx, driver.Scope{Space: driver.SpaceLock, Name: lockName})
@@ -294,7 +295,7 @@ func testPausedHolderLearnsOfBreak(t *testing.T, e env) {
 	hold := locktest.Lock(t, lockers(t, c)["exclusive"].Lock)
 	link.StallBoth()
 	operator := e.client(t, "operator", 0)
-	require.NoError(t, operator.Break(t.Context(), lockName, inspect(t, operator).Holders()[0], "it hangs"))
+	require.NoError(t, operator.BreakNow(t.Context(), lockName, inspect(t, operator).Holders()[0], "it hangs"))
 	require.NoError(t, operator.Close())
 	link.Resume()
 	testwait.Await(t, hold.Context().Done(), "the holder to notice the break")
@@ -323,13 +324,13 @@ func testBreakAndAskPlainLease(t *testing.T, e env) {
 	t.Cleanup(func() { require.NoError(t, observer.Close()) })
 	history, _ := recipetest.Follow(t, observer, recipes.Position{})
 	require.NoError(t, c.Break(t.Context(), lockName, inspect(t, c).Holders()[0], "it hangs"))
+	locktest.RequireLost(t, context.Cause(lease.Context()), recipes.LostBroken)
 	require.Empty(t, inspect(t, c).Entries)
 	locktest.Unlock(t, locktest.Lock(t, lockers(t, c)["exclusive"].Lock))
 	testwait.Eventually(t, "the history to show the break", func() bool {
 		holds := history.Holds(lockName)
 		return len(holds) > 0 && holds[0].End == recipes.EndBroken && holds[0].Reason == "it hangs"
 	})
-	testwait.Await(t, lease.Context().Done(), "the lease client to notice the break")
 
 	lease = locktest.Lock(t, plain.Lock)
 	asked := locktest.Async(t.Context(), func(ctx context.Context) (any, error) { return nil, c.Ask(ctx, lockName, "please") })
