@@ -3,6 +3,7 @@ package etcd_test
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -36,4 +37,37 @@ func TestUserWithPrefixPermissions(t *testing.T) {
 	require.NoError(t, c.Break(ctx, "job", state.Entries[0], "stuck"))
 	require.ErrorIs(t, warning, recipes.ErrDenied)
 	require.ErrorContains(t, warning, "permission for act/ under /narrow/")
+}
+
+// TestUnreadableStateIsDenied checks that a role never acts as if there were no freeze, or no work under a detached hold.
+func TestUnreadableStateIsDenied(t *testing.T) {
+	t.Parallel()
+	server, ctx := startAuthServer(t, 0), testwait.Context(t)
+	root := rootClient(t, server)
+	grant := func(permission clientv3.PermissionType, spaces ...string) {
+		for _, space := range spaces {
+			_, err := root.RoleGrantPermission(ctx, "team", "/narrow/"+space, clientv3.GetPrefixRangeEnd("/narrow/"+space), permission)
+			require.NoError(t, err)
+		}
+	}
+	grant(clientv3.PermissionType(clientv3.PermReadWrite), "lock/", "session/", "tail/")
+	o := teamOptions()
+	o.Root, o.Client.Trace = "/narrow", &recipes.Trace{Warned: func(context.Context, error) {}}
+	c := dial(t, "etcd://"+server.Addr(), o)
+	_, err := c.AcquireDetached(ctx, "deploy", time.Hour, nil)
+	require.ErrorIs(t, err, recipes.ErrDenied)
+	require.ErrorContains(t, err, "allow this client to read freeze/")
+
+	grant(clientv3.PermissionType(clientv3.PermRead), "freeze/")
+	hold, err := c.AcquireDetached(ctx, "deploy", time.Hour, nil)
+	require.NoError(t, err)
+	_, err = c.AttachDetached(ctx, hold.Key, 0)
+	require.ErrorIs(t, err, recipes.ErrDenied)
+	_, err = c.ReleaseDetached(ctx, hold.Key)
+	require.ErrorIs(t, err, recipes.ErrDenied)
+
+	grant(clientv3.PermissionType(clientv3.PermRead), "inbox/")
+	released, err := c.ReleaseDetached(ctx, hold.Key)
+	require.NoError(t, err)
+	require.True(t, released)
 }

@@ -28,7 +28,6 @@ type holder struct {
 
 	orders      control // as last read
 	ordersStale bool    // orders must be read again before the next step
-	ordersBlind bool    // orders could not be read, and the holder has said so
 	refused     string  // the ID of the last request that this holder has refused
 }
 

@@ -33,22 +33,15 @@ func (h *holder) retrying(ctx context.Context, request func() error) error {
 	}
 }
 
-// loadControl reads the control. One that is malformed or not readable counts as empty, with a warning, because jobs
-// must keep running for users whose permissions predate it.
+// loadControl reads the control. It fails if that is malformed or not readable, because the job may be paused.
 func (h *holder) loadControl(ctx context.Context) error {
 	return h.retrying(ctx, func() error {
 		v, err := h.control.Get(ctx)
 		switch {
-		case errors.Is(err, recipes.ErrConflict), errors.Is(err, recipes.ErrDenied):
-			if !h.ordersBlind {
-				h.client.Warn(ctx, &recipes.Warning{
-					Level: slog.LevelError, Message: "job ignores pauses and manual runs",
-					Err: fmt.Errorf("job %q ignores pauses and manual runs, because it cannot read job-control/ under its root: %w", h.name, err),
-				})
-			}
-			v.Value, err, h.ordersBlind = control{}, nil, true
-		case err == nil:
-			h.ordersBlind = false
+		case errors.Is(err, recipes.ErrConflict):
+			err = fmt.Errorf("cannot check for a pause; remove the job's stored state to repair it: %w", err)
+		case errors.Is(err, recipes.ErrDenied):
+			err = fmt.Errorf("cannot check for a pause; allow this client to read job-control/ under its root: %w", err)
 		}
 		h.orders, h.ordersStale = v.Value, err != nil
 		return err

@@ -103,7 +103,7 @@ func Inspect(ctx context.Context, c *recipes.Client, name string) (State, error)
 	}
 	// The control comes first: once it shows a request as taken, the record has the attempt.
 	ctl, err := register.Get(ctx)
-	if errors.Is(err, recipes.ErrConflict) || errors.Is(err, recipes.ErrDenied) { // as for the holder
+	if errors.Is(err, recipes.ErrConflict) { // the rest of the state helps with the repair
 		ctl.Value = control{}
 	} else if err != nil {
 		return State{}, fmt.Errorf("job %q: %w", name, err)

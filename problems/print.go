@@ -21,7 +21,7 @@ var descriptions = map[Condition]string{
 	JobLate:     "A job's next run has not started and is overdue by more than the threshold.",
 	BackendAway: "A backend has been unreachable for longer than the threshold. Name patterns match backend names.",
 
-	MalformedFreeze: "A stored freeze is malformed, so clients may ignore it or never end it. Name patterns match backend names.",
+	MalformedFreeze: "A stored freeze is malformed, so it does not expire, and may cover all names. Name patterns match backend names.",
 }
 
 // About returns a human-readable description of the condition.

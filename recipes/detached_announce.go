@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync/atomic"
 	"time"
 
@@ -13,7 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// An announcement makes a release or a break wait for the work of an attachment; see detached_end.go. The work must stop before
+// An announcement makes a release wait for the work of an attachment; see detached_end.go. The work must stop before
 // others can conclude that the announcement has ended. It is safe for concurrent use.
 type announcement interface {
 	// session returns the session with which the announcement ends, or nil.
@@ -37,10 +36,8 @@ func (a *attachment) announce(ctx context.Context) (announcement, error) {
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
 		qe, err := c.sendAnnouncement(ctx, a.entry)
 		switch err = cause.explain(ctx, err); {
-		case errors.Is(err, ErrDenied): // permissions that predate attachments must keep working
-			c.warn(ctx, slog.LevelWarn, "cannot announce work under a detached hold",
-				fmt.Errorf("a break or a release will not wait for this work to stop: %w", err))
-			return inboxAnnouncement{}, nil
+		case errors.Is(err, ErrDenied):
+			return nil, fmt.Errorf("a release would not wait for this work; allow this client to write %s/ under its root: %w", driver.SpaceInbox, err)
 		case ctx.Err() != nil && errors.Is(err, ErrLost): // the session was lost, and not the hold
 			return nil, mapError(ctx.Err())
 		case !Retryable(err) || errors.Is(err, driver.ErrRefused) || ctx.Err() != nil:
@@ -66,31 +63,19 @@ func (c *Client) sendAnnouncement(ctx context.Context, hold driver.Entry) (*queu
 	return c.enterInbox(ctx, hold.Session, n)
 }
 
-// An inboxAnnouncement is a notice that ends with the client's own session. Its entry is nil if the inbox is not writable.
+// An inboxAnnouncement is a notice that ends with the client's own session.
 type inboxAnnouncement struct{ entry *queueEntry }
 
 func (a inboxAnnouncement) limit(d time.Duration) time.Duration { return d }
 func (a inboxAnnouncement) edit(*entryMeta)                     {}
 
-func (a inboxAnnouncement) session() *session {
-	if a.entry == nil {
-		return nil
-	}
-	return a.entry.session
-}
+func (a inboxAnnouncement) session() *session { return a.entry.session }
+func (a inboxAnnouncement) abandon()          { a.entry.leave() }
 
 func (a inboxAnnouncement) retract(ctx context.Context) error {
 	a.abandon()
-	if a.entry != nil {
-		awaitRemovals(ctx, a.entry.session.pendingRemovals(a.entry.lock.queue))
-	}
+	awaitRemovals(ctx, a.entry.session.pendingRemovals(a.entry.lock.queue))
 	return nil
-}
-
-func (a inboxAnnouncement) abandon() {
-	if a.entry != nil {
-		a.entry.leave()
-	}
 }
 
 // A leaseAnnouncement is an element of entryMeta.Work. No renewal succeeds after a seal, so the work ends within ttl of that.

@@ -75,7 +75,7 @@ func (s detachedHolds) create(ctx context.Context, qe *queueEntry, created *crea
 	value, err := meta.encode()
 	if err == nil {
 		qe.stored, err = c.store.creator.CreateEntry(ctx, detach.Creation{
-			Queue: l.queue, Mark: l.mark, Value: value, TTL: withDrift(created.ttl), Guard: freezes.guard(),
+			Queue: l.queue, Mark: l.mark, Value: value, TTL: withDrift(created.ttl), Guard: freezes.stored,
 		})
 	}
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -89,7 +90,7 @@ func (h queuedHold) removeIdle(ctx context.Context) error {
 		return errBusy
 	}
 	err := finder.RemoveIdle(ctx, e)
-	if errors.Is(err, driver.ErrConflict) || errors.Is(err, driver.ErrDenied) { // a release needs no access to the inbox
+	if errors.Is(err, driver.ErrConflict) || errors.Is(err, driver.ErrDenied) { // the other path names the missing permission
 		return errBusy
 	}
 	return err
@@ -103,7 +104,7 @@ func (h queuedHold) needsSeal(e driver.Entry, meta entryMeta) bool {
 func (h queuedHold) work(ctx context.Context, e driver.Entry) (work []attachedWork, err error) {
 	inbox, err := h.client.reader.List(ctx, driver.Scope{Space: driver.SpaceInbox, Name: e.Session})
 	if errors.Is(err, driver.ErrDenied) {
-		return nil, nil
+		return nil, fmt.Errorf("cannot check for work under the hold; allow this client to read %s/ under its root: %w", driver.SpaceInbox, err)
 	}
 	for _, announcement := range inbox {
 		var n notice

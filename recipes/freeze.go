@@ -113,7 +113,7 @@ type FreezeResult struct {
 
 // Freeze stops the locks, semaphores and job runs that target covers from being granted, until the freeze
 // expires or [Client.Unfreeze] is called. target is a name, or a prefix that ends in "/" or "*", such as
-// "deploy/". An election is covered only by its exact name. Locks that use MutexOptions.Path are never covered.
+// "deploy/". An election is covered only by its exact name. A lock with MutexOptions.Path is covered by its name.
 // The freeze is not tied to a session. It replaces an earlier one with the same target and reason, and coexists with
 // all others.
 //
@@ -125,7 +125,8 @@ type FreezeResult struct {
 //
 // Once Freeze has returned nil, nothing else that the freeze covers is granted, not even a retained lock or a
 // handoff between goroutines. To guarantee that, Freeze waits for about 4.5 s, until no client may rely on an earlier
-// read. A [LeaseClient] and versions before v0.0.3 ignore freezes; see FreezeResult.IgnoredBy.
+// read. A client that may not read the freezes gets [ErrDenied] instead of a lock. A [LeaseClient] and other libraries ignore
+// freezes; see FreezeResult.IgnoredBy.
 //
 // Freeze writes an audit entry. It returns [ErrInvalid], [ErrFull] if the backend has 100 active freezes and
 // target is not "*", [ErrUnavailable], [ErrDenied], [ErrClosed] or the context's error. If the store confirmed the
@@ -273,7 +274,7 @@ func (c *Client) Freezes(ctx context.Context) (table []Freeze, err error) {
 // [Client.Freeze] has returned, so does Frozen return that freeze.
 //
 // A client's calls share at most one read every 2 s while the name is not frozen. Frozen returns
-// [ErrUnavailable], [ErrClosed] or the context's error.
+// [ErrUnavailable], [ErrDenied], [ErrClosed] or the context's error.
 func (c *Client) Frozen(ctx context.Context, kind Kind, name string) (*Freeze, error) {
 	lock := freezeKey{name: name, exactOnly: kind == KindElection}
 	r, err := c.freezesFor(ctx, lock)

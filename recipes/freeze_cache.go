@@ -43,7 +43,7 @@ type freezeRead struct {
 	sent   time.Time
 	table  freezeTable
 	stored driver.Entry
-	warned bool // table may be incomplete, and the client has said so
+	warned bool // the stored table is malformed, and the client has said so
 }
 
 // youngerThan reports whether r, which may be nil, was sent less than d ago. It also checks the wall clock, because the
@@ -81,22 +81,21 @@ func (c *Client) freezeRequest(usable func(*freezeRead) bool) flight.Request[*fr
 	return request
 }
 
-// readFreezesEarly starts the first read before the backend has been checked. It fails rather than warns, because the client
+// readFreezesEarly starts the first read before the backend has been checked. Its error is not reported, because the client
 // may have no access at all.
 func (c *Client) readFreezesEarly() {
 	flight.Any(&c.freezes.reads, sharedRequest(c, nil, func(ctx context.Context) (*freezeRead, error) { return c.readFreezes(ctx, true) }))
 }
 
-// readFreezes updates the cache. A client that may not read the freezes warns and sees none: locking must keep working for
-// users whose permissions predate freezes.
+// readFreezes updates the cache.
 func (c *Client) readFreezes(ctx context.Context, early bool) (_ *freezeRead, err error) {
 	r := &freezeRead{sent: time.Now()}
 	var problem error
 	r.stored, err = c.readValue(ctx, freezeQueue)
 	switch {
 	case errors.Is(err, ErrNoStore): // a restore may be about to bring back a freeze
-	case errors.Is(err, ErrDenied), errors.Is(err, ErrInvalid):
-		problem, err = fmt.Errorf("this client ignores freezes, because it cannot read %s/ under its root: %w", driver.SpaceFreeze, err), nil
+	case errors.Is(err, ErrDenied):
+		err = fmt.Errorf("cannot check for a freeze; allow this client to read %s/ under its root: %w", driver.SpaceFreeze, err)
 	case err == nil:
 		r.table, problem = readFreezeTable(r.stored)
 	}
@@ -113,13 +112,16 @@ func (c *Client) readFreezes(ctx context.Context, early bool) (_ *freezeRead, er
 	return r, nil
 }
 
-// awaitFirstFreezeRead waits until the client has read the freezes, or an attempt has failed. It fails only if ctx is done.
+// awaitFirstFreezeRead waits until the client has read the freezes, or an attempt has failed. It fails only if ctx is done, or the client
+// may not read them.
 func (c *Client) awaitFirstFreezeRead(ctx context.Context) error {
 	for {
 		_, err := flight.Any(&c.freezes.reads, c.freezeRequest(func(r *freezeRead) bool { return r != nil })).Wait(ctx)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return noFreezeReply(ctx)
+		case errors.Is(err, ErrDenied):
+			return err
 		case !errors.Is(err, errEarly):
 			return nil
 		}
@@ -148,14 +150,6 @@ func noFreezeReply(ctx context.Context) error {
 // permits reports whether r, which may be nil, is still valid and allows a grant of the lock.
 func (r *freezeRead) permits(lock freezeKey) bool {
 	return r.youngerThan(freezeValidity) && r.table.find(lock) == nil
-}
-
-// guard returns the register that r has read, or the zero Entry if the client may not read it.
-func (r *freezeRead) guard() driver.Entry {
-	if r.warned && r.stored.ID == "" {
-		return driver.Entry{}
-	}
-	return r.stored
 }
 
 // keepFreezesFresh keeps the cache valid until release is called, so that reacquiring a retained lock never waits for a

@@ -27,6 +27,12 @@ func freezeRegister[T freezeTable | storedFreezes](c *Client) *Register[T] {
 	return &Register[T]{client: c, name: freezeQueue.Name, queue: freezeQueue}
 }
 
+// unreadableFreeze stands for a stored freeze whose target is unknown. It could be any lock.
+var (
+	unreadableFreeze    = Freeze{Target: "*", Reason: "a stored freeze is malformed"}
+	errUnreadableFreeze = fmt.Errorf(`%w: a stored freeze is malformed, so it covers all names; unfreeze "*" to remove it`, ErrConflict)
+)
+
 // readFreezeTable is like storedFreezes.decode, for the register's entry.
 func readFreezeTable(e driver.Entry) (freezeTable, error) {
 	if e.ID == "" {
@@ -34,15 +40,14 @@ func readFreezeTable(e driver.Entry) (freezeTable, error) {
 	}
 	stored, _, err := readStored[storedFreezes](e)
 	if err != nil {
-		return nil, fmt.Errorf("%w: the stored freezes are malformed, and are ignored; any freeze or unfreeze replaces them", ErrConflict)
+		return freezeTable{unreadableFreeze}, errUnreadableFreeze
 	}
 	return stored.decode()
 }
 
-// decode returns the active freezes, even with an error. A malformed freeze applies if its target is readable, and
-// does not expire.
+// decode returns the active freezes, even with an error. A malformed freeze does not expire.
 func (s storedFreezes) decode() (table freezeTable, err error) {
-	for i, data := range s {
+	for _, data := range s {
 		var f Freeze
 		if json.Unmarshal(data, &f) == nil && f.Target != "" {
 			table = append(table, f)
@@ -51,7 +56,7 @@ func (s storedFreezes) decode() (table freezeTable, err error) {
 		var rest struct{ Target, Reason string }
 		_ = json.Unmarshal(data, &rest)
 		if rest.Target == "" { // an error leaves the other field intact
-			err = fmt.Errorf("%w: stored freeze %d is malformed, and is ignored; any freeze or unfreeze removes it", ErrConflict, i+1)
+			table, err = append(table, unreadableFreeze), errUnreadableFreeze
 			continue
 		}
 		table = append(table, Freeze{Target: rest.Target, Reason: rest.Reason})
@@ -106,7 +111,7 @@ func (c *Client) replaceFreezes(ctx context.Context, match func(Freeze) bool, ne
 		if err = c.writeFreezes(ctx, old, table, next == nil); !errors.Is(err, ErrConflict) {
 			if err == nil && malformed != nil {
 				c.warn(ctx, slog.LevelWarn, "malformed freezes repaired",
-					errors.New("the stored freezes were malformed, and have been repaired; check for freezes that are missing or have lost their expiry"))
+					errors.New("the stored freezes were malformed, and have been repaired; check for freezes that have lost their target or their expiry"))
 			}
 			return removed, err
 		}

@@ -102,9 +102,23 @@ func TestLockWithoutAccessToFreezes(t *testing.T) {
 		store.denyFreezes = true
 		c := newClient(t, store)
 		defer c.Close()
-		locktest.Unlock(t, locktest.Lock(t, newMutex(t, c, "a", nil).Lock))
-		_, err := c.Freezes(t.Context())
+		m := newMutex(t, c, "a", nil)
+		for _, acquire := range []func(context.Context) (*recipes.Hold, error){m.Lock, m.TryLock} {
+			_, err := acquire(t.Context())
+			require.ErrorIs(t, err, recipes.ErrDenied)
+		}
+		_, err := c.AcquireDetached(t.Context(), "a", time.Hour, nil)
 		require.ErrorIs(t, err, recipes.ErrDenied)
+		_, err = c.Frozen(t.Context(), recipes.KindJob, "a")
+		require.ErrorIs(t, err, recipes.ErrDenied)
+		require.Empty(t, noError(c.Inspect(t.Context(), "a")).Entries)
+
+		store.denyFreezes = false
+		locktest.Unlock(t, locktest.Lock(t, m.Lock))
+		time.Sleep(time.Minute)
+		store.denyFreezes = true
+		_, err = m.Lock(t.Context())
+		require.ErrorIs(t, err, recipes.ErrDenied, "an earlier read no longer counts")
 	})
 }
 
@@ -165,7 +179,7 @@ func TestDeadlockEndsWithinTwoSeconds(t *testing.T) {
 	})
 }
 
-func TestMalformedFreezeIsContainedAndReported(t *testing.T) {
+func TestMalformedFreezeFailsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := noError(memory.NewStore(memory.NewServer(), nil))
 		noError(store.Swap(t.Context(), driver.Entry{Queue: driver.Queue{Space: driver.SpaceFreeze, Name: "freezes"}},
@@ -173,7 +187,7 @@ func TestMalformedFreezeIsContainedAndReported(t *testing.T) {
 		var warnings atomic.Int64
 		c := noError(recipes.NewClient(store, &recipes.ClientOptions{Trace: &recipes.Trace{Warned: func(context.Context, error) { warnings.Add(1) }}}))
 		defer c.Close()
-		for name, want := range map[string]error{"good": recipes.ErrFrozen, "bad": recipes.ErrFrozen, "other": nil} {
+		for name, want := range map[string]error{"good": recipes.ErrFrozen, "bad": recipes.ErrFrozen, "other": recipes.ErrFrozen} {
 			_, err := newMutex(t, c, name, nil).TryLock(t.Context())
 			require.ErrorIs(t, err, want, name)
 		}
@@ -181,6 +195,7 @@ func TestMalformedFreezeIsContainedAndReported(t *testing.T) {
 		_, err := c.Freezes(t.Context())
 		require.ErrorIs(t, err, recipes.ErrConflict)
 		require.NotNil(t, noError(c.Unfreeze(t.Context(), "bad", "")))
+		require.NotNil(t, noError(c.Unfreeze(t.Context(), "*", "")))
 		require.Equal(t, []recipes.Freeze{{Target: "good"}}, noError(c.Freezes(t.Context())))
 	})
 }

@@ -385,6 +385,7 @@ func (qe *queueEntry) grant(ctx context.Context) (*Hold, error) {
 		return nil, lost
 	}
 	hold.recordAcquired()
+	s.watchNewHold(qe)
 	return hold, nil
 }
 

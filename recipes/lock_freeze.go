@@ -16,7 +16,10 @@ import (
 
 // freezable reports whether freezes apply to l. A job's lock is exempt, so that the job keeps a holder. That holder
 // checks for a freeze before each run.
-func (l *lockable) freezable() bool { return l.queue.Space == driver.SpaceLock && l.kind != KindJob }
+func (l *lockable) freezable() bool { return l.isLock() && l.kind != KindJob }
+
+// isLock reports whether l is a lock, which may have its own path, and not another recipe's queue.
+func (l *lockable) isLock() bool { return l.queue.Space == driver.SpaceLock || l.queue.Raw != "" }
 
 func (l *lockable) freezeKey() freezeKey {
 	return freezeKey{name: l.name, exactOnly: l.exactFreezeOnly || l.kind == KindElection}
@@ -89,7 +92,7 @@ func (l *lockable) isFinishing(ctx context.Context, f Freeze) (bool, error) {
 	sessions := slices.Clip(enclosingSessions(ctx))
 	for h := enclosingHold(ctx); h != nil; h = h.outer {
 		switch outer := h.lock; {
-		case outer.queue.Space != driver.SpaceLock, outer.name == l.name, !f.covers(outer.freezeKey()), h.ctx.Err() != nil:
+		case !outer.isLock(), outer.name == l.name, !f.covers(outer.freezeKey()), h.ctx.Err() != nil:
 		case outer.client.store == l.client.store:
 			return true, nil
 		default: // only the store can tell whether another client has the same backend

@@ -18,7 +18,7 @@ type MutexOptions struct {
 	// client's owner.
 	Label string
 	// Path is a raw path in the backend at which to lock. Use it to share a lock with other programs that use
-	// the same layout. The mutex's name then appears only in messages and errors. Defaults to a path derived
+	// the same layout. The mutex's name then matters only for freezes and messages. Defaults to a path derived
 	// from the name, under the client's root.
 	Path string
 	// MinHold is the minimum time that a hold excludes other owners, even if it is unlocked sooner. Unlock

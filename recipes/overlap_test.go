@@ -72,7 +72,8 @@ func TestEarlyReadLeavesWarningsToTheFirstLock(t *testing.T) {
 		simulate(t, func(f faultTest) {
 			warnings := make(chan error, 10)
 			c := f.store.Open(f, &recipes.ClientOptions{Trace: &recipes.Trace{Warned: func(_ context.Context, err error) { warnings <- err }}})
-			f.store.Always("List", driver.SpaceFreeze, hookstore.Fail(driver.ErrDenied))
+			noError(f.otherStore.Swap(f.Context(), driver.Entry{Queue: driver.Queue{Space: driver.SpaceFreeze, Name: "freezes"}},
+				[]byte(`{"value": [{"until": "soon", "target": "other"}]}`)))
 			require.ErrorIs(f, prepare(f.Context(), c, overlap.Hints{Locks: true}, result), result)
 			if result == nil {
 				locktest.Unlock(f, lock(f.T, c, "a"))

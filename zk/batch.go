@@ -130,7 +130,7 @@ func (s *session) EnterBatch(ctx context.Context, entries []driver.Entry) ([]bat
 
 // enterOps returns the operations that create an attempt's node, which is the last of them.
 func (s *session) enterOps(a *attempt, prefix string, value []byte, withDir bool) (ops []any) {
-	acl := s.store.opts.ACL
+	acl := s.store.aclOf(a.dir)
 	if withDir {
 		ops = append(ops, &gozk.CreateRequest{Path: a.dir, Acl: acl, Flags: gozk.FlagContainer})
 	}

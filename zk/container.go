@@ -96,7 +96,7 @@ func (s *session) tracksContainer(dir string) bool {
 
 // sendGuessingDir is like sendCreate, but can also create the queue's container. If its guess is wrong, it sends a second request.
 func (s *session) sendGuessingDir(ctx context.Context, a *attempt, value []byte) (c createResult, err error) {
-	if !s.tracksContainer(a.dir) {
+	if a.foreign || !s.tracksContainer(a.dir) {
 		return s.sendCreate(ctx, a, value)
 	}
 	missing := s.zk.containers.probablyMissing(a.dir)

@@ -64,8 +64,11 @@ func (s *session) EnterDetachable(ctx context.Context, q driver.Queue, value []b
 // createPresence creates the session's presence node, unless that is known to exist.
 func (s *session) createPresence(ctx context.Context) error {
 	node := s.store.presencePath(s.ID())
+	if err := s.store.loadSharedACL(ctx, s.zk, node); err != nil {
+		return err
+	}
 	for !s.zk.present.Load() {
-		err := s.zk.create(ctx, node, gozk.FlagEphemeral, s.store.opts.ACL)
+		err := s.zk.create(ctx, node, gozk.FlagEphemeral, s.store.aclOf(node))
 		if errors.Is(err, gozk.ErrNoNode) {
 			err = s.store.makeDir(ctx, s.zk, path.Dir(node))
 		} else if err == nil {

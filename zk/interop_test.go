@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockctl/lockctl/internal/testing/testserver"
+	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 	"github.com/lockctl/lockctl/recipes"
@@ -75,6 +76,32 @@ func contend(t *testing.T, c *recipes.Client, path string, peer func(path, file 
 		return nil
 	})
 	require.NoError(t, g.Wait())
+}
+
+// kazoo creates a lock's node only once, so it fails for good if the server removes that as an empty container.
+func TestServerKeepsASharedPath(t *testing.T) {
+	tier.Long(t)
+	t.Setenv("_JAVA_OPTIONS", "-Dznode.container.checkIntervalMs=100")
+	s, root := zkserver.Start(t, 1), rootFor(t)
+	c, admin := dial(t, urlFor(s, root+"/ours"), nil), connectTo(t, s)
+	paths := []string{root + "/shop/export", root + "/ours/shop/export"}
+	for _, path := range paths {
+		m, err := c.Mutex("export", &recipes.MutexOptions{Path: path})
+		require.NoError(t, err)
+		locktest.Unlock(t, locktest.Lock(t, m.Lock))
+	}
+	exists := func(path string) bool {
+		found, _, err := admin.Exists(path)
+		require.NoError(t, err)
+		return found
+	}
+	for range 2 { // the second sweep starts after the first has ended
+		locktest.Unlock(t, lock(t, c, "own"))
+		eventually(t, "a sweep", func() bool { return !exists(queueDir(root+"/ours", "own")) })
+	}
+	for _, path := range paths {
+		require.True(t, exists(path), path)
+	}
 }
 
 func criticalSection(file string) error {

@@ -89,10 +89,10 @@ func (s *store) makeNode(ctx context.Context, z *zkSession, node string, flag in
 	if s.isRecordNode(node) {
 		flag = gozk.FlagContainer
 	}
-	err := z.create(ctx, node, flag, s.opts.ACL)
+	err := z.create(ctx, node, flag, s.aclOf(node))
 	if errors.Is(err, gozk.ErrNoNode) && node != "/" {
 		if err = s.makeNode(ctx, z, path.Dir(node), gozk.FlagPersistent); err == nil {
-			err = z.create(ctx, node, flag, s.opts.ACL)
+			err = z.create(ctx, node, flag, s.aclOf(node))
 		}
 	}
 	return err
@@ -135,6 +135,9 @@ func newTaggedPrefix(tag uint32) string {
 
 // A nodeForm specifies the name and the type of an entry's node.
 type nodeForm struct {
+	// foreign is set for a path that other programs share. Its node is persistent, because kazoo never creates it a second time.
+	foreign bool
+
 	tag  uint32 // see newTaggedPrefix
 	mark string // follows the UUID of a detachable entry; see detach.go
 
@@ -146,6 +149,14 @@ func (f nodeForm) newPrefix() string {
 		return newName(f.mark + lockMarker)
 	}
 	return newTaggedPrefix(f.tag)
+}
+
+// dirFlags returns the flags for the node of the entry's queue.
+func (f nodeForm) dirFlags() int32 {
+	if f.foreign {
+		return gozk.FlagPersistent
+	}
+	return gozk.FlagContainer
 }
 
 func (f nodeForm) flags() int32 {

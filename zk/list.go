@@ -182,11 +182,16 @@ func (s *store) readQueues(ctx context.Context, z *zkSession, scope driver.Scope
 		r := newQueueReader(z, queues[i], dir)
 		r.firstOnly, r.behind, r.idsOnly, r.bulk = scope.First, scope.Behind, scope.IDsOnly && !scope.Prefix, scope.Prefix
 		all[i], _, err = r.read(ctx)
-		// The parts of one object, such as a work queue's items, must not seem to be missing.
-		if scope.Prefix && !strings.Contains(scope.Name, driver.PartSeparator) && errors.Is(err, driver.ErrDenied) {
-			return nil // belongs to another application; see Limitations in the package comment
+		if errors.Is(err, driver.ErrDenied) && skipsUnreadable(scope) {
+			return nil
 		}
 		return ignoreNoNode(err)
 	})
 	return slices.Concat(all...), err
+}
+
+// skipsUnreadable reports whether a scope omits the queues of other applications; see Limitations in the package comment. The parts
+// of one object, such as a work queue's items and its pause, must not seem to be missing.
+func skipsUnreadable(scope driver.Scope) bool {
+	return scope.Prefix && !strings.Contains(scope.Name, driver.PartSeparator)
 }

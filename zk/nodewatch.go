@@ -311,7 +311,7 @@ func (w *nodeWatcher) watchQueue(ctx context.Context, r *queueReader) {
 			gone = false
 			changed, err = w.awaitNode(ctx, r.dir)
 		}
-		denied := errors.Is(err, driver.ErrDenied) && w.scope.Prefix // belongs to another application
+		denied := errors.Is(err, driver.ErrDenied) && skipsUnreadable(w.scope)
 		if err != nil && !gone && !denied {
 			w.fail(err)
 			return

@@ -40,6 +40,10 @@ func (s *session) enter(ctx context.Context, q driver.Queue, value []byte, form 
 		return zero, nil, errSessionClosed
 	}
 	defer s.entering.End()
+	if err := retryUntilReply(ctx, func() error { return s.store.loadSharedACL(ctx, s.zk, dir) }); err != nil {
+		return zero, nil, fmt.Errorf("enter queue: %w", err)
+	}
+	form.foreign = q.Raw != ""
 	backoff := retry.Backoff{Max: maxBackoff}
 	for unlisted := false; ; unlisted = true {
 		created, err := s.create(ctx, dir, value, form)
@@ -108,7 +112,7 @@ func (s *session) create(ctx context.Context, dir string, value []byte, form nod
 			s.switchServer()
 		case errors.Is(c.err, gozk.ErrNoNode):
 			dirCtx, cancel := context.WithTimeout(ctx, s.TTL()/4) // a server that has lost the ancestors never replies
-			err := s.store.makeDir(dirCtx, s.zk, dir)
+			err := s.store.makeNode(dirCtx, s.zk, dir, form.dirFlags())
 			cancel()
 			switch {
 			case err == nil:
@@ -120,7 +124,7 @@ func (s *session) create(ctx context.Context, dir string, value []byte, form nod
 			}
 		case isRefused(c.err):
 			budget.cancel(a)
-			if dirMissing > 0 {
+			if dirMissing > 0 && !form.foreign {
 				s.zk.removeUnusedDir(ctx, dir)
 			}
 			return createResult{}, opError("create node in", dir, mapError(c.err))
@@ -159,7 +163,7 @@ func (s *session) sendCreate(ctx context.Context, a *attempt, value []byte) (cre
 	path := a.dir + "/" + a.nextPrefix()
 	// ZooKeeper processes a connection's requests in order, so a pipelined listing includes the new node.
 	if p := s.zk.conn.pipeline(); p != nil { // create and list in one round trip
-		create, list := wire.Create(path, value, a.flags(), s.store.opts.ACL), wire.Children(a.dir)
+		create, list := wire.Create(path, value, a.flags(), s.store.aclOf(path)), wire.Children(a.dir)
 		stats := existsRequests(a.thenStat)
 		if err := s.zk.await(ctx, p.Send(&s.zk.conn.calls, append([]*wire.Request{create, list}, stats...)...)); err != nil {
 			return createResult{}, err
@@ -170,7 +174,7 @@ func (s *session) sendCreate(ctx context.Context, a *attempt, value []byte) (cre
 		return c, nil
 	}
 	return s.awaitCreate(ctx, a, func() createResult {
-		path, err := s.zk.conn.lib.Create(path, value, a.flags(), s.store.opts.ACL)
+		path, err := s.zk.conn.lib.Create(path, value, a.flags(), s.store.aclOf(path))
 		return createResult{path: path, err: wire.ParseCode(err)}
 	})
 }

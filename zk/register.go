@@ -43,7 +43,10 @@ func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (entry
 // The transaction can't create the container itself, because go-zookeeper fails to decode the reply.
 func (s *store) prepareSwap(ctx context.Context, dir string, first bool) (z *zkSession, err error) {
 	err = retryUntilReply(ctx, func() error {
-		if z, err = s.zkSession(ctx, false); err == nil && first {
+		if z, err = s.zkSession(ctx, false); err == nil {
+			err = s.loadSharedACL(ctx, z, dir)
+		}
+		if err == nil && first {
 			if err = s.makeDir(ctx, z, dir); isRefused(err) {
 				return nil // the container may exist nonetheless
 			}
@@ -168,12 +171,12 @@ func (s *store) swapOps(dir, oldName, newName string, value []byte) []any {
 		return append(ops, &gozk.DeleteRequest{Path: present, Version: -1})
 	}
 	return append(ops,
-		&gozk.CreateRequest{Path: dir + "/" + newName, Data: value, Acl: s.opts.ACL, Flags: gozk.FlagPersistent},
+		&gozk.CreateRequest{Path: dir + "/" + newName, Data: value, Acl: s.aclOf(dir), Flags: gozk.FlagPersistent},
 		&gozk.SetDataRequest{Path: present, Version: -1})
 }
 
 func (s *store) presentOp(dir string) any {
-	return &gozk.CreateRequest{Path: dir + "/" + presentNode, Acl: s.opts.ACL, Flags: gozk.FlagPersistent}
+	return &gozk.CreateRequest{Path: dir + "/" + presentNode, Acl: s.aclOf(dir), Flags: gozk.FlagPersistent}
 }
 
 // multi runs a transaction. It returns the stat from the last operation, or the error of the operation that failed.

@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	gozk "github.com/go-zookeeper/zk"
+
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/connect/onecluster"
@@ -47,6 +49,7 @@ type store struct {
 	clock           serverClock
 	versions        versionLog
 	presence        presenceCache
+	sharedACL       atomic.Pointer[[]gozk.ACL] // nil until it is needed; see acl_shared.go
 }
 
 var errAllRefused = errors.New("no server accepts connections")

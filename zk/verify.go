@@ -20,7 +20,7 @@ var (
 func (s *session) OnRemoval(report func(driver.Entry)) { s.reportRemoval = report }
 
 // Verify implements driver.Verifier with concurrent requests. With Dial, it sets a data watch on each node, so a long
-// hold costs one read however long it lasts.
+// hold costs one read however long it lasts, and one more after each update.
 func (s *session) Verify(ctx context.Context, own []driver.Entry) ([]bool, error) {
 	gone, errs := make([]bool, len(own)), make([]error, len(own))
 	var reads sync.WaitGroup
@@ -47,9 +47,14 @@ func (s *session) verifyNode(ctx context.Context, own driver.Entry) error {
 	if err == nil && node.verified.Swap(w) != w {
 		w.use() // until it fires, at the latest when the entry leaves
 		context.AfterFunc(w.ctx, func() {
-			if w.deleted.Load() && s.reportRemoval != nil {
-				s.reportRemoval(own)
+			if s.reportRemoval == nil {
+				return
 			}
+			s.zk.conn.calls.Go(func() { // a write also fires the watch, and a leader publishes as soon as it is elected
+				if w.deleted.Load() || errors.Is(s.verifyNode(s.zk.ctx, own), gozk.ErrNoNode) {
+					s.reportRemoval(own)
+				}
+			})
 		})
 	}
 	return err

@@ -84,7 +84,8 @@ type Options struct {
 	// SASL configures authentication with DIGEST-MD5 or Kerberos. Only Dial supports it.
 	SASL SASLOptions
 	// ACL is applied to every node that the client creates. It defaults to the URL's acl parameter. Without
-	// either, it grants all permissions to the creator if User or SASL is set, and to everyone otherwise.
+	// either, it grants all permissions to the creator if User or SASL is set, and to everyone otherwise. With
+	// that default, freezes, pauses and the notices of breaks also get the ACL of the root, so that other users can obey them.
 	ACL []gozk.ACL
 	// DisconnectIsLoss ends the session as soon as the connection breaks, so every hold is lost. Only Dial
 	// supports it. By default, holds remain valid until their deadlines, and survive if the client
@@ -110,9 +111,10 @@ type Options struct {
 	// TTL, but to at least 5 s and at most 20 s, so that calls outlast the election of a new leader.
 	Client recipes.ClientOptions
 
-	tls      *tlsconfig.Loader // from TLS or the URL; nil for Open and for plaintext connections
-	password *reload.Password  // from Password or the URL
-	sasl     sasl.Mechanism    // from SASL or the URL; nil if disabled
+	tls         *tlsconfig.Loader // from TLS or the URL; nil for Open and for plaintext connections
+	password    *reload.Password  // from Password or the URL
+	creatorOnly bool              // ACL is the default for an authenticated client
+	sasl        sasl.Mechanism    // from SASL or the URL; nil if disabled
 }
 
 func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
@@ -147,7 +149,7 @@ func (o *Options) withDefaults(ttl time.Duration) (Options, error) {
 	}
 	opts.ACL = slices.Clone(opts.ACL)
 	if len(opts.ACL) == 0 && (opts.User != "" || opts.sasl != nil) {
-		opts.ACL = gozk.AuthACL(gozk.PermAll)
+		opts.ACL, opts.creatorOnly = gozk.AuthACL(gozk.PermAll), true
 	}
 	if len(opts.ACL) == 0 {
 		opts.ACL = gozk.WorldACL(gozk.PermAll)

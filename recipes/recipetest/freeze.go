@@ -226,6 +226,24 @@ func testFreezeEndsWaits(t *testing.T, env *testEnv) {
 	require.ErrorIs(t, waiter.Wait(t).Err, recipes.ErrLost)
 }
 
+func testFreezeCoversPath(t *testing.T, env *testEnv) {
+	tier.RealTime(t)
+	if env.limits.NoPaths {
+		t.Skip("the store has no paths")
+	}
+	c := env.client(t, Options{})
+	m := mutexWith(t, c, "deploy", &recipes.MutexOptions{Path: env.root + "/elsewhere/lock"})
+	hold := lock(t, m)
+	early := lockAsync(t.Context(), mutexWith(t, env.client(t, Options{}), "deploy", &recipes.MutexOptions{Path: env.root + "/elsewhere/lock"}))
+	freeze(t, c, "deploy", &recipes.FreezeOptions{Reason: "month end"})
+	unlock(t, hold)
+	waitForParked(t, c, "deploy", 1)
+	_, err := m.TryLock(testContext(t))
+	requireFrozen(t, err, "month end")
+	unfreeze(t, c, "deploy")
+	unlock(t, early.Granted(t))
+}
+
 func testFreezeInvalid(t *testing.T, env *testEnv) {
 	c := env.client(t, Options{})
 	for _, target := range []string{"", "a/*/b", "a\nb"} {

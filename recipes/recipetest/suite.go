@@ -209,6 +209,7 @@ var sharedTests = []testCase{
 	{"FreezeExpires", testFreezeExpires},
 	{"FreezeEndsWaits", testFreezeEndsWaits},
 	{"FreezeMulti", testFreezeMulti},
+	{"FreezeCoversPath", testFreezeCoversPath},
 	{"FreezeInvalid", testFreezeInvalid},
 	{"Deadlock", testDeadlock},
 	{"DeadlockVictim", testDeadlockVictim},

@@ -1,0 +1,58 @@
+package zk
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	gozk "github.com/go-zookeeper/zk"
+
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// By default, only its creator can read an authenticated client's node. That would hide an operator's freezes, pauses and breaks from
+// the clients that must obey them, if those have another identity. Such nodes therefore also get the ACL of the root.
+
+// isShared reports whether a node is part of what operators write for other clients.
+func (s *store) isShared(node string) bool {
+	rest, _ := strings.CutPrefix(node, s.opts.Root+"/")
+	space, rest, _ := strings.Cut(rest, "/")
+	name, _, _ := strings.Cut(rest, "/")
+	switch space {
+	case driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceJobControl:
+		return true
+	case driver.SpaceClaim: // a queue's pause has no item ID
+		return name == "" || strings.HasSuffix(name, driver.Escape(driver.PartSeparator))
+	}
+	return false
+}
+
+// aclOf returns the ACL for a new node. For a shared node, the caller must have called loadSharedACL.
+func (s *store) aclOf(node string) []gozk.ACL {
+	if acl := s.sharedACL.Load(); acl != nil && s.isShared(node) {
+		return *acl
+	}
+	return s.opts.ACL
+}
+
+// loadSharedACL reads the ACL of the root, if the nodes in dir need it.
+func (s *store) loadSharedACL(ctx context.Context, z *zkSession, dir string) error {
+	if !s.opts.creatorOnly || s.sharedACL.Load() != nil || !s.isShared(dir) {
+		return nil
+	}
+	root, err := call(ctx, z, func() ([]gozk.ACL, error) {
+		acl, _, err := z.conn.lib.GetACL(s.opts.Root)
+		return acl, err
+	})
+	switch {
+	case errors.Is(err, gozk.ErrNoNode): // this client is about to create it
+		return nil
+	case err != nil:
+		return opError("read the ACL of", s.opts.Root, err)
+	}
+	// The server masks the password's hash for a client without the admin permission. Such a user then gets ErrDenied.
+	root = slices.DeleteFunc(root, func(entry gozk.ACL) bool { return entry.Scheme == "digest" && strings.HasSuffix(entry.ID, ":x") })
+	s.sharedACL.Store(new(slices.Concat(root, s.opts.ACL)))
+	return nil
+}
