@@ -51,10 +51,12 @@ func TestUnreadableStateIsDenied(t *testing.T) {
 		}
 	}
 	grant(clientv3.PermissionType(clientv3.PermReadWrite), "lock/", "session/", "tail/")
+	_, err := root.RoleGrantPermission(ctx, "team", "/narrow/", "", clientv3.PermissionType(clientv3.PermRead)) // all that Dial checks
+	require.NoError(t, err)
 	o := teamOptions()
 	o.Root, o.Client.Trace = "/narrow", &recipes.Trace{Warned: func(context.Context, error) {}}
 	c := dial(t, "etcd://"+server.Addr(), o)
-	_, err := c.AcquireDetached(ctx, "deploy", time.Hour, nil)
+	_, err = c.AcquireDetached(ctx, "deploy", time.Hour, nil)
 	require.ErrorIs(t, err, recipes.ErrDenied)
 	require.ErrorContains(t, err, "allow this client to read freeze/")
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -55,7 +56,7 @@ func (h leasedHold) write(ctx context.Context, e driver.Entry, meta entryMeta, t
 	if err != nil {
 		return err
 	}
-	lease := driver.Lease{Name: h.key.name, ID: h.key.id, Token: h.key.token, Value: withRevision(value, revision), Detached: true}
+	lease := driver.Lease{Name: h.key.name, ID: storedID(e), Token: h.key.token, Value: withRevision(value, revision), Detached: true}
 	err = h.leases.requests.Do(ctx, throttle.Normal, func() error { return h.leases.leaser.Renew(ctx, lease, withDrift(ttl)) })
 	if err != nil || !sealed && len(meta.Work) == len(old.Work) {
 		return err
@@ -66,13 +67,28 @@ func (h leasedHold) write(ctx context.Context, e driver.Entry, meta entryMeta, t
 	return err
 }
 
-func (h leasedHold) remove(ctx context.Context, _ driver.Entry) error {
-	return h.leases.release(ctx, driver.Lease{Name: h.key.name, ID: h.key.id, Token: h.key.token})
+func (h leasedHold) remove(ctx context.Context, e driver.Entry) error {
+	return h.leases.release(ctx, driver.Lease{Name: h.key.name, ID: storedID(e), Token: h.key.token})
 }
 
-func (h leasedHold) removeIdle(context.Context) error { return errBusy }
+// removeIdle first reassigns the lease. A seal could overwrite a concurrent announcement instead of excluding it.
+func (h leasedHold) removeIdle(ctx context.Context) error {
+	e, err := h.find(ctx, 0)
+	if err == nil && e.Handle == nil {
+		if err = h.leases.reassign(ctx, e, endingPrefix); err == nil || errors.Is(err, driver.ErrGone) { // another release may be ahead
+			e, err = h.find(ctx, 0)
+		}
+	}
+	switch meta, _ := decodeMeta(e.Value); {
+	case err != nil:
+		return err
+	case len(meta.Work) > 0:
+		return errBusy
+	}
+	return h.remove(ctx, e)
+}
 
-// needsSeal is false without work, because a seal could overwrite a concurrent announcement instead of excluding it.
+// needsSeal is false without work, for the same reason.
 func (h leasedHold) needsSeal(_ driver.Entry, meta entryMeta) bool { return len(meta.Work) > 0 }
 
 func (h leasedHold) work(ctx context.Context, e driver.Entry) (work []attachedWork, err error) {

@@ -88,12 +88,30 @@ func TestLeaseWithWorkIsNotReleasedWithoutASeal(t *testing.T) {
 		owner, key := l.operator()
 		work := noError(owner.AttachDetached(l.Context(), key, 0))
 		restricted, _ := l.worker()
-		l.leaser.Always("Renew", "", hookstore.Fail(driver.ErrDenied))
+		l.leaser.Always("Reassign", "", hookstore.Fail(driver.ErrDenied))
 		ctx, cancel := context.WithTimeout(l.Context(), time.Minute)
 		defer cancel()
 		_, err := restricted.ReleaseDetached(ctx, key)
 		require.ErrorIs(l, err, recipes.ErrDenied, "nothing can tell the work to stop")
 		require.NoError(l, work.Context().Err())
+	})
+}
+
+func TestWorkThatAttachesDuringTheReleaseOfALeaseStopsFirst(t *testing.T) {
+	simulateLeases(t, func(l leaseTest) {
+		owner, key := l.operator()
+		releaser, _ := l.worker()
+		var work *recipes.Hold
+		l.leaser.Once(l, "Reassign", "", hookstore.Before(func() { work = noError(owner.AttachDetached(l.Context(), key, 0)) }))
+		require.True(l, noError(releaser.ReleaseDetached(l.Context(), key)))
+		requireStopped(l, work, recipes.LostBroken)
+
+		owner, key = l.operator()
+		l.leaser.Once(l, "Release", "", hookstore.Before(func() {
+			_, err := owner.AttachDetached(l.Context(), key, 0)
+			require.ErrorIs(l, err, recipes.ErrLost)
+		}))
+		require.True(l, noError(releaser.ReleaseDetached(l.Context(), key)))
 	})
 }
 

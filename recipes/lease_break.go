@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,8 +13,12 @@ import (
 )
 
 // A break gives a lease another ID, and keeps its expiry. No version of its owner can then renew it, and it still blocks the lock.
-// Listings show it under its old ID, with a seal. The owner releases it under the new ID once its work has stopped.
-const brokenPrefix = "broken-"
+// Listings show it under its old ID, with a seal. The owner releases it under the new ID once its work has stopped. The release of
+// a detached hold starts in the same way, so that no more work can attach.
+const (
+	brokenPrefix = "broken-"
+	endingPrefix = "ending-"
+)
 
 // leaseBreakReason stands in for the reason of a break, which a lease does not store.
 const leaseBreakReason = "an operator broke the lock"
@@ -72,29 +77,52 @@ func (c *leaseCore) BreakNow(ctx context.Context, name string, entry Entry) erro
 	}
 }
 
-// markBroken keeps the owner of a listed lease from renewing it.
-func (s *leaseStore) markBroken(ctx context.Context, e driver.Entry) error {
+// reassign keeps the owner of a listed lease from renewing it.
+func (s *leaseStore) reassign(ctx context.Context, e driver.Entry, prefix string) error {
 	lease := driver.Lease{Name: e.Queue.Name, ID: e.ID, Token: e.Token}
-	return s.requests.Do(ctx, throttle.Normal, func() error { return s.leaser.Reassign(ctx, lease, brokenPrefix+e.ID) })
+	return s.requests.Do(ctx, throttle.Normal, func() error { return s.leaser.Reassign(ctx, lease, prefix+e.ID) })
 }
 
-// asListed returns a lease with the ID and the value that its entry has.
-func asListed(l driver.Lease) driver.Lease {
-	if id, broken := strings.CutPrefix(l.ID, brokenPrefix); broken {
-		if _, ours := decodeMeta(l.Value); ours {
-			l.ID, l.Value = id, appendRawField(l.Value, "seal", []byte(`{"waits":true}`))
+// A reassignedID is the Handle of an entry whose lease has that ID instead of the entry's.
+type reassignedID string
+
+// withOriginalID returns the entry of a lease that may have been reassigned.
+func withOriginalID(e driver.Entry) driver.Entry {
+	implied := seal{Why: releaseReason, Grace: defaultBreakGrace.Milliseconds()}
+	id, found := strings.CutPrefix(e.ID, endingPrefix)
+	if !found {
+		implied.Why, implied.Waits = leaseBreakReason, true
+		if id, found = strings.CutPrefix(e.ID, brokenPrefix); !found {
+			return e
 		}
 	}
-	return l
+	meta, ours := decodeMeta(e.Value)
+	if !ours {
+		return e
+	}
+	e.ID, e.Session, e.Handle = id, id, reassignedID(e.ID)
+	if meta.Seal == nil {
+		value, _ := marshal(implied) // strings and numbers always encode
+		e.Value = appendRawField(e.Value, "seal", value)
+	}
+	return e
 }
 
-// release releases a lease, even if it has been broken. Its work must have stopped, or the caller must accept an overlap.
+// storedID returns the ID that the lease of an entry has in the store.
+func storedID(e driver.Entry) string {
+	id, _ := e.Handle.(reassignedID)
+	return cmp.Or(string(id), e.ID)
+}
+
+// release releases a lease, even if it has been reassigned. Its work must have stopped, or the caller must accept an overlap.
 func (s *leaseStore) release(ctx context.Context, lease driver.Lease) error {
 	return s.requests.Do(ctx, throttle.Release, func() error {
-		err := s.leaser.Release(ctx, lease)
-		if errors.Is(err, driver.ErrGone) {
-			lease.ID = brokenPrefix + lease.ID
-			err = s.leaser.Release(ctx, lease)
+		id, err := lease.ID, driver.ErrGone
+		for _, prefix := range []string{"", brokenPrefix, endingPrefix} {
+			if errors.Is(err, driver.ErrGone) {
+				lease.ID = prefix + id
+				err = s.leaser.Release(ctx, lease)
+			}
 		}
 		return err
 	})

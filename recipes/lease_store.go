@@ -61,7 +61,6 @@ const maxLeaseValue = 2 * maxPublished
 // entryOfLease converts a lease to an entry. It sanitizes the fields, because another program may have written
 // them.
 func entryOfLease(l driver.Lease) driver.Entry {
-	l = asListed(l)
 	id := sanitizeID(l.ID, maxText)
 	e := driver.Entry{
 		Queue: driver.Queue{Space: driver.SpaceLock, Name: sanitizeID(l.Name, driver.MaxName)}, ID: id, Session: id,
@@ -70,7 +69,7 @@ func entryOfLease(l driver.Lease) driver.Entry {
 	if len(e.Value) > maxLeaseValue {
 		e.Value = e.Value[:maxLeaseValue]
 	}
-	return e
+	return withOriginalID(e)
 }
 
 // sanitizeID returns text unchanged if it is printable and at most limit bytes long. Otherwise it returns a

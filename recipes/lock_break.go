@@ -222,7 +222,7 @@ func (b *breakCall) mark(ctx context.Context, e driver.Entry) (err error) {
 		_, err = b.holds.withdrawWithRetries(ctx, e)
 	case b.isLease(e):
 		b.written = true
-		_, err = b.holds.try(ctx, func(ctx context.Context) error { return b.leases.markBroken(ctx, e) })
+		_, err = b.holds.try(ctx, func(ctx context.Context) error { return b.leases.reassign(ctx, e, brokenPrefix) })
 	default:
 		b.withdraw, err = b.holds.client.deliver(ctx, e, b.notice)
 	}

@@ -60,11 +60,6 @@ func (c *checker) checkWork() {
 // mayOverlap reports whether the work whose end is e may outlast its hold, which was gone at the given time.
 func (c *checker) mayOverlap(o *op, e history.Event, gone time.Duration) bool {
 	recent := func(at time.Duration) bool { return min(e.Since, gone-c.ttl) <= at && at <= gone }
-	switch {
-	case len(o.forcedBreaks()) > 0, c.jointTokens && slices.ContainsFunc(c.steps, func(s clockStep) bool { return recent(s.at) }):
-		return true
-	case o.isLease(): // a lease has no compare-and-swap, so a release that has already read it can miss the work
-		return o.revoked < o.working
-	}
-	return slices.ContainsFunc(c.expireSent[e.Proc], recent)
+	stepped := c.jointTokens && slices.ContainsFunc(c.steps, func(s clockStep) bool { return recent(s.at) })
+	return stepped || len(o.forcedBreaks()) > 0 || !o.isLease() && slices.ContainsFunc(c.expireSent[e.Proc], recent)
 }

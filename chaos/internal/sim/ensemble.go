@@ -108,7 +108,15 @@ func (e *ensemble) expire(session string) error {
 
 func (e *ensemble) stepClock(step time.Duration) { e.clock.step(step) }
 
-func (e *ensemble) close() { _ = e.admin.Close(context.Background()) } // cannot fail
+// close also ends the sessions of notices whose senders were killed. Closing cannot fail.
+func (e *ensemble) close() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, session := range e.sessions {
+		_ = session.Close(context.Background())
+	}
+	_ = e.admin.Close(context.Background())
+}
 
 func (e *ensemble) connect(ttl time.Duration) memorySession {
 	session := must(e.store.ConnectFor(context.Background(), ttl))
