@@ -5,7 +5,7 @@
 // # Key layout
 //
 //	<root>/lock/<escaped name>/<lease>-<n>   a queue entry: JSON, attached to the lease
-//	<root>/inbox/<lease>/<lease>-<n>         a notice to a session, attached to the sender's lease
+//	<root>/inbox/<lease>/<lease>-<n>         a notice to a session, attached to the sender's lease, or its own for a break
 //	<root>/register/<escaped name>/value     a register value: JSON, without a lease
 //	<root>/session/<lease>                   a session; records which of its entries was last notified of being first
 //	<root>/session/<lease>.<n>               its version prevents a request from creating an entry twice

@@ -57,6 +57,7 @@ func TestOptionsSurviveAFreeze(t *testing.T) {
 		"Retain": func(f faultTest) {
 			m := newMutex(f.T, f.client, "b", &recipes.MutexOptions{Retain: time.Minute})
 			locktest.Unlock(f, acrossFreeze(f, m.Lock, func() {})) // an entry that has recorded a long wait is never retained
+			synctest.Wait()                                        // nor is one whose watch lags behind
 			locktest.Unlock(f, locktest.Lock(f, m.Lock))
 			require.Len(f, f.holders("b"), 1)
 		},

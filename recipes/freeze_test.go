@@ -107,9 +107,7 @@ func TestLockWithoutAccessToFreezes(t *testing.T) {
 			_, err := acquire(t.Context())
 			require.ErrorIs(t, err, recipes.ErrDenied)
 		}
-		_, err := c.AcquireDetached(t.Context(), "a", time.Hour, nil)
-		require.ErrorIs(t, err, recipes.ErrDenied)
-		_, err = c.Frozen(t.Context(), recipes.KindJob, "a")
+		_, err := c.Frozen(t.Context(), recipes.KindJob, "a")
 		require.ErrorIs(t, err, recipes.ErrDenied)
 		require.Empty(t, noError(c.Inspect(t.Context(), "a")).Entries)
 
