@@ -91,7 +91,10 @@ func TestAnyReplicaNamesTheBreaker(t *testing.T) {
 		server, ci := memory.NewServer(), bearer("ci")
 		r := startReplica(t, server, opts)
 		hold := r.post("acquire", tryPay, ci...)
-		require.NoError(t, r.client.Break(t.Context(), "pay", r.payEntries()[0], "stuck"))
+		require.ErrorAs(t, r.client.Break(t.Context(), "pay", r.payEntries()[0], "stuck"), new(*recipes.BreakPendingError))
+		require.Equal(t, lossCause{"broken", r.client.Owner().String(), "stuck"}, r.renewLost(hold, ci...))
+		require.Empty(t, r.post("acquire", tryPay, ci...).Key, "the holder may still be working")
+		r.post("release", hold.keyed(""), ci...)
 		later := r.post("acquire", tryPay, ci...)
 		r.post("release", later.keyed(""), ci...)
 
@@ -168,7 +171,7 @@ func TestLostNamesTheCauseOnEachStore(t *testing.T) {
 				}},
 				{"1h", lossCause{Reason: "released"}, func(hold reply) { r.post("release", hold.keyed("")) }},
 				{"1h", lossCause{"broken", r.client.Owner().String(), "stuck"}, func(reply) {
-					require.NoError(t, r.client.Break(t.Context(), "pay", r.payEntries()[0], "stuck"))
+					require.NoError(t, r.client.BreakNow(t.Context(), "pay", r.payEntries()[0], "stuck"))
 				}},
 			} {
 				hold := r.post("acquire", `{"name": "pay", "ttl": "`+test.ttl+`"}`)

@@ -116,7 +116,7 @@ func TestLeaseStorePages(t *testing.T) {
 	_, page = get(t, s.url+"/history?backend=db&name=deploy")
 	require.Contains(t, page, "This backend has no wait queue")
 	_, page = get(t, s.url+"/act?do=break&backend=db&name=deploy")
-	require.Contains(t, page, "The holder cannot be notified")
+	require.Contains(t, page, "The holder finds out at its next renewal")
 	require.Contains(t, page, "The holder does not see the reason")
 	require.NotContains(t, page, "is notified")
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -168,7 +169,7 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 		"Sweep":     func() error { _, _, err := c.Sweep(ctx, "q", recipes.ActRemove, []string{"1"}, ""); return err },
 	}
 	for method := range reflect.TypeOf(c).Methods() {
-		if _, ofService := reflect.TypeFor[operate.Service]().MethodByName(method.Name); ofService || method.Name == "Break" || method.Name == "InspectEntry" {
+		if _, ofService := reflect.TypeFor[operate.Service]().MethodByName(method.Name); ofService || strings.HasPrefix(method.Name, "Break") || method.Name == "InspectEntry" {
 			continue
 		}
 		require.Contains(t, unsupported, method.Name, "add the method to this test")
@@ -176,5 +177,5 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 		require.ErrorIs(t, err, recipes.ErrInvalid, method.Name)
 		require.ErrorContains(t, err, "has a lease client, which does not support", method.Name)
 	}
-	require.NoError(t, c.Break(ctx, "deploy", lock.Entries[0], "stuck"))
+	require.NoError(t, c.BreakNow(ctx, "deploy", lock.Entries[0], "stuck"))
 }

@@ -87,8 +87,11 @@ func testPermissions(t *testing.T, servers []*redisserver.Server, url string) {
 	require.Len(t, objects, 1)
 	require.NoError(t, h.Unlock(testContext(t)))
 	h = <-got
-	require.NoError(t, c.Break(testContext(t), "a", soleHolder(t, c, "a")))
-	require.ErrorIs(t, h.Unlock(testContext(t)), recipes.ErrLost)
+	holder, broken := soleHolder(t, c, "a"), make(chan error, 1)
+	go func() { broken <- c.Break(testContext(t), "a", holder) }()
+	eventually(t, "the break", func() bool { return soleHolder(t, c, "a").IsEnding() })
+	require.NoError(t, h.Unlock(testContext(t)))
+	require.NoError(t, <-broken)
 
 	theirs := fencedLock(t, dial(t, url+"&user=bob&prefix=others:", nil), "a")
 	intruder := dial(t, url+"&user=ann&prefix=others:", nil)

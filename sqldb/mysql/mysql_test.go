@@ -349,7 +349,7 @@ func testGuardOnLaggingNode(t *testing.T, c *cluster) {
 			return true
 		})
 		exec(t, c.dbs[1], "REPLACE INTO large SELECT seq, REPEAT('x', 100) FROM seq_1_to_"+fmt.Sprint(rows))
-		require.NoError(t, c.clients[1].Break(testwait.Context(t), name, entry))
+		require.NoError(t, c.clients[1].BreakNow(testwait.Context(t), name, entry))
 		next := c.lock(t, 1, name)
 
 		tx := c.beginWrite(t, 0, value)
