@@ -166,7 +166,7 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 
 // resolveURL parses a URL, merges it with opts, and reports any warnings about the result.
 func resolveURL(url string, opts *Options) (u backendurl.URL, o Options, err error) {
-	if err := backendurl.CheckTypos(url, cmp.Or(opts, &Options{}).Warn); err != nil {
+	if err := backendurl.CheckTypos(url); err != nil {
 		return u, o, err
 	}
 	u, err = backendurl.Parse(url, scheme, defaultPort, "socket")

@@ -50,7 +50,7 @@ func DialLeases(ctx context.Context, rawURL string, opts *Options) (*recipes.Lea
 // resolve parses a URL, and returns a copy of opts in which the URL has filled in the unset fields.
 func resolve(rawURL string, opts *Options) (*target, *Options, error) {
 	o := *cmp.Or(opts, &Options{})
-	if err := backendurl.CheckTypos(rawURL, o.Warn); err != nil {
+	if err := backendurl.CheckTypos(rawURL); err != nil {
 		return nil, nil, err
 	}
 	t, err := parseTarget(rawURL, "redis", deploymentParams...)

@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -129,7 +128,7 @@ func DialRedlock(ctx context.Context, rawURL string, opts *RedlockOptions) (*rec
 
 // resolveRedlock is like resolve, for a Redlock URL. It also reports any warnings about the URL.
 func resolveRedlock(rawURL string, opts *RedlockOptions) (t *target, o RedlockOptions, err error) {
-	if err := backendurl.CheckTypos(rawURL, cmp.Or(opts, &RedlockOptions{}).Warn); err != nil {
+	if err := backendurl.CheckTypos(rawURL); err != nil {
 		return nil, o, err
 	}
 	t, err = parseTarget(rawURL, "redlock")

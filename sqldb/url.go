@@ -76,7 +76,7 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 	if opts != nil {
 		o = *opts
 	}
-	if err := checkText(raw, o.Warn); err != nil {
+	if err := checkText(raw); err != nil {
 		return nil, nil, err
 	}
 	raw, user := backendurl.CutUserinfo(backendurl.Canonical(raw))
@@ -134,14 +134,14 @@ func ReadURL(raw string, opts *Options, schemes ...string) (*Source, *Options, e
 }
 
 // checkText checks a URL before it is parsed.
-func checkText(raw string, warn func(problem string)) error {
+func checkText(raw string) error {
 	if len(raw) > maxURLLength {
 		return invalidURL("is longer than 64 KiB")
 	}
 	if last := strings.TrimRight(raw, "\r\n\t"); last != raw { // url.Parse rejects these
 		return invalidURL("ends with " + backendurl.DescribeSpace(rune(raw[len(last)])) + ": remove it")
 	}
-	return backendurl.CheckTypos(raw, warn)
+	return backendurl.CheckTypos(raw)
 }
 
 func invalidURL(problem string) error { return &recipes.InvalidError{Field: "URL", Problem: problem} }

@@ -255,7 +255,7 @@ func dialTarget(servers []string, useTLS bool, opts *Options) reach.Service {
 
 // resolveURL parses a URL, merges it with opts, and reports any warnings about the result.
 func resolveURL(url string, opts *Options) (u backendurl.URL, o Options, err error) {
-	if err := backendurl.CheckTypos(url, cmp.Or(opts, &Options{}).Warn); err != nil {
+	if err := backendurl.CheckTypos(url); err != nil {
 		return u, o, err
 	}
 	u, err = backendurl.Parse(url, scheme, defaultPort, urlParameters...)

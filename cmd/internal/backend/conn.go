@@ -46,7 +46,6 @@ type Options struct {
 	NoCreate bool // fail instead of creating missing tables or a database file
 	// AllowMissing, with NoCreate, treats missing tables or a missing database file as empty, and logs a note.
 	AllowMissing bool
-	Writes       bool // has no effect
 	// LeasesOnly selects the lease client of a database, for a command that is about a plain lease.
 	LeasesOnly bool
 	// MaxConns limits the pool of a SQL database; see sqldb.Options.
@@ -145,18 +144,6 @@ func (c *Conn) Close(err *error) {
 // Timeout returns how long to wait for a response before reporting the backend as unavailable. It outlasts a failover
 // with the store's default settings.
 func (c *Conn) Timeout() time.Duration { return max(RequestTimeout, c.Backend.Store.timeout) }
-
-// noticeTimeout is how much longer a break can take if the holder learns of it only from a renewal.
-const noticeTimeout = 10 * time.Second
-
-// BreakTimeout returns how long to wait for a lock to be broken, including the time that its holder gets to stop.
-func (c *Conn) BreakTimeout() time.Duration {
-	timeout := c.Timeout() + RequestTimeout
-	if d := c.Backend.Store.database; d != nil && d.slowNotices && c.Recipes != nil {
-		timeout += noticeTimeout
-	}
-	return timeout
-}
 
 // OpenSession opens the client's session, unless it is already open or the store has no sessions.
 func (c *Conn) OpenSession(ctx context.Context) error {

@@ -46,7 +46,7 @@ func (s Store) Given(r *checkup.Report) Guarantees {
 }
 
 func diagnoseKubernetes(ctx context.Context, url string, r *checkup.Report) error {
-	if err := backendurl.CheckTypos(url, r.Warn); err != nil {
+	if err := backendurl.CheckTypos(url); err != nil {
 		return err
 	}
 	kubeapi.DisableLogging()
@@ -54,7 +54,7 @@ func diagnoseKubernetes(ctx context.Context, url string, r *checkup.Report) erro
 }
 
 func diagnoseDynamoDB(ctx context.Context, url string, r *checkup.Report) error {
-	if err := backendurl.CheckTypos(url, r.Warn); err != nil {
+	if err := backendurl.CheckTypos(url); err != nil {
 		return err
 	}
 	return dynamodb.Diagnose(ctx, url, r)

@@ -26,7 +26,7 @@ func (b Backend) Schema() (table, script string, err error) {
 		return "", "", cmdutil.UsageErrorf("%s has no SQL schema: set --backend or LOCKCTL_BACKEND to the URL of a %s database",
 			b.Store.Name, human.JoinWords(names, "or"))
 	}
-	if err := backendurl.CheckTypos(b.url, b.warn); err != nil {
+	if err := backendurl.CheckTypos(b.url); err != nil {
 		return "", "", err
 	}
 	location, _ := backendurl.CutUserinfo(b.url)

@@ -53,7 +53,6 @@ type database struct {
 	ddl          func(table string) string // nil if the store has no schema
 	missing      string                    // says that the full client's storage does not exist
 	leaseWakeUp  string                    // Guarantees.WakeUp of the lease client
-	slowNotices  bool                      // a holder learns of a break only when it renews its session
 	syncReplicas bool                      // a commit that times out can be visible before a synchronous replica has it
 }
 
@@ -122,7 +121,7 @@ var stores = []Store{
 		identify: k8s.Identify, locate: func(_ context.Context, url string) (string, error) { return k8s.Locate(url) },
 		Guarantees: Guarantees{"consensus", "unordered", "yes", "all waiters (watch)", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
-			if err := backendurl.CheckTypos(url, o.warn); err != nil { // the driver has no Warn option
+			if err := backendurl.CheckTypos(url); err != nil {
 				return nil, err
 			}
 			kubeapi.DisableLogging()
@@ -137,7 +136,7 @@ var stores = []Store{
 			return asClient(postgres.DialLeases(ctx, url, &postgres.Options{Options: o.database()}))
 		},
 		database: &database{
-			ddl: postgres.RecipesDDL, missing: missingTables, leaseWakeUp: "all waiters (NOTIFY)", slowNotices: true, syncReplicas: true,
+			ddl: postgres.RecipesDDL, missing: missingTables, leaseWakeUp: "all waiters (NOTIFY)", syncReplicas: true,
 			dial: func(ctx context.Context, url string, o Options) (Client, error) {
 				return asClient(postgres.Dial(ctx, url, &postgres.Options{Options: o.database()}))
 			},
@@ -152,7 +151,7 @@ var stores = []Store{
 			return asClient(mysql.DialLeases(ctx, url, &options))
 		},
 		database: &database{
-			ddl: mysql.RecipesDDL, missing: missingTables, leaseWakeUp: "polling", slowNotices: true, syncReplicas: true,
+			ddl: mysql.RecipesDDL, missing: missingTables, leaseWakeUp: "polling", syncReplicas: true,
 			dial: func(ctx context.Context, url string, o Options) (Client, error) {
 				return asClient(mysql.Dial(ctx, url, new(o.database())))
 			},
@@ -163,7 +162,7 @@ var stores = []Store{
 		identify:   dynamodb.Identify,
 		Guarantees: Guarantees{"strong per item", "unordered", "yes", "polling", "nothing"},
 		dial: func(ctx context.Context, url string, o Options) (Client, error) {
-			if err := backendurl.CheckTypos(url, o.warn); err != nil { // the driver has no Warn option
+			if err := backendurl.CheckTypos(url); err != nil {
 				return nil, err
 			}
 			return asClient(dynamodb.Dial(ctx, url, &dynamodb.Options{Existing: o.NoCreate, AllowMissing: o.AllowMissing, Lease: o.lease()}))

@@ -32,7 +32,7 @@ func (c *Context) ResolvePaths(dir, home string) {
 		}
 	}
 	location, query, hasQuery := strings.Cut(c.Backend, "?")
-	if u, err := url.Parse(location); err == nil && u.Scheme == "sqlite" && backendurl.CheckTypos(c.Backend, nil) == nil { // escaping would hide a typo
+	if u, err := url.Parse(location); err == nil && u.Scheme == "sqlite" && backendurl.CheckTypos(c.Backend) == nil { // escaping would hide a typo
 		if file, err := sqlitefile.Name(u); err == nil && file != sqlitefile.Memory && resolve(file) != file {
 			location = "sqlite:" + escapePath(resolve(file))
 		}

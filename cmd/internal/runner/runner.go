@@ -109,7 +109,7 @@ func Start(ctx context.Context, env *cmdutil.Env, o Options, require backend.Fea
 		return nil, err
 	}
 	r.handleSignals()
-	options := backend.Options{Require: require, Flags: o.Features, Writes: true, TTL: o.TTL, Owner: owner}
+	options := backend.Options{Require: require, Flags: o.Features, TTL: o.TTL, Owner: owner}
 	options.MaxConns = 2 // one process does little at a time, but a fleet has many
 	var ignored []os.Signal
 	if o.Scheduler {

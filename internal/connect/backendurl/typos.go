@@ -19,7 +19,7 @@ import (
 //
 // Other clients may hold locks under such a URL, so it is never reinterpreted, and percent-encoding still selects it.
 // CheckTypos skips passwords, and reports no values.
-func CheckTypos(raw string, _ func(problem string)) error {
+func CheckTypos(raw string) error {
 	problem := StartProblem(raw)
 	if problem == "" {
 		raw, _ = CutUserinfo(raw)

@@ -62,7 +62,7 @@ func TestCheckTypos(t *testing.T) {
 		"postgres://h/db?sslpassword=a?ttl=1":              {},
 		"postgres://h/db?options=-c%20statement_timeout=1": {},
 	} {
-		err := backendurl.CheckTypos(raw, nil)
+		err := backendurl.CheckTypos(raw)
 		if want.err == "" {
 			require.NoError(t, err, raw)
 			continue

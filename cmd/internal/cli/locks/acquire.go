@@ -45,7 +45,6 @@ superseded.`,
 			if err := cmp.Or(o.parseCommon(args, nil, -1, isSet), checkHoldDuration(o.duration, isSet)); err != nil {
 				return err
 			}
-			o.ref.warnAboutID(env)
 			o.Subcommand = "acquire"
 			return runAcquire(cmd.Context(), env, o)
 		},

@@ -57,13 +57,6 @@ func (r *holdRef) checkID(isSet func(flag string) bool) error {
 
 func isAlphanumeric(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
 
-// warnAboutID warns about an ID that seems to lack its variable part. All runs would then share one hold.
-func (r holdRef) warnAboutID(env *cmdutil.Env) {
-	if strings.TrimRight(r.id, "-_/:.#") != r.id || strings.Contains(r.id, "$") {
-		env.Logf("warning: --id %q seems to have an empty or unexpanded variable; runs with the same ID share the lock", r.id)
-	}
-}
-
 func (r *holdRef) setNames(cmd *cobra.Command, names []string) error {
 	if err := r.checkID(cmd.Flags().Changed); err != nil {
 		return err

@@ -79,7 +79,7 @@ stays connected without responding.`,
 // runBreak shows the entry to remove, asks for confirmation, and breaks the entry. The requests before and after the
 // prompt have separate timeouts, so that the user can take any time to answer.
 func runBreak(ctx context.Context, env *cmdutil.Env, name string, o breakOptions) (err error) {
-	ctx, c, err := backend.ConnectWith(ctx, env, backend.NoTimeout, backend.Options{NoCreate: true, AllowMissing: true, Writes: true})
+	ctx, c, err := backend.ConnectWith(ctx, env, backend.NoTimeout, backend.Options{NoCreate: true, AllowMissing: true})
 	if err != nil {
 		return err
 	}
