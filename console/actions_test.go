@@ -196,6 +196,26 @@ func TestBreakSelectsAnEntry(t *testing.T) {
 	require.NoError(t, context.Cause(hold.Context()))
 }
 
+func TestBreakWaitsUnlessTheUserChoosesOtherwise(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, &Options{AllowChanges: true})
+	must(s.client.AcquireDetached(t.Context(), "deploy", time.Hour, nil))
+	lock := s.waitForObject(recipes.KindLock, "deploy", func(o recipes.Object) bool { return o.Holding == 1 })
+	_, page := get(t, s.url+"/act?do=break&backend=mem&name=deploy")
+	require.Contains(t, page, "The lock stays held until its owner releases it, or for up to ")
+
+	form := s.loadForm("break", lock.Kind, "deploy", "typed", "deploy")
+	require.Contains(t, s.submit(form), "The break takes effect when")
+	require.True(t, must(s.client.Inspect(t.Context(), "deploy")).Entries[0].IsEnding())
+
+	form.Set("now", "yes")
+	response, page := s.postForm("/api/act", form)
+	require.Equal(t, http.StatusBadRequest, response.code, page)
+	form.Set("now", "true")
+	require.Equal(t, "The lock was broken.", s.submit(form))
+	require.Empty(t, must(s.client.Inspect(t.Context(), "deploy")).Entries)
+}
+
 func TestActionsChangeStoredState(t *testing.T) {
 	t.Parallel()
 	ctx, s := context.Background(), newFixture(t, &Options{AllowChanges: true})

@@ -50,6 +50,7 @@ func TestBrowserNamesTheRootOfBlockedDeploys(t *testing.T) {
 		page.click("a[href*='do=break']")
 		page.waitFor("document.querySelector('#typed') && document.querySelector('.blockers').innerText.includes('not responding')")
 		page.checkAccessibility()
+		page.eval(`document.querySelector('#now').value = 'true'`) // the holder's TTL outlasts the test
 		page.typeInto("#typed", "db/schema")
 		page.typeInto("#reason", "the migration hangs")
 		page.click(".buttons button")

@@ -118,7 +118,7 @@ func TestBreakNowGivesWorkOnlyTheGracePeriod(t *testing.T) {
 func TestOnlyBreakNowRemovesAnotherLibrarysHolder(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		session := noError(noError(memory.NewStore(f.server, nil)).Connect(f.Context()))
-		defer session.Close(context.Background())
+		defer func() { require.NoError(f, session.Close(context.Background())) }()
 		_, _, err := session.Enter(f.Context(), driver.Queue{Space: driver.SpaceLock, Name: "x"}, []byte("curator"))
 		require.NoError(f, err)
 		require.ErrorIs(f, f.other.Break(f.Context(), "x", f.entries("x")[0], "stuck"), recipes.ErrNotNotified)

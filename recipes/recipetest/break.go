@@ -23,12 +23,12 @@ func (env *testEnv) entry(t testing.TB, c *recipes.Client, name string, i int) r
 	return queue[i]
 }
 
-// requireBrokenBy checks that err reports a break of the named lock, with the given owner label and reason.
-func requireBrokenBy(t testing.TB, err error, name, label, why string) {
+// requireBrokenBy checks that err reports a break of the named lock by the owner "operator", with the given reason.
+func requireBrokenBy(t testing.TB, err error, name, why string) {
 	t.Helper()
 	lost := locktest.RequireLost(t, err, recipes.LostBroken)
 	require.Equal(t, name, lost.Name)
-	require.Equal(t, label, lost.By.Label)
+	require.Equal(t, "operator", lost.By.Label)
 	require.Equal(t, why, lost.Why)
 	require.ErrorIs(t, err, recipes.ErrLost)
 }
@@ -47,8 +47,8 @@ func testBreak(t *testing.T, env *testEnv) {
 	require.NoError(t, operator.Break(context.Background(), "break", seen, "it hangs"))
 	require.NoError(t, waiter.Wait(t).Err)
 	require.True(t, (<-lost).Before(waiter.At), "the holder loses the lock before the waiter acquires it")
-	requireBrokenBy(t, context.Cause(hold.Context()), "break", "operator", "it hangs")
-	requireBrokenBy(t, hold.Unlock(context.Background()), "break", "operator", "it hangs")
+	requireBrokenBy(t, context.Cause(hold.Context()), "break", "it hangs")
+	requireBrokenBy(t, hold.Unlock(context.Background()), "break", "it hangs")
 	require.Greater(t, waiter.Hold.Token(), hold.Token())
 
 	require.NoError(t, other.Context().Err(), "the session's other hold is unaffected")
@@ -113,7 +113,7 @@ func testBreakOutlivesOperator(t *testing.T, env *testEnv) {
 	link.Cut()
 	link.Resume()
 	await(t, hold.Context().Done(), "the holder to notice the break")
-	requireBrokenBy(t, hold.Unlock(t.Context()), "break", "operator", "it is cut off")
+	requireBrokenBy(t, hold.Unlock(t.Context()), "break", "it is cut off")
 	unlock(t, waiter.Granted(t))
 }
 
@@ -192,7 +192,7 @@ func testBreakWaiter(t *testing.T, env *testEnv) {
 	env.waitForEntries(t, operator, "break/waiting", 2)
 	seen := env.entry(t, operator, "break/waiting", 1)
 	require.NoError(t, operator.Break(context.Background(), "break/waiting", seen, "not now"))
-	requireBrokenBy(t, waiter.Wait(t).Err, "break/waiting", "operator", "not now")
+	requireBrokenBy(t, waiter.Wait(t).Err, "break/waiting", "not now")
 	require.NoError(t, hold.Context().Err())
 	env.waitForEntries(t, operator, "break/waiting", 1)
 	unlock(t, hold)

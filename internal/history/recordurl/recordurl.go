@@ -51,7 +51,7 @@ func Open(ctx context.Context, rawURL string, opts *Options) (*Record, error) {
 	if o.Log == nil {
 		o.Log = o.Warn
 	}
-	source, unused, err := sqldb.ReadURL(rawURL, &sqldb.Options{Warn: typoWarner(&o)}, "sqlite", "postgres", "postgresql")
+	source, unused, err := sqldb.ReadURL(rawURL, &sqldb.Options{Warn: o.Warn}, "sqlite", "postgres", "postgresql")
 	if err == nil && (unused.Table != "" || unused.Lease.TTL != 0 || unused.Lease.Poll != 0) {
 		err = invalid("has a ttl, poll or table parameter, which applies only to lock backends: remove it")
 	}

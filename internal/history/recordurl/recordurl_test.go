@@ -161,9 +161,9 @@ func TestAmbiguousLimits(t *testing.T) {
 		file + "?size=12.500GB":               "write 12500 without the period, or 12.5 if",
 		file + "?size=1.125GiB":               "or 1.1250 if",
 		file + "?keep=8.760h":                 "ambiguous keep=8.760h: write 8760 without",
-		file + "&keep=365d":                   `"&keep=" in its file name: write ?keep=`,
-		file + ";size=5GiB":                   `";size=" in its file name: write ?size=`,
-		file + "&keep=365d?size=5GiB":         `"&keep=" in its file name`,
+		file + "&keep=365d":                   `write ?keep=`,
+		file + ";size=5GiB":                   `write ?size=`,
+		file + "&keep=365d?size=5GiB":         `"&keep=" in its address or path`,
 	} {
 		_, err := recordurl.Open(t.Context(), address, nil)
 		require.ErrorIs(t, err, recipes.ErrInvalid, address)
@@ -177,18 +177,14 @@ func TestAmbiguousLimits(t *testing.T) {
 func TestLimitInFileName(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	open := func(name string) (warnings []string) {
-		r, err := recordurl.Open(t.Context(), "sqlite:"+dir+"/"+name, &recordurl.Options{Warn: func(m string) { warnings = append(warnings, m) }})
+	for _, name := range []string{"h.db%26keep=365d", "r&d.db"} {
+		r, err := recordurl.Open(t.Context(), "sqlite:"+dir+"/"+name, nil)
 		require.NoError(t, err)
 		require.NoError(t, r.Close())
-		return warnings
 	}
-	require.Empty(t, open("h.db%26keep=365d"), "an escaped name is deliberate")
 	require.FileExists(t, dir+"/h.db&keep=365d")
-	warnings := open("h.db&keep=365d")
-	require.Len(t, warnings, 1)
-	require.Contains(t, warnings[0], "sets no limit")
-	require.Empty(t, open("r&d.db"))
+	_, err := recordurl.Open(t.Context(), "sqlite:"+dir+"/h.db&keep=365d", nil)
+	require.ErrorContains(t, err, "%26")
 }
 
 // TestAcceptedLimits covers unambiguous limits. Readers also accept ambiguous limits, because they delete nothing.
@@ -244,7 +240,7 @@ func TestOpenPostgreSQL(t *testing.T) {
 	_, err := recordurl.Open(t.Context(), address, readOnly)
 	require.ErrorIs(t, err, recipes.ErrNoStore)
 	_, err = recordurl.Open(t.Context(), address+"&search_path=public?keep=365d", nil)
-	require.ErrorContains(t, err, `"?keep=" in the value of another parameter: write &keep=`)
+	require.ErrorContains(t, err, `"?keep=" in the value of "search_path", where it sets no parameter: write &keep=`)
 	r, err := recordurl.Open(t.Context(), address+"&keep=1d&size=5MB", nil)
 	require.NoError(t, err)
 	require.NoError(t, r.Close())

@@ -39,9 +39,6 @@ func connectSQLite(ctx context.Context, source *sqldb.Source, o *Options) (*sql.
 	}
 	checkAccess := sqlitefile.CheckReadable
 	if !o.ReadOnly {
-		if err := checkFileName(u, file, o.Warn); err != nil {
-			return nil, err
-		}
 		checkAccess = sqlitefile.CheckWritable
 	}
 	if err := checkAccess(file); err != nil {

@@ -15,9 +15,7 @@ import (
 
 // awaitLocks is the wait of "hold" and "acquire". It calls lock, and explains a failure.
 func awaitLocks(ctx context.Context, r *runner.Runner, o holdOptions, lock func(context.Context) error) (err error) {
-	if o.Path == "" {
-		r.Conn.PrefetchFreezes(ctx)
-	}
+	r.Conn.PrefetchFreezes(ctx)
 	if !o.Try && o.Path == "" {
 		if err := checkNested(ctx, r, o); err != nil && !o.reusesHold(ctx, r) {
 			return err
