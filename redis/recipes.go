@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -103,6 +104,7 @@ func newBackend(client redis.UniversalClient, o *Options, owned bool, check *fai
 	return txstore.Backend{
 		Ops: scripts, Leaser: &store{n, check}, Notifier: &hintNotifier{node: n}, Poll: txstore.DefaultPoll, WatchInbox: true,
 		Failovers: &scripts.servers,
+		CheckTTL:  func(ctx context.Context, ttl time.Duration) error { return n.checkTTL(ctx, scripts.anyKey(), ttl) },
 	}, scripts
 }
 

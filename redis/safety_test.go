@@ -157,8 +157,9 @@ func TestLockAfterRestart(t *testing.T) {
 	} {
 		_, err := acquire(ctx, rand.Text(), 15*time.Second, nil)
 		require.NoError(t, err)
-		_, err = acquire(ctx, "full", time.Hour, nil)
+		refused, err := acquire(ctx, "full", time.Hour, &recipes.DetachedOptions{ID: "run"})
 		require.ErrorContains(t, err, "longest safe TTL")
+		require.Zero(t, refused.Key, "a refusal must leave nothing behind")
 		requireLocks(t, url, nil, "")
 	}
 }

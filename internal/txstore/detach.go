@@ -30,6 +30,11 @@ func (s *Store) Detach(id string) {
 func (s *Store) Extend(ctx context.Context, e driver.Entry, value []byte, ttl time.Duration, sequence uint64) error {
 	// An entry that lasts for ttl must be recognizable as a detached hold, or a retry would wait behind it.
 	if s.openSession(e.Session) != nil || detach.IsWaiter(e.Value) {
+		if check := s.backend.CheckTTL; check != nil { // a refusal must not leave an entry that looks detached
+			if err := check(ctx, ttl); err != nil {
+				return err
+			}
+		}
 		if err := s.replaceValue(ctx, e, value, sequence); err != nil {
 			return err
 		}

@@ -38,6 +38,8 @@ type Backend struct {
 	Restoring func(ctx context.Context) bool
 	// LacksTable reports whether a table is known to be missing. It is required if Restoring is set.
 	LacksTable func(ctx context.Context) bool
+	// CheckTTL, if not nil, returns the error with which Ops.Renew would refuse a TTL.
+	CheckTTL func(ctx context.Context, ttl time.Duration) error
 	// Poll is the default of the longest polling interval, such as DefaultPoll.
 	Poll time.Duration
 	// WatchInbox makes each session watch its inbox, with hints or else by polling. Set it if that is cheap. Otherwise, a
