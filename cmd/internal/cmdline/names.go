@@ -34,6 +34,8 @@ func nameProblem(name string, inList, hasOthers bool) string {
 		return fmt.Sprintf("the name %q has leading or trailing white space, so it is not the same as %q", name, trimmed)
 	case hasOthers && name != "" && strings.Trim(name, `.,-–—…=+&\`) == "":
 		return fmt.Sprintf("%q would be the name of a lock", name)
+	case unexpanded().MatchString(name):
+		return fmt.Sprintf("the name %q has an unexpanded variable", name)
 	case strings.IndexAny(name, "–—") == 0:
 		return fmt.Sprintf("%q starts with a typographic dash, but a flag starts with two hyphens", name)
 	case inList && strings.Contains(name, ","):
@@ -44,14 +46,24 @@ func nameProblem(name string, inList, hasOthers bool) string {
 	return ""
 }
 
-// brokenID matches an ID that starts or ends with a separator, or has a variable of a shell, a template or cmd.exe.
-var brokenID = lazyregexp.New(`^[_:.#]|[-_/:.#]$|\$|\{\{|%[A-Z_]{3,}%`)
+var (
+	// unexpanded matches a variable of a shell, a template or cmd.exe.
+	unexpanded = lazyregexp.New(`\$[{(A-Z_]|\{\{|%[A-Z_]{3,}%`)
+	// dangling matches an ID that starts or ends with a separator, or has a dollar sign.
+	dangling = lazyregexp.New(`^[_:.#]|[-_/:.#]$|\$`)
+	// complete matches the IDs that do so by nature: the URL of a numbered build, and long random text in base64url.
+	complete = lazyregexp.New(`://.*/\d+/$|^[-\w]*(\d[a-z]*[A-Z]|[A-Z][a-z]*\d)\w{5}[-\w]*$`)
+)
+
+func isBrokenID(id string) bool {
+	return unexpanded().MatchString(id) || dangling().MatchString(id) && !complete().MatchString(id)
+}
 
 // CheckHoldID refuses an --id that lacks its variable part, because all runs would then share one hold. "release" accepts any
 // ID, so that it can end a hold that another program has acquired.
 func CheckHoldID(cmd *cobra.Command) error {
 	id, _ := cmd.Flags().GetString("id") // most commands have no such flag
-	if slices.Contains([]string{"acquire", "hold", "renew"}, CommandName(cmd)) && brokenID().MatchString(strings.TrimSpace(id)) {
+	if slices.Contains([]string{"acquire", "hold", "renew"}, CommandName(cmd)) && isBrokenID(strings.TrimSpace(id)) {
 		return cmdutil.UsageErrorf("--id %q has an empty or unexpanded variable, so all runs would share the lock; "+
 			"set the variable, and make the ID start and end with a letter or digit", id)
 	}

@@ -17,6 +17,9 @@ func (o Options) acceptsUnkillable() bool {
 
 // CheckKillable returns a usage error if lockctl is known to be unable to kill p after a loss.
 func (o Options) CheckKillable(env *cmdutil.Env, p Process) error {
+	if !o.HoldsNothing && !o.AllProcesses && forksAway(p.Args) {
+		return cmdutil.UsageErrorf("setsid would leave its command running without the lock: add -w, so that it waits for the command")
+	}
 	if o.acceptsUnkillable() {
 		return nil
 	}
@@ -27,6 +30,22 @@ func (o Options) CheckKillable(env *cmdutil.Env, p Process) error {
 		return nil
 	}
 	return cmdutil.UsageErrorf("%s; or accept that risk with --allow-unkillable", o.unkillableProblem(env, what, changer))
+}
+
+// forksAway reports whether a command line starts with a setsid that can exit before its command.
+func forksAway(args []string) bool {
+	if len(args) < 2 || filepath.Base(args[0]) != "setsid" {
+		return false
+	}
+	for _, arg := range args[1:] {
+		if !strings.HasPrefix(arg, "-") {
+			break
+		}
+		if arg == "--wait" || !strings.HasPrefix(arg, "--") && strings.Contains(arg, "w") {
+			return false
+		}
+	}
+	return true
 }
 
 // warnUnkillable logs, once, that a running command has switched to another user. Terminating it for that would do more harm.
