@@ -73,16 +73,16 @@ func (s *session) markReleased() (removals []chan struct{}) {
 	return removals
 }
 
-// awaitMinHold sleeps for the remainder of a hold's MinHold, unless the session ends or the client is closing.
-func (s *session) awaitMinHold(left time.Duration) {
+// awaitMinHold sleeps for the remainder of a hold's MinHold, unless the entry is broken, the session ends or the client is closing.
+func (qe *queueEntry) awaitMinHold(left time.Duration) {
 	if left <= 0 {
 		return
 	}
-	timer := time.NewTimer(left)
-	defer timer.Stop()
+	ctx, cancel := context.WithTimeout(qe.session.ctx, left)
+	defer cancel()
+	qe.setWake(cancel)
 	select {
-	case <-timer.C:
-	case <-s.ctx.Done():
-	case <-s.client.closing:
+	case <-ctx.Done():
+	case <-qe.session.client.closing:
 	}
 }

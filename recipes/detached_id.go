@@ -107,7 +107,7 @@ var errTwin = errors.New("another call with the same ID has acquired the lock")
 // acquireOnce acquires a lock unless a twin does.
 func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock Locker[*Hold]) (DetachedHold, error) {
 	for backoff, evictions := (retry.Backoff{}), 0; ; backoff.Wait(ctx) {
-		if hold, err := s.reuse(ctx, r); !errors.Is(err, ErrLost) || errors.Is(err, errBrokenID) {
+		if hold, err := s.reuse(ctx, r); !errors.Is(err, ErrLost) || errors.Is(err, detach.ErrBrokenID) {
 			return hold, err
 		}
 		if !r.seenFree && !r.Try {
@@ -234,10 +234,6 @@ func (s detachedHolds) awaitTwin(ctx context.Context, r *detachedRequest) bool {
 	return false
 }
 
-// errBrokenID comes with the *LostError of a broken hold that has the request's ID. The earlier call may still rely on that hold,
-// so a retry must not remove it.
-var errBrokenID = errors.New("release the hold with this ID before you acquire it again")
-
 // reuse extends and returns the hold of an earlier call. It returns ErrLost if there is none.
 func (s detachedHolds) reuse(ctx context.Context, r *detachedRequest) (DetachedHold, error) {
 	limited := ctx
@@ -260,8 +256,8 @@ func (s detachedHolds) reuse(ctx context.Context, r *detachedRequest) (DetachedH
 		return DetachedHold{}, fmt.Errorf("lock %q: %w: the hold with this ID was not acquired as build %d; release it first", e.Queue.Name, ErrConflict, r.Build)
 	}
 	hold, err := s.extend(limited, x)
-	if x.seal != nil && x.seal.Waits {
-		return DetachedHold{}, fmt.Errorf("%w; %w", err, errBrokenID)
+	if x.seal != nil && x.seal.Waits { // the earlier call may still rely on the hold
+		return DetachedHold{}, fmt.Errorf("%w; %w", err, detach.ErrBrokenID)
 	}
 	if x.seal != nil {
 		return DetachedHold{}, cmp.Or(s.finishRelease(limited, r, e), err)

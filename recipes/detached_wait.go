@@ -363,7 +363,7 @@ func (w *detachedWait) reuse(ctx context.Context) (DetachedHold, error) {
 		return DetachedHold{}, errReady
 	}
 	switch hold, err := w.holds.reuse(ctx, w.request); {
-	case errors.Is(err, ErrLost) && !errors.Is(err, errBrokenID):
+	case errors.Is(err, ErrLost) && !errors.Is(err, detach.ErrBrokenID):
 		return hold, errOutdated
 	case errors.Is(err, ErrHeld): // it is being released
 		return hold, errRecheck

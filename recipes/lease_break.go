@@ -142,15 +142,17 @@ func (s *leaseSession) checkBroken(ctx context.Context, gone error) error {
 	if len(leases) == 0 || leases[0].ID != brokenPrefix+lease.ID {
 		return gone
 	}
+	lost := &LostError{Name: lease.Name, Reason: LostBroken, Why: leaseBreakReason}
 	owner.mu.Lock()
 	var hold *Hold
 	for _, qe := range owner.entries[driver.Queue{Space: driver.SpaceLock, Name: lease.Name}] {
 		hold = qe.hold
+		qe.markBrokenLocked(lost)
 	}
 	owner.mu.Unlock()
 	if hold == nil {
 		return gone
 	}
-	hold.lose(hold.lock.lostError(LostBroken, nil), grace)
+	hold.loseToBreak(lost, grace)
 	return errBroken
 }

@@ -121,7 +121,7 @@ func (e *BreakPendingError) Error() string {
 	if e.Overdue() {
 		return fmt.Sprintf("%s is still connected, but has not confirmed the break", e.Holder)
 	}
-	return fmt.Sprintf("the break takes effect when %s has stopped, or by %s", e.Holder, e.Until.UTC().Format(time.RFC3339))
+	return fmt.Sprintf("the break takes effect when the hold of %s is released, or by %s", e.Holder, e.Until.UTC().Format(time.RFC3339))
 }
 
 // Is reports whether target is [ErrHeld].

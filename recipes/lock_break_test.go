@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/testing/hookstore"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/recipes"
@@ -149,5 +150,37 @@ func TestNoWorkStartsUnderAWaiterThatIsBeingCanceled(t *testing.T) {
 		_, _, err := f.other.CancelDetached(f.Context(), "run", "x")
 		require.NoError(f, err)
 		require.ErrorIs(f, step.Wait(f).Err, recipes.ErrLost)
+	})
+}
+
+func TestBreakEndsMinHold(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		hold := locktest.Lock(f, noError(f.client.Mutex("x", &recipes.MutexOptions{MinHold: time.Hour})).Lock)
+		unlocked := locktest.Async(f.Context(), func(ctx context.Context) (any, error) { return nil, hold.Unlock(ctx) })
+		require.NoError(f, f.other.Break(f.Context(), "x", f.entries("x")[0], "stuck"))
+		unlocked.Granted(f)
+	})
+}
+
+func TestBreakHonorsAPromisedDeadline(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		hold := noError(noError(f.client.Mutex("x", nil)).Lock(detach.WithPromisedDeadline(f.Context())))
+		promised := hold.Deadline()
+		require.NoError(f, f.other.Break(f.Context(), "x", f.entries("x")[0], "stuck"))
+		require.True(f, time.Now().After(promised))
+		requireStopped(f, hold, recipes.LostBroken)
+	})
+}
+
+func TestBrokenHoldNoLongerPassesAFreeze(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		acquireX(f, time.Hour, nil)
+		within := recipes.WithEnclosingSessions(f.Context(), f.entries("x")[0].OwnerID())
+		noError(f.other.Freeze(f.Context(), "*", nil))
+		next := noError(f.client.Mutex("y", nil))
+		locktest.Unlock(f, noError(next.TryLock(within)))
+		requirePending(f, f.other.Break(f.Context(), "x", f.entries("x")[0], "stuck"))
+		_, err := next.TryLock(within)
+		require.ErrorIs(f, err, recipes.ErrFrozen)
 	})
 }

@@ -179,6 +179,14 @@ func (qe *queueEntry) setWake(cancel context.CancelFunc) {
 	}
 }
 
+// markBrokenLocked records a break, and interrupts a wait for the lock or for MinHold. The caller must hold session.mu.
+func (qe *queueEntry) markBrokenLocked(lost *LostError) {
+	qe.broken = lost
+	if qe.wake != nil {
+		qe.wake()
+	}
+}
+
 // markRemoving records that the entry is about to be removed. It returns false if the removal has already started
 // or the entry is gone.
 func (qe *queueEntry) markRemoving() bool {

@@ -104,7 +104,9 @@ func (l *lockable) isFinishing(ctx context.Context, f Freeze) (bool, error) {
 	}
 	locks, err := l.client.coveredLocks(ctx, f)
 	return slices.ContainsFunc(locks, func(o Object) bool {
-		return o.Name != l.name && slices.ContainsFunc(o.Holders(), func(e Entry) bool { return e.Session != "" && slices.Contains(sessions, e.OwnerID()) })
+		return o.Name != l.name && slices.ContainsFunc(o.Holders(), func(e Entry) bool {
+			return e.Session != "" && !e.IsEnding() && slices.Contains(sessions, e.OwnerID())
+		})
 	}), err
 }
 

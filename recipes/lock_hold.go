@@ -359,7 +359,7 @@ func (h *Hold) removeAfter(cause error, after time.Duration, retried bool) {
 		if wasLost {
 			retry.Sleep(graceCtx, after)
 		} else {
-			s.awaitMinHold(after)
+			h.entry.awaitMinHold(after)
 		}
 		err := h.entry.remove(retried)
 		if wasLost {

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -151,10 +152,7 @@ func (s *session) applyNotice(n notice) {
 	hold := qe.hold
 	switch {
 	case n.Kind == noticeBreak:
-		qe.broken = n.lostError()
-		if qe.wake != nil {
-			qe.wake()
-		}
+		qe.markBrokenLocked(n.lostError())
 	case n.Kind == noticeAsk && hold != nil:
 		hold.deliverRequestLocked(n.request())
 	}
@@ -167,8 +165,16 @@ func (s *session) applyNotice(n notice) {
 		lost := n.lostError().withStopBy(time.Now().Add(min(n.grace(), shortest/marginDivisor)))
 		hold.releaseOnce.Do(func() { hold.end(lost, shortest) })
 	case n.Kind == noticeBreak:
-		hold.lose(n.lostError(), min(n.grace(), s.margin()))
+		hold.loseToBreak(n.lostError(), min(n.grace(), s.margin()))
 	}
+}
+
+// loseToBreak is like lose, but honors a deadline that the holder has promised. The margin covers a renewal that is just completing.
+func (h *Hold) loseToBreak(lost *LostError, grace time.Duration) {
+	if detach.PromisesDeadline(h.lockCtx) {
+		grace = time.Until(h.Deadline()) + h.entry.session.margin()
+	}
+	h.lose(lost, grace)
 }
 
 // deliverRequestLocked delivers a release request, replacing any earlier one that has not been received. The caller

@@ -22,8 +22,8 @@ type MutexOptions struct {
 	// from the name, under the client's root.
 	Path string
 	// MinHold is the minimum time that a hold excludes other owners, even if it is unlocked sooner. Unlock
-	// waits for MinHold to pass, and finishes in the background if its context is done first. Closing the
-	// client or losing the session releases the lock regardless. Defaults to 0.
+	// waits for MinHold to pass, and finishes in the background if its context is done first. A break, closing
+	// the client or losing the session releases the lock regardless. Defaults to 0.
 	MinHold time.Duration
 	// MaxHold is the maximum duration of a hold. When it elapses, the hold is lost with [LostMaxHold].
 	// Defaults to no limit.

@@ -31,6 +31,9 @@ type Wait struct {
 // ErrWaiting means that a call with [Wait.Poll] has ended, and that the caller must repeat it to keep waiting.
 var ErrWaiting = errors.New("the wait continues with the next call")
 
+// ErrBrokenID comes with the LostError of a call whose ID belongs to a broken hold.
+var ErrBrokenID = errors.New("release the hold with this ID before you acquire it again")
+
 type waitKey struct{}
 
 // WithWait returns a context for one call of AcquireDetached.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/operate"
@@ -98,6 +99,8 @@ func QueueEntryLost(what string, err error) error {
 	switch {
 	case lost.Why == "":
 		return entryLost
+	case errors.Is(err, detach.ErrBrokenID):
+		return WithMessage(entryLost, fmt.Sprintf("%s: the hold was broken%s: %s; %v", what, byText(lost), lost.Why, detach.ErrBrokenID))
 	case strings.HasPrefix(what, "locks "): // the caller may have acquired this one already
 		return WithMessage(entryLost, fmt.Sprintf("%s: the queue entry for lock %q was removed%s: %s", what, lost.Name, byText(lost), lost.Why))
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/concurrency/health"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/statejson"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -143,6 +144,11 @@ func resigned(round context.Context) bool {
 	return errors.Is(context.Cause(round), election.ErrResigned)
 }
 
+// reportsDeadlines reports whether the candidate serves an application that learns of a loss only by asking.
+func (c *candidate) reportsDeadlines() bool {
+	return c.o.listen != "" && len(c.Command) == 0 && !c.Stdio
+}
+
 // campaign blocks until the candidate is elected.
 func (c *candidate) campaign(ctx context.Context) (*election.Lead, error) {
 	r, o, gate := c.Runner, c.o, c.health
@@ -160,6 +166,9 @@ func (c *candidate) campaign(ctx context.Context) (*election.Lead, error) {
 		if leader, err := e.Leader(ctx); err == nil {
 			r.Env.Logf("campaigning in election %q, led by %s", o.Name, leader.Owner)
 		}
+	}
+	if c.reportsDeadlines() {
+		ctx = detach.WithPromisedDeadline(ctx)
 	}
 	what := fmt.Sprintf("election %q", o.Name)
 	var last error // of the last attempt

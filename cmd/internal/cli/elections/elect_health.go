@@ -18,9 +18,11 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/help"
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
 	"github.com/lockctl/lockctl/cmd/internal/runner"
+	"github.com/lockctl/lockctl/cmd/internal/runner/supervise"
 	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/concurrency/health"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 // healthOptions are the flags of the health check.
@@ -155,8 +157,10 @@ func (c *candidate) checkHealth(lead *election.Lead) *checkedLead {
 // awaitApplication waits until an application that lockctl cannot terminate must have stopped its work. That is the last deadline
 // that it may have seen.
 func (c *candidate) awaitApplication(ctx context.Context, r *runner.Runner, lost error) {
-	if unhealthy, ok := errors.AsType[unhealthyError](lost); ok && !c.Stdio {
-		d := time.Until(unhealthy.stopBy)
+	_, unhealthy := errors.AsType[unhealthyError](lost)
+	loss, _ := errors.AsType[*recipes.LostError](lost)
+	if unhealthy && !c.Stdio || c.reportsDeadlines() && loss != nil && loss.Reason == recipes.LostBroken {
+		d := time.Until(supervise.StopBy(lost))
 		if d >= time.Second {
 			c.Env.Logf("election %q: resigning in %v, when the deadline that was last reported to the application has passed", c.Name, d.Round(time.Second))
 		}

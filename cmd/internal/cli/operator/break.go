@@ -142,7 +142,7 @@ func reportBreak(env *cmdutil.Env, lock recipes.Object, entry recipes.Entry, err
 	case isPending && pending.Overdue():
 		err = cmdutil.Errorf(cmdutil.ExitNotAcquired, "lock %q is not free yet: %v; %s", lock.Name, pending, useNow)
 	case isPending:
-		env.Logf("the break of lock %q takes effect when %s has stopped, so the lock may stay held %s; to free it sooner, %s",
+		env.Logf("the break of lock %q takes effect when the hold of %s is released or expires, so the lock may stay held %s; to free it sooner, %s",
 			lock.Name, output.Owner(entry), output.UntilText(pending.Until, time.Now(), ""), useNow)
 		return pending.Until.UTC().Round(time.Second), nil
 	case errors.Is(err, recipes.ErrNotNotified):
