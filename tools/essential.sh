@@ -32,7 +32,7 @@ tests=(
 	# CLI scripts.
 	TestEtcd/{hold,break,elect,job,limit,queue,kinds,pipelines}
 	TestZooKeeper/{hold,kinds}
-	TestRecipesOnDatabases/{PostgreSQL,SQLite,Redis}/WithTables/{shared,kinds}
+	TestRecipesOnDatabases/{PostgreSQL,SQLite,Redis}/{shared,kinds}
 
 	TestBrowserFollowsALock
 )
