@@ -385,7 +385,7 @@ func (qe *queueEntry) grant(ctx context.Context) (*Hold, error) {
 		return nil, lost
 	}
 	hold.recordAcquired()
-	s.watchNewHold(qe)
+	s.watchNewHold(hold)
 	return hold, nil
 }
 

@@ -179,7 +179,7 @@ func TestBrokenHoldNoLongerPassesAFreeze(t *testing.T) {
 		noError(f.other.Freeze(f.Context(), "*", nil))
 		next := noError(f.client.Mutex("y", nil))
 		locktest.Unlock(f, noError(next.TryLock(within)))
-		requirePending(f, f.other.Break(f.Context(), "x", f.entries("x")[0], "stuck"))
+		require.ErrorIs(f, f.other.Break(f.Context(), "x", f.entries("x")[0], "stuck"), recipes.ErrHeld)
 		_, err := next.TryLock(within)
 		require.ErrorIs(f, err, recipes.ErrFrozen)
 	})

@@ -16,7 +16,7 @@ import (
 // A renewal proves that the session is alive, but not that its entries exist. An administrator may have deleted one, or
 // the holder may have missed the notice of a break. Before a renewal extends the deadline, the session therefore verifies
 // the entries that were granted at least one margin ago. For a younger entry, the new deadline is within one TTL of the
-// grant. A short hold thus costs nothing. A leader expects to stay, so it verifies its entry at once. The driver watches a verified entry, so a long hold costs one read.
+// grant. A short hold thus costs nothing. A leader expects to stay, so it starts sooner. The driver watches a verified entry, so a long hold costs one read.
 
 // renewAndVerify returns the outcome of a renewal that may extend the deadline.
 //
@@ -41,11 +41,17 @@ func (s *session) renewAndVerify() renewal {
 // isLongLived reports whether the holds of l are verified from the start.
 func (l *lockable) isLongLived() bool { return l.kind == KindElection || l.kind == KindJob }
 
-// watchNewHold lets the driver report the removal of a long-lived entry without waiting for the next renewal.
-func (s *session) watchNewHold(qe *queueEntry) {
-	if s.removalSeen != nil && qe.lock.isLongLived() {
-		s.client.spawn(func() { _ = s.verify([]*queueEntry{qe}) }) // after a failure, the next renewal verifies the entry
+// watchNewHold lets the driver report the removal of a long-lived entry without waiting for the next renewal. The delay keeps
+// that out of rapid handoffs.
+func (s *session) watchNewHold(h *Hold) {
+	if s.removalSeen == nil || !h.lock.isLongLived() {
+		return
 	}
+	s.client.spawn(func() { // exits when the store has replied or the hold ends
+		if retry.Sleep(h.ctx, recordDelay) == nil {
+			_ = s.verify([]*queueEntry{h.entry}) // after a failure, the next renewal verifies the entry
+		}
+	})
 }
 
 // onRemovalSeen starts a renewal if another client has removed a held entry. Its verification determines the reason.

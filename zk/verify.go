@@ -50,7 +50,7 @@ func (s *session) verifyNode(ctx context.Context, own driver.Entry) error {
 			if s.reportRemoval == nil {
 				return
 			}
-			s.zk.conn.calls.Go(func() { // a write also fires the watch, and a leader publishes as soon as it is elected
+			s.zk.conn.calls.Go(func() { // a write also fires the watch
 				if w.deleted.Load() || errors.Is(s.verifyNode(s.zk.ctx, own), gozk.ErrNoNode) {
 					s.reportRemoval(own)
 				}

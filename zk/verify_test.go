@@ -22,6 +22,10 @@ func testNewLeaderNoticesDeletion(t *testing.T, s *zkserver.Server) {
 		lead, err := e.Campaign(testCtx(t), "first")
 		require.NoError(t, err)
 		for range proclamations {
+			eventually(t, "the leader to watch its node", func() bool { // which the proclamation fires
+				entry, err := lead.Hold().Pin()
+				return err == nil && entry.Handle.(*ownNode).verified.Load() != nil
+			})
 			require.NoError(t, lead.Proclaim(testCtx(t), "next"))
 		}
 		nodes, _, err := admin.Children(queueDir(root, "indexer"))

@@ -60,8 +60,13 @@ func testCost(t *testing.T, env *suite.Env) {
 	_, e := newCandidate(t, env, "")
 	resign(t, elect(t, e, "")) // warm up: open the session and create any persistent nodes
 	before, start := env.Server.Cost(t), time.Now()
+	long := 0 // a leader that lasts for 100 ms watches its entry
 	for range cycles {
+		began := time.Now()
 		resign(t, elect(t, e, "x"))
+		if time.Since(began) >= 100*time.Millisecond {
+			long++
+		}
 	}
 	cost := env.Server.Cost(t).Sub(before)
 	t.Logf("%d campaigns and resignations: %+v", cycles, cost)
@@ -69,9 +74,9 @@ func testCost(t *testing.T, env *suite.Env) {
 	const once = 3 // the session may start watching its inbox during the measurement
 	// The client looks up the freezes every two seconds, which takes some stores two reads.
 	freezeReads := 2 * int(time.Since(start)/(2*time.Second))
-	require.LessOrEqual(t, cost.Reads, cycles+once+freezeReads, "reads")
-	require.LessOrEqual(t, cost.Watches, once, "watches")
-	require.Zero(t, cost.Events, "events")
+	require.LessOrEqual(t, cost.Reads, cycles+once+freezeReads+2*long, "reads")
+	require.LessOrEqual(t, cost.Watches, once+long, "watches")
+	require.LessOrEqual(t, cost.Events, 2*long, "events")
 }
 
 func testResign(t *testing.T, env *suite.Env) {
