@@ -254,7 +254,7 @@ func (r *run) leftovers(ctx context.Context) ([]string, error) {
 	if err := r.reapSessions(ctx); err != nil {
 		return nil, err
 	}
-	if err := r.admin.ExpireNotices(ctx, dataRoot); err != nil {
+	if err := r.admin.ExpireNotices(ctx); err != nil {
 		return nil, err
 	}
 	return r.admin.Leftovers(ctx, dataRoot)

@@ -2,28 +2,28 @@ package cluster
 
 import (
 	"context"
-	"strings"
-
-	clientv3 "go.etcd.io/etcd/client/v3"
-
-	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// ExpireNotices ends the leases of the notices that outlive an operator on etcd. They would take an hour to expire.
-func (a *Admin) ExpireNotices(ctx context.Context, root string) error {
+// The TTL of a notice's lease, in seconds, is in this range. No other lease of a run is.
+const minNoticeTTL, maxNoticeTTL = 3600, 7200
+
+// ExpireNotices ends the leases of the notices that outlive an operator on etcd, which would take an hour to expire. After a
+// fault, such a lease can have no key.
+func (a *Admin) ExpireNotices(ctx context.Context) error {
 	e, ok := a.store.(*etcdStore)
 	if !ok {
 		return nil
 	}
-	notices, err := e.client.Get(ctx, root+"/"+driver.SpaceInbox+"/", clientv3.WithPrefix())
+	leases, err := e.client.Leases(ctx)
 	if err != nil {
 		return err
 	}
-	for _, kv := range notices.Kvs {
-		if !strings.Contains(string(kv.Key), driver.DetachableMark) {
-			continue
+	for _, l := range leases.Leases {
+		left, err := e.client.TimeToLive(ctx, l.ID)
+		if err == nil && minNoticeTTL <= left.GrantedTTL && left.GrantedTTL <= maxNoticeTTL {
+			_, err = e.client.Revoke(ctx, l.ID)
 		}
-		if _, err := e.client.Revoke(ctx, clientv3.LeaseID(kv.Lease)); err != nil {
+		if err != nil {
 			return err
 		}
 	}
