@@ -146,6 +146,10 @@ func (e Entry) CanConfirmBreak() bool { return e.current }
 // maxBreakWait limits the wait of Break, apart from BreakGrace.
 const maxBreakWait = time.Minute
 
+// maxMarkWrites is how often a mark may be missing after its write. A concurrent request can explain that once, whereas a store that
+// is out of space always extends a hold but keeps its value.
+const maxMarkWrites = 3
+
 // A breakCall is one call of Break, on any kind of client.
 type breakCall struct {
 	holds  detachedHolds
@@ -155,7 +159,7 @@ type breakCall struct {
 	audit  func() // only the first call may have an effect
 
 	withdraw func() // removes the notice; nil until it has been delivered
-	written  bool   // a seal or another ID was written
+	writes   int    // of a seal or another ID
 }
 
 func (b *breakCall) run(ctx context.Context) error {
@@ -213,15 +217,16 @@ func (b *breakCall) mark(ctx context.Context, e driver.Entry) (err error) {
 		return fmt.Errorf("%w: %s does not use lockctl", ErrNotNotified, entry.who())
 	case strings.HasPrefix(e.ID, driver.JointLeasePrefix):
 		return fmt.Errorf("%w: a lease client cannot reach a holder in a wait queue", ErrNotNotified)
-	case b.written: // when it is out of space, a store can extend a hold but keep its value
-		err = fmt.Errorf("%w: the backend is out of space", driver.ErrRefused)
+	case b.writes == maxMarkWrites:
+		err = mapError(fmt.Errorf("%w: the backend is out of space", driver.ErrRefused))
 	case entry.IsDetached():
-		b.written, err = true, b.holds.sealForBreak(ctx, b.holds.keyOf(e), b.notice.Why)
+		b.writes++
+		err = b.holds.sealForBreak(ctx, b.holds.keyOf(e), b.notice.Why)
 	case entry.IsDetachedWaiter():
 		b.audit() // which is where the waiter's caller finds the reason
 		_, err = b.holds.withdrawWithRetries(ctx, e)
 	case b.isLease(e):
-		b.written = true
+		b.writes++
 		_, err = b.holds.try(ctx, func(ctx context.Context) error { return b.leases.reassign(ctx, e, brokenPrefix) })
 	default:
 		b.withdraw, err = b.holds.client.deliver(ctx, e, b.notice)
