@@ -128,7 +128,7 @@ func (c *Client) deliver(ctx context.Context, target driver.Entry, n notice) (wi
 		sent, err = c.enterDetached(ctx, inboxOf(target.Session), n, lifetime)
 	}
 	return func() { // after a failure, the notice expires
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.opts.CloseTimeout)
+		ctx, cancel := context.WithTimeout(ctx, c.opts.CloseTimeout)
 		defer cancel()
 		_ = holds.queues.Remove(ctx, sent)
 		if holds.sharesSession() { // only a listing expires the notices of operators that did not wait
@@ -145,7 +145,11 @@ func (c *Client) enterDetached(ctx context.Context, q driver.Queue, n notice, tt
 	if !holds.sharesSession() {
 		var closeSlot func()
 		inbox.sessions, closeSlot = c.newPrivateSlot()
-		defer closeSlot()
+		defer func() {
+			if !c.spawn(closeSlot) { // the caller need not wait for the end of the session
+				closeSlot()
+			}
+		}()
 	}
 	qe, err := inbox.enter(ctx, n.encode())
 	if err != nil {

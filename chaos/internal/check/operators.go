@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -122,7 +123,7 @@ func (c *checker) matchesBreak(o *op, e history.Event) bool {
 		if reason != nil && reason[1] != (opKey{b.Proc, b.Op}).String() {
 			return false
 		}
-		if b.T <= e.T && slices.ContainsFunc(c.twins[o.id], func(p *op) bool { return slices.Contains(p.breaks, b) }) { // a retry finds the broken hold
+		if b.T <= e.T && reason != nil && strings.Contains(e.Err, detach.ErrBrokenID.Error()) { // the call that created the hold may have failed
 			return true
 		}
 		// The goroutines that share a mutex pass its entry on, so the break may precede the call.
