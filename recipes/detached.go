@@ -39,7 +39,7 @@ type DetachedOptions struct {
 	Owner Owner
 }
 
-// A DetachedHold is a hold that outlives its process. It lasts until it is released or broken, or until it expires.
+// A DetachedHold is a hold that outlives its process. It lasts until it is released or expires. A break stops its renewals.
 type DetachedHold struct {
 	// Key identifies the hold, and contains the lock's name and the fencing token.
 	Key HoldKey

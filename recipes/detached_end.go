@@ -16,7 +16,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A release or a break first seals a hold, and then waits for the work that has announced itself. Work first announces itself,
+// A release first seals a hold, and then waits for the work that has announced itself. Work first announces itself,
 // and then checks for a seal. Whatever the order of these steps, at least one side sees the other.
 
 // A seal is stored in a hold that is ending. The hold can no longer be renewed, reused or attached to.
