@@ -230,5 +230,9 @@ func (s detachedHolds) beforeBreak(ctx context.Context, target driver.Entry, rea
 		notify = func(driver.Entry) error { return nil }
 	}
 	e, err := s.stopWork(ctx, key, s.client.newSeal(reason), notify)
-	return *cmp.Or(e, &target), err
+	if e == nil {
+		return target, err
+	}
+	e.Plain = target.Plain // only the bridge's listings set it
+	return *e, err
 }

@@ -340,6 +340,22 @@ func testBreakAndAskPlainLease(t *testing.T, e env) {
 	asked.Granted(t)
 }
 
+// testBreakDetachedLease breaks a lease client's detached hold with a client that also has wait queues.
+func testBreakDetachedLease(t *testing.T, e env) {
+	c, owner := e.client(t, "", 0), e.leaseClient(t, "plain", 0)
+	for _, waitFirst := range []bool{false, true} {
+		hold, err := owner.AcquireDetached(t.Context(), lockName, time.Hour, nil)
+		require.NoError(t, err)
+		if waitFirst {
+			require.ErrorAs(t, c.Break(t.Context(), lockName, inspect(t, c).Holders()[0], "it hangs"), new(*recipes.BreakPendingError))
+			_, err = owner.RenewDetached(t.Context(), hold.Key, time.Hour)
+			locktest.RequireLost(t, err, recipes.LostBroken)
+		}
+		require.NoError(t, c.BreakNow(t.Context(), lockName, inspect(t, c).Holders()[0], "it hangs"))
+		require.Empty(t, inspect(t, c).Entries)
+	}
+}
+
 // testJointLeaseExpires checks that lease clients get the lock after a crash, although they never remove sessions. A
 // waiter with a long TTL has left the queue before.
 func testJointLeaseExpires(t *testing.T, e env) {

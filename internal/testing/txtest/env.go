@@ -61,6 +61,7 @@ func tests(d Database) (all []suite.Test) {
 		"MaxHolds":                    testMaxHolds,
 		"RevisionsFollowClock":        testRevisionsFollowClock,
 		"BreakAndAskPlainLease":       testBreakAndAskPlainLease,
+		"BreakDetachedLease":          testBreakDetachedLease,
 		"JointLeaseExpires":           testJointLeaseExpires,
 		"PublishReachesLeaseClients":  testPublishReachesLeaseClients,
 		"HistoryOfBothKinds":          testHistoryOfBothKinds,
