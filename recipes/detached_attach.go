@@ -111,6 +111,9 @@ func (a *attachment) open(ctx context.Context) (start time.Time, err error) {
 		}
 		x := a.newExtension()
 		if _, err = a.holds.extend(ctx, x); err != nil {
+			if x.seal != nil { // an earlier attempt may have stored the announcement, which would delay the release until it lapses
+				_ = a.announcement.retract(ctx)
+			}
 			a.announcement.abandon()
 			return start, err
 		}

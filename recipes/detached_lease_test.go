@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -112,6 +113,24 @@ func TestWorkThatAttachesDuringTheReleaseOfALeaseStopsFirst(t *testing.T) {
 			require.ErrorIs(l, err, recipes.ErrLost)
 		}))
 		require.True(l, noError(releaser.ReleaseDetached(l.Context(), key)))
+	})
+}
+
+func TestWorkThatCannotAttachDoesNotDelayTheReleaseOfALease(t *testing.T) {
+	simulateLeases(t, func(l leaseTest) {
+		operator, key := l.operator()
+		worker, _ := l.worker()
+		var release sync.WaitGroup
+		start := time.Now()
+		l.leaser.Once(l, "Renew", "", hookstore.After(func() {
+			release.Go(func() { noError(operator.ReleaseDetached(l.Context(), key)) })
+			synctest.Wait()
+		}))
+		_, err := worker.AttachDetached(l.Context(), key, 0)
+		require.ErrorIs(l, err, recipes.ErrLost)
+		release.Wait()
+		require.Less(l, time.Since(start), time.Second)
+		l.requireFree()
 	})
 }
 
