@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"encoding/json"
+	"regexp"
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
@@ -37,6 +38,9 @@ type storedMeta struct {
 	Seal    json.RawMessage `json:"seal"`
 }
 
+// reassigned matches the ID that a break or a release gives a lease instead of a seal.
+var reassigned = regexp.MustCompile("^(broken|ending)-")
+
 func readMeta(e driver.Entry) (meta storedMeta) {
 	_ = json.Unmarshal(e.Value, &meta) // any other value is not a detached hold
 	return meta
@@ -59,7 +63,7 @@ func (o *observer) recordHolds(entries []driver.Entry) {
 	holds, now := map[string]history.Event{}, o.run.log.Now()
 	for _, e := range entries {
 		meta := readMeta(e)
-		if meta.Seal != nil || !meta.Expires.After(time.Now()) {
+		if meta.Seal != nil || reassigned.MatchString(e.ID) || !meta.Expires.After(time.Now()) {
 			continue
 		}
 		hold, ok := o.holds[e.ID]
