@@ -16,14 +16,14 @@
 //   - A lock always has an expiry. One script atomically acquires the lock and sets its fencing token and expiry.
 //   - Fencing tokens and register versions never fall behind the server's clock. They keep increasing even after
 //     data loss, unless the clock is set back.
-//   - Unless [Options.Accept] names the risk, a server that evicts keys is refused, a server that has just started without an
-//     append-only file grants no lock, and a replica must confirm each grant and renewal.
+//   - Unless [Options.Accept] names the risk, a server that evicts keys is refused, and a replica must confirm each grant and
+//     renewal. A server without an append-only file grants no lock just after its start, and is refused for lasting data.
 //   - A watch detects that the server has lost writes, and starts again from the current state.
 //
 // # Limitations
 //
 //   - A failover or restart can undo acknowledged writes. Replication is asynchronous, and without "appendfsync
-//     always", a restart can lose the last second of writes, or all data. A job can then run a tick again, a queue
+//     always", a restart can lose the last second of writes. A job can then run a tick again, a queue
 //     item can vanish or be delivered again, a value can revert, and a rate limiter can forget spent tokens. If that
 //     is unacceptable, use etcd, ZooKeeper or a SQL database.
 //   - A lock can have two holders after the promotion of a replica that had not confirmed it, or if the append-only file is

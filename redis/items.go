@@ -50,7 +50,7 @@ func (o *ops) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, e
 
 // createItems returns the Version and Created of each new item. The Version of an existing item is 0.
 func (o *ops) createItems(ctx context.Context, items []txstore.Write, quiet bool) ([]txstore.Row, error) {
-	if err := o.node.refuseEviction(ctx, o.anyKey()); err != nil {
+	if err := o.checkWrite(ctx, driver.SpaceItem); err != nil {
 		return nil, err
 	}
 	args := append(make([]string, 0, 2+2*len(items)), workQueue(items[0].Register), flag(quiet))
@@ -66,7 +66,7 @@ func (o *ops) createItems(ctx context.Context, items []txstore.Write, quiet bool
 }
 
 func (o *ops) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) (applied []bool, _ error) {
-	if err := o.node.refuseEviction(ctx, o.anyKey()); err != nil {
+	if err := o.checkWrite(ctx, driver.SpaceItem); err != nil {
 		return nil, err
 	}
 	args := append(make([]string, 0, 1+4*len(swaps)), flag(quiet))

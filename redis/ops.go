@@ -154,7 +154,7 @@ func (o *ops) EndSession(ctx context.Context, session string, ifExpired bool) (r
 }
 
 func (o *ops) Enter(ctx context.Context, request txstore.Enter) (txstore.Position, error) {
-	if err := o.node.refuseEviction(ctx, o.anyKey()); err != nil {
+	if err := o.checkWrite(ctx, request.Queue.Space); err != nil {
 		return txstore.Position{}, err
 	}
 	q := request.Queue
@@ -211,8 +211,10 @@ func (o *ops) Complete(ctx context.Context, key txstore.Key, register txstore.Wr
 }
 
 func (o *ops) Swap(ctx context.Context, write txstore.Write) (txstore.Row, error) {
-	if err := o.checkWrite(ctx, write.Register.Space, write.Value); err != nil {
-		return txstore.Row{}, err
+	if write.Value != nil {
+		if err := o.checkWrite(ctx, write.Register.Space); err != nil {
+			return txstore.Row{}, err
+		}
 	}
 	send := call[any]
 	if write.TTL > 0 { // a rate limiter's round has its own goroutine, and its callers can stop waiting for it

@@ -25,7 +25,8 @@ type Options struct {
 	//
 	//   - "eviction": use a server that evicts keys. Otherwise, only rate limiters work there.
 	//   - "restart": trust a server without an append-only file. Otherwise, it grants no lock for 16 seconds after it
-	//     starts, and refuses TTLs and detached holds of more than 15 seconds.
+	//     starts, and refuses TTLs and detached holds of more than 15 seconds, and data that outlasts a session, such as
+	//     work items, jobs, results, freezes and values.
 	//   - "failover": don't wait until a replica has confirmed a grant or a renewal.
 	Accept []string
 	// Warn, if not nil, receives human-readable warnings. It is called:

@@ -67,6 +67,16 @@ func (n *node) checkTTL(ctx context.Context, key string, ttl time.Duration) erro
 		"its longest safe TTL of %v: set appendonly yes, shorten the TTL, or %s", recipes.ErrInvalid, ttl.Truncate(time.Second/10), maxVolatileTTL, backendurl.AcceptAdvice(riskRestart))
 }
 
+// refuseVolatile returns an error if a restart would lose a key. Waiting replaces only data that ends with its holder.
+func (n *node) refuseVolatile(ctx context.Context, key string) error {
+	s, err := n.settingsFor(ctx, key)
+	if err != nil || !s.volatile {
+		return err
+	}
+	return fmt.Errorf("%w: a restart would lose this data, because the server has no append-only file: set appendonly yes, or %s",
+		recipes.ErrInvalid, backendurl.AcceptAdvice(riskRestart))
+}
+
 // checkHolder returns an error unless the server that stores a key can keep a new holder with this TTL. It reports, once, if
 // that holder has to wait after a restart.
 func (n *node) checkHolder(ctx context.Context, key string, ttl time.Duration) error {

@@ -158,10 +158,17 @@ func (n *node) refuseEviction(ctx context.Context, key string) error {
 		recipes.ErrInvalid, s.evicts, backendurl.AcceptAdvice(riskEviction))
 }
 
-// checkWrite refuses a value that the server could evict. Rate limiters, and the audit entries about them, can live with that.
-func (o *ops) checkWrite(ctx context.Context, space string, value []byte) error {
-	if value == nil || space == driver.SpaceRate || space == driver.SpaceRefused || space == driver.SpaceAct {
+// checkWrite refuses an entry or a value that the server could lose.
+func (o *ops) checkWrite(ctx context.Context, space string) error {
+	switch space {
+	case driver.SpaceRate, driver.SpaceRefused, driver.SpaceAct: // rate limiters, and their audit entries, can live with a loss
 		return nil
+	case driver.SpaceOnce, // whose operation must not start if its result cannot be kept
+		driver.SpaceResult, driver.SpaceRecord, driver.SpaceRetention, driver.SpaceItem, driver.SpaceJob, driver.SpaceJobControl,
+		driver.SpaceFreeze, driver.SpaceBuild, driver.SpaceRegister, driver.SpaceCounter, driver.SpaceLatch, driver.SpaceBarrier:
+		if err := o.node.refuseVolatile(ctx, o.anyKey()); err != nil {
+			return err
+		}
 	}
 	return o.node.refuseEviction(ctx, o.anyKey())
 }

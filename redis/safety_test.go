@@ -2,6 +2,7 @@ package redis_test
 
 import (
 	"context"
+	"errors"
 	"crypto/rand"
 	"net"
 	"sync"
@@ -98,6 +99,8 @@ func TestUncheckedServerIsRefused(t *testing.T) {
 	requireLocks(t, url+"&accept=eviction,restart,failover", nil, "")
 }
 
+var errStarted = errors.New("the work has started")
+
 // TestNewVolatileServerGrantsNothing does not wait for the end of the delay; TestLockAfterRestart does.
 func TestNewVolatileServerGrantsNothing(t *testing.T) {
 	tier.RealTime(t) // such a server refuses long TTLs
@@ -110,12 +113,11 @@ func TestNewVolatileServerGrantsNothing(t *testing.T) {
 
 	var warnings []string
 	c := dialRecipes(t, url, &redis.Options{Warn: func(problem string) { warnings = append(warnings, problem) }})
-	once, err := recipes.NewOnce[int](c, "charge", nil)
+	orders, err := c.Partition("orders", 1, &recipes.PartitionOptions{Settle: time.Millisecond})
 	require.NoError(t, err)
 	brief, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 	defer cancel()
-	_, err = once.Do(brief, "order", func(context.Context, *recipes.Hold) (int, error) { return 1, nil })
-	require.ErrorIs(t, err, context.DeadlineExceeded)
+	require.NotErrorIs(t, orders.Run(brief, func(context.Context, *recipes.Shard) error { return errStarted }), errStarted)
 	require.Len(t, warnings, 1)
 	require.Contains(t, warnings[0], "has just started without an append-only file")
 
@@ -205,4 +207,39 @@ func TestPartitionedMasterGrantsNothing(t *testing.T) {
 	}
 	link.Resume()
 	requireLocks(t, url, nil, "")
+}
+
+func TestVolatileServerIsRefusedForLastingData(t *testing.T) {
+	tier.RealTime(t) // such a server refuses long TTLs
+	t.Parallel()
+	url, ctx := "redis://"+redisserver.StartEphemeral(t).Addr()+"?ttl=15s", testwait.Context(t)
+	for name, write := range map[string]func(*recipes.Client) error{
+		"item": func(c *recipes.Client) error {
+			queue, err := recipes.NewQueue[int](c, "mail", nil)
+			require.NoError(t, err)
+			_, err = queue.Put(ctx, 1, nil)
+			return err
+		},
+		"result": func(c *recipes.Client) error {
+			once, err := recipes.NewOnce[int](c, "charge", nil)
+			require.NoError(t, err)
+			ran := false
+			_, err = once.Do(ctx, "order", func(context.Context, *recipes.Hold) (int, error) { ran = true; return 1, nil })
+			require.Equal(t, err == nil, ran)
+			return err
+		},
+		"value": func(c *recipes.Client) error {
+			register, err := recipes.NewRegister[int](c, "config")
+			require.NoError(t, err)
+			_, err = register.CompareAndSwap(ctx, 0, 1)
+			return err
+		},
+	} {
+		err := write(dialRecipes(t, url, nil))
+		require.ErrorIs(t, err, recipes.ErrInvalid, name)
+		require.ErrorContains(t, err, "set appendonly yes", name)
+		require.NoError(t, write(dialRecipes(t, url+"&accept=restart", nil)), name)
+	}
+	_, err := dialRecipes(t, url, nil).Freeze(ctx, "*", nil)
+	require.ErrorIs(t, err, recipes.ErrInvalid)
 }

@@ -124,7 +124,7 @@ local function enter(session, lane, sequence, queue, id, value, quiet, register,
 		try('HSET', data, lane, highest) -- a write makes WAIT cover the first attempt
 		return replica_error() or row and position(member, row) or {'duplicate'}
 	end
-	local wait = (starts(queue, 'once ') or starts(queue, 'shard ')) and restart_wait(ARGV[2]) -- these have no lease to block
+	local wait = starts(queue, 'shard ') and restart_wait(ARGV[2]) -- a shard has no lease to block
 	if wait then return fail('restarted', wait) end
 	local claimed = register and get_row(register)
 	if register and version_of(claimed) ~= version then return fail('conflict') end
