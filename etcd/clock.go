@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 const (
@@ -19,6 +20,8 @@ const (
 	// clockRetryDelay is how long a failure to read the clock is cached.
 	clockRetryDelay = time.Minute
 )
+
+var _ driver.Clock = (*store)(nil)
 
 // A memberClock reports the wall clock of a member. etcd's API has no clock, but its HTTP responses have a Date header.
 type memberClock struct {
@@ -73,8 +76,16 @@ func (c *memberClock) now(ctx context.Context) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// readClock is the start function of the store's memberClock. It asks all endpoints, and reports the first answer.
-func (s *store) readClock(report func(time.Time)) {
+// ReadClock implements driver.Clock.
+func (s *store) ReadClock(ctx context.Context) (time.Time, error) {
+	if now, ok := s.clock.now(ctx); ok {
+		return now, nil
+	}
+	return time.Time{}, ctx.Err()
+}
+
+// askMembers is the start function of the store's memberClock. It asks all endpoints, and reports the first answer.
+func (s *store) askMembers(report func(time.Time)) {
 	if !s.running.Go(func() {
 		ctx, cancel := context.WithTimeout(s.ctx, s.requestTimeout/6)
 		defer cancel()

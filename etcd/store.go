@@ -64,7 +64,7 @@ func newStore(o Options) *store {
 		renewers: make(chan *renewer, maxIdleRenewers), tls: o.tls, wallClock: time.Now,
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
-	s.clock.start = s.readClock
+	s.clock.start = s.askMembers
 	s.health, s.router = newHealthChecker(s), newRouter(s)
 	return s
 }

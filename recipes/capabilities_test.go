@@ -27,6 +27,7 @@ type (
 		dispatch.Inspector
 		driver.BatchDeleter
 		driver.Stopwatch
+		driver.Clock
 		driver.Counter
 		driver.Detacher
 		detach.Creator

@@ -23,6 +23,7 @@ func (d *storeDriver) intercept(i interceptor) {
 	d.Store = w
 	replace[driver.AdaptiveStore](&d.adaptive, w)
 	replace[detach.Admitter](&d.admitter, w)
+	replace[driver.Clock](&d.clock, w)
 	replace[driver.Counter](&d.counter, w)
 	replace[driver.BatchCreator](&d.batcher, w)
 	replace[detach.Creator](&d.creator, w)
@@ -69,6 +70,10 @@ func (w *interceptedStore) Count(ctx context.Context, scope driver.Scope, limit 
 	return send(ctx, w.i, "list", displayName(driver.Queue{Name: scope.Name}), func() (int, error) {
 		return w.counter.Count(ctx, scope, limit)
 	})
+}
+
+func (w *interceptedStore) ReadClock(ctx context.Context) (time.Time, error) {
+	return send(ctx, w.i, "list", "", func() (time.Time, error) { return w.clock.ReadClock(ctx) })
 }
 
 func (w *interceptedStore) ReadStopwatch(ctx context.Context) (driver.Reading, error) {

@@ -90,8 +90,8 @@ func (f Freeze) outlasts(other Freeze) bool {
 
 // FreezeOptions configures [Client.Freeze]. A nil *FreezeOptions selects the defaults.
 type FreezeOptions struct {
-	// Until is when the freeze expires. Each process compares it with its own wall clock. Defaults to the zero
-	// time, which freezes until [Client.Unfreeze] is called.
+	// Until is when the freeze expires, by both the backend's clock and that of the process that it blocks. Defaults to
+	// the zero time, which freezes until [Client.Unfreeze] is called.
 	Until time.Time
 	// Reason is free-form text to display. It is escaped and truncated as described for [Owner].
 	Reason string
@@ -255,13 +255,13 @@ func normalizeTarget(target string) (string, error) {
 	return target, nil
 }
 
-// Freezes returns the active freezes, sorted by target. It costs one read. If stored freezes are malformed,
+// Freezes returns the active freezes, sorted by target. It usually costs one read. If stored freezes are malformed,
 // it returns those that still apply together with [ErrConflict], whose message says how to repair them. Other
 // errors are [ErrUnavailable], [ErrDenied] and [ErrClosed].
 func (c *Client) Freezes(ctx context.Context) (table []Freeze, err error) {
-	stored, err := c.readValue(ctx, freezeQueue)
+	r, err := c.loadFreezes(ctx)
 	if err == nil {
-		table, err = readFreezeTable(stored)
+		table, err = r.table, r.malformed
 	}
 	if err != nil {
 		return table, fmt.Errorf("list freezes: %w", err)

@@ -32,18 +32,11 @@ const (
 type freezeCache struct {
 	latest atomic.Pointer[freezeRead] // the latest successful read, or nil
 	reads  flight.Group[*freezeRead]
+	passed atomic.Int64 // in Unix milliseconds; the store's clock has confirmed the end of the freezes up to then
 
 	mu      sync.Mutex
 	keepers int                // see keepFreezesFresh
 	stop    context.CancelFunc // stops the goroutine that runs while there are keepers
-}
-
-// A freezeRead is the result of one read of the freezes.
-type freezeRead struct {
-	sent   time.Time
-	table  freezeTable
-	stored driver.Entry
-	warned bool // the stored table is malformed, and the client has said so
 }
 
 // youngerThan reports whether r, which may be nil, was sent less than d ago. It also checks the wall clock, because the
@@ -88,25 +81,18 @@ func (c *Client) readFreezesEarly() {
 }
 
 // readFreezes updates the cache.
-func (c *Client) readFreezes(ctx context.Context, early bool) (_ *freezeRead, err error) {
-	r := &freezeRead{sent: time.Now()}
-	var problem error
-	r.stored, err = c.readValue(ctx, freezeQueue)
-	switch {
-	case errors.Is(err, ErrNoStore): // a restore may be about to bring back a freeze
-	case errors.Is(err, ErrDenied):
+func (c *Client) readFreezes(ctx context.Context, early bool) (*freezeRead, error) {
+	r, err := c.loadFreezes(ctx)
+	if errors.Is(err, ErrDenied) {
 		err = fmt.Errorf("cannot check for a freeze; allow this client to read %s/ under its root: %w", driver.SpaceFreeze, err)
-	case err == nil:
-		r.table, problem = readFreezeTable(r.stored)
 	}
-	r.warned = problem != nil
 	switch previous := c.freezes.latest.Load(); {
-	case early && (err != nil || r.warned):
+	case early && (err != nil || r.malformed != nil):
 		return nil, errEarly
-	case err != nil:
+	case err != nil: // even ErrNoStore, because a restore may be about to bring back a freeze
 		return nil, err
-	case r.warned && (previous == nil || !previous.warned):
-		c.warn(ctx, slog.LevelError, "cannot read freezes", problem)
+	case r.malformed != nil && (previous == nil || previous.malformed == nil):
+		c.warn(ctx, slog.LevelError, "cannot read freezes", r.malformed)
 	}
 	c.freezes.latest.Store(r)
 	return r, nil

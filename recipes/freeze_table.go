@@ -45,11 +45,12 @@ func readFreezeTable(e driver.Entry) (freezeTable, error) {
 	return stored.decode()
 }
 
-// decode returns the active freezes, even with an error. A malformed freeze does not expire.
+// decode returns the freezes, even with an error. A malformed freeze does not expire.
 func (s storedFreezes) decode() (table freezeTable, err error) {
 	for _, data := range s {
 		var f Freeze
 		if json.Unmarshal(data, &f) == nil && f.Target != "" {
+			f.Until, f.At = strictjson.RepairTime(f.Until), strictjson.RepairTime(f.At)
 			table = append(table, f)
 			continue
 		}
@@ -62,14 +63,13 @@ func (s storedFreezes) decode() (table freezeTable, err error) {
 		table = append(table, Freeze{Target: rest.Target, Reason: rest.Reason})
 		err = fmt.Errorf("%w: the stored freeze of %q is malformed, and will not expire; unfreeze that target", ErrConflict, rest.Target)
 	}
-	return table.active(time.Now()), err
+	return table, err
 }
 
 // active returns a copy of t without the freezes that have expired.
 func (t freezeTable) active(now time.Time) freezeTable {
 	var active freezeTable
 	for _, f := range t {
-		f.Until, f.At = strictjson.RepairTime(f.Until), strictjson.RepairTime(f.At)
 		if !f.expired(now) {
 			active = append(active, f)
 		}
@@ -77,10 +77,10 @@ func (t freezeTable) active(now time.Time) freezeTable {
 	return active
 }
 
-// find returns the active freeze that covers a lock and ends last, or nil.
+// find returns the freeze that covers a lock and ends last, or nil.
 func (t freezeTable) find(lock freezeKey) (found *Freeze) {
 	for i := range t {
-		if f := &t[i]; f.covers(lock) && !f.expired(time.Now()) && (found == nil || f.outlasts(*found)) {
+		if f := &t[i]; f.covers(lock) && (found == nil || f.outlasts(*found)) {
 			found = new(*f)
 		}
 	}
@@ -91,11 +91,11 @@ func (t freezeTable) find(lock freezeKey) (found *Freeze) {
 // that have expired, and repairs a malformed table.
 func (c *Client) replaceFreezes(ctx context.Context, match func(Freeze) bool, next *Freeze) (removed freezeTable, err error) {
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
-		old, err := c.readValue(ctx, freezeQueue)
+		r, err := c.loadFreezes(ctx)
 		if err != nil {
 			return nil, err
 		}
-		table, malformed := readFreezeTable(old)
+		table, malformed := r.table, r.malformed
 		removed = slices.DeleteFunc(slices.Clone(table), func(f Freeze) bool { return !match(f) })
 		table = slices.DeleteFunc(table, match)
 		switch {
@@ -108,7 +108,7 @@ func (c *Client) replaceFreezes(ctx context.Context, match func(Freeze) bool, ne
 			table = append(table, *next)
 			slices.SortStableFunc(table, func(a, b Freeze) int { return strings.Compare(a.Target, b.Target) })
 		}
-		if err = c.writeFreezes(ctx, old, table, next == nil); !errors.Is(err, ErrConflict) {
+		if err = c.writeFreezes(ctx, r.stored, table, next == nil); !errors.Is(err, ErrConflict) {
 			if err == nil && malformed != nil {
 				c.warn(ctx, slog.LevelWarn, "malformed freezes repaired",
 					errors.New("the stored freezes were malformed, and have been repaired; check for freezes that have lost their target or their expiry"))

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -32,7 +31,10 @@ func (l *lockable) knownFreeze(recent bool) *Freeze {
 	if r == nil || !l.freezable() || l.override != "" || recent && !r.youngerThan(freezeValidity) {
 		return nil
 	}
-	return r.table.find(l.freezeKey())
+	if f := r.table.find(l.freezeKey()); f != nil && (f.Until.IsZero() || r.timeLeft(f) > 0) {
+		return f
+	}
+	return nil
 }
 
 // prepareFreezeCheck makes sure that the check before a grant will not add a round trip. Only a client's first
@@ -73,7 +75,7 @@ func (l *lockable) findFreeze(ctx context.Context) (*Freeze, *freezeRead, error)
 // blockingFreeze returns the freeze in table that blocks the caller and ends last, or nil.
 func (l *lockable) blockingFreeze(ctx context.Context, table freezeTable) (found *Freeze, err error) {
 	for _, f := range table {
-		if !f.covers(l.freezeKey()) || f.expired(time.Now()) || found != nil && !f.outlasts(*found) {
+		if !f.covers(l.freezeKey()) || found != nil && !f.outlasts(*found) {
 			continue
 		}
 		switch finishing, err := l.isFinishing(ctx, f); {

@@ -125,7 +125,7 @@ func (a *acquisition) stayParked(ctx context.Context) (bool, error) {
 	sleep := ctx
 	if !f.Until.IsZero() {
 		var cancel context.CancelFunc
-		sleep, cancel = context.WithTimeout(ctx, min(time.Until(f.Until), maxFreezeSleep))
+		sleep, cancel = context.WithTimeout(ctx, min(read.timeLeft(f), maxFreezeSleep))
 		defer cancel()
 	}
 	err = s.queues.Await(sleep, read.stored)

@@ -104,7 +104,10 @@ func newBackend(client redis.UniversalClient, o *Options, owned bool, check *fai
 	return txstore.Backend{
 		Ops: scripts, Leaser: &store{n, check}, Notifier: &hintNotifier{node: n}, Poll: txstore.DefaultPoll, WatchInbox: true,
 		Failovers: &scripts.servers,
-		CheckTTL:  func(ctx context.Context, ttl time.Duration) error { return n.checkTTL(ctx, scripts.anyKey(), ttl) },
+		Clock: func(ctx context.Context) (time.Time, error) {
+			return call(ctx, n, func(ctx context.Context) (time.Time, error) { return client.Time(ctx).Result() })
+		},
+		CheckTTL: func(ctx context.Context, ttl time.Duration) error { return n.checkTTL(ctx, scripts.anyKey(), ttl) },
 	}, scripts
 }
 

@@ -3,12 +3,9 @@ package zk
 import (
 	"context"
 	"errors"
-	"path"
 	"strconv"
 	"strings"
 	"time"
-
-	gozk "github.com/go-zookeeper/zk"
 
 	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -46,24 +43,4 @@ func (a admin) connectionTime(ctx context.Context, z *zkSession) (_ time.Time, o
 	reply, _, _ = strings.Cut(reply, ",")
 	ms, err := strconv.ParseInt(reply, 10, 64)
 	return time.UnixMilli(ms), err == nil
-}
-
-// leaderTime reads the leader's clock from the modification time of a node. One transaction creates and deletes that node, so no
-// read ever finds it. Its parent is the root or, before the first lock, the root's nearest ancestor.
-func (z *zkSession) leaderTime(ctx context.Context) (time.Time, error) {
-	for dir := z.root; ; dir = path.Dir(dir) {
-		node := path.Join(dir, "Clock") // space names are lowercase
-		results, err := call(ctx, z, func() ([]gozk.MultiResponse, error) {
-			return z.conn.lib.Multi(
-				&gozk.CreateRequest{Path: node, Acl: gozk.WorldACL(gozk.PermAll)},
-				&gozk.SetDataRequest{Path: node, Version: anyVersion},
-				&gozk.DeleteRequest{Path: node, Version: anyVersion})
-		})
-		if err == nil {
-			return time.UnixMilli(results[1].Stat.Mtime), nil
-		}
-		if !errors.Is(err, gozk.ErrNoNode) || dir == "/" {
-			return time.Time{}, opError("create a node in", dir, err)
-		}
-	}
 }

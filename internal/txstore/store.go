@@ -40,6 +40,8 @@ type Backend struct {
 	LacksTable func(ctx context.Context) bool
 	// CheckTTL, if not nil, returns the error with which Ops.Renew would refuse a TTL.
 	CheckTTL func(ctx context.Context, ttl time.Duration) error
+	// Clock reads the server's clock. It is nil if that is the client's.
+	Clock func(ctx context.Context) (time.Time, error)
 	// Poll is the default of the longest polling interval, such as DefaultPoll.
 	Poll time.Duration
 	// WatchInbox makes each session watch its inbox, with hints or else by polling. Set it if that is cheap. Otherwise, a
@@ -80,6 +82,7 @@ type Store struct {
 var (
 	_ driver.Store         = (*Store)(nil)
 	_ driver.AdaptiveStore = (*Store)(nil)
+	_ driver.Clock         = (*Store)(nil)
 	_ driver.Journal       = (*Store)(nil)
 	_ driver.Counter       = (*Store)(nil)
 	_ driver.BatchDeleter  = (*Store)(nil)
@@ -116,6 +119,17 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 
 // Engine implements driver.Store.
 func (s *Store) Engine() string { return s.backend.Leaser.Engine() }
+
+// ReadClock implements driver.Clock.
+func (s *Store) ReadClock(ctx context.Context) (now time.Time, err error) {
+	if s.backend.Clock != nil {
+		err = s.resend(ctx, func(ctx context.Context) (err error) {
+			now, err = s.backend.Clock(ctx)
+			return err
+		})
+	}
+	return now, err
+}
 
 // Close implements driver.Store.
 func (s *Store) Close() error {

@@ -59,8 +59,8 @@
 // Others add a feature. For example, a [Detacher] supports detached holds, an [AdaptiveStore] supports adaptive
 // TTLs, and a [RenewalPacer] requests more frequent renewals. A store that is also a lease store implements
 // [LeaseJoiner], so that both kinds of client share locks. A store that cannot set Entry.Created should be a
-// [Stopwatch], or the retention of a Once depends on the clients' clocks. An [Evicter] and a [RemovalReporter] support
-// breaking a lock while the store is out of space.
+// [Stopwatch], or the retention of a Once depends on the clients' clocks. A [Clock] confirms the end of a timed freeze. An
+// [Evicter] and a [RemovalReporter] support breaking a lock while the store is out of space.
 //
 // # Restrictions
 //

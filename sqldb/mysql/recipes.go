@@ -71,7 +71,7 @@ func (c *caller) newBackend(db *sql.DB, o sqldb.Options, owned bool) (b txstore.
 	ops.Store, err = sqldb.NewStore(db, d, &o, owned)
 	noSign := func(context.Context) bool { return false } // a dump replaces each object within moments, and has no grants
 	return txstore.Backend{
-		Ops: newRecipeOps(ops, db, owned, c.table), Leaser: leaser, Failovers: &ops.Failovers,
+		Ops: newRecipeOps(ops, db, owned, c.table), Leaser: leaser, Failovers: &ops.Failovers, Clock: ops.Clock(clockToken),
 		Restoring: noSign, Poll: txstore.DefaultPoll, CancelGrace: retry.StatementGrace,
 		LacksTable: ops.LacksTable("_sessions", "_lanes", "_entries", "_changes", "_members", "_revision"),
 	}, err

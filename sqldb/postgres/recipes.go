@@ -74,6 +74,7 @@ func newBackend(db *sql.DB, o Options, listen connectFunc, owned bool) (b txstor
 		d.Check = checkOnFirstUse(&o.Options)
 	}
 	b = txstore.Backend{Ops: newRecipeOps(ops, db, owned, table), Failovers: &ops.Failovers, Poll: txstore.DefaultPoll, CancelGrace: retry.StatementGrace}
+	b.Clock = ops.Clock(clockToken)
 	b.Restoring = func(ctx context.Context) bool { return errors.Is(checkRestore(ctx, db, table), errRestoring) }
 	b.LacksTable = ops.LacksTable("_sessions", "_lanes", "_entries", "_changes", "_pruning", "_revision")
 	var l *listener

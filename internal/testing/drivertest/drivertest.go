@@ -18,9 +18,9 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A Server is a running backend. Its stores must implement [driver.Detacher], [driver.Reaper] and [driver.BatchDeleter], and
-// their sessions [driver.Advancer], [driver.Claimer], [driver.Verifier], [driver.DetachableEnterer], [batch.Session] and
-// [batch.Recorder].
+// A Server is a running backend. Its stores must implement [driver.Detacher], [driver.Reaper], [driver.Clock] and
+// [driver.BatchDeleter], and their sessions [driver.Advancer], [driver.Claimer], [driver.Verifier], [driver.DetachableEnterer],
+// [batch.Session] and [batch.Recorder].
 type Server interface {
 	// OpenStore returns a store in a namespace, and closes it when the test ends. The store's connection calls before ahead of
 	// each request, except heartbeats, and injects the fault that it returns.
@@ -48,6 +48,7 @@ func Run(t *testing.T, server Server) {
 		"Reap":                 testReap,
 		"ReapRacesWithExtend":  testReapRacesWithExtend,
 		"DetachableToken":      testDetachableToken,
+		"Clock":                testClock,
 		"Close":                testClose,
 		"FaultyEnter":          testFaultyEnter,
 		"RemovedBeforeReply":   testRemovedBeforeReply,
@@ -98,6 +99,7 @@ type store interface {
 	driver.Store
 	driver.Detacher
 	driver.Reaper
+	driver.Clock
 	driver.BatchDeleter
 }
 

@@ -64,6 +64,7 @@ func tests(d Database) (all []suite.Test) {
 		"BreakDetachedLease":          testBreakDetachedLease,
 		"JointLeaseExpires":           testJointLeaseExpires,
 		"PublishReachesLeaseClients":  testPublishReachesLeaseClients,
+		"Clock":                       testClock,
 		"HistoryOfBothKinds":          testHistoryOfBothKinds,
 		"LogIsExact":                  testLogIsExact,
 		"WatchLargeValues":            testWatchLargeValues,

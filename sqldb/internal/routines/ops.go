@@ -277,6 +277,15 @@ func (o *Ops) LacksTable(suffixes ...string) func(context.Context) bool {
 	}
 }
 
+// Clock returns a txstore.Backend.Clock for an expression whose value is the server's time in Unix microseconds.
+func (o *Ops) Clock(expression string) func(context.Context) (time.Time, error) {
+	return func(ctx context.Context) (time.Time, error) {
+		var micros int64
+		err := o.Store.Do(ctx, func(conn *sql.Conn) error { return conn.QueryRowContext(ctx, "SELECT "+expression).Scan(&micros) })
+		return time.UnixMicro(micros), err
+	}
+}
+
 // pruneBudget is how long Prune keeps starting batches. One batch per call would not keep up with a busy work queue.
 const pruneBudget = 500 * time.Millisecond
 
