@@ -91,7 +91,7 @@ func install(t *testing.T, line, bin string) {
 // newUser returns a shell that has the installed binaries in its PATH.
 func newUser(t *testing.T, bin string) shell {
 	t.Helper()
-	for _, program := range []string{"curl", "nginx", "nightly"} { // stubs, so that no request leaves this machine
+	for _, program := range []string{"curl", "nginx", "nightly", "pg_isready"} { // stubs, so that no request leaves this machine
 		writeScript(t, filepath.Join(bin, program), "echo "+program+" runs")
 	}
 	return shell{dir: t.TempDir(), bin: bin, env: []string{

@@ -24,7 +24,7 @@ var scenarios = []scenario{
 	{match: "lockctl job reports/nightly --cron", poll: "lockctl ls", want: `reports/nightly +job .* next `},
 	{match: "lockctl job reports/nightly --state", want: `0 3 \* \* \*`},
 	{match: "lockctl elect scheduler --value", want: `\./serve runs`},
-	{match: "lockctl elect scheduler --health-url", want: `\./serve runs`},
+	{match: "lockctl elect scheduler --health-cmd", want: `\./serve runs`},
 	{match: "lockctl elect scheduler --observe", background: []string{"lockctl elect scheduler --value laptop:8080"}, want: `laptop:8080`},
 	{
 		match:  "lockctl ask scheduler",
