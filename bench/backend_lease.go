@@ -60,8 +60,11 @@ func startMaria(s *leaseBackend) error {
 		return err
 	}
 	s.endpoints, s.version = []string{server.Addr()}, programVersion("MariaDB", server.Program(), "--version")
-	_, err = server.CreateDatabase()
-	return err
+	database, err := server.CreateDatabase()
+	if err != nil {
+		return err
+	}
+	return server.CreateUser("app", database) // an administrator's writes cost another round trip
 }
 
 func startSQLite(s *leaseBackend) error {

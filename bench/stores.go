@@ -77,7 +77,7 @@ type storeDial func(ctx context.Context, c *clientSet, env benchEnv, addrs []str
 func postgresURL(addrs []string, _ string) string {
 	return "postgres://postgres@" + addrs[0] + "/test1?sslmode=disable"
 }
-func mariaURL(addrs []string, _ string) string { return "mysql://root@" + addrs[0] + "/test1" }
+func mariaURL(addrs []string, _ string) string { return "mysql://app@" + addrs[0] + "/test1" }
 func redisURL(addrs []string, _ string) string { return "redis://" + addrs[0] }
 func sqliteURL(_ []string, file string) string { return "sqlite:" + file }
 func dynamoURL(addrs []string, _ string) string {

@@ -78,7 +78,7 @@ func TestConformance(t *testing.T) {
 		session = "?innodb_snapshot_isolation=1" // the default since MariaDB 11.6
 	}
 	// The tests of lost replies need the write to be the first request, and an administrator's client checks read_only before it.
-	server.Exec(t, "CREATE USER conformance", "GRANT ALL ON "+name+".* TO conformance")
+	require.NoError(t, server.CreateUser("conformance", name))
 	sqldbtest.Run(t, sqldbtest.Database{
 		Addr: server.Addr(),
 		Dial: func(ctx context.Context, addr string, o *sqldb.Options) (*recipes.LeaseClient, error) {

@@ -213,6 +213,14 @@ func (s *Server) CreateDatabase() (string, error) {
 	return name, nil
 }
 
+// CreateUser creates a user without a password, who has every privilege on one database and none on the server.
+func (s *Server) CreateUser(name, database string) error {
+	if err := s.exec("CREATE USER " + name); err != nil {
+		return fmt.Errorf("create user: %w", err)
+	}
+	return s.exec("GRANT ALL ON " + database + ".* TO " + name)
+}
+
 // Database is like CreateDatabase, but fails the test on an error.
 func (s *Server) Database(t testing.TB) string {
 	t.Helper()
