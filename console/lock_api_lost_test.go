@@ -105,6 +105,17 @@ func TestAnyReplicaNamesTheBreaker(t *testing.T) {
 	})
 }
 
+func TestRetryOnABrokenHoldNamesTheRemedy(t *testing.T) {
+	simulateReplica(t, nil, func(t *testing.T, r replica) {
+		const body = `{"name": "pay", "ttl": "1m", "id": "run-7"}`
+		hold := r.post("acquire", body)
+		require.ErrorAs(t, r.client.Break(t.Context(), "pay", r.payEntries()[0], "stuck"), new(*recipes.BreakPendingError))
+		require.Regexp(t, `^Release this ID .* broken by .*: stuck\.$`, r.post("acquire", body).Detail)
+		require.True(t, r.post("release", hold.keyed("")).Released)
+		require.NotEmpty(t, r.post("acquire", body).Key)
+	})
+}
+
 func TestReleaseOfAttachedWorkIsNoBreak(t *testing.T) {
 	simulateReplica(t, nil, func(t *testing.T, r replica) {
 		hold := r.post("acquire", tryPay)

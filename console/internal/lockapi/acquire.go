@@ -168,7 +168,7 @@ func (r acquireRequest) explain(c *call, err error) error {
 	}
 	// Any other loss is that of the waiter's session, and the caller should retry.
 	if lost, ok := errors.AsType[*recipes.LostError](err); ok && lost.Reason == recipes.LostBroken && lost.Why != "" {
-		return c.evictedProblem(lost)
+		return evictedProblem(lost, errors.Is(err, detach.ErrBrokenID))
 	}
 	return err
 }

@@ -45,12 +45,12 @@ func (c *call) lostProblem(client *recipes.Client, key recipes.HoldKey, err erro
 	return l.problem(text)
 }
 
-// evictedProblem explains why a waiter was evicted or withdrawn.
-func (*call) evictedProblem(lost *recipes.LostError) *Problem {
+// evictedProblem explains why a waiter was evicted or withdrawn. holds means that its ID has a broken hold instead.
+func evictedProblem(lost *recipes.LostError, holds bool) *Problem {
 	l, what := lossFromBreak(lost.By, lost.Why), "ended"
 	switch {
-	case lost.Reason != recipes.LostBroken || lost.Why == "":
-		l = loss{}
+	case holds:
+		return l.problem(fmt.Sprintf("Release this ID before you acquire lock %q again, because its hold was broken", lost.Name))
 	case l.reason == reasonReleased:
 		what = "withdrawn"
 	}
