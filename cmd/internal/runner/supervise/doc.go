@@ -12,7 +12,7 @@
 //   - If the backend ends the hold, they receive SIGTERM immediately and SIGKILL within a second. If the lock is
 //     kept for a grace period, as after a break, SIGKILL comes early enough for them to be gone by its end.
 //   - Once the lock is lost, a stopped process is resumed only to be terminated, even if this process was stopped too.
-//   - If this process dies for any reason, all processes are killed.
+//   - If this process dies for any reason, all processes are killed. If it is stopped, they are killed just after the deadline.
 //
 // # Limitations
 //
@@ -22,7 +22,6 @@
 //     the daemon's session in time, or if it can read the daemon's environment.
 //   - Only Linux can attribute an orphan to the command. Other systems recognize an orphan by its process group, if an
 //     earlier scan found that group.
-//   - While this process is stopped by SIGSTOP, the command runs unsupervised.
 //
 // # How processes are found
 //
@@ -30,7 +29,7 @@
 // /proc. A signal is sent once to each process group. All members of a group therefore receive it simultaneously, and a
 // process that a signal handler starts does not receive it.
 //
-// If this process is killed, a copy of it that runs alongside the command finds and kills what remains. See watcherMain.
+// If this process is killed or stopped, a copy of it that runs alongside the command finds and kills what remains. See watcherMain.
 //
 // A process cannot attribute an orphan to one of several commands. Concurrent commands therefore each get a supervisor
 // process, to which this process relays the lease through a pipe. See Command.Isolated.

@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 //   - ALL sets Command.AllProcesses.
 //   - ABORT turns the first signal into Abort.
 //   - USER_ID is the user to run as.
+//   - LEASE is how long the lease lasts from its latest use, instead of an hour from the start.
 //   - IDLE names a file to wait for after the script has exited.
 func runnerMain(script string) int {
 	if user, err := strconv.Atoi(os.Getenv("USER_ID")); err == nil {
@@ -125,6 +126,9 @@ type fileLease struct{ *fakeLease }
 func (l fileLease) Deadline() time.Time {
 	if readFile("expired") != "" {
 		return time.Now().Add(-time.Second)
+	}
+	if d, err := time.ParseDuration(os.Getenv("LEASE")); err == nil {
+		l.renew(d)
 	}
 	if readFile("expiring") != "" {
 		return time.Now().Add(80 * time.Millisecond)

@@ -60,6 +60,16 @@ func TestWatcherFindsUnreportedOrphan(t *testing.T) {
 	waitFor(t, "the watcher has killed the worker", func() bool { return isDead(pid) })
 }
 
+func TestStoppedRunnerLosesItsCommandAtTheDeadline(t *testing.T) {
+	tier.RealTime(t)
+	t.Setenv("LEASE", "1s")
+	cmd, pid := startWorker(t, `sleep 1.5; `+attachedWorker) // which shows that renewals postpone the watcher
+	require.NoError(t, cmd.Process.Signal(syscall.SIGSTOP))
+	waitFor(t, "the watcher has killed the worker", func() bool { return isDead(pid) })
+	require.NoError(t, cmd.Process.Signal(syscall.SIGCONT))
+	require.Equal(t, 76, exitCode(t, cmd))
+}
+
 // As PID 1, the runner inherits the orphans of "docker exec" too. This test's imitation differs in its environment.
 func TestInitSparesUnrelatedOrphans(t *testing.T) {
 	container := []string{"--pid", "--fork", "--mount-proc", "--kill-child"}

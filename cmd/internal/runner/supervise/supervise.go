@@ -163,6 +163,7 @@ func Run(lease Lease, c Command) (Result, error) {
 	defer signal.Stop(s.sigcont)
 
 	s.spawnWatcher()
+	s.armWatcher()
 	defer func() { s.watcher.stop() }() // the watcher may have been replaced by then
 	if s.watcher == nil {
 		// The kernel sends the parent-death signal when the forking thread exits.
@@ -239,6 +240,7 @@ func (s *supervisor) loop() Result {
 		}
 		now := time.Now()
 		timer.Reset(min(s.checkLease(now), s.scan(now)))
+		s.armWatcher()
 		s.logWaiting(now)
 		select {
 		case <-s.sigchld:
@@ -282,6 +284,15 @@ func (s *supervisor) spawnWatcher() {
 	if s.watcher != nil {
 		s.tree.exclude(s.watcher.pid)
 	}
+}
+
+// armWatcher lets the watcher take over if this process is stopped before it has sent SIGKILL, which is due before the deadline.
+func (s *supervisor) armWatcher() {
+	var due time.Time
+	if s.lost == nil || timeLeft(s.killAt, time.Now()) > 0 {
+		due = s.lease.Deadline().Add(min(s.grace/8, killLead))
+	}
+	s.watcher.setDue(due)
 }
 
 // timeLeft returns the time until t on the monotonic clock or the wall clock, whichever is shorter. The monotonic clock
@@ -470,6 +481,9 @@ func (s *supervisor) result() Result {
 	code := s.status.ExitStatus()
 	if s.status.Signaled() {
 		code = 128 + int(s.status.Signal())
+	}
+	if s.lost == nil && s.watcher.isOverdue() && s.status.Signaled() && s.status.Signal() == syscall.SIGKILL {
+		s.lost = cmp.Or(context.Cause(s.lease.Context()), ErrExpiring)
 	}
 	result := Result{Code: code, Lost: s.lost, Survived: s.lost != nil && s.survived, Signal: s.signal}
 	if s.termDenied && s.lease.Context().Err() == nil && timeLeft(s.lease.Deadline(), time.Now()) > 0 {

@@ -8,16 +8,18 @@ import (
 	"os/exec"
 	"strconv"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// A watcher is a process that sleeps until this one dies, and then kills the process tree (see watcherMain). It runs in its own
-// session, so terminal and job control signals do not reach it.
+// A watcher is a process that kills the process tree if this one dies or misses the lease's deadline (see watcherMain). It runs
+// in its own session, so terminal and job control signals do not reach it.
 type watcher struct {
-	pid  int      // 0 after the watcher has been reaped
-	pipe *os.File // the watcher's standard input; EOF means that this process has died
-	sent string   // the last line that was written to pipe
+	pid  int       // 0 after the watcher has been reaped
+	due  time.Time // when the watcher acts although this process is alive, or zero
+	pipe *os.File  // the watcher's standard input; EOF means that this process has died
+	sent string    // the last roots that were written to pipe
 }
 
 // ownExecutable returns a path that starts this program.
@@ -96,17 +98,41 @@ func (w *watcher) update(processes []string) (changed bool) {
 		}
 		line += p + " "
 	}
+	if changed = line != w.sent; changed && w.write(line) {
+		w.sent = line
+	}
+	return changed
+}
+
+// setDue makes the watcher act at due, unless that is zero or changes again. Like update, it never blocks.
+func (w *watcher) setDue(due time.Time) {
+	if w == nil || w.pid == 0 || due.Equal(w.due) {
+		return
+	}
+	line := duePrefix
+	if !due.IsZero() {
+		line += (systemClock() + timeLeft(due, time.Now())).String()
+	}
+	if w.write(line) {
+		w.due = due
+	}
+}
+
+// isOverdue reports whether the watcher may have killed the process tree.
+func (w *watcher) isOverdue() bool { return w != nil && !w.due.IsZero() && time.Until(w.due) <= 0 }
+
+// write sends a line, and reports whether the pipe had room.
+func (w *watcher) write(line string) (written bool) {
 	conn, err := w.pipe.SyscallConn()
-	if err != nil || line == w.sent {
+	if err != nil {
 		return false
 	}
 	_ = conn.Write(func(fd uintptr) bool { // fails only if reaped has closed the pipe
-		if _, err := syscall.Write(int(fd), []byte(line+"\n")); err == nil {
-			w.sent = line
-		}
+		_, err := syscall.Write(int(fd), []byte(line+"\n"))
+		written = err == nil
 		return true
 	})
-	return true
+	return written
 }
 
 // reaped records that a child of this process, which may be the watcher, has been reaped.

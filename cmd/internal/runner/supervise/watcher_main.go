@@ -26,19 +26,51 @@ func init() {
 	}
 }
 
-// watcherMain waits for the supervisor to die, and then kills the command's processes. Each line of standard input lists the roots
-// of the process tree; see processTree.roots. marker is a variable in the command's environment.
-func watcherMain(supervisor, supervisorGroup int, marker string) {
-	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGTSTP)
-	var roots string
-	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		roots = lines.Text()
+// duePrefix starts the line that tells a watcher when to act, by systemClock. Any other line lists the roots of the process tree;
+// see processTree.roots.
+const duePrefix = "@"
+
+// awaitSupervisor returns the latest roots once the supervisor has died, or has not postponed the watcher's time to act.
+func awaitSupervisor(supervisor int) (roots string) {
+	lines := make(chan string)
+	go func() {
+		defer close(lines)
+		for input := bufio.NewScanner(os.Stdin); input.Scan(); {
+			lines <- input.Text()
+		}
+	}()
+	var overdue <-chan time.Time
+	for open := true; open; {
+		var line string
+		select {
+		case line, open = <-lines:
+		case <-overdue:
+			return roots
+		}
+		if text, isDue := strings.CutPrefix(line, duePrefix); isDue {
+			overdue = nil
+			if due, err := time.ParseDuration(text); err == nil {
+				overdue = time.After(max(due-systemClock(), catchUpTime))
+			}
+		} else if open {
+			roots = line
+		}
 	}
 	// EOF arrives before the supervisor has fully exited. At that point, the kernel sends SIGHUP and SIGCONT to stopped
 	// groups, whose leaders would die before their children are found.
 	for os.Getppid() == supervisor {
 		time.Sleep(time.Millisecond)
 	}
+	return roots
+}
+
+// catchUpTime lets a watcher that was itself paused read the later lines before it acts on an old one.
+const catchUpTime = 20 * time.Millisecond
+
+// watcherMain kills the command's processes once the supervisor no longer can. marker is a variable in the command's environment.
+func watcherMain(supervisor, supervisorGroup int, marker string) {
+	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGTSTP)
+	roots := awaitSupervisor(supervisor)
 	h := &hunt{found: map[int]bool{}, groups: map[int]bool{}, spared: supervisorGroup}
 	for root := range strings.FieldsSeq(roots) {
 		number, start, _ := strings.Cut(root, ":")
