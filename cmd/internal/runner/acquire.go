@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
@@ -22,8 +23,11 @@ func Acquire[T any](ctx context.Context, r *Runner, what string, wait func(conte
 	r.Env.NotifyStatus("waiting: " + what)
 	defer r.Conn.ReportRetries(func(message string) { r.Env.Logf("%s: %s", what, message) })()
 	return cmdutil.Wait(r.WithEnclosing(ctx), r.Timeout, what, func(ctx context.Context) (got T, err error) {
-		for wasQueued, logged := false, false; ; retry.Sleep(ctx, retry.Jitter(RejoinDelay)) {
-			if err = r.Conn.OpenSession(ctx); err == nil {
+		for start, wasQueued, logged := time.Now(), false, false; ; retry.Sleep(ctx, retry.Jitter(RejoinDelay)) {
+			if err = r.Conn.OpenSession(ctx); err == nil && wasQueued {
+				err = r.findMissedBreak(ctx, start)
+			}
+			if err == nil {
 				session := r.Conn.SessionID()
 				logged = false
 				if got, err = wait(ctx); err == nil {
@@ -40,4 +44,24 @@ func Acquire[T any](ctx context.Context, r *Runner, what string, wait func(conte
 			logged = true
 		}
 	})
+}
+
+// findMissedBreak returns the loss that the audit log records for this process since the given time, or nil. The notice of a break
+// does not reach a waiter whose session has expired.
+func (r *Runner) findMissedBreak(ctx context.Context, since time.Time) error {
+	c := r.Conn.Recipes
+	if c == nil {
+		return nil
+	}
+	acts, err := c.Acts(ctx)
+	if operate.Retryable(err) { // a waiter needs no access to the audit log
+		return err
+	}
+	for _, a := range acts {
+		_, target, _ := strings.Cut(a.Before, " ") // skip its role
+		if a.Do == recipes.ActBreak && a.After == "" && a.At.After(since) && target == c.Owner().String() {
+			return &recipes.LostError{Name: a.Name, Reason: recipes.LostBroken, By: a.By, Why: a.Reason}
+		}
+	}
+	return nil
 }
