@@ -12,7 +12,8 @@ import (
 )
 
 // By default, only its creator can read an authenticated client's node. That would hide an operator's freezes, pauses and breaks from
-// the clients that must obey them, if those have another identity. Such nodes therefore also get the ACL of the root.
+// the clients that must obey them, if those have another identity, and would keep other operators out of the audit log.
+// Such nodes therefore also get the ACL of the root.
 
 // isShared reports whether a node is part of what operators write for other clients.
 func (s *store) isShared(node string) bool {
@@ -20,7 +21,7 @@ func (s *store) isShared(node string) bool {
 	space, rest, _ := strings.Cut(rest, "/")
 	name, _, _ := strings.Cut(rest, "/")
 	switch space {
-	case driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceJobControl:
+	case driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceJobControl, driver.SpaceAct:
 		return true
 	case driver.SpaceClaim: // a queue's pause has no item ID
 		return name == "" || strings.HasSuffix(name, driver.Escape(driver.PartSeparator))

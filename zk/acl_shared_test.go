@@ -54,6 +54,7 @@ func testOtherUsersObeyOperators(t *testing.T, s *zkserver.Server) {
 	freezes, err := pipeline.Freezes(ctx)
 	require.NoError(t, err)
 	require.Len(t, freezes, 1)
+	require.NoError(t, pipeline.NoteAct(ctx, recipes.Act{Do: recipes.ActOverride, Kind: recipes.KindLock, Name: "deploy"}))
 
 	require.NoError(t, queueOf(t, operator).Pause(ctx, nil))
 	pause, err := queueOf(t, pipeline).Paused(ctx)
