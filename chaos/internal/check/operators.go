@@ -83,8 +83,12 @@ func (t *timeline) leaseBetween(name string, from, to uint64) bool {
 // grantedAfterBreak reports whether o was granted before its process could know that an operator had removed its entry. That
 // takes replyTime. During a fault, checkBreaks sets the limit.
 func (t *timeline) grantedAfterBreak(o *op) bool {
+	delay := replyTime
+	if o.kind == history.Job { // a run starts under a lock that is already held, whose loss only a renewal may reveal
+		delay = t.ttlOf(o)
+	}
 	return slices.ContainsFunc(o.forcedBreaks(), func(b *breakAttempt) bool {
-		return b.T < o.granted && (o.granted-replyTime < b.gone || !t.faultFree(o.key.proc, b.T, b.gone+replyTime))
+		return b.T < o.granted && (o.granted-delay < b.gone || !t.faultFree(o.key.proc, b.T, b.gone+replyTime))
 	})
 }
 

@@ -38,7 +38,7 @@ func (e Event) Format(start time.Duration) string {
 	fmt.Fprintf(&b, "%8.3fs  %-13s  %s", (e.T - start).Seconds(), who, what)
 	add(e.Op != 0 && e.Kind != "" && e.Kind != Operator, " %s", e.Kind)
 	add(e.Name != "", " %q", e.Name)
-	add(e.Via != "" && e.Type == Called, " via %s", e.Via)
+	add(e.Via != "" && (e.Type == Called || e.Type == Breaking), " via %s", e.Via)
 	add(e.ID != "", id, e.ID)
 	add(e.IDs != nil, " ids=%v", e.IDs)
 	add(e.Token != 0, " token=%d", e.Token)
