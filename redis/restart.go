@@ -47,11 +47,14 @@ func (n *node) restartArg() string {
 	return decimal(uint64(restartWait / time.Second))
 }
 
+// setAppendOnly is the first remedy for a server without an append-only file. CONFIG SET alone would not survive the restart.
+const setAppendOnly = "set appendonly yes in its configuration file"
+
 // restartError explains why the server grants nothing for the given time.
 func restartError(left time.Duration) error {
 	return fmt.Errorf("the server has just started without an append-only file, so it grants no lock for another %v, "+
-		"until any earlier holder has stopped; to avoid this wait, set appendonly yes, or %s",
-		(left + time.Second - 1).Truncate(time.Second), backendurl.AcceptAdvice(riskRestart))
+		"until any earlier holder has stopped; to avoid this wait, %s, or %s",
+		(left + time.Second - 1).Truncate(time.Second), setAppendOnly, backendurl.AcceptAdvice(riskRestart))
 }
 
 // checkTTL returns an error if a holder with this TTL could outlast the wait after a restart.
@@ -63,8 +66,9 @@ func (n *node) checkTTL(ctx context.Context, key string, ttl time.Duration) erro
 	if err != nil || !s.volatile {
 		return err
 	}
-	return fmt.Errorf("%w: a restart could give the lock a second holder, because the server has no append-only file and %v exceeds "+
-		"its longest safe TTL of %v: set appendonly yes, shorten the TTL, or %s", recipes.ErrInvalid, ttl.Truncate(time.Second/10), maxVolatileTTL, backendurl.AcceptAdvice(riskRestart))
+	return fmt.Errorf("%w: a restart could give the lock a second holder, because the server has no append-only file and the hold "+
+		"would outlast its longest safe TTL of %v: %s, shorten the TTL or the detached hold, or %s",
+		recipes.ErrInvalid, maxVolatileTTL, setAppendOnly, backendurl.AcceptAdvice(riskRestart))
 }
 
 // refuseVolatile returns an error if a restart would lose a key. Waiting replaces only data that ends with its holder.
@@ -73,8 +77,8 @@ func (n *node) refuseVolatile(ctx context.Context, key string) error {
 	if err != nil || !s.volatile {
 		return err
 	}
-	return fmt.Errorf("%w: a restart would lose this data, because the server has no append-only file: set appendonly yes, or %s",
-		recipes.ErrInvalid, backendurl.AcceptAdvice(riskRestart))
+	return fmt.Errorf("%w: a restart would lose this data, because the server has no append-only file: %s, or %s",
+		recipes.ErrInvalid, setAppendOnly, backendurl.AcceptAdvice(riskRestart))
 }
 
 // checkHolder returns an error unless the server that stores a key can keep a new holder with this TTL. It reports, once, if
