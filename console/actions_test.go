@@ -207,6 +207,9 @@ func TestBreakWaitsUnlessTheUserChoosesOtherwise(t *testing.T) {
 	form := s.loadForm("break", lock.Kind, "deploy", "typed", "deploy")
 	require.Contains(t, s.submit(form), "The break takes effect when")
 	require.True(t, must(s.client.Inspect(t.Context(), "deploy")).Entries[0].IsEnding())
+	s.waitForObject(recipes.KindLock, "deploy", func(o recipes.Object) bool { return o.Entries[0].IsEnding() })
+	_, page = get(t, s.url+"/object?backend=mem&name=deploy")
+	require.Contains(t, page, "The hold was broken or is being released.")
 
 	form.Set("now", "yes")
 	response, page := s.postForm("/api/act", form)

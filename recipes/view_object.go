@@ -234,14 +234,17 @@ func (o Object) lockSummary() string {
 	if o.Entries[0].pending && o.Holding == 0 || o.Entries[0].IsDetachedWaiter() {
 		return "about to be acquired by " + o.Entries[0].who()
 	}
-	if e := o.Entries[0]; e.IsDetached() {
-		return "held by " + e.who() + " until " + e.Expires().Format(time.RFC3339)
+	e, text := o.Entries[0], "held by "+o.describeHolders()
+	switch {
+	case e.IsDetached():
+		text = "held by " + e.who() + " until " + e.Expires().Format(time.RFC3339)
+	case e.Shared:
+		text = "shared by " + o.describeHolders()
 	}
-	verb := "held by "
-	if o.Entries[0].Shared {
-		verb = "shared by "
+	if e.IsEnding() {
+		text += "; broken or being released"
 	}
-	return verb + o.describeHolders()
+	return text
 }
 
 // describeHolders names the first holder and counts the others.

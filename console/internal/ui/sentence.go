@@ -223,6 +223,12 @@ func (m detailModel) describeLock() sentence {
 	if m.otherHolders() > 0 {
 		s = s.text(" and %s", human.Plural(m.otherHolders(), "other holder", "other holders"))
 	}
+	switch {
+	case first.IsEnding() && first.IsDetached():
+		s = s.text(". The hold was broken or is being released. It ends with its owner's release, or ").in(first.Expires())
+	case first.IsEnding():
+		s = s.text(". The hold was broken, and ends when its owner has stopped or its TTL has passed")
+	}
 	return m.describeWaiters(s.text("."))
 }
 

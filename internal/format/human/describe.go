@@ -82,6 +82,8 @@ func Change(a recipes.Act) string {
 	switch {
 	case a.Do == recipes.ActBreak && a.Before == "" && a.After == "": // older versions do not record which
 		return "lock broken or waiter removed"
+	case a.Do == recipes.ActBreak && a.After == "" && strings.HasPrefix(a.Before, string(recipes.RoleHolder)): // it may not be gone yet
+		return "broke the hold of" + strings.TrimPrefix(a.Before, string(recipes.RoleHolder))
 	case a.Do == recipes.ActBreak && a.After == "":
 		return "removed " + a.Before
 	case a.Do == recipes.ActAsk && a.Before != "":
