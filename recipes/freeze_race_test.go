@@ -68,14 +68,19 @@ func TestExpiredFreezeCacheGrantsNothing(t *testing.T) {
 
 // TestMissingSchemaDoesNotLiftAFreeze fails the read as a database does during a restore.
 func TestMissingSchemaDoesNotLiftAFreeze(t *testing.T) {
-	simulate(t, func(f faultTest) {
-		freezeX(f)
-		f.store.Always("List", driver.SpaceFreeze, hookstore.Fail(errors.Join(recipes.ErrNoStore, driver.ErrDenied)))
-		for _, try := range []bool{false, true} {
-			_, err := lockKinds["mutex"](f)(f.within(time.Minute), try)
-			require.ErrorIs(f, err, recipes.ErrNoStore)
-		}
-	})
+	for _, readBefore := range []bool{false, true} {
+		simulate(t, func(f faultTest) {
+			if readBefore {
+				require.Nil(f, noError(f.client.Frozen(f.Context(), recipes.KindLock, "x")))
+			}
+			freezeX(f)
+			f.store.Always("List", driver.SpaceFreeze, hookstore.Fail(errors.Join(recipes.ErrNoStore, driver.ErrDenied)))
+			for _, try := range []bool{false, true} {
+				_, err := lockKinds["mutex"](f)(f.within(time.Minute), try)
+				require.ErrorIs(f, err, recipes.ErrNoStore)
+			}
+		})
+	}
 }
 
 func TestConcurrentFreezesAreBothStored(t *testing.T) {

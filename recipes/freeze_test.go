@@ -195,6 +195,9 @@ func TestMalformedFreezeFailsClosed(t *testing.T) {
 		require.NotNil(t, noError(c.Unfreeze(t.Context(), "bad", "")))
 		require.NotNil(t, noError(c.Unfreeze(t.Context(), "*", "")))
 		require.Equal(t, []recipes.Freeze{{Target: "good"}}, noError(c.Freezes(t.Context())))
+		locktest.Unlock(t, locktest.Lock(t, newMutex(t, c, "other", nil).TryLock))
+		_, err = newMutex(t, c, "good", nil).TryLock(t.Context())
+		require.ErrorIs(t, err, recipes.ErrFrozen)
 	})
 }
 

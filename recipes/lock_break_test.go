@@ -116,6 +116,19 @@ func TestBreakNowGivesWorkOnlyTheGracePeriod(t *testing.T) {
 	})
 }
 
+func TestBreakNowSelectsAmongFrozenWaiters(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		freezeX(f)
+		first := locktest.Async(f.Context(), newMutex(f.T, f.other, "x", nil).Lock)
+		synctest.Wait()
+		second := locktest.Async(f.Context(), newMutex(f.T, f.client, "x", nil).Lock)
+		require.NoError(f, f.other.BreakNow(f.Context(), "x", f.entries("x")[1], "queued twice"))
+		synctest.Wait()
+		require.False(f, second.Waiting())
+		require.True(f, first.Waiting())
+	})
+}
+
 func TestOnlyBreakNowRemovesAnotherLibrarysHolder(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		session := noError(noError(memory.NewStore(f.server, nil)).Connect(f.Context()))
