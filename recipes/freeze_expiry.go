@@ -31,7 +31,8 @@ type freezeRead struct {
 // loadFreezes reads the freezes without the cache.
 func (c *Client) loadFreezes(ctx context.Context) (_ *freezeRead, err error) {
 	r := &freezeRead{sent: time.Now()}
-	if r.stored, err = c.readValue(ctx, freezeQueue); err != nil {
+	r.stored, err = c.readValue(ctx, freezeQueue)
+	if err != nil {
 		return nil, err
 	}
 	r.table, r.malformed = readFreezeTable(r.stored)
