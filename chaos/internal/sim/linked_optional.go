@@ -20,6 +20,10 @@ type (
 	}
 )
 
+func (s fullStore) ReadClock(ctx context.Context) (time.Time, error) {
+	return read(ctx, s.link, func(context.Context) (time.Time, error) { return s.ensemble.clock.now(), nil })
+}
+
 func (s fullStore) TTLRange() (shortest, longest time.Duration) {
 	return s.options.TTL, s.options.MaxTTL
 }
