@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/version"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -210,8 +211,11 @@ func (o Options) blockBrowserAccess(config *embed.Config, self url.URL) {
 }
 
 // HasClusterVersion reports whether the cluster has agreed on its version. That takes a separate commit, which can
-// occur several seconds after the server becomes ready.
-func (s *Server) HasClusterVersion() bool { return s.etcd.Server.ClusterVersion() != nil }
+// occur several seconds after the server becomes ready. If a member is late, the cluster first commits version 3.0.
+func (s *Server) HasClusterVersion() bool {
+	v := s.etcd.Server.ClusterVersion()
+	return v != nil && v.String() != version.MinClusterVersion
+}
 
 // Addr returns the client address as host:port.
 func (s *Server) Addr() string { return s.addr }
