@@ -235,8 +235,11 @@ func (w *detachedWait) chooseEntry() *queuedEntry {
 // explainAbsence returns an error if the ID has no entry because its wait has ended.
 func (w *detachedWait) explainAbsence(ctx context.Context) error {
 	id, name := w.view.removed, w.lock.name
-	if w.entry != nil {
+	switch own := w.view.own; {
+	case w.entry != nil:
 		id = w.entry.ID
+	case len(own) > 0: // a break withdraws an entry before it removes it
+		id = own[len(own)-1].ID
 	}
 	if id == "" {
 		return nil
