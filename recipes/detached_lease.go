@@ -58,6 +58,11 @@ func (h leasedHold) write(ctx context.Context, e driver.Entry, meta entryMeta, t
 	}
 	lease := driver.Lease{Name: h.key.name, ID: storedID(e), Token: h.key.token, Value: withRevision(value, revision), Detached: true}
 	err = h.leases.requests.Do(ctx, throttle.Normal, func() error { return h.leases.leaser.Renew(ctx, lease, withDrift(ttl)) })
+	if errors.Is(err, driver.ErrGone) && e.Handle == nil {
+		if current, _ := h.find(ctx, 0); current.Handle != nil { // it has just been reassigned, which the next attempt sees as a seal
+			return driver.ErrConflict
+		}
+	}
 	if err != nil || !sealed && len(meta.Work) == len(old.Work) {
 		return err
 	}

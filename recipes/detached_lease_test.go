@@ -64,7 +64,10 @@ func TestLeaseOutlastsAttachedWork(t *testing.T) {
 					noError(operator.RenewDetached(l.Context(), key, 2*time.Hour))
 					time.Sleep(2 * ttl)
 					require.NoError(l, work.Context().Err())
-					down.Store(tc.down)
+					if tc.down { // a renewal that is under way would still find the lease gone
+						synctest.Wait()
+						down.Store(true)
+					}
 					start := time.Now()
 					if method == "release" {
 						require.True(l, noError(operator.ReleaseDetached(l.Context(), key)))
