@@ -3,6 +3,8 @@ package election
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -72,9 +74,9 @@ func (o *RunOptions) withDefaults() (RunOptions, error) {
 // lost or ctx is done. Run resigns after lead has returned or panicked and all functions started with
 // [Lead.Go] have returned, so the process remains the leader until its work has stopped.
 //
-// Run returns the error from lead joined with any error from resigning. If leadership was lost while lead
-// was running, the error matches [recipes.ErrLost] even if lead returned nil, and likewise [ErrUnhealthy] after
-// failed health checks. If the campaign fails, Run returns the error from [Election.Campaign].
+// Run returns the result of lead; an unconfirmed resignation only causes a warning. If leadership was lost while lead
+// was running, the error matches [recipes.ErrLost] even if lead returned nil, which LostError.Succeeded then reports. It likewise
+// matches [ErrUnhealthy] after failed health checks. If the campaign fails, Run returns the error from [Election.Campaign].
 //
 // With [RunOptions.Again], Run keeps campaigning until one of the following happens:
 //
@@ -140,9 +142,25 @@ func (e *Election) runTerm(ctx context.Context, value string, monitor *health.Mo
 		if unhealthy != nil && !errors.Is(err, ErrUnhealthy) {
 			err = oneline.Join(unhealthy, err)
 		}
-		err = oneline.Join(err, resignErr)
+		err = e.termResult(ctx, err, resignErr)
 	}()
 	return false, work(l.ctx, l)
+}
+
+// termResult combines the results of the work and of the resignation, as recipes.Do does.
+func (e *Election) termResult(ctx context.Context, err, resignErr error) error {
+	lost, ok := errors.AsType[*recipes.LostError](resignErr)
+	switch {
+	case ok && err == nil:
+		succeeded := *lost
+		succeeded.Succeeded = true
+		return fmt.Errorf("election %q: %w", e.name, &succeeded)
+	case ok:
+		return oneline.Join(err, resignErr)
+	case resignErr != nil:
+		e.client.Warn(ctx, &recipes.Warning{Level: slog.LevelWarn, Message: "resignation is unconfirmed", Err: resignErr})
+	}
+	return err
 }
 
 // joinCause adds the context's cause to err, unless err already matches it.

@@ -193,6 +193,9 @@ type LostError struct {
 	// in another way. Another process wrote them; treat them as untrusted.
 	By  Owner
 	Why string
+	// Succeeded reports that the function that ran under this lock returned nil nevertheless, so repeating it would repeat
+	// its work. Another holder may have overlapped with it. Only [Mutex.Do], its variants and election.Run set Succeeded.
+	Succeeded bool
 
 	object string // describes the recipe if it is not a lock; see lockable.object
 	stopBy time.Time
@@ -215,6 +218,9 @@ func (e *LostError) Error() string {
 	what := "session"
 	if e.Name != "" {
 		what = objectOrLock(e.object, e.Name)
+	}
+	if e.Succeeded {
+		return what + " lost, although the work under it succeeded: " + e.Detail()
 	}
 	return what + " lost: " + e.Detail()
 }

@@ -115,7 +115,7 @@ func TestReleasedLeaseIsNotRenewed(t *testing.T) {
 	simulateLeases(t, func(l leaseTest) {
 		hold := locktest.Lock(l, l.mutex.Lock)
 		l.leaser.Always("Release", "", hookstore.Fail(errReset))
-		require.ErrorIs(l, hold.Unlock(l.Context()), recipes.ErrLost)
+		require.ErrorIs(l, hold.Unlock(l.Context()), recipes.ErrUnavailable)
 		require.Zero(l, l.leaser.Sent("Renew", ""))
 
 		l.leaser.Intercept(nil)

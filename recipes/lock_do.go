@@ -2,6 +2,9 @@ package recipes
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/text/oneline"
@@ -43,12 +46,31 @@ func do[H Held](ctx context.Context, lock func(context.Context) (H, error), rele
 		cancel(nil)
 		releaseCtx, cancelRelease := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 		defer cancelRelease()
-		err = oneline.Join(err, hold.Unlock(releaseCtx))
+		err = workResult(ctx, hold, err, hold.Unlock(releaseCtx))
 	}()
 	if ctx.Err() != nil { // a retained or handed-off lock is granted without checking ctx
 		return ctx.Err()
 	}
 	return f(workCtx, hold)
+}
+
+// workResult combines the results of the work and of its release. Only a loss can fail work that has succeeded, because an
+// enclosing Once, job or queue handler repeats failed work.
+func workResult(ctx context.Context, hold Held, err, releaseErr error) error {
+	if lost, ok := errors.AsType[*LostError](releaseErr); ok && err == nil {
+		succeeded := *lost
+		succeeded.Succeeded = true
+		return &succeeded
+	}
+	if releaseErr == nil || errors.Is(releaseErr, ErrLost) {
+		return oneline.Join(err, releaseErr)
+	}
+	warn := warnByDefault // another package's hold has no client
+	if own, ok := hold.Context().Value(holdKey{}).(*Hold); ok {
+		warn = own.lock.client.Warn
+	}
+	warn(ctx, &Warning{Level: slog.LevelWarn, Message: "release is unconfirmed", Err: fmt.Errorf("the work has ended: %w", releaseErr)})
+	return err
 }
 
 // releaseTimeoutOf returns how long to wait for the release of a Locker, which may be from another package.

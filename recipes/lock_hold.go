@@ -69,6 +69,7 @@ type Hold struct {
 	traced  atomic.Pointer[tracedHold] // nil without a Trace, and until the grant has been traced
 
 	releaseOnce sync.Once
+	inTime      bool               // the release started before the session's deadline
 	endGrace    context.CancelFunc // cuts short the work's grace period after a loss; otherwise nil
 	released    chan struct{}      // closed once err is set; stays nil if the entry was handed off or retained
 	err         error              // the result of Unlock
@@ -203,8 +204,9 @@ func (h *Hold) pinLocked() bool {
 
 // Unlock releases the lock. It cancels the hold's context and then removes the entry, provided that the entry
 // still belongs to this hold. It returns nil once the backend has confirmed the release, and is safe to call
-// again. If the hold was already lost, Unlock changes nothing and returns [ErrLost]. After [ErrDenied], the client
-// keeps trying in the background, and further calls return the same error.
+// again. If the hold was already lost, Unlock changes nothing and returns [ErrLost]. Any other error means that the lock was
+// held until the call, but may not be free yet: [ErrUnavailable] or [ErrClosed] if it lasts until the session expires. After
+// [ErrDenied], the client keeps trying in the background, and further calls return the same error.
 //
 // The entry is not always removed immediately. With MutexOptions.MinHold, it remains until that time has
 // passed. It may also be handed to another goroutine that is waiting on the same [Mutex], or kept because of
@@ -308,6 +310,8 @@ func (h *Hold) end(cause error, after time.Duration) {
 func (h *Hold) beginRelease(cause error) bool {
 	h.released = make(chan struct{})
 	s := h.entry.session
+	now, deadline := time.Now(), s.currentDeadline()
+	h.inTime = now.Before(deadline) && now.Round(0).Before(deadline) // the monotonic clock stops while the machine is suspended
 	s.mu.Lock()
 	lost := s.lost // takes precedence over cause, even if it has not reached the context yet
 	timer := h.maxHoldTimer
@@ -365,11 +369,28 @@ func (h *Hold) removeAfter(cause error, after time.Duration, retried bool) {
 		if wasLost {
 			h.endGrace()
 			err = cause
+		} else {
+			err = h.releaseError(err)
 		}
 		h.finishRelease(err)
 	}) {
 		h.finishRelease(h.lock.lostError(LostClosed, nil))
 	}
+}
+
+// releaseError returns the result of Unlock for a removal's error. A session that ends during the release is not a loss,
+// because the work has already stopped. An entry that is missing before the deadline is one: nothing shows when it was removed.
+func (h *Hold) releaseError(err error) error {
+	lost, ok := errors.AsType[*LostError](err)
+	switch {
+	case !ok || !h.inTime:
+		return err
+	case lost.Reason == LostClosed:
+		return fmt.Errorf("unlock %q: not confirmed: %w", h.lock.name, ErrClosed)
+	case lost.Reason == LostExpired || !time.Now().Before(h.entry.session.currentDeadline()):
+		return fmt.Errorf("unlock %q: %w", h.lock.name, mapError(errors.New("not confirmed, so the lock is freed when its session expires")))
+	}
+	return err
 }
 
 // finishRelease records the result of Unlock.

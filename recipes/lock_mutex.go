@@ -284,8 +284,9 @@ func (m *Mutex) TryLock(ctx context.Context) (*Hold, error) {
 // when the lock is lost or ctx is done, so ctx limits both the wait and the work. If ctx is done by the time of
 // the grant, Do returns its error without calling f.
 //
-// Do returns f's error joined with any error from the release. If the lock was lost while f was running, the
-// result matches [ErrLost] even if f returned nil.
+// If the lock was held throughout, Do returns f's result. It waits up to CloseTimeout for the release, which then continues
+// in the background with a warning. If the lock was lost while f was running, the result matches [ErrLost] even if f returned
+// nil, and LostError.Succeeded reports whether it did.
 //
 // To limit only the wait, or to skip the work if the lock is held, use [TryDo].
 func (m *Mutex) Do(ctx context.Context, f func(ctx context.Context, hold *Hold) error) error {

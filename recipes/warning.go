@@ -44,6 +44,10 @@ func (c *Client) Warn(ctx context.Context, err error) {
 		t.Warned(ctx, err)
 		return
 	}
+	warnByDefault(ctx, err)
+}
+
+func warnByDefault(ctx context.Context, err error) {
 	w := &Warning{Level: slog.LevelWarn, Message: "warning"}
 	errors.As(err, &w)
 	slog.Log(ctx, w.Level, "lockctl: "+w.Message, "error", err)

@@ -4,7 +4,6 @@ package migrate
 
 import (
 	"context"
-	"errors"
 
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -23,12 +22,9 @@ func FromPath(ctx context.Context, client *recipes.Client, next recipes.Locker[*
 	if err != nil {
 		return err
 	}
-	hold, err := both.Lock(ctx)
-	if err != nil {
-		return err
-	}
-	err = work(hold.Context(), hold.Tokens()["next"])
-	return errors.Join(err, hold.Unlock(ctx))
+	return recipes.Do(ctx, both, func(ctx context.Context, hold *recipes.MultiHold) error {
+		return work(ctx, hold.Tokens()["next"])
+	})
 }
 
 // FromRedsync runs work while it holds both the new lock, next, and redsync's lock on the Redlock servers.

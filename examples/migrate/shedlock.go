@@ -5,8 +5,8 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
-	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -15,12 +15,9 @@ import (
 // FromShedLock runs work while it holds both the new lock, next, and a ShedLock row. Like ShedLock, it skips
 // the run if either lock is held, and returns [recipes.ErrHeld].
 func FromShedLock(ctx context.Context, old ShedLock, next recipes.Locker[*recipes.Hold], work Work) error {
-	hold, err := next.TryLock(ctx)
-	if err != nil {
-		return err
-	}
-	err = old.Try(hold.Context(), func(ctx context.Context) error { return work(ctx, hold.Token()) })
-	return errors.Join(err, hold.Unlock(ctx))
+	return recipes.TryDo(ctx, next, 0, func(ctx context.Context, hold *recipes.Hold) error {
+		return old.Try(ctx, func(ctx context.Context) error { return work(ctx, hold.Token()) })
+	})
 }
 
 // A ShedLock is a lock in ShedLock's PostgreSQL table. The table must store times in UTC, as it does with
@@ -61,6 +58,8 @@ func (l ShedLock) Try(ctx context.Context, work func(context.Context) error) err
 	err = work(ctx)
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	_, releaseErr := l.DB.ExecContext(ctx, releaseRow, l.Name, holder, l.AtLeastFor.Milliseconds())
-	return errors.Join(err, releaseErr)
+	if _, err := l.DB.ExecContext(ctx, releaseRow, l.Name, holder, l.AtLeastFor.Milliseconds()); err != nil {
+		slog.Warn("the ShedLock row stays locked until it expires", "name", l.Name, "error", err) // an error would repeat the work
+	}
+	return err
 }
