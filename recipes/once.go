@@ -6,9 +6,9 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/lockctl/lockctl/internal/text/oneline"
-	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // maxOnceResult is the maximum size of a result, in bytes of JSON.
@@ -19,7 +19,7 @@ const maxOnceResult = 64 << 10
 var ErrKeyReused = errors.New("the key was already used for a different request")
 
 // A Once deduplicates operations by idempotency key. The first caller with a key runs the operation and records its
-// result. Until the retention expires, other callers with the same key receive that result without running the
+// result. For 24 hours, or OnceOptions.Retention, other callers with the same key receive that result without running the
 // operation. A Once is safe for concurrent use.
 //
 // # Guarantees
@@ -40,29 +40,12 @@ var ErrKeyReused = errors.New("the key was already used for a different request"
 //
 // # Costs
 //
-// With OnceOptions.Retention, a recorded key costs one read. A new key costs one read and two commits on etcd and with zk.Dial,
-// and otherwise three reads and at least three commits. It can cost more while other callers wait for it. The number of keys makes no difference.
-// Clients that retain by age also delete expired results in the background. If no such client is running, expired
+// A recorded key costs one read. A new key costs one read and two commits on etcd and with zk.Dial, and otherwise two reads and
+// at least three commits. It can cost more while other callers wait for it. The number of keys makes no difference.
+// Clients also delete expired results in the background. If no client is running, expired
 // results are ignored, but take up space until one starts or until [Client.Remove].
 type Once[T any] struct {
-	ledger *onceLedger
-}
-
-// A oncePolicy stores the results of a Once, and retains them by age (once_age.go) or by count (once_count.go). Methods
-// return a nil record if the key has no result.
-type oncePolicy interface {
-	// peek looks up the key without its lock. It may miss a result.
-	peek(ctx context.Context, call *onceCall) (*onceRecord, error)
-	// checks returns the registers to check while the key's lock is acquired, or nil; see once_combined.go.
-	checks(key string) []driver.Queue
-	// admit looks up the key under its lock. If it returns neither a record nor an error, the operation may run.
-	admit(ctx context.Context, call *onceCall) (*onceRecord, error)
-	// record stores r unless the key already has a result, and returns the result that ends up recorded.
-	record(ctx context.Context, call *onceCall, r onceRecord) (*onceRecord, error)
-	// replace replaces the ledger's results register with next.
-	replace(ctx context.Context, old *onceView, added, next onceResults) error
-	// close finishes the background work, before the client closes.
-	close(ctx context.Context) error
+	store *onceStore
 }
 
 // A onceCall is the state of one call of Do.
@@ -71,25 +54,22 @@ type onceCall struct {
 	fingerprint []byte // a digest, or nil
 	hold        *Hold  // the key's lock, once it is acquired
 	found       onceFindings
-	// The ledger's results register before the caller acquired the lock, and afterward. unlocked may be nil.
-	unlocked, locked *onceView
 	// vacant is the key's record as read under the lock, if it is missing or expired.
 	vacant Snapshot[onceRecord]
 }
 
 // NewOnce returns the [Once] with the given name, without contacting the backend. Names follow the rules of
-// [NewRegister], but can have at most 479 bytes with OnceOptions.Retention, which new programs should always set.
-// NewOnce returns [ErrInvalid] if the name or an option is invalid.
+// [NewRegister]. NewOnce returns [ErrInvalid] if the name or an option is invalid.
 func NewOnce[T any](c *Client, name string, opts *OnceOptions) (*Once[T], error) {
 	config, err := opts.resolve(c, name)
 	if err != nil {
 		return nil, err
 	}
-	return &Once[T]{oncesOf(c).ledger(c, config)}, nil
+	return &Once[T]{oncesOf(c).store(c, config)}, nil
 }
 
 // Name returns the name of the Once.
-func (o *Once[T]) Name() string { return o.ledger.name }
+func (o *Once[T]) Name() string { return o.store.name }
 
 // Do returns the result recorded for key. If there is none, it calls f and records the result as JSON of at
 // most 64 KiB. The name and key together can be at most 511 bytes long. Later callers decode the JSON, so they get
@@ -103,8 +83,9 @@ func (o *Once[T]) Name() string { return o.ledger.name }
 //   - Once a result is recorded, Do returns it with a nil error, even if the lock was lost or could not be
 //     released. If the lock was lost while f was running, this may be another caller's result.
 //   - If f fails, Do records nothing and returns f's error.
-//   - If the backend does not accept f's result within the client's CloseTimeout, Do returns the result together with
-//     [ErrUnavailable], [ErrDenied] or [ErrClosed]. The client keeps the lock and retries until it is closed.
+//   - If the backend refuses f's result, or does not confirm it in time, Do returns the result together with [ErrUnavailable],
+//     [ErrDenied] or [ErrClosed]. The client keeps the lock and retries until it is closed. Do waits for up to one TTL, or for
+//     the client's CloseTimeout if ctx is done.
 //   - If f's result is too large, cannot be encoded, or has a string that is not valid UTF-8, Do returns it together
 //     with [ErrInvalid]. Later callers with the key receive that error without running f.
 //
@@ -117,39 +98,36 @@ func (o *Once[T]) Do(ctx context.Context, key string, f func(ctx context.Context
 // DoWithFingerprint is like [Once.Do], but returns [ErrKeyReused] if the key's result was recorded with a different
 // fingerprint. The fingerprint identifies the request, and can be its whole body, because only a SHA-256 digest is stored.
 // A result that Do recorded matches any fingerprint.
-//
-// DoWithFingerprint returns [ErrInvalid] unless OnceOptions.Retention is set.
 func (o *Once[T]) DoWithFingerprint(
 	ctx context.Context, key string, fingerprint []byte, f func(ctx context.Context, hold *Hold) (T, error),
 ) (T, error) {
-	if o.ledger.retention == 0 {
-		return *new(T), &InvalidError{Field: "OnceOptions.Retention", Problem: "must be set to use fingerprints"}
-	}
 	digest := sha256.Sum256(fingerprint)
 	return o.do(ctx, &onceCall{key: key, fingerprint: digest[:]}, f)
 }
 
 func (o *Once[T]) do(ctx context.Context, call *onceCall, f func(context.Context, *Hold) (T, error)) (T, error) {
 	var none T
-	mutex, err := o.ledger.keyMutex(call.key)
+	mutex, err := o.store.keyMutex(call.key)
 	if err != nil {
 		return none, err
 	}
-	policy := o.ledger.policy
-	found, err := policy.peek(ctx, call)
+	found, err := o.store.peek(ctx, call)
 	if err != nil {
 		return none, err
 	}
 	if found != nil {
 		return o.decode(call, found)
 	}
+	if err := o.store.importer.await(ctx, o.store.onceRecords); err != nil {
+		return none, err
+	}
 	var result T
 	var recorded bool // result is the recorded result
 	var recordErr error
 	lock := func(ctx context.Context) (*Hold, error) { return o.lock(ctx, mutex, call) }
-	err = do(ctx, lock, o.ledger.client.opts.CloseTimeout, func(ctx context.Context, hold *Hold) (err error) {
+	err = do(ctx, lock, o.store.client.opts.CloseTimeout, func(ctx context.Context, hold *Hold) (err error) {
 		call.hold = hold
-		if found, err = policy.admit(ctx, call); found != nil || err != nil {
+		if found, err = o.store.admit(ctx, call); found != nil || err != nil {
 			return err
 		}
 		if !hold.live() { // the next holder may have run the operation since the lookup
@@ -159,7 +137,7 @@ func (o *Once[T]) do(ctx context.Context, call *onceCall, f func(context.Context
 			result = none
 			return err
 		}
-		result, recordErr = o.record(context.WithoutCancel(ctx), call, result)
+		result, recordErr = o.record(ctx, call, result)
 		recorded = recordErr == nil
 		return nil
 	})
@@ -168,7 +146,7 @@ func (o *Once[T]) do(ctx context.Context, call *onceCall, f func(context.Context
 	}
 	if found == nil && errors.Is(err, ErrLost) && recordErr == nil {
 		// Another caller may have recorded a result in the meantime. If not, err is the better explanation.
-		found, _ = policy.peek(ctx, call)
+		found, _ = o.store.peek(ctx, call)
 	}
 	if found != nil {
 		return o.decode(call, found)
@@ -176,38 +154,10 @@ func (o *Once[T]) do(ctx context.Context, call *onceCall, f func(context.Context
 	return result, oneline.Join(err, recordErr)
 }
 
-// keyMutex returns the mutex that serializes the callers with the given key.
-func (l *onceLedger) keyMutex(key string) (*Mutex, error) {
-	problem := textProblem(key, max(0, driver.MaxName-len(l.name)-len(driver.PartSeparator)))
-	if key == "" {
-		problem = "is empty"
-	}
-	if problem != "" {
-		return nil, &InvalidError{Field: "key", Problem: problem}
-	}
-	m, err := l.client.Mutex(l.name, &MutexOptions{Kind: KindOnce})
-	if err == nil {
-		m.name, m.queue = l.name+"/"+key, l.part(driver.SpaceOnce, key)
-	}
-	return m, err
-}
-
-// lock acquires a key's mutex. If the session is full, it first frees the locks that are kept for pending results.
+// lock acquires a key's mutex.
 func (o *Once[T]) lock(ctx context.Context, mutex *Mutex, call *onceCall) (*Hold, error) {
-	contender := onceContender{&mutex.mutexMode, o.ledger.policy.checks(call.key), &call.found}
-	for {
-		hold, err := mutex.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return mutex.lock(ctx, contender) })
-		if !errors.Is(err, ErrSessionFull) {
-			return hold, err
-		}
-		bounded, cancel := context.WithTimeout(ctx, o.ledger.client.opts.CloseTimeout)
-		freed, _ := o.ledger.flush(bounded) // err is the better explanation of a failure
-		timedOut := bounded.Err() != nil
-		cancel()
-		if freed == 0 || timedOut {
-			return nil, err
-		}
-	}
+	contender := onceContender{&mutex.mutexMode, o.store.checks(call.key), &call.found}
+	return mutex.traced(ctx, KindMutex, func(ctx context.Context) (*Hold, error) { return mutex.lock(ctx, contender) })
 }
 
 // decode returns the outcome of a call whose key has the record r.
@@ -233,9 +183,12 @@ func (o *Once[T]) record(ctx context.Context, call *onceCall, result T) (T, erro
 	if invalid, ok := errors.AsType[*InvalidError](encodeErr); ok {
 		own.Problem = sanitize(invalid.Problem)
 	}
-	ctx, cancel := context.WithTimeout(ctx, o.ledger.client.opts.CloseTimeout)
+	// A stall that the session survives must not fail an operation that has finished, unless the caller has stopped waiting.
+	least := o.store.client.opts.CloseTimeout
+	writeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(least, call.hold.entry.session.ttl()))
 	defer cancel()
-	kept, err := o.ledger.policy.record(ctx, call, own)
+	defer time.AfterFunc(least, func() { context.AfterFunc(ctx, cancel) }).Stop()
+	kept, err := o.store.record(writeCtx, call, own)
 	if err != nil || bytes.Equal(kept.Value, value) && bytes.Equal(kept.Fingerprint, own.Fingerprint) {
 		return result, oneline.Join(encodeErr, err)
 	}

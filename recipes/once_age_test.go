@@ -3,11 +3,8 @@ package recipes_test
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -20,12 +17,55 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
+// A onceUser is a client with a Once, whose register requests take a millisecond and can be intercepted.
+type onceUser struct {
+	driver.Store
+	t      *testing.T
+	client *recipes.Client
+	once   *recipes.Once[string]
+	bytes  atomic.Int64 // the size of all values that were read and written
+	// intercept runs before each write, and fails the write if it returns an error.
+	intercept atomic.Pointer[func(old driver.Entry, value []byte) error]
+}
+
 func newAgeUser(t *testing.T, server *memory.Server, retention time.Duration, maxKeys int) *onceUser {
-	u := newOnceUser(t, server, 0)
-	var err error
-	u.once, err = recipes.NewOnce[string](u.client, "pay", &recipes.OnceOptions{Retention: retention, MaxKeys: maxKeys})
-	require.NoError(t, err)
+	u := &onceUser{t: t, Store: noError(memory.NewStore(server, &memory.Options{TTL: time.Hour}))}
+	u.client = newClient(t, u)
+	t.Cleanup(func() { _ = u.client.Close() })
+	u.once = noError(recipes.NewOnce[string](u.client, "pay", &recipes.OnceOptions{Retention: retention, MaxKeys: maxKeys}))
 	return u
+}
+
+func (u *onceUser) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
+	entries, err := u.Store.List(ctx, scope)
+	for _, e := range entries {
+		u.bytes.Add(int64(len(e.Value)))
+	}
+	time.Sleep(time.Millisecond)
+	return entries, err
+}
+
+func (u *onceUser) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
+	time.Sleep(time.Millisecond)
+	if intercept := u.intercept.Load(); intercept != nil {
+		if err := (*intercept)(old, value); err != nil {
+			return driver.Entry{}, err
+		}
+	}
+	u.bytes.Add(int64(len(value)))
+	return u.Store.Swap(ctx, old, value)
+}
+
+// onWrite calls f before each write.
+func (u *onceUser) onWrite(f func(old driver.Entry, value []byte) error) { u.intercept.Store(&f) }
+
+// do returns the recorded result for key, where the operation returns result.
+func (u *onceUser) do(key, result string) string {
+	kept, err := u.once.Do(context.Background(), key, yields(result))
+	if err != nil {
+		u.t.Errorf("%s: %v", key, err)
+	}
+	return kept
 }
 
 // stored returns the number of registers in a space.
@@ -98,14 +138,14 @@ func TestOnceRefusesNewKeysUntilResultsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := memory.NewServer()
 		u := newAgeUser(t, server, time.Hour, 10)
-		for i := range 10 {
-			u.do(fmt.Sprint(i), "first")
-		}
 		var warning error
-		_, err := u.once.Do(recipes.WithWarnings(t.Context(), func(err error) { warning = err }), "new", nil)
+		for i := range 10 {
+			noError(u.once.Do(recipes.WithWarnings(t.Context(), func(err error) { warning = err }), fmt.Sprint(i), yields("first")))
+		}
+		_, err := u.once.Do(t.Context(), "new", nil)
 		require.ErrorIs(t, err, recipes.ErrFull)
 		require.ErrorContains(t, err, `once "pay": size limit reached: it has 10 results, and the limit is 10`)
-		require.ErrorContains(t, warning, "refuses new keys at 10")
+		require.ErrorContains(t, warning, "has 9 results, and refuses new keys at 10")
 		require.Equal(t, "first", u.do("0", "again"))
 		lastFull := func() time.Time {
 			objects, err := u.client.Objects(t.Context(), recipes.Filter{})
@@ -152,8 +192,6 @@ func TestOnceFingerprints(t *testing.T) {
 		u.do("plain", "first")
 		_, err = u.once.DoWithFingerprint(ctx, "plain", []byte("any"), nil)
 		require.NoError(t, err)
-		_, err = newOnceUser(t, server, 0).once.DoWithFingerprint(ctx, "key", nil, nil)
-		require.ErrorIs(t, err, recipes.ErrInvalid)
 	})
 }
 
@@ -171,7 +209,7 @@ func TestOnceDoesNotRepeatAnOperationWhoseResultIsTooLarge(t *testing.T) {
 
 func TestOnceRecordsKeepExactBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newOnceUser(t, memory.NewServer(), 0).client
+		c := newAgeUser(t, memory.NewServer(), 0, 0).client
 		once, err := recipes.NewOnce[json.RawMessage](c, "raw", &recipes.OnceOptions{Retention: time.Hour})
 		require.NoError(t, err)
 		for _, value := range []string{`{"b": "<",  "a": 1e3}`, "null", strings.Repeat("[", 200) + strings.Repeat("]", 200)} {
@@ -219,79 +257,6 @@ func TestOnceRemembersUnrecordedResults(t *testing.T) {
 	})
 }
 
-func TestOnceFirstRecordWinsAfterALoss(t *testing.T) {
-	for _, byCount := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			server := memory.NewServer()
-			u, other := newAgeUser(t, server, time.Hour, 0), newAgeUser(t, server, time.Hour, 0)
-			if byCount {
-				other = newOnceUser(t, server, 0)
-			}
-			other.do("earlier", "")
-			result, err := u.once.Do(t.Context(), "key", func(ctx context.Context, hold *recipes.Hold) (string, error) {
-				server.Expire(hold.SessionID())
-				<-ctx.Done()
-				other.do("key", "second")
-				return "first", nil
-			})
-			require.NoError(t, err)
-			require.Equal(t, "second", result)
-			require.Equal(t, "second", u.do("key", "again"))
-		})
-	}
-}
-
-// TestOnceRollingUpdate switches a busy fleet to retention by age. Results are large, so that the ledger evicts often.
-func TestOnceRollingUpdate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server, padding := memory.NewServer(), strings.Repeat("x", 4<<10)
-		old, a, b := newOnceUser(t, server, 1000), newAgeUser(t, server, time.Hour, 0), newAgeUser(t, server, time.Hour, 0)
-		var runs atomic.Int64
-		serve := func(from, to int, users ...*onceUser) {
-			for key := from; key < to; key++ {
-				var wg sync.WaitGroup
-				for i, u := range users {
-					wg.Go(func() {
-						time.Sleep(time.Duration(rand.New(rand.NewPCG(uint64(key), uint64(i))).IntN(20)) * time.Millisecond)
-						if _, err := u.once.Do(t.Context(), fmt.Sprint(key), func(context.Context, *recipes.Hold) (string, error) {
-							runs.Add(1)
-							return padding, nil
-						}); err != nil {
-							t.Error(err)
-						}
-					})
-				}
-				wg.Wait()
-			}
-		}
-		serve(0, 10, old)
-		serve(10, 30, old, a, b)
-		serve(30, 40, old)
-		require.NoError(t, old.client.Close())
-		serve(40, 110, a, b)
-		time.Sleep(55 * time.Minute)
-		require.Zero(t, stored(t, server, driver.SpaceResult), "the migration must end")
-		serve(0, 111, a)
-		serve(0, 111, newOnceUser(t, server, 0))
-		require.EqualValues(t, 111, runs.Load())
-		require.Zero(t, stored(t, server, driver.SpaceResult)+stored(t, server, "pending"))
-	})
-}
-
-func TestOnceImportedResultsExpire(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := memory.NewServer()
-		newOnceUser(t, server, 0).do("old", "first")
-		u := newAgeUser(t, server, time.Hour, 0)
-		u.do("new", "first")
-		time.Sleep(59 * time.Minute)
-		keys, _ := u.object()
-		require.Equal(t, []string{"old", "new"}, keys, "older versions read only the ledger")
-		time.Sleep(20 * time.Minute)
-		require.Zero(t, stored(t, server, driver.SpaceResult)+stored(t, server, driver.SpaceRecord))
-	})
-}
-
 func TestOnceStaysRemovedUntilItIsUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := memory.NewServer()
@@ -306,73 +271,32 @@ func TestOnceStaysRemovedUntilItIsUsed(t *testing.T) {
 	})
 }
 
-func TestOnceWarnsWhenItEvictsARecentResult(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := memory.NewServer()
-		evictAfter := func(d time.Duration) (warnings error) {
-			time.Sleep(d)
-			ctx := recipes.WithWarnings(t.Context(), func(err error) { warnings = errors.Join(warnings, err) })
-			_, err := newOnceUser(t, server, 1).once.Do(ctx, d.String(), yields(""))
-			require.NoError(t, err)
-			return warnings
-		}
-		require.NoError(t, evictAfter(0))
-		require.ErrorContains(t, evictAfter(9*time.Second), `once "pay": evicted a result after only 9s`)
-		require.NoError(t, evictAfter(25*time.Hour))
-	})
-}
-
 func TestOnceOptionsAreChecked(t *testing.T) {
-	c := newOnceUser(t, memory.NewServer(), 0).client
+	c := newAgeUser(t, memory.NewServer(), 0, 0).client
 	for want, opts := range map[string]recipes.OnceOptions{
 		"not 24ns":             {Retention: 24},
 		"not -1h":              {Retention: -time.Hour},
-		"requires Retention":   {MaxKeys: 1},
 		"must not be negative": {Retention: time.Hour, MaxKeys: -1},
-		"cannot be combined":   {Retention: time.Hour, Keep: 1},
 	} {
 		_, err := recipes.NewOnce[int](c, "pay", &opts)
 		require.ErrorIs(t, err, recipes.ErrInvalid)
 		require.ErrorContains(t, err, want)
 	}
-	_, err := recipes.NewOnce[int](c, strings.Repeat("n", 480), &recipes.OnceOptions{Retention: time.Hour})
-	require.ErrorContains(t, err, "the maximum is 479")
 }
 
-func TestOnceImportsBeforeItsFirstOperation(t *testing.T) {
+func TestOnceStoresItsSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server := memory.NewServer()
-		old, u := newOnceUser(t, server, 1), newAgeUser(t, server, time.Hour, 0)
-		old.do("old", "first")
-		u.onWrite(func(old driver.Entry, _ []byte) error {
-			if old.Queue.Space == driver.SpaceRecord {
-				time.Sleep(time.Second)
-			}
-			return nil
-		})
-		for attempt, ran := 0, false; !ran; attempt++ { // the import outlasts each caller
-			require.Less(t, attempt, 20)
-			ctx, cancel := context.WithTimeout(t.Context(), aMoment)
-			_, _ = u.once.Do(ctx, "new", func(context.Context, *recipes.Hold) (string, error) {
-				ran = true
-				require.Equal(t, 1, stored(t, server, driver.SpaceRecord))
-				return "", nil
-			})
-			cancel()
+		u := newAgeUser(t, memory.NewServer(), time.Hour, 100)
+		results := func() int {
+			return noError(u.client.Objects(t.Context(), recipes.Filter{}))[0].State.(recipes.OnceState).Results
 		}
-		old.do("evicts the others", "")
-		require.Equal(t, "first", u.do("old", "again"))
-	})
-}
-
-func TestOnceImportsARerunWithTheSameResult(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := memory.NewServer()
-		u := newAgeUser(t, server, time.Hour, 0)
-		u.do("key", "ok")
-		time.Sleep(65 * time.Minute)
-		newOnceUser(t, server, 0).do("key", "ok")
-		time.Sleep(55 * time.Minute)
-		require.Equal(t, "ok", u.do("key", "again"))
+		for i := range 91 {
+			u.do(fmt.Sprint(i), "")
+		}
+		require.Equal(t, 90, results(), "a count is due at nine tenths of the limit")
+		time.Sleep(59 * time.Minute)
+		require.Equal(t, 91, results())
+		time.Sleep(17 * time.Minute)
+		require.Zero(t, results(), "without another key")
 	})
 }

@@ -9,17 +9,16 @@ import (
 // Most keys are new and have one caller. With a batch.Recorder, the request that locks such a key also shows that it has no result,
 // and the request that records the result also unlocks it. In every other case, the caller sends each request separately.
 
-// A onceContender locks a key. Its entry's request also checks the registers that agePolicy.admit would read.
+// A onceContender locks a key. Its entry's request also checks the registers that onceStore.admit would read.
 type onceContender struct {
 	*lockMode
-	registers []driver.Queue // from oncePolicy.checks
+	registers []driver.Queue // from onceStore.checks
 	found     *onceFindings
 }
 
 // onceFindings are what a caller has learned while it acquired the key's lock. A false field means unknown.
 type onceFindings struct {
-	noLedger  bool // the ledger's results register was empty
-	noResult  bool // so was the key's record, afterward
+	noResult  bool // the key's record was empty
 	announced bool // the retention state existed
 }
 
@@ -33,21 +32,21 @@ func (c onceContender) send(qe *queueEntry, value []byte) (driver.Entry, *driver
 	own, ahead, empty, err := recorder.EnterAndCheck(qe.session.ctx, qe.lock.queue, value, c.registers)
 	*c.found = (onceFindings{})
 	if empty != nil {
-		*c.found = onceFindings{noLedger: empty[0], noResult: empty[0] && empty[1], announced: len(empty) > 2 && !empty[2]}
+		*c.found = onceFindings{noResult: empty[0], announced: len(empty) > 1 && !empty[1]}
 	}
 	return own, ahead, err
 }
 
 // checks returns the registers that onceFindings describes, in that order. It returns nil if this process is writing a result for
 // the key, which could move to a register after that was checked.
-func (p *agePolicy) checks(key string) []driver.Queue {
+func (p *onceStore) checks(key string) []driver.Queue {
 	p.mu.Lock()
 	unsaved := p.unsaved[key]
 	p.mu.Unlock()
 	if unsaved != nil {
 		return nil
 	}
-	registers := []driver.Queue{p.ledger.results.register.queue, p.records.register(key).queue}
+	registers := []driver.Queue{p.register(key).queue}
 	if p.sweeper.announcementDue() {
 		registers = append(registers, p.sweeper.state.queue)
 	}

@@ -8,14 +8,6 @@ func (h *Hold) live() bool {
 	return h.ctx.Err() == nil
 }
 
-// pinned reports whether Pin was called, after which the hold's entry should not outlast it.
-func (h *Hold) pinned() bool {
-	s := h.entry.session
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return h.entry.noReuse
-}
-
 // detach ends the hold as Unlock does, but leaves its entry in the wait queue, and returns the entry for the caller to
 // remove. It returns nil if the hold was already released.
 func (h *Hold) detach() (kept *queueEntry) {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
@@ -16,7 +17,7 @@ import (
 
 const (
 	keyHashBytes = 16
-	// maxRecordsName is the length of the longest name of a Once that can have records.
+	// maxRecordsName is the length of the longest name that leaves room for a key's hash.
 	maxRecordsName = driver.MaxName - len(driver.PartSeparator) - 2*keyHashBytes
 	// recordPage limits the number of records in one listing.
 	recordPage = 512
@@ -27,8 +28,7 @@ type onceRecord struct {
 	Key         string          `json:"key"`
 	Retention   time.Duration   `json:"retention_ns"`
 	Fingerprint []byte          `json:"fingerprint,omitempty"`
-	Imported    bool            `json:"imported,omitempty"` // copied from the ledger; see once_migrate.go
-	Problem     string          `json:"problem,omitempty"`  // why the result could not be stored
+	Problem     string          `json:"problem,omitempty"` // why the result could not be stored
 	Value       json.RawMessage `json:"value,omitempty"`
 }
 
@@ -50,12 +50,37 @@ func (r onceRecord) encodeRaw() json.RawMessage {
 type onceRecords struct {
 	client    *Client
 	name      string
-	retention time.Duration // this client's, or 0
+	retention time.Duration // this client's
+}
+
+// prefix returns what the names of the records start with. The end of a name that is too long is replaced by the name's hash.
+func (rs onceRecords) prefix() string {
+	if len(rs.name) <= maxRecordsName {
+		return rs.name + driver.PartSeparator
+	}
+	suffix := fmt.Sprintf("~%x", sha256.Sum256([]byte(rs.name)))
+	return strings.ToValidUTF8(rs.name[:maxRecordsName-len(suffix)], "") + suffix + driver.PartSeparator
+}
+
+// keyMutex returns the mutex that serializes the callers with the given key.
+func (rs onceRecords) keyMutex(key string) (*Mutex, error) {
+	problem := textProblem(key, max(0, driver.MaxName-len(rs.name)-len(driver.PartSeparator)))
+	if key == "" {
+		problem = "is empty"
+	}
+	if problem != "" {
+		return nil, &InvalidError{Field: "key", Problem: problem}
+	}
+	m, err := rs.client.Mutex(rs.name, &MutexOptions{Kind: KindOnce})
+	if err == nil {
+		m.name, m.queue = rs.name+"/"+key, driver.Queue{Space: driver.SpaceOnce, Name: rs.name + driver.PartSeparator + key}
+	}
+	return m, err
 }
 
 func (rs onceRecords) register(key string) *Register[onceRecord] {
 	hash := sha256.Sum256([]byte(key))
-	name := rs.name + driver.PartSeparator + hex.EncodeToString(hash[:keyHashBytes])
+	name := rs.prefix() + hex.EncodeToString(hash[:keyHashBytes])
 	return &Register[onceRecord]{client: rs.client, name: rs.name + "/" + key, queue: driver.Queue{Space: driver.SpaceRecord, Name: name}}
 }
 
@@ -127,7 +152,7 @@ func (rs onceRecords) create(ctx context.Context, vacant Snapshot[onceRecord], r
 }
 
 func (rs onceRecords) scope(p hexrange.Prefix) driver.Scope {
-	return driver.Scope{Space: driver.SpaceRecord, Name: rs.name + driver.PartSeparator + string(p), Prefix: true}
+	return driver.Scope{Space: driver.SpaceRecord, Name: rs.prefix() + string(p), Prefix: true}
 }
 
 func (rs onceRecords) counter(ctx context.Context) hexrange.CountFunc {

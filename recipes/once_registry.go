@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"fmt"
 	"runtime"
 	"sync"
 	"weak"
@@ -11,81 +10,70 @@ import (
 	"github.com/lockctl/lockctl/recipes/internal/throttle"
 )
 
-// A onceRegistry holds a client's ledgers, so that a program that calls NewOnce for each operation still shares a cache
-// and batches. The pointers are weak, because such a program may use any number of names. A ledger with pending
-// results stays reachable from its goroutines.
+// A onceRegistry holds a client's onceStores, so that a program that calls NewOnce for each operation still shares one. The
+// pointers are weak, because such a program may use any number of names. A store with background work stays reachable from
+// its goroutines.
 type onceRegistry struct {
 	sweepWarnings throttle.Cooldown
 
-	mu      sync.Mutex
-	ledgers map[onceConfig]weak.Pointer[onceLedger]
-	closing bool
+	mu     sync.Mutex
+	stores map[onceConfig]weak.Pointer[onceStore]
 }
 
-// oncesOf returns the client's registry. The field has an interface type so that Client does not reach the ledger's
+// oncesOf returns the client's registry. The field has an interface type so that Client does not reach the stores'
 // registers; see registerRef.
 func oncesOf(c *Client) *onceRegistry { return c.onces.(*onceRegistry) }
 
-// ledger returns the ledger for a name and options, and creates it if there is none.
-func (r *onceRegistry) ledger(c *Client, config onceConfig) *onceLedger {
+// store returns the store for a name and options, and creates it if there is none.
+func (r *onceRegistry) store(c *Client, config onceConfig) *onceStore {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if l := r.ledgers[config].Value(); l != nil {
-		return l
+	if s := r.stores[config].Value(); s != nil {
+		return s
 	}
-	results := resultsRegister(c, config.name)
-	l := &onceLedger{
-		client: c, onceConfig: config, results: onceCache{register: results},
-		closing: r.closing, folds: foldQueue{unretired: map[*pendingResult]struct{}{}},
+	s := newOnceStore(c, config)
+	if r.stores == nil {
+		r.stores = map[onceConfig]weak.Pointer[onceStore]{}
 	}
-	if records := (onceRecords{c, config.name, config.retention}); config.retention > 0 {
-		l.policy = newAgePolicy(l, records)
-	} else {
-		l.policy = &countPolicy{ledger: l, records: records}
-	}
-	if r.ledgers == nil {
-		r.ledgers = map[onceConfig]weak.Pointer[onceLedger]{}
-	}
-	r.ledgers[config] = weak.Make(l)
-	runtime.AddCleanup(l, r.prune, config)
-	return l
+	r.stores[config] = weak.Make(s)
+	runtime.AddCleanup(s, r.prune, config)
+	return s
 }
 
-// prune removes the pointer to a ledger that has been garbage collected.
+// prune removes the pointer to a store that has been garbage collected.
 func (r *onceRegistry) prune(config onceConfig) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ledgers[config].Value() == nil {
-		delete(r.ledgers, config)
+	if r.stores[config].Value() == nil {
+		delete(r.stores, config)
 	}
 }
 
-// close stores all pending results, and makes later callers wait for their own folds.
-func (r *onceRegistry) close(ctx context.Context) error {
-	var ledgers []*onceLedger
+// removed makes the next new key of a Once list it again.
+func (r *onceRegistry) removed(name string) {
 	r.mu.Lock()
-	r.closing = true
-	for _, pointer := range r.ledgers {
-		if l := pointer.Value(); l != nil {
-			ledgers = append(ledgers, l)
+	defer r.mu.Unlock()
+	for config, pointer := range r.stores {
+		if s := pointer.Value(); s != nil && config.name == name {
+			s.sweeper.announced.Store(nil)
+		}
+	}
+}
+
+// close finishes the background work of all stores.
+func (r *onceRegistry) close(ctx context.Context) error {
+	var stores []*onceStore
+	r.mu.Lock()
+	for _, pointer := range r.stores {
+		if s := pointer.Value(); s != nil {
+			stores = append(stores, s)
 		}
 	}
 	r.mu.Unlock()
-	for _, l := range ledgers {
-		l.mu.Lock()
-		l.closing = true
-		l.mu.Unlock()
-		l.expedite() // all ledgers fold concurrently
-	}
-	errs := make([]error, len(ledgers))
+	errs := make([]error, len(stores))
 	var wg sync.WaitGroup
-	for i, l := range ledgers {
-		wg.Go(func() {
-			errs[i] = l.policy.close(ctx)
-			if _, err := l.flush(ctx); err != nil {
-				errs[i] = oneline.Join(errs[i], fmt.Errorf("once %q: recent results remain in the journal, which older versions do not read: %w", l.name, err))
-			}
-		})
+	for i, s := range stores {
+		wg.Go(func() { errs[i] = s.close(ctx) })
 	}
 	wg.Wait()
 	return oneline.Join(errs...)

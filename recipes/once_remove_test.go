@@ -13,21 +13,6 @@ import (
 	"github.com/lockctl/lockctl/recipes/memory"
 )
 
-func TestRemoveDeletesOnceJournal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := memory.NewServer()
-		u, other := newOnceUser(t, server, 1000), newOnceUser(t, server, 1000)
-		u.startJournal()
-		u.do("key", "paid")
-		require.ErrorIs(t, other.client.Remove(t.Context(), recipes.KindOnce, "pay"), recipes.ErrConflict)
-		u.crash(server)
-		require.NoError(t, other.client.Remove(t.Context(), recipes.KindOnce, "pa"))
-		require.Equal(t, 1, other.journalSize(), "removing another name")
-		require.NoError(t, other.client.Remove(t.Context(), recipes.KindOnce, "pay"))
-		require.Equal(t, "again", other.do("key", "again"))
-	})
-}
-
 func TestRemovedOnceIsNoLongerSwept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var requests atomic.Int64
@@ -56,22 +41,6 @@ func TestRemovedOnceIsNoLongerSwept(t *testing.T) {
 			time.Sleep(2 * time.Hour)
 			require.Zero(t, requests.Load())
 		}
-	})
-}
-
-func TestRemoveOnceResultFromTheJournal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := memory.NewServer()
-		u, other := newOnceUser(t, server, 1000), newOnceUser(t, server, 1000)
-		u.startJournal()
-		u.do("wrong", "paid")
-		u.do("right", "paid")
-		u.crash(server)
-		removed, err := other.client.RemoveOnceResult(t.Context(), "pay", "wrong")
-		require.NoError(t, err)
-		require.True(t, removed)
-		require.Equal(t, "again", other.do("wrong", "again"))
-		require.Equal(t, "paid", other.do("right", "again"))
 	})
 }
 

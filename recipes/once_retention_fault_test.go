@@ -67,25 +67,3 @@ func TestOnceReplacesAnExpiredRecord(t *testing.T) {
 		})
 	}
 }
-
-// TestJournalEntryStaysUntilItIsUnneeded checks that an entry outlasts a failed fold, and callers that may still be waiting.
-func TestJournalEntryStaysUntilItIsUnneeded(t *testing.T) {
-	for name, disturb := range map[string]func(faultTest){
-		"malformed_results": func(f faultTest) { f.overwrite(driver.SpaceResult, []byte("[")) },
-		"unknown_callers":   func(f faultTest) { f.store.Always("List", driver.SpaceOnce, hookstore.Fail(driver.ErrDenied)) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, func(f faultTest) {
-				own, _ := onceSetups["journal"](f)
-				time.Sleep(time.Minute)
-				require.Empty(f, f.list("pending"))
-				_, _ = own.Do(f.Context(), "key", func(context.Context, *recipes.Hold) (string, error) { // only the entry matters
-					disturb(f)
-					return "first", nil
-				})
-				time.Sleep(2 * time.Second)
-				require.Len(f, f.list("pending"), 1)
-			})
-		})
-	}
-}

@@ -31,9 +31,10 @@ const (
 type retentionState struct {
 	Retention time.Duration   `json:"retention_ns"`
 	MaxKeys   int             `json:"max_keys"`
-	Cursor    hexrange.Prefix `json:"cursor"`        // where the next page starts
-	Due       time.Time       `json:"due"`           // when to sweep that page
-	Full      time.Time       `json:"full,omitzero"` // when a new key was last refused
+	Keys      int             `json:"keys,omitempty"` // about how many records there are; 0 if unknown
+	Cursor    hexrange.Prefix `json:"cursor"`         // where the next page starts
+	Due       time.Time       `json:"due"`            // when to sweep that page
+	Full      time.Time       `json:"full,omitzero"`  // when a new key was last refused
 
 	Timeline timeline.Timeline `json:"timeline,omitzero"` // only on a store with a stopwatch
 }
@@ -43,23 +44,25 @@ type retentionState struct {
 //
 // The stores' own expiry is not used: most have none, and Redis may evict a key early if it has a TTL.
 type onceSweeper struct {
-	policy    *agePolicy
-	state     *Register[retentionState]
-	period    time.Duration // of one pass
-	announced atomic.Pointer[time.Time]
-	forced    throttle.Cooldown // limits the steps that are taken early because the Once is full
-	wrote     atomic.Bool       // this client has written a record
-	starts    atomic.Uint64     // the number of calls of start
-	stopping  context.Context
-	cancel    context.CancelFunc
+	store      *onceStore
+	state      *Register[retentionState]
+	period     time.Duration // of one pass
+	announced  atomic.Pointer[time.Time]
+	forced     throttle.Cooldown // limits the steps that are taken early because the Once is full
+	recounts   throttle.Cooldown
+	storedKeys atomic.Int64  // retentionState.Keys, as last seen
+	wrote      atomic.Bool   // this client has written a record
+	starts     atomic.Uint64 // the number of calls of start
+	stopping   context.Context
+	cancel     context.CancelFunc
 
 	mu    sync.Mutex
 	until time.Time     // when this client's records will have been deleted
 	done  chan struct{} // closed when run returns; nil if it is not running
 }
 
-func newOnceSweeper(p *agePolicy) *onceSweeper {
-	s := &onceSweeper{policy: p, period: p.ledger.retention / sweepPasses, state: p.records.state()}
+func newOnceSweeper(p *onceStore) *onceSweeper {
+	s := &onceSweeper{store: p, period: p.retention / sweepPasses, state: p.state()}
 	s.stopping, s.cancel = context.WithCancel(context.Background()) // the client's context would keep s from being collected
 	return s
 }
@@ -77,8 +80,11 @@ func (s *onceSweeper) read(ctx context.Context) (Snapshot[retentionState], reten
 	case state.Due.Before(now.Add(-s.period)): // one pass is enough to catch up
 		state.Due = now.Add(-s.period)
 	}
-	state.Retention, state.MaxKeys = s.policy.ledger.retention, s.policy.ledger.maxKeys
+	state.Retention, state.MaxKeys = s.store.retention, s.store.maxKeys
 	state.Timeline = storedTimeline(stored)
+	if err == nil {
+		s.storedKeys.Store(int64(state.Keys))
+	}
 	return stored, state, err
 }
 
@@ -109,17 +115,39 @@ func (s *onceSweeper) announce(ctx context.Context, exists bool) error {
 	return nil
 }
 
-// announceFull records that a new key is refused. After a conflict, a later refusal does so.
-func (s *onceSweeper) announceFull(ctx context.Context) error {
+// storeCount stores the number of records if it has changed by a hundredth of the limit, and whether a new key is refused.
+// After a conflict, a later count does so.
+func (s *onceSweeper) storeCount(ctx context.Context, n int, refused bool) error {
+	limit, old := s.store.maxKeys, int(s.storedKeys.Load())
+	if max(n-old, old-n) < max(1, limit/100) && (n < nearLimit(limit)) == (old < nearLimit(limit)) && !refused {
+		return nil
+	}
 	stored, state, err := s.read(ctx)
-	if err != nil {
+	if err != nil || stored.Version == 0 { // do not bring back a Once that was removed
 		return err
 	}
-	state.Full = time.Now().UTC()
-	if _, err = stored.Swap(ctx, state); !errors.Is(err, ErrConflict) {
+	state.Keys = n
+	if refused {
+		state.Full = time.Now().UTC()
+	}
+	if _, err = stored.Swap(ctx, state); err == nil {
+		s.storedKeys.Store(int64(n))
+	} else if !errors.Is(err, ErrConflict) {
 		return err
 	}
 	return nil
+}
+
+// recount lowers the stored number of records when they expire, even if no new key causes a count.
+func (s *onceSweeper) recount(ctx context.Context) error {
+	if s.storedKeys.Load() == 0 || !s.recounts.Allow(min(s.period/2, time.Minute)) {
+		return nil
+	}
+	n, _, err := s.store.estimate(ctx)
+	if err != nil {
+		return err
+	}
+	return s.storeCount(ctx, n, false)
 }
 
 // start keeps the sweep running until a record that is written now has been deleted.
@@ -127,7 +155,7 @@ func (s *onceSweeper) start() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.starts.Add(1)
-	s.until = time.Now().Add(s.policy.ledger.retention + 3*s.period + timelineLag)
+	s.until = time.Now().Add(s.store.retention + 3*s.period + timelineLag)
 	if s.done == nil && s.stopping.Err() == nil && s.state.client.spawn(s.run) {
 		s.done = make(chan struct{})
 	}
@@ -168,7 +196,7 @@ func (s *onceSweeper) flushTimeline(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timelineFlushTimeout)
 	defer cancel()
-	if _, err := s.policy.records.advanceTimeline(ctx, true); err != nil {
+	if _, err := s.store.advanceTimeline(ctx, true); err != nil {
 		s.warn(fmt.Errorf("%w; the newest results may be kept longer than their retention", err))
 	}
 }
@@ -219,7 +247,7 @@ func (s *onceSweeper) finish(caughtUp bool) bool {
 // step sweeps the next page if it is due or force is set because the Once is full. It returns the time until the
 // following step is due.
 func (s *onceSweeper) step(ctx context.Context, force bool) (time.Duration, error) {
-	records := s.policy.records
+	records := s.store.onceRecords
 	if records.client.store.stopwatch == nil {
 		return s.claimPage(ctx, force, byStoreClock)
 	}
@@ -233,7 +261,7 @@ func (s *onceSweeper) step(ctx context.Context, force bool) (time.Duration, erro
 
 // claimPage claims and sweeps a page for step. It calls ageAt with the store's timestamp of the claim.
 func (s *onceSweeper) claimPage(ctx context.Context, force bool, ageAt func(time.Time) recordAge) (wait time.Duration, err error) {
-	count, starts := s.policy.records.counter(ctx), s.starts.Load()
+	count, starts := s.store.counter(ctx), s.starts.Load()
 	stored, state, err := s.read(ctx)
 	if wait = time.Until(state.Due); err != nil || wait > 0 && !force {
 		return wait, err
@@ -245,7 +273,6 @@ func (s *onceSweeper) claimPage(ctx context.Context, force bool, ageAt func(time
 			return s.retire(starts), nil
 		}
 	}
-	first := state.Cursor == ""
 	page, err := state.Cursor.Narrow(recordPage, count)
 	if err != nil {
 		return 0, err
@@ -261,24 +288,11 @@ func (s *onceSweeper) claimPage(ctx context.Context, force bool, ageAt func(time
 	case errors.Is(err, ErrConflict) && ctx.Err() == nil:
 		return s.claimPage(ctx, force, ageAt)
 	case err == nil:
-		err = s.sweep(ctx, page, first, ageAt(claim.Stored))
+		age := ageAt(claim.Stored)
+		err = s.store.deletePage(ctx, page, func(r Snapshot[onceRecord]) bool { return s.store.expired(r, age) })
+	}
+	if err == nil && !force {
+		err = s.recount(ctx)
 	}
 	return time.Until(state.Due), err
-}
-
-// sweep deletes the expired records of a page, which may be the first of a pass.
-func (s *onceSweeper) sweep(ctx context.Context, page hexrange.Prefix, first bool, age recordAge) error {
-	p := s.policy
-	if first {
-		if err := p.migrate(ctx, age); err != nil {
-			return err
-		}
-	}
-	ledger, err := p.ledger.results.current(ctx)
-	if err != nil {
-		return err
-	}
-	return p.records.deletePage(ctx, page, func(r Snapshot[onceRecord]) bool {
-		return p.records.expired(r, age) && ledger.byKey[r.Value.Key] == nil
-	})
 }

@@ -42,7 +42,9 @@ func TestOnceSucceedsIfReleaseFails(t *testing.T) {
 		defer c.Close()
 		defer link.Resume()
 		store.swap = func(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
-			defer link.StallBoth()
+			if old.Queue.Space == driver.SpaceRecord {
+				defer link.StallBoth()
+			}
 			return store.Store.Swap(ctx, old, value)
 		}
 		o, err := recipes.NewOnce[string](c, "payments", nil)

@@ -21,12 +21,16 @@ const (
 
 // A sizeLimit limits the items of a Queue or the records of a Once, without counting them for each one that is added.
 type sizeLimit struct {
+	recountAt int           // if positive, a size at which a count is due
 	sem       chan struct{} // guards the fields below, and is held during a count
 	allowance int           // the number of items that may be added before the next count
 	step      int           // the maximum of the last allowance
 	count     int           // the result of the last count
 	fullUntil time.Time
 }
+
+// nearLimit returns the size from which an object is nearly full.
+func nearLimit(limit int) int { return limit - limit/10 }
 
 func newSizeLimit() sizeLimit { return sizeLimit{sem: make(chan struct{}, 1)} }
 
@@ -56,6 +60,9 @@ func (l *sizeLimit) reserveUpTo(ctx context.Context, want, limit int, count func
 			l.step = max(firstAllowance, want, min(2*l.step, limit/100))
 			// The lower bound keeps a large object that stays almost full from being counted for each item.
 			l.allowance = min(max(limit-n, limit/1000), l.step)
+			if n < l.recountAt {
+				l.allowance = min(l.allowance, l.recountAt-n)
+			}
 		} else {
 			l.allowance, l.fullUntil = 0, time.Now() // the callers that are waiting share the result
 			if took := time.Since(start); took > slowCount {

@@ -272,7 +272,7 @@ func (m *onceModel) put(e driver.Entry, part string) {
 		m.results.Put(e, readOnceState(e))
 	case driver.SpaceRetention:
 		m.retention.Put(e, readState(e, func(w Written, s retentionState) State {
-			return OnceState{Written: w, Retention: s.Retention, MaxKeys: s.MaxKeys, LastFull: strictjson.RepairTime(s.Full)}
+			return OnceState{Written: w, Retention: s.Retention, MaxKeys: s.MaxKeys, Results: max(s.Keys, 0), LastFull: strictjson.RepairTime(s.Full)}
 		}))
 	default:
 		entry := internEntry(e)
@@ -300,7 +300,7 @@ func (m *onceModel) snapshot(name string) Object {
 	}
 }
 
-// state combines both kinds of retention, which coexist while a Once switches between them.
+// state adds the results that have not been imported yet; see once_import.go.
 func (m *onceModel) state() State {
 	if m.results.Empty() {
 		return m.retention.Latest()
@@ -310,7 +310,7 @@ func (m *onceModel) state() State {
 		return m.results.Latest()
 	}
 	byAge, _ := m.retention.Latest().(OnceState)
-	s.Retention, s.MaxKeys, s.LastFull = byAge.Retention, byAge.MaxKeys, byAge.LastFull
+	s.Retention, s.MaxKeys, s.Results, s.LastFull = byAge.Retention, byAge.MaxKeys, byAge.Results, byAge.LastFull
 	if byAge.Version > s.Version {
 		s.Written = byAge.Written
 	}

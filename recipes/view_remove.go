@@ -38,11 +38,14 @@ func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 			return fmt.Errorf("remove %s %q: %w", kind, name, err)
 		}
 	}
+	if kind == KindOnce {
+		defer oncesOf(c).removed(name)
+	}
 	var failingSince time.Time                              // of the first in a series of failures other than conflicts
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) { // after a failed delete, list the values again
 		values, err := c.storedValues(ctx, kind, name, kind.spaces())
 		if err == nil && kind == KindOnce { // first, so that an interrupted removal leaves the object visible
-			err = c.removeRecords(ctx, name, values)
+			err = onceRecords{client: c, name: name}.deleteAll(ctx)
 		}
 		if err != nil {
 			return fmt.Errorf("remove %s %q: %w", kind, name, err)
@@ -77,18 +80,6 @@ func (c *Client) removeItemPages(ctx context.Context, name string) error {
 	return nil
 }
 
-// removeRecords deletes the records of a Once that has the given stored values.
-func (c *Client) removeRecords(ctx context.Context, name string, values []driver.Entry) error {
-	if len(name) > maxRecordsName {
-		return nil
-	}
-	err := onceRecords{client: c, name: name}.deleteAll(ctx)
-	if errors.Is(err, ErrDenied) && !slices.ContainsFunc(values, func(e driver.Entry) bool { return e.Queue.Space == driver.SpaceRetention }) {
-		return nil // permissions that predate records must keep working
-	}
-	return err
-}
-
 // deleteValues deletes register entries in batches. It returns driver.ErrConflict if any of them has changed.
 func (c *Client) deleteValues(ctx context.Context, values []driver.Entry) (conflict error) {
 	for batch := range slices.Chunk(values, driver.MaxBatch) {
@@ -121,7 +112,7 @@ func (c *Client) storedValues(ctx context.Context, kind Kind, name string, space
 			values = append(values, e)
 		}
 	}
-	if kind == KindOnce { // a crashed client may have left results in the journal
+	if kind == KindOnce { // see once_import.go
 		journal, err := c.list(ctx, driver.Scope{Space: spaceJournal, Name: name + driver.PartSeparator, Prefix: true})
 		return append(journal, values...), err
 	}

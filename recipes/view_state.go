@@ -85,11 +85,13 @@ type DoubleBarrierState struct {
 // OnceState is the stored state of a [Once].
 type OnceState struct {
 	Written
-	// Keys lists the results that are retained by count, oldest first. Those that are retained by age are never listed.
+	// Keys lists the results that v0.2.0 or earlier retained by count, oldest first, until a client imports them.
 	Keys []string
-	// Retention and MaxKeys are the [OnceOptions] of a recent client. They are 0 if results are retained only by count.
+	// Retention and MaxKeys are the [OnceOptions] of a recent client. They are 0 if unknown.
 	Retention time.Duration
 	MaxKeys   int
+	// Results is about how many results are stored, by a recent count. It is 0 if unknown, as it is below 1% of MaxKeys.
+	Results int
 	// LastFull is when a new key last found the Once at its limit, by that client's clock, or zero.
 	LastFull time.Time
 }
@@ -134,9 +136,10 @@ type ItemInfo struct {
 	// LastError summarizes the most recent [Failure]: its Error, followed by the last line of its Output.
 	LastError string
 
-	first uint64 // orders items of the same priority
-	claim string // the ID of Worker's claim
-	after string // the ID of the claim on the item that this one replaced
+	maxItems int    // the producer's limit; 0 if unknown
+	first    uint64 // orders items of the same priority
+	claim    string // the ID of Worker's claim
+	after    string // the ID of the claim on the item that this one replaced
 }
 
 // setWorker records the claim on the item.

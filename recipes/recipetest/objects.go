@@ -236,10 +236,10 @@ func testObjectsOnce(t *testing.T, env *testEnv) {
 	ctx := context.Background()
 	a, b := env.client(t, Options{Label: "a"}), env.client(t, Options{Label: "b"})
 	obs := env.observe(t)
-	oa, ob := once(t, a, 0), once(t, b, 0)
+	oa, ob := onceWith(t, a, recipes.OnceOptions{}), onceWith(t, b, recipes.OnceOptions{})
 	_, err := oa.Do(ctx, "order/1", returns("done"))
 	require.NoError(t, err)
-	obs.expect("once payments: 0 running, 1 result stored")
+	obs.expect("once payments: 0 running, results kept for 24h")
 	release := make(chan struct{})
 	runner := runAsync(func() error {
 		_, err := oa.Do(ctx, "order/2", func(context.Context, *recipes.Hold) (string, error) {
@@ -248,14 +248,13 @@ func testObjectsOnce(t *testing.T, env *testEnv) {
 		})
 		return err
 	})
-	obs.expect("once payments: 1 running, 1 result stored | worker order/2 a")
+	obs.expect("once payments: 1 running, results kept for 24h | worker order/2 a")
 	waiter := runAsync(func() error { _, err := ob.Do(ctx, "order/2", returns("never")); return err })
-	obs.expect("once payments: 1 running, 1 result stored | worker order/2 a, waiter order/2 b")
+	obs.expect("once payments: 1 running, results kept for 24h | worker order/2 a, waiter order/2 b")
 	close(release)
 	require.NoError(t, runner.Wait(t).Err)
 	require.NoError(t, waiter.Wait(t).Err)
-	obs.expect("once payments: 0 running, 2 results stored")
-	require.Equal(t, []string{"order/1", "order/2"}, obs.object("once/payments").State.(recipes.OnceState).Keys)
+	obs.expect("once payments: 0 running, results kept for 24h")
 }
 
 // kindsAndNames formats objects as "kind name, kind name".

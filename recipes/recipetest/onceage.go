@@ -2,7 +2,7 @@ package recipetest
 
 import (
 	"context"
-	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 func onceWith(t testing.TB, c *recipes.Client, opts recipes.OnceOptions) *recipes.Once[string] {
@@ -80,36 +81,34 @@ func testOnceExpiry(t *testing.T, env *testEnv) {
 	require.Greater(t, time.Since(start), 1990*time.Millisecond)
 }
 
-// testOnceSwitch checks that both kinds of retention share their results.
-func testOnceSwitch(t *testing.T, env *testEnv) {
-	byCount := once(t, env.client(t, Options{}), 2)
-	byAge := onceWith(t, env.client(t, Options{}), recipes.OnceOptions{Retention: time.Hour})
-	for i := range 3 {
-		resultOf(t, byCount, fmt.Sprint("count-", i), "count")
-		resultOf(t, byAge, fmt.Sprint("age-", i), "age")
-		require.Equal(t, "count", resultOf(t, byAge, fmt.Sprint("count-", i), "again"))
-		require.Equal(t, "age", resultOf(t, byCount, "age-0", "again"))
+// testOnceImport checks that results by count still replay, also under a name that leaves no room for a key's hash.
+func testOnceImport(t *testing.T, env *testEnv) {
+	for _, name := range []string{"payments", strings.Repeat("n", 500)} {
+		c := env.client(t, Options{})
+		results, err := recipes.NewRegisterIn[[]map[string]string](c, driver.SpaceResult, name)
+		require.NoError(t, err)
+		_, err = results.Empty().Swap(t.Context(), []map[string]string{{"key": "a", "value": "first"}, {"key": "b", "value": "second"}})
+		require.NoError(t, err)
+		o, err := recipes.NewOnce[string](c, name, nil)
+		require.NoError(t, err)
+		for key, want := range map[string]string{"a": "first", "b": "second", "c": "new"} {
+			require.Equal(t, want, resultOf(t, o, key, "new"))
+		}
+		left, err := results.Snapshot(t.Context())
+		require.NoError(t, err)
+		require.Zero(t, left.Version)
 	}
 }
 
-// testOnceRemoveResult removes a result that is retained by age, and then one that both kinds of retention have stored.
 func testOnceRemoveResult(t *testing.T, env *testEnv) {
-	ctx, operator := context.Background(), env.client(t, Options{})
-	byAge := onceWith(t, env.client(t, Options{}), recipes.OnceOptions{Retention: time.Hour})
-	for i, o := range []*recipes.Once[string]{byAge, once(t, env.client(t, Options{}), 10)} {
-		wrong, right := fmt.Sprint("wrong-", i), fmt.Sprint("right-", i)
-		resultOf(t, o, right, "first")
-		resultOf(t, o, wrong, "first")
-		if o != byAge { // the first new key of a client imports the results
-			resultOf(t, onceWith(t, operator, recipes.OnceOptions{Retention: time.Hour}), "new", "first")
-		}
-		for _, want := range []bool{true, false} {
-			removed, err := operator.RemoveOnceResult(ctx, "payments", wrong)
-			require.NoError(t, err)
-			require.Equal(t, want, removed)
-		}
-		require.Equal(t, "second", resultOf(t, o, wrong, "second"))
-		require.Equal(t, "second", resultOf(t, byAge, wrong, "third"))
-		require.Equal(t, "first", resultOf(t, o, right, "second"))
+	o, operator := onceWith(t, env.client(t, Options{}), recipes.OnceOptions{}), env.client(t, Options{})
+	resultOf(t, o, "right", "first")
+	resultOf(t, o, "wrong", "first")
+	for _, want := range []bool{true, false} {
+		removed, err := operator.RemoveOnceResult(t.Context(), "payments", "wrong")
+		require.NoError(t, err)
+		require.Equal(t, want, removed)
 	}
+	require.Equal(t, "second", resultOf(t, o, "wrong", "second"))
+	require.Equal(t, "first", resultOf(t, o, "right", "second"))
 }

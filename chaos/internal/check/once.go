@@ -75,8 +75,7 @@ func (c *checker) onceReturns(runs map[onceKey][]*onceRun) map[onceKey][]onceRet
 	return returns
 }
 
-// retainedUntil returns the earliest time at which the key's result can expire after a run. The workers use too few keys for an
-// eviction by count.
+// retainedUntil returns the earliest time at which the key's result can expire after a run.
 func (c *checker) retainedUntil(run *onceRun) time.Duration {
 	if run.op.name != history.AgedOnce {
 		return never
@@ -115,8 +114,6 @@ func (c *checker) mayRunAgain(prev, run *onceRun, ended map[string]time.Duration
 		return true
 	case prev.returned != nil && prev.returned.granted < run.op.called:
 		return false
-	case prev.op.name != history.AgedOnce: // retention by count releases the lock after a failed write
-		return true
 	case prev.returned != nil:
 		recordedBy = min(recordedBy, prev.returned.granted)
 	}

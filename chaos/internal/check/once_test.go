@@ -38,7 +38,7 @@ func TestOnceResults(t *testing.T) {
 			2 b.1 1 called once o
 			3 a.1 1 granted once o id=k_b.1/1
 			4 b.1 1 ran once o id=k`},
-		"two results by count": {[]string{"once"}, `
+		"two results of a default Once": {[]string{"once"}, `
 			1 a.1 1 called once o
 			1 b.1 1 called once o
 			2 a.1 1 ran once o id=k
@@ -80,14 +80,7 @@ func TestOnceReruns(t *testing.T) {
 		2 a.1 1 ran once charge id=k ids=s
 		4000 b.1 1 ran once charge id=k ids=t`
 	runHistoryTests(t, map[string]historyTest{
-		"by count, for a concurrent caller": {nil, `
-			1 a.1 1 called once o
-			1 b.1 1 called once o
-			2 a.1 1 ran once o id=k
-			3 a.1 1 granted once o id=k_a.1/1
-			4 b.1 1 ran once o id=k
-			5 b.1 1 granted once o id=k_a.1/1`},
-		"by count, after the result was returned": {[]string{"once"}, `
+		"after the result of a default Once was returned": {[]string{"once"}, `
 			1 a.1 1 called once o
 			2 a.1 1 ran once o id=k
 			3 a.1 1 granted once o id=k_a.1/1

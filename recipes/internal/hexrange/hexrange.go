@@ -46,8 +46,9 @@ func (p Prefix) Next() Prefix {
 	return Prefix(rest[:last] + string(digits[strings.IndexByte(digits, rest[last])+1]))
 }
 
-// UpperBound counts a random 256th of the hashes, and returns a number that their total almost certainly does not exceed.
-func UpperBound(limit int, count CountFunc) (int, error) {
+// Estimate counts a random 256th of the hashes. It returns their likely total, and a bound that the total almost certainly does
+// not exceed.
+func Estimate(limit int, count CountFunc) (total, bound int, _ error) {
 	n, err := count(Prefix(fmt.Sprintf("%02x", rand.IntN(256))), limit)
-	return 256 * (n + 6*int(math.Sqrt(float64(n))) + 24), err // six standard deviations, and a margin for small samples
+	return 256 * n, 256 * (n + 6*int(math.Sqrt(float64(n))) + 24), err // six standard deviations, and a margin for small samples
 }

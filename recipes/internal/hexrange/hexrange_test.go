@@ -37,11 +37,12 @@ func TestPagesCoverEachHashOnce(t *testing.T) {
 	}
 }
 
-func TestUpperBound(t *testing.T) {
+func TestEstimate(t *testing.T) {
 	for _, total := range []int{0, 3000, 100_000} {
 		count := counter(total)
 		for range 1000 {
-			bound, _ := UpperBound(total, count)
+			likely, bound, _ := Estimate(total, count)
+			require.InDelta(t, total, likely, float64(total)/4+5000)
 			require.GreaterOrEqual(t, bound, total)
 			require.Less(t, bound, total*3/2+20_000)
 		}

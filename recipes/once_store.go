@@ -1,7 +1,6 @@
 package recipes
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,16 +18,17 @@ const (
 	maxUnsaved = 100
 )
 
-// An agePolicy stores one record per key, and retains it for a fixed time. The first record of a key wins.
-type agePolicy struct {
-	ledger   *onceLedger // see once_migrate.go
-	records  onceRecords
+// A onceStore looks up and records the results of a Once. It stores one record per key, and the first record of a key wins.
+// All of a client's Once values with the same name and options share one.
+type onceStore struct {
+	onceRecords
+	maxKeys  int
+	importer onceImporter
 	sweeper  *onceSweeper
 	warnings throttle.Cooldown
 
-	limit    sizeLimit // also serializes the use of the next two fields
+	limit    sizeLimit // also serializes the use of counting
 	counting *recordCount
-	imported bool // importOnce has succeeded
 
 	mu       sync.Mutex
 	unsaved  map[string]*unsavedRecord // by key
@@ -55,64 +55,64 @@ func (u *unsavedRecord) await(ctx context.Context) bool {
 	}
 }
 
-func newAgePolicy(l *onceLedger, records onceRecords) *agePolicy {
-	p := &agePolicy{ledger: l, records: records, limit: newSizeLimit(), unsaved: map[string]*unsavedRecord{}}
+func newOnceStore(c *Client, config onceConfig) *onceStore {
+	p := &onceStore{
+		onceRecords: onceRecords{c, config.name, config.retention}, maxKeys: config.maxKeys,
+		limit: newSizeLimit(), unsaved: map[string]*unsavedRecord{},
+	}
+	p.limit.recountAt = nearLimit(p.maxKeys)
 	p.sweeper = newOnceSweeper(p)
 	return p
 }
 
-func (p *agePolicy) peek(ctx context.Context, call *onceCall) (*onceRecord, error) {
-	call.unlocked = p.ledger.results.cached()
-	s, err := p.records.read(ctx, call.key)
+// peek looks up the key without its lock. Like admit, it returns a nil record if the key has no result.
+func (p *onceStore) peek(ctx context.Context, call *onceCall) (*onceRecord, error) {
+	s, err := p.read(ctx, call.key)
 	if err != nil {
 		return nil, err
 	}
 	// Don't wait for a write: a store that is out of space refuses the lock until the sweep has made room, and a timeline must
 	// advance even if all calls are retries.
 	p.sweeper.start()
-	if s.Version == 0 || p.records.expired(s, byClientClocks) {
+	if s.Version == 0 || p.expired(s, byClientClocks) {
 		return nil, nil //nolint:nilnil // a missing record is not an error
 	}
 	return &s.Value, nil
 }
 
-// admit checks each place before the places that a result can move to: this process, the ledger, and then the records.
-func (p *agePolicy) admit(ctx context.Context, call *onceCall) (*onceRecord, error) {
+// admit looks up the key under its lock. If it returns neither a record nor an error, the operation may run. It checks this
+// process before the records, because a result moves in that direction.
+func (p *onceStore) admit(ctx context.Context, call *onceCall) (*onceRecord, error) {
 	p.mu.Lock()
 	unsaved, retrying := p.unsaved[call.key], p.retrying
 	p.mu.Unlock()
-	counted, err := p.lookupLedger(ctx, call)
-	if err != nil {
-		return nil, err
-	}
-	switch r, err := p.records.lookup(ctx, call); {
+	switch r, err := p.lookup(ctx, call); {
 	case err != nil:
 		return nil, err
-	case counted != nil && call.vacant.Version != 0 && !p.superseded(call.vacant, onceResult{Value: counted.Value}):
-		return &call.vacant.Value, nil // it has the fingerprint
-	case r != nil || counted != nil:
-		return cmp.Or(r, counted), nil
+	case r != nil:
+		return r, nil
 	case unsaved != nil: // its writer has lost the lock
 		return p.save(ctx, call, unsaved.onceRecord)
 	case retrying >= maxUnsaved:
-		return nil, fmt.Errorf("once %q: %w", p.ledger.name, mapError(fmt.Errorf("%d earlier results have not been recorded yet", retrying)))
+		return nil, fmt.Errorf("once %q: %w", p.name, mapError(fmt.Errorf("%d earlier results have not been recorded yet", retrying)))
 	}
-	if err = p.reserve(ctx, call); err != nil {
-		err = withPrefix(fmt.Sprintf("once %q", p.ledger.name), mapError(err))
+	err := p.reserve(ctx, call)
+	if err != nil {
+		err = withPrefix(fmt.Sprintf("once %q", p.name), mapError(err))
 	}
 	return nil, err
 }
 
-// record continues in the background after an error, and keeps the key's lock until then. Giving up would let the next
-// caller repeat the operation.
-func (p *agePolicy) record(ctx context.Context, call *onceCall, r onceRecord) (*onceRecord, error) {
+// record is like save, but continues in the background after an error, and keeps the key's lock until then. Giving up would
+// let the next caller repeat the operation.
+func (p *onceStore) record(ctx context.Context, call *onceCall, r onceRecord) (*onceRecord, error) {
 	forget := p.track(r)
 	kept, err := p.save(ctx, call, r)
 	if err == nil {
 		forget()
 		return kept, nil
 	}
-	client, entry := p.ledger.client, call.hold.detach()
+	client, entry := p.client, call.hold.detach()
 	if !client.spawn(func() { // Close interrupts it
 		p.retrySave(client.ctx, call, r)
 		forget()
@@ -126,7 +126,7 @@ func (p *agePolicy) record(ctx context.Context, call *onceCall, r onceRecord) (*
 }
 
 // track adds r to the unsaved records until forget is called.
-func (p *agePolicy) track(r onceRecord) (forget func()) {
+func (p *onceStore) track(r onceRecord) (forget func()) {
 	u := &unsavedRecord{r, make(chan struct{})}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -142,7 +142,7 @@ func (p *agePolicy) track(r onceRecord) (forget func()) {
 }
 
 // retrySave calls save until it succeeds, the stored data is malformed, or ctx is done.
-func (p *agePolicy) retrySave(ctx context.Context, call *onceCall, r onceRecord) {
+func (p *onceStore) retrySave(ctx context.Context, call *onceCall, r onceRecord) {
 	count := func(delta int) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -158,19 +158,17 @@ func (p *agePolicy) retrySave(ctx context.Context, call *onceCall, r onceRecord)
 }
 
 // save stores r unless the key already has a result, and returns the key's record.
-func (p *agePolicy) save(ctx context.Context, call *onceCall, r onceRecord) (*onceRecord, error) {
+func (p *onceStore) save(ctx context.Context, call *onceCall, r onceRecord) (*onceRecord, error) {
 	p.sweeper.wrote.Store(true)
 	defer p.sweeper.start() // the operation may have outlasted the sweeper
-	if call.locked.Version != 0 {
-		return p.saveToBoth(ctx, call, r)
-	}
-	if p.records.createAndUnlock(ctx, call, r) {
+	if p.createAndUnlock(ctx, call, r) {
 		return &r, nil
 	}
-	return p.records.create(ctx, call.vacant, r)
+	return p.create(ctx, call.vacant, r)
 }
 
-func (p *agePolicy) close(ctx context.Context) error {
+// close finishes the background work, before the client closes.
+func (p *onceStore) close(ctx context.Context) error {
 	p.mu.Lock()
 	unsaved := maps.Clone(p.unsaved)
 	p.mu.Unlock()
@@ -183,7 +181,7 @@ func (p *agePolicy) close(ctx context.Context) error {
 	p.sweeper.stop(ctx)
 	if lost > 0 {
 		return fmt.Errorf("once %q: %s may not have been recorded, so keys such as %q can run again: %w",
-			p.ledger.name, pluralize(lost, "result"), example, ctx.Err())
+			p.name, pluralize(lost, "result"), example, ctx.Err())
 	}
 	return nil
 }
