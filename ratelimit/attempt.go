@@ -129,7 +129,7 @@ func (s *syncer) needsWrite(a *attempt) bool {
 	if g.admits() || g.tokens > 0 || g.lost || u.returned > 0 || s.replica.rewritten || known.Version == 0 || a.record.Config != known.Value.Config {
 		return true
 	}
-	if a.record.Parent != known.Value.Parent { // another limiter's key would keep draining the budget
+	if a.record.Parent != known.Value.Parent || a.record.Proposal != known.Value.Proposal { // another process would keep using the budget
 		return true
 	}
 	if s.oneShot && a.record.Shadow { // no later write could count the request

@@ -33,11 +33,12 @@ const (
 type cleaner struct {
 	l *Limiter
 
-	mu      sync.Mutex // acquired after bucket.mu, and before Limiter.mu
-	byKey   map[string]*timed[*idleKey]
-	byDue   timeHeap[*idleKey]
-	running bool
-	err     error // why the last batch failed
+	mu        sync.Mutex // acquired after bucket.mu, and before Limiter.mu
+	byKey     map[string]*timed[*idleKey]
+	byDue     timeHeap[*idleKey]
+	running   bool
+	reporting bool  // reportUsage is running
+	err       error // why the last batch failed
 }
 
 // An idleKey is a key whose record awaits deletion. It is immutable.
@@ -88,6 +89,25 @@ func (c *cleaner) put(k *idleKey, due int64) {
 		c.running = c.l.tasks.GoPooled(c.run)
 	}
 	c.byKey[k.key] = c.byDue.add(k, due)
+	if !c.reporting && c.usageLocked().NearlyFull() {
+		c.reporting = c.l.tasks.GoPooled(c.reportUsage)
+	}
+}
+
+func (c *cleaner) usageLocked() recipes.Usage {
+	return recipes.Usage{Used: len(c.byKey), Limit: c.l.opts.MaxIdleKeys, Unit: "idle keys"}
+}
+
+// reportUsage returns when there is room again, or the limiter is closed.
+func (c *cleaner) reportUsage() {
+	c.l.client.ReportUsage(c.l.ctx, "limiters/"+c.l.name, func() recipes.Usage {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.usageLocked()
+	})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.reporting = false
 }
 
 // settle replaces old with next, or removes it if next is nil. It does nothing if a bucket has replaced old.

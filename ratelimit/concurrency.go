@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -14,14 +15,15 @@ import (
 // [Limiter] limits the rate at which they start. It uses one [recipes.Semaphore] per key.
 //
 // Each key's limit stays in the backend until it is removed, so use a bounded set of keys, such as tenants. A
-// freeze of a prefix does not affect it. A key's semaphore is named "name/key", so give no other lock such a name.
+// freeze of a prefix does not affect it. A key's semaphore is named "name/key". If another Concurrency or a semaphore uses
+// that name, the key gets separate permits. Give no other kind of lock such a name.
 //
 // Create one with [NewConcurrency]. It sends no requests until it is used, does not need to be closed, and is
 // safe for concurrent use.
 type Concurrency struct {
 	// OnChange, if not nil, is called when a key's stored limit differs from the limit passed to
 	// NewConcurrency. It is called once per distinct limit, from the Acquire or TryAcquire call that observed
-	// the difference. Set it before first use.
+	// the difference. Set it before first use. By default, a higher limit causes a warning.
 	OnChange func(key string, limit int)
 
 	client   *recipes.Client
@@ -34,8 +36,8 @@ type Concurrency struct {
 // NewConcurrency returns a Concurrency that allows up to limit concurrent operations per key. The name
 // follows the same rules as for [New]. It returns [recipes.ErrInvalid] if the name or limit is invalid.
 //
-// The first process to use a key stores its limit. From then on the stored limit applies, and OnChange
-// reports any difference. To change a stored limit, use [recipes.Semaphore.SetLimit] or "lockctl semaphore".
+// Only an operator's limit for a key overrides limit; see [recipes.Semaphore.SetLimit] and "lockctl semaphore". If processes
+// disagree, the lower limit applies while a caller that asked for it holds or awaits a permit.
 // If limit is 0, a limit must already be stored.
 func NewConcurrency(c *recipes.Client, name string, limit int) (*Concurrency, error) {
 	err := checkName(name)
@@ -54,7 +56,7 @@ func NewConcurrency(c *recipes.Client, name string, limit int) (*Concurrency, er
 func (l *Concurrency) TryAcquire(ctx context.Context, key string) (*recipes.Hold, Decision, error) {
 	start := time.Now()
 	var d Decision
-	hold, err := l.acquire(key, func(s *recipes.Semaphore) (*recipes.Hold, error) {
+	hold, err := l.acquire(ctx, key, func(s *recipes.Semaphore) (*recipes.Hold, error) {
 		hold, err := s.TryAcquire(ctx, 1)
 		d = Decision{OK: err == nil, Limit: int64(s.LastLimit())}
 		return hold, err
@@ -70,33 +72,36 @@ func (l *Concurrency) TryAcquire(ctx context.Context, key string) (*recipes.Hold
 // errors of [recipes.Semaphore.Acquire].
 func (l *Concurrency) Acquire(ctx context.Context, key string) (*recipes.Hold, error) {
 	start := time.Now()
-	hold, err := l.acquire(key, func(s *recipes.Semaphore) (*recipes.Hold, error) { return s.Acquire(ctx, 1) })
+	hold, err := l.acquire(ctx, key, func(s *recipes.Semaphore) (*recipes.Hold, error) { return s.Acquire(ctx, 1) })
 	l.trace.report(ctx, key, 1, time.Since(start), Decision{OK: err == nil}, err)
 	return hold, err
 }
 
-// acquire calls f with the key's semaphore. It tries the stored limit (0) first. If none is stored, it tries to store
-// its own, and falls back to the stored limit if another process wins that race.
-func (l *Concurrency) acquire(key string, f func(*recipes.Semaphore) (*recipes.Hold, error)) (hold *recipes.Hold, err error) {
-	for _, limit := range []int{0, l.limit, 0} {
-		var s *recipes.Semaphore
-		if s, err = l.client.Semaphore(registerName(l.name, key), limit, &recipes.MutexOptions{ExactFreezeOnly: true}); err != nil {
-			break
-		}
-		if hold, err = f(s); !errors.Is(err, recipes.ErrConflict) {
-			l.notifyChange(key, s.LastLimit())
-			break
-		}
+// acquire calls f with the key's semaphore.
+func (l *Concurrency) acquire(ctx context.Context, key string, f func(*recipes.Semaphore) (*recipes.Hold, error)) (*recipes.Hold, error) {
+	s, err := l.client.KeySemaphore(ctx, l.name, []string{registerName(l.name, key), hashedName(l.name, key)}, l.limit)
+	if err != nil {
+		return nil, err
 	}
+	hold, err := f(s)
+	l.notifyChange(ctx, key, s.LastLimit())
 	return hold, err
 }
 
-// notifyChange calls OnChange if the stored limit differs from l.limit and has not been reported yet.
-func (l *Concurrency) notifyChange(key string, limit int) {
-	if l.OnChange == nil || l.limit == 0 || limit == 0 || limit == l.limit {
+// notifyChange reports a stored limit that differs from l.limit, unless it has done so before.
+func (l *Concurrency) notifyChange(ctx context.Context, key string, limit int) {
+	if l.limit == 0 || limit == l.limit {
 		return
 	}
-	if _, seen := l.notified.LoadOrStore(limit, true); !seen {
+	_, seen := l.notified.LoadOrStore(limit, true)
+	switch {
+	case seen:
+	case l.OnChange != nil:
 		l.OnChange(key, limit)
+	case limit > l.limit:
+		l.client.Warn(ctx, &recipes.Warning{
+			Level: slog.LevelWarn, Message: "stored concurrency limit overrides the program",
+			Err: fmt.Errorf(`a key of concurrency limit %q has the stored limit %d instead of %d; to follow the program, remove it with "lockctl rm"`, l.name, limit, l.limit),
+		})
 	}
 }

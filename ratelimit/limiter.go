@@ -47,9 +47,10 @@ type Limiter struct {
 
 	warnedDenied atomic.Bool // see shadowAdmits
 
-	base    *bucket  // the bucket of the key ""
-	buckets sync.Map // key → *bucket, excluding base
-	cleaner cleaner  // deletes the records of idle keys
+	base     *bucket  // the bucket of the key ""
+	buckets  sync.Map // key → *bucket, excluding base
+	proposer proposer
+	cleaner  cleaner // deletes the records of idle keys
 
 	newKeyRounds chan struct{} // a semaphore; see maxNewKeyRounds
 
@@ -141,7 +142,8 @@ func openRegister(c *recipes.Client, name string) (*recipes.Register[record], er
 //
 // Close handles several keys at a time. Each is subject to [Options.Timeout], and ctx limits the total time.
 // If some tokens cannot be returned, Close returns [recipes.ErrUnavailable], and those tokens expire with
-// their lease. Later calls wait for the first call and return its result, or their own context's error.
+// their lease. Later calls wait for the first call and return its result, or their own context's error. If Options.Config
+// has not replaced the stored configuration yet, Close waits up to a second for that.
 //
 // Keys that the limiter has not deleted yet remain in the backend, except on Redis, where they expire; see [Prune].
 func (l *Limiter) Close(ctx context.Context) error {
@@ -173,6 +175,7 @@ func (l *Limiter) close(ctx context.Context) error {
 		return fmt.Errorf("limiter %q: return unspent tokens: %w", l.name, err)
 	}
 	l.flushRefused(ctx, slices.DeleteFunc(all, func(b *bucket) bool { return b.rounds.storeDown.Load() }))
+	l.awaitAgreement(ctx)
 	return nil
 }
 

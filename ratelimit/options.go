@@ -42,9 +42,10 @@ const (
 
 // Options configure a [Limiter]. A nil *Options selects all defaults.
 type Options struct {
-	// Config is the initial configuration, which the first process to use the limiter stores in the backend.
-	// From then on the stored configuration applies, and OnChange reports any difference. If Config has no Rate,
-	// a configuration must already be stored; otherwise, calls return ErrUnset.
+	// Config is the limit, which the limiter stores in the backend. Only an operator's configuration overrides it; see [Set].
+	// If the processes that are using the limiter disagree, the lowest rate applies, and then the lowest burst. A stricter Config
+	// takes effect at once, and any other within about six seconds. If Config has no Rate, a configuration must already be
+	// stored; otherwise, calls return ErrUnset.
 	Config Config
 	// OnUnavailable determines whether requests are admitted while the backend is unreachable. Defaults to
 	// FailClosed. To start a process during an outage, also set [recipes.ClientOptions].AllowUnavailable.
@@ -73,7 +74,7 @@ type Options struct {
 	Clock func() time.Time
 	// OnChange is called when the stored configuration is first seen to differ from Config, and on every later
 	// change. key is "" for the limiter's own configuration, which is reported even if the program uses only
-	// other keys. By default, the limiter logs a warning, once per change, if its own stored configuration
+	// other keys. By default, the limiter logs a warning, once per change, if an operator's configuration
 	// overrides Config; see [recipes.Trace].Warned.
 	//
 	// Calls are sequential, on a goroutine that Close waits for. OnChange may therefore use the limiter, but

@@ -48,13 +48,23 @@ func (o *overrideLog) update(key overrideKey, stored Config) bool {
 
 // warnIfOverridden is the default of Options.OnChange.
 func (l *Limiter) warnIfOverridden(_ string, stored Config) {
-	if reportedOverrides.update(overrideKey{weak.Make(l.client), l.name, l.opts.Config}, stored) {
-		l.client.Warn(l.ctx, &recipes.Warning{
-			Level: slog.LevelWarn, Message: "stored rate limit overrides the program",
-			Err: fmt.Errorf(`limiter %q uses its stored settings instead of Options.Config: %s; `+
-				`change them with "lockctl limit set", or update the program`, l.name, describeOverride(stored, l.opts.Config)),
-		})
+	if l.base.view.Load().own || stored == l.opts.Config {
+		l.warnOfOverride(stored, true)
 	}
+}
+
+// warnOfOverride reports, once per change, that an operator or another process overrides the program's settings.
+func (l *Limiter) warnOfOverride(stored Config, byOperator bool) {
+	if !reportedOverrides.update(overrideKey{weak.Make(l.client), l.name, l.opts.Config}, stored) {
+		return
+	}
+	format := "limiter %q keeps the settings of another process while that process uses it: %s"
+	if byOperator {
+		format = `limiter %q uses an operator's settings instead of Options.Config: %s; change them with "lockctl limit set", or update the program`
+	}
+	l.client.Warn(l.ctx, &recipes.Warning{
+		Level: slog.LevelWarn, Message: "stored rate limit overrides the program", Err: fmt.Errorf(format, l.name, describeOverride(stored, l.opts.Config)),
+	})
 }
 
 // describeOverride lists the settings that differ.

@@ -11,12 +11,14 @@ import (
 )
 
 // A record is the stored state of one limiter or key. Older releases read and rewrite it too, and drop the fields
-// they don't know (Epoch, Skewed, Excess, Scarce, Log, Exclusive, Shadow, ShadowDenied and proc.Waiting), so a record must be
+// they don't know (Proposal, Epoch, Skewed, Excess, Scarce, Log, Exclusive, Shadow, ShadowDenied and proc.Waiting), so a record must be
 // safe without them.
 type record struct {
 	Config
-	// Own reports that the configuration was set for this key rather than inherited from its limiter.
+	// Own reports that an operator has set the configuration. Otherwise, a key inherits it, and a limiter follows the programs.
 	Own bool `json:"own,omitempty"`
+	// Proposal identifies a program's attempt to replace the configuration; see agreement.go.
+	Proposal string `json:"proposal,omitempty"`
 	// Parent is the name of the limiter that this key belongs to, if any.
 	Parent string `json:"of,omitempty"`
 	// Exclusive reports that only Parent has used the record. It is set only where that matters; see collision.go.

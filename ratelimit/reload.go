@@ -8,7 +8,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// The stored configuration is authoritative and can change at any time. Every round picks up changes, and refreshConfig
+// The stored configuration applies to all processes, and can change at any time. Every round picks up changes, and refreshConfig
 // polls for them between rounds.
 
 // maxConfigAge is how long a read of the limiter's configuration stays valid for creating and deleting keys. While the
@@ -48,9 +48,8 @@ func (b *bucket) loadConfig(ctx context.Context) (Config, error) {
 				return config, err
 			}
 			snap, err = snap.Swap(ctx, *newRecord(config, rand.Text()[:8]))
-		} else if next := snap.Value.clone(); next.isInherited() && b.l.claim(next) {
-			next.Lag = unknown // T is already out of date
-			snap, err = snap.Swap(ctx, *next)
+		} else {
+			snap, err = b.l.agree(ctx, snap)
 		}
 		if errors.Is(err, recipes.ErrConflict) {
 			continue
@@ -59,7 +58,7 @@ func (b *bucket) loadConfig(ctx context.Context) (Config, error) {
 			return Config{}, err
 		}
 		config := snap.Value.Config
-		b.updateView(func(v *view) { v.config, v.known = config, true })
+		b.updateView(func(v *view) { v.config, v.known, v.own = config, true, snap.Value.Own })
 		b.l.configUntil.Store(sent + int64(maxConfigAge))
 		return config, nil
 	}
@@ -79,8 +78,15 @@ func (l *Limiter) refreshConfig(ctx context.Context) error {
 	if snap.Value.isInherited() && l.opts.Config.Rate != (Rate{}) { // another limiter's key has recreated the record
 		return nil
 	}
-	if snap.Value.Config != l.base.view.Load().config {
-		l.base.updateView(func(v *view) { v.config = snap.Value.Config })
+	snap, err = l.agree(ctx, snap)
+	switch {
+	case isConflict(err) && ctx.Err() == nil:
+		return l.refreshConfig(ctx)
+	case err != nil:
+		return err
+	}
+	if v := l.base.view.Load(); snap.Value.Config != v.config || snap.Value.Own != v.own {
+		l.base.updateView(func(v *view) { v.config, v.own = snap.Value.Config, snap.Value.Own })
 		for _, b := range l.allBuckets() {
 			if b.hasLease() {
 				b.rounds.next.Store(l.now())

@@ -18,8 +18,8 @@ type State struct {
 	// Config is the stored configuration. If none is stored, Set is false and all other fields are zero.
 	Config Config
 	Set    bool
-	// Own reports whether the configuration was set explicitly for this key rather than inherited from its
-	// limiter.
+	// Own reports whether [Set] has stored the configuration. Otherwise, a key inherits its limiter's, and a limiter
+	// follows Options.Config.
 	Own bool
 	// Parent is the name of the limiter, if a process has used this name as one of its keys.
 	Parent string
@@ -160,7 +160,7 @@ func Summary(o recipes.Object) string {
 }
 
 // Set stores the configuration of the named limiter, whether or not it is in use. Processes that use the
-// limiter apply the change within a second. A key inherits its limiter's configuration until Set is called
+// limiter apply the change within a second. It overrides their Options.Config until [Remove]. A key inherits its limiter's configuration until Set is called
 // for the key itself; see [KeyName].
 //
 // After the burst is raised, existing keys fill up to it at the normal rate, and new keys start full. Tokens
@@ -221,6 +221,8 @@ func Remove(ctx context.Context, c *recipes.Client, name string) error {
 // Admitting the request costs one commit, and rejecting it writes nothing, or two commits in shadow mode. On
 // ZooKeeper, checking the wall clock can cost a second commit. Take never deletes the key's stored state, but on Redis it expires; see [Prune].
 //
+// If opts has another Config than the stored one that is not stricter, Take waits up to a second for a running process to object.
+//
 // Take returns [ErrUnset] if no configuration is stored and opts does not provide one, and
 // [recipes.ErrUnavailable] if the backend is unreachable.
 func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opts *Options) (d Decision, err error) {
@@ -241,11 +243,23 @@ func Take(ctx context.Context, c *recipes.Client, name, key string, n int64, opt
 		l.cancel()
 		l.tasks.Stop() // for Options.OnChange
 	}()
+	if d, err = l.takeOnce(ctx, key, n); err != nil {
+		return d, err
+	}
+	if l.awaitAgreement(ctx) && !d.OK {
+		return l.takeOnce(ctx, key, n)
+	}
+	return d, nil
+}
+
+// takeOnce makes the decision for Take.
+func (l *Limiter) takeOnce(ctx context.Context, key string, n int64) (d Decision, err error) {
 	b, err := l.bucket(key)
 	if err != nil {
 		return Decision{}, err
 	}
 	one := newCall(n)
+	b.denied.Store(0) // by the replaced settings
 	b.calls, b.syncer.oneShot = []*call{one}, true
 	if err := b.syncer.run(ctx, takeTokens, 0); b.shadowAdmits(ctx, err) {
 		l.cancel() // no maintenance is needed

@@ -180,6 +180,7 @@ func (s *syncer) write(ctx context.Context, task task, fresh bool) error {
 	next := s.replica.known.Value.clone()
 	if b.key == "" {
 		b.l.claim(next)
+		b.l.insist(next)
 	} else {
 		next.Parent = b.l.name
 		s.followOverride(next)

@@ -47,6 +47,7 @@ type (
 		batchSession
 		batch.Recorder
 		dispatch.Dispatcher
+		driver.Budgeted
 		driver.Claimer
 		driver.DetachableEnterer
 		driver.FailoverDetector

@@ -119,15 +119,16 @@ func NewLeaseClient(leaser driver.Leaser, opts *LeaseOptions) (*LeaseClient, err
 
 // leaseCore is the implementation that LeaseClient and UnfencedClient share.
 type leaseCore struct {
-	leaser   *leaseDriver
-	store    *leaseStore
-	requests *throttle.Scheduler // admits every request to leaser
-	maxHolds int
-	variable bool          // the TTL is adaptive, and can change with each request; see driver.VariableTTL
-	ttl      time.Duration // the fixed or the shortest TTL
-	maxTTL   time.Duration // the fixed or the longest TTL
-	poll     time.Duration
-	client   *Client // provides the options, the goroutine pool, and read access through a leaseStore
+	leaser       *leaseDriver
+	store        *leaseStore
+	requests     *throttle.Scheduler // admits every request to leaser
+	maxHolds     int
+	fullWarnings throttle.Cooldown
+	variable     bool          // the TTL is adaptive, and can change with each request; see driver.VariableTTL
+	ttl          time.Duration // the fixed or the shortest TTL
+	maxTTL       time.Duration // the fixed or the longest TTL
+	poll         time.Duration
+	client       *Client // provides the options, the goroutine pool, and read access through a leaseStore
 
 	mu             sync.Mutex
 	sessions       map[*session]struct{}     // one per held lease; nil after Close
@@ -292,6 +293,9 @@ func (c *leaseCore) checkRoom() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	held := len(c.sessions)
+	if u := (Usage{Used: held, Limit: c.maxHolds, Unit: "holds"}); u.NearlyFull() && c.fullWarnings.Allow(onceWarningInterval) {
+		c.client.spawn(func() { c.client.warnNearlyFull(c.client.ctx, "leases", u) }) // a lease store has no groups
+	}
 	if held < c.maxHolds {
 		return nil
 	}

@@ -33,6 +33,7 @@ func (s *session) track(qe *queueEntry) error {
 	}
 	s.entries[qe.lock.queue] = append(s.entries[qe.lock.queue], qe)
 	s.entryCount++
+	s.reportUsageLocked()
 	return nil
 }
 
@@ -63,6 +64,7 @@ func (s *session) adopt(qe *queueEntry) error {
 	}
 	s.entries[qe.lock.queue] = append(s.entries[qe.lock.queue], qe)
 	s.entryCount++
+	s.reportUsageLocked()
 	return nil
 }
 

@@ -7,10 +7,7 @@ import (
 	"fmt"
 	"math"
 	"sync/atomic"
-	"time"
 
-	"github.com/lockctl/lockctl/internal/concurrency/retry"
-	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -45,6 +42,7 @@ type Semaphore struct {
 	lockable
 	limits    *registerRef[permitLimit]
 	wantLimit int                    // the limit passed to Client.Semaphore; 0 accepts any
+	asked     int                    // the limit passed to Client.KeySemaphore, or 0
 	lastLimit atomic.Int64           // the last observed limit; 0 before the first use
 	limitID   atomic.Pointer[string] // the register entry in which the limit was last found; see rereadLimit
 }
@@ -168,43 +166,11 @@ func (s *Semaphore) SetLimit(ctx context.Context, limit int) error {
 	if limit < 1 || limit > math.MaxInt32 {
 		return &InvalidError{Field: "limit", Problem: fmt.Sprintf("must be between 1 and %d, not %d", math.MaxInt32, limit)}
 	}
-	err := asRegister(s.limits).set(ctx, permitLimit(limit))
+	err := s.setLimit(ctx, limit)
 	if err == nil {
 		s.lastLimit.Store(int64(limit))
 	}
 	return err
-}
-
-// ensureLimit stores the caller's limit if there is none, and otherwise checks that the stored limit matches. It
-// does nothing once it has succeeded.
-func (s *Semaphore) ensureLimit(ctx context.Context) error {
-	for backoff, start := (retry.Backoff{}), time.Now(); s.lastLimit.Load() == 0; {
-		entry, stored, err := asRegister(s.limits).read(ctx)
-		switch {
-		case err != nil:
-			return err
-		case stored.Version == 0 && s.wantLimit == 0:
-			return fmt.Errorf("semaphore %q: %w: %w", s.name, ErrConflict, errdetail.ErrNoLimit)
-		case stored.Version == 0:
-			stored, err = asRegister(s.limits).CompareAndSwap(ctx, 0, permitLimit(s.wantLimit))
-			if errors.Is(err, ErrConflict) { // another client wrote first
-				continue
-			}
-			if errors.Is(err, errOutcomeUnknown) && time.Since(start) < s.client.opts.ConnectTimeout && retry.Sleep(ctx, backoff.Next()) == nil {
-				continue // the write may have succeeded
-			}
-			if err != nil {
-				return err
-			}
-		case s.wantLimit != 0 && int(stored.Value) != s.wantLimit:
-			return fmt.Errorf("semaphore %q: %w: %w", s.name, ErrConflict,
-				&errdetail.MismatchError{Name: s.name, Setting: errdetail.SemaphoreLimit, Stored: int(stored.Value), Requested: s.wantLimit})
-		default:
-			s.limitID.Store(new(entry.ID))
-		}
-		s.lastLimit.Store(int64(stored.Value))
-	}
-	return nil
 }
 
 // readLimit returns the stored limit and the entry that contains it.
@@ -263,7 +229,7 @@ func (s *Semaphore) newRequest(ctx context.Context, permits int) (*permitRequest
 			return nil, fmt.Errorf("lock %q: %w", s.name, mapError(err))
 		}
 	}
-	r := &permitRequest{sem: s, permitInfo: permitInfo{Permits: permits, Limit: int(s.lastLimit.Load())}}
+	r := &permitRequest{sem: s, permitInfo: permitInfo{Permits: permits, Limit: int(s.lastLimit.Load()), Asked: s.asked}}
 	return r, checkPermits(permits, r.permitInfo.Limit)
 }
 

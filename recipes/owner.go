@@ -142,6 +142,7 @@ func (m entryMeta) encode() ([]byte, error) {
 type permitInfo struct {
 	Permits int  `json:"permits,omitempty"` // the number of permits requested
 	Limit   int  `json:"limit,omitempty"`   // the limit as the entry's owner last recorded it
+	Asked   int  `json:"asked,omitempty"`   // see Client.KeySemaphore
 	Granted bool `json:"granted,omitempty"` // the entry holds its permits, even if they exceed Limit
 }
 

@@ -51,14 +51,15 @@ type session struct {
 	closeResult  chan error   // receives the result of closing the driver's session, once
 	closeStalled atomic.Int64 // a duration; see finishReleases
 
-	mu         sync.Mutex
-	deadline   time.Time                      // has both a monotonic and a wall clock reading
-	entries    map[driver.Queue][]*queueEntry // the entries that exist or may exist in the store; nil once lost
-	entryCount int                            // the total length of entries
-	lockCount  int                            // the part of entryCount that is in the queues of locks
-	lost       *LostError                     // why the session ended; nil while it is alive
-	renewErr   error                          // why the last renewal failed; nil if it succeeded
-	inbox      inbox
+	mu           sync.Mutex
+	deadline     time.Time                      // has both a monotonic and a wall clock reading
+	entries      map[driver.Queue][]*queueEntry // the entries that exist or may exist in the store; nil once lost
+	entryCount   int                            // the total length of entries
+	reportsUsage bool                           // see reportUsageLocked
+	lockCount    int                            // the part of entryCount that is in the queues of locks
+	lost         *LostError                     // why the session ended; nil while it is alive
+	renewErr     error                          // why the last renewal failed; nil if it succeeded
+	inbox        inbox
 
 	keepaliveOnce, inboxOnce sync.Once
 }

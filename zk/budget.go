@@ -63,6 +63,14 @@ func (b *budget) reserve(a *attempt, limit int) error {
 	return nil
 }
 
+// Budget implements driver.Budgeted.
+func (s *session) Budget() (used, limit int) {
+	b := s.zk.conn.budget
+	b.lock()
+	defer b.mu.Unlock()
+	return b.used, s.store.opts.MaxSessionBytes
+}
+
 // cancel frees the reservation of an attempt that has no node and never will. It is idempotent.
 func (b *budget) cancel(a *attempt) {
 	b.lock()

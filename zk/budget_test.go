@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -84,6 +85,20 @@ func requireRoom(t *testing.T, c *recipes.Client, n int) {
 	for _, hold := range holds {
 		locktest.Unlock(t, hold)
 	}
+}
+
+func testNearlyFullSessionIsReported(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t)
+	c := dial(t, urlFor(s, root)+fmt.Sprint("?max-session-bytes=", 30*entrySize(root, "000")), nil)
+	for i := range 27 {
+		lock(t, c, fmt.Sprintf("%03d", i+1))
+	}
+	lock(t, c, "new")
+	eventually(t, "the usage to be reported", func() bool {
+		groups, err := c.Objects(testCtx(t), recipes.Filter{Kinds: []recipes.Kind{recipes.KindGroup}})
+		require.NoError(t, err)
+		return slices.ContainsFunc(groups, func(o recipes.Object) bool { u, _ := o.Usage(); return u.NearlyFull() })
+	})
 }
 
 func testFullSessionFailsEveryRecipe(t *testing.T, s *zkserver.Server) {

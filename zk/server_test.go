@@ -92,6 +92,7 @@ func TestServer(t *testing.T) {
 		"UnreadableReaderBlocksUpgrade":   testUnreadableReaderBlocksUpgrade,
 		"NameNotReused":                   testNameNotReused,
 		"FullSessionFailsEveryRecipe":     testFullSessionFailsEveryRecipe,
+		"NearlyFullSessionIsReported":     testNearlyFullSessionIsReported,
 		"SessionFillsAfterJoining":        testSessionFillsAfterJoining,
 		"BudgetStaysExact":                testBudgetStaysExact,
 		"BudgetResetsWithSession":         testBudgetResetsWithSession,

@@ -31,6 +31,9 @@ func (*zkProfile) wrapSession(s *linkedSession) driver.Session {
 	return zkSession{&fullSession{linkedSession: s}}
 }
 
+// Budget reports no limit, because no workload comes near one.
+func (zkSession) Budget() (used, limit int) { return 0, 0 }
+
 func (p *zkProfile) present(e driver.Entry) driver.Entry {
 	if isDetachable(e) {
 		e.Session, e.SharesSession = ownerOf(e), true

@@ -3,6 +3,7 @@ package txtest
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -311,6 +312,11 @@ func testMaxHolds(t *testing.T, e env) {
 	hold := locktest.Lock(t, reader.Lock)
 	_, err := reader.Lock(t.Context())
 	require.ErrorIs(t, err, recipes.ErrSessionFull)
+	testwait.Eventually(t, "the usage to be reported", func() bool {
+		groups, err := c.Objects(t.Context(), recipes.Filter{Name: "lockctl/nearly-full/sessions"})
+		require.NoError(t, err)
+		return slices.ContainsFunc(groups, func(o recipes.Object) bool { u, _ := o.Usage(); return u.String() == "2 of 2 holds and waits" })
+	})
 	locktest.Unlock(t, hold)
 	locktest.Lock(t, reader.Lock)
 }

@@ -106,24 +106,26 @@ func (o *limitOptions) desired(stored ratelimit.Config) ratelimit.Config {
 	return config
 }
 
-// warnAboutStoredLimit returns a ratelimit.Options.OnChange callback that warns, once, if the stored limit differs from
+// warnAboutStoredLimit returns a ratelimit.Options.OnChange callback that warns, once, if an operator's limit differs from
 // the flags. For a key, it checks the key's own limit if there is one, and otherwise the limiter's.
-//
-// The stored limit takes precedence over the flags. If the flags overwrote it, an outdated copy of a script on another
-// machine would keep changing it back.
 func warnAboutStoredLimit(ctx context.Context, env *cmdutil.Env, client *recipes.Client, name, key string, o *limitOptions) func(string, ratelimit.Config) {
 	warned := false
 	return func(_ string, stored ratelimit.Config) {
 		if warned || !o.isSet(limitFlags...) || o.desired(stored) == stored {
 			return
 		}
-		target := name
-		if key != "" {
-			ctx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
-			defer cancel()
-			if s, err := ratelimit.Inspect(ctx, client, ratelimit.KeyName(name, key)); err == nil && s.Own {
-				target, stored = ratelimit.KeyName(name, key), s.Config
-			}
+		ctx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
+		defer cancel()
+		target := ratelimit.KeyName(name, key)
+		s, err := ratelimit.Inspect(ctx, client, target)
+		if key != "" && (err != nil || !s.Own) {
+			target = name
+			s, err = ratelimit.Inspect(ctx, client, name)
+		}
+		if err == nil && !s.Own { // the limiter follows the flags, or reports the process that objects
+			return
+		} else if err == nil {
+			stored = s.Config
 		}
 		desired, text := o.desired(stored), operate.Allows(stored)
 		if desired == stored {
@@ -133,7 +135,7 @@ func warnAboutStoredLimit(ctx context.Context, env *cmdutil.Env, client *recipes
 			text += ", " + output.LimiterMode(stored)
 		}
 		warned = true
-		env.Logf("limiter %q: using the stored limit (%s), which differs from the flags; change it with: %s", target, text, limitSetInvocation(env, target, o, stored))
+		env.Logf("limiter %q: using an operator's limit (%s), which differs from the flags; change it with: %s", target, text, limitSetInvocation(env, target, o, stored))
 	}
 }
 

@@ -32,7 +32,7 @@ available. With --key, take them from that key's separate budget.
 
 ` + limitCreateHelp + `
 
-If the rate's interval is longer than a second and you omit --burst and --policy, a new limiter uses the
+If the rate's interval is longer than a second and you omit --burst and --policy, the limiter uses the
 window policy: --rate 5/m allows at most five tokens in any minute. Adding --burst 5 selects the bucket
 policy, which allows five at once and then one every 12 seconds.
 
@@ -63,8 +63,8 @@ Exit codes:
 }
 
 // limitCreateHelp is the paragraph that the help texts of limit take and limit run share.
-const limitCreateHelp = `If the limiter does not exist, --rate creates it. Otherwise, the stored settings apply, and a warning is
-printed to standard error if the flags differ from them.`
+const limitCreateHelp = `--rate creates the limiter or changes its settings. They stay as they are, with a warning, if "lockctl limit set"
+has stored them, or if a running process uses stricter ones. Without --rate, the stored settings apply.`
 
 // tokenOptions are the flags that "limit take" and "limit run" share.
 type tokenOptions struct {
@@ -76,7 +76,7 @@ type tokenOptions struct {
 func (o *tokenOptions) addFlags(flags *pflag.FlagSet, number, policy string) {
 	flags.Int64VarP(&o.tokens, "number", "n", 1, number)
 	flags.StringVar(&o.key, "key", "", "use the separate budget of this `KEY`, such as a username")
-	o.limit.addFlags(flags, "; creates the limiter if it does not exist", policy)
+	o.limit.addFlags(flags, " (default: the stored settings)", policy)
 }
 
 // options validates the flags and returns the limiter options that they specify.
