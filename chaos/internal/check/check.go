@@ -271,6 +271,8 @@ func (c *checker) countSelfChecked() {
 			c.countCase("health")
 		case e.Type == history.Shadowed:
 			c.countCase("shadow")
+		case e.Type == history.Finished:
+			c.countCase(e.Name)
 		}
 	}
 }

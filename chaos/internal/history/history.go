@@ -57,13 +57,14 @@ const (
 	Unhealthy EventType = "unhealthy" // failed health checks have canceled the work of term Token
 	Shadowed  EventType = "shadowed"  // shadow mode has admitted a request for N tokens
 
-	Started  EventType = "started" // the process started, with the given PID
-	Session  EventType = "session" // the process opened session ID
-	Ended    EventType = "ended"   // the process considers session ID over
-	Stalled  EventType = "stalled" // the process was not running from Since until T
-	Ran      EventType = "ran"     // the function of a Once is running for key ID, in the session IDs[0]
-	LongHold EventType = "keeping" // the process started a long hold, which a fault can target
-	Stopped  EventType = "stopped" // the process is exiting; Err and Leaked report errors and leaked goroutines
+	Started  EventType = "started"  // the process started, with the given PID
+	Session  EventType = "session"  // the process opened session ID
+	Ended    EventType = "ended"    // the process considers session ID over
+	Stalled  EventType = "stalled"  // the process was not running from Since until T
+	Ran      EventType = "ran"      // the function of a Once is running for key ID, in the session IDs[0]
+	Finished EventType = "finished" // work has ended that the worker's own check Name applies to
+	LongHold EventType = "keeping"  // the process started a long hold, which a fault can target
+	Stopped  EventType = "stopped"  // the process is exiting; Err and Leaked report errors and leaked goroutines
 
 	Interrupted EventType = "interrupted" // a lockctl command exited before it was stopped; Err is its exit status
 
@@ -195,7 +196,7 @@ type Recorder interface {
 	Wall() time.Time
 }
 
-// The Once called AgedOnce retains results for OnceRetention. Any other retains them by count, for longer than that.
+// The Once called AgedOnce retains results for OnceRetention. Any other has the default options.
 const (
 	AgedOnce      = "charge"
 	OnceRetention = 10 * time.Second

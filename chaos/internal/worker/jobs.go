@@ -26,7 +26,9 @@ func (l *loop) runTick(ctx context.Context, j *job.Job) {
 		ran = true
 		e.Token, e.ID = run.Token, run.Tick.Format(time.RFC3339)
 		defer l.recordGrant(held, e)()
+		stopWatching := l.watchShutdown(waitCtx, held)
 		l.fencedWrite(held, e)
+		stopWatching()
 		e.Type = history.Release
 		l.log.Add(e)
 		cancel()

@@ -22,10 +22,16 @@ func (l *loop) consumeWithWork(ctx context.Context, q *recipes.Queue[int], n int
 	}
 	stopRecording := func() {}
 	call()
-	err := q.Work(waiting, func(_ context.Context, item *recipes.Item[int]) error {
+	err := q.Work(waiting, func(work context.Context, item *recipes.Item[int]) error {
 		current, next = describeItem(next, item), history.Event{}
 		stopRecording = l.recordGrant(item.Context(), current)
-		l.work(item.Context())
+		stopWatching := l.watchShutdown(waiting, work)
+		if l.oneIn(4) {
+			_ = l.underLock(work, l.work) // the item is acknowledged either way
+		} else {
+			l.work(work)
+		}
+		stopWatching()
 		current.Type, current.Value = history.Release, Acknowledged
 		l.log.Add(current)
 		handled++
@@ -35,7 +41,7 @@ func (l *loop) consumeWithWork(ctx context.Context, q *recipes.Queue[int], n int
 			call()
 		}
 		return nil
-	}, &recipes.WorkOptions{ShutdownTimeout: -1, Notify: func(e recipes.WorkEvent) {
+	}, &recipes.WorkOptions{Notify: func(e recipes.WorkEvent) {
 		if e.Kind != recipes.WorkDone && e.Kind != recipes.WorkUnsettled {
 			return
 		}

@@ -39,16 +39,13 @@ func (l *loop) operation(ctx context.Context, e history.Event, do func(ctx conte
 }
 
 // All workers derive a Once's key from the current time, so they use the same key concurrently.
-const (
-	onceEvery = 500 * time.Millisecond
-	onceKeep  = 200
-)
+const onceEvery = 500 * time.Millisecond
 
 func onceOptions(name string) *recipes.OnceOptions {
 	if name == history.AgedOnce {
 		return &recipes.OnceOptions{Retention: history.OnceRetention}
 	}
-	return &recipes.OnceOptions{Keep: onceKeep} //nolint:staticcheck // must keep working
+	return nil
 }
 
 // doOnce calls Once.Do. The result identifies the operation that ran the function.
@@ -63,12 +60,19 @@ func (l *loop) doOnce(ctx context.Context, once *recipes.Once[string]) {
 	defer cancel()
 	var recorded atomic.Bool
 	result, err := once.Do(waitCtx, key, func(held context.Context, hold *recipes.Hold) (string, error) {
-		ran := e
-		ran.Type, ran.ID, ran.IDs = history.Ran, key, []string{hold.SessionID()}
-		l.log.Add(ran)
-		l.pollSession(ctx, hold.SessionID(), time.Now().Add(history.OnceRetention), &recorded)
-		l.work(held)
-		return fmt.Sprintf("%s/%d", l.config.Proc, e.Op), nil
+		work := func(held context.Context) {
+			ran := e
+			ran.Type, ran.ID, ran.IDs = history.Ran, key, []string{hold.SessionID()}
+			l.log.Add(ran)
+			l.pollSession(ctx, hold.SessionID(), time.Now().Add(history.OnceRetention), &recorded)
+			l.work(held)
+		}
+		result := fmt.Sprintf("%s/%d", l.config.Proc, e.Op)
+		if once.Name() != history.AgedOnce {
+			return result, l.underLock(held, work)
+		}
+		work(held)
+		return result, nil
 	})
 	if err != nil {
 		l.recordFailure(ctx, e, err)
