@@ -57,6 +57,19 @@ func (c control) activePause(now time.Time) *Paused {
 	return &p
 }
 
+// lastPaused returns the latest time up to now at which the job was paused, or zero.
+func (c control) lastPaused(now time.Time) time.Time {
+	switch {
+	case c.activePause(now) != nil:
+		return now
+	case c.Pause != nil:
+		return c.Pause.Until
+	case c.Resumed.After(now): // the operator's clock was ahead, which must not excuse later ticks
+		return time.Time{}
+	}
+	return c.Resumed
+}
+
 // openControl returns the register that stores the named job's control.
 func openControl(c *recipes.Client, name string) (*recipes.Register[control], error) {
 	register, err := recipes.NewRegisterIn[control](c, driver.SpaceJobControl, name)

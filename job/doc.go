@@ -26,10 +26,11 @@
 //   - A run's context is canceled before another process can start any run of the job. The lock is not
 //     released until the work function returns, even during shutdown.
 //   - The outcome of a run is recorded only if its process holds the lock and no other process has handled
-//     the tick in the meantime. A run that returns nil after the lock was lost does not count as completed.
+//     the tick in the meantime. A run that returns nil after its context was canceled does not count as completed.
 //   - The last tick and its outcome persist even if every process exits.
-//   - A job that is new or has a new schedule starts with the next tick. It does not catch up on earlier
-//     ticks.
+//   - By default, the latest tick that an outage has delayed still runs. [State.Skipped] reports the ticks that
+//     were skipped for being late.
+//   - A new job or schedule starts with its next tick, after the ticks that the previous schedule still owed.
 //
 // # Limitations
 //
@@ -38,8 +39,8 @@
 //     Use [Run.Tick] as an idempotency key, and [Run.Token] to reject writes from a process that was paused.
 //   - A stopped or suspended process cannot check its context (see package recipes). When it resumes, its
 //     run may overlap with another process's run of a later tick.
-//   - Ticks follow the lock holder's clock. If that clock is wrong, they run early or late by the same
-//     amount.
+//   - Ticks follow the lock holder's clock. If that clock is wrong, they run late by the same amount, or
+//     up to a minute early.
 //   - With [SkipMissed], a tick is skipped if no process acquires the lock within [Options.Grace] of it.
 //
 // # Why one process runs every tick
@@ -64,9 +65,9 @@
 // match the cron expression in its time zone (UTC by default). While waiting for a tick, the holder checks
 // the clock every ten seconds, so it notices if the clock was set or the machine was suspended.
 //
-// Setting the clock back never repeats a tick: the job resumes when the clock passes the last tick. A clock
-// that was far ahead leaves the job with a last tick in the future, and nothing runs until then. [Inspect]
-// shows this condition, and [Reset] clears it.
+// Setting the clock back never repeats a tick: the job resumes when the clock passes the last tick. A holder
+// whose clock is more than a minute ahead of the backend's warns, and follows the backend's. If that clock was ahead
+// too, or the backend does not reveal it, the last tick is in the future, and nothing runs until then or until a [Reset].
 //
 // An expression that restricts both the day of the month and the day of the week matches days that satisfy
 // either field. So does "0 3 */2 * 1", as in Kubernetes, although crontab(5) would require both there. Day 1 of the
@@ -96,8 +97,8 @@
 //
 // A job's state is stored in a register that has the job's name, in the space "job" (see
 // [recipes.NewRegisterIn]). Processes with different options can share a job; the options of the lock holder
-// apply. If a new holder's schedule differs from the stored one, it replaces the stored schedule, and the job
-// does not catch up on earlier ticks. Schedules are compared by their ticks, so "@hourly" equals "@every 1h",
+// apply. If a new holder's schedule differs from the stored one, it replaces the stored schedule.
+// Schedules are compared by their ticks, so "@hourly" equals "@every 1h",
 // and Etc/UTC equals UTC.
 //
 // Each process publishes its schedule in its queue entry. A waiting process reports [ScheduleDiffers] if the

@@ -24,6 +24,7 @@ type holder struct {
 	hold      *recipes.Hold
 	known     recipes.Versioned[record] // the state as last read or written
 	lastStart time.Time                 // when the last run started, for MinHold; zero if MinHold does not apply
+	since     time.Time                 // when the hold started
 	plannedAt time.Duration             // the monotonic time at which the last step was planned
 
 	orders      control // as last read
@@ -43,6 +44,13 @@ func (h *holder) runTicks(ctx context.Context) error {
 	if err := h.recordLate(); err != nil {
 		return err
 	}
+	if err := h.withdrawLate(); err != nil {
+		return err
+	}
+	if err := h.compareClock(ctx); err != nil {
+		return err
+	}
+	h.since = h.now()
 	h.emit(Event{Kind: Holding, Token: h.hold.Token(), Next: h.plan.upcoming(h.known.Value, h.now())})
 	h.compareSchedule(ctx, activeSchedule{h.plan.schedule.text, h.hold.Owner()})
 	if err := h.recoverManual(); err != nil {
@@ -71,7 +79,10 @@ func (h *holder) advance(ctx context.Context) (handOver bool, err error) {
 			return false, err
 		}
 	}
-	s := h.plan.step(h.known.Value, h.now(), h.self())
+	if err := h.compareClock(ctx); err != nil {
+		return false, err
+	}
+	s := h.plan.step(h.known.Value, h.situation())
 	if s.run != nil || s.write == nil { // the record must be settled first
 		if served, err := h.serveRequest(ctx); served || err != nil {
 			return false, err
@@ -84,6 +95,10 @@ func (h *holder) advance(ctx context.Context) (handOver bool, err error) {
 		if suspended, err := h.suspended(ctx); suspended || err != nil {
 			return err == nil && h.wait(ctx, time.Time{}, true), err
 		}
+	} else if h.orders.Pause != nil { // a pause that has ended must not excuse a skipped tick
+		if err := h.loadControl(ctx); err != nil {
+			return false, err
+		}
 	}
 	return h.execute(ctx, s.run != nil)
 }
@@ -91,11 +106,17 @@ func (h *holder) advance(ctx context.Context) (handOver bool, err error) {
 // execute plans the next step again, because reading the control took time, and carries it out. It starts a run only if
 // mayRun is set.
 func (h *holder) execute(ctx context.Context, mayRun bool) (handOver bool, err error) {
+	if err := h.compareClock(ctx); err != nil {
+		return false, err
+	}
 	before := h.known.Value
 	h.plannedAt = h.clock.Monotonic()
-	s := h.plan.step(before, h.now(), h.self())
+	s := h.plan.step(before, h.situation())
 	if s.write == nil || s.run != nil && !mayRun {
 		return false, nil
+	}
+	if s.run != nil {
+		h.unstarted = &claim{*s.run, before}
 	}
 	if err := h.write(*s.write); err != nil {
 		return false, ignoreChanged(err)
@@ -108,8 +129,10 @@ func (h *holder) execute(ctx context.Context, mayRun bool) (handOver bool, err e
 	if err = cmp.Or(h.stopCause(ctx), err); err != nil || f != nil {
 		return false, h.withdraw(err, before)
 	}
+	h.unstarted = nil
 	err = h.perform(*s.run)
-	return err == nil && h.rotate && h.hasWaiters(ctx), err
+	switched := h.known.Value.Schedule == h.plan.schedule.text // otherwise, long runs could postpone a new schedule forever
+	return err == nil && h.rotate && switched && h.hasWaiters(ctx), err
 }
 
 // stopCause returns the reason to stop running ticks, or nil. It also checks Run's context, because ctx is canceled
@@ -121,8 +144,11 @@ func (h *holder) stopCause(ctx context.Context) error {
 	return context.Cause(h.runCtx)
 }
 
-// now returns the wall-clock time in its stored form: in UTC, without a monotonic reading.
-func (h *holder) now() time.Time { return h.clock.Now().Round(0).UTC() }
+// situation returns the input for planning a step now.
+func (h *holder) situation() situation {
+	now := h.now()
+	return situation{now: now, self: h.self(), heldSince: h.since, suspendedUntil: later(h.frozenAt, h.orders.lastPaused(now))}
+}
 
 // self returns an Attempt with only the fields that identify this process and its hold.
 func (h *holder) self() Attempt {
@@ -143,7 +169,7 @@ func (h *holder) releaseRequested() bool {
 // wait blocks until the given wall-clock time, or indefinitely if that is zero. With recheck, it blocks for at most
 // recheckInterval. It may return early. It reports whether a release request arrived.
 func (h *holder) wait(ctx context.Context, until time.Time, recheck bool) (releaseRequested bool) {
-	fired, stop := h.clock.Until(until)
+	fired, stop := h.until(until)
 	defer stop()
 	var due <-chan time.Time
 	if recheck {
@@ -225,12 +251,28 @@ func (h *holder) write(next record) error {
 }
 
 // withdraw undoes the claim of an attempt that never started, for example because Run's context was canceled in the
-// meantime. If the lock was lost instead, the next holder finds the attempt and abandons it.
+// meantime. If the lock was lost instead, see withdrawLate.
 func (h *holder) withdraw(cause error, before record) error {
 	if err := h.write(before); err != nil && !errors.Is(err, errChanged) {
 		return oneline.Join(cause, err)
 	}
 	return cause
+}
+
+// A claim is an attempt with the record that preceded it.
+type claim struct {
+	attempt Attempt
+	before  record
+}
+
+// withdrawLate undoes a claim of this process's previous hold whose run never started, so that an outage at that moment does not
+// cost the tick. It does nothing if another process has written since, because that process has abandoned the attempt.
+func (h *holder) withdrawLate() error {
+	c, r := h.unstarted, h.known.Value
+	if c == nil || !c.attempt.same(r.Current) || r.Write != c.before.Write+1 {
+		return nil
+	}
+	return h.withdraw(nil, c.before)
 }
 
 // perform calls the work function for a claimed attempt and records the outcome, even if the function panics.
@@ -270,7 +312,9 @@ func (h *holder) perform(a Attempt) (err error) {
 
 // workContext returns the context for one run, which applies Options.Finish and Options.MaxRun.
 func (h *holder) workContext() (context.Context, context.CancelFunc) {
-	ctx, cancel := withGracePeriod(h.hold.Context(), h.runCtx, h.finishGrace, func() error { return context.Cause(h.runCtx) })
+	ctx, cancel := withGracePeriod(h.hold.Context(), h.runCtx, h.finishGrace, func() error {
+		return fmt.Errorf("%w: %w", errShutdown, context.Cause(h.runCtx))
+	})
 	if h.maxRun == 0 {
 		return ctx, cancel
 	}
@@ -291,6 +335,8 @@ func outcomeWithCause(ctx context.Context, outcome error) error {
 		return cause
 	case timedOut:
 		return fmt.Errorf("%w: %w", cause, outcome)
+	case errors.Is(cause, errShutdown) && (outcome == nil || outcome == ctx.Err()): //nolint:errorlint // as above
+		return cause
 	case cause != nil && errors.Is(outcome, ctx.Err()):
 		return joinCause(ctx, outcome) // such as a lost lock or a signal
 	}
@@ -307,7 +353,7 @@ func (h *holder) watchOverrun(a Attempt) (stop func()) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for h.now().Before(next) {
-			fired, stop := h.clock.Until(next)
+			fired, stop := h.until(next)
 			select {
 			case <-fired:
 				stop()

@@ -75,6 +75,9 @@ func (h *holder) suspended(ctx context.Context) (bool, error) {
 		h.suspension = ""
 		return false, nil
 	}
+	if e.Freeze != nil {
+		h.frozenAt = h.now()
+	}
 	if cause := e.text(); cause != h.suspension {
 		h.suspension = cause
 		h.emit(e)

@@ -15,6 +15,7 @@ const (
 	attemptsLimit      = 1000
 	defaultGrace       = time.Minute
 	defaultRetryPause  = 10 * time.Second
+	defaultFinish      = 7 * time.Second // leaves time to record the outcome within the 10 s that Docker allows
 
 	// maxTextLen is the maximum length of a cron expression or a stored error, in bytes.
 	maxTextLen = 256
@@ -46,6 +47,9 @@ const (
 	RunOnce
 	// RunEach runs each missed tick, oldest first. It runs at most the latest Options.MaxMissed ticks.
 	RunEach
+	// RunLate runs the latest tick however late it is, and skips the earlier ones. Like SkipMissed, it also skips a tick
+	// that came due during an earlier run, and one that a pause or a freeze has delayed for longer than Options.Grace.
+	RunLate
 )
 
 // Options specify when and how a job runs. All processes that share a job should use the same options.
@@ -73,13 +77,13 @@ type Options struct {
 	Delivery Delivery
 	// MaxAttempts is the maximum number of attempts per tick with AtLeastOnce, from 1 to 1000. An attempt
 	// counts as soon as it starts, so a run that crashes its process is not retried forever. An attempt that
-	// returns an error during a shutdown does not count. Defaults to 3.
+	// fails during a shutdown does not count. Defaults to 3.
 	MaxAttempts int
 	// RetryPause is the delay between a failed attempt and the next one. There is no delay if the previous
 	// attempt's process died. Defaults to 10 seconds.
 	RetryPause time.Duration
 
-	// Missed is the policy for missed ticks. Defaults to SkipMissed.
+	// Missed is the policy for missed ticks. Defaults to RunLate, or to SkipMissed if Grace is set.
 	Missed Missed
 	// MaxMissed is the maximum number of ticks that RunEach catches up on, from 1 to 1000. Defaults to 10.
 	MaxMissed int
@@ -93,7 +97,7 @@ type Options struct {
 	MaxRun time.Duration
 	// Finish is the grace period for shutdown. After the context passed to Job.Run is done, no new run starts,
 	// and a run in progress has this long before its own context is canceled. Keep the process alive for that
-	// period. Defaults to 0, which cancels the run immediately.
+	// period. A negative value cancels the run immediately. Defaults to 7 seconds.
 	Finish time.Duration
 
 	// MinHold is the minimum time for which the job's lock is held after a run starts. It also applies during
@@ -143,8 +147,8 @@ func (o Options) plan() (*plan, error) {
 		return nil, err
 	case o.Delivery < 0 || o.Delivery > AtLeastOnce:
 		return nil, invalid("Delivery", fmt.Sprintf("is %d; must be AtMostOnce or AtLeastOnce", o.Delivery))
-	case o.Missed < 0 || o.Missed > RunEach:
-		return nil, invalid("Missed", fmt.Sprintf("is %d; must be SkipMissed, RunOnce or RunEach", o.Missed))
+	case o.Missed < 0 || o.Missed > RunLate:
+		return nil, invalid("Missed", fmt.Sprintf("is %d; must be RunLate, SkipMissed, RunOnce or RunEach", o.Missed))
 	case o.MaxAttempts < 0 || o.MaxAttempts > attemptsLimit:
 		return nil, invalid("MaxAttempts", fmt.Sprintf("is %d; must be between 1 and %d", o.MaxAttempts, attemptsLimit))
 	case o.MaxMissed < 0 || o.MaxMissed > maxDue:
@@ -157,11 +161,11 @@ func (o Options) plan() (*plan, error) {
 		return nil, invalid("MinHold", "must not be negative")
 	case o.MaxRun < 0:
 		return nil, invalid("MaxRun", "must not be negative")
-	case o.Finish < 0:
-		return nil, invalid("Finish", "must not be negative")
+	case o.Missed == 0 && o.Grace > 0:
+		o.Missed = SkipMissed
 	}
 	return &plan{
-		schedule: s, delivery: orDefault(o.Delivery, AtMostOnce), missed: orDefault(o.Missed, SkipMissed),
+		schedule: s, delivery: orDefault(o.Delivery, AtMostOnce), missed: orDefault(o.Missed, RunLate),
 		maxMissed:   orDefault(o.MaxMissed, defaultMaxMissed),
 		maxAttempts: orDefault(o.MaxAttempts, defaultMaxAttempts),
 		grace:       orDefault(o.Grace, defaultGrace), retryPause: orDefault(o.RetryPause, defaultRetryPause),
@@ -226,7 +230,8 @@ func New(c *recipes.Client, name string, opts *Options) (*Job, error) {
 	}
 	return &Job{
 		client: c, name: name, plan: p, mutex: mutex, state: state, control: control, logsFailures: logsFailures,
-		minHold: o.MinHold, maxRun: o.MaxRun, finishGrace: o.Finish, rotate: o.Rotate, notify: o.Notify, overrun: o.Overrun,
+		minHold: o.MinHold, maxRun: o.MaxRun, finishGrace: orDefault(o.Finish, defaultFinish),
+		rotate: o.Rotate, notify: o.Notify, overrun: o.Overrun,
 	}, nil
 }
 

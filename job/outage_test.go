@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/job/internal/clock"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -55,6 +56,45 @@ func TestStopDuringOutage(t *testing.T) {
 				}), context.Canceled)
 				require.Equal(t, []EventKind{c.want}, got)
 			})
+		})
+	}
+}
+
+// A hookedClock calls a function for each reading of the monotonic clock, which precedes each step of a holder.
+type hookedClock struct {
+	clock.Clock
+	hook func()
+}
+
+func (c hookedClock) Monotonic() time.Duration {
+	c.hook()
+	return c.Clock.Monotonic()
+}
+
+// Replies stop at each step toward a run, including the claim, until the lock has long been lost.
+func TestTickSurvivesOutage(t *testing.T) {
+	for step := range 3 {
+		synctest.Test(t, func(t *testing.T) {
+			j, link := stallableJob(t, 0, &Options{Every: 24 * time.Hour, Notify: func(Event) {}})
+			ctx, stop := context.WithTimeout(t.Context(), 30*time.Hour)
+			defer stop()
+			tick, steps := time.Now().Add(24*time.Hour), 0
+			ctx = clock.With(ctx, hookedClock{clock.From(ctx), func() {
+				if time.Now().Before(tick) {
+					return
+				}
+				if steps == step {
+					link.StallReplies()
+					time.AfterFunc(3*time.Hour, link.Resume)
+				}
+				steps++
+			}})
+			var delays []int
+			require.ErrorIs(t, j.Run(ctx, func(_ context.Context, run *Run) error {
+				delays = append(delays, int(time.Since(run.Tick).Hours()))
+				return nil
+			}), context.DeadlineExceeded)
+			require.Equal(t, []int{3}, delays, "step %d", step)
 		})
 	}
 }

@@ -27,19 +27,40 @@ type step struct {
 // maxDue is the maximum number of due ticks that are counted.
 const maxDue = 1000
 
-// step returns the next step. self identifies the process that would run an attempt.
-func (p *plan) step(r record, now time.Time, self Attempt) step {
+// A situation is what a holder knows besides the record.
+type situation struct {
+	now            time.Time
+	self           Attempt   // identifies the process that would run an attempt
+	heldSince      time.Time // when that process acquired the lock
+	suspendedUntil time.Time // the last time at which a pause or a freeze is known to have been in effect
+}
+
+// step returns the next step.
+func (p *plan) step(r record, at situation) step {
 	r.Frozen = nil // any write means progress
 	switch {
 	case r.Current != nil:
-		return p.resume(r, now, self)
+		return p.resume(r, at.now, at.self)
 	case !p.schedule.equivalent(r.Schedule):
-		// The new schedule starts now. Neither its past ticks nor the old schedule's ticks are run.
-		r.Schedule, r.Settled = p.schedule.text, later(r.Settled, now)
-		return step{write: &r}
+		return p.reschedule(r, at)
 	}
 	r.Schedule = p.schedule.text // stores this process's spelling with the next write
-	return p.due(r, now, self)
+	if ticks := p.schedule.recent(r.Settled, at.now, maxDue); len(ticks) > 0 {
+		return p.due(r, ticks, at)
+	}
+	return step{wait: p.schedule.next(r.Settled)}
+}
+
+// reschedule plans the next step toward replacing the stored schedule. The ticks that it still owed when this process took
+// over come first. The new schedule then starts without catching up.
+func (p *plan) reschedule(r record, at situation) step {
+	if old, err := parseSchedule(r.Schedule); err == nil { // a new job has none
+		if ticks := old.recent(r.Settled, earlier(at.heldSince, at.now), maxDue); len(ticks) > 0 {
+			return p.due(r, ticks, at)
+		}
+	}
+	r.Schedule, r.Settled = p.schedule.text, later(r.Settled, at.now)
+	return step{write: &r}
 }
 
 // resume plans the next step for a tick that has started but is unfinished.
@@ -69,37 +90,49 @@ func (p *plan) resume(r record, now time.Time, self Attempt) step {
 	return p.claim(step{}, r, c.Tick, next, c.Missed, now, self)
 }
 
-// due plans the next step for the ticks that have come due since r.Settled.
-func (p *plan) due(r record, now time.Time, self Attempt) step {
-	ticks := p.schedule.recent(r.Settled, now, maxDue)
-	if len(ticks) == 0 {
-		return step{wait: p.schedule.next(r.Settled)}
-	}
+// due plans the next step for the ticks that have come due since r.Settled. There is at least one.
+func (p *plan) due(r record, ticks []time.Time, at situation) step {
 	last := len(ticks) - 1
-	switch p.missed {
-	case RunEach:
+	switch {
+	case p.missed == RunEach:
 		dropped := max(0, len(ticks)-p.maxMissed)
-		s := p.skip(&r, ticks[:dropped])
-		return p.claim(s, r, ticks[dropped], 1, 0, now, self)
-	case RunOnce:
-		return p.claim(step{}, r, ticks[last], 1, last, now, self)
-	}
-	overran := r.Last != nil && !ticks[last].After(r.Last.Ended) // the tick came due during the previous run
-	if overran || now.Sub(ticks[last]) > p.grace {
-		s := p.skip(&r, ticks)
+		s := p.skip(&r, ticks[:dropped], at)
+		return p.claim(s, r, ticks[dropped], 1, 0, at.now, at.self)
+	case p.missed == RunOnce:
+		return p.claim(step{}, r, ticks[last], 1, last, at.now, at.self)
+	case p.skipsLatest(r, ticks[last], at):
+		s := p.skip(&r, ticks, at)
 		s.write = &r
 		return s
 	}
-	s := p.skip(&r, ticks[:last])
-	return p.claim(s, r, ticks[last], 1, 0, now, self)
+	s := p.skip(&r, ticks[:last], at)
+	return p.claim(s, r, ticks[last], 1, 0, at.now, at.self)
 }
 
-// skip settles ticks without running them.
-func (p *plan) skip(r *record, ticks []time.Time) step {
+// skipsLatest reports whether SkipMissed or RunLate skips even the latest due tick.
+func (p *plan) skipsLatest(r record, tick time.Time, at situation) bool {
+	late := at.now.Sub(tick) > p.grace
+	if p.missed == SkipMissed {
+		return late || r.Last != nil && !tick.After(r.Last.Ended)
+	}
+	return r.Last.overran(tick) || late && !tick.After(at.suspendedUntil)
+}
+
+// skip settles ticks without running them. It records those that are skipped only for being late.
+func (p *plan) skip(r *record, ticks []time.Time, at situation) step {
 	if len(ticks) == 0 {
 		return step{}
 	}
 	r.Settled = ticks[len(ticks)-1]
+	late := LateTicks{At: at.now}
+	for _, tick := range ticks {
+		if at.now.Sub(tick) > p.grace && tick.After(at.suspendedUntil) && !r.Last.overran(tick) {
+			late.Latest, late.Count = tick, late.Count+1
+		}
+	}
+	if late.Count > 0 {
+		r.Skipped = &late
+	}
 	return step{events: []Event{{Kind: Skipped, Skipped: len(ticks), Tick: r.Settled}}}
 }
 

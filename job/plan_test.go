@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -15,8 +16,7 @@ type scenario struct {
 	t    *testing.T
 	plan *plan
 	r    record
-	self Attempt
-	now  time.Time
+	situation
 }
 
 var midnight = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
@@ -28,7 +28,7 @@ func newScenario(t *testing.T, o Options) *scenario {
 	}
 	p, err := o.plan()
 	require.NoError(t, err)
-	s := &scenario{t: t, plan: p, now: midnight, self: Attempt{Token: 1}}
+	s := &scenario{t: t, plan: p, situation: situation{self: Attempt{Token: 1}}}
 	s.at(0)
 	require.Equal(t, []string{"write"}, s.steps(), "the first step should store the schedule")
 	return s
@@ -43,6 +43,7 @@ func (s *scenario) at(seconds float64) *scenario {
 // failover simulates another process acquiring the lock.
 func (s *scenario) failover() *scenario {
 	s.self.Token++
+	s.heldSince = s.now
 	return s
 }
 
@@ -50,7 +51,7 @@ func (s *scenario) failover() *scenario {
 func (s *scenario) steps() (done []string) {
 	s.t.Helper()
 	for len(done) < 10 {
-		step := s.plan.step(s.r, s.now, s.self)
+		step := s.plan.step(s.r, s.situation)
 		if step.write == nil {
 			if len(done) == 0 && !step.wait.IsZero() {
 				done = append(done, fmt.Sprintf("wait %g", step.wait.Sub(midnight).Seconds()))
@@ -188,10 +189,54 @@ func TestPlanHandlesTicksDuringLongRun(t *testing.T) {
 	s.expect("wait 240")
 	s = newScenario(t, Options{Missed: RunOnce}).at(60).expect("run 60 attempt 1 missed 0").at(185).finish(nil)
 	s.expect("run 180 attempt 1 missed 1").at(186).finish(nil).expect("wait 240")
-	s = newScenario(t, Options{Delivery: AtLeastOnce}).at(60).expect("run 60 attempt 1 missed 0").at(125).finish(errWork)
+	s = newScenario(t, Options{Delivery: AtLeastOnce, Missed: SkipMissed}).at(60).expect("run 60 attempt 1 missed 0").at(125).finish(errWork)
 	s.at(135).expect("run 60 attempt 2 missed 0").at(136).finish(nil)
 	s.expect("skip 1 to 120")
 	s.expect("wait 180")
+}
+
+func TestPlanRunsOrReportsLateTicks(t *testing.T) {
+	t.Parallel()
+	const hour = 3600
+	for name, c := range map[string]struct {
+		missed        Missed
+		at, suspended float64
+		want          []string
+		reported      int
+	}{
+		"outage":                 {at: 1.5 * hour, want: []string{"run 3600 attempt 1 missed 0"}},
+		"long outage":            {at: 3.5 * hour, want: []string{"skip 2 to 7200", "run 10800 attempt 1 missed 0"}, reported: 2},
+		"pause":                  {at: 2.5 * hour, suspended: 2.5 * hour, want: []string{"skip 2 to 7200"}},
+		"short pause":            {at: hour + 30, suspended: hour + 30, want: []string{"run 3600 attempt 1 missed 0"}},
+		"outage after a pause":   {at: 2.5 * hour, suspended: 1.5 * hour, want: []string{"skip 1 to 3600", "run 7200 attempt 1 missed 0"}},
+		"SkipMissed":             {missed: SkipMissed, at: 1.5 * hour, want: []string{"skip 1 to 3600"}, reported: 1},
+		"SkipMissed, pause":      {missed: SkipMissed, at: 1.5 * hour, suspended: 1.5 * hour, want: []string{"skip 1 to 3600"}},
+		"RunOnce covers all":     {missed: RunOnce, at: 2.5 * hour, want: []string{"run 7200 attempt 1 missed 1"}},
+		"RunEach over MaxMissed": {missed: RunEach, at: 11.5 * hour, want: []string{"skip 1 to 3600", "run 7200 attempt 1 missed 0"}, reported: 1},
+	} {
+		s := newScenario(t, Options{Every: time.Hour, Missed: c.missed})
+		s.suspendedUntil = s.at(c.suspended).now
+		require.Equal(t, c.want, s.at(c.at).steps(), name)
+		require.Equal(t, c.reported, cmp.Or(s.r.Skipped, &LateTicks{}).Count, name)
+	}
+
+	s := newScenario(t, Options{}).at(60).expect("run 60 attempt 1 missed 0").at(610).finish(nil).expect("skip 9 to 600")
+	require.Nil(t, s.r.Skipped, "ticks that came due during a run are not late")
+
+	s = newScenario(t, Options{Every: time.Hour, Delivery: AtLeastOnce}).at(hour).expect("run 3600 attempt 1 missed 0")
+	s.at(2.5*hour).failover().expect("abandoned 3600 again true", "run 3600 attempt 2 missed 0").finish(nil)
+	s.expect("run 7200 attempt 1 missed 0") // it came due during the outage, not during the retry
+}
+
+func TestPlanSettlesDueTicksBeforeScheduleChange(t *testing.T) {
+	t.Parallel()
+	s := newScenario(t, Options{Missed: RunOnce})
+	var err error
+	s.plan, err = Options{Every: time.Hour, Missed: RunOnce}.plan()
+	require.NoError(t, err)
+	s.at(90).failover().expect("run 60 attempt 1 missed 0")
+	s.at(200).finish(nil).expect("write") // the old schedule ended with the takeover
+	s.expect("wait 3600")
 }
 
 func TestPlanToleratesClockSkew(t *testing.T) {
@@ -224,7 +269,7 @@ func TestPlanInvariantsHoldInRandomScenarios(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		o := Options{
-			Delivery: Delivery(1 + random.IntN(2)), Missed: Missed(1 + random.IntN(3)), MaxAttempts: 1 + random.IntN(3),
+			Delivery: Delivery(1 + random.IntN(2)), Missed: Missed(1 + random.IntN(4)), MaxAttempts: 1 + random.IntN(3),
 			Grace: time.Duration(random.IntN(100)) * time.Second, MaxMissed: 1 + random.IntN(4),
 		}
 		s := newScenario(t, o)
@@ -236,7 +281,7 @@ func TestPlanInvariantsHoldInRandomScenarios(t *testing.T) {
 				passed += random.Float64() * 600
 			}
 			s.at(passed + skew)
-			step := s.plan.step(s.r, s.now, s.self)
+			step := s.plan.step(s.r, s.situation)
 			if step.write == nil {
 				require.True(t, step.wait.After(s.now))
 				if random.IntN(10) == 0 {

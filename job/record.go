@@ -34,6 +34,8 @@ type record struct {
 	Recent []Attempt `json:"recent,omitempty"`
 	// Frozen is the freeze that is keeping a due run from starting, or nil.
 	Frozen *recipes.Freeze `json:"frozen,omitempty"`
+	// Skipped describes the ticks that were most recently skipped for being late, or is nil.
+	Skipped *LateTicks `json:"skipped,omitempty"`
 
 	// Token is the fencing token of the last writer. Write counts the writes, so that a writer whose reply was lost can
 	// recognize its own write.
@@ -67,6 +69,9 @@ func (r *record) UnmarshalJSON(data []byte) error {
 	if f := r.Frozen; f != nil {
 		f.At, f.Until = strictjson.RepairTime(f.At), strictjson.RepairTime(f.Until)
 	}
+	if s := r.Skipped; s != nil {
+		s.Latest, s.At = strictjson.RepairTime(s.Latest), strictjson.RepairTime(s.At)
+	}
 	attempts := []*Attempt{r.Current, r.Last, r.Manual}
 	for i := range r.Recent {
 		attempts = append(attempts, &r.Recent[i])
@@ -91,6 +96,14 @@ func (r *record) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
+// LateTicks describes ticks that were skipped because no process could start them within Options.Grace. It excludes the
+// ticks that came due during a run, a pause or a freeze.
+type LateTicks struct {
+	Latest time.Time `json:"latest"` // the latest of the ticks
+	Count  int       `json:"count"`  // the number of ticks, capped at 1000
+	At     time.Time `json:"at"`     // when they were skipped
+}
+
 // An Outcome describes how an attempt ended.
 type Outcome string
 
@@ -100,7 +113,7 @@ const (
 	Running Outcome = ""
 	// Completed means that the work function returned nil.
 	Completed Outcome = "completed"
-	// Failed means that the work function returned an error or panicked.
+	// Failed means that the work function returned an error, panicked, or had to be canceled.
 	Failed Outcome = "failed"
 	// Abandoned means that the process died or lost the job's lock before recording the outcome. Some or all
 	// of the work may have been done.
@@ -141,6 +154,11 @@ func (a *Attempt) abandoned() Attempt {
 	ended := *a
 	ended.Outcome, ended.Error = Abandoned, "the process died or lost the lock"
 	return ended
+}
+
+// overran reports whether a tick came due during a, which may be nil.
+func (a *Attempt) overran(tick time.Time) bool {
+	return a != nil && !tick.Before(a.Started) && !tick.After(a.Ended)
 }
 
 // ended returns the record with a as the attempt that ended most recently.
@@ -184,6 +202,13 @@ func (r record) settle(a Attempt) record {
 
 func later(a, b time.Time) time.Time {
 	if a.After(b) {
+		return a
+	}
+	return b
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
 		return a
 	}
 	return b

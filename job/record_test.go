@@ -39,7 +39,7 @@ func FuzzRecord(f *testing.F) {
 		}
 		p := &plan{schedule: s, delivery: AtLeastOnce, missed: RunEach, maxMissed: 10, maxAttempts: 3}
 		for range 5 {
-			next := p.step(r, now, Attempt{Token: 1})
+			next := p.step(r, situation{now: now, heldSince: now, self: Attempt{Token: 1}})
 			if next.write == nil {
 				return
 			}

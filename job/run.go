@@ -25,6 +25,9 @@ const (
 // context is canceled.
 var ErrMaxRun = errors.New("the run exceeded MaxRun")
 
+// errShutdown marks the cause with which a shutdown cancels a run's context.
+var errShutdown = errors.New("interrupted by a shutdown")
+
 // A Run describes one execution of the work function for a tick. It is safe for concurrent use.
 type Run struct {
 	// Tick is the scheduled time, in UTC. With AtLeastOnce, use it as an idempotency key to detect work that
@@ -55,7 +58,7 @@ func (r *Run) Owner() recipes.Owner { return r.hold.Owner() }
 func (r *Run) Name() string { return r.hold.Name() }
 
 // Run waits for the job's lock and then calls work for each tick, sequentially, on the calling goroutine. The
-// context passed to work is canceled when ctx is done or the lock is lost, and work should then return promptly.
+// context passed to work is canceled when the lock is lost or a shutdown times out, and work should then return promptly.
 // On a loss, the context is canceled before another process can start a run.
 //
 // Run records the result of work (see [Delivery]) and continues with the next tick. If work panics,
@@ -63,8 +66,8 @@ func (r *Run) Name() string { return r.hold.Name() }
 // lost or the backend is unreachable, Run rejoins the wait queue.
 //
 // To shut down gracefully, cancel ctx and wait for Run to return. No new run starts, and [Options.Finish]
-// gives the current run time to finish. A run that cannot finish should return an error, so that
-// [AtLeastOnce] retries the tick. Returning nil marks the tick as completed even after ctx is canceled. During an
+// gives the current run time to finish. A run whose context has to be canceled may have stopped early, so it counts
+// as failed even if work returns nil, and [AtLeastOnce] retries the tick. During an
 // outage, Run keeps trying to record the outcome for [recipes.ClientOptions.CloseTimeout], but at least 5 s.
 //
 // When ctx is done, Run waits for work to return and then returns an error that matches the context's cause.
@@ -99,7 +102,12 @@ type runner struct {
 	// unrecorded is an attempt that completed while the lock was held, but whose outcome could not be written before
 	// the lock was lost. It is nil if there is none.
 	unrecorded *Attempt
-	lastKind   EventKind // the kind of the previous event
+	// unstarted is a claim whose run never started, but that could not be withdrawn before the lock was lost, or nil.
+	unstarted *claim
+	compared  clockComparison
+	// frozenAt is the last time at which a freeze kept this process from starting a run.
+	frozenAt time.Time
+	lastKind EventKind // the kind of the previous event
 	// otherSchedule is the holder's schedule if it was last reported to differ from this process's, and otherwise "".
 	otherSchedule string
 	suspension    string // the text of the last Suspended event, until a run may start again

@@ -171,7 +171,7 @@ func TestEquivalentSchedules(t *testing.T) {
 		p, err := Options{Cron: c.own, Missed: RunOnce}.plan()
 		require.NoError(t, err)
 		require.Equal(t, c.want, p.schedule.equivalent(c.stored), "%+v", c)
-		s := p.step(record{Schedule: c.stored, Settled: now.AddDate(0, 0, -8)}, now, Attempt{})
+		s := p.step(record{Schedule: c.stored, Settled: now.AddDate(0, 0, -8)}, situation{now: now})
 		require.Equal(t, c.want, s.run != nil, "%+v", c)
 		require.Equal(t, p.schedule.text, s.write.Schedule)
 	}

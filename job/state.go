@@ -52,6 +52,8 @@ type State struct {
 	// Frozen is the freeze that the holder is waiting for with a due run, or nil. To find out whether a freeze
 	// covers later runs, use [recipes.Client.Frozen].
 	Frozen *recipes.Freeze
+	// Skipped describes the ticks that were most recently skipped for being late, or is nil if there were none.
+	Skipped *LateTicks
 
 	recent *[]Attempt // a pointer keeps State comparable
 }
@@ -139,7 +141,7 @@ func StateOf(o recipes.Object) (State, error) {
 func newState(r record, ctl control, lock recipes.Object) (State, error) {
 	s := State{
 		Schedule: r.Schedule, Completed: r.Completed, Last: r.Last, Current: r.Current, Waiting: len(lock.Waiters()),
-		Manual: r.Manual, Pause: ctl.activePause(time.Now()), Resumed: strictjson.RepairTime(ctl.Resumed),
+		Manual: r.Manual, Skipped: r.Skipped, Pause: ctl.activePause(time.Now()), Resumed: strictjson.RepairTime(ctl.Resumed),
 	}
 	if len(r.Recent) > 0 {
 		s.recent = &r.Recent

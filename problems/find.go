@@ -2,6 +2,7 @@ package problems
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +22,11 @@ type finding struct {
 	until time.Time // when the problem expires; zero if only a change can resolve it
 	text  func() string
 	loss  *loss // set for Lost
+}
+
+// activeAt reports whether the finding is a problem at the given time.
+func (f finding) activeAt(now time.Time) bool {
+	return !f.from.After(now) && (f.until.IsZero() || f.until.After(now))
 }
 
 // problem converts the finding to a Problem.
@@ -48,7 +54,7 @@ func Evaluate(rules []Rule, source Source, objects []recipes.Object, now time.Ti
 			if rule.When == Deadlock {
 				f, ok = rule.findDeadlock(o, cycles[o.Name])
 			}
-			if ok && !f.from.After(now) {
+			if ok && f.activeAt(now) {
 				all = append(all, f.problem(source, now))
 			}
 		}
@@ -81,7 +87,7 @@ func (r Rule) find(o recipes.Object) (f finding, ok bool) {
 		if s, isQueue := o.State.(recipes.QueueState); isQueue {
 			f, ok = r.findQueue(s)
 		}
-	case JobFailed, JobLate:
+	case JobFailed, JobLate, JobSkipped:
 		if s, err := job.StateOf(o); err == nil { // on error, the stored state is not a job's
 			f, ok = r.findJob(s, o.HeldSince)
 		}
@@ -172,11 +178,14 @@ func (r Rule) findQueue(s recipes.QueueState) (finding, bool) {
 	})
 }
 
-// findJob evaluates JobLate or JobFailed. unheldSince is when the job lost its holder, or zero if that was not
+// findJob evaluates a condition about jobs. unheldSince is when the job lost its holder, or zero if that was not
 // observed.
-func (r Rule) findJob(s job.State, unheldSince time.Time) (finding, bool) {
+func (r Rule) findJob(s job.State, unheldSince time.Time) (f finding, ok bool) {
 	if r.When == JobLate {
 		return r.findJobLate(s)
+	}
+	if r.When == JobSkipped {
+		return findJobSkipped(s)
 	}
 	if c := s.Current; c != nil && c.Outcome == job.Running && s.Holder == nil {
 		since := unheldSince
@@ -203,9 +212,32 @@ func (r Rule) findJob(s job.State, unheldSince time.Time) (finding, bool) {
 	case s.Completed.IsZero() && !retried:
 		return finding{since: last.Ended, from: last.Ended, text: text}, true // the job has never succeeded
 	case !s.Completed.IsZero() && s.Owed.Before(last.Tick):
-		return r.afterThreshold(s.Owed, text) // an earlier tick did not complete either
+		f, ok = r.afterThreshold(s.Owed, text) // an earlier tick did not complete either
+	default:
+		f, ok = r.afterThreshold(last.Ended, text)
 	}
-	return r.afterThreshold(last.Ended, text)
+	if last.Interrupted > 0 && !retried && isEarlier(last.Ended, f.from) { // the next tick could otherwise hide the loss
+		f.from = last.Ended
+	}
+	return f, ok
+}
+
+func findJobSkipped(s job.State) (finding, bool) {
+	late := s.Skipped
+	if late == nil {
+		return finding{}, false
+	}
+	f := finding{since: late.At, from: late.At, text: func() string {
+		if late.Count == 1 {
+			return "the run scheduled for " + formatTime(late.Latest) + " was skipped for being late"
+		}
+		return fmt.Sprintf("%d runs were skipped for being late, most recently the one scheduled for %s", late.Count, formatTime(late.Latest))
+	}}
+	madeUp := func(a job.Attempt) bool { return a.Outcome == job.Completed && a.Tick.After(late.Latest) }
+	if s.Completed.After(late.Latest) || slices.ContainsFunc(s.Recent(), madeUp) { // Recent includes manual runs
+		f.until = late.At.Add(SkippedFor)
+	}
+	return f, true
 }
 
 func (r Rule) findJobLate(s job.State) (finding, bool) {

@@ -402,7 +402,7 @@ func (m *Monitor) evaluate(s *objectState, now time.Time) {
 		if met {
 			recheckAt(f.from)
 			recheckAt(f.until)
-			met = !f.from.After(now) && (f.until.IsZero() || f.until.After(now))
+			met = f.activeAt(now)
 		}
 		open := s.open[rule.ID]
 		switch {

@@ -3,6 +3,7 @@ package problems
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -252,6 +253,10 @@ func TestEvaluate(t *testing.T) {
 		return fmt.Sprintf(`{"tick":"2026-03-01T%sZ","attempt":1,"session":"s1","started":"2026-03-01T%sZ","ended":"2026-03-01T%[3]sZ","outcome":%[4]q,"error":"full"}`, tick, tick, ended, outcome)
 	}
 	runner := entry("1", ann, start)
+	skipped := func(name, completed, at string) recipes.Object {
+		return job(name, `{"schedule":"@every 1m0s","settled":"2026-03-01T07:59:00Z","completed":"`+completed+
+			`","skipped":{"latest":"2026-03-01T00:00:00Z","count":1,"at":"2026-03-01T`+at+`Z"}}`, runner)
+	}
 	objects := []recipes.Object{
 		lock(recipes.KindMutex, "held", entry("1", ann, start)),
 		lock(recipes.KindMutex, "daemons/x", entry("1", ann, start)),
@@ -270,6 +275,11 @@ func TestEvaluate(t *testing.T) {
 		job("late", `{"schedule":"@every 1h0m0s","settled":"2026-03-01T04:00:00Z","completed":"2026-03-01T04:00:00Z","last":`+attempt("04:00:00", "04:00:01", "completed")+`}`),
 		job("dead", `{"schedule":"@every 24h0m0s","settled":"2026-02-28T00:00:00Z","current":`+attempt("00:00:00", "00:00:00", "")+`}`),
 		job("malformed", `[1]`),
+		job("interrupted", `{"schedule":"@every 1m0s","settled":"2026-03-01T07:59:00Z","completed":"2026-03-01T07:58:00Z","last":`+
+			strings.Replace(attempt("07:59:00", "07:59:30", "failed"), "{", `{"interrupted":1,`, 1)+`}`, runner),
+		skipped("skipped", "2026-02-28T00:00:00Z", "01:00:00"),
+		skipped("skipped-lately", "2026-03-01T07:58:00Z", "07:50:00"),
+		skipped("skipped-long-ago", "2026-03-01T07:58:00Z", "01:00:00"),
 	}
 	config, err := Read("", []byte(`rules: {lock-held: {except: [{names: daemons/, enabled: false}, {names: deploy/, longer-than: 2h, severity: critical}]}}`))
 	require.NoError(t, err)
@@ -278,10 +288,13 @@ func TestEvaluate(t *testing.T) {
 		"job-failed dead: the process died during the run scheduled for 2026-03-01T00:00:00Z, and no other process is running the job",
 		"job-failed failing: last run (scheduled for 2026-03-01T07:59:00Z) failed: full",
 		"lock-held held: held for more than 4h by ann@a",
+		"job-failed interrupted: last run (scheduled for 2026-03-01T07:59:00Z) failed: full",
 		"job-late late: the run scheduled for 2026-03-01T05:00:00Z has not started: no process is running the job",
 		"job-failed new: last run (scheduled for 2026-03-01T07:59:00Z) failed: full",
 		"dead-letters queue: 1 dead letter; reason: attempt 2 failed: no disk",
 		"queue-old queue: an item is still unfinished more than 1h after it became due",
+		"job-skipped skipped: the run scheduled for 2026-03-01T00:00:00Z was skipped for being late",
+		"job-skipped skipped-lately: the run scheduled for 2026-03-01T00:00:00Z was skipped for being late",
 	}, texts(Evaluate(config.Rules, etcd, objects, now)))
 }
 

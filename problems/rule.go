@@ -24,6 +24,7 @@ const (
 	DeadLetters Condition = "dead-letters" // a queue has at least Rule.AtLeast dead letters
 	JobFailed   Condition = "job-failed"   // the last run failed, and the job has been failing for longer than the threshold
 	JobLate     Condition = "job-late"     // a job's next run is overdue by more than the threshold
+	JobSkipped  Condition = "job-skipped"  // a job has skipped a tick for being late; see SkippedFor
 	BackendAway Condition = "backend-away" // a backend has been unreachable for longer than the threshold
 
 	MalformedFreeze Condition = "malformed-freeze" // a backend has a malformed freeze; see [EvaluateFreezes]
@@ -31,6 +32,10 @@ const (
 
 // LostFor is how long a lost lock is reported as a problem.
 const LostFor = 15 * time.Minute
+
+// SkippedFor is the shortest time for which a skipped tick is reported as a problem. The problem lasts until a later run has
+// completed.
+const SkippedFor = 15 * time.Minute
 
 // A Severity indicates how urgently a problem needs attention.
 type Severity string
@@ -45,7 +50,7 @@ const (
 type Rule struct {
 	ID         string // lowercase letters, digits and "-"
 	When       Condition
-	LongerThan time.Duration // the threshold; not used by DeadLetters, Deadlock, Lost and MalformedFreeze
+	LongerThan time.Duration // the threshold; not used by DeadLetters, Deadlock, Lost, JobSkipped and MalformedFreeze
 	AtLeast    int           // the threshold for DeadLetters; 0 means 1
 	Severity   Severity
 	// Kinds restricts Held, Waiting and Lost to certain kinds of locks. KindLock or an empty list matches
@@ -83,6 +88,7 @@ func Defaults() []Rule {
 		{ID: "dead-letters", When: DeadLetters, AtLeast: 1, Severity: Warning},
 		{ID: "job-failed", When: JobFailed, LongerThan: 5 * time.Minute, Severity: Warning},
 		{ID: "job-late", When: JobLate, LongerThan: 10 * time.Minute, Severity: Warning},
+		{ID: "job-skipped", When: JobSkipped, Severity: Warning},
 		{ID: "backend-away", When: BackendAway, LongerThan: 2 * time.Minute, Severity: Critical},
 		{ID: "malformed-freeze", When: MalformedFreeze, Severity: Critical},
 	}
@@ -119,7 +125,7 @@ func (c Condition) appliesToLocks() bool { return c == Held || c == Waiting || c
 
 // timed reports whether the condition uses Rule.LongerThan.
 func (c Condition) timed() bool {
-	return c != DeadLetters && c != Deadlock && c != Lost && c != MalformedFreeze
+	return c != DeadLetters && c != Deadlock && c != Lost && c != JobSkipped && c != MalformedFreeze
 }
 
 // forName returns the rule with the first matching exception applied, and reports whether it applies to name.
@@ -161,7 +167,7 @@ func (r Rule) appliesToKind(kind recipes.Kind) bool {
 		return kind == recipes.KindElection
 	case ItemWaiting, DeadLetters:
 		return kind == recipes.KindQueue
-	case JobFailed, JobLate:
+	case JobFailed, JobLate, JobSkipped:
 		return kind == recipes.KindJob
 	case Deadlock:
 		return kind.Family() == recipes.KindLock

@@ -16,7 +16,7 @@ import (
 //
 // The handler's result settles the item, unless the handler has done that itself:
 //
-//   - nil acknowledges the item, even if the handler's context was canceled by a timeout or a shutdown.
+//   - nil acknowledges the item, even after WorkOptions.Timeout.
 //   - An error or a panic is recorded as a [Failure], and the item is retried after WorkOptions.Backoff. After
 //     QueueOptions.MaxAttempts attempts, the item becomes a dead letter.
 //   - An error from [NoRetry] makes the item a dead letter immediately.
@@ -26,9 +26,9 @@ import (
 // delivered to another worker. Work cannot stop a handler that ignores the cancellation: it warns, and keeps waiting.
 //
 // To shut down gracefully, cancel ctx, wait for Work to return, and close the client. Running handlers get
-// WorkOptions.ShutdownTimeout to finish, and their contexts are then canceled. If a handler returns an error after that,
-// its item is redelivered immediately and the attempt does not count. During an outage, Work waits at most
-// ClientOptions.CloseTimeout longer for the backend to confirm the outcomes.
+// WorkOptions.ShutdownTimeout to finish, and their contexts are then canceled. Such a handler may have stopped early, so its
+// item is redelivered immediately, even if it returns nil, and the attempt does not count. During an outage, Work waits at
+// most ClientOptions.CloseTimeout longer for the backend to confirm the outcomes.
 //
 // Work returns after all of its handlers, with an error that matches the cause of ctx. It stops earlier only on an error
 // that retrying cannot fix: [ErrInvalid], [ErrDenied], [ErrSessionFull] or [ErrClosed]. With WorkOptions.Drain, it also

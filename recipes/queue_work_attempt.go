@@ -85,6 +85,9 @@ func panicStack() string {
 func (w *workPool[T]) decide(item *Item[T], result, cause error) WorkEvent {
 	e := WorkEvent{Kind: WorkDone, ID: item.id, Attempt: item.Attempt(), Result: result}
 	if result == nil {
+		if errors.Is(cause, errShutdown) { // many handlers return nil when they are told to stop
+			e.Kind = WorkPostponed
+		}
 		return e
 	}
 	if errors.Is(cause, context.DeadlineExceeded) && !errors.Is(cause, ErrLost) {

@@ -9,7 +9,7 @@ import (
 
 const (
 	maxConcurrency         = 10_000
-	defaultShutdownTimeout = 20 * time.Second // leaves time to close the client within the 30 s that Kubernetes allows
+	defaultShutdownTimeout = 7 * time.Second // leaves time to return the items within the 10 s that Docker allows
 )
 
 // WorkOptions configures [Queue.Work]. A nil *WorkOptions selects the defaults.
@@ -22,7 +22,7 @@ type WorkOptions struct {
 	// Defaults to ExponentialBackoff(10*time.Second, time.Hour), with which 10 attempts span about 75 minutes.
 	Backoff func(attempt int) time.Duration
 	// ShutdownTimeout is how long running handlers may continue after Work has stopped taking items, before their
-	// contexts are canceled. A negative value cancels them immediately. Defaults to 20 s.
+	// contexts are canceled. A negative value cancels them immediately. Defaults to 7 s.
 	ShutdownTimeout time.Duration
 	// Drain makes Work return when there is nothing left to wait for, as described for [Queue.TakeRemaining].
 	Drain bool

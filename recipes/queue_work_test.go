@@ -106,12 +106,13 @@ func TestWorkBacksOff(t *testing.T) {
 }
 
 func TestWorkShutdownTimeout(t *testing.T) {
-	for work, left := range map[time.Duration]int{19 * time.Second: 0, 21 * time.Second: 1} {
+	for work, left := range map[time.Duration]int{6 * time.Second: 0, 8 * time.Second: 1} {
 		withWorkFixture(t, func(t *testing.T, f *workFixture) {
 			ctx, cancel := context.WithCancel(t.Context())
 			require.ErrorIs(t, f.Work(ctx, func(ctx context.Context, _ *recipes.Item[int]) error {
 				cancel()
-				return retry.Sleep(ctx, work)
+				_ = retry.Sleep(ctx, work)
+				return nil
 			}, nil), context.Canceled)
 			n, err := f.Len(t.Context())
 			require.NoError(t, err)
@@ -156,7 +157,7 @@ func TestWorkAndCloseReportAnUnconfirmedAck(t *testing.T) {
 			f.link.StallBoth()
 			cancel()
 			return nil
-		}, &recipes.WorkOptions{ShutdownTimeout: -1}), context.Canceled)
+		}, &recipes.WorkOptions{ShutdownTimeout: time.Millisecond}), context.Canceled)
 		require.ErrorContains(t, <-f.warnings, "may be delivered again")
 		err := f.client.Close()
 		require.ErrorIs(t, err, recipes.ErrUnavailable)

@@ -108,3 +108,10 @@ groups:
         annotations:
           summary: A job in group {{ $labels.group }} on backend {{ $labels.backend }} should have started {{ $value | humanizeDuration }} ago.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljoblate
+
+      - alert: LockctlJobSkipped
+        expr: max by (backend, rule) (lockctl_problems{rule="job-skipped"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Jobs on backend {{ $labels.backend }} that have skipped a late tick: {{ $value }}."
+          runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljobskipped

@@ -233,3 +233,20 @@ tests:
             exp_annotations:
               summary: "A job in group jobs/ on backend etcd should have started 12m 0s ago."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljoblate
+
+  - name: a skipped tick alerts at once
+    interval: 1m
+    input_series:
+      - series: 'lockctl_problems{backend="etcd", rule="job-skipped", instance="a"}'
+        values: "0 1"
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: LockctlJobSkipped
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: LockctlJobSkipped
+        exp_alerts:
+          - exp_labels: {severity: warning, backend: etcd, rule: job-skipped}
+            exp_annotations:
+              summary: "Jobs on backend etcd that have skipped a late tick: 1."
+              runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljobskipped

@@ -13,7 +13,6 @@ func runNightly(ctx context.Context, client *recipes.Client, report func(context
 	nightly, err := job.New(client, "reports/nightly", &job.Options{
 		Cron:     "0 3 * * *",
 		Delivery: job.AtLeastOnce, // retry a run that fails or crashes
-		Missed:   job.RunOnce,     // catch up if every replica was down at 03:00
 		MaxRun:   time.Hour,
 	})
 	if err != nil {

@@ -65,7 +65,6 @@ func New(client *recipes.Client, work Work) (*Service, error) {
 	report, err := job.New(client, "emails/report", &job.Options{
 		Cron:     "0 3 * * *",
 		Delivery: job.AtLeastOnce, // run the tick again if the replica crashes during the run
-		Missed:   job.RunOnce,     // catch up if no replica was running at 03:00
 	})
 	if err != nil {
 		return nil, err

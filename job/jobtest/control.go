@@ -16,6 +16,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/job"
+	"github.com/lockctl/lockctl/job/internal/clock"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -84,6 +85,26 @@ func testFrozen(t *testing.T, env *suite.Env) {
 	f.waitRuns(2)
 	require.Equal(t, tick(1), f.calls()[1].tick)
 	require.Nil(t, a.state().Frozen)
+}
+
+// testSuspendedTickIsSkipped checks that, by default, a tick does not run long after a pause or a freeze has kept it from starting.
+func testSuspendedTickIsSkipped(t *testing.T, env *suite.Env) {
+	f, operator := newFleet(t, env), env.Client(t, recipetest.Options{Label: "operator"})
+	a := f.start("a", job.Options{Every: time.Hour}, nil).waitHolding(1)
+	require.NoError(t, job.Pause(testwait.Context(t), operator, name, nil))
+	f.advanceMinutes(70)
+	a.waitEvents(job.Skipped, 1)
+	_, err := job.Resume(clock.With(testwait.Context(t), a.clock), operator, name)
+	require.NoError(t, err)
+	a.stop()
+
+	_, err = operator.Freeze(testwait.Context(t), "jobs/", nil)
+	require.NoError(t, err)
+	b := f.start("b", job.Options{Every: time.Hour}, nil).waitHolding(1)
+	f.advanceMinutes(60)
+	b.waitEvents(job.Skipped, 1)
+	require.Empty(t, f.calls())
+	require.Nil(t, b.state().Skipped, "the operator wanted these ticks to be skipped")
 }
 
 func testRunNow(t *testing.T, env *suite.Env) {

@@ -325,7 +325,7 @@ func testShutdown(t *testing.T, env *suite.Env) {
 	quiet.AwaitsNotice(t, env.Server)
 	f := newFleet(t, env)
 	canceled, proceed := make(chan struct{}), make(chan struct{})
-	a := f.start("a", job.Options{Delivery: job.AtLeastOnce}, func(ctx context.Context, _ *job.Run) error {
+	a := f.start("a", job.Options{Delivery: job.AtLeastOnce, Finish: -1}, func(ctx context.Context, _ *job.Run) error {
 		<-ctx.Done()
 		close(canceled)
 		<-proceed
@@ -343,10 +343,9 @@ func testShutdown(t *testing.T, env *suite.Env) {
 	require.ErrorIs(t, a.err, context.Canceled)
 	require.NotErrorIs(t, a.err, recipes.ErrLost)
 	b.waitHolding(1)
-	require.Equal(t, tick(1), b.state().Completed, "the outcome was recorded")
-	f.advanceMinutes(1)
-	f.expect("a 1", "b 2")
-	b.waitEvents(job.Ended, 1)
+	require.Equal(t, job.Failed, b.state().Last.Outcome, "a canceled run should not count as completed")
+	f.advanceMinutes(0.25)
+	f.expect("a 1", "b 1 attempt 2")
 	b.stop()
 
 	cause := make(chan error, 1)
@@ -361,7 +360,7 @@ func testShutdown(t *testing.T, env *suite.Env) {
 // testShutdownUsesNoAttempt interrupts a tick's only attempt twice. A failure must then still exhaust the attempts.
 func testShutdownUsesNoAttempt(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
-	opts := job.Options{Delivery: job.AtLeastOnce, MaxAttempts: 1, RetryPause: time.Second}
+	opts := job.Options{Delivery: job.AtLeastOnce, MaxAttempts: 1, RetryPause: time.Second, Finish: -1}
 	for _, label := range []string{"a", "b"} {
 		p := f.start(label, opts, func(ctx context.Context, _ *job.Run) error {
 			<-ctx.Done()

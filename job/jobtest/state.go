@@ -65,16 +65,16 @@ func testState(t *testing.T, env *suite.Env) {
 	require.Equal(t, tick(3), s.Next)
 }
 
-// testReset records a future tick with a clock that is a year ahead, which blocks the job until it is reset.
+// testReset records a future tick while every clock is a year ahead, which blocks the job until it is reset.
 func testReset(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
 	ctx := clock.With(testwait.Context(t), f.time.Clock(0))
 	observer := env.Client(t, recipetest.Options{})
 	require.NoError(t, job.Reset(ctx, observer, name), "resetting an unused job should succeed")
 	a := f.start("a", job.Options{}, nil).waitHolding(1)
-	a.clock.SetSkew(365 * 24 * time.Hour)
+	f.time.Advance(365 * 24 * time.Hour)
 	a.waitEvents(job.Ended, 1)
-	a.clock.SetSkew(0)
+	f.time.Advance(-365 * 24 * time.Hour)
 	f.waitRuns(1)
 	f.advanceMinutes(1)
 	suite.FlushRequests(t, a.client)

@@ -13,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/suite"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/job"
+	"github.com/lockctl/lockctl/job/internal/clock"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/recipetest"
 )
@@ -108,6 +109,16 @@ func testClockSetDuringWork(t *testing.T, env *suite.Env) {
 	f.expect("a 1", "b 2")
 }
 
+// testBackendClock checks the reading that a holder compares its own clock with. The servers share this host's clock.
+func testBackendClock(t *testing.T, env *suite.Env) {
+	ctx, before := testwait.Context(t), time.Now()
+	reading, err := clock.From(ctx).Reference(ctx, env.Client(t, recipetest.Options{}).ReadClock)
+	require.NoError(t, err)
+	if !reading.IsZero() {
+		require.WithinRange(t, reading, before.Add(-2*time.Second), time.Now().Add(time.Second))
+	}
+}
+
 // testRotate checks that processes take turns with Options.Rotate.
 func testRotate(t *testing.T, env *suite.Env) {
 	f := newFleet(t, env)
@@ -174,6 +185,7 @@ func testMissed(t *testing.T, env *suite.Env) {
 	skipped := b.lastEvent(job.Skipped)
 	require.Equal(t, 5, skipped.Skipped)
 	require.Equal(t, tick(6), skipped.Tick)
+	require.Equal(t, 5, b.state().Skipped.Count)
 	b.stop()
 	f.expect("a 1")
 	f.advanceMinutes(5)

@@ -170,7 +170,7 @@ func NoCommandError(usage string) error {
 // AddAttemptFlags adds --finish and --max-run. each names one execution of the command: "run" or "attempt".
 func AddAttemptFlags(flags *pflag.FlagSet, o *runner.AttemptOptions, each string) {
 	flags.DurationVar(&o.Finish, "finish", 0, fmt.Sprintf("`DURATION`: on a shutdown signal, give the current %s this long to finish\n"+
-		"(default: forward the signal to the command immediately)", each))
+		"(default: $LOCKCTL_FINISH, or 7s with SIGKILL after 9s)", each))
 	flags.DurationVar(&o.MaxRun, "max-run", 0, fmt.Sprintf("`DURATION`: time limit for each %s; "+
 		"a command that exceeds it is terminated and counts as failed", each))
 }
@@ -182,6 +182,20 @@ func CheckAttemptFlags(o runner.AttemptOptions, isSet func(flag string) bool) er
 		return cmdutil.UsageErrorf("--finish must be positive, not %v", o.Finish)
 	case isSet("max-run") && o.MaxRun <= 0:
 		return cmdutil.UsageErrorf("--max-run must be positive, not %v", o.MaxRun)
+	}
+	return nil
+}
+
+// ApplyDefaultFinish sets o.Finish from the environment if --finish is not set. A unit file can thus state its stop timeout
+// without conflicting with the flags of its user.
+func ApplyDefaultFinish(env *cmdutil.Env, o *runner.AttemptOptions) (err error) {
+	text := env.Getenv("LOCKCTL_FINISH")
+	if o.Finish != 0 || text == "" {
+		return nil
+	}
+	o.Finish, err = parse.Duration(text)
+	if err != nil || o.Finish <= 0 {
+		return cmdutil.UsageErrorf("LOCKCTL_FINISH must be a positive duration, such as 1m, not %q", text)
 	}
 	return nil
 }

@@ -19,6 +19,12 @@ import (
 // killAfter is how long a command may take to exit after --max-run has sent it SIGTERM.
 const killAfter = 5 * time.Second
 
+// Without --finish, a shutdown fits into the 10 seconds that Docker allows. The last second is for storing the outcome.
+const (
+	defaultFinish   = 7 * time.Second
+	defaultStopTime = 2 * time.Second // from the forwarded signal to SIGKILL
+)
+
 // A service manager may signal every process, so a command can fail before lockctl has received the signal itself. A failure
 // therefore waits for that signal, and waits longer if the exit code names one.
 const (
@@ -28,7 +34,7 @@ const (
 
 // AttemptOptions configure each execution of a command that runs repeatedly, as in "job" and "queue take".
 type AttemptOptions struct {
-	Finish time.Duration // how long to delay a shutdown signal; 0 forwards it immediately
+	Finish time.Duration // how long to delay a shutdown signal; 0 for the default, which also kills the command
 	MaxRun time.Duration // 0 for no limit
 }
 
@@ -51,14 +57,14 @@ func (r *Runner) Attempt(l Lease, o AttemptOptions) Result {
 	defer cancel(nil)
 	a := &attempt{
 		AttemptOptions: o, runner: r, what: l.What, signals: make(chan os.Signal, 16), stopping: make(chan struct{}),
-		kill: func() { cancel(fmt.Errorf("the command exceeded --max-run %v", o.MaxRun)) },
+		kill: func(reason string) { cancel(killError{reason, time.Now()}) },
 	}
-	l.Lease = cancelableLease{l.Lease, ctx}
+	l.Lease, l.attempt = cancelableLease{l.Lease, ctx}, true
 	done := make(chan struct{})
 	a.wg.Go(func() { a.relaySignals(done) })
 
 	forwarded, err := r.WithSignals(a.signals).Run(l)
-	if err != nil && forwarded == nil && !IsLost(err) { // --max-run forwards a signal too
+	if err != nil && forwarded == nil && !IsLost(err) || err == nil && forwarded != nil { // a signal may have bypassed relaySignals
 		a.awaitShutdown(err)
 	}
 	close(done)
@@ -80,7 +86,7 @@ type attempt struct {
 	runner   *Runner
 	what     string         // describes the lease in messages
 	signals  chan os.Signal // forwarded to the command
-	kill     func()
+	kill     func(reason string)
 	stopping chan struct{} // closed when shutdown is set
 	wg       sync.WaitGroup
 
@@ -88,7 +94,17 @@ type attempt struct {
 
 	shutdown os.Signal // the first signal that asked lockctl to shut down, or nil
 	timedOut bool      // the command exceeded --max-run
+	killed   bool      // the command outlasted the shutdown
 }
+
+// A killError makes the supervisor send SIGKILL immediately; see supervise.StopBy.
+type killError struct {
+	reason string
+	at     time.Time
+}
+
+func (e killError) Error() string     { return e.reason }
+func (e killError) StopBy() time.Time { return e.at }
 
 // A cancelableLease can be canceled early, which makes the supervisor kill the command.
 type cancelableLease struct {
@@ -100,40 +116,50 @@ func (l cancelableLease) Context() context.Context { return l.ctx }
 
 // relaySignals forwards the Runner's signals and enforces --finish and --max-run, until done is closed.
 func (a *attempt) relaySignals(done <-chan struct{}) {
-	var finish, timeout, kill <-chan time.Time
+	var finish, outlasted, timeout, kill <-chan time.Time
 	if a.MaxRun > 0 {
 		timeout = time.After(a.MaxRun)
 	}
 	for {
 		select {
 		case sig := <-a.runner.Signals:
-			first := a.shutdown == nil && !IsCommandSignal(sig)
-			if first {
-				close(a.stopping)
-			}
 			switch {
 			case IsCommandSignal(sig):
 				a.send(sig)
-			case first && a.Finish > 0:
-				a.shutdown, finish = sig, time.After(a.Finish)
-				a.wg.Go(func() { // a blocked log must not keep the command from being stopped
-					a.runner.Env.Logf("waiting up to %v for %s to finish; send another signal to stop the command now", a.Finish, a.what)
-				})
+			case a.shutdown == nil:
+				finish, outlasted = a.startShutdown(sig)
 			default:
-				a.shutdown, finish = cmp.Or(a.shutdown, sig), nil
+				finish = nil
 				a.send(sig)
 			}
 		case <-finish:
 			a.send(a.shutdown)
+		case <-outlasted:
+			a.killed = true
+			a.kill("the shutdown timed out; use --finish to allow more time")
 		case <-timeout:
 			a.timedOut, kill = true, time.After(killAfter)
 			a.send(supervise.Abort)
 		case <-kill:
-			a.kill()
+			a.kill(fmt.Sprintf("the command exceeded --max-run %v", a.MaxRun))
 		case <-done:
 			return
 		}
 	}
+}
+
+// startShutdown handles the first shutdown signal. It returns the timers for forwarding it, and for killing the command.
+func (a *attempt) startShutdown(sig os.Signal) (finish, outlasted <-chan time.Time) {
+	a.shutdown = sig
+	close(a.stopping)
+	grace := cmp.Or(a.Finish, defaultFinish)
+	a.wg.Go(func() { // a blocked log must not keep the command from being stopped
+		a.runner.Env.Logf("waiting up to %v for %s to finish; send another signal to stop the command now", grace, a.what)
+	})
+	if a.Finish == 0 { // with --finish, only the service manager knows how much time remains
+		outlasted = time.After(defaultFinish + defaultStopTime)
+	}
+	return time.After(grace), outlasted
 }
 
 // awaitShutdown waits briefly for a shutdown signal that may have caused the command to fail with err.
@@ -171,7 +197,7 @@ func (a *attempt) result(forwarded os.Signal, err error) Result {
 		return Result{Err: fmt.Errorf("%w: the command exceeded --max-run %v", maxRunExit(err), a.MaxRun), Shutdown: a.shutdown, TimedOut: true}
 	case a.shutdown == nil:
 		forwarded = nil
-	case forwarded != nil && err == nil && a.Finish > 0:
+	case forwarded != nil && (err == nil || a.killed && !IsLost(err)): // many programs exit with code 0 when they are told to stop
 		err = &interrupt.Error{Signal: forwarded}
 	}
 	return Result{Err: err, Shutdown: a.shutdown, Forwarded: forwarded}
@@ -193,13 +219,4 @@ func maxRunExit(err error) *cmdutil.ExitError {
 func FailedToStart(err error) bool {
 	var e *cmdutil.ExitError
 	return errors.As(err, &e) && e.Err != nil && (e.Code == cmdutil.ExitCannotRun || e.Code == cmdutil.ExitNotFound) && !errors.Is(err, syscall.E2BIG)
-}
-
-// WarnIfInterrupted logs a warning if an attempt counts as successful although the command was asked to terminate. That
-// outcome is correct only for a command whose exit code reports unfinished work.
-func (r *Runner) WarnIfInterrupted(what string, result Result) {
-	if result.Err == nil && result.Forwarded != nil {
-		r.Env.Logf("%s counts as done because the command exited with code 0 after %s; use --finish if it can exit 0 with work unfinished",
-			what, interrupt.SignalName(result.Forwarded))
-	}
 }

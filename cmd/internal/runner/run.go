@@ -28,6 +28,8 @@ type Lease struct {
 
 	MaxHold   time.Duration // 0 without --max-hold
 	MaxHoldAt time.Time     // approximately when --max-hold is reached; zero without that flag
+
+	attempt bool // see Runner.Attempt
 }
 
 // Unlimited is a supervise.Lease that never ends, for a command that holds nothing.
@@ -47,7 +49,7 @@ func (r *Runner) Run(l Lease) (forwarded os.Signal, err error) {
 		Stdin: cmp.Or(l.Stdin, r.Env.Stdin), Stdout: cmp.Or(l.Stdout, r.Env.Stdout), Stderr: cmp.Or(l.Stderr, r.Env.Stderr),
 		Signals: r.Signals, AllProcesses: r.AllProcesses, SignalCommandOnly: r.CommandOnly, Suspender: r.suspender,
 		Log:          func(message string) { r.Env.Logf("%s", r.explainLeaseLoss(l.explain(message))) },
-		OnUnkillable: r.warnUnkillable, Limit: l.limit,
+		OnUnkillable: r.warnUnkillable, Limit: l.limit, DetectBroadcast: l.attempt,
 	}
 	if r.Conn != nil {
 		c.TTL = r.Conn.TTL

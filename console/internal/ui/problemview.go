@@ -31,6 +31,7 @@ var problemTitles = map[problems.Condition]string{
 	problems.DeadLetters:     "Dead letters",
 	problems.JobFailed:       "Job failed",
 	problems.JobLate:         "Job overdue",
+	problems.JobSkipped:      "Run skipped",
 	problems.BackendAway:     "Backend unreachable",
 	problems.MalformedFreeze: "Malformed freeze",
 }
@@ -194,6 +195,7 @@ func describeProblem(p problems.Problem, when problems.Condition) sentence {
 var problemTimes = map[problems.Condition]func() *regexp.Regexp{
 	problems.Lost:        lazyregexp.New(`^.*(: its (?:session ended|detached hold expired) .*)$`),
 	problems.JobLate:     lazyregexp.New(`^(.*)$`),
+	problems.JobSkipped:  lazyregexp.New(`^(.*)$`),
 	problems.JobFailed:   lazyregexp.New(`^(.*?)(?:: |$)`),
 	problems.Waiting:     suspendedUntil,
 	problems.ItemWaiting: suspendedUntil,

@@ -19,7 +19,12 @@ type Clock interface {
 	// Until returns a channel that receives a value at the deadline or earlier, so the caller must check the time
 	// again. A zero deadline never arrives. Call stop to release the timer.
 	Until(deadline time.Time) (fired <-chan time.Time, stop func())
+	// Reference returns the time to check this clock against, which is normally the result of readBackend.
+	Reference(ctx context.Context, readBackend Reader) (time.Time, error)
 }
+
+// A Reader reads another machine's clock.
+type Reader func(context.Context) (time.Time, error)
 
 type key struct{}
 
@@ -50,6 +55,10 @@ func (systemClock) Until(deadline time.Time) (<-chan time.Time, func()) {
 	}
 	t := time.NewTimer(d)
 	return t.C, func() { t.Stop() }
+}
+
+func (systemClock) Reference(ctx context.Context, readBackend Reader) (time.Time, error) {
+	return readBackend(ctx)
 }
 
 // A Fake is a manually advanced time source for several clocks, each of which can have its own skew. A Fake and its
@@ -124,6 +133,11 @@ func (c *FakeClock) Monotonic() time.Duration {
 	c.fake.mu.Lock()
 	defer c.fake.mu.Unlock()
 	return c.fake.now.Sub(time.Unix(0, 0))
+}
+
+// Reference implements Clock. It returns the Fake's time, without the skew.
+func (c *FakeClock) Reference(context.Context, Reader) (time.Time, error) {
+	return c.fake.Clock(0).Now(), nil
 }
 
 // Until implements Clock.

@@ -31,11 +31,11 @@ file and to list each job's name and next run.
 
 A job's name derives from the file's name and the line's command. A comment directly above the line
 can set the name, and the policy flags of "lockctl job":
-  # lockctl: name=backup missed=once max-run=1h
+  # lockctl: name=backup at-least-once max-run=1h
   30 2 * * * /usr/local/bin/backup
 
 SIGHUP or SIGUSR2 reloads the file without interrupting any run. If the file has an error, the
-previous jobs continue. Shutdown signals are forwarded to the running commands; see --finish. If
+previous jobs continue. On a shutdown signal, the running commands get --finish to complete. If
 the backend is unreachable at startup, lockctl keeps retrying.
 
 lockctl exits with 0 when interrupted, or:
@@ -116,6 +116,9 @@ func (o *cronOptions) parse(file string, isSet func(flag string) bool) (err erro
 }
 
 func runCron(ctx context.Context, env *cmdutil.Env, o cronOptions) (err error) {
+	if err := cmdline.ApplyDefaultFinish(env, &o.defaults.AttemptOptions); err != nil {
+		return err
+	}
 	reloads := make(chan os.Signal, 1)
 	signal.Notify(reloads, reloadSignals...) // unlike the runner's handler, this one also works under nohup
 	defer signal.Stop(reloads)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math"
 	"os"
 	"slices"
 	"syscall"
@@ -151,7 +150,6 @@ func (s *cronScheduler) command(j cronJob) *jobCommand {
 // start starts a worker, which is sent to s.exited after it has been stopped.
 func (s *cronScheduler) start(ctx context.Context, j cronJob) {
 	ctx, cancel := context.WithCancel(ctx)
-	j.options.job.Finish = math.MaxInt64 // cancel lets a run finish; only signals interrupt it
 	worker, err := newJobWorker(s.command(j), j.options, cancel)
 	if err != nil { // loadCrontab has validated the job, but a store may have stricter limits
 		cancel()

@@ -36,10 +36,8 @@ including its recent runs, and --reset to clear it.
 the process that holds the job's lock run the command once, now, even during a pause.
 
 If the job's lock cannot be renewed, the command and its child processes receive SIGTERM, and then
-SIGKILL before another process can run the job. A shutdown signal sent to lockctl is forwarded to
-the running command. If the command then exits
-with code 0, the run counts as successful. With --finish, lockctl gives the command time to complete
-before forwarding the signal, and a run that has to be interrupted always counts as failed.
+SIGKILL before another process can run the job. On a shutdown signal, the running command gets --finish
+to complete. lockctl then forwards the signal, and the run counts as failed regardless of the exit code.
 
 The command has empty standard input and receives these environment variables:
   LOCKCTL_TICK      scheduled time of this run
@@ -69,7 +67,7 @@ func NewJobCommand(env *cmdutil.Env) *cobra.Command {
 		Short:       "Run a command on a schedule, once across all machines (distributed cron)",
 		Long:        jobHelp,
 		Example: `  lockctl job reports/daily --cron "0 3 * * *" -- ./report.sh
-  lockctl job reports/daily --cron "30 2 * * *" --location Europe/Berlin --missed once -- ./report.sh
+  lockctl job reports/daily --cron "30 2 * * *" --location Europe/Berlin -- ./report.sh
   lockctl job sync --every 5m --at-least-once --finish 1m --max-run 1h -- ./sync.sh
   lockctl job sync --state
   lockctl job pause sync --for 2h --reason "database upgrade"
@@ -102,6 +100,9 @@ func NewJobCommand(env *cmdutil.Env) *cobra.Command {
 // runJob waits for the job's lock and runs the command for each tick, until a signal arrives or a permanent error
 // occurs.
 func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
+	if err := cmdline.ApplyDefaultFinish(env, &o.AttemptOptions); err != nil {
+		return err
+	}
 	r, err := runner.Start(ctx, env, o.Options, backend.Recipes)
 	if err != nil {
 		return err
@@ -115,7 +116,8 @@ func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 		r.Env.Logf("job %q %s", o.Name, note)
 	}
 
-	ctx, cancel := context.WithCancel(ctx)
+	canceled := ctx.Done()
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	w, err := newJobWorker(&jobCommand{Runner: r}, o, cancel)
 	if err != nil {
@@ -124,7 +126,7 @@ func runJob(ctx context.Context, env *cmdutil.Env, o jobOptions) (err error) {
 	r.Env.NotifyReady("")
 	done := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() { w.handleSignals(done) })
+	wg.Go(func() { w.handleSignals(canceled, done) })
 	err = w.run(r.WithEnclosing(ctx))
 	close(done)
 	wg.Wait()

@@ -47,7 +47,8 @@ func (o *jobOptions) addFlags(cmd *cobra.Command) {
 // addPolicyFlags adds the flags that job and cron share. A comment in a crontab can also set them.
 func (o *jobOptions) addPolicyFlags(flags *pflag.FlagSet) {
 	flags.BoolVar(&o.atLeastOnce, "at-least-once", false, "retry a tick if the command fails or the process crashes (default: at most once)")
-	flags.StringVar(&o.missed, "missed", "skip", "`POLICY` for missed ticks: skip, once (one run for all of them) or each (one run per tick)")
+	flags.StringVar(&o.missed, "missed", "", "`POLICY` for missed ticks: late (run the latest after an outage), skip, once (one run for all\n"+
+		"of them, also after a pause or a long run) or each (one run per tick) (default: late, or skip with --grace)")
 	cmdline.AddAttemptFlags(flags, &o.AttemptOptions, "run")
 }
 
@@ -56,7 +57,7 @@ func (o *jobOptions) addTuningFlags(flags *pflag.FlagSet) {
 	flags.IntVar(&o.job.MaxAttempts, "attempts", 0, "maximum `NUMBER` of attempts per tick, with --at-least-once (default: 3)")
 	flags.DurationVar(&o.job.RetryPause, "retry-pause", 0, "`DURATION`: delay before a retry, with --at-least-once (default: 10s)")
 	flags.IntVar(&o.job.MaxMissed, "max-missed", 0, "maximum `NUMBER` of missed ticks to run, with --missed each (default: 10)")
-	flags.DurationVar(&o.job.Grace, "grace", 0, "`DURATION` after which a late tick counts as missed, with --missed skip (default: 1m)")
+	flags.DurationVar(&o.job.Grace, "grace", 0, "`DURATION` after which a late tick is skipped; implies --missed skip (default: 1m)")
 	flags.BoolVar(&o.job.Rotate, "rotate", false, "pass the job to the next waiter after each tick")
 }
 
@@ -112,11 +113,10 @@ func (o *jobOptions) buildJobOptions(isSet func(flag string) bool) error {
 	if err := cmdline.CheckAttemptFlags(o.AttemptOptions, isSet); err != nil {
 		return err
 	}
-	policies := map[string]job.Missed{"skip": job.SkipMissed, "once": job.RunOnce, "each": job.RunEach}
-	var ok bool
-	o.job.Missed, ok = policies[o.missed]
-	if !ok {
-		return cmdutil.UsageErrorf("--missed must be skip, once or each, not %q", o.missed)
+	policies := map[string]job.Missed{"late": job.RunLate, "skip": job.SkipMissed, "once": job.RunOnce, "each": job.RunEach}
+	o.job.Missed = policies[o.missed]
+	if o.job.Missed == 0 && (o.missed != "" || isSet("missed")) {
+		return cmdutil.UsageErrorf("--missed must be late, skip, once or each, not %q", o.missed)
 	}
 	if o.atLeastOnce {
 		o.job.Delivery = job.AtLeastOnce
@@ -131,7 +131,7 @@ func (o *jobOptions) buildJobOptions(isSet func(flag string) bool) error {
 		{"attempts", int64(o.job.MaxAttempts), "--at-least-once", o.atLeastOnce},
 		{"retry-pause", int64(o.job.RetryPause), "--at-least-once", o.atLeastOnce},
 		{"max-missed", int64(o.job.MaxMissed), "--missed each", o.job.Missed == job.RunEach},
-		{"grace", int64(o.job.Grace), "--missed skip", o.job.Missed == job.SkipMissed},
+		{"grace", int64(o.job.Grace), "--missed skip", o.job.Missed == job.SkipMissed || o.missed == ""},
 		{"min-hold", int64(o.job.MinHold), "", true},
 	} {
 		switch {

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/lockctl/lockctl/cmd/internal/backend"
@@ -34,7 +36,7 @@ type jobWorker struct {
 
 	mu              sync.Mutex
 	forward         chan os.Signal // signals for the running command; nil between runs
-	stopping        bool           // no further run may start
+	shutdown        os.Signal      // the first signal that stopped the job, or nil
 	lastStart       time.Time
 	reportedMinHold bool
 	result          error // determines the exit code once the job is stopped
@@ -65,6 +67,7 @@ func newJobWorker(command *jobCommand, o jobOptions, cancel context.CancelFunc) 
 	w = &jobWorker{Runner: command.Runner, attempts: o.AttemptOptions, minHold: o.job.MinHold, cancel: cancel}
 	w.command.Store(command)
 	o.job.Notify, o.job.Overrun = w.notify, w.notify
+	o.job.Finish = math.MaxInt64 // Runner.Attempt applies --finish, by sending signals
 	w.job, err = job.New(w.Conn.Recipes, w.Name, &o.job)
 	return w, err
 }
@@ -75,10 +78,13 @@ func (w *jobWorker) run(ctx context.Context) error {
 	return w.job.Run(ctx, w.runTick)
 }
 
-// handleSignals handles signals until done is closed.
-func (w *jobWorker) handleSignals(done <-chan struct{}) {
+// handleSignals handles signals until done is closed. Closing canceled counts as SIGTERM.
+func (w *jobWorker) handleSignals(canceled, done <-chan struct{}) {
 	for {
 		select {
+		case <-canceled:
+			canceled = nil
+			w.handleSignal(syscall.SIGTERM)
 		case sig := <-w.Signals:
 			if w.handleSignal(sig) {
 				_ = w.Conn.Recipes.Close() // releases the lock immediately; Runner.Close gets the same error and reports it
@@ -96,7 +102,9 @@ func (w *jobWorker) handleSignal(sig os.Signal) (release bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	shutdown := !runner.IsCommandSignal(sig)
-	w.stopping = w.stopping || shutdown
+	if shutdown && w.shutdown == nil {
+		w.shutdown = sig
+	}
 	switch {
 	case w.forward != nil:
 		select {
@@ -121,7 +129,7 @@ func (w *jobWorker) handleSignal(sig os.Signal) (release bool) {
 func (w *jobWorker) stop(result error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.stopping, w.result = true, result
+	w.result = result
 	w.cancel()
 }
 
@@ -138,10 +146,7 @@ func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
 		return err
 	}
 	defer closeStdin()
-	forward := make(chan os.Signal, 16)
-	if !w.setForward(forward) {
-		return context.Canceled
-	}
+	forward := w.startForwarding()
 	l := runner.Lease{
 		Lease: jobLease{run, ctx}, What: fmt.Sprintf("job %q", w.Name), Stdin: stdin,
 		Env: []string{
@@ -162,10 +167,10 @@ func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
 	l.Stdout = cmp.Or(l.Stdout, stdout)
 	r := prepared.WithSignals(forward).Attempt(l, w.attempts)
 	run.Report(commandExitCode(r.Err), w.tails.Finish(tail))
-	if !w.setForward(nil) || cmdutil.IsBrokenPipe(r.Err) {
+	shutdown := w.stopForwarding()
+	if shutdown || cmdutil.IsBrokenPipe(r.Err) {
 		w.stop(r.Err)
 	}
-	w.WarnIfInterrupted(fmt.Sprintf("tick %s of job %q", run.Tick.Format(time.RFC3339Nano), w.Name), r)
 	return r.Err
 }
 
@@ -181,18 +186,24 @@ func commandExitCode(err error) int {
 	return -1
 }
 
-// setForward sets the channel that receives signals. It reports false if the job is stopping.
-func (w *jobWorker) setForward(forward chan os.Signal) bool {
+// startForwarding returns the channel that receives the signals for a run. If a shutdown has started since the tick was claimed,
+// the run still gets its time to finish, because no other process may run that tick.
+func (w *jobWorker) startForwarding() <-chan os.Signal {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.stopping {
-		forward = nil
+	w.forward, w.lastStart = make(chan os.Signal, 16), time.Now()
+	if w.shutdown != nil {
+		w.forward <- w.shutdown
 	}
-	if forward != nil {
-		w.lastStart = time.Now()
-	}
-	w.forward = forward
-	return !w.stopping
+	return w.forward
+}
+
+// stopForwarding marks the end of a run, and reports whether a shutdown has started.
+func (w *jobWorker) stopForwarding() (shutdown bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.forward = nil
+	return w.shutdown != nil
 }
 
 // A jobLease adapts a job.Run for use in a runner.Lease.

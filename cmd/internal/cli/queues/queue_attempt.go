@@ -45,7 +45,7 @@ func (w *queueWorker) process(i *item, signals <-chan os.Signal) error {
 	w.outputMu.Unlock()
 	switch {
 	case r.Err == nil:
-		w.WarnIfInterrupted(l.What, r)
+		return nil
 	case r.Interrupted(), runner.FailedToStart(r.Err), cmdutil.IsBrokenPipe(r.Err): // the item did not cause the failure
 		return uncounted{r.Err, 0}
 	case cmdutil.IsSilent(r.Err) && !r.TimedOut:

@@ -28,10 +28,8 @@ redelivered.
 With --concurrency, several commands run at a time. They share standard output and error, and have no
 controlling terminal.
 
-Termination signals are forwarded to each running command. If the command then exits with code 0, the
-item counts as complete. With --finish, lockctl first gives the command time to complete.
-If the command is still running when that time is up, lockctl
-forwards the signal, and the item is redelivered regardless of the exit code.
+On a shutdown signal, each running command gets --finish to complete. lockctl then forwards the
+signal, and the item is redelivered regardless of the exit code.
 
 Environment variables set for the command:
   LOCKCTL_ITEM      the item, unless it exceeds 64 KiB or contains a NUL byte
@@ -136,6 +134,9 @@ func (o *takeOptions) parse(args []string, dash int, isSet func(flag string) boo
 
 // runQueueTake processes one item or, with --follow or --drain, keeps processing items.
 func runQueueTake(ctx context.Context, env *cmdutil.Env, o takeOptions) (err error) {
+	if err := cmdline.ApplyDefaultFinish(env, &o.AttemptOptions); err != nil {
+		return err
+	}
 	r, err := runner.Start(ctx, env, o.Options, backend.Recipes)
 	if err != nil {
 		return err

@@ -29,6 +29,7 @@ type startMessage struct {
 	CommandOnly  bool // Command.SignalCommandOnly
 	CanExit      bool // Command.Exit is set
 	Grace        time.Duration
+	Broadcast    bool   // Command.DetectBroadcast
 	Program      string // the parent's process name
 	Lease        leaseMessage
 }
@@ -129,6 +130,7 @@ func relayLease(to *gob.Encoder, lease Lease, c Command, done <-chan struct{}) {
 	self, _ := readProcess(os.Getpid()) // without a process table, the name is not used
 	err := to.Encode(startMessage{
 		Path: c.Path, Dir: c.Dir, Args: c.Args, Env: c.Env, User: c.User, AllProcesses: c.AllProcesses, Grace: c.Grace,
+		Broadcast:   c.DetectBroadcast,
 		CommandOnly: c.SignalCommandOnly, CanExit: c.Exit != nil,
 		Program: self.name, Lease: describeLease(lease, c),
 	})

@@ -36,7 +36,7 @@ func IsolatedMain() error {
 	send := func(m statusMessage) { _ = replies.Encode(m) } // fails only if the parent has died, which follow handles
 	c := Command{
 		Path: start.Path, Dir: start.Dir, Args: start.Args, Env: start.Env, User: start.User,
-		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr,
+		Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, DetectBroadcast: start.Broadcast,
 		Signals: l.signals, AllProcesses: start.AllProcesses, SignalCommandOnly: start.CommandOnly, Grace: start.Grace, program: start.Program,
 		TTL:          func() time.Duration { return l.last.Load().TTL },
 		Limit:        func() time.Duration { return l.last.Load().Limit },

@@ -57,6 +57,10 @@ type Command struct {
 	// job control signals still reach all of them.
 	SignalCommandOnly bool
 
+	// DetectBroadcast makes Result.Signal also report a SIGTERM that a service manager has sent to every process, if the command
+	// then succeeds. The caller must handle SIGTERM.
+	DetectBroadcast bool
+
 	// Suspender handles SIGTSTP before and after Run. If it is nil, the Go runtime does.
 	Suspender *Suspender
 
@@ -162,6 +166,10 @@ func Run(lease Lease, c Command) (Result, error) {
 	defer signal.Stop(s.jobSignals)
 	defer signal.Stop(s.sigcont)
 
+	if c.DetectBroadcast {
+		s.broadcast = newBroadcastDetector()
+		defer s.broadcast.close()
+	}
 	s.spawnWatcher()
 	s.armWatcher()
 	defer func() { s.watcher.stop() }() // the watcher may have been replaced by then
@@ -201,6 +209,7 @@ type supervisor struct {
 	pgid         int // the command's PID and process group
 	tree         *processTree
 	watcher      *watcher
+	broadcast    *broadcastDetector
 	nextScan     time.Time
 	scanInterval time.Duration // doubles while scans find no change
 
@@ -280,7 +289,7 @@ func (s *supervisor) spawnWatcher() {
 	if os.Getpid() == 1 { // the kernel kills every other process when this one dies
 		return
 	}
-	s.watcher = startWatcher(s.tree.marker)
+	s.watcher = startWatcher(s.tree.marker, s.broadcast.output())
 	if s.watcher != nil {
 		s.tree.exclude(s.watcher.pid)
 	}
@@ -484,6 +493,9 @@ func (s *supervisor) result() Result {
 	}
 	if s.lost == nil && s.watcher.isOverdue() && s.status.Signaled() && s.status.Signal() == syscall.SIGKILL {
 		s.lost = cmp.Or(context.Cause(s.lease.Context()), ErrExpiring)
+	}
+	if code == 0 && s.signal == nil && s.broadcast.detected() {
+		s.signal = syscall.SIGTERM
 	}
 	result := Result{Code: code, Lost: s.lost, Survived: s.lost != nil && s.survived, Signal: s.signal}
 	if s.termDenied && s.lease.Context().Err() == nil && timeLeft(s.lease.Deadline(), time.Now()) > 0 {

@@ -3,6 +3,7 @@
 package supervise
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"os/exec"
@@ -35,7 +36,8 @@ func ownExecutable() (string, error) {
 }
 
 // startWatcher starts a watcher for the command that has marker in its environment. It returns nil on failure.
-func startWatcher(marker string) *watcher {
+// stdout may be nil.
+func startWatcher(marker string, stdout *os.File) *watcher {
 	self, err := ownExecutable()
 	if err != nil {
 		return nil
@@ -53,7 +55,7 @@ func startWatcher(marker string) *watcher {
 	defer r.Close()
 	process, err := os.StartProcess(self, args, &os.ProcAttr{
 		Env:   []string{"GOMAXPROCS=1"},
-		Files: append([]*os.File{r, null, null}, make([]*os.File, inheritedFiles())...), // nil closes the descriptor
+		Files: append([]*os.File{r, cmp.Or(stdout, null), null}, make([]*os.File, inheritedFiles())...), // nil closes the descriptor
 		Sys:   &syscall.SysProcAttr{Setsid: true},
 	})
 	if err != nil {

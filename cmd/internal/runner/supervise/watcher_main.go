@@ -69,7 +69,8 @@ const catchUpTime = 20 * time.Millisecond
 
 // watcherMain kills the command's processes once the supervisor no longer can. marker is a variable in the command's environment.
 func watcherMain(supervisor, supervisorGroup int, marker string) {
-	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGTSTP)
+	reportBroadcasts()
+	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGTSTP)
 	roots := awaitSupervisor(supervisor)
 	h := &hunt{found: map[int]bool{}, groups: map[int]bool{}, spared: supervisorGroup}
 	for root := range strings.FieldsSeq(roots) {
