@@ -234,6 +234,43 @@ func ExampleRegister_Update() {
 	// 1 <nil>
 }
 
+// An operation takes a lock of its own.
+func ExampleOnce() {
+	c := client()
+	defer c.Close()
+	ctx, key := context.Background(), "order-1"
+	charge := func(_ context.Context, key string, _ uint64) (string, error) {
+		fmt.Println("charging for", key)
+		return "receipt-1", nil
+	}
+
+	payments, err := recipes.NewOnce[string](c, "payments", nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	account, err := c.Mutex("accounts/ann", nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	for range 2 {
+		receipt, err := payments.Do(ctx, key, func(ctx context.Context, _ *recipes.Hold) (receipt string, _ error) {
+			err := account.Do(ctx, func(ctx context.Context, hold *recipes.Hold) (err error) {
+				receipt, err = charge(ctx, key, hold.Token())
+				return err
+			})
+			if lost, ok := errors.AsType[*recipes.LostError](err); ok && lost.Succeeded {
+				return receipt, nil // the customer was charged, so a retry must not charge again
+			}
+			return receipt, err
+		})
+		fmt.Println(receipt, err)
+	}
+	// Output:
+	// charging for order-1
+	// receipt-1 <nil>
+	// receipt-1 <nil>
+}
+
 func ExampleCounter() {
 	c := client()
 	defer c.Close()

@@ -27,7 +27,7 @@ type api struct {
 }
 
 func newAPI(client *recipes.Client, emails *recipes.Queue[Mail], work Work) (*api, error) {
-	requests, err := recipes.NewOnce[string](client, "emails/requests", &recipes.OnceOptions{Retention: 24 * time.Hour})
+	requests, err := recipes.NewOnce[string](client, "emails/requests", nil)
 	if err != nil {
 		return nil, err
 	}

@@ -45,7 +45,7 @@ type State struct {
 	Count int             `json:"count,omitempty"` // a latch's initial count, or a double barrier's processes per round
 	Left  *int            `json:"left,omitempty"`  // a latch's remaining count
 	Round *uint64         `json:"round,omitempty"` // a double barrier's round number
-	Keys  []string        `json:"keys,omitempty"`  // the keys whose results are retained by count, oldest first
+	Keys  []string        `json:"keys,omitempty"`  // the keys of a Once's results from v0.2.0 or earlier, until a client imports them
 	Items []Item          `json:"items,omitempty"` // a queue's items in delivery order, with dead letters last
 	// Tally is the number of a queue's items in each state: "ready", "delayed", "taken" and "dead". States without items
 	// are omitted.
@@ -56,8 +56,9 @@ type State struct {
 
 	Paused *Pause `json:"paused,omitempty"` // the queue's pause, while it is paused
 
-	Retention float64   `json:"retention_seconds,omitempty"` // how long a Once keeps results; absent if it retains them by count
+	Retention float64   `json:"retention_seconds,omitempty"` // how long a Once keeps results
 	MaxKeys   int       `json:"max_keys,omitempty"`          // the number of results at which a Once refuses new keys
+	Results   int       `json:"results,omitempty"`           // about how many results a Once has; absent if unknown, or below 1% of that limit
 	LastFull  time.Time `json:"last_full,omitzero"`          // when a new key last found a Once at that limit
 }
 
@@ -115,7 +116,7 @@ func New(state recipes.State, now time.Time) State {
 	case recipes.DoubleBarrierState:
 		j.Count, j.Round = s.Count, &s.Round
 	case recipes.OnceState:
-		j.Keys, j.Retention, j.MaxKeys, j.LastFull = s.Keys, s.Retention.Seconds(), s.MaxKeys, s.LastFull
+		j.Keys, j.Retention, j.MaxKeys, j.Results, j.LastFull = s.Keys, s.Retention.Seconds(), s.MaxKeys, s.Results, s.LastFull
 	case recipes.QueueState:
 		j.Tally, j.Omitted = s.Count(now), s.Total()-len(s.Items)
 		for _, item := range s.Items {

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -201,7 +200,7 @@ func (e *ensemble) leftovers(sessions bool) (left []string, err error) {
 			left = appendLeftover(left, entry.Queue, entry.Value)
 		}
 	}
-	records := e.list(driver.Scope{Space: driver.SpaceRecord, Name: history.AgedOnce + driver.PartSeparator, Prefix: true})
+	records := e.list(driver.Scope{Space: driver.SpaceRecord, Prefix: true})
 	if sessions && len(e.server.Left("")) > len(entries)+len(records)+notices+1 { // 1 is e.admin
 		left = append(left, "a session")
 	}

@@ -36,6 +36,7 @@ type groupState struct {
 	hold, wait time.Duration // the longest current hold and wait
 	age        time.Duration // of the oldest item
 	overdue    time.Duration // of the most overdue tick
+	used       float64       // the ratio of the fullest object; 0 if unknown
 	completed  time.Time     // the earliest of the jobs' last completed ticks; zero if there is none
 }
 
@@ -81,6 +82,9 @@ func (c *Counters) aggregate(all scrape, now time.Time) map[groupKey]*groupState
 // add counts an object. synced is when the console last read the object's backend in full.
 func (g *groupState) add(o *recipes.Object, synced, now time.Time) {
 	g.objects++
+	if usage, known := o.Usage(); known {
+		g.used = max(g.used, usage.Ratio())
+	}
 	switch {
 	case o.Kind == recipes.KindElection:
 		state := electionLeaderless

@@ -57,7 +57,7 @@ type collector struct {
 
 	objects, held, waiters, longestHold, longestWait *prometheus.Desc
 	elections, jobs, jobCompleted, jobLate           *prometheus.Desc
-	items, oldestItem                                *prometheus.Desc
+	items, oldestItem, used                          *prometheus.Desc
 	up, seen, recorded, viewers, info, problems      *prometheus.Desc
 }
 
@@ -81,6 +81,7 @@ func newCollector(config Config) *collector {
 		items:        about("queue_items", "Number of work queue items by state. The state dead counts dead letters.", "state"),
 		oldestItem: about("queue_oldest_item_age_seconds",
 			"Time since the oldest unfinished item in the group's queues became due, or 0 if there is none."),
+		used: about("capacity_used_ratio", "Used fraction of the size limit of the group's fullest queue, Once, session or rate limiter. Absent if unknown."),
 
 		up: prometheus.NewDesc("lockctl_fleet_backend_up",
 			"Whether the backend is reachable (1) or not (0). The backend's object gauges are omitted while it is unreachable.", groupLabels[:1], nil),
@@ -100,7 +101,7 @@ func newCollector(config Config) *collector {
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		c.objects, c.held, c.waiters, c.longestHold, c.longestWait, c.elections, c.jobs, c.jobCompleted, c.jobLate,
-		c.items, c.oldestItem, c.up, c.seen, c.recorded, c.viewers, c.info, c.problems,
+		c.items, c.oldestItem, c.used, c.up, c.seen, c.recorded, c.viewers, c.info, c.problems,
 	} {
 		ch <- d
 	}
@@ -173,6 +174,9 @@ func (c *collector) send(ch chan<- prometheus.Metric, key groupKey, g *groupStat
 		}
 	}
 	gauge(ch, c.objects, float64(g.objects), labels...)
+	if g.used > 0 {
+		gauge(ch, c.used, g.used, labels...)
+	}
 	switch {
 	case key.kind == recipes.KindElection:
 		by(c.elections, electionLed, electionLeaderless, electionDeserted)

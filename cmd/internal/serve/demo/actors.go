@@ -98,7 +98,7 @@ func paymentActors() []actor {
 			if err := s.holdLock(calls.Locker(1+(s.round+host)%3), 5*time.Second, time.Second); err != nil {
 				return err
 			}
-			orders, err := recipes.NewOnce[string](s.client, "payments/capture", &recipes.OnceOptions{Retention: 24 * time.Hour})
+			orders, err := recipes.NewOnce[string](s.client, "payments/capture", nil)
 			if err != nil {
 				return err
 			}
