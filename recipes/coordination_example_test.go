@@ -167,7 +167,7 @@ func ExampleGroup() {
 func ExampleOnce() {
 	c := client()
 	defer c.Close()
-	payments, err := recipes.NewOnce[string](c, "payments", &recipes.OnceOptions{Retention: 24 * time.Hour})
+	payments, err := recipes.NewOnce[string](c, "payments", nil)
 	if err != nil {
 		log.Fatal(err)
 	}

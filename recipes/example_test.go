@@ -235,7 +235,7 @@ func ExampleRegister_Update() {
 }
 
 // An operation takes a lock of its own.
-func ExampleOnce() {
+func ExampleOnce_lock() {
 	c := client()
 	defer c.Close()
 	ctx, key := context.Background(), "order-1"

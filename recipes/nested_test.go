@@ -205,3 +205,13 @@ func TestDoTellsALossFromAnUnconfirmedRelease(t *testing.T) {
 		}
 	}
 }
+
+func TestUnlockAfterTheDeadlineReportsALoss(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		f.pauseKeepalive()
+		require.ErrorIs(f, noError(f.client.Mutex("a", nil)).Do(f.Context(), func(context.Context, *recipes.Hold) error {
+			time.Sleep(2 * ttl)
+			return nil
+		}), recipes.ErrLost)
+	})
+}
