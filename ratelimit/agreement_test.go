@@ -75,6 +75,7 @@ func TestLimitFollowsTheProgram(t *testing.T) {
 	for _, key := range []string{"", "ann"} {
 		simulateAgreement(t, func(a agreementTest) {
 			require.Equal(a, 1, a.take(key, hourly(1000), 1))
+			require.Zero(a, a.take(key, hourly(1), 1), "the first call that asks for less")
 			require.Equal(a, 2, a.take(key, hourly(3), 20))
 			require.Equal(a, 1, a.take(key, hourly(10), 1), "the first call that asks for more")
 			require.Equal(a, 6, a.take(key, hourly(10), 20))

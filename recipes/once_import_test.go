@@ -3,6 +3,7 @@ package recipes_test
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -61,10 +62,10 @@ func TestOnceWithALongNameHasItsOwnRecords(t *testing.T) {
 	})
 }
 
-// TestOnceImportSurvivesAnyFault fails each request of an import. Another client then finishes it.
+// TestOnceImportSurvivesAnyFault fails each request of an import. The same client or another then finishes it.
 func TestOnceImportSurvivesAnyFault(t *testing.T) {
 	t.Parallel()
-	injectEachFault(t, map[string]func(injection){"import": func(in injection) {
+	check := func(in injection, next *recipes.Client) {
 		in.storeByCount("pay")
 		own := newPayments(in.client, nil)
 		in.during(func() {
@@ -75,8 +76,13 @@ func TestOnceImportSurvivesAnyFault(t *testing.T) {
 		require.Zero(in, own.runs.Load())
 		require.NotEmpty(in, noError(in.other.Objects(in.Context(), recipes.Filter{})), "the Once stays listed")
 		in.settle()
-		in.requireImported(newPayments(in.other, nil))
-	}})
+		in.requireImported(newPayments(next, nil))
+		runtime.KeepAlive(own) // and with it the client's memory of the import
+	}
+	injectEachFault(t, map[string]func(injection){
+		"retry": func(in injection) { check(in, in.client) },
+		"crash": func(in injection) { check(in, in.other) },
+	})
 }
 
 func TestOnceImportsAlongsideAnotherClient(t *testing.T) {
