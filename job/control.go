@@ -32,6 +32,8 @@ type control struct {
 	// its run has started.
 	Served  []string `json:"served,omitempty"`
 	Refused *refusal `json:"refused,omitempty"` // the last request that was refused
+	// Aliases belong to "lockctl cron", which finds the job of an edited line by them. This package only preserves them.
+	Aliases []string `json:"aliases,omitempty"`
 }
 
 // Paused describes the pause of a job. Its strings were written by another process; treat them as untrusted.

@@ -33,6 +33,7 @@ type File struct {
 type Entry struct {
 	Line     int      // starting at 1
 	Name     string   // unique in the file
+	Named    bool     // a comment sets Name; otherwise, it derives from the command
 	Schedule string   // five fields or a shorthand, without a time zone
 	User     string   // "" without a user column
 	Command  string   // for the shell
@@ -145,8 +146,7 @@ func (p *parser) parseEntry(line string, settings []string) (err error) {
 		return err
 	}
 	if e.Schedule == "@reboot" {
-		p.Warnf(p.line, "skipping this line, because @reboot has no meaning across hosts; leave it to cron, or use a systemd unit")
-		return nil
+		return errors.New("@reboot has no meaning across hosts; leave this line to cron, or use a systemd unit")
 	}
 	if p.userColumn {
 		e.User, line = cutWord(cronFlags().ReplaceAllString(line, ""))
@@ -164,7 +164,7 @@ func (p *parser) parseEntry(line string, settings []string) (err error) {
 	case strings.Contains(e.Command, "# lockctl:"):
 		return errors.New(`a "# lockctl:" comment must be on its own line, directly above its job`)
 	}
-	p.warnAboutDifferences(e.Command)
+	p.refuseDifferences(e.Command)
 	p.Entries = append(p.Entries, e)
 	return nil
 }

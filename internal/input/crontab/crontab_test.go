@@ -48,17 +48,19 @@ func TestVariablesApplyToLaterLines(t *testing.T) {
 
 // problems maps crontabs with a user column to their one problem, as "LINE WARNING TEXT".
 var problems = map[string]string{
-	"@reboot u a":                     "1 true .*@reboot",
-	"\nMAILTO=ops":                    "2 true MAILTO",
+	"@reboot u a":                     "1 false @reboot",
+	"\nMAILTO=ops":                    "2 false MAILTO",
+	"CRON_WITHIN=60":                  "1 false CRON_WITHIN",
+	"@daily u a\n@hourly u a":         "2 false line 1 has the same command",
 	"RANDOM_DELAY=5":                  "1 true RANDOM_DELAY",
 	"PATH=$PATH:/x":                   "1 true .*not expanded",
 	"A=1 # one":                       "1 true .*comment",
 	"0 0 31 2 * u a":                  "1 true .*never",
 	"@daily u date +%F":               "1 true .*percent",
-	`@daily u find -exec rm {} \\;`:   "1 true .*one backslash",
-	"@daily u nohup a >log 2>&1 &":    "1 true .*background",
-	"@daily u (a &) # start":          "1 true .*background",
-	"@daily u a & echo $! >pid":       "1 true .*background",
+	`@daily u find -exec rm {} \\;`:   "1 false .*one backslash",
+	"@daily u nohup a >log 2>&1 &":    "1 false .*background",
+	"@daily u (a &) # start":          "1 false .*background",
+	"@daily u a & echo $! >pid":       "1 false .*background",
 	"0 3 */2 * 1 u a":                 "1 false cron combines",
 	"0 0 3 * * * u a":                 "1 false .*another time field",
 	"0 0 3 * * MON u a":               "1 false .*another time field",
@@ -102,18 +104,17 @@ func TestCommandsThatStayInTheForeground(t *testing.T) {
 	}
 }
 
-func TestDoubleBackslashReachesTheShell(t *testing.T) {
+func TestDigests(t *testing.T) {
 	t.Parallel()
-	e := Parse(`@daily a \\%x`, false).Entries[0]
-	require.Equal(t, `a \\|x`+"\n", e.Command+"|"+e.Input)
-}
-
-func TestDigest(t *testing.T) {
-	t.Parallel()
-	digest := Parse("APP=shop\n@daily a\n@daily b", false).Digest()
-	require.Equal(t, digest, Parse("# note\r\nAPP = 'shop'\r\n@hourly b\r\n@daily a\r\n", false).Digest())
-	require.NotEqual(t, digest, Parse("APP=blog\n@daily a\n@daily b", false).Digest())
-	require.NotEqual(t, digest, Parse("APP=shop\n@daily a\n@daily c", false).Digest())
+	variables, all := Parse("APP=shop\n@daily a\n@daily b", false).Digests()
+	for text, want := range map[string][2]bool{
+		"# note\r\nAPP = 'shop'\r\n@hourly b\r\n@daily a\r\n": {true, true},
+		"APP=blog\n@daily a\n@daily b":                        {false, false},
+		"APP=shop\n@daily a\n@daily c":                        {true, false},
+	} {
+		v, a := Parse(text, false).Digests()
+		require.Equal(t, want, [2]bool{v == variables, a == all}, text)
+	}
 }
 
 // TestDerivedNames pins the names, which all versions must agree on.

@@ -20,6 +20,8 @@ var (
 		`\w+=[\w./:,-]* |(?:exec|env|nice(?: -n ?\d+)?|flock(?: -[nx]+)* /[\w./-]+) )*`)
 	script  = lazyregexp.New(`^(?:[\w./]*/)?(?:sh|bash|php|python|perl|ruby|node)[\d.]* (?:[\w./~$-]*/)?(\w[\w.-]{0,39})(?:[ ;]|$)`)
 	program = lazyregexp.New(`^(?:[\w./~$-]*/)?(\w[\w.-]{0,39})(?:[ ;]|$)`)
+
+	derivedName = lazyregexp.New(`^(.+)-[0-9a-f]{8}$`)
 )
 
 // deriveName returns the program's name and a hash of the user, the command and the input. It reveals no arguments, because
@@ -36,12 +38,23 @@ func deriveName(e *Entry) string {
 	return fmt.Sprintf("%s-%x", name, sum[:4])
 }
 
-// Digest returns a hash of the variables and commands, which ignores comments, schedules and the order of the jobs. It is too
-// short to confirm a guess at a secret.
-func (f *File) Digest() string {
+// Program returns what the derived names of a program's lines have in common, including any prefix. It returns "" for a name
+// that is not derived.
+func Program(name string) string {
+	if m := derivedName().FindStringSubmatch(name); m != nil {
+		return m[1]
+	}
+	return ""
+}
+
+// Digests returns a hash of the variables, and one of both the variables and the commands. They ignore comments, schedules and the
+// order of the jobs, and are too short to confirm a guess at a secret.
+func (f *File) Digests() (variables, all string) {
 	var parts []string
-	for _, e := range f.Entries {
-		parts = append(parts, fmt.Sprintf("%q", []string{e.Name, e.User, e.Command, e.Input}))
+	digest := func() string {
+		slices.Sort(parts)
+		sum := sha256.Sum256([]byte(strings.Join(parts, "\n")))
+		return fmt.Sprintf("%x", sum[:2])
 	}
 	if len(f.Entries) > 0 {
 		for name, definitions := range f.Entries[0].Env.file.history {
@@ -50,9 +63,11 @@ func (f *File) Digest() string {
 			}
 		}
 	}
-	slices.Sort(parts)
-	sum := sha256.Sum256([]byte(strings.Join(parts, "\n")))
-	return fmt.Sprintf("%x", sum[:2])
+	variables = digest()
+	for _, e := range f.Entries {
+		parts = append(parts, fmt.Sprintf("%q", []string{e.Name, e.User, e.Command, e.Input}))
+	}
+	return variables, digest()
 }
 
 // assignNames names every entry, independently of the order of the lines.
@@ -67,7 +82,7 @@ func (p *parser) assignNames() {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(derived)) {
-		p.numberRepeats(derived[name])
+		p.refuseRepeats(derived[name])
 	}
 	lines := map[string]int{}
 	for _, e := range p.Entries {
@@ -85,15 +100,15 @@ func (p *parser) takeName(e *Entry) {
 		if ok && (name == "" || e.Name != "" || strings.ContainsAny(name, `"',;`)) {
 			p.Errorf(e.Line, `a job takes one name, without quotes, commas or spaces, as in "# lockctl: name=backup"`)
 		} else if ok {
-			e.Name = name
+			e.Name, e.Named = name, true
 		}
 		return ok
 	})
 }
 
-// numberRepeats distinguishes entries that have the same command. It orders them by their variables, and then by their
-// schedules from the day down to the minute, so that a small change of time rarely affects the order.
-func (p *parser) numberRepeats(entries []*Entry) {
+// refuseRepeats requires names for all but one of the entries that have the same command. It suggests the numbered names under
+// which their jobs may already be stored: in the order of their variables, and then of their schedules from the day down to the minute.
+func (p *parser) refuseRepeats(entries []*Entry) {
 	keys := map[*Entry]string{}
 	for _, e := range entries {
 		for _, field := range slices.Backward(strings.Fields(strings.ToLower(e.Schedule))) {
@@ -106,7 +121,7 @@ func (p *parser) numberRepeats(entries []*Entry) {
 	})
 	for i, e := range entries[1:] {
 		e.Name += fmt.Sprintf("-%d", i+2)
-		p.Warnf(e.Line, `line %d has the same command, so an edit can swap the two jobs' names; add "# lockctl: name=%s" above this line`,
+		p.Errorf(e.Line, `line %d has the same command, so this job needs a name; add "# lockctl: name=%s" above this line`,
 			entries[0].Line, e.Name)
 	}
 }

@@ -15,15 +15,15 @@ var (
 	detaches   = lazyregexp.New(`\bsetsid\b`)
 )
 
-// warnAboutDifferences warns if the current line's command does something else than under cron.
-func (p *parser) warnAboutDifferences(command string) {
+// refuseDifferences adds an error if the current line's command would do something else than under cron.
+func (p *parser) refuseDifferences(command string) {
 	if strings.Contains(command, `\\`) {
-		p.Warnf(p.line, `the shell receives \\ unchanged, but Debian's and Ubuntu's cron reduce it to \; `+
-			`if the line comes from there, write one backslash, and otherwise move the command to a script`)
+		p.Errorf(p.line, `Debian's and Ubuntu's cron reduce \\ to \, but others do not; `+
+			`if the line comes from Debian or Ubuntu, write one backslash, and otherwise move the command to a script`)
 	}
 	operators := literal().ReplaceAllString(command, "_")
 	if rest := background().FindString(operators); rest != "" && !waits().MatchString(rest) && !detaches().MatchString(operators) {
-		p.Warnf(p.line, "unlike in cron, a command that & starts in the background is part of the run: it blocks later runs until it exits, "+
-			"and stops with lockctl; remove the &, or start a daemon with setsid")
+		p.Errorf(p.line, "unlike in cron, a command that & starts in the background would block later runs until it exits, "+
+			"and stop with lockctl; remove the &, or start a daemon with setsid")
 	}
 }

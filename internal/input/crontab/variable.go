@@ -1,6 +1,7 @@
 package crontab
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -39,11 +40,11 @@ func (p *parser) setVariable(name, value string) error {
 		}
 		p.unusedZone = p.line
 	case name == "MAILTO":
-		p.Warnf(p.line, `MAILTO is ignored: output goes to lockctl's own, and "lockctl problems" reports failed runs`)
+		return errors.New(`MAILTO is not supported, because lockctl sends no mail; remove it, and alert on "lockctl problems" instead`)
 	case name == "RANDOM_DELAY" && value != "0":
 		p.Warnf(p.line, "RANDOM_DELAY is ignored; to spread jobs, use a range such as 0~30 as the minute")
 	case name == "CRON_WITHIN":
-		p.Warnf(p.line, `CRON_WITHIN is ignored; use a comment such as "# lockctl: grace=5m"`)
+		return errors.New(`CRON_WITHIN is not supported; replace it with a comment such as "# lockctl: grace=5m" above each job`)
 	case name == "LOCKCTL_BACKEND", name == "LOCKCTL_CONTEXT":
 		p.Warnf(p.line, "%s applies only to the commands; it does not select the backend that stores the jobs", name)
 	case expansion().MatchString(value):

@@ -26,20 +26,20 @@ const cronHelp = `Run the jobs of a crontab until interrupted. Start "lockctl cr
 machines, and only one of them runs each line for each tick (scheduled time). Each line is a job
 like those of "lockctl job", and all of them share one client.
 
-Schedules are in UTC unless you set CRON_TZ in the file, or --location. Use --check to validate the
-file and to list each job's name and next run.
+Set the time zone with CRON_TZ in the file or with --location, unless the host uses UTC. Use --check
+to validate the file and to list each line's name and next run.
 
-A job's name derives from the file's name and the line's command. A comment directly above the line
-can set the name, and the policy flags of "lockctl job":
+A job's name derives from the file's name and the line's command, and stays if that is edited. A
+comment directly above the line can set the name, and the policy flags of "lockctl job":
   # lockctl: name=backup at-least-once max-run=1h
   30 2 * * * /usr/local/bin/backup
 
-SIGHUP or SIGUSR2 reloads the file without interrupting any run. If the file has an error, the
-previous jobs continue. On a shutdown signal, the running commands get --finish to complete. If
-the backend is unreachable at startup, lockctl keeps retrying.
+The file is reloaded when it changes, and on SIGHUP or SIGUSR2, without interrupting any run. If it
+has an error, the previous jobs continue. On a shutdown signal, the running commands get --finish to
+complete. If the backend is unreachable at startup, lockctl keeps retrying.
 
 lockctl exits with 0 when interrupted, or:
-   64  invalid input, including an error in the file at startup
+   64  invalid input, including an error in the file at startup, or a job that another application has
    77  access denied
   141  a run failed while standard output or standard error was closed`
 
@@ -49,11 +49,14 @@ type cronOptions struct {
 	file       string // as typed
 	path       string // absolute
 	prefix     string
+	prefixSet  bool // --prefix confirms that the processes with that prefix share their jobs
+	noDaemon   bool
 	check      bool
 	userColumn bool
 	guessed    bool   // neither a flag nor the path determines userColumn
 	spoolUser  string // the user that the file belongs to, if it is in cron's spool directory
 	loaded     loadedCrontab
+	identity   crontabIdentity
 }
 
 // reloadSignals are those of cron and of supercronic.
@@ -85,7 +88,8 @@ func NewCronCommand(env *cmdutil.Env) *cobra.Command {
 	flags.BoolVar(&o.check, "check", false, "validate the file and list its jobs, without connecting to the backend")
 	flags.StringVar(&o.prefix, "prefix", "", "`TEXT` that starts every job's name (default: cron/NAME/ for a file NAME or NAME.crontab)")
 	flags.BoolVar(&o.userColumn, "user-column", false, "read a user name before each command (default: only in /etc/crontab and cron.d directories)")
-	flags.StringVar(&o.defaults.location, "location", "", "time `ZONE` for lines without CRON_TZ, such as Europe/Berlin (default: UTC, regardless of TZ)")
+	flags.BoolVar(&o.noDaemon, "no-cron-daemon", false, "confirm that the installed cron daemon is disabled, for a file in one of its directories")
+	flags.StringVar(&o.defaults.location, "location", "", "time `ZONE` for lines without CRON_TZ, such as Europe/Berlin (required unless the host uses UTC)")
 	o.defaults.addPolicyFlags(flags)
 	cmdline.AddRunFlags(flags, &o.defaults.Options, ttlHelp)
 	return cmd
@@ -100,7 +104,8 @@ func (o *cronOptions) parse(file string, isSet func(flag string) bool) (err erro
 	o.file, o.defaults.Subcommand, o.defaults.Scheduler, o.defaults.Concurrent = file, "cron", true, true
 	o.defaults.Label = cmp.Or(o.defaults.Label, cronLabel(o.path))
 	dir, name := filepath.Split(o.path)
-	if !isSet("prefix") {
+	o.prefixSet, o.identity = isSet("prefix"), crontabIdentity{Started: time.Now(), Path: pathDigest(o.path)}
+	if !o.prefixSet {
 		o.prefix = "cron/" + cmp.Or(strings.TrimSuffix(name, ".crontab"), name) + "/"
 	}
 	if isSpool(dir) {
@@ -122,7 +127,8 @@ func runCron(ctx context.Context, env *cmdutil.Env, o cronOptions) (err error) {
 	reloads := make(chan os.Signal, 1)
 	signal.Notify(reloads, reloadSignals...) // unlike the runner's handler, this one also works under nohup
 	defer signal.Stop(reloads)
-	jobs, err := loadCrontab(env, &o)
+	file := readCrontab(o.file)
+	jobs, err := loadCrontab(env, &o, file)
 	if err != nil {
 		return err
 	}
@@ -132,7 +138,7 @@ func runCron(ctx context.Context, env *cmdutil.Env, o cronOptions) (err error) {
 		return interrupt.Ignore(err)
 	}
 	defer r.Close(&err)
-	return newCronScheduler(r, o).run(r.WithEnclosing(ctx), jobs, reloads)
+	return newCronScheduler(r, o, file).run(r.WithEnclosing(ctx), jobs, reloads)
 }
 
 // cronJobJSON is a job in the JSON output of "lockctl cron --check".
@@ -147,7 +153,7 @@ type cronJobJSON struct {
 
 // runCronCheck lists the jobs whose schedules are valid, even if the file has errors.
 func runCronCheck(env *cmdutil.Env, o cronOptions) error {
-	jobs, invalid := loadCrontab(env, &o)
+	jobs, invalid := loadCrontab(env, &o, readCrontab(o.file))
 	table := termtext.Table{Header: []string{"LINE", "NAME", "NEXT RUN", "SCHEDULE", "USER", "COMMAND"}}
 	table.AlignRight = make([]bool, len(table.Header))
 	for _, j := range jobs {

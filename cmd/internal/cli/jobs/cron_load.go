@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -26,7 +25,8 @@ import (
 // A cronJob is a crontab line that is ready to run on this host.
 type cronJob struct {
 	crontab.Entry
-	options jobOptions
+	options     jobOptions
+	derivedName string // the prefix and Entry.Name; options.Name differs if the line continues an earlier job
 }
 
 // schedule returns the job's cron expression, including its time zone.
@@ -40,7 +40,6 @@ func (j cronJob) schedule() string {
 // A loadedCrontab describes the file as of its last successful load.
 type loadedCrontab struct {
 	terminated bool            // it ended with a newline
-	digest     string          // see crontab.File.Digest
 	users      map[string]bool // the users that its lines name
 }
 
@@ -48,25 +47,24 @@ type loadedCrontab struct {
 type cronLoader struct {
 	cronOptions
 	*crontab.File
-	env       *cmdutil.Env
-	offline   *recipes.Client // validates names without a backend
-	notedZone bool
+	env                    *cmdutil.Env
+	offline                *recipes.Client // validates names without a backend
+	notedZone, refusedZone bool
 }
 
-// loadCrontab reads the file and logs its problems. The jobs that it returns along with an error must not be run.
-func loadCrontab(env *cmdutil.Env, o *cronOptions) (jobs []cronJob, err error) {
-	text, info, err := readCrontab(o.file)
-	if err != nil {
-		return nil, cmdutil.UsageErrorf("cannot read the crontab: %w", err)
+// loadCrontab parses the file and logs its problems. The jobs that it returns along with an error must not be run.
+func loadCrontab(env *cmdutil.Env, o *cronOptions, file crontabRead) (jobs []cronJob, err error) {
+	if file.err != nil {
+		return nil, cmdutil.UsageErrorf("cannot read the crontab: %w", file.err)
 	}
-	l := &cronLoader{cronOptions: *o, File: crontab.Parse(text, o.userColumn), env: env}
+	l := &cronLoader{cronOptions: *o, File: crontab.Parse(file.text, o.userColumn), env: env}
 	l.offline, err = memory.Open(memory.NewServer(), nil)
 	if err != nil {
 		return nil, err
 	}
 	defer l.offline.Close()
-	l.checkFile(info)
-	loaded := loadedCrontab{terminated: strings.HasSuffix(text, "\n"), digest: l.Digest(), users: map[string]bool{}}
+	l.checkFile(file.info)
+	loaded := loadedCrontab{terminated: strings.HasSuffix(file.text, "\n"), users: map[string]bool{}}
 	if o.loaded.terminated && !loaded.terminated { // a truncated command can do harm
 		l.Errorf(0, "the file no longer ends with a newline, so it may be truncated; if it is complete, add one")
 	}
@@ -78,7 +76,7 @@ func loadCrontab(env *cmdutil.Env, o *cronOptions) (jobs []cronJob, err error) {
 		}
 	}
 	if err = l.report(); err == nil {
-		o.loaded = loaded
+		o.loaded, o.identity = loaded, o.identity.loaded(l.Digests())
 	}
 	return jobs, err
 }
@@ -90,7 +88,7 @@ func (l *cronLoader) load(e crontab.Entry) (j cronJob, ok bool) {
 		l.Errorf(e.Line, "%v", err)
 		return j, false
 	}
-	j = cronJob{e, options}
+	j = cronJob{e, options, options.Name}
 	l.noteSchedule(j)
 	p, err := cronProcess(l.env, e, func(warning string) { l.Warnf(e.Line, "%s", warning) })
 	if err == nil {
@@ -111,37 +109,35 @@ func (l *cronLoader) load(e crontab.Entry) (j cronJob, ok bool) {
 	return j, true
 }
 
-func readCrontab(path string) (string, os.FileInfo, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // opening a FIFO would block
-	if err != nil {
-		return "", nil, err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return "", nil, err
-	}
-	if !info.Mode().IsRegular() { // a pipe has no stable name, and would be empty on a reload
-		return "", nil, fmt.Errorf("%s is not a regular file; specify one crontab file", path)
-	}
-	data, err := io.ReadAll(io.LimitReader(f, crontab.MaxSize+1))
-	return string(data), info, err
-}
-
 // isSpool reports whether cron keeps personal crontabs in dir, which ends with a slash. They are named after their users.
 func isSpool(dir string) bool {
 	return slices.ContainsFunc([]string{"/spool/cron/", "/cron/crontabs/", "/cron/tabs/", "/at/tabs/", "/etc/crontabs/"},
 		func(spool string) bool { return strings.HasSuffix(dir, spool) })
 }
 
-// checkFile warns about the file as a whole.
+// findCronDaemon returns the path of this host's cron daemon, or "". That of BusyBox is part of many container images, so it
+// counts only while it has a PID file.
+func findCronDaemon(env *cmdutil.Env) string {
+	_, noPID := os.Stat("/var/run/crond.pid")
+	for _, name := range []string{"cron", "crond"} {
+		path := findProgram(name, env.Getenv("PATH")+":"+cronPath)
+		if target, err := filepath.EvalSymlinks(path); path != "" && err == nil && (filepath.Base(target) != "busybox" || noPID == nil) {
+			return path
+		}
+	}
+	return ""
+}
+
+// checkFile checks the file as a whole.
 func (l *cronLoader) checkFile(info os.FileInfo) {
 	if stat, ok := info.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 && (l.spoolUser == "" || l.userColumn) &&
 		(stat.Uid != 0 || info.Mode()&0o002 != 0 || info.Mode()&0o020 != 0 && stat.Gid != 0) {
 		l.Warnf(0, "another user can edit this file, and thus run commands as root; use chown root and chmod go-w, or run lockctl as that user")
 	}
-	if l.spoolUser != "" || l.path == "/etc/crontab" || filepath.Dir(l.path) == "/etc/cron.d" {
-		l.Warnf(0, "if a cron daemon runs on this host, it also runs every line; move the file, for example to /etc/lockctl/cron.d")
+	if !l.noDaemon && (l.spoolUser != "" || l.path == "/etc/crontab" || filepath.Dir(l.path) == "/etc/cron.d") {
+		if daemon := findCronDaemon(l.env); daemon != "" {
+			l.Errorf(0, "%s would also run every line; move the file, for example to /etc/lockctl/cron.d, or use --no-cron-daemon if it is disabled", daemon)
+		}
 	}
 	if len(l.Entries) == 0 && len(l.Problems) == 0 {
 		l.Warnf(0, "the file has no jobs")
@@ -183,7 +179,7 @@ func (l *cronLoader) jobOptions(e crontab.Entry) (o jobOptions, err error) {
 	return o, err
 }
 
-// noteSchedule warns about a surprising schedule, and once per file about the time zone.
+// noteSchedule warns about a surprising schedule. Once per file, it requires a time zone if cron would not use UTC on this host.
 func (l *cronLoader) noteSchedule(j cronJob) {
 	fields := strings.Fields(j.Schedule)
 	if fields[0] == "@every" {
@@ -192,11 +188,14 @@ func (l *cronLoader) noteSchedule(j cronJob) {
 	for _, note := range cronexpr.Notes(fields) {
 		l.Warnf(j.Line, "the job %s", note)
 	}
-	if l.notedZone || j.options.location != "" {
+	if l.refusedZone || j.options.location != "" {
 		return
 	}
 	fromFile := func(name string) string { return cmp.Or(j.Env.Get(name), l.env.Getenv(name)) }
-	if note := cmp.Or(zoneNote(fields, time.Local, l.env.Getenv), zoneNote(fields, time.Local, fromFile)); note != "" {
+	if note := zoneNote(fields, time.Local, l.env.Getenv); note != "" {
+		l.refusedZone = true
+		l.Errorf(j.Line, "without CRON_TZ, every job %s", note)
+	} else if note := zoneNote(fields, time.Local, fromFile); note != "" && !l.notedZone { // cron does not schedule by the file's TZ either
 		l.notedZone = true
 		l.Warnf(j.Line, "without CRON_TZ, every job %s", note)
 	}

@@ -23,10 +23,13 @@ type cronScheduler struct {
 	options cronOptions
 	outages outageLog
 
-	wanted    map[string]cronJob     // by name; nil during shutdown
-	workers   map[string]*cronWorker // by name, including those that are finishing their last run
-	exited    chan *cronWorker
-	stopCheck func() // stops the clashDetector
+	wanted          map[string]cronJob     // by name; nil during shutdown
+	workers         map[string]*cronWorker // by name, including those that are finishing their last run
+	exited          chan *cronWorker
+	plans           chan cronPlan
+	stopCoordinator func()
+	watch           crontabWatch
+	reloading       bool // the next plan completes a reload
 }
 
 // A cronWorker is a worker with the crontab line that it was started for.
@@ -35,19 +38,35 @@ type cronWorker struct {
 	line cronJob
 }
 
-func newCronScheduler(r *runner.Runner, o cronOptions) *cronScheduler {
-	return &cronScheduler{Runner: r, options: o, workers: map[string]*cronWorker{}, exited: make(chan *cronWorker), stopCheck: func() {}}
+func newCronScheduler(r *runner.Runner, o cronOptions, file crontabRead) *cronScheduler {
+	return &cronScheduler{
+		Runner: r, options: o, wanted: map[string]cronJob{}, workers: map[string]*cronWorker{}, exited: make(chan *cronWorker),
+		plans: make(chan cronPlan), stopCoordinator: func() {}, watch: crontabWatch{loaded: file},
+	}
 }
 
-// run runs the jobs until a shutdown signal arrives, ctx is canceled or the output fails. It waits for all workers.
+// run runs the jobs until a shutdown signal arrives, ctx is canceled, the output fails or another application has one of
+// the jobs. It waits for all workers.
 func (s *cronScheduler) run(ctx context.Context, jobs []cronJob, reloads <-chan os.Signal) (err error) {
 	canceled := ctx.Done()
 	ctx = context.WithoutCancel(ctx)
-	s.apply(ctx, jobs)
+	poll := time.NewTicker(watchInterval)
+	defer poll.Stop()
+	s.coordinate(ctx, jobs)
 	for s.wanted != nil || len(s.workers) > 0 {
 		select {
 		case <-reloads:
-			s.reload(ctx)
+			s.reload(ctx, readCrontab(s.options.file))
+		case <-poll.C:
+			if file := readCrontab(s.options.file); s.watch.changed(file) {
+				s.reload(ctx, file)
+			}
+		case plan := <-s.plans:
+			if plan.err != nil && s.wanted != nil {
+				err = plan.err
+				s.signal(syscall.SIGTERM)
+			}
+			s.apply(ctx, plan.jobs)
 		case sig := <-s.Signals:
 			if !slices.Contains(reloadSignals, sig) {
 				s.signal(sig)
@@ -66,7 +85,7 @@ func (s *cronScheduler) run(ctx context.Context, jobs []cronJob, reloads <-chan 
 			}
 		}
 	}
-	s.stopCheck()
+	s.stopCoordinator()
 	return err
 }
 
@@ -80,25 +99,45 @@ func (s *cronScheduler) signal(sig os.Signal) {
 	}
 }
 
-func (s *cronScheduler) reload(ctx context.Context) {
+func (s *cronScheduler) reload(ctx context.Context, file crontabRead) {
 	if s.wanted == nil {
 		return
 	}
-	jobs, err := loadCrontab(s.Env, &s.options)
+	s.watch.loaded = file
+	jobs, err := loadCrontab(s.Env, &s.options, file)
 	if err != nil {
 		s.Env.Logf("%v; keeping the previous jobs", err)
 		s.Env.NotifyStatus("the last reload failed; running the previous jobs")
 		return
 	}
-	previous := s.wanted
-	s.apply(ctx, jobs)
+	s.reloading = true
+	s.coordinate(ctx, jobs)
+}
+
+// coordinate replaces the cronCoordinator with one for the given lines.
+func (s *cronScheduler) coordinate(ctx context.Context, lines []cronJob) {
+	s.stopCoordinator()
+	c := &cronCoordinator{Runner: s.Runner, options: s.options, lines: lines, previous: s.wanted, outages: &s.outages, plans: s.plans}
+	s.stopCoordinator = cmdutil.Go(ctx, c.run)
+}
+
+// reportChanges logs how the jobs differ from the previous ones.
+func (s *cronScheduler) reportChanges(previous map[string]cronJob, jobs []cronJob) {
+	for _, j := range jobs {
+		if j.derivedName != j.options.Name && j.derivedName != previous[j.options.Name].derivedName {
+			s.Env.Logf("%s:%d: this line continues job %q, which is named after an earlier command", s.options.file, j.Line, j.options.Name)
+		}
+	}
 	s.warnAboutRenames(previous, jobs)
 	for _, name := range slices.Sorted(maps.Keys(previous)) {
 		if _, kept := s.wanted[name]; !kept {
 			s.Env.Logf("job %q is no longer in the file", name)
 		}
 	}
-	s.Env.Logf("reloaded %s (jobs: %d)", s.options.file, len(jobs))
+	if s.reloading {
+		s.reloading = false
+		s.Env.Logf("reloaded %s (jobs: %d)", s.options.file, len(jobs))
+	}
 }
 
 // warnAboutRenames warns if a reload has replaced a job with another that has the same schedule or command.
@@ -121,8 +160,10 @@ func (s *cronScheduler) warnAboutRenames(previous map[string]cronJob, jobs []cro
 // changed. It then finishes its run and rejoins the queue behind the hosts that have not reloaded yet, so that the fleet
 // switches to the new schedule only once.
 func (s *cronScheduler) apply(ctx context.Context, jobs []cronJob) {
-	s.stopCheck()
-	wanted := map[string]cronJob{}
+	if s.wanted == nil {
+		return
+	}
+	previous, wanted := s.wanted, map[string]cronJob{}
 	for _, j := range jobs {
 		wanted[j.options.Name] = j
 		if s.workers[j.options.Name] == nil {
@@ -136,8 +177,8 @@ func (s *cronScheduler) apply(ctx context.Context, jobs []cronJob) {
 			w.cancel()
 		}
 	}
-	clashes, reloaded := &clashDetector{Runner: s.Runner, options: s.options, jobs: wanted}, s.wanted != nil
-	s.wanted, s.stopCheck = wanted, cmdutil.Go(ctx, func(ctx context.Context) { clashes.run(ctx, reloaded) })
+	s.wanted = wanted
+	s.reportChanges(previous, jobs)
 	s.Env.NotifyStatus(fmt.Sprintf("running %s (jobs: %d)", s.options.file, len(jobs)))
 }
 
