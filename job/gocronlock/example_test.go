@@ -3,7 +3,6 @@ package gocronlock_test
 import (
 	"context"
 	"log"
-	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
@@ -21,7 +20,7 @@ func ExampleLocker() {
 	}
 	defer client.Close()
 
-	locker, err := gocronlock.NewLocker(client, &gocronlock.Options{MinHold: 5 * time.Second})
+	locker, err := gocronlock.NewLocker(client, nil)
 	if err != nil {
 		log.Fatal(err)
 	}
