@@ -1,4 +1,4 @@
-# Apply this CronJob in several clusters, and a lock prevents their runs from overlapping. The Secret holds
+# Apply this CronJob in several clusters, and a lock lets only one of them run each tick. The Secret holds
 # the URL of a backend that all the clusters can reach. The application's image must contain lockctl.
 apiVersion: batch/v1
 kind: CronJob
@@ -10,14 +10,17 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
+      # The other clusters exit with code 75. A retry would repeat the tick after the lock's release.
+      backoffLimit: 0
       template:
         spec:
           restartPolicy: Never
+          terminationGracePeriodSeconds: 300
           securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
           containers:
             - name: settle
               image: example.com/settle:1
-              command: [lockctl, hold, settle, --timeout, 1h, --, settle]
+              command: [lockctl, hold, settle, --try, --min-hold, 10m, --, settle]
               env:
                 - {name: LOCKCTL_BACKEND, valueFrom: {secretKeyRef: {name: lockctl, key: backend}}}
                 - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
