@@ -39,7 +39,7 @@ has an error, the previous jobs continue. On a shutdown signal, the running comm
 complete. If the backend is unreachable at startup, lockctl keeps retrying.
 
 lockctl exits with 0 when interrupted, or:
-   64  invalid input, including an error in the file at startup, or a job that another application has
+   64  invalid input or file at startup, or another application has a job
    77  access denied
   141  a run failed while standard output or standard error was closed`
 
