@@ -2,13 +2,13 @@ package job
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/job/internal/clock"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
 )
@@ -60,41 +60,32 @@ func TestStopDuringOutage(t *testing.T) {
 	}
 }
 
-// A hookedClock calls a function for each reading of the monotonic clock, which precedes each step of a holder.
-type hookedClock struct {
-	clock.Clock
-	hook func()
-}
-
-func (c hookedClock) Monotonic() time.Duration {
-	c.hook()
-	return c.Clock.Monotonic()
-}
-
-// Replies stop at each step toward a run, including the claim, until the lock has long been lost.
+// Replies stop after each request on the way to a run, until the lock has long been lost. One of them is that to the claim.
 func TestTickSurvivesOutage(t *testing.T) {
-	for step := range 3 {
+	for before, stalled := int32(1), true; stalled && !t.Failed(); before++ {
 		synctest.Test(t, func(t *testing.T) {
-			j, link := stallableJob(t, 0, &Options{Every: 24 * time.Hour, Notify: func(Event) {}})
-			ctx, stop := context.WithTimeout(t.Context(), 30*time.Hour)
-			defer stop()
-			tick, steps := time.Now().Add(24*time.Hour), 0
-			ctx = clock.With(ctx, hookedClock{clock.From(ctx), func() {
-				if time.Now().Before(tick) {
-					return
-				}
-				if steps == step {
+			link, tick := new(memory.Link), time.Now().Add(time.Hour)
+			var requests atomic.Int32
+			trace := &recipes.Trace{Requested: func(_ context.Context, r recipes.RequestInfo) {
+				if r.Op != "renew" && !time.Now().Before(tick) && requests.Add(1) == before {
 					link.StallReplies()
-					time.AfterFunc(3*time.Hour, link.Resume)
+					time.AfterFunc(10*time.Minute, link.Resume)
 				}
-				steps++
-			}})
-			var delays []int
-			require.ErrorIs(t, j.Run(ctx, func(_ context.Context, run *Run) error {
-				delays = append(delays, int(time.Since(run.Tick).Hours()))
+			}}
+			client, err := memory.Open(memory.NewServer(), &memory.Options{TTL: 5 * time.Minute, Link: link, Client: recipes.ClientOptions{Trace: trace}})
+			require.NoError(t, err)
+			defer client.Close()
+			j, err := New(client, "reports", &Options{Every: time.Hour, Notify: func(Event) {}})
+			require.NoError(t, err)
+			ctx, stop := context.WithTimeout(t.Context(), 90*time.Minute)
+			defer stop()
+			runs := 0
+			require.ErrorIs(t, j.Run(ctx, func(context.Context, *Run) error {
+				runs, stalled = runs+1, time.Since(tick) >= 10*time.Minute
 				return nil
 			}), context.DeadlineExceeded)
-			require.Equal(t, []int{3}, delays, "step %d", step)
+			require.Equal(t, 1, runs, "outage after %d requests", before)
+			require.True(t, stalled || before > 2, "the outages should have delayed the run")
 		})
 	}
 }
