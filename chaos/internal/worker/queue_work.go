@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/recipes"
@@ -21,13 +22,19 @@ func (l *loop) consumeWithWork(ctx context.Context, q *recipes.Queue[int], n int
 		l.log.Add(next)
 	}
 	stopRecording := func() {}
+	var grace time.Duration
+	if !l.config.ExactClocks { // a real process can be paused for longer than the default, and the history has no postponed items
+		grace = time.Hour
+	}
 	call()
 	err := q.Work(waiting, func(work context.Context, item *recipes.Item[int]) error {
 		current, next = describeItem(next, item), history.Event{}
 		stopRecording = l.recordGrant(item.Context(), current)
 		stopWatching := l.watchShutdown(waiting, work)
 		if l.oneIn(4) {
-			_ = l.underLock(work, l.work) // the item is acknowledged either way
+			brief, cancel := context.WithTimeout(work, time.Second) // even a slow release then ends within the grace period
+			_ = l.underLock(brief, l.work)                          // the item is acknowledged either way
+			cancel()
 		} else {
 			l.work(work)
 		}
@@ -41,7 +48,7 @@ func (l *loop) consumeWithWork(ctx context.Context, q *recipes.Queue[int], n int
 			call()
 		}
 		return nil
-	}, &recipes.WorkOptions{Notify: func(e recipes.WorkEvent) {
+	}, &recipes.WorkOptions{ShutdownTimeout: grace, Notify: func(e recipes.WorkEvent) {
 		if e.Kind != recipes.WorkDone && e.Kind != recipes.WorkUnsettled {
 			return
 		}

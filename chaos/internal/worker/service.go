@@ -55,7 +55,7 @@ func (l *loop) watchShutdown(service, work context.Context) (stop func()) {
 		}
 		took := time.Since(<-began)
 		l.log.Add(history.Event{Type: history.Finished, Name: "shutdown"})
-		if cause := context.Cause(work); cause != nil && !errors.Is(cause, recipes.ErrLost) && took < minShutdownGrace {
+		if cause := context.Cause(work); cause != nil && !errors.Is(cause, recipes.ErrLost) && took < minShutdownGrace && l.config.ExactClocks {
 			l.violation("shutdown", "had its work canceled %v after the start of a shutdown: %v", took, cause)
 		}
 	}
