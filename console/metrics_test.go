@@ -51,6 +51,7 @@ func TestMetricsDescribeObjects(t *testing.T) {
 		putMember(driver.SpaceLock, "db/c", "c1", 63, recipes.KindMutex, `"since":"`+old+`"`, appOn("web-3")),
 		jobOf("nightly", "2026-03-01T00:00:00Z", "failed"), jobOf("weekly", "2026-02-01T00:00:00Z", "completed"),
 		putValue(driver.SpaceJob, "broken", 51, `7`, appOn("ctl-1")),
+		putValue(driver.SpaceRetention, "pay/cards", 52, `{"retention_ns":1000000000,"max_keys":200,"keys":190}`, appOn("pay-1")),
 	)
 	s.emit(t, event(driver.Synced))
 	awaitLive(t, c)
@@ -70,6 +71,7 @@ func TestMetricsDescribeObjects(t *testing.T) {
 		`queue_items{backend="etcd",group="/",kind="queue",state="delayed"}`:             1,
 		`queue_items{backend="etcd",group="/",kind="queue",state="taken"}`:               1,
 		`queue_items{backend="etcd",group="/",kind="queue",state="dead"}`:                1,
+		`capacity_used_ratio{backend="etcd",group="pay/",kind="once"}`:                   0.95,
 		`objects{backend="etcd",group="/",kind="register"}`:                              1,
 	} {
 		require.Contains(t, got, name)
@@ -79,6 +81,7 @@ func TestMetricsDescribeObjects(t *testing.T) {
 	require.InDelta(t, time.Since(putAt).Seconds(), got[`queue_oldest_item_age_seconds{backend="etcd",group="/",kind="queue"}`], 60)
 	require.InDelta(t, 60, got[`lock_longest_wait_seconds{backend="etcd",group="db/",kind="mutex"}`], 50)
 	require.NotContains(t, got, `limiter_tokens_total{backend="etcd",group="/",kind="limiter",outcome="admitted"}`, "usage from before the console started is not counted")
+	require.NotContains(t, got, `capacity_used_ratio{backend="etcd",group="/",kind="once"}`, "unknown")
 	for name := range got {
 		require.NotContains(t, name, "boss", "custom kinds would make the label unbounded")
 	}

@@ -29,7 +29,7 @@ func TestDocsTable(t *testing.T) {
 		switch r.When {
 		case DeadLetters:
 			threshold = fmt.Sprint(r.AtLeast)
-		case Lost, Deadlock, JobSkipped, MalformedFreeze:
+		case Lost, Deadlock, JobSkipped, NearlyFull, MalformedFreeze:
 			threshold = ""
 		}
 		want += fmt.Sprintf("| `%s` | `%s` | %s | %s | %s |\n", r.ID, string(r.When), r.When.About(), threshold, r.Severity)

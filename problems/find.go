@@ -81,6 +81,8 @@ func (r Rule) find(o recipes.Object) (f finding, ok bool) {
 	switch r.When {
 	case Held:
 		f, ok = r.findHeld(o)
+	case NearlyFull:
+		f, ok = findNearlyFull(o)
 	case Waiting:
 		f, ok = r.findWaiting(o)
 	case ItemWaiting, DeadLetters:

@@ -19,6 +19,7 @@ var descriptions = map[Condition]string{
 	DeadLetters: "The number of dead letters in a queue has reached the threshold.",
 	JobFailed:   "A job's last run failed, and the job has been failing for longer than the threshold.",
 	JobLate:     "A job's next run has not started and is overdue by more than the threshold.",
+	NearlyFull:  "A Once, a queue, a session or a rate limiter has reached 90% of its size limit.",
 	JobSkipped:  "A job has skipped a tick for being late, in the last 15 minutes or since its last completed run.",
 	BackendAway: "A backend has been unreachable for longer than the threshold. Name patterns match backend names.",
 

@@ -25,6 +25,7 @@ const (
 	JobFailed   Condition = "job-failed"   // the last run failed, and the job has been failing for longer than the threshold
 	JobLate     Condition = "job-late"     // a job's next run is overdue by more than the threshold
 	JobSkipped  Condition = "job-skipped"  // a job has skipped a tick for being late; see SkippedFor
+	NearlyFull  Condition = "nearly-full"  // at least 90% of a size limit is in use; see [recipes.Object.Usage]
 	BackendAway Condition = "backend-away" // a backend has been unreachable for longer than the threshold
 
 	MalformedFreeze Condition = "malformed-freeze" // a backend has a malformed freeze; see [EvaluateFreezes]
@@ -89,6 +90,7 @@ func Defaults() []Rule {
 		{ID: "job-failed", When: JobFailed, LongerThan: 5 * time.Minute, Severity: Warning},
 		{ID: "job-late", When: JobLate, LongerThan: 10 * time.Minute, Severity: Warning},
 		{ID: "job-skipped", When: JobSkipped, Severity: Warning},
+		{ID: "nearly-full", When: NearlyFull, Severity: Critical},
 		{ID: "backend-away", When: BackendAway, LongerThan: 2 * time.Minute, Severity: Critical},
 		{ID: "malformed-freeze", When: MalformedFreeze, Severity: Critical},
 	}
@@ -125,7 +127,7 @@ func (c Condition) appliesToLocks() bool { return c == Held || c == Waiting || c
 
 // timed reports whether the condition uses Rule.LongerThan.
 func (c Condition) timed() bool {
-	return c != DeadLetters && c != Deadlock && c != Lost && c != JobSkipped && c != MalformedFreeze
+	return c != DeadLetters && c != Deadlock && c != Lost && c != NearlyFull && c != JobSkipped && c != MalformedFreeze
 }
 
 // forName returns the rule with the first matching exception applied, and reports whether it applies to name.
@@ -169,6 +171,8 @@ func (r Rule) appliesToKind(kind recipes.Kind) bool {
 		return kind == recipes.KindQueue
 	case JobFailed, JobLate, JobSkipped:
 		return kind == recipes.KindJob
+	case NearlyFull:
+		return remedies[kind] != ""
 	case Deadlock:
 		return kind.Family() == recipes.KindLock
 	case BackendAway:

@@ -115,3 +115,10 @@ groups:
         annotations:
           summary: "Jobs on backend {{ $labels.backend }} that have skipped a late tick: {{ $value }}."
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljobskipped
+
+      - alert: LockctlNearlyFull
+        expr: max by (backend, group) (lockctl_fleet_capacity_used_ratio) >= 0.9
+        labels: {severity: critical}
+        annotations:
+          summary: An object in group {{ $labels.group }} on backend {{ $labels.backend }} is at {{ $value | humanizePercentage }} of its size limit.
+          runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlnearlyfull

@@ -250,3 +250,20 @@ tests:
             exp_annotations:
               summary: "Jobs on backend etcd that have skipped a late tick: 1."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljobskipped
+
+  - name: an object alerts at nine tenths of its limit
+    interval: 1m
+    input_series:
+      - series: 'lockctl_fleet_capacity_used_ratio{backend="etcd", kind="once", group="payments/", instance="a"}'
+        values: "0.89 0.9"
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: LockctlNearlyFull
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: LockctlNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: critical, backend: etcd, group: payments/}
+            exp_annotations:
+              summary: An object in group payments/ on backend etcd is at 90% of its size limit.
+              runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlnearlyfull

@@ -32,6 +32,7 @@ var problemTitles = map[problems.Condition]string{
 	problems.JobFailed:       "Job failed",
 	problems.JobLate:         "Job overdue",
 	problems.JobSkipped:      "Run skipped",
+	problems.NearlyFull:      "Nearly full",
 	problems.BackendAway:     "Backend unreachable",
 	problems.MalformedFreeze: "Malformed freeze",
 }
