@@ -127,6 +127,8 @@ type Client struct {
 	freezes freezeCache
 	shared  sharedReads
 
+	markersPruned sync.Map // the time of the last pruneMarkers, by space
+
 	sessions *sessionSlot
 	// entering limits the concurrent requests of all private slots to join a queue. Those to open a session count as the zero queue.
 	entering throttle.EnterSlots

@@ -48,7 +48,7 @@ func encodeLimited(field string, value any, limit int) (json.RawMessage, error) 
 	var raw json.RawMessage
 	switch v := value.(type) {
 	case json.RawMessage:
-		raw = bytes.Clone(bytes.Trim(v, jsonSpace))
+		raw = bytes.Clone(v)
 	case rawEncoder:
 		raw = v.encodeRaw()
 	}
@@ -61,6 +61,10 @@ func encodeLimited(field string, value any, limit int) (json.RawMessage, error) 
 // decodeValue decodes a stored value into a caller's type. If the value is a string and the type is not, it decodes
 // the JSON inside the string. The CLI stores values such as 1e3 as strings in order to preserve their exact bytes.
 func decodeValue(data json.RawMessage, into any) error {
+	if raw, ok := into.(*json.RawMessage); ok && len(data) > 0 { // json.Unmarshal would trim it
+		*raw = bytes.Clone(data)
+		return nil
+	}
 	err := json.Unmarshal(data, into)
 	text := ""
 	if err == nil || json.Unmarshal(data, &text) != nil || text == "null" || json.Unmarshal([]byte(text), into) != nil {
@@ -78,6 +82,18 @@ func appendRawField(object []byte, field string, value json.RawMessage) []byte {
 		value = json.RawMessage("null")
 	}
 	return slices.Concat(bytes.TrimSuffix(object, []byte("}")), []byte(`,"`+field+`":`), value, []byte("}"))
+}
+
+// untrimmedValue returns the field "value" that appendRawField added to object, with the whitespace around it. trimmed is that
+// field according to json.Unmarshal, and is also the result if another program wrote the object.
+func untrimmedValue(object []byte, trimmed json.RawMessage) json.RawMessage {
+	body, _ := bytes.CutSuffix(object, []byte("}"))
+	before, found := bytes.CutSuffix(bytes.TrimRight(body, jsonSpace), trimmed)
+	before = bytes.TrimRight(before, jsonSpace)
+	if !found || len(body)-len(before) == len(trimmed) || !bytes.HasSuffix(before, []byte(`,"value":`)) {
+		return trimmed
+	}
+	return bytes.Clone(body[len(before):])
 }
 
 // compactJSON prepares a stored value for display: it repairs what strict parsers would reject and removes

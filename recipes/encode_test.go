@@ -27,7 +27,7 @@ func TestRawJSONKeepsExactBytes(t *testing.T) {
 	require.NoError(t, err)
 	stored, err := r.Get(ctx)
 	require.NoError(t, err)
-	require.Equal(t, signed, string(stored.Value))
+	require.Equal(t, body, stored.Value)
 
 	q, err := recipes.NewQueue[json.RawMessage](c, "q", nil)
 	require.NoError(t, err)
@@ -36,7 +36,7 @@ func TestRawJSONKeepsExactBytes(t *testing.T) {
 	for range 2 { // a worker's rewrite must preserve the bytes too
 		item, err := q.Take(ctx)
 		require.NoError(t, err)
-		require.Equal(t, signed, string(item.Value))
+		require.Equal(t, body, item.Value)
 		require.NoError(t, item.Return(ctx, 0))
 	}
 

@@ -101,7 +101,9 @@ func (g *Group) checkRoom(ctx context.Context) error {
 // Members returns a consistent snapshot of the members, in the order they joined. It does not need a session.
 // It returns [ErrUnavailable], [ErrDenied] or [ErrClosed].
 func (g *Group) Members(ctx context.Context) ([]Member, error) {
-	entries, err := g.client.list(ctx, g.scope())
+	scope := g.scope()
+	scope.Confirm = true
+	entries, err := g.client.list(ctx, scope)
 	if err != nil {
 		return nil, fmt.Errorf("group %q: %w", g.name, err)
 	}

@@ -3,11 +3,16 @@ package recipes
 import (
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
+	"sync"
 
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -22,13 +27,31 @@ import (
 type Latch struct {
 	state *registerRef[latchState]
 	count int
+
+	mu          sync.Mutex
+	unconfirmed []string // the IDs of failed calls of CountDown, which may have been counted
 }
 
+// maxCountdownIDs is the number of recent countdowns that a latch can recognize. Every countdown rewrites their IDs.
+const maxCountdownIDs = 1000
+
+// latchState is the value of a latch, or its marker.
 type latchState struct {
-	ID    string `json:"id"` // distinguishes successive latches with the same name
-	Total int    `json:"total"`
-	Left  int    `json:"left"`
+	ID       string       `json:"id"` // distinguishes successive latches with the same name
+	Total    int          `json:"total"`
+	Left     int          `json:"left"`
+	Counted  []string     `json:"counted,omitempty"` // hashes of the latest countdowns' IDs, while the latch is closed
+	Removed  bool         `json:"removed,omitempty"`
+	Previous removedLatch `json:"previous,omitzero"`
 }
+
+// A removedLatch describes the last latch with a name that was opened and removed.
+type removedLatch struct {
+	Version uint64 `json:"version"` // at which it was open
+	Total   int    `json:"total"`
+}
+
+func latchExists(v Versioned[latchState]) bool { return v.Version != 0 && !v.Value.Removed }
 
 // UnmarshalJSON rejects values that a latch would not have stored.
 func (s *latchState) UnmarshalJSON(data []byte) error {
@@ -53,7 +76,7 @@ func (c *Client) Latch(name string, count int) (*Latch, error) {
 		return nil, &InvalidError{Field: "count", Problem: fmt.Sprintf("must be between 1 and %d, not %d", math.MaxInt32, count)}
 	}
 	state, err := newRegisterRef[latchState](c, driver.SpaceLatch, name)
-	return &Latch{state, count}, err
+	return &Latch{state: state, count: count}, err
 }
 
 // Name returns the name of the latch.
@@ -63,34 +86,85 @@ func (l *Latch) Name() string { return l.state.name }
 // open.
 //
 // It returns [ErrConflict] if the stored latch has a different initial count. Other errors are those of
-// [Register.Update]. After [ErrUnavailable], the latch may or may not have been decremented.
+// [Register.Update]. After [ErrUnavailable], call CountDown on the same Latch again: the two calls count only once. If another
+// process may repeat the countdown, use [Latch.CountDownAs].
 func (l *Latch) CountDown(ctx context.Context) (left int, err error) {
-	v, err := asRegister(l.state).Update(ctx, func(s latchState) (latchState, error) {
-		if s.ID == "" {
-			s = l.initialState()
-		}
-		switch {
-		case s.Total != l.count:
-			return s, l.conflict(s)
-		case s.Left == 0:
+	id := l.takeID()
+	left, err = l.CountDownAs(ctx, id)
+	if err != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.unconfirmed = append(l.unconfirmed, id)
+	}
+	return left, err
+}
+
+// takeID returns the ID of a failed countdown, or else a new one. Any later call can take over such an ID, because the failed
+// call then simply has not counted.
+func (l *Latch) takeID() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.unconfirmed) == 0 {
+		return rand.Text()
+	}
+	id := l.unconfirmed[0]
+	l.unconfirmed = l.unconfirmed[1:]
+	return id
+}
+
+// CountDownAs is like [Latch.CountDown], but counts nothing if one of the latch's last 1,000 countdowns had the same id, which
+// should identify the event, such as a shard's name. It returns [ErrInvalid] if id is empty.
+func (l *Latch) CountDownAs(ctx context.Context, id string) (left int, err error) {
+	if id == "" {
+		return 0, &InvalidError{Field: "id", Problem: "must not be empty"}
+	}
+	sum := sha256.Sum256([]byte(id))
+	hash := base64.RawURLEncoding.EncodeToString(sum[:9])
+	var previous *removedLatch // as of the first read
+	countDown := func(s latchState) (next latchState, err error) {
+		if previous != nil && s.Previous.Version > previous.Version { // this call's latch has opened, and the next one is unrelated
+			left = 0
 			return s, errNothingToDo
 		}
-		s.Left--
-		return s, nil
-	})
-	if errors.Is(err, errNothingToDo) {
-		return 0, nil
+		previous = new(s.Previous)
+		next, err = l.decrement(s, hash)
+		left = next.Left
+		return next, err
 	}
-	return v.Value.Left, err
+	for backoff := (retry.Backoff{}); ; {
+		v, err := asRegister(l.state).Update(ctx, countDown)
+		if err == nil || errors.Is(err, errNothingToDo) {
+			return left, nil
+		}
+		// If the reply was lost and the latch has changed since, its IDs show the outcome.
+		if !errors.Is(err, errOutcomeUnknown) || v.Version == 0 || retry.Sleep(ctx, backoff.Next()) != nil {
+			return 0, err
+		}
+	}
 }
 
-func (l *Latch) initialState() latchState {
-	return latchState{ID: rand.Text(), Total: l.count, Left: l.count}
+// decrement returns the state after the countdown whose ID has the given hash.
+func (l *Latch) decrement(s latchState, hash string) (latchState, error) {
+	if s.ID == "" || s.Removed {
+		s = latchState{ID: rand.Text(), Total: l.count, Left: l.count, Previous: s.Previous}
+	}
+	switch {
+	case s.Total != l.count:
+		return s, l.conflict(s.Total)
+	case s.Left == 0, slices.Contains(s.Counted, hash):
+		return s, errNothingToDo
+	}
+	s.Left--
+	s.Counted = append(slices.Clip(s.Counted[max(0, len(s.Counted)+1-maxCountdownIDs):]), hash)
+	if s.Left == 0 {
+		s.Counted = nil
+	}
+	return s, nil
 }
 
-func (l *Latch) conflict(s latchState) error {
+func (l *Latch) conflict(stored int) error {
 	return fmt.Errorf("latch %q: %w: %w", l.state.name, ErrConflict,
-		&errdetail.MismatchError{Name: l.state.name, Setting: errdetail.LatchCount, Stored: s.Total, Requested: l.count})
+		&errdetail.MismatchError{Name: l.state.name, Setting: errdetail.LatchCount, Stored: stored, Requested: l.count})
 }
 
 // Left returns the remaining count. It returns [ErrConflict] if the stored latch has a different initial
@@ -100,57 +174,62 @@ func (l *Latch) Left(ctx context.Context) (int, error) {
 	switch {
 	case err != nil:
 		return 0, err
-	case v.Version == 0:
+	case !latchExists(v):
 		return l.count, nil
 	case v.Value.Total != l.count:
-		return 0, l.conflict(v.Value)
+		return 0, l.conflict(v.Value.Total)
 	}
 	return v.Value.Left, nil
 }
 
-// Wait blocks until the latch is open. It keeps waiting while the backend is unreachable.
+// Wait blocks until the latch has reached zero, even if it is then removed and reused immediately. It keeps waiting while the
+// backend is unreachable.
 //
-// Once Wait has seen the latch partly counted down, it returns even if the latch is quickly opened, removed
-// and reused. However, Wait misses a latch whose first countdown, opening and removal all happen before the
-// watch reports any of them, and then waits for the next latch of that name. This window is normally brief,
-// but it lasts as long as the backend is unreachable. To be safe, remove a latch only when it has no waiters,
-// or use a new name each time.
-//
-// Wait returns the context's error if ctx is done first, and [ErrConflict] if the stored latch has a
-// different initial count. Other errors are [ErrDenied] and [ErrClosed].
+// Wait returns [ErrConflict] if the stored latch has a different initial count, or if a latch that Wait has seen closed
+// disappears without opening, as after [Client.Remove] or a loss of data. It returns the context's error if ctx is done first.
+// Other errors are [ErrDenied] and [ErrClosed].
 func (l *Latch) Wait(ctx context.Context) error {
-	id := ""
+	var seen *Versioned[latchState] // the previous state
 	for v, err := range asRegister(l.state).Watch(ctx) {
 		s := v.Value
+		openedSince := seen != nil && s.Previous.Version > seen.Version
 		switch {
 		case err != nil:
 			return withPrefix(asRegister(l.state).describe(), err)
-		case id != "" && s.ID != id:
-			return nil // the latch was removed, which implies that it had opened
-		case v.Version == 0:
-			continue // not counted down yet
-		case s.Total != l.count:
-			return l.conflict(s)
-		case s.Left == 0:
+		case openedSince && s.Previous.Total == l.count:
+			return nil
+		case openedSince:
+			return l.conflict(s.Previous.Total)
+		case seen != nil && latchExists(*seen) && (s.ID != seen.Value.ID || s.Removed):
+			return fmt.Errorf("latch %q: %w: it was removed or lost before it opened; repeat the countdowns, and wait again", l.state.name, ErrConflict)
+		case latchExists(v) && s.Total != l.count:
+			return l.conflict(s.Total)
+		case latchExists(v) && s.Left == 0:
 			return nil
 		}
-		id = s.ID
+		seen = &v
 	}
 	return fmt.Errorf("latch %q: still closed: %w", l.state.name, ctx.Err())
 }
 
-// Remove deletes an open latch so that its name can be reused. A waiter can miss a latch that is removed too
-// soon; see [Latch.Wait].
+// Remove removes an open latch so that its name can be reused. Its waiters still succeed. Remove also lists the latches, at most
+// once per hour.
 //
 // Remove returns nil if the latch does not exist and [ErrConflict] if it is still closed. Other errors are
-// those of [Register.Delete].
+// those of [Register.CompareAndSwap].
 func (l *Latch) Remove(ctx context.Context) error {
-	v, err := asRegister(l.state).Get(ctx)
-	if err != nil || v.Version == 0 {
+	v, err := asRegister(l.state).Snapshot(ctx)
+	if err != nil || !latchExists(v.Versioned) {
 		return err
 	}
-	if v.Value.Left > 0 {
+	marker := v.Value
+	if marker.Left > 0 {
 		return fmt.Errorf("latch %q: %w: only an open latch can be removed", l.state.name, ErrConflict)
 	}
-	return asRegister(l.state).Delete(ctx, v.Version)
+	marker.Removed, marker.Previous = true, removedLatch{v.Version, marker.Total}
+	if _, err := v.Swap(ctx, marker); err != nil {
+		return err
+	}
+	l.state.client.pruneMarkers(ctx, driver.SpaceLatch)
+	return nil
 }

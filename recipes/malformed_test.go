@@ -3,6 +3,7 @@ package recipes_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -41,10 +42,13 @@ func openWithForeignWriter(t *testing.T) (*recipes.Client, foreignWriter) {
 	return c, foreignWriter{t, store, session}
 }
 
-// put creates a register with the given raw value.
+// put gives a register the given raw value.
 func (w foreignWriter) put(space, name, value string) {
 	w.t.Helper()
-	_, err := w.store.Swap(w.t.Context(), driver.Entry{Queue: driver.Queue{Space: space, Name: name}}, []byte(value))
+	current, err := w.store.Swap(w.t.Context(), driver.Entry{Queue: driver.Queue{Space: space, Name: name}}, []byte(value))
+	if errors.Is(err, driver.ErrConflict) {
+		_, err = w.store.Swap(w.t.Context(), current, []byte(value))
+	}
 	require.NoError(w.t, err)
 }
 

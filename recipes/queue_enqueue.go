@@ -30,6 +30,11 @@ func (p *bulkPut[T]) stage(ctx context.Context, tx any) error {
 	if err := p.prepare(); err != nil {
 		return err
 	}
+	for i := range p.items {
+		if p.duplicate(i) && p.duplicateStatus(i) == PutConflict {
+			return fmt.Errorf("%w: items[%d] has the ID of an earlier item, but a different value", ErrConflict, i)
+		}
+	}
 	client := p.queue.client
 	if client.ctx.Err() != nil {
 		return ErrClosed

@@ -22,10 +22,13 @@ type PutOptions struct {
 	Priority int
 	// Delay is how long to wait before the item can be delivered. Defaults to 0.
 	Delay time.Duration
-	// ID identifies the item: at most 64 bytes of UTF-8 without control characters. If the queue already
-	// contains an item with this ID, including a claimed item or a dead letter, nothing is added unless
-	// Replace is set. [Queue.Add] reports whether the item was added. Defaults to a new random ID.
+	// ID identifies the item: at most 64 bytes of UTF-8 without control characters. While the queue contains an item with
+	// this ID, including a claimed item or a dead letter, nothing is added. The call then succeeds if that item has the same
+	// value, apart from JSON whitespace, and returns [ErrConflict] otherwise. The queue forgets the ID when the item is
+	// acknowledged or removed. Defaults to a new random ID.
 	ID string
+	// KeepExisting makes the call succeed, and discard the new value, if the item with the same ID has a different value.
+	KeepExisting bool
 	// Replace makes the new value supersede any existing item with the same ID, so that the latest value is
 	// the one processed. It requires an ID, which should identify the subject of the work, such as a user
 	// whose data must be copied. If several values are put concurrently, one of them wins.
@@ -55,16 +58,15 @@ type PutResult struct {
 }
 
 // Put adds an item and returns its ID. The value is stored as JSON of at most 256 KiB. A nil opts selects the
-// defaults. Put does not report whether it skipped a duplicate ID, so use [Queue.Add] if you set
-// PutOptions.ID.
+// defaults. To find out whether the queue already had the item, use [Queue.Add].
 //
 // If the backend's reply is lost, Put looks up the ID to determine the outcome; it never sends the item
 // twice. If the outcome is still unknown, Put returns the ID together with [ErrUnavailable]. The item may
 // then be in the queue, already processed, or never added. Retrying with that ID in PutOptions.ID creates no
 // duplicate unless the item has already been acknowledged.
 //
-// Put returns [ErrFull] if the queue has reached QueueOptions.MaxItems and has no item with the same ID. Other
-// errors are [ErrInvalid], [ErrDenied] and [ErrClosed].
+// Put returns [ErrConflict] if the queue has an item with the same ID and a different value, and [ErrFull] if it has reached
+// QueueOptions.MaxItems and has no item with the same ID. Other errors are [ErrInvalid], [ErrDenied] and [ErrClosed].
 func (q *Queue[T]) Put(ctx context.Context, value T, opts *PutOptions) (id string, err error) {
 	result, err := q.put(ctx, value, opts, false)
 	return result.ID, err
@@ -93,7 +95,7 @@ func (q *Queue[T]) put(ctx context.Context, value T, opts *PutOptions, describe 
 	if q.client.ctx.Err() != nil {
 		return PutResult{ID: id}, ErrClosed
 	}
-	result, err = q.store(ctx, id, q.newRecord(newPutID(), time.Now(), data, opts), opts.Replace, describe)
+	result, err = q.store(ctx, id, q.newRecord(newPutID(), time.Now(), data, opts), opts, describe)
 	if err != nil {
 		return result, fmt.Errorf("put %s into queue %q: %w", id, q.name, q.client.mapError(err))
 	}
@@ -113,6 +115,9 @@ func (o *PutOptions) validate() error {
 	if o.Replace && o.ID == "" {
 		return &InvalidError{Field: "PutOptions.Replace", Problem: "requires an ID"}
 	}
+	if o.Replace && o.KeepExisting {
+		return &InvalidError{Field: "PutOptions.KeepExisting", Problem: "cannot be combined with Replace"}
+	}
 	return nil
 }
 
@@ -126,11 +131,30 @@ func (q *Queue[T]) newRecord(putID string, now time.Time, value json.RawMessage,
 }
 
 // store writes one item. The error matches errOutcomeUnknown if the item may have been written.
-func (q *Queue[T]) store(ctx context.Context, id string, rec itemRecord, replace, describe bool) (PutResult, error) {
-	if replace {
+func (q *Queue[T]) store(ctx context.Context, id string, rec itemRecord, opts *PutOptions, describe bool) (PutResult, error) {
+	if opts.Replace {
 		return q.replace(ctx, id, rec)
 	}
-	return q.insert(ctx, id, rec, describe)
+	result := PutResult{ID: id}
+	existing, err := q.insert(ctx, id, rec)
+	if err != nil || existing.ID == "" {
+		result.Added = err == nil
+		return result, err
+	}
+	if describe {
+		result.Found, _ = q.itemInfo(ctx, existing) // on error, Found stays nil
+	}
+	if opts.conflicts(rec.Value, readRecord(existing).Value) {
+		return result, errOtherValue
+	}
+	return result, nil
+}
+
+var errOtherValue = fmt.Errorf("%w: the queue has an item with this ID and a different value; use another ID, or replace the item", ErrConflict)
+
+// conflicts reports whether a put must fail because an item with its ID has the value existing.
+func (o *PutOptions) conflicts(value, existing json.RawMessage) bool {
+	return !o.KeepExisting && !sameJSON(value, existing)
 }
 
 // notApplied reports whether a write that failed with err was certainly not applied. Closing the client can interrupt a
@@ -142,54 +166,49 @@ type unconfirmedError struct{ error }
 
 func (e unconfirmedError) Unwrap() []error { return []error{e.error, errOutcomeUnknown} }
 
-// insert adds an item unless one with the same ID exists.
-func (q *Queue[T]) insert(ctx context.Context, id string, rec itemRecord, describe bool) (PutResult, error) {
-	result, key := PutResult{ID: id}, q.itemKey(id)
+// insert adds an item, or else returns the existing item with the same ID.
+func (q *Queue[T]) insert(ctx context.Context, id string, rec itemRecord) (existing driver.Entry, err error) {
+	key := q.itemKey(id)
 	if err := q.reserve(ctx); errors.Is(err, ErrFull) {
-		return q.insertIntoFull(ctx, id, describe, err)
+		return q.findInFull(ctx, id, err)
 	} else if err != nil {
-		return result, err
+		return existing, err
 	}
-	present, err := q.client.store.Swap(ctx, driver.Entry{Queue: key}, rec.encode())
-	switch {
-	case err == nil:
-		result.Added = true
-		return result, nil
-	case errors.Is(err, driver.ErrConflict):
-	case notApplied(err):
-		return result, err
-	default:
-		var readErr error
-		if present, readErr = q.client.readValue(ctx, key); readErr != nil || present.ID == "" {
-			return result, unconfirmedError{err}
+	for backoff := (retry.Backoff{}); existing.ID == ""; {
+		existing, err = q.client.store.Swap(ctx, driver.Entry{Queue: key}, rec.encode())
+		switch {
+		case err == nil, notApplied(err):
+			return driver.Entry{}, err
+		case !errors.Is(err, driver.ErrConflict):
+			noReply := err
+			existing, err = q.client.readValue(ctx, key)
+			if err != nil || existing.ID == "" {
+				return existing, unconfirmedError{noReply}
+			}
+		case existing.ID == "": // the driver did not return the item; if it is gone by now, its value is unknown and its ID is free
+			existing, err = q.client.readValue(ctx, key)
+			if err == nil && existing.ID == "" {
+				err = retry.Sleep(ctx, backoff.Next())
+			}
+			if err != nil {
+				return existing, err
+			}
 		}
 	}
-	if describe && present.Queue == (driver.Queue{}) { // the driver did not return the conflicting entry
-		present, _ = q.client.readValue(ctx, key) // on error, Found stays nil
+	if rec.samePut(existing) {
+		return driver.Entry{}, nil
 	}
-	if present.ID == "" {
-		return result, nil
-	}
-	if rec.samePut(present) {
-		result.Added = true
-	} else if describe {
-		result.Found, _ = q.itemInfo(ctx, present) // likewise
-	}
-	return result, nil
+	return existing, nil
 }
 
-// insertIntoFull returns the error full, unless the item exists. A producer that retries a Put must not conclude that
-// its item is missing.
-func (q *Queue[T]) insertIntoFull(ctx context.Context, id string, describe bool, full error) (PutResult, error) {
-	result := PutResult{ID: id}
-	present, err := q.client.readValue(ctx, q.itemKey(id))
-	if err != nil || present.ID == "" {
-		return result, cmp.Or(err, full)
+// findInFull returns an item of a full queue, or the error full if it is missing. A producer that retries a Put must not
+// conclude that its item is missing.
+func (q *Queue[T]) findInFull(ctx context.Context, id string, full error) (driver.Entry, error) {
+	existing, err := q.client.readValue(ctx, q.itemKey(id))
+	if err != nil || existing.ID == "" {
+		return existing, cmp.Or(err, full)
 	}
-	if describe {
-		result.Found, _ = q.itemInfo(ctx, present) // on error, Found stays nil
-	}
-	return result, nil
+	return existing, nil
 }
 
 // replace stores rec under id, whether or not the item exists. Claiming an item rewrites it, so the swap fails if

@@ -175,7 +175,7 @@ func (p *bulkPut[T]) putBatch(ctx context.Context, g putGroup, room *reservation
 	case err != nil:
 		err = p.resolve(ctx, g, err)
 	default:
-		p.confirm(g, applied)
+		err = p.confirm(ctx, g, applied)
 	}
 	for k, i := range g.indexes {
 		if status := p.outcomes[i].Status; !g.swaps[k].Replaces() && (status == PutAdded || status == PutUnknown) {
@@ -190,9 +190,9 @@ func (p *bulkPut[T]) skipExisting(ctx context.Context, i int, full error) error 
 	if p.items[i].Options.Replace { // it has just been found missing
 		return full
 	}
-	_, err := p.queue.insertIntoFull(ctx, p.outcomes[i].ID, false, full)
+	existing, err := p.queue.findInFull(ctx, p.outcomes[i].ID, full)
 	if err == nil {
-		p.outcomes[i].Status = PutSkipped
+		p.outcomes[i].Status = p.statusBeside(i, readRecord(existing).Value)
 	}
 	return err
 }
@@ -228,16 +228,32 @@ func (p *bulkPut[T]) send(ctx context.Context, swaps []batch.Swap) ([]bool, erro
 	return created, nil
 }
 
-// confirm records the reply to a batch.
-func (p *bulkPut[T]) confirm(g putGroup, applied []bool) {
+// confirm records the reply to a batch, and compares the new items that were not written with the existing ones.
+func (p *bulkPut[T]) confirm(ctx context.Context, g putGroup, applied []bool) error {
+	var unequal []int // the positions of the items whose values may differ
 	for k, i := range g.indexes {
 		switch {
 		case applied[k], p.generated(i): // only a duplicate of the request can have used a generated ID
 			p.outcomes[i].Status = PutAdded
-		case !p.items[i].Options.Replace:
+		case p.items[i].Options.KeepExisting:
 			p.outcomes[i].Status = PutSkipped
+		case !p.items[i].Options.Replace:
+			unequal = append(unequal, k)
 		}
 	}
+	swaps := slices.Clone(g.swaps)
+	if err := p.readItems(ctx, swaps, unequal); err != nil {
+		return err
+	}
+	for _, k := range unequal {
+		i := g.indexes[k]
+		if existing := swaps[k].Old; existing.ID != "" {
+			p.outcomes[i].Status = p.statusBeside(i, readRecord(existing).Value)
+		} else if err := p.putOne(ctx, i); err != nil { // a worker has just finished the item, whose value is unknown
+			return err
+		}
+	}
+	return nil
 }
 
 // resolve determines the outcomes of a batch that got no reply, and returns an error if one remains unknown. It does not resend
@@ -303,7 +319,7 @@ func (p *bulkPut[T]) lookUp(ctx context.Context, g putGroup) (last int, _ error)
 		case rec.samePut(present):
 			p.outcomes[i].Status, last = PutAdded, max(last, k)
 		case present.ID != "" && !p.items[i].Options.Replace:
-			p.outcomes[i].Status = PutSkipped
+			p.outcomes[i].Status = p.statusBeside(i, readRecord(present).Value)
 		}
 	}
 	return last, nil

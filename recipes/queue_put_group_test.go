@@ -112,7 +112,7 @@ func TestPutManyRereadsAfterAConflict(t *testing.T) {
 	t.Run("created", func(t *testing.T) {
 		g := newGroupTest(t, nil)
 		g.onBatch(hookstore.Before(func() { g.putOld("a"); g.putOld("b") }))
-		require.Equal(t, "added, skipped, added", g.put(nil, "a!", "b", "c"))
+		require.Equal(t, "added, conflict, added", g.put(recipes.ErrConflict, "a!", "b", "c"))
 		require.Equal(t, "a=0 b=old c=2", g.stored())
 	})
 }
@@ -122,7 +122,7 @@ func TestPutManyResolvesALostBatch(t *testing.T) {
 	t.Run("applied", func(t *testing.T) {
 		g := newGroupTest(t, nil, "a", "b")
 		g.onBatch(hookstore.LoseReply(errNoBatchReply))
-		require.Equal(t, "added, skipped, added, added", g.put(nil, "a!", "b", "c!", "d"))
+		require.Equal(t, "added, conflict, added, added", g.put(recipes.ErrConflict, "a!", "b", "c!", "d"))
 		require.Equal(t, []int{1, 0}, []int{g.sent("SwapBatch"), g.sent("Swap")})
 	})
 	t.Run("partly finished", func(t *testing.T) {

@@ -41,10 +41,11 @@ type PutStatus string
 
 // The values of a PutStatus.
 const (
-	PutAdded   PutStatus = "added"    // the item was stored
-	PutSkipped PutStatus = "skipped"  // the queue or an earlier item of the call already had the ID
-	PutUnknown PutStatus = "unknown"  // the backend did not reply, so the item may have been stored
-	PutNotSent PutStatus = "not sent" // the item was not stored, because PutMany stopped or the backend refused it
+	PutAdded    PutStatus = "added"    // the item was stored
+	PutSkipped  PutStatus = "skipped"  // the queue or an earlier item of the call already had the ID and the value
+	PutConflict PutStatus = "conflict" // the item was not stored, because its ID already had a different value
+	PutUnknown  PutStatus = "unknown"  // the backend did not reply, so the item may have been stored
+	PutNotSent  PutStatus = "not sent" // the item was not stored, because PutMany stopped or the backend refused it
 )
 
 // A PutOutcome is the result of [Queue.PutMany] for one item.
@@ -66,7 +67,8 @@ func (e *PutItemError) Error() string { return fmt.Sprintf("items[%d]: %v", e.In
 func (e *PutItemError) Unwrap() error { return e.Err }
 
 // PutMany adds items in the given order, and returns one outcome per item, even with an error. If the error is nil,
-// every item was added or skipped. If an item is invalid, PutMany writes nothing and returns a [*PutItemError].
+// every item was added or skipped. If an item is invalid, PutMany writes nothing and returns a [*PutItemError]. If an item is
+// a [PutConflict], PutMany continues with the others, and then returns [ErrConflict]. Each ID that exists costs one read.
 //
 // PutMany is not atomic: workers can receive the first items while it is running, and it stops at the first failure. To
 // continue, put the items that are [PutUnknown] or [PutNotSent] again, with the IDs from their outcomes. That creates
@@ -85,10 +87,22 @@ func (q *Queue[T]) PutMany(ctx context.Context, items []PutItem[T]) ([]PutOutcom
 			err = p.advance(ctx)
 		}
 	}
+	if err == nil {
+		err = p.firstConflict()
+	}
 	if err != nil {
 		err = fmt.Errorf("put items into queue %q: %w", q.name, q.client.mapError(err))
 	}
 	return p.outcomes, err
+}
+
+// firstConflict returns the error for the first item that is a PutConflict, or nil.
+func (p *bulkPut[T]) firstConflict() error {
+	i := slices.IndexFunc(p.outcomes, func(o PutOutcome) bool { return o.Status == PutConflict })
+	if i < 0 {
+		return nil
+	}
+	return fmt.Errorf("item %s: %w", p.outcomes[i].ID, errOtherValue)
 }
 
 // A bulkPut is one call of PutMany. Its slices have one element per item.
@@ -97,10 +111,10 @@ type bulkPut[T any] struct {
 	creator  driver.BatchCreator // nil if the driver has none, or has declined
 	swapper  batch.Store         // likewise
 	items    []PutItem[T]
-	values   []json.RawMessage // nil for an item that is skipped because an earlier one has its ID
+	values   []json.RawMessage
 	outcomes []PutOutcome
-	repeats  map[int]int // for a replacement, the index of the last earlier item that writes the same ID
-	next     int         // the items before this index are added or skipped
+	repeats  map[int]int // for an item whose ID repeats, the index of the last earlier item that writes that ID
+	next     int         // the items before this index are done
 
 	putID string // shared by the items; see replacementTag
 	now   time.Time
@@ -124,17 +138,38 @@ func (p *bulkPut[T]) prepare() error {
 		if err != nil {
 			return &PutItemError{i, err}
 		}
-		if earlier, ok := written[item.Options.ID]; ok && !item.Options.Replace {
-			continue
-		} else if ok {
+		p.values[i] = value
+		if earlier, ok := written[item.Options.ID]; ok {
 			p.repeats[i] = earlier
 		}
-		p.values[i] = value
-		if !p.generated(i) {
+		if !p.generated(i) && !p.duplicate(i) {
 			written[item.Options.ID] = i
 		}
 	}
 	return nil
+}
+
+// duplicate reports whether an item is never sent, because an earlier one has its ID.
+func (p *bulkPut[T]) duplicate(i int) bool {
+	_, repeats := p.repeats[i]
+	return repeats && !p.items[i].Options.Replace
+}
+
+// duplicateStatus returns the status of a duplicate whose earlier item is done.
+func (p *bulkPut[T]) duplicateStatus(i int) PutStatus {
+	earlier := p.repeats[i]
+	if p.outcomes[earlier].Status == PutConflict && !p.items[i].Options.KeepExisting {
+		return PutConflict
+	}
+	return p.statusBeside(i, p.values[earlier])
+}
+
+// statusBeside returns the status of an item whose ID already has the value existing.
+func (p *bulkPut[T]) statusBeside(i int, existing json.RawMessage) PutStatus {
+	if p.items[i].Options.conflicts(p.values[i], existing) {
+		return PutConflict
+	}
+	return PutSkipped
 }
 
 // generated reports whether an item's ID is generated, so that no other producer can have used it.
@@ -155,8 +190,8 @@ func (p *bulkPut[T]) replacementTag(i int) string {
 // advance puts the next item, or the next group of items.
 func (p *bulkPut[T]) advance(ctx context.Context) (err error) {
 	switch {
-	case p.values[p.next] == nil:
-		p.outcomes[p.next].Status = PutSkipped
+	case p.duplicate(p.next):
+		p.outcomes[p.next].Status = p.duplicateStatus(p.next)
 	case !p.batches():
 		err = p.putOne(ctx, p.next)
 	default:
@@ -171,7 +206,7 @@ func (p *bulkPut[T]) advance(ctx context.Context) (err error) {
 func (p *bulkPut[T]) batches() bool { return p.creator != nil || p.swapper != nil }
 
 func (p *bulkPut[T]) done(i int) bool {
-	return p.outcomes[i].Status == PutAdded || p.outcomes[i].Status == PutSkipped
+	return p.outcomes[i].Status != PutNotSent && p.outcomes[i].Status != PutUnknown
 }
 
 func (p *bulkPut[T]) interrupted(ctx context.Context) error {
@@ -180,12 +215,15 @@ func (p *bulkPut[T]) interrupted(ctx context.Context) error {
 
 func (p *bulkPut[T]) putOne(ctx context.Context, i int) error {
 	outcome, rec := &p.outcomes[i], p.record(i)
-	result, err := p.queue.store(ctx, outcome.ID, rec, p.items[i].Options.Replace, false)
+	result, err := p.queue.store(ctx, outcome.ID, rec, &p.items[i].Options, false)
 	switch {
 	case result.Added:
 		outcome.Status = PutAdded
 	case err == nil:
 		outcome.Status = PutSkipped
+	case errors.Is(err, errOtherValue):
+		outcome.Status = PutConflict
+		return nil
 	case errors.Is(err, errOutcomeUnknown):
 		outcome.Status = PutUnknown
 	}
@@ -200,7 +238,7 @@ func (p *bulkPut[T]) nextGroup() (g putGroup) {
 	var header []byte // a record up to its value; encoding it for each item would dominate the cost
 	var last PutOptions
 	for i, size := p.next, 0; i < len(p.items) && len(g.swaps) < most; i++ {
-		if p.values[i] == nil {
+		if p.duplicate(i) {
 			continue
 		}
 		if earlier, ok := p.repeats[i]; ok && earlier >= p.next {

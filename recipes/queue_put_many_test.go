@@ -70,7 +70,7 @@ func TestPutManyWhenTheSecondBatchFails(t *testing.T) {
 			for i := range items {
 				items[i].Value = i
 			}
-			items[600].Options.ID = "old"
+			items[600].Value, items[600].Options.ID = -1, "old"
 			_, err := q.Put(t.Context(), -1, &items[600].Options)
 			require.NoError(t, err)
 			outcomes, err := q.PutMany(t.Context(), items)

@@ -105,7 +105,11 @@ func TestAddDistinguishesCallsWithOneTimestamp(t *testing.T) {
 						}
 					}
 					result, err := f.producer.Add(t.Context(), "ours", &recipes.PutOptions{ID: "job", Replace: c.replace})
-					require.NoError(t, err)
+					if c.existing == "theirs" && !c.replace {
+						require.ErrorIs(t, err, recipes.ErrConflict)
+					} else {
+						require.NoError(t, err)
+					}
 					require.Nil(t, f.interrupt, "the fault must have fired")
 					require.Equal(t, c.added, result.Added)
 					require.Equal(t, c.existing != "", result.Found != nil)

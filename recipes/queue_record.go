@@ -83,6 +83,7 @@ func readRecord(entry driver.Entry) itemRecord {
 	} else if itemID(entry.Queue.Name) == "" {
 		problem = "the ID is missing"
 	}
+	rec.Value = untrimmedValue(entry.Value, rec.Value)
 	if problem != "" {
 		rec = itemRecord{Dead: sanitize("not a valid queue item: " + problem), Malformed: entry.Value, Value: rec.Value}
 	}

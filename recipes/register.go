@@ -30,7 +30,7 @@ const (
 // if the version is unchanged. Most callers should use [Register.Update].
 //
 // The value is stored as JSON and persists after its writers exit. A [json.RawMessage] of up to 256 KiB is
-// returned byte for byte, except for leading and trailing whitespace. A Register is safe for concurrent use.
+// returned byte for byte. A Register is safe for concurrent use.
 //
 // # Limits
 //
@@ -120,12 +120,23 @@ func (r *Register[T]) CompareAndSwap(ctx context.Context, version uint64, value 
 func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Versioned[T], error) {
 	turn := r.client.updates.Begin(ctx, r.queue)
 	defer turn.End()
-	known, err := r.Snapshot(ctx)
+	scope := r.scope()
+	tentative := scope.Confirm // the write confirms the first read
+	scope.Confirm = false
+	known, err := r.snapshotIn(ctx, scope)
 	for backoff := (retry.Backoff{Initial: retry.DefaultInitial / 4, Max: retry.DefaultMax / 4}); ; {
 		if err != nil {
 			return known.Versioned, err
 		}
 		next, fnErr := f(known.Value)
+		if fnErr != nil && tentative {
+			version := known.Version
+			tentative = false
+			known, err = r.Snapshot(ctx)
+			if err != nil || known.Version != version {
+				continue
+			}
+		}
 		if fnErr != nil {
 			return known.Versioned, fnErr
 		}
@@ -133,12 +144,12 @@ func (r *Register[T]) Update(ctx context.Context, f func(T) (T, error)) (Version
 		if swapErr == nil || !errors.Is(swapErr, ErrConflict) {
 			return written.Versioned, swapErr
 		}
-		known = written
+		known, tentative = written, false
 		if turn.AfterConflict(ctx) {
-			known, err = r.Snapshot(ctx)
+			known, err = r.snapshotIn(ctx, scope)
 		} else if !known.Known() { // if the conflicting value is known, retry immediately
 			backoff.Wait(ctx)
-			known, err = r.Snapshot(ctx)
+			known, err = r.snapshotIn(ctx, scope)
 		}
 		if ctx.Err() != nil {
 			return known.Versioned, fmt.Errorf("%s: gave up after repeated concurrent writes: %w: %w", r.describe(), ErrConflict, ctx.Err())
@@ -170,7 +181,7 @@ func (r *Register[T]) Delete(ctx context.Context, version uint64) error {
 // If a value cannot be decoded as a T, Watch yields [ErrConflict] and continues. The sequence ends under the
 // same conditions as [Client.Watch].
 func (r *Register[T]) Watch(ctx context.Context) iter.Seq2[Versioned[T], error] {
-	scope := driver.Scope{Space: r.queue.Space, Name: r.queue.Name}
+	scope := r.scope()
 	return func(yield func(Versioned[T], error) bool) {
 		var last uint64
 		var queue []Entry
@@ -198,11 +209,25 @@ func (r *Register[T]) Watch(ctx context.Context) iter.Seq2[Versioned[T], error] 
 	}
 }
 
+// scope selects the register. Applications act on what they read, whereas the other recipes follow a read with a write.
+func (r *Register[T]) scope() driver.Scope {
+	scope := driver.Scope{Space: r.queue.Space, Name: r.queue.Name}
+	switch scope.Space {
+	case driver.SpaceRegister, driver.SpaceCounter, driver.SpaceLatch, driver.SpaceBarrier:
+		scope.Confirm = true
+	}
+	return scope
+}
+
 // read returns the register's entry and its decoded value. For an empty register, the entry has only Queue set.
 func (r *Register[T]) read(ctx context.Context) (driver.Entry, Versioned[T], error) {
+	return r.readIn(ctx, r.scope())
+}
+
+func (r *Register[T]) readIn(ctx context.Context, scope driver.Scope) (driver.Entry, Versioned[T], error) {
 	var none Versioned[T]
 	old := driver.Entry{Queue: r.queue}
-	stored, err := r.client.readValue(ctx, r.queue)
+	stored, err := r.client.readValueIn(ctx, scope)
 	if err != nil {
 		return old, none, fmt.Errorf("%s: read: %w", r.describe(), err)
 	}

@@ -40,6 +40,7 @@ func decodeEnvelope[T any](data []byte, value *T) (env envelope, err error) {
 	if err := json.Unmarshal(data, &env); err != nil {
 		return envelope{}, err
 	}
+	env.Value = untrimmedValue(data, env.Value)
 	return env, decodeValue(env.Value, value)
 }
 

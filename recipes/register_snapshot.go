@@ -23,7 +23,11 @@ type Snapshot[T any] struct {
 
 // Snapshot is like [Register.Get], but returns a [Snapshot] that can be swapped or deleted.
 func (r *Register[T]) Snapshot(ctx context.Context) (Snapshot[T], error) {
-	entry, value, err := r.read(ctx)
+	return r.snapshotIn(ctx, r.scope())
+}
+
+func (r *Register[T]) snapshotIn(ctx context.Context, scope driver.Scope) (Snapshot[T], error) {
+	entry, value, err := r.readIn(ctx, scope)
 	return Snapshot[T]{value, entry.Created, r, entry}, err
 }
 

@@ -12,9 +12,14 @@ import (
 
 // readValue returns a register's entry. For an empty register, the entry has only Queue set.
 func (c *Client) readValue(ctx context.Context, key driver.Queue) (driver.Entry, error) {
-	entries, err := c.list(ctx, driver.Scope{Space: key.Space, Name: key.Name})
+	return c.readValueIn(ctx, driver.Scope{Space: key.Space, Name: key.Name})
+}
+
+// readValueIn is like readValue, for a scope that selects one register.
+func (c *Client) readValueIn(ctx context.Context, scope driver.Scope) (driver.Entry, error) {
+	entries, err := c.list(ctx, scope)
 	if err != nil || len(entries) == 0 {
-		return driver.Entry{Queue: key}, err
+		return driver.Entry{Queue: driver.Queue{Space: scope.Space, Name: scope.Name}}, err
 	}
 	return entries[len(entries)-1], nil
 }

@@ -105,8 +105,8 @@ func (c *Client) Objects(ctx context.Context, filter Filter) ([]Object, error) {
 	cache := newObjectCache(locateObject, filter)
 	cache.keepSource = true
 	cache.apply(driver.Event{Type: driver.Reset})
-	for _, s := range spaces {
-		entries, err := c.listSpace(ctx, filter, s)
+	for i, s := range spaces {
+		entries, err := c.readSpace(ctx, filter, s, i == 0) // the later reads are at least as recent
 		if err != nil {
 			return nil, fmt.Errorf("list objects: %w", err)
 		}
@@ -179,7 +179,13 @@ func (c *Client) Lock(ctx context.Context, name string) (Object, error) { return
 
 // listSpace returns the entries in s that may belong to the selected objects.
 func (c *Client) listSpace(ctx context.Context, filter Filter, s space) ([]driver.Entry, error) {
+	return c.readSpace(ctx, filter, s, false)
+}
+
+// readSpace is like listSpace, with the confirm of driver.Scope.
+func (c *Client) readSpace(ctx context.Context, filter Filter, s space, confirm bool) ([]driver.Entry, error) {
 	scope := filter.scope(s)
+	scope.Confirm = confirm
 	entries, err := readUntilClosed(ctx, c, func(ctx context.Context) ([]driver.Entry, error) {
 		return c.readerFor(filter, scope).List(ctx, scope)
 	})

@@ -59,12 +59,22 @@ func readRegisterState(e driver.Entry) State {
 	return RegisterState{Written: written, Value: compactJSON(value)}
 }
 
+// readLatchState returns nil for a marker.
 func readLatchState(e driver.Entry) State {
-	return readState(e, func(w Written, s latchState) State { return LatchState{w, s.Total, s.Left} })
+	return readState(e, func(w Written, s latchState) State {
+		if s.Removed {
+			return nil
+		}
+		return LatchState{w, s.Total, s.Left}
+	})
 }
 
+// readBarrierState returns nil for a marker.
 func readBarrierState(e driver.Entry) State {
-	_, written, _ := readStored[struct{}](e)
+	s, written, _ := readStored[barrierState](e)
+	if s.Lifted {
+		return nil
+	}
 	return BarrierState{written}
 }
 

@@ -21,7 +21,7 @@ import (
 //   - all items of a queue, and its pause
 //   - the limit of a semaphore, or the state and the pause of a job; [KindLock] selects both
 //
-// Groups, partitions and other locks have no stored state.
+// Groups, partitions and other locks have no stored state. The waiters of a closed latch or of a barrier fail with [ErrConflict].
 //
 // If the object has a holder, waiter or worker, Remove deletes nothing and returns [ErrConflict]. It does not
 // prevent a process from starting to use the object during the call. Other errors are [ErrInvalid],
@@ -40,6 +40,12 @@ func (c *Client) Remove(ctx context.Context, kind Kind, name string) error {
 	}
 	if kind == KindOnce {
 		defer oncesOf(c).removed(name)
+	}
+	if kind == KindLatch { // the waiters of an open latch need its marker
+		latch, _ := c.Latch(name, 1) // the arguments are valid, and Remove ignores the count
+		if err := latch.Remove(ctx); !errors.Is(err, ErrConflict) {
+			return err
+		}
 	}
 	var failingSince time.Time                              // of the first in a series of failures other than conflicts
 	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) { // after a failed delete, list the values again
@@ -109,7 +115,9 @@ func (c *Client) storedValues(ctx context.Context, kind Kind, name string, space
 			if !space.values && !isPause(e.Queue) {
 				return nil, fmt.Errorf("%w: in use by %s", ErrConflict, readEntry(e).who())
 			}
-			values = append(values, e)
+			if !isMarker(e) {
+				values = append(values, e)
+			}
 		}
 	}
 	if kind == KindOnce { // see once_import.go

@@ -11,7 +11,7 @@ import (
 // of the queue's client, and needs the same privileges. For pgx, use postgres.EnqueuePgx.
 //
 // While tx is open, it blocks no producer or worker, except on SQLite, which has one writer at a time. An item is skipped, without
-// an error, if the queue has its ID when it arrives. PutOptions.Delay counts from the call. PutOptions.Replace is not supported.
+// an error and whatever its value, if the queue has its ID when it arrives. PutOptions.Delay counts from the call. PutOptions.Replace is not supported.
 //
 // On MySQL, items arrive shortly after the commit, when the queue's client or a worker polls, or when a client that may write
 // lists or counts them. Clients of v0.0.3 and earlier do none of that. On PostgreSQL, items arrive during the commit, which
@@ -23,7 +23,8 @@ import (
 // The client uses its own connections to verify the database, and to count the committed items for QueueOptions.MaxItems. If it
 // has none free, or gets no reply within a second, Enqueue continues, and that check applies to later calls.
 //
-// Enqueue returns [recipes.ErrFull] unless all items fit, and a [*recipes.PutItemError] for an invalid item. Both leave tx
+// Enqueue returns [recipes.ErrFull] unless all items fit, a [*recipes.PutItemError] for an invalid item, and
+// [recipes.ErrConflict] if two items have the same ID and different values. These leave tx
 // unchanged. Roll back after any other error: [recipes.ErrInvalid] for a finished transaction, a wrong database or an outdated schema,
 // [recipes.ErrDenied], [recipes.ErrClosed], or [recipes.ErrUnavailable], which wraps the error of the database driver.
 // Different transactions can use one queue concurrently.

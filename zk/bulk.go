@@ -84,7 +84,7 @@ func firstError(ops []wire.ReadOp) error {
 // queues that it left for a queueReader.
 //
 // The two connections can be attached to different servers, and a sync alone does not order their reads (see
-// syncedSession). The side connection therefore first catches up with the session's, and afterward the session's
+// freshness). The side connection therefore first catches up with the session's, and afterward the session's
 // catches up with it, as if the session had done the reading.
 func (s *store) listInBulk(ctx context.Context, z *zkSession, scope driver.Scope, spaces []string, queues []driver.Queue) (entries []driver.Entry, rest []driver.Queue, err error) {
 	slot := &s.spaceSide

@@ -15,7 +15,7 @@ const maxCountSample = 256
 // Count implements driver.Counter.
 func (s *store) Count(ctx context.Context, scope driver.Scope, limit int) (n int, err error) {
 	err = retryUntilReply(ctx, func() error {
-		z, err := s.syncedSession(ctx)
+		z, err := s.freshSession(ctx, synced)
 		if err == nil {
 			n, err = s.count(ctx, z, scope, limit)
 		}

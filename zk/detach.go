@@ -140,7 +140,7 @@ func (s *store) withNode(ctx context.Context, e driver.Entry, f func(ctx context
 		return err
 	}
 	return s.withConnectTimeout(ctx, func(ctx context.Context) error {
-		z, err := s.awaitSession(ctx, false)
+		z, err := s.awaitSession(ctx, asIs)
 		if err == nil {
 			err = f(ctx, z, dir+"/"+e.ID)
 		}

@@ -38,6 +38,7 @@
 // An uncontended Lock and Unlock cost two writes and one read. A handoff costs one watch event and one read.
 // The first entry of a queue also creates its container, in the same write. The client guesses from its recent calls whether
 // the container exists, and a wrong guess costs a round trip and a write. With [Open], a missing container costs two of each.
+// To rule out a deposed leader, reading a register, counter, latch, barrier or group costs an empty commit, as does Client.Objects.
 // Renewing or releasing a detached hold takes two round trips and one write, or more round trips with [Open].
 //
 // Work queues, partitions and most calls to Client.Watch watch many nodes at once. They use recursive watches on an
@@ -67,9 +68,8 @@
 //     of a kind if another user owns their parent node. Requesting such a lock by name returns [recipes.ErrDenied].
 //   - An unreadable entry counts like any other, but is shown without its contents. Client.Watch can report it up
 //     to 30 seconds late, plus 20 ms for each object of its kind.
-//   - A client that is connected to the ensemble's leader can briefly miss a write that another client has completed
-//     through a follower. For example, TryLock can return [recipes.ErrHeld] just after the holder's Unlock returned.
-//     A partitioned leader also serves stale reads until it detects the partition. Neither affects mutual exclusion.
+//   - On a client of the ensemble's leader, or of a deposed one, TryLock, Client.Inspect and watches can see stale locks. That
+//     does not affect mutual exclusion.
 //
 // # TTL
 //
@@ -133,6 +133,7 @@ package zk
 //	  budget.go           limits the total size of a session's ephemeral paths
 //	store.go              driver.Store: opens ZooKeeper sessions, and closes the unclaimed ones
 //	  list.go, register.go  List and Swap; reader.go reads queues for them and for Watch
+//	  catchup.go          makes the server catch up before a read
 //	  register_swap_batch.go  writes many work items in one transaction
 //	  requestlimit.go     keeps all batches below jute.maxbuffer, and headroom.go within hard quotas
 //	  detach.go, find.go  detached holds; reap.go removes them, and expiry.go decides when

@@ -29,7 +29,7 @@ func (s *store) FindEntry(ctx context.Context, q driver.Queue, id string, _ time
 		return e, driver.ErrGone
 	}
 	err = s.withNode(ctx, driver.Entry{Queue: q, ID: id}, func(ctx context.Context, z *zkSession, node string) error {
-		n, _, err := z.readSynced(ctx, node, "")
+		n, _, err := z.readFresh(ctx, synced, node, "")
 		if err == nil {
 			e = entryOf(q, id, n)
 			e.Handle = n
@@ -50,7 +50,7 @@ func (s *store) RemoveIdle(ctx context.Context, e driver.Entry) error {
 		return driver.ErrConflict
 	}
 	return s.withNode(ctx, e, func(ctx context.Context, z *zkSession, node string) error {
-		n, inbox, err := z.readSynced(ctx, node, path.Dir(s.presencePath(session)))
+		n, inbox, err := z.readFresh(ctx, synced, node, path.Dir(s.presencePath(session)))
 		switch {
 		case err != nil:
 			return err
@@ -66,16 +66,16 @@ func (s *store) RemoveIdle(ctx context.Context, e driver.Entry) error {
 	})
 }
 
-// readSynced syncs, reads node and lists dir, in that order, and skips a path that is empty. A missing dir has no children.
+// readFresh catches up, reads node and lists dir, in that order, and skips a path that is empty. A missing dir has no children.
 // With a pipeline, it takes one round trip, because a server answers a connection's requests in order.
-func (z *zkSession) readSynced(ctx context.Context, node, dir string) (n wire.Node, names []string, err error) {
+func (z *zkSession) readFresh(ctx context.Context, f freshness, node, dir string) (n wire.Node, names []string, err error) {
 	var (
 		list            wire.Listing
 		getErr, listErr error
 	)
 	p := z.conn.pipeline()
 	if p == nil {
-		if err = z.sync(ctx); err == nil && node != "" {
+		if err = z.catchUp(ctx, f); err == nil && node != "" {
 			n, err = z.get(ctx, node)
 		}
 		if err == nil && dir != "" {
@@ -83,7 +83,7 @@ func (z *zkSession) readSynced(ctx context.Context, node, dir string) (n wire.No
 		}
 		return n, list.Names, cmp.Or(err, ignoreNoNode(listErr))
 	}
-	sync, get, children := wire.Sync(z.root), wire.Get(node), wire.Children(dir)
+	sync, get, children := z.catchUpRequest(f), wire.Get(node), wire.Children(dir)
 	requests := []*wire.Request{sync}
 	if node != "" {
 		requests = append(requests, get)
@@ -100,7 +100,7 @@ func (z *zkSession) readSynced(ctx context.Context, node, dir string) (n wire.No
 	if dir != "" {
 		list, listErr = children.Listing()
 	}
-	_, err = sync.Path()
-	return n, list.Names, cmp.Or(opError("sync", z.root, z.checkReply(err)), opError("read", node, mapError(getErr)),
+	_, err = sync.Empty()
+	return n, list.Names, cmp.Or(z.catchUpError(f, z.checkReply(err)), opError("read", node, mapError(getErr)),
 		opError("list", dir, mapError(ignoreNoNode(listErr))))
 }

@@ -31,7 +31,7 @@ func (s *store) List(ctx context.Context, scope driver.Scope) (entries []driver.
 		}
 		var z *zkSession
 		err := s.withConnectTimeout(ctx, func(ctx context.Context) (err error) {
-			if z, err = s.awaitSession(ctx, scope.Behind == ""); err != nil {
+			if z, err = s.awaitSession(ctx, freshnessOf(scope)); err != nil {
 				return err
 			}
 			return z.awaitServer(ctx)
@@ -57,7 +57,7 @@ func (s *store) listOne(ctx context.Context, scope driver.Scope) ([]driver.Entry
 		return retryUntilReply(ctx, func() (err error) {
 			r.zk, err = s.zkSession(ctx, false)
 			if err == nil {
-				_, r.listed, err = r.zk.readSynced(ctx, "", dir)
+				_, r.listed, err = r.zk.readFresh(ctx, freshnessOf(scope), "", dir)
 			}
 			return asInterrupted(err)
 		})
@@ -69,24 +69,20 @@ func (s *store) listOne(ctx context.Context, scope driver.Scope) ([]driver.Entry
 	return entries, ignoreNoNode(err)
 }
 
-// syncedSession returns a session whose server has caught up with the leader.
-//
-// That is not quite linearizable. The leader answers its own clients' syncs without waiting until it has applied all
-// committed writes, and a follower may already have acknowledged one. Nor does a sync need a quorum, so a partitioned
-// leader keeps answering until it steps down. Only a write would close these gaps.
-func (s *store) syncedSession(ctx context.Context) (z *zkSession, err error) {
+// freshSession is awaitSession, limited to ConnectTimeout.
+func (s *store) freshSession(ctx context.Context, f freshness) (z *zkSession, err error) {
 	err = s.withConnectTimeout(ctx, func(ctx context.Context) error {
-		z, err = s.awaitSession(ctx, true)
+		z, err = s.awaitSession(ctx, f)
 		return err
 	})
 	return z, err
 }
 
-// awaitSession waits for a session and, if sync is set, for its server to catch up with the leader.
-func (s *store) awaitSession(ctx context.Context, sync bool) (z *zkSession, err error) {
+// awaitSession waits for a session, and for its server to catch up.
+func (s *store) awaitSession(ctx context.Context, f freshness) (z *zkSession, err error) {
 	err = retryUntilReply(ctx, func() error {
-		if z, err = s.zkSession(ctx, false); err == nil && sync {
-			err = z.sync(ctx)
+		if z, err = s.zkSession(ctx, false); err == nil {
+			err = z.catchUp(ctx, f)
 		}
 		return asInterrupted(err)
 	})

@@ -88,7 +88,7 @@ func newNodeWatcher(s *store, scope driver.Scope, sink func(driver.Event)) *node
 }
 
 func (w *nodeWatcher) run(ctx context.Context) (err error) {
-	w.zk, err = w.store.syncedSession(ctx)
+	w.zk, err = w.store.freshSession(ctx, freshnessOf(w.scope))
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ func (s *store) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool, er
 		ops = append(ops, withDirRemoval(s.swapOps(dir, e.ID, "", nil), dir)...)
 	}
 	err := s.withConnectTimeout(ctx, func(ctx context.Context) error {
-		z, err := s.awaitSession(ctx, false)
+		z, err := s.awaitSession(ctx, asIs)
 		if err == nil {
 			_, err = z.multi(ctx, ops)
 		}

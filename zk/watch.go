@@ -40,7 +40,7 @@ func (s *store) watch(ctx context.Context, scope driver.Scope, last *lastSynced,
 		err := s.watchTree(ctx, scope, last, sink)
 		// If the main connection works and this recurs, the server is at its connection limit.
 		for tries := len(s.servers); errors.Is(err, wire.ErrHungUp) && (tries == len(s.servers) || tries < minHangUps); tries += len(s.servers) {
-			if _, err := s.syncedSession(ctx); err != nil {
+			if _, err := s.freshSession(ctx, synced); err != nil {
 				return err
 			}
 			err = s.watchTree(ctx, scope, last, sink)

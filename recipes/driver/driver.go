@@ -56,8 +56,8 @@ type Store interface {
 	// need not be a snapshot. However, if it omits an entry that was removed during the call, the values of
 	// the entries ahead of that entry must be no older than the removal. RWMutex depends on this.
 	//
-	// Mutual exclusion needs only a weaker guarantee, which is what ZooKeeper provides: the result reflects the
-	// Store's own writes and every write that was ordered before them.
+	// Without Scope.Confirm, a weaker guarantee suffices, which is cheaper on ZooKeeper: the result reflects the Store's
+	// own writes and confirmed reads, and every write that was ordered before them.
 	List(ctx context.Context, scope Scope) ([]Entry, error)
 
 	// Watch reports the entries in scope and every change to them until ctx is done, and then returns the
@@ -79,7 +79,8 @@ type Store interface {
 	// the driver does not know it.
 	//
 	// After [ErrRefused], the value was not written. After any other error the outcome is unknown: the write
-	// may have been applied, or may still be applied shortly.
+	// may have been applied, or may still be applied shortly. However, a delayed creation must not undo a deletion that
+	// starts after Swap has returned, unless the register is disposable.
 	Swap(ctx context.Context, old Entry, value []byte) (Entry, error)
 
 	// Close releases the resources that the Store opened. It is called after the session has been closed. It
@@ -247,6 +248,12 @@ func (q Queue) IsRegister() bool {
 	return true
 }
 
+// IsDisposable reports whether q is a register that may reappear after its deletion, because its value merely becomes irrelevant
+// with time. A driver need not guard its creation against delayed requests.
+func (q Queue) IsDisposable() bool {
+	return q.Space == SpaceRate || q.Space == SpaceRefused || q.Space == SpaceHoldTime || q.Space == SpaceRecord
+}
+
 // A Scope selects queues. By default, it selects the queue called Name in Space. With Prefix, it selects every
 // queue in Space whose name starts with Name, and an empty Space matches all spaces except SpaceRecord. With Raw, it
 // selects only the queue at that path.
@@ -257,6 +264,9 @@ type Scope struct {
 	Raw    string
 	First  bool // for List: only the first entry of each queue is needed; the driver may return more
 	Lazy   bool // for Watch: send nothing while idle, even though a silently broken connection may go unnoticed
+	// Confirm means that the caller acts on the result of List, or on the first state of Watch, without a write that would fail
+	// if it were stale. It must then be linearizable, even if that costs a commit.
+	Confirm bool
 	// ID applies with First to a List of one queue. If it is set, the driver may instead return only the entry with this ID,
 	// or nothing if there is none.
 	ID string

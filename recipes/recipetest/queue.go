@@ -134,7 +134,7 @@ func testQueueOrder(t *testing.T, env *testEnv) {
 	put(t, q, "low", &recipes.PutOptions{Priority: -1})
 	urgent := put(t, q, "urgent", &recipes.PutOptions{Priority: 5, ID: "u/1"})
 	require.Equal(t, "u/1", urgent)
-	require.Equal(t, urgent, put(t, q, "the same", &recipes.PutOptions{ID: urgent}), "Put ignores a duplicate ID")
+	require.Equal(t, urgent, put(t, q, "urgent", &recipes.PutOptions{ID: urgent}), "Put ignores a duplicate ID")
 
 	b := workQueue[string](t, env.client(t, Options{Label: "b"}), nil)
 	item := take(t, b)

@@ -2,6 +2,7 @@ package recipetest
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"sync"
 	"testing"
@@ -35,7 +36,7 @@ func testQueueSameID(t *testing.T, env *testEnv) {
 	ctx := context.Background()
 	opts := &recipes.QueueOptions{MaxAttempts: 1}
 	producer, q := workQueue[string](t, env.client(t, Options{}), opts), workQueue[string](t, env.client(t, Options{Label: "b"}), opts)
-	same, replace := recipes.PutOptions{ID: "user-5"}, recipes.PutOptions{ID: "user-5", Replace: true}
+	same, replace := recipes.PutOptions{ID: "user-5", KeepExisting: true}, recipes.PutOptions{ID: "user-5", Replace: true}
 
 	require.Equal(t, "added", add(t, producer, "1", same))
 	put(t, producer, "behind", &recipes.PutOptions{ID: "behind"})
@@ -74,6 +75,36 @@ func testQueueSameID(t *testing.T, env *testEnv) {
 	ack(t, take(t, q))
 	_, err := q.Add(ctx, "", &recipes.PutOptions{Replace: true})
 	require.ErrorIs(t, err, recipes.ErrInvalid)
+}
+
+// testQueueOtherValue checks that no put succeeds while the queue has a different value under its ID.
+func testQueueOtherValue(t *testing.T, env *testEnv) {
+	ctx, q := testContext(t), workQueue[json.RawMessage](t, env.client(t, Options{}), nil)
+	item := func(id, value string) recipes.PutItem[json.RawMessage] {
+		return recipes.PutItem[json.RawMessage]{Value: json.RawMessage(value), Options: recipes.PutOptions{ID: id}}
+	}
+	a := &recipes.PutOptions{ID: "a"}
+	put(t, q, json.RawMessage("[1,2]"), a)
+	require.Equal(t, "not added: ready", add(t, q, json.RawMessage("[1, 2]\n"), *a))
+	result, err := q.Add(ctx, json.RawMessage("[2,1]"), a)
+	require.ErrorIs(t, err, recipes.ErrConflict)
+	require.False(t, result.Added)
+	require.Equal(t, "a", result.Found.ID)
+
+	outcomes, err := q.PutMany(ctx, []recipes.PutItem[json.RawMessage]{item("a", "3"), item("a", "3"), item("b", "4"), item("b", "4"), item("b", "5"), item("c", "6")})
+	require.ErrorIs(t, err, recipes.ErrConflict)
+	require.Equal(t, "conflict, conflict, added, skipped, conflict, added", statuses(outcomes))
+	kept := item("c", "7")
+	kept.Options.KeepExisting = true
+	outcomes, err = q.PutMany(ctx, []recipes.PutItem[json.RawMessage]{item("a", "[1,2]"), kept})
+	require.NoError(t, err)
+	require.Equal(t, "skipped, skipped", statuses(outcomes))
+	for _, want := range []string{"[1,2]", "4", "6"} {
+		taken := take(t, q)
+		require.Equal(t, want, string(taken.Value))
+		ack(t, taken)
+	}
+	require.Equal(t, "added", add(t, q, json.RawMessage("8"), *a), "an acknowledgement frees the ID")
 }
 
 // testQueueLatest keeps replacing an item while workers process it and some replies are lost. The last value must be

@@ -26,8 +26,8 @@ func testQueuePutMany(t *testing.T, env *testEnv) {
 	items := []recipes.PutItem[string]{
 		{Value: "late", Options: recipes.PutOptions{Delay: time.Hour}},
 		{Value: "first", Options: recipes.PutOptions{ID: "z"}},
-		{Value: "existing", Options: recipes.PutOptions{ID: "old"}},
-		{Value: "repeated", Options: recipes.PutOptions{ID: "z"}},
+		{Value: "old", Options: recipes.PutOptions{ID: "old"}},
+		{Value: "repeated", Options: recipes.PutOptions{ID: "z", KeepExisting: true}},
 		{Value: "outdated", Options: recipes.PutOptions{ID: "a"}},
 		{Value: "urgent", Options: recipes.PutOptions{Priority: 1}},
 		{Value: "second", Options: recipes.PutOptions{ID: "a", Replace: true}},

@@ -37,7 +37,9 @@ func testQueueLimit(t *testing.T, env *testEnv) {
 			require.False(t, result.Added)
 		}
 	}
-	duplicate, err := q.Add(ctx, 2, &recipes.PutOptions{ID: "b"})
+	_, err = q.Add(ctx, 2, &recipes.PutOptions{ID: "b"})
+	require.ErrorIs(t, err, recipes.ErrConflict)
+	duplicate, err := q.Add(ctx, 1, &recipes.PutOptions{ID: "b"})
 	require.NoError(t, err, "a retried Put finds its item")
 	require.False(t, duplicate.Added)
 	require.Equal(t, "b", duplicate.Found.ID)

@@ -262,6 +262,7 @@ var sharedTests = []testCase{
 	{"QueueWorkShutdown", testQueueWorkShutdown},
 	{"QueueWorkOutlivesSession", testQueueWorkOutlivesSession},
 	{"QueueSameID", testQueueSameID},
+	{"QueueOtherValue", testQueueOtherValue},
 	{"QueueLatest", testQueueLatest},
 	{"QueuePause", testQueuePause},
 	{"QueuePauseEnds", testQueuePauseEnds},

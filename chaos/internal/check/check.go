@@ -133,6 +133,8 @@ type checker struct {
 	counts     Counts
 	permitted  map[*op]bool
 	reported   map[*op]bool // holds that already have an exclusion violation
+
+	retries map[*op]bool // see retriesCountdown
 }
 
 // countCase records that a check examined one case.

@@ -55,11 +55,35 @@ func (c *checker) effectDeadline(o *op, confirmed []*op) time.Duration {
 	}
 	first, _ := slices.BinarySearchFunc(confirmed, end, func(next *op, end time.Duration) int { return cmp.Compare(next.granted, end) })
 	for _, next := range confirmed[first:] {
-		if next.called > end && !c.mayBeStale(next) {
+		if next.called > end && !c.mayBeStale(next) && !c.retriesCountdown(next) {
 			return next.granted
 		}
 	}
 	return never
+}
+
+// retriesCountdown reports whether o is a countdown that takes over a failed one of its process, and may thus write nothing.
+func (c *checker) retriesCountdown(o *op) bool {
+	if o.id != history.CountDown {
+		return false
+	}
+	if c.retries == nil {
+		c.retries = map[*op]bool{}
+		failures := map[[2]string][]time.Duration{} // those that no call has taken over, by process and latch
+		for _, o := range slices.SortedFunc(slices.Values(c.ops), func(a, b *op) int { return cmp.Compare(a.called, b.called) }) {
+			if o.kind != history.Latch || o.id != history.CountDown {
+				continue
+			}
+			key := [2]string{o.key.proc, o.name}
+			if i := slices.IndexFunc(failures[key], func(at time.Duration) bool { return at <= o.called }); i >= 0 {
+				c.retries[o], failures[key] = true, slices.Delete(failures[key], i, i+1)
+			}
+			if o.failed != never {
+				failures[key] = append(failures[key], o.failed)
+			}
+		}
+	}
+	return c.retries[o]
 }
 
 // confirmed returns the confirmed operations with the given action on an object, sorted by confirmation time. It omits
@@ -118,7 +142,11 @@ func (c *checker) checkLatches() {
 			maxCounts := othersSince(prev, o.granted) // includes o
 			opened := prev.value > 0 && maxCounts >= prev.value
 			reopened := prev.value == 0 && removals.countOverlapping(prev.called, o.granted) > 0
-			if !opened && !reopened && (o.value < prev.value-maxCounts || o.value > max(0, prev.value-1)) {
+			most := max(0, prev.value-1)
+			if c.retriesCountdown(o) {
+				most = prev.value
+			}
+			if !opened && !reopened && (o.value < prev.value-maxCounts || o.value > most) {
 				c.violation("latch", o.granted, "%v returned an impossible remaining count of %d after %v had returned %d", o, o.value, prev, prev.value)
 			}
 		})

@@ -68,6 +68,20 @@ func TestBarrierAndLatchChecks(t *testing.T) {
 			11 a.1 4 granted latch l id=remove
 			12 a.1 5 called latch l id=count_down
 			13 a.1 5 granted latch l id=count_down value=2`},
+		"retried countdown counts once": {nil, `
+			1 a.1 1 called latch l id=count_down
+			2 a.1 1 failed latch l id=count_down
+			3 b.1 1 called latch l id=count_down
+			4 b.1 1 granted latch l id=count_down value=2
+			5 a.1 2 called latch l id=count_down
+			6 a.1 2 granted latch l id=count_down value=2`},
+		"countdown after a retry is lost": {[]string{"latch"}, `
+			1 a.1 1 called latch l id=count_down
+			2 a.1 1 failed latch l id=count_down
+			3 a.1 2 called latch l id=count_down
+			4 a.1 2 granted latch l id=count_down value=5
+			5 a.1 3 called latch l id=count_down
+			6 a.1 3 granted latch l id=count_down value=5`},
 		"latch opens too early": {[]string{"latch"}, `
 			1 a.1 1 called latch l id=count_down
 			2 a.1 1 granted latch l id=count_down value=2

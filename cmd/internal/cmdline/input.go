@@ -18,7 +18,7 @@ const maxInputSize = 1 << 20
 
 // AddTextFlag adds --text. what names the value in the flag's help.
 func AddTextFlag(flags *pflag.FlagSet, text *bool, what string) {
-	flags.BoolVar(text, "text", false, "store "+what+" verbatim as a string, even if it is valid JSON")
+	flags.BoolVar(text, "text", false, "store "+what+" as a string, even if it is valid JSON")
 }
 
 // ReadValue returns arg as JSON, or standard input if arg is "-". Unless text is set, it removes the line ending from a

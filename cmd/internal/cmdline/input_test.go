@@ -21,7 +21,7 @@ func TestReadValueDistinguishesNumbersFromText(t *testing.T) {
 	for _, number := range []string{"0", "-5", "20", "12345678", "1.5", "1.10", "-0.25", "1766213213123456789", " 7 "} {
 		value, err := ReadValue(env, number, false)
 		require.NoError(t, err)
-		require.Equal(t, strings.TrimSpace(number), string(value))
+		require.Equal(t, number, string(value))
 	}
 	for _, text := range []string{"7401e52", "83e2010", "1E5", "0041234", "1e999", "+1", ".5"} {
 		value, err := ReadValue(env, text, false)
@@ -36,10 +36,10 @@ func TestReadValue(t *testing.T) {
 	for _, c := range []struct{ input, value, item, text string }{ // results of ReadValue, ReadItem, and both with --text
 		{"", `""`, `""`, `""`},
 		{"hello\n", `"hello"`, `"hello\n"`, `"hello\n"`},
-		{"7401e52\n", `"7401e52"`, `"7401e52"`, `"7401e52\n"`},
+		{"7401e52\n", `"7401e52"`, `"7401e52\n"`, `"7401e52\n"`},
 		{bom + "hello\r\n", `"hello"`, `"` + bom + `hello\r\n"`, `"` + bom + `hello\r\n"`},
 		{"two\nlines\n", `"two\nlines\n"`, `"two\nlines\n"`, `"two\nlines\n"`},
-		{bom + "{\r\n \"a\": \"<\"}\r\n", "{\r\n \"a\": \"<\"}", "{\r\n \"a\": \"<\"}", `"` + bom + `{\r\n \"a\": \"<\"}\r\n"`},
+		{bom + "{\r\n \"a\": \"<\"}\r\n", "{\r\n \"a\": \"<\"}\r\n", "{\r\n \"a\": \"<\"}\r\n", `"` + bom + `{\r\n \"a\": \"<\"}\r\n"`},
 	} {
 		read := func(f func(*cmdutil.Env, string, bool) (json.RawMessage, error), text bool) string {
 			input, pipe, err := os.Pipe()
@@ -65,7 +65,7 @@ func TestReadValue(t *testing.T) {
 // FuzzReadValue checks that any UTF-8 input is converted to valid JSON without losing data.
 func FuzzReadValue(f *testing.F) {
 	for _, seed := range []string{
-		"20", "1.50", "7401e52", "-", "hosts\r\n", " {\"a\": [1, null]}\n", "\ufeff{}", "\ufefftext", "M\xfcller", `{"name": "M` + "\xfc" + `ller"}`,
+		"20", "1.50", "7401e52", "-", `"quoted"`, "\"quoted\"\n", " 1e3 ", "hosts\r\n", " {\"a\": [1, null]}\n", "\ufeff{}", "\ufefftext", "M\xfcller", `{"name": "M` + "\xfc" + `ller"}`,
 		"\xff\xfeh\x00i\x00", "\x00", `"\ud800"`, "null", "", strings.Repeat("9", 400), strings.Repeat("[", 300) + strings.Repeat("]", 300), "a\u2028<&>",
 	} {
 		f.Add([]byte(seed), false)
@@ -79,8 +79,7 @@ func FuzzReadValue(f *testing.F) {
 			return
 		}
 		require.True(t, utf8.Valid(value) && json.Valid(value), "%q", value)
-		doc := strings.Trim(strings.TrimPrefix(string(data), operate.ByteOrderMark), " \t\r\n")
-		if plain := output.PlainValue(value); text || plain != doc && string(value) != doc {
+		if plain := output.PlainValue(value); text || plain != strings.TrimPrefix(string(data), operate.ByteOrderMark) {
 			require.Equal(t, string(data), plain)
 		}
 	})

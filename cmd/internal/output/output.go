@@ -105,13 +105,13 @@ func NewEvent(c *backend.Conn, name, eventType string) Event {
 	return Event{eventType, time.Now().UTC(), NewHeader(c, name)}
 }
 
-// PlainValue returns a JSON string without its quotes, and any other value as JSON.
+// PlainValue returns the input from which operate.ParseValue produces value: a JSON string without its quotes, and any other
+// value as it is stored.
 func PlainValue(value json.RawMessage) string {
-	text := string(value)
-	if s := ""; json.Unmarshal(value, &s) == nil && text != "null" {
+	if s := ""; bytes.HasPrefix(value, []byte(`"`)) && bytes.HasSuffix(value, []byte(`"`)) && json.Unmarshal(value, &s) == nil {
 		return s
 	}
-	return text
+	return string(value)
 }
 
 // CompactValue is like PlainValue, but removes insignificant white space from JSON so that it fits on a line.

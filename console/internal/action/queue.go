@@ -217,8 +217,8 @@ func sweepMessage(verb string, do recipes.Action, o Outcome) string {
 func itemsCommand(r *Request, subcommand string, checksState bool) string {
 	var flags []string
 	s := checkedItems(r)
-	if checksState && !lacksSelection(r) && s.allDead() {
-		flags = []string{"--state", string(recipes.ItemDead)}
+	if checksState && !lacksSelection(r) {
+		flags = []string{"--state", string(selectedState(r, s))}
 	}
 	switch wanted := r.Form.Get("error"); {
 	case len(s.ids) > 0:
@@ -230,4 +230,17 @@ func itemsCommand(r *Request, subcommand string, checksState bool) string {
 		flags = append(flags, "--all")
 	}
 	return r.command(subcommand, append(flags, r.withReason()...), s.ids...)
+}
+
+// selectedState returns the state of the selected items. If they differ, it is that of the first unclaimed one that is not dead.
+func selectedState(r *Request, s selection) recipes.ItemState {
+	if s.allDead() {
+		return recipes.ItemDead
+	}
+	for _, item := range queueState(r.Object).Items {
+		if _, selected := s.versions[item.ID]; selected && item.Dead == "" && item.Worker == nil {
+			return item.State(time.Now())
+		}
+	}
+	return recipes.ItemReady
 }

@@ -58,10 +58,7 @@ var stateActions = []*Action{
 			w, _ := recipes.WrittenOf(r.Object.State)
 			return []Field{Document{Name: "value", Label: "Value", Current: editableValue(r), Version: w.Version}}
 		},
-		Run: setValue,
-		Command: func(r *Request) string {
-			return r.command("cas", nil, cmp.Or(r.value("version"), "VERSION"), valueArgument(r))
-		},
+		Run: setValue, Command: casCommand,
 		Done: fixed[Outcome]("The value was written."),
 	},
 	{
@@ -118,19 +115,32 @@ func enteredValue(r *Request) []byte {
 	return []byte(strings.ReplaceAll(r.Form.Get("value"), "\r\n", "\n"))
 }
 
-// valueArgument returns the argument with which "lockctl cas" stores the entered value.
-func valueArgument(r *Request) string {
+// valueArgument returns the argument with which "lockctl cas" stores the entered value, and whether it needs --text.
+func valueArgument(r *Request) (value string, text bool) {
 	var compact bytes.Buffer
-	switch value := enteredValue(r); {
+	switch entered := enteredValue(r); {
 	case !r.Form.Has("value"):
-		return "VALUE"
-	case json.Compact(&compact, value) == nil:
-		return compact.String()
-	case string(value) == "-": // which would select the standard input
-		return `"-"`
-	default:
-		return string(value)
+		return "VALUE", false
+	case json.Compact(&compact, entered) != nil:
+		return string(entered), false
+	case compact.Bytes()[0] == '"' && json.Unmarshal(entered, &value) == nil:
+		return value, true
 	}
+	return compact.String(), false
+}
+
+// casCommand returns the command that is equivalent to the action "value".
+func casCommand(r *Request) string {
+	value, text := valueArgument(r)
+	var flags []string
+	if text || value == "-" {
+		flags = []string{"--text"}
+	}
+	command := r.command("cas", flags, cmp.Or(r.value("version"), "VERSION"), value)
+	if value == "-" { // which selects the standard input
+		return "printf %s - | " + command
+	}
+	return command
 }
 
 func setValue(ctx context.Context, c *operate.Client, r *Request) (Outcome, error) {
@@ -141,7 +151,7 @@ func setValue(ctx context.Context, c *operate.Client, r *Request) (Outcome, erro
 	if !r.Form.Has("value") {
 		return Outcome{}, invalid("value", "The value field is required. To store an empty string, send an empty field.")
 	}
-	value, err := operate.ParseValue(enteredValue(r), false)
+	value, err := operate.ParseDocument(enteredValue(r))
 	if err != nil {
 		return Outcome{}, err
 	}

@@ -101,7 +101,7 @@ func requireDeliveries(t *testing.T, q *recipes.Queue[string], values ...string)
 
 func useQueue(t *testing.T, c *recipes.Client) {
 	ctx, q := testwait.Context(t), queue(c, "emails")
-	duplicate, err := q.Add(ctx, "again", &recipes.PutOptions{ID: "second"})
+	duplicate, err := q.Add(ctx, "again", &recipes.PutOptions{ID: "second", KeepExisting: true})
 	require.NoError(t, err)
 	require.False(t, duplicate.Added)
 	_, err = q.Put(ctx, "to new", nil)

@@ -92,7 +92,7 @@ func RunCommits(t *testing.T, c *recipes.Client, commits func() int, most Commit
 	}
 	_, err = Put(t, other, even)
 	require.NoError(t, err)
-	measure("200 items, half skipped", other, Items(200, "new", false), 100, most.Skipping)
+	measure("200 items, half skipped", other, Items(200, "old", false), 100, most.Skipping)
 
 	q := Queue(t, c)
 	Add(t, q, tenth)

@@ -14,8 +14,8 @@ const (
 	opHeaderLen = 9
 )
 
-// Multi returns a transaction of *gozk.CreateRequest, *gozk.DeleteRequest and *gozk.SetDataRequest operations. Its result is
-// [Request.Applied] or [Request.Outcome].
+// Multi returns a transaction of *gozk.CreateRequest, *gozk.DeleteRequest, *gozk.SetDataRequest and *gozk.CheckVersionRequest
+// operations. Its result is [Request.Applied] or [Request.Outcome].
 func Multi(ops []any) *Request {
 	var body []byte
 	header := func(op int32, done byte) { body = appendInt32(append(appendInt32(body, op), done), -1) }
@@ -44,6 +44,8 @@ func operation(op any) *Request {
 		return Delete(op.Path, op.Version)
 	case *gozk.SetDataRequest:
 		return Set(op.Path, op.Data, op.Version)
+	case *gozk.CheckVersionRequest:
+		return &Request{op: opCheck, body: appendInt32(appendString(nil, op.Path), op.Version)}
 	default:
 		panic(fmt.Sprintf("wire: unsupported operation %T", op))
 	}

@@ -15,6 +15,7 @@ const (
 	opSetData       = int32(5)
 	opGetChildren   = int32(8)
 	opSync          = int32(9)
+	opCheck         = int32(13)
 	opPing          = int32(11)
 	opGetChildren2  = int32(12)
 	opRemoveWatches = int32(18)

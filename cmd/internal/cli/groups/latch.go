@@ -3,6 +3,7 @@ package groups
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"strconv"
 
@@ -27,14 +28,22 @@ latch persists after the processes that use it exit. All processes must use the 
 }
 
 func newLatchDownCommand(env *cmdutil.Env) *cobra.Command {
-	count := 0
+	count, id := 0, ""
 	cmd := &cobra.Command{
-		Use:     "down NAME --count N",
-		Short:   "Count down a latch by one",
-		Long:    `Count down a latch by one, and print the remaining count.`,
-		Example: `  lockctl latch down migrated/shards --count 16`,
+		Use:   "down NAME --count N",
+		Short: "Count down a latch by one",
+		Long: `Count down a latch by one, and print the remaining count.
+
+Use --id to make the command safe to retry: it counts nothing if one of the latch's last 1,000 countdowns
+had the same ID.`,
+		Example: `  lockctl latch down migrated/shards --count 16 --id "shard-$SHARD"`,
 		Args:    cmdline.NameArgs(1, 1),
-		PreRunE: func(*cobra.Command, []string) error { return checkCount(count) },
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("id") && id == "" {
+				return cmdutil.UsageErrorf("--id is empty")
+			}
+			return checkCount(count)
+		},
 		RunE: cmdrun.WithConn(env, backend.ShortTimeout, func(ctx context.Context, c *backend.Conn, args []string) error {
 			latch, err := c.Recipes.Latch(args[0], count)
 			if err != nil {
@@ -44,7 +53,7 @@ func newLatchDownCommand(env *cmdutil.Env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			left, err := latch.CountDown(ctx)
+			left, err := latch.CountDownAs(ctx, cmp.Or(id, rand.Text()))
 			if err != nil {
 				return err
 			}
@@ -55,6 +64,7 @@ func newLatchDownCommand(env *cmdutil.Env) *cobra.Command {
 		}),
 	}
 	cmd.Flags().IntVar(&count, "count", 0, "`NUMBER`: initial count of the latch (required)")
+	cmd.Flags().StringVar(&id, "id", "", "`ID` of the event, which is counted only once")
 	return cmd
 }
 
@@ -66,7 +76,8 @@ func newLatchWaitCommand(env *cmdutil.Env) *cobra.Command {
 		Short: "Wait until a latch is open",
 		Long: `Wait until a latch has been counted down to zero.
 
-Exits with code 75 if the latch is still closed after --timeout.`,
+Exits with code 75 if the latch is still closed after --timeout, and with code 64 if it is removed or lost
+before it opens.`,
 		Example: `  lockctl latch wait migrated/shards --count 16 && ./switch-over`,
 		Args:    cmdline.NameArgs(1, 1),
 		PreRunE: func(cmd *cobra.Command, _ []string) error {

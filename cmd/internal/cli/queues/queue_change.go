@@ -30,10 +30,12 @@ type itemChange struct {
 
 func newQueueRmCommand(env *cmdutil.Env) *cobra.Command {
 	change := &itemChange{action: recipes.ActRemove, past: "removed"}
-	cmd := change.command(env, "rm", "Remove unclaimed items or dead letters", "does not exist or is claimed by a worker")
-	cmd.Example = `  lockctl queue rm emails 4f2b --state dead
+	cmd := change.command(env, "rm", "Remove dead letters, or unclaimed items in another state", "does not exist or is claimed by a worker")
+	cmd.Example = `  lockctl queue rm emails 4f2b
+  lockctl queue rm emails 7c1e --state delayed
   lockctl queue rm emails --all --state dead`
-	cmd.Flags().StringVar(&change.state, "state", "", "remove only items in this `STATE`: ready, delayed or dead; required with --all")
+	// A producer can replace a dead letter after an operator has listed it.
+	cmd.Flags().StringVar(&change.state, "state", string(recipes.ItemDead), "remove only items in this `STATE`: ready, delayed or dead; required with --all")
 	return cmd
 }
 
@@ -87,7 +89,7 @@ func (ch *itemChange) check(cmd *cobra.Command, usage string, args []string) err
 		return cmdline.UsageArgs("queue "+usage, 2, 1<<20)(cmd, args)
 	case len(args) > 1:
 		return cmdutil.UsageErrorf("specify either item IDs or --all")
-	case ch.action == recipes.ActRemove && ch.state == "":
+	case ch.action == recipes.ActRemove && !cmd.Flags().Changed("state"):
 		return cmdutil.UsageErrorf(`--all requires --state; to delete the whole queue, use "lockctl rm"`)
 	}
 	return cmdline.UsageArgs("queue "+usage, 1, 1)(cmd, args)
@@ -98,7 +100,18 @@ func (ch *itemChange) matches(item recipes.ItemInfo) bool {
 }
 
 func (ch *itemChange) applyToIDs(ctx context.Context, env *cmdutil.Env, c *backend.Conn, name string, ids []string) error {
-	done, err := cmdrun.NewOperator(env, c).ItemsFunc(ctx, name, ch.action, ids, ch.matches, ch.reason)
+	var state recipes.ItemState // of the last item that was checked, if that differs from --state
+	matches := func(item recipes.ItemInfo) bool {
+		state = item.State(time.Now())
+		if ch.state == "" || state == recipes.ItemState(ch.state) {
+			state = ""
+		}
+		return ch.matches(item)
+	}
+	done, err := cmdrun.NewOperator(env, c).ItemsFunc(ctx, name, ch.action, ids, matches, ch.reason)
+	if err != nil && (state == recipes.ItemReady || state == recipes.ItemDelayed) {
+		err = fmt.Errorf("%w; to remove a %s item, pass --state %[2]s", err, state)
+	}
 	if why := errdetail.Of(err, recipes.ErrConflict); why != nil && ch.action == recipes.ActRequeue { // the library's term is "revive"
 		return cmdutil.Errorf(cmdutil.ExitNotAcquired, "requeue item %s in queue %q: %w", ids[done], name, why)
 	}

@@ -65,10 +65,11 @@ func (o *putOptions) parseLine(data []byte, number int) (item recipes.PutItem[js
 		return item, errors.New("the line contains a NUL byte; if the input is UTF-16, convert it with: iconv -f UTF-16 -t UTF-8")
 	case bytes.IndexByte(data, '\r') >= 0:
 		return item, errors.New(`the line contains a carriage return; convert the line endings with: tr '\r' '\n'`)
-	case !o.text && item.Value[0] == '"': // ParseValue also turns malformed JSON into a string
+	case !o.text && bytes.TrimSpace(item.Value)[0] == '"': // ParseValue also turns malformed JSON into a string
 		if err := json.Unmarshal(data, new(json.RawMessage)); err != nil {
 			return item, fmt.Errorf("invalid JSON: %w", err)
 		}
+		item.Value, _ = operate.ParseDocument(data) // cannot fail for valid JSON
 	}
 	id := ""
 	if o.idField == "" {

@@ -21,12 +21,12 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-const queuePutHelp = `Add an item to a queue and print its ID. As with "lockctl set", VALUE is stored as JSON if it is valid
-JSON, and as a string otherwise. Use "-" to read the value from standard input. With --text, the worker
-receives the exact bytes, including any whitespace around JSON.
+const queuePutHelp = `Add an item to a queue and print its ID. VALUE is stored as with "lockctl set", and the worker receives
+its exact bytes. Use "-" to read the value from standard input.
 
-Use --id to make the command idempotent. If the queue already contains an item with that ID, even a
-claimed item or a dead letter, nothing is added and a notice is printed to standard error.
+Use --id to make the command safe to retry. While the queue contains an item with that ID, even a claimed
+item or a dead letter, nothing is added. If that item has a different value, lockctl exits with code 64,
+unless --keep-existing or --replace is set. The queue forgets an ID when its item is acknowledged.
 
 With --replace, the new item replaces the existing one, so the latest value is always processed. If a
 worker has claimed the existing item, the new item is delivered after that attempt ends, and the old item
@@ -48,7 +48,7 @@ func newQueuePutCommand(env *cmdutil.Env) *cobra.Command {
 		Long:        queuePutHelp,
 		Example: `  lockctl queue put emails '{"to": "ann@example.org"}'
   lockctl queue put reports --id 2026-03 --delay 1h --priority 5 - <request.txt
-  lockctl queue put webhooks --text - <signed-body.json
+  lockctl queue put webhooks - <signed-body.json
   lockctl queue put sync --id user-5 --replace '{"plan": "gold"}'
   lockctl queue put invoices --lines invoices.jsonl --id-field number`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -76,6 +76,7 @@ func newQueuePutCommand(env *cmdutil.Env) *cobra.Command {
 	flags.DurationVar(&o.item.Delay, "delay", 0, "delay delivery by this `DURATION`")
 	flags.StringVar(&o.item.ID, "id", "", "`ID` of the item (default: generated)")
 	flags.BoolVar(&o.item.Replace, "replace", false, "replace an existing item that has the same ID")
+	flags.BoolVar(&o.item.KeepExisting, "keep-existing", false, "discard the new value if an existing item has the same ID and a different value")
 	flags.StringVar(&o.lines, "lines", "", "add one item per line of this `FILE`, or of standard input for \"-\"")
 	flags.StringVar(&o.idField, "id-field", "", "with --lines, the top-level JSON `FIELD` that contains each item's ID")
 	flags.StringVar(&o.idPrefix, "id-prefix", "", "with --lines, start each ID with this `TEXT`, followed by --id-field or the line number (default: random without --id-field)")
@@ -118,6 +119,8 @@ func (o *putOptions) check(flags *pflag.FlagSet) error {
 		return cmdutil.UsageErrorf("--id cannot be combined with --lines; use --id-field or --id-prefix")
 	case o.text && o.idField != "":
 		return cmdutil.UsageErrorf("--id-field requires JSON and cannot be combined with --text")
+	case o.item.Replace && o.item.KeepExisting:
+		return cmdutil.UsageErrorf("--keep-existing cannot be combined with --replace")
 	case o.item.Replace && o.lines == "" && o.item.ID == "":
 		return cmdutil.UsageErrorf("--replace requires --id")
 	case o.item.Replace && o.lines != "" && o.idField+o.idPrefix == "":
@@ -134,6 +137,8 @@ func explainFull(err error) error {
 	return err
 }
 
+const conflictAdvice = "use another ID, --replace or --keep-existing"
+
 // putItem connects to the backend, adds an item and reports the result.
 func putItem(ctx context.Context, env *cmdutil.Env, name string, queueOpts *recipes.QueueOptions, value json.RawMessage, opts *recipes.PutOptions) (err error) {
 	ctx, c, err := backend.Connect(ctx, env, backend.ShortTimeout)
@@ -146,6 +151,10 @@ func putItem(ctx context.Context, env *cmdutil.Env, name string, queueOpts *reci
 		return err
 	}
 	result, err := q.Add(ctx, value, opts)
+	if errors.Is(err, recipes.ErrConflict) {
+		return cmdutil.UsageErrorf("queue %q already contains item %s%s with a different value, so nothing was added; "+conflictAdvice,
+			name, termtext.Escape(result.ID), describeItemState(result.Found, time.Now()))
+	}
 	if err != nil {
 		return explainFull(err)
 	}

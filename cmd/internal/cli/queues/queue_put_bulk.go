@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -36,11 +37,12 @@ type bulkPut struct {
 	header   output.Header
 	progress progress
 
-	total       int // the number of items in the input
-	chunkSize   int
-	counts      map[recipes.PutStatus]int
-	resumeAt    int // all items before this line are added or skipped
-	lastUnknown int // the last line whose outcome is unknown, or 0
+	total         int // the number of items in the input
+	chunkSize     int
+	counts        map[recipes.PutStatus]int
+	resumeAt      int // all items before this line are done
+	firstConflict int // the first line whose ID had a different value, or 0
+	lastUnknown   int // the last line whose outcome is unknown, or 0
 }
 
 // putLines adds an item for each line of the input.
@@ -101,6 +103,9 @@ func (b *bulkPut) run(ctx context.Context, input *replayable) error {
 		return explainFull(err)
 	}
 	b.progress.clear()
+	if b.firstConflict > 0 {
+		return cmdutil.UsageErrorf("%s; "+conflictAdvice, b.summary())
+	}
 	if b.env.JSON() {
 		return nil
 	}
@@ -112,12 +117,17 @@ func (b *bulkPut) logf(format string, args ...any) {
 	b.env.Logf(format, args...)
 }
 
-func (b *bulkPut) done() int { return b.counts[recipes.PutAdded] + b.counts[recipes.PutSkipped] }
+func (b *bulkPut) done() int {
+	return b.counts[recipes.PutAdded] + b.counts[recipes.PutSkipped] + b.counts[recipes.PutConflict]
+}
 
 func (b *bulkPut) summary() string {
 	text := fmt.Sprintf("added %d of %s", b.counts[recipes.PutAdded], human.Count(b.total, "item"))
 	if n := b.counts[recipes.PutSkipped]; n > 0 {
 		text += fmt.Sprintf(" and skipped %d with a duplicate ID", n)
+	}
+	if n := b.counts[recipes.PutConflict]; n > 0 {
+		text += fmt.Sprintf(", but rejected %d whose ID has a different value in the queue (the first on line %d)", n, b.firstConflict)
 	}
 	return text
 }
@@ -169,11 +179,17 @@ func (b *bulkPut) send(ctx context.Context, chunk []line) error {
 	}
 	start := time.Now()
 	outcomes, err := b.queue.PutMany(ctx, items)
+	if errors.Is(err, recipes.ErrConflict) { // reported at the end
+		err = nil
+	}
 	perItem := max(time.Since(start)/time.Duration(len(items)), 1)
 	b.chunkSize = int(min(max(chunkDuration/perItem, 1), driver.MaxCreated))
 	var writeErr error
 	for i, outcome := range outcomes {
 		b.counts[outcome.Status]++
+		if outcome.Status == recipes.PutConflict {
+			b.firstConflict = cmp.Or(b.firstConflict, chunk[i].number)
+		}
 		switch {
 		case outcome.Status == recipes.PutNotSent:
 			continue
@@ -194,5 +210,5 @@ type putLineJSON struct {
 	output.Header
 	Line   int    `json:"line"`   // the line number, starting at 1
 	ID     string `json:"id"`     // the item's ID
-	Status string `json:"status"` // "added", "skipped" for a duplicate ID, or "unknown" if the backend did not reply
+	Status string `json:"status"` // "added", "skipped" for a duplicate ID, "conflict" if that ID has a different value, or "unknown" if the backend did not reply
 }

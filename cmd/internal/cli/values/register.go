@@ -25,9 +25,9 @@ func NewGetCommand(env *cmdutil.Env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "get NAME",
 		Short: "Print the value of a register (a shared value)",
-		Long: `Print the value of a register, which is a small, versioned value shared through the backend. A string is
-printed without quotes, and any other value as JSON. On a terminal, control characters are escaped. With
--o json, the output includes the version, which "lockctl cas" requires.
+		Long: `Print the value of a register, which is a small, versioned value shared through the backend. The value is
+printed as it was set, followed by a newline unless it ends with one. On a terminal, control characters are
+escaped. With -o json, the output includes the version, which "lockctl cas" requires.
 
 Exits with code 75 if the register has no value.`,
 		Example: `  lockctl get config/limit`,
@@ -44,9 +44,22 @@ Exits with code 75 if the register has no value.`,
 			case v.Version == 0:
 				return cmdutil.Errorf(cmdutil.ExitNotAcquired, "register %q has no value", args[0])
 			}
-			return cmdrun.WriteResult(env, output.CompactValue(v.Value), newRegisterJSON(c, args[0], v))
+			if env.JSON() {
+				return output.WriteJSON(env, newRegisterJSON(c, args[0], v))
+			}
+			return writeValue(env, v.Value)
 		}),
 	}
+}
+
+// writeValue prints a value line by line, because WriteLine escapes line breaks on a terminal.
+func writeValue(env *cmdutil.Env, value json.RawMessage) error {
+	for line := range strings.SplitSeq(strings.TrimSuffix(output.PlainValue(value), "\n"), "\n") {
+		if err := output.WriteLine(env, line); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // NewSetCommand returns "lockctl set".
@@ -58,9 +71,9 @@ func NewSetCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `Set the value of a register unconditionally, and print the new version. A register is a small, versioned
 value shared through the backend.
 
-VALUE is stored as JSON if it is valid JSON, and as a string otherwise. A number with an exponent, such as
-7401e52, is also stored as a string, because it is more likely to be a commit hash. Use "-" to read the
-value from standard input.`,
+VALUE keeps its whitespace and quotes. Go programs and -o json see it as JSON if it is valid JSON, and as a
+string otherwise. A number with an exponent, such as 7401e52, is also a string, because it is more likely
+to be a commit hash. Use "-" to read the value from standard input.`,
 		Example: `  lockctl set config/limit 20
   lockctl set config/hosts - <hosts.json
   lockctl set config/greeting --text "$GREETING"`,
