@@ -86,9 +86,11 @@ func (s *session) Complete(ctx context.Context, own, old driver.Entry) error {
 	register := s.store.prefix(old.Queue) + registerID
 	ctx, cancel := s.store.attemptContext(ctx)
 	defer cancel()
-	resp, err := s.store.api().Txn(ctx).
-		If(clientv3.Compare(clientv3.ModRevision(register), "=", int64(old.Version))).
-		Then(clientv3.OpDelete(register), clientv3.OpDelete(own.Handle.(*handle).key)).Commit()
+	ops := []clientv3.Op{clientv3.OpDelete(register), clientv3.OpDelete(own.Handle.(*handle).key)}
+	resp, err := commitWithTombstones(true, func(with bool) (*clientv3.TxnResponse, error) {
+		return s.store.api().Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(register), "=", int64(old.Version))).
+			Then(append(ops, optional(with, s.store.recordDeletion(old.Queue))...)...).Commit()
+	})
 	if err != nil {
 		return s.store.mapError(err)
 	}

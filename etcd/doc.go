@@ -7,6 +7,8 @@
 //	<root>/lock/<escaped name>/<lease>-<n>   a queue entry: JSON, attached to the lease
 //	<root>/inbox/<lease>/<lease>-<n>         a notice to a session, attached to the sender's lease, or its own for a break
 //	<root>/register/<escaped name>/value     a register value: JSON, without a lease
+//	<root>/register/!/<escaped name>         a tombstone, which keeps a delayed request from recreating the value
+//	<root>/register/!                        replaces the tombstones, after about 1,000 deletions
 //	<root>/session/<lease>                   a session; records which of its entries was last notified of being first
 //	<root>/session/<lease>.<n>               its version prevents a request from creating an entry twice
 //	<root>/session/<lease>.until             confirms that the expiry in a detached entry's value may be enforced
@@ -15,7 +17,7 @@
 // Other recipes use the same formats under their own prefixes, next to lock and register.
 //
 // A queue is ordered by create revision, and its first entry holds the lock. Entry keys are never reused. Every
-// key except a register value is attached to a session's lease, so a dead client leaves nothing else behind.
+// key except those of registers is attached to a session's lease, so a dead client leaves nothing else behind.
 // A detached hold keeps its session's ID in its keys, but attaches them to a lease of its own.
 // A cluster has up to two permanent leases: 006c6f636b63746c measures the retention of a Once, and 006c6f636b63746d
 // distinguishes it from other clusters.

@@ -108,3 +108,6 @@ func ReadMemberClock(t *testing.T, url string) (time.Time, bool) {
 
 // ReconnectNow resets the connection backoff of a caller-supplied client.
 var ReconnectNow = reconnectNow
+
+// SetSweepOdds sets the average number of deletions per sweep of the tombstones.
+func SetSweepOdds(s driver.Store, odds int) { s.(*store).sweepOdds = odds }

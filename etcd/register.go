@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -19,11 +20,16 @@ const registerID = "value"
 // Swap compares the key's mod revision, which is unique to each value of the register. On a mismatch, the same
 // transaction reads the current value.
 func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (entry driver.Entry, err error) {
-	err = s.untilProposed(ctx, func() error {
-		entry, err = s.swapOnce(ctx, old, value)
-		return err
-	})
-	return entry, err
+	for start := time.Now(); ; {
+		err = s.untilProposed(ctx, func() error {
+			entry, err = s.swapOnce(ctx, old, value)
+			return err
+		})
+		outdated := errors.Is(err, driver.ErrConflict) && old.Version == 0 && entry.ID == "" // only a tombstone has failed to match
+		if !outdated || time.Since(start) > s.requestTimeout {
+			return entry, err
+		}
+	}
 }
 
 // untilProposed resends a write while the member has no leader or is a learner. The member returns those errors before it
@@ -41,15 +47,20 @@ func (s *store) untilProposed(ctx context.Context, write func() error) error {
 
 func (s *store) swapOnce(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
 	key := s.prefix(old.Queue) + registerID
-	op := clientv3.OpDelete(key)
-	if value != nil {
-		op = clientv3.OpPut(key, string(value))
+	op, unchanged := clientv3.OpPut(key, string(value)), clientv3.Compare(clientv3.ModRevision(key), "=", int64(old.Version))
+	var conditions []clientv3.Cmp
+	var tombstones []clientv3.Op
+	if value == nil {
+		op, tombstones = clientv3.OpDelete(key), s.recordDeletion(old.Queue)
+	} else if old.Version == 0 {
+		conditions = s.notDeletedSinceSeen(old.Queue)
 	}
 	ctx, cancel := s.attemptContext(ctx)
 	defer cancel()
-	resp, err := s.api().Txn(ctx).
-		If(clientv3.Compare(clientv3.ModRevision(key), "=", int64(old.Version))).
-		Then(op).Else(clientv3.OpGet(key)).Commit()
+	resp, err := commitWithTombstones(len(conditions)+len(tombstones) > 0, func(with bool) (*clientv3.TxnResponse, error) {
+		return s.api().Txn(ctx).If(append(optional(with, conditions), unchanged)...).
+			Then(append([]clientv3.Op{op}, optional(with, tombstones)...)...).Else(clientv3.OpGet(key)).Commit()
+	})
 	if err != nil {
 		return driver.Entry{}, s.explainDenied(s.swapError(ctx, key, old, s.mapError(err)), key)
 	}
@@ -73,16 +84,25 @@ func (s *store) swapOnce(ctx context.Context, old driver.Entry, value []byte) (d
 
 // DeleteBatch implements driver.BatchDeleter with one nested transaction per register.
 func (s *store) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool, error) {
-	ops := make([]clientv3.Op, len(old))
+	registers := make([]driver.Queue, len(old))
 	for i, e := range old {
-		key := s.prefix(e.Queue) + registerID
-		unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", int64(e.Version))
-		ops[i] = clientv3.OpTxn([]clientv3.Cmp{unchanged}, []clientv3.Op{clientv3.OpDelete(key)}, nil)
+		registers[i] = e.Queue
 	}
+	tombstones, sweeps := s.tombstoneOps(registers...)
 	ctx, cancel := s.attemptContext(ctx)
 	defer cancel()
 	deleted := make([]bool, len(old))
-	resp, err := s.api().Txn(ctx).Then(ops...).Commit()
+	guarded := slices.ContainsFunc(registers, func(q driver.Queue) bool { return !q.IsDisposable() })
+	resp, err := commitWithTombstones(guarded, func(with bool) (*clientv3.TxnResponse, error) {
+		ops := make([]clientv3.Op, len(old))
+		for i, e := range old {
+			key := s.prefix(e.Queue) + registerID
+			unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", int64(e.Version))
+			writes := append([]clientv3.Op{clientv3.OpDelete(key)}, optional(with, tombstones[i])...)
+			ops[i] = clientv3.OpTxn([]clientv3.Cmp{unchanged}, writes, nil)
+		}
+		return s.api().Txn(ctx).Then(append(ops, optional(with, sweeps)...)...).Commit()
+	})
 	switch {
 	case isAny(err, rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge): // the server's limits are below the defaults
 		return deleted, fmt.Errorf("%w: %w", driver.ErrRefused, err)
@@ -90,7 +110,7 @@ func (s *store) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool, er
 		return deleted, s.mapError(err)
 	}
 	s.observeRevision(resp.Header.Revision)
-	for i, r := range resp.Responses {
+	for i, r := range resp.Responses[:len(old)] {
 		deleted[i] = r.GetResponseTxn().GetSucceeded()
 	}
 	return deleted, nil

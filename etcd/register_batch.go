@@ -2,10 +2,13 @@ package etcd
 
 import (
 	"context"
+	"errors"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/internal/batch"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 var _ batch.Store = (*store)(nil)
@@ -13,17 +16,23 @@ var _ batch.Store = (*store)(nil)
 // swapOverhead exceeds the size of a swap's comparison, write and read in a transaction, apart from the key and the value.
 const swapOverhead = 64
 
+// tombstoneConditions is the number of comparisons that notDeletedSinceSeen returns.
+const tombstoneConditions = 2
+
+// errOutdated means that only the conditions of notDeletedSinceSeen have failed.
+var errOutdated = errors.New("a register was deleted recently")
+
 // SwapBatch implements batch.Store. If some registers don't match, the transaction reads their revisions instead, and the next one
 // omits them. Nested transactions would avoid that, but servers before 3.5.9 don't check their permissions.
 func (s *store) SwapBatch(ctx context.Context, swaps []batch.Swap) ([]bool, error) {
 	swaps = batch.Ascending(swaps)
 	mismatched := make([]bool, len(swaps))
-	for {
+	for outdated := false; ; {
 		limit := s.txnLimit.get()
-		swaps, _ = batch.Fit(swaps[:min(len(swaps), max(limit.ops, 1))], limit.bytes, s.swapSize)
+		swaps, _ = batch.Fit(swaps[:min(len(swaps), max(limit.ops-tombstoneConditions, 1))], limit.bytes, s.swapSize)
 		matched := batch.InOrder(swaps, func(i int) bool { return !mismatched[i] })
 		var members []int
-		var size txnSize
+		size := txnSize{ops: tombstoneConditions}
 		for i, ok := range matched {
 			if ok {
 				members, size = append(members, i), txnSize{size.ops + 1, size.bytes + s.swapSize(swaps[i])}
@@ -41,6 +50,13 @@ func (s *store) SwapBatch(ctx context.Context, swaps []batch.Swap) ([]bool, erro
 		case isOversized(err) && len(members) == 1:
 			return nil, batch.ErrDeclined
 		case s.txnLimit.lower(err, size):
+		case errors.Is(err, errOutdated) && len(members) == 1:
+			return nil, batch.ErrDeclined
+		case errors.Is(err, errOutdated):
+			if outdated { // the range of tombstones may include items that workers keep finishing
+				swaps = swaps[:len(swaps)/2]
+			}
+			outdated = true
 		case len(failed) == 0:
 			return matched, err
 		}
@@ -59,14 +75,24 @@ func (s *store) swapAll(ctx context.Context, swaps []batch.Swap, members []int) 
 	var unchanged []clientv3.Cmp
 	var puts, reads []clientv3.Op
 	var key string
+	var created []driver.Queue
 	for _, i := range members {
 		key = s.prefix(swaps[i].Old.Queue) + registerID
 		unchanged = append(unchanged, clientv3.Compare(clientv3.ModRevision(key), "=", int64(swaps[i].Old.Version)))
 		puts, reads = append(puts, clientv3.OpPut(key, string(swaps[i].Value))), append(reads, clientv3.OpGet(key, clientv3.WithKeysOnly()))
+		if !swaps[i].Replaces() {
+			created = append(created, swaps[i].Old.Queue)
+		}
 	}
 	ctx, cancel := s.attemptContext(ctx)
 	defer cancel()
-	resp, err := s.api().Txn(ctx).If(unchanged...).Then(puts...).Else(reads...).Commit()
+	commit := func(conditions []clientv3.Cmp) (*clientv3.TxnResponse, error) {
+		return s.api().Txn(ctx).If(conditions...).Then(puts...).Else(reads...).Commit()
+	}
+	resp, err := commit(append(s.notDeletedSinceSeen(created...), unchanged...))
+	if len(created) > 0 && errors.Is(err, rpctypes.ErrPermissionDenied) { // see commitWithTombstones
+		resp, err = commit(unchanged)
+	}
 	if err != nil {
 		last := swaps[members[len(members)-1]].Old // the transaction is atomic, and workers remove the last item last
 		return nil, s.explainDenied(s.swapError(ctx, key, last, s.mapError(err)), key)
@@ -85,8 +111,8 @@ func (s *store) swapAll(ctx context.Context, swaps []batch.Swap, members []int) 
 			failed = append(failed, i)
 		}
 	}
-	if len(failed) == 0 { // the reads contradict the comparisons, which must not count as success
-		return nil, batch.ErrDeclined
+	if len(failed) == 0 {
+		return nil, errOutdated
 	}
 	return failed, nil
 }

@@ -31,7 +31,7 @@ func TestPutManyHonorsServerLimits(t *testing.T) {
 	for flag, limit := range map[string]struct {
 		value   string
 		commits int64
-	}{"--max-txn-ops": {"20", 13}, "--max-request-bytes": {"16384", 13}} {
+	}{"--max-txn-ops": {"20", 15}, "--max-request-bytes": {"16384", 13}} {
 		t.Run(flag, func(t *testing.T) {
 			t.Parallel()
 			addr := etcdtest.StartInstalled(t, flag, limit.value)

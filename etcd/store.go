@@ -43,6 +43,7 @@ type store struct {
 	contentionWindow time.Duration
 	notifyDelay      time.Duration
 	maxReplay        uint64
+	sweepOdds        int
 	pageTurn         chan struct{} // held while a page of a large listing is read
 	txnLimit         txnLimit
 	reads            inflight.Window       // see read
@@ -61,7 +62,8 @@ func newStore(o Options) *store {
 	s := &store{
 		root: o.Root, ttl: o.TTL, maxTTL: o.MaxTTL, pageTurn: make(chan struct{}, 1),
 		requestTimeout: requestTimeout, contentionWindow: contentionWindow, notifyDelay: notifyDelay, maxReplay: maxReplay,
-		renewers: make(chan *renewer, maxIdleRenewers), tls: o.tls, wallClock: time.Now,
+		sweepOdds: sweepOdds,
+		renewers:  make(chan *renewer, maxIdleRenewers), tls: o.tls, wallClock: time.Now,
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.clock.start = s.askMembers

@@ -1,18 +1,23 @@
 package redis
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
+	"github.com/lockctl/lockctl/internal/txstore"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A master acknowledges writes before its replicas have them, even while it is partitioned and another master takes over.
-// Grants and renewals therefore count only once a replica has confirmed them.
+// Grants, renewals, claims and stored values therefore count only once a replica has confirmed them.
 
 // confirmTimeout is how long a request waits for a replica. It must be less than go-redis's read timeout.
 const confirmTimeout = time.Second
@@ -53,8 +58,12 @@ type confirmer struct {
 func (c confirmer) Process(ctx context.Context, cmd redis.Cmder) error {
 	wait, pipeline := redis.NewIntCmd(ctx, "wait", 1, confirmTimeout.Milliseconds()), c.Pipeline()
 	_ = pipeline.Process(ctx, cmd) // only queues the command
+	// A command that finds an earlier attempt's write changes nothing itself. Since Redis 7.2, WAIT would then return at once,
+	// unless the connection adds something to the replication stream. No client subscribes to this channel.
+	pipeline.Publish(ctx, hintPrefix+c.node.layout.prefix+"%00", "")
 	_ = pipeline.Process(ctx, wait)
-	if _, err := pipeline.Exec(ctx); err != nil {
+	_, _ = pipeline.Exec(ctx) // each command keeps its error, and the user need not be allowed to publish
+	if err := cmp.Or(cmd.Err(), wait.Err()); err != nil {
 		return err
 	}
 	if wait.Val() == 0 {
@@ -65,4 +74,42 @@ func (c confirmer) Process(ctx context.Context, cmd redis.Cmder) error {
 		return errUnconfirmed
 	}
 	return nil
+}
+
+// needsReplica reports whether a write must survive a failover. A lost acknowledgement only repeats a delivery.
+func needsReplica(w txstore.Write) bool {
+	return !expendable(w.Register.Space) && (w.Value != nil || w.Register.Space != driver.SpaceItem)
+}
+
+// expendable reports whether the users of a space can live with the loss of a write.
+func expendable(space string) bool {
+	return space == driver.SpaceRate || space == driver.SpaceRefused || space == driver.SpaceAct || space == driver.SpaceHoldTime
+}
+
+// doubtPeriod is how long after its failure a write is expected to become visible, if it ever does.
+const doubtPeriod = 15 * time.Second
+
+// A doubt remembers that a write has failed. The recipes resolve its outcome by reading, so reads must wait for a replica too.
+type doubt struct{ failed atomic.Pointer[time.Time] }
+
+// observe records the error of a script that waits for a replica.
+func (d *doubt) observe(err error) {
+	if err != nil && refusalCode(err) == "" && !errors.Is(err, txstore.ErrExpired) {
+		d.failed.Store(new(time.Now()))
+	}
+}
+
+// readConfirmed is like read, for a result that may show a write whose outcome is unknown.
+func (o *ops) readConfirmed(ctx context.Context, s readScript, space string, keys []string, args ...string) *reply {
+	failed := o.doubt.failed.Load()
+	if failed == nil || expendable(space) || !(driver.Queue{Space: space, Name: driver.PartSeparator}).IsRegister() {
+		return o.read(ctx, s, keys, args...)
+	}
+	settled := time.Since(*failed) > doubtPeriod
+	s.onMaster = s.confirmed
+	r := o.read(ctx, s, keys, args...)
+	if settled && *r.err == nil {
+		o.doubt.failed.CompareAndSwap(failed, nil)
+	}
+	return r
 }

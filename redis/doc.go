@@ -16,8 +16,8 @@
 //   - A lock always has an expiry. One script atomically acquires the lock and sets its fencing token and expiry.
 //   - Fencing tokens and register versions never fall behind the server's clock. They keep increasing even after
 //     data loss, unless the clock is set back.
-//   - Unless [Options.Accept] names the risk, a server that evicts keys is refused, and a replica must confirm each grant and
-//     renewal. A server without an append-only file grants no lock just after its start, and is refused for lasting data.
+//   - Unless [Options.Accept] names the risk, a server that evicts keys is refused, and a replica must confirm each grant,
+//     renewal, claim and stored value. A server without an append-only file grants no lock just after its start, and is refused for lasting data.
 //   - A watch detects that the server has lost writes, and starts again from the current state.
 //
 // # Limitations

@@ -53,11 +53,13 @@ func (o *ops) createItems(ctx context.Context, items []txstore.Write, quiet bool
 	if err := o.checkWrite(ctx, driver.SpaceItem); err != nil {
 		return nil, err
 	}
-	args := append(make([]string, 0, 2+2*len(items)), workQueue(items[0].Register), flag(quiet))
+	first := slices.MinFunc(items, func(a, b txstore.Write) int { return a.Until.Compare(b.Until) }) // combined puts differ
+	args := append(make([]string, 0, 3+2*len(items)), workQueue(items[0].Register), flag(quiet), expiryArg(first.Until))
 	for _, item := range items {
 		args = append(args, queueMember(item.Register), string(item.Value))
 	}
 	r, rows := o.write(ctx, createItemsScript, o.keys, args...), make([]txstore.Row, len(items))
+	o.doubt.observe(*r.err)
 	versions, now := r.list(), time.UnixMicro(r.number()).UTC()
 	for i := range rows {
 		rows[i].Version, rows[i].Created = uint64(versions.number()), now
@@ -69,12 +71,13 @@ func (o *ops) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) (ap
 	if err := o.checkWrite(ctx, driver.SpaceItem); err != nil {
 		return nil, err
 	}
-	args := append(make([]string, 0, 1+4*len(swaps)), flag(quiet))
+	args := append(make([]string, 0, 2+4*len(swaps)), flag(quiet), expiryArg(swaps[0].Until))
 	for _, s := range swaps {
 		w := txstore.ItemWrite(s, quiet)
 		args = append(args, queueMember(w.Register), decimal(w.Old), flag(s.InPlace), string(w.Value))
 	}
 	r, outcome := o.run(ctx, swapItemsScript, o.keys, args...)
+	o.doubt.observe(*r.err)
 	if outcome == "declined" {
 		return nil, dispatch.ErrUnsupported
 	}

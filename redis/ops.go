@@ -19,6 +19,7 @@ type ops struct {
 	node     *node
 	failover *failoverCheck // may be nil
 	servers  txstore.Failovers
+	doubt    doubt
 	keys     []string             // the data hash and the index, for placeKeys
 	sharded  atomic.Pointer[bool] // the result of enforcesSlots
 }
@@ -29,7 +30,7 @@ var _ txstore.Ops = (*ops)(nil)
 var failures = map[string]error{
 	"over": driver.ErrSessionOver, "gone": driver.ErrGone, "taken": driver.ErrTaken, "conflict": driver.ErrConflict,
 	"occupied": driver.ErrOccupied, "duplicate": txstore.ErrDuplicate, "outdated": txstore.ErrCursorExpired,
-	"behind": errIndexBehind, "stale": errIndexStale,
+	"expired": txstore.ErrExpired, "behind": errIndexBehind, "stale": errIndexStale,
 }
 
 // keysFor returns the keys for a request about a queue.
@@ -223,15 +224,28 @@ func (o *ops) Swap(ctx context.Context, write txstore.Write) (txstore.Row, error
 	script := swapScript.on(write.Register)
 	if createsItem(write) {
 		script = createItemScript
+	} else if needsReplica(write) {
+		script = confirmedSwapScript.on(write.Register)
 	}
 	result, err := send(ctx, o.node, o.request(script, o.keys, swapArgs(write)))
+	if needsReplica(write) {
+		o.doubt.observe(err)
+	}
 	r, _ := newReply(result, err, o.keys)
 	row := r.swapped(write.Register)
 	return row, *r.err
 }
 
 func swapArgs(w txstore.Write) []string {
-	return appendValue([]string{queueMember(w.Register), decimal(w.Old), flag(w.Quiet), milliseconds(w.TTL)}, w.Value)
+	return appendValue([]string{queueMember(w.Register), decimal(w.Old), flag(w.Quiet), milliseconds(w.TTL), expiryArg(w.Until)}, w.Value)
+}
+
+// expiryArg formats a txstore.Write.Until.
+func expiryArg(until time.Time) string {
+	if until.IsZero() {
+		return "0"
+	}
+	return strconv.FormatInt(until.UnixMicro(), 10)
 }
 
 func (o *ops) Delete(ctx context.Context, writes []txstore.Write) ([]bool, error) {

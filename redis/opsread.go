@@ -42,7 +42,7 @@ func (o *ops) Locate(ctx context.Context, session string, key txstore.Key) (txst
 
 func (o *ops) Get(ctx context.Context, register driver.Queue) (txstore.Row, error) {
 	member := queueMember(register)
-	r := o.read(ctx, getScript, o.keys, member)
+	r := o.readConfirmed(ctx, getScript, register.Space, o.keys, member)
 	row := r.row(member)
 	return row.Row, *r.err
 }
@@ -99,7 +99,7 @@ func queueList(queues []string) string {
 func (o *ops) ReadExcept(ctx context.Context, scope driver.Scope, queues []string) (snapshot txstore.Snapshot, err error) {
 	rows, pages, skipped := map[string]storedRow{}, 0, queueList(queues)
 	for part, after := int64(1), ""; part != 0; pages++ {
-		r := o.read(ctx, pageScript, o.keysInScope(scope), scope.Space, namePrefix(scope), flag(scope.First && !scope.Prefix),
+		r := o.readConfirmed(ctx, pageScript, scope.Space, o.keysInScope(scope), scope.Space, namePrefix(scope), flag(scope.First && !scope.Prefix),
 			strconv.FormatInt(part, 10), after, skipped)
 		expiries, lease, cursor := r.expiries(), r.text(), r.text()
 		for page := r.list(); page.more(); {

@@ -120,11 +120,12 @@ func usesName(code, name string) bool {
 	return strings.Count(code, name) > strings.Count(code, "_"+name)
 }
 
-// A readScript has a variant that a replica refuses, and one that runs anywhere.
-type readScript struct{ onMaster, anywhere recipeScript }
+// A readScript has a variant that a replica refuses, one that also waits for a replica, and one that runs anywhere.
+type readScript struct{ onMaster, confirmed, anywhere recipeScript }
 
 func newReadScript(function string) readScript {
-	return readScript{newRecipeScript("replica_error() or " + function), newRecipeScript(function)}
+	onMaster := newRecipeScript("replica_error() or " + function)
+	return readScript{onMaster, onMaster.confirmed(), newRecipeScript(function)}
 }
 
 // A writeScript has a variant for the spaces of work queues, which updates the item index, and one for all other spaces.
@@ -132,6 +133,11 @@ type writeScript struct{ indexed, plain recipeScript }
 
 func newWriteScript(function string) writeScript {
 	return writeScript{newIndexedScript(function), newRecipeScript(function)}
+}
+
+// confirmed returns the variants that wait for a replica.
+func (s writeScript) confirmed() writeScript {
+	return writeScript{s.indexed.confirmed(), s.plain.confirmed()}
 }
 
 // on returns the variant that writes to q.
@@ -153,24 +159,25 @@ var (
 	evictedScript = newReadScript("evicted")
 	undoneScript  = newReadScript("undone")
 
-	swapScript   = newWriteScript("swap")
-	deleteScript = newIndexedScript("delete")
-	pruneScript  = newRecipeScript("prune")
+	swapScript          = newWriteScript("swap")
+	confirmedSwapScript = swapScript.confirmed()
+	deleteScript        = newIndexedScript("delete")
+	pruneScript         = newRecipeScript("prune")
 
 	createScript       = newRecipeScript("create")
 	openSessionScript  = newRecipeScript("open")
 	renewSessionScript = newRecipeScript("renew").confirmed()
 	endSessionScript   = newIndexedScript("end_session")
-	enterScript        = writeScript{newIndexedScript("enter"), newRecipeScript("enter").confirmed()}
+	enterScript        = newWriteScript("enter").confirmed()
 	joinScript         = newRecipeScript("join").confirmed()
 	updateScript       = newWriteScript("update")
 	leaveScript        = newWriteScript("leave")
 	completeScript     = newWriteScript("complete")
 
-	createItemScript    = newRecipeScript("create_item")
-	createItemsScript   = newRecipeScript("create_items")
-	swapItemsScript     = newIndexedScript("swap_items")
-	takeItemsScript     = newRecipeScript("take_items")
+	createItemScript    = newRecipeScript("create_item").confirmed()
+	createItemsScript   = newRecipeScript("create_items").confirmed()
+	swapItemsScript     = newIndexedScript("swap_items").confirmed()
+	takeItemsScript     = newRecipeScript("take_items").confirmed()
 	completeItemsScript = newRecipeScript("complete_items")
 	peekItemsScript     = newReadScript("peek_items")
 	tallyItemsScript    = newReadScript("tally_items")

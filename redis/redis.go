@@ -27,12 +27,12 @@ type Options struct {
 	//   - "restart": trust a server without an append-only file. Otherwise, it grants no lock for 16 seconds after it
 	//     starts, and refuses TTLs and detached holds of more than 15 seconds, and data that outlasts a session, such as
 	//     work items, jobs, results, freezes and values.
-	//   - "failover": don't wait until a replica has confirmed a grant or a renewal.
+	//   - "failover": don't wait until a replica has confirmed a write.
 	Accept []string
 	// Warn, if not nil, receives human-readable warnings. It is called:
 	//
 	//   - once, when a lock has to wait because a server without an append-only file has just started
-	//   - once, when a grant or a renewal fails because no replica has confirmed it
+	//   - once, when a write fails because no replica has confirmed it
 	//   - once, when a lock cannot be acquired because the cluster is migrating its hash slot
 	//   - by Dial, DialLeases and DialRedlock before connecting, if a password would be sent to a remote host without TLS
 	//   - when the server used for listing becomes a replica and its address does not lead to a master

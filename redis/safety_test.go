@@ -166,20 +166,27 @@ func TestLockAfterRestart(t *testing.T) {
 	}
 }
 
-func TestPartitionedMasterGrantsNothing(t *testing.T) {
-	tier.RealTime(t)
-	t.Parallel()
+// startWithReplica returns a master, and the link through which its replica is connected.
+func startWithReplica(t *testing.T) (*redisserver.Server, *faultlink.Link) {
 	master := redisserver.Start(t, "--repl-diskless-sync-delay", "0")
 	link, err := faultlink.New(master.Addr())
 	require.NoError(t, err)
-	defer link.Close()
+	t.Cleanup(func() { link.Close() })
 	host, port, err := net.SplitHostPort(link.Addr())
 	require.NoError(t, err)
 	redisserver.Start(t, "--replicaof", host, port)
-	admin, url := master.Client(t), "redis://"+master.Addr()+"?ttl=6s"
+	admin := master.Client(t)
 	testwait.Eventually(t, "the replica to sync", func() bool {
 		return admin.Set(t.Context(), "probe", 1, 0).Err() == nil && admin.Wait(t.Context(), 1, time.Second).Val() == 1
 	})
+	return master, link
+}
+
+func TestPartitionedMasterGrantsNothing(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	master, link := startWithReplica(t)
+	url := "redis://" + master.Addr() + "?ttl=6s"
 	var holds []*recipes.Hold
 	warnings := make(chan string, 2)
 	o := &redis.Options{Warn: func(problem string) { warnings <- problem }}
@@ -242,4 +249,52 @@ func TestVolatileServerIsRefusedForLastingData(t *testing.T) {
 	}
 	_, err := dialRecipes(t, url, nil).Freeze(ctx, "*", nil)
 	require.ErrorIs(t, err, recipes.ErrInvalid)
+}
+
+func TestPartitionedMasterStoresNothing(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	master, link := startWithReplica(t)
+	url, ctx := "redis://"+master.Addr(), testwait.Context(t)
+	queue := func(url string) *recipes.Queue[int] {
+		q, err := recipes.NewQueue[int](dialRecipes(t, url, &redis.Options{Warn: func(string) {}}), "q", nil)
+		require.NoError(t, err)
+		return q
+	}
+	producer, repeater, bulk, worker := queue(url), queue(url), queue(url), queue(url)
+	counter, err := dialRecipes(t, url, nil).Counter("c")
+	require.NoError(t, err)
+	_, err = producer.PutMany(ctx, make([]recipes.PutItem[int], 2))
+	require.NoError(t, err)
+	item, err := worker.Take(ctx) // opens the session
+	require.NoError(t, err)
+	require.NoError(t, item.Ack(ctx))
+
+	link.Stall(faultlink.Both)
+	_, err = queue(url+"?accept=failover").Put(ctx, 1, &recipes.PutOptions{ID: "unconfirmed"})
+	require.NoError(t, err)
+	var wg sync.WaitGroup
+	for name, write := range map[string]func(context.Context) error{
+		"put": func(ctx context.Context) error { _, err := producer.Put(ctx, 1, nil); return err },
+		"repeated put": func(ctx context.Context) error {
+			_, err := repeater.Put(ctx, 1, &recipes.PutOptions{ID: "unconfirmed"})
+			return err
+		},
+		"bulk put": func(ctx context.Context) error {
+			_, err := bulk.PutMany(ctx, make([]recipes.PutItem[int], 2))
+			return err
+		},
+		"claim":    func(ctx context.Context) error { _, err := worker.Take(ctx); return err },
+		"register": func(ctx context.Context) error { _, err := counter.Add(ctx, 1); return err },
+	} {
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, 4*time.Second)
+			defer cancel()
+			assert.Error(t, write(ctx), name)
+		})
+	}
+	wg.Wait()
+	link.Resume()
+	_, err = producer.Put(ctx, 1, nil)
+	require.NoError(t, err)
 }

@@ -12,7 +12,7 @@ import (
 type script struct {
 	source, sha string
 	acquires    bool // must not be sent after its caller has abandoned it; see cancelableArg
-	confirmed   bool // grants or renews a lock; see confirm.go
+	confirmed   bool // waits for a replica; see confirm.go
 }
 
 func newScript(source string) script {

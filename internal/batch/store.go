@@ -2,6 +2,7 @@ package batch
 
 import (
 	"context"
+	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -27,6 +28,8 @@ type Swap struct {
 	Value []byte // not nil
 	// InPlace means that Value records the item's position in its queue. Otherwise, the write's revision is the position.
 	InPlace bool
+	// Until is for the driver's own use, as txstore.Write.Until.
+	Until time.Time
 }
 
 // Replaces reports whether s expects a stored value.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
@@ -17,13 +19,16 @@ var (
 
 // CreateBatch implements driver.BatchCreator.
 func (s *Store) CreateBatch(ctx context.Context, items []driver.Entry) (created []bool, err error) {
-	writes := make([]Write, len(items))
-	for i, e := range items {
-		writes[i] = Write{Register: e.Queue, Value: e.Value}
-	}
-	err = s.send(ctx, func(ctx context.Context) (err error) {
-		created, err = s.ops.CreateItems(ctx, writes)
-		return err
+	last := items[len(items)-1] // workers remove the last item last
+	err = s.create(ctx, Write{Register: last.Queue, Value: last.Value}, func(until time.Time) error {
+		writes := make([]Write, len(items))
+		for i, e := range items {
+			writes[i] = Write{Register: e.Queue, Value: e.Value, Until: until}
+		}
+		return s.send(ctx, func(ctx context.Context) (err error) {
+			created, err = s.ops.CreateItems(ctx, writes)
+			return err
+		})
 	})
 	switch {
 	case errors.Is(err, dispatch.ErrUnsupported):
@@ -39,9 +44,15 @@ func (s *Store) CreateBatch(ctx context.Context, items []driver.Entry) (created 
 func (s *Store) SwapBatch(ctx context.Context, swaps []batch.Swap) (applied []bool, err error) {
 	swaps = swaps[:min(len(swaps), MaxSwapped)]
 	quiet := s.quiet(swaps[0].Old.Queue, false)
-	err = s.send(ctx, func(ctx context.Context) (err error) {
-		applied, err = s.ops.SwapItems(ctx, swaps, quiet)
-		return err
+	err = s.create(ctx, ItemWrite(swaps[len(swaps)-1], quiet), func(until time.Time) error {
+		request := slices.Clone(swaps)
+		for i := range request {
+			request[i].Until = until
+		}
+		return s.send(ctx, func(ctx context.Context) (err error) {
+			applied, err = s.ops.SwapItems(ctx, request, quiet)
+			return err
+		})
 	})
 	switch {
 	case errors.Is(err, dispatch.ErrUnsupported):

@@ -68,7 +68,7 @@ const MaxSwapped = 128
 
 // ItemWrite returns the Write for a member of ItemOps.SwapItems.
 func ItemWrite(s batch.Swap, quiet bool) Write {
-	return Write{Register: s.Old.Queue, Old: s.Old.Revision, Value: s.Value, Quiet: quiet}
+	return Write{Register: s.Old.Queue, Old: s.Old.Revision, Value: s.Value, Quiet: quiet, Until: s.Until}
 }
 
 // Take is the request of ItemOps.TakeItems.

@@ -172,6 +172,9 @@ type Write struct {
 	// TTL, if positive, is how long the value lasts. It is set only for Swap, and only if [Store.Expires] reports true.
 	// Changes must report the expiry as a deletion.
 	TTL time.Duration
+	// Until, if not zero, makes the whole request fail with ErrExpired once the server's clock has passed it. It is set only if
+	// a Swap, CreateItems or SwapItems creates a register, and is the same for all writes of a request.
+	Until time.Time
 }
 
 // Enter is the request of Ops.Enter.

@@ -46,7 +46,19 @@ func (s *Store) Expires(space string) bool {
 func (s *Store) SwapExpiring(ctx context.Context, old driver.Entry, value []byte, ttl time.Duration) (driver.Entry, error) {
 	w := s.writeOf(old, value)
 	w.TTL = ttl
-	result, err := s.call(ctx, Call{Op: OpSwap, Write: &w})
+	var result Position
+	send := func(until time.Time) (err error) {
+		request := w
+		request.Until = until
+		result, err = s.call(ctx, Call{Op: OpSwap, Write: &request})
+		return err
+	}
+	var err error
+	if w.Old == 0 && value != nil {
+		err = s.create(ctx, w, send)
+	} else {
+		err = send(time.Time{})
+	}
 	row := result.Own
 	switch {
 	case errors.Is(err, driver.ErrConflict):

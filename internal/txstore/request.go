@@ -106,7 +106,7 @@ func isPermanent(err error) bool {
 func isAnswer(err error) bool {
 	for _, answer := range []error{
 		driver.ErrSessionOver, driver.ErrGone, driver.ErrConflict, driver.ErrOccupied, driver.ErrTaken, ErrCursorExpired,
-		ErrDuplicate, ErrDeclined, dispatch.ErrUnsupported,
+		ErrDuplicate, ErrDeclined, ErrExpired, dispatch.ErrUnsupported,
 	} {
 		if errors.Is(err, answer) {
 			return true

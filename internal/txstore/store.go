@@ -40,7 +40,7 @@ type Backend struct {
 	LacksTable func(ctx context.Context) bool
 	// CheckTTL, if not nil, returns the error with which Ops.Renew would refuse a TTL.
 	CheckTTL func(ctx context.Context, ttl time.Duration) error
-	// Clock reads the server's clock. It is nil if that is the client's.
+	// Clock reads the server's clock. It is nil if that is the client's, and Write.Until is then zero.
 	Clock func(ctx context.Context) (time.Time, error)
 	// Poll is the default of the longest polling interval, such as DefaultPoll.
 	Poll time.Duration
@@ -75,6 +75,7 @@ type Store struct {
 
 	restore     restoreTracker
 	lastFailure atomic.Pointer[failure]
+	clock       atomic.Pointer[clockReading] // see serverTime
 
 	sessions sync.Map // the *session for each ID, from Connect until Close
 }

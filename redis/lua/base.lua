@@ -40,6 +40,9 @@ end
 -- fail returns a failure, which only a master may report.
 local function fail(...) return replica_error() or {...} end
 
+-- request_expired reports whether a request's expiry has passed, which is in microseconds, or '0' for none.
+local function request_expired(expiry) return expiry ~= '0' and micros > tonumber(expiry) end
+
 -- server_id identifies the server's history of writes, which a promotion ends even without a restart. It returns '' if the
 -- user may not run INFO.
 local function server_id()

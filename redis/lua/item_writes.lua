@@ -29,7 +29,8 @@ local function log_item(first, id, member, replaces, row)
 end
 
 -- create_items takes a member and a value for each item. It returns their versions, which are 0 for existing items, and the time.
-local function create_items(queue, quiet, ...)
+local function create_items(queue, quiet, expiry, ...)
+	if request_expired(expiry) then return {'expired'} end
 	local items = {...}
 	local current, fields = begin_items(items[1])
 	local unclaimed = items[3] and not first_with_prefix(index, 'claim ' .. queue .. '%00')
@@ -59,14 +60,16 @@ local function create_items(queue, quiet, ...)
 end
 
 -- create_item is swap for an item that must not exist.
-local function create_item(member, _, quiet, _, value)
-	local reply = create_items(sub(member, 6, find(member, '%00', 1, true) - 1), quiet, member, value)
+local function create_item(member, _, quiet, _, expiry, value)
+	local reply = create_items(sub(member, 6, find(member, '%00', 1, true) - 1), quiet, expiry, member, value)
+	if reply[1] == 'expired' then return reply end
 	if reply.err or reply[2][1] == 0 then return fail('conflict', call('HGET', data, member) or '') end
 	return {'ok', tonumber(revision), micros}
 end
 
 -- swap_items takes a member, a version, an in-place flag and a value for each item. It stops where batch.InOrder does.
-local function swap_items(quiet, ...)
+local function swap_items(quiet, expiry, ...)
+	if request_expired(expiry) then return {'expired'} end
 	if not accepts_writes() then return {'declined'} end
 	local swaps, applied, blocked = {...}, {}, false
 	for i = 1, #swaps, 4 do

@@ -59,7 +59,8 @@ local function write(member, old, value, quiet, ttl)
 	if quiet ~= '1' then hint(member, old and '-' .. replaces or '+') end
 end
 
-local function swap(member, version, quiet, ttl, value)
+local function swap(member, version, quiet, ttl, expiry, value)
+	if request_expired(expiry) then return {'expired'} end
 	local old = get_row(member)
 	-- At maxmemory, a worker can still record a failed attempt, which adds little to its item. An operator can still write
 	-- the freezes and the audit log, which are one register each. A Once can still record an operation that has run, and

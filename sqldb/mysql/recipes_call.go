@@ -17,6 +17,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
 // A caller calls the procedures in the schema.
@@ -44,6 +45,9 @@ func (c *caller) call(ctx context.Context, conn *sql.Conn, routine string, args 
 			return err
 		}
 	}
+	if until := routines.Until(ctx); until != 0 {
+		args = expiringArgs(routine, args, until)
+	}
 	if at := c.outdatedAt.Load(); at != nil && time.Since(*at) < upgradeCheckInterval {
 		return callProcedure(ctx, conn, c.table+previousPrefix+routine, args, read)
 	}
@@ -55,6 +59,24 @@ func (c *caller) call(ctx context.Context, conn *sql.Conn, routine string, args 
 		}
 	}
 	return err
+}
+
+// An expiringArg is an argument that the server replaces with void once its clock has passed until, in Unix microseconds.
+type expiringArg struct {
+	value, void any
+	until       int64
+}
+
+// expiringArgs implements routines.Until: the call then expects a version that cannot exist, or has no items.
+func expiringArgs(routine string, args []any, until int64) []any {
+	args = slices.Clone(args)
+	switch routine {
+	case "swap":
+		args[2] = expiringArg{args[2], 1, until} // revisions follow the clock
+	case "put":
+		args[0] = expiringArg{args[0], "[]", until}
+	}
+	return args
 }
 
 func callProcedure(ctx context.Context, conn *sql.Conn, procedure string, args []any, read func(*sql.Rows) error) error {
@@ -88,33 +110,41 @@ func query(ctx context.Context, conn *sql.Conn, statement string, read func(*sql
 // mean the same in every character set and SQL mode.
 func callStatement(procedure string, args []any) (string, error) {
 	statement := []byte("CALL " + procedure + "(")
-	appendBytes := func(b []byte) { statement = append(hex.AppendEncode(append(statement, "x'"...), b), '\'') }
 	for i, arg := range args {
 		if i > 0 {
 			statement = append(statement, ',')
 		}
-		switch arg := arg.(type) {
-		case nil:
-			statement = append(statement, "NULL"...)
-		case bool:
-			statement = strconv.AppendBool(statement, arg)
-		case int:
-			statement = strconv.AppendInt(statement, int64(arg), 10)
-		case int64:
-			statement = strconv.AppendInt(statement, arg, 10)
-		case string:
-			appendBytes([]byte(arg))
-		case []byte:
-			if arg == nil {
-				statement = append(statement, "NULL"...)
-			} else {
-				appendBytes(arg)
-			}
-		default:
+		statement = appendArg(statement, arg)
+		if statement == nil {
 			return "", fmt.Errorf("argument %d of %s has the unsupported type %T", i+1, procedure, arg)
 		}
 	}
 	return string(append(statement, ')')), nil
+}
+
+// appendArg returns nil if the argument's type is not supported.
+func appendArg(statement []byte, arg any) []byte {
+	switch arg := arg.(type) {
+	case nil:
+		return append(statement, "NULL"...)
+	case bool:
+		return strconv.AppendBool(statement, arg)
+	case int:
+		return strconv.AppendInt(statement, int64(arg), 10)
+	case int64:
+		return strconv.AppendInt(statement, arg, 10)
+	case string:
+		return appendArg(statement, append([]byte{}, arg...))
+	case []byte:
+		if arg == nil {
+			return appendArg(statement, nil)
+		}
+		return append(hex.AppendEncode(append(statement, "x'"...), arg), '\'')
+	case expiringArg:
+		statement = appendArg(fmt.Appendf(statement, "IF(%s <= %d,", clockToken, arg.until), arg.value)
+		return append(appendArg(append(statement, ','), arg.void), ')')
+	}
+	return nil
 }
 
 // discard closes a connection instead of returning it to the pool.

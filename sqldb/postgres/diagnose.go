@@ -117,8 +117,10 @@ type serverState struct {
 	started  string // identifies the server behind an address
 }
 
-// settingsQuery reads only what every user may read.
-const settingsQuery = `SELECT current_setting('server_version'), current_setting('fsync'), current_setting('synchronous_commit'),
+// settingsQuery reads only what every user may read. It reports synchronous_commit as it applies to the driver's transactions.
+const settingsQuery = `SELECT current_setting('server_version'), current_setting('fsync'),
+	CASE WHEN current_setting('synchronous_commit') = 'off' AND has_function_privilege('set_config(text, text, boolean)', 'EXECUTE')
+		THEN 'on' ELSE current_setting('synchronous_commit') END,
 	current_setting('synchronous_standby_names'), pg_is_in_recovery(),
 	current_setting('transaction_read_only') = 'on', (pg_postmaster_start_time() AT TIME ZONE 'UTC')::text,
 	(SELECT sum(numbackends) FROM pg_stat_database)::bigint,
@@ -149,7 +151,8 @@ func (s server) checkSettings(ctx context.Context) (state serverState) {
 	case fsync == "off":
 		s.Add(checkup.Durability, checkup.Warning, "set fsync = on", "fsync is off, so %s", checkup.CrashRisk)
 	case commit == "off":
-		s.Add(checkup.Durability, checkup.Warning, "set synchronous_commit = on, at least for this role", "synchronous_commit is off, so %s", checkup.CrashRisk)
+		s.Add(checkup.Durability, checkup.Warning, "set synchronous_commit = on, at least for this role",
+			"synchronous_commit is off, and the role may not call set_config to override it, so %s", checkup.CrashRisk)
 	default:
 		s.OK(checkup.Durability, "every commit is synced to disk")
 	}

@@ -50,12 +50,12 @@ func dialect() sqldb.Dialect {
 		DDL:           ddl,
 		Verify:        verifyReplicated,
 		Acquire:       acquire,
-		Renew:         renew,
+		Renew:         synchronously(renew),
 		Rewind:        rewind,
 		FromNow:       func(microseconds string) string { return "clock_timestamp() + " + microseconds + micros },
 		NeverShortens: true,
-		Release:       release,
-		Reassign:      reassign,
+		Release:       synchronously(release),
+		Reassign:      synchronously(reassign),
 		Queried:       true,
 		Get:           func(table string) string { return list(table, "name = $1") },
 		List:          func(table string) string { return list(table, "name >= $1 AND starts_with(name, $1)") + byName },
@@ -144,12 +144,19 @@ UNION ALL
 SELECT {columns} FROM {table} WHERE name = $1 AND id <> $2 AND NOT EXISTS (SELECT FROM taken)`)
 }
 
-// acquire is like plainAcquire, but a refused attempt commits without waiting for the disk or a replica. Such an
-// attempt changes nothing, but it locks the row, so the holder's release has to wait for its commit. The statement must
-// run in its own transaction.
+// acquire is like plainAcquire, but a grant commits synchronously, and a refused attempt without waiting for the disk or a
+// replica. Such an attempt changes nothing, but it locks the row, so the holder's release has to wait for its commit. The
+// statement must run in its own transaction.
 func acquire(table string) string {
-	return plainAcquire(table) + `
+	return strings.Replace(plainAcquire(table), "SELECT * FROM taken", "SELECT * FROM taken WHERE "+synchronous, 1) + `
 	AND CASE WHEN NOT EXISTS (SELECT FROM taken) THEN set_config('synchronous_commit', 'off', true) = 'off' END`
+}
+
+// synchronously makes an UPDATE of one row commit synchronously.
+func synchronously(update func(table string) string) func(table string) string {
+	return func(table string) string {
+		return strings.Replace(update(table), " RETURNING ", " AND "+synchronous+" RETURNING ", 1)
+	}
 }
 
 // renew returns the renewal statement. A delayed renewal does not overwrite a newer value; see driver.Supersedes.

@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
@@ -39,6 +40,16 @@ func verifyReplicated(conn *sql.Conn) (err error) {
 
 // emptyCommit returns the statement for routines.Ops.Commit. A transaction waits for standbys only if it has written.
 func emptyCommit(table string) string {
-	return doBlock(fmt.Sprintf(`INSERT INTO %[1]s_lanes VALUES ('', pg_backend_pid(), 0);
+	return doBlock(fmt.Sprintf(`IF current_setting('synchronous_commit') = 'off' THEN SET LOCAL synchronous_commit = on; END IF;
+	INSERT INTO %[1]s_lanes VALUES ('', pg_backend_pid(), 0);
 	DELETE FROM %[1]s_lanes WHERE session = '' AND lane = pg_backend_pid();`, table))
+}
+
+// synchronous is a condition that is always true, and makes the transaction wait for the disk even if the database's default is
+// not to. The server evaluates it once, before the rest of its query, which may then choose otherwise.
+const synchronous = `(SELECT CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) = 'on' ELSE true END)`
+
+// setConfigDenied reports whether a statement has failed because the user may not call set_config.
+func setConfigDenied(err error) bool {
+	return sqlState(err) == "42501" && strings.Contains(err.Error(), "set_config")
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -112,7 +111,7 @@ func newLeaser(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, releases *listener
 	return &listeningStore{store, releases}, nil
 }
 
-// A store falls back to plainAcquire if the user is not allowed to call set_config.
+// A store falls back to statements that leave synchronous_commit as it is if the user is not allowed to call set_config.
 type store struct {
 	*sqldb.Store
 	plain           *sqldb.Store
@@ -126,7 +125,7 @@ func newStore(db *sql.DB, d sqldb.Dialect, o *sqldb.Options, owned bool) (s *sto
 	if err != nil {
 		return nil, err
 	}
-	d.Acquire = plainAcquire
+	d.Acquire, d.Renew, d.Release, d.Reassign = plainAcquire, renew, release, reassign
 	s.plain, err = sqldb.NewStore(db, d, o, owned)
 	return s, err
 }
@@ -162,15 +161,38 @@ func (s *store) checkEncoding(ctx context.Context, name string) error {
 	return err
 }
 
-func (s *store) acquireOnce(ctx context.Context, want driver.Lease, ttl time.Duration) (driver.Lease, error) {
+func (s *store) acquireOnce(ctx context.Context, want driver.Lease, ttl time.Duration) (got driver.Lease, err error) {
+	err = s.write(func(leases *sqldb.Store) (err error) {
+		got, err = leases.Acquire(ctx, want, ttl)
+		return err
+	})
+	return got, err
+}
+
+// Renew implements driver.Leaser.
+func (s *store) Renew(ctx context.Context, lease driver.Lease, ttl time.Duration) error {
+	return s.write(func(leases *sqldb.Store) error { return leases.Renew(ctx, lease, ttl) })
+}
+
+// Release implements driver.Leaser.
+func (s *store) Release(ctx context.Context, lease driver.Lease) error {
+	return s.write(func(leases *sqldb.Store) error { return leases.Release(ctx, lease) })
+}
+
+// Reassign implements driver.Leaser.
+func (s *store) Reassign(ctx context.Context, lease driver.Lease, id string) error {
+	return s.write(func(leases *sqldb.Store) error { return leases.Reassign(ctx, lease, id) })
+}
+
+// write calls request with the statements that the user may execute.
+func (s *store) write(request func(*sqldb.Store) error) error {
 	if !s.setConfigDenied.Load() {
-		got, err := s.Store.Acquire(ctx, want, ttl)
-		if !errors.Is(err, driver.ErrDenied) || !strings.Contains(err.Error(), "set_config") {
-			return got, err
+		if err := request(s.Store); !setConfigDenied(err) {
+			return err
 		}
 		s.setConfigDenied.Store(true)
 	}
-	return s.plain.Acquire(ctx, want, ttl)
+	return request(s.plain)
 }
 
 // DialLeases is like [Dial], but returns a lease client, which has only mutexes and elections, does not serve waiters in FIFO

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/sqldb"
+	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
 // A caller calls the functions in the schema.
@@ -21,19 +23,42 @@ type caller struct {
 	table      string
 	statements sync.Map    // by routine
 	strict     atomic.Bool // the default isolation level is not READ COMMITTED
+	// If the user may not call set_config, only an explicit transaction can override the default of synchronous_commit.
+	setConfigDenied, asynchronous atomic.Bool
 }
 
 // call implements routines.Caller.
 func (c *caller) call(ctx context.Context, conn *sql.Conn, routine string, args []any, read func(*sql.Rows) error) error {
+	statement := c.statement(routine, len(args))
+	if until := routines.Until(ctx); until != 0 { // the server evaluates the subquery before it calls the function
+		args = append(slices.Clip(args), until)
+		statement += " AND (SELECT " + clockToken + " <= $" + strconv.Itoa(len(args)) + "::bigint)"
+	}
+	if !c.setConfigDenied.Load() {
+		if err := c.run(ctx, conn, statement+" AND "+synchronous, args, read); !setConfigDenied(err) {
+			return err
+		}
+		var off bool
+		if err := conn.QueryRowContext(ctx, "SELECT current_setting('synchronous_commit') = 'off'").Scan(&off); err != nil {
+			return err
+		}
+		c.asynchronous.Store(off)
+		c.setConfigDenied.Store(true)
+	}
+	return c.run(ctx, conn, statement, args, read)
+}
+
+// run runs a query in its own transaction.
+func (c *caller) run(ctx context.Context, conn *sql.Conn, statement string, args []any, read func(*sql.Rows) error) error {
 	query := func(q sqldb.Tx) error {
-		rows, err := q.QueryContext(ctx, c.statement(routine, len(args)), args...)
+		rows, err := q.QueryContext(ctx, statement, args...)
 		if err != nil {
 			return err
 		}
 		defer rows.Close()
 		return read(rows)
 	}
-	if !c.strict.Load() {
+	if !c.strict.Load() && !c.asynchronous.Load() {
 		if err := query(conn); sqlState(err) != wrongIsolation {
 			return err
 		}
@@ -47,6 +72,11 @@ func (c *caller) call(ctx context.Context, conn *sql.Conn, routine string, args 
 	// A client that pauses before it commits would block other clients.
 	if _, err := tx.ExecContext(ctx, "SET LOCAL idle_in_transaction_session_timeout = '1s'"); err != nil {
 		return err
+	}
+	if c.asynchronous.Load() {
+		if _, err := tx.ExecContext(ctx, "SET LOCAL synchronous_commit = on"); err != nil {
+			return err
+		}
 	}
 	if err := query(tx); err != nil {
 		return err

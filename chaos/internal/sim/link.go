@@ -177,7 +177,7 @@ func (l *link) roundTrip(op string, write bool, request func(context.Context) (a
 		return nil, errReset
 	}
 	reply, err := request(context.Background())
-	// Drivers never resend a Swap that may have been applied, because a copy could recreate a register that was deleted.
+	// Drivers never resend a Swap that may have been applied, and only some of them reject a prompt copy of a creation.
 	if write && op != "Swap" && op != "SwapBatch" && op != "CreateItems" && op != "SwapItems" && l.hits(duplicates) {
 		deliverLate()
 	}

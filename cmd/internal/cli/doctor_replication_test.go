@@ -111,7 +111,7 @@ func TestDoctorPostgresLogicalClient(t *testing.T) {
 	execSQL(t, openSQL(t, "pgx", subscriber), "CREATE SUBSCRIPTION cdc CONNECTION '"+local+"' PUBLICATION cdc WITH (create_slot = false)")
 	awaitReplication(t, url, checkup.Warning, `matches "cdc"`)
 	awaitReplication(t, url+"&user=ann", checkup.Warning, `matches "cdc"`)
-	doctor(t, local).finds(checkup.SingleMember, checkup.Info, "no replica")
+	doctor(t, local+"&synchronous_commit=local").finds(checkup.SingleMember, checkup.Info, "no replica")
 }
 
 // mysqlUsers creates a database with a lock table, and returns its name and the URLs of root and of a user with the documented grants.

@@ -56,7 +56,11 @@ func TestDoctorPostgres(t *testing.T) {
 		severity     checkup.Severity
 		text         string
 	}{
-		{"ALTER ROLE ann SET synchronous_commit = off", "ALTER ROLE ann RESET ALL", checkup.Durability, checkup.Warning, "synchronous_commit is off"},
+		{"ALTER ROLE ann SET synchronous_commit = off", "ALTER ROLE ann RESET ALL", checkup.Durability, checkup.OK, "every commit is synced"},
+		{
+			"ALTER ROLE ann SET synchronous_commit = off; REVOKE EXECUTE ON FUNCTION set_config FROM PUBLIC",
+			"ALTER ROLE ann RESET ALL; GRANT EXECUTE ON FUNCTION set_config TO PUBLIC", checkup.Durability, checkup.Warning, "synchronous_commit is off",
+		},
 		{"ALTER ROLE ann SET default_transaction_read_only = on", "ALTER ROLE ann RESET ALL", checkup.ReadOnly, checkup.Critical, "the primary is read-only"},
 		{"ALTER ROLE ann CONNECTION LIMIT 5", "ALTER ROLE ann CONNECTION LIMIT -1", checkup.ConnectionLimit, checkup.Warning, "of 5 connections"},
 		{"ALTER TABLE distributed_locks SET UNLOGGED", "ALTER TABLE distributed_locks SET LOGGED", checkup.Durability, checkup.Warning, "unlogged"},

@@ -65,6 +65,7 @@ var verbs = map[string]func(a *actor, arg string){
 	"putmany":    func(a *actor, _ string) { a.putMany() },
 	"replace":    func(a *actor, _ string) { a.replaceMany() },
 	"set":        func(a *actor, _ string) { a.set() },
+	"create":     func(a *actor, _ string) { a.create() },
 	"delete":     func(a *actor, _ string) { a.deleteBatch() },
 	"upgrade":    func(a *actor, _ string) { a.upgrade() },
 	"downgrade":  func(a *actor, _ string) { a.downgrade() },
@@ -212,7 +213,7 @@ func (a *actor) replaceMany() {
 		{Value: "latest", Options: recipes.PutOptions{ID: "x", Replace: true}}, {Value: "latest", Options: recipes.PutOptions{ID: "y", Replace: true}},
 	})
 	a.report("replace", err)
-	if outcomes[1].Status == recipes.PutAdded {
+	if outcomes[1].Status == recipes.PutAdded && (a.name != subject || !a.run.scenario.staysDeleted) { // or else it is superseded too
 		a.run.recordItem("y")
 	}
 }

@@ -13,7 +13,7 @@
 //   - no two clients have conflicting holds at the same time (exclusion),
 //   - fencing tokens increase (token order),
 //   - every waiter is granted the lock and every item is processed in the end (progress),
-//   - a deletion removes no later version of a register, and
+//   - a deletion removes no later version of a register, a late creation undoes no deletion, and
 //   - nothing stays in the store, although all sessions are still alive (leftovers).
 //
 // Lease scenarios also check that a published value is never replaced by an older one, and that a broken

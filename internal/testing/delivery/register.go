@@ -27,6 +27,12 @@ func (a *actor) set() {
 	a.report("set", err)
 }
 
+// create writes the register's first value, which is not part of the history.
+func (a *actor) create() {
+	_, err := a.recipes().register.CompareAndSwap(a.run.ctx, 0, 0)
+	a.report("create", err, recipes.ErrConflict)
+}
+
 // deleteBatch reads the register, and deletes that version as a batch.
 func (a *actor) deleteBatch() {
 	snapshot, err := a.recipes().register.Snapshot(a.run.ctx)
@@ -55,6 +61,7 @@ func (r *run) checkRegister(ctx context.Context) {
 	current, err := r.witness.(*queueClient).register.Get(ctx)
 	require.NoError(r.t, err)
 	switch {
+	case r.scenario.staysDeleted && r.plan.fault != Late: // the creation may come last, and drivers never send it twice
 	case h.deleted == h.written:
 		require.Zero(r.t, current.Version, "a deleted register still exists")
 	case h.requested < h.written:

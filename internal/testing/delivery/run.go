@@ -238,6 +238,9 @@ func (r *run) checkLeftovers() {
 	})
 	ctx := testwait.Context(r.t)
 	if state, ok := object.State.(recipes.QueueState); ok {
+		if r.scenario.staysDeleted && r.plan.fault == Late {
+			assert.Empty(r.t, state.Items, "a late request has recreated an acknowledged item")
+		}
 		for range state.Items {
 			r.acquireAndRelease(ctx, r.witness.(*queueClient).take)
 		}

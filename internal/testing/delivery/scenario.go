@@ -39,6 +39,8 @@ type scenario struct {
 	cutUntil int
 	// onlyCuts omits the other faults, because another scenario applies them to the same requests.
 	onlyCuts bool
+	// staysDeleted means that the last step deletes what the subject has tried to create, so a Late request must leave nothing.
+	staysDeleted bool
 }
 
 // scenarios are the scenarios for coordination stores.
@@ -150,6 +152,20 @@ var scenarios = []scenario{
 		name:   "replace many",
 		script: "A put x; S replace; A take; B take; A ack; B ack",
 		grants: "A B",
+	},
+	{
+		name:   "put an item that is then acknowledged",
+		script: "S put x; A put x; A take; A ack",
+		grants: "A", staysDeleted: true,
+	},
+	{
+		name:   "replace items that are then acknowledged",
+		script: "S replace; A replace; A take; A ack; A take; A ack",
+		grants: "A A", staysDeleted: true,
+	},
+	{
+		name:   "create a register that is then deleted",
+		script: "S create; A set; A delete", staysDeleted: true,
 	},
 	{
 		name:   "delete a register",

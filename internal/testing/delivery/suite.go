@@ -54,7 +54,13 @@ func RunVariable(t *testing.T, store Store) {
 	runStore(t, store, slices.Concat(scenarios, queuedDetachedScenarios, adaptiveScenarios))
 }
 
+// An EmbeddedStore is a Store that may have no server. It then has no network that could delay a creation, and need not reject one.
+type EmbeddedStore interface{ Embedded() bool }
+
 func runStore(t *testing.T, store Store, scenarios []scenario) {
+	if s, ok := store.(EmbeddedStore); ok && s.Embedded() {
+		scenarios = slices.DeleteFunc(scenarios, func(sc scenario) bool { return sc.staysDeleted })
+	}
 	runAll(t, scenarios, target{
 		ttl:       time.Minute,
 		leftovers: store.Leftovers,

@@ -59,10 +59,10 @@ func TestUnreplicatedCommit(t *testing.T) {
 // testRepeatedWrite repeats a command whose first attempt is visible on the primary, but is on no standby.
 func testRepeatedWrite(t *testing.T, d database) {
 	server := pgserver.Start(t, "-c", "synchronous_standby_names=*")
-	unreplicated := server.Database(t)
+	url := server.Database(t)
+	unreplicated := url + "&synchronous_commit=local"
 	dial(t, unreplicated, 0)
 	lockctl(t, d.cli, unreplicated, 0, "barrier set maintenance")
-	url := unreplicated + "&synchronous_commit=on"
 	lockctl(t, d.cli, url, 69, "barrier set maintenance")
 	server.StartReplica(t)
 	lockctl(t, d.cli, url, 0, "barrier set maintenance")

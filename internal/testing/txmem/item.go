@@ -135,6 +135,9 @@ func (db *DB) complete(items []txstore.Completion, quiet bool) (completed []bool
 // CreateItems implements txstore.ItemOps.
 func (db *DB) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, error) {
 	return query(ctx, db, func() ([]bool, error) {
+		if db.expired(items[0].Until) {
+			return nil, txstore.ErrExpired
+		}
 		created := make([]bool, len(items))
 		for i, w := range items {
 			created[i], w.Quiet = db.matches(w), true
@@ -150,6 +153,9 @@ func (db *DB) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, e
 // SwapItems implements txstore.ItemOps.
 func (db *DB) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) ([]bool, error) {
 	return query(ctx, db, func() ([]bool, error) {
+		if db.expired(swaps[0].Until) {
+			return nil, txstore.ErrExpired
+		}
 		return batch.InOrder(swaps, func(i int) bool {
 			w := txstore.ItemWrite(swaps[i], quiet)
 			matches := db.matches(w)

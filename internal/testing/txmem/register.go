@@ -46,6 +46,9 @@ func (db *DB) deleteIfMatches(w txstore.Write) bool {
 // Swap implements txstore.Ops.
 func (db *DB) Swap(ctx context.Context, w txstore.Write) (txstore.Row, error) {
 	return query(ctx, db, func() (txstore.Row, error) {
+		if db.expired(w.Until) {
+			return txstore.Row{}, txstore.ErrExpired
+		}
 		if !db.matches(w) {
 			return db.registers[w.Register], driver.ErrConflict
 		}

@@ -36,7 +36,10 @@ func New() *DB {
 
 // Backend returns a backend with notifications, as on Redis.
 func (db *DB) Backend() txstore.Backend {
-	return txstore.Backend{Ops: db, Leaser: leaser{db}, Notifier: db, Poll: txstore.DefaultPoll, WatchInbox: true}
+	clock := func(ctx context.Context) (time.Time, error) {
+		return query(ctx, db, func() (time.Time, error) { return db.now(), nil })
+	}
+	return txstore.Backend{Ops: db, Leaser: leaser{db}, Notifier: db, Clock: clock, Poll: txstore.DefaultPoll, WatchInbox: true}
 }
 
 // StepClock moves the database's wall clock forward, or back if d is negative.
@@ -47,6 +50,9 @@ func (db *DB) StepClock(d time.Duration) {
 }
 
 func (db *DB) now() time.Time { return time.Now().Add(db.offset) }
+
+// expired reports whether a request's Write.Until has passed.
+func (db *DB) expired(until time.Time) bool { return !until.IsZero() && db.now().After(until) }
 
 // query runs an operation atomically. The unexported methods of DB may be called only within an operation.
 func query[T any](ctx context.Context, db *DB, operation func() (T, error)) (result T, err error) {

@@ -49,6 +49,7 @@ func tests(d Database) (all []suite.Test) {
 		"ItemStates":                  testItemStates,
 		"ItemRequestsRepeated":        testItemRequestsRepeated,
 		"ItemChangesAreLogged":        testItemChangesAreLogged,
+		"ExpiredCreation":             testExpiredCreation,
 		"ItemSwaps":                   testItemSwaps,
 		"PutManyCommits":              testPutManyCommits,
 		"ItemHeaders":                 testItemHeaders,

@@ -2,6 +2,7 @@ package txtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -220,6 +222,44 @@ func testItemRequestsRepeated(t *testing.T, e env) {
 		require.ErrorIs(t, err, driver.ErrSessionOver)
 		require.True(t, x.peek().Ready && !x.peek().Claimed)
 		require.Equal(t, []string{"c", "b", "a"}, x.list(dispatch.Ready))
+	})
+}
+
+// testExpiredCreation checks that each request that can create a register honors Write.Until.
+func testExpiredCreation(t *testing.T, e env) {
+	e.withBackend(t, e.name, func(ctx context.Context, b txstore.Backend) {
+		if b.Clock == nil {
+			return
+		}
+		now, err := b.Clock(ctx)
+		require.NoError(t, err)
+		write := func(q driver.Queue, until time.Time) txstore.Write {
+			return txstore.Write{Register: q, Value: []byte(storedItem("")), Until: until}
+		}
+		swap := func(w txstore.Write) error { _, err := b.Ops.Swap(ctx, w); return err }
+		item := func(id string) driver.Queue { return txstore.ItemRegister(itemQueue, id) }
+		for register, create := range map[driver.Queue]func(txstore.Write) error{
+			{Space: driver.SpaceRegister, Name: "a"}: swap,
+			item("a"):                                swap,
+			item("b"):                                func(w txstore.Write) error { _, err := b.Ops.CreateItems(ctx, []txstore.Write{w}); return err },
+			item("c"): func(w txstore.Write) error {
+				_, err := b.Ops.SwapItems(ctx, []batch.Swap{{Old: driver.Entry{Queue: w.Register}, Value: w.Value, Until: w.Until}}, false)
+				if errors.Is(err, dispatch.ErrUnsupported) {
+					return swap(w)
+				}
+				return err
+			},
+		} {
+			for _, attempt := range []struct {
+				until time.Time
+				want  error
+			}{{now.Add(-time.Second), txstore.ErrExpired}, {now.Add(time.Hour), nil}} {
+				require.ErrorIs(t, create(write(register, attempt.until)), attempt.want, "%q", register)
+				row, err := b.Ops.Get(ctx, register)
+				require.NoError(t, err)
+				require.Equal(t, attempt.want == nil, row.Version != 0, "%q", register)
+			}
+		}
 	})
 }
 

@@ -48,6 +48,15 @@ func (o Items) call(ctx context.Context, routine string, args ...any) (result, e
 	return r, nil
 }
 
+// callUntil is like call, for a request with a txstore.Write.Until.
+func (o Items) callUntil(ctx context.Context, until time.Time, routine string, args ...any) (result, error) {
+	r, err := o.call(withUntil(ctx, until), routine, args...)
+	if err == nil && len(r) == 0 {
+		return nil, txstore.ErrExpired
+	}
+	return r, err
+}
+
 // jsonList encodes structs of strings and integers.
 func jsonList[T any](list []T) string {
 	text, _ := json.Marshal(list) // those always encode
@@ -126,7 +135,7 @@ func (o Items) CreateItems(ctx context.Context, items []txstore.Write) ([]bool, 
 		list[i], values[i] = listedItem{hexName(w.Register.Name), size + 1, len(w.Value)}, w.Value
 		size += len(w.Value)
 	}
-	r, err := o.call(ctx, "put", jsonList(list), nonNull(slices.Concat(values...)))
+	r, err := o.callUntil(ctx, items[0].Until, "put", jsonList(list), nonNull(slices.Concat(values...)))
 	exists := map[string]bool{}
 	for _, row := range r.rows("exists") {
 		exists[row.Queue.Name] = true
@@ -156,7 +165,7 @@ func (o Items) SwapItems(ctx context.Context, swaps []batch.Swap, quiet bool) (a
 		list[i] = listedSwap{listedItem{hexName(w.Register.Name), len(values) + 1, len(w.Value)}, w.Old, s.InPlace}
 		values = append(values, w.Value...)
 	}
-	r, err := o.call(ctx, "swap_items", jsonList(list), values, quiet)
+	r, err := o.callUntil(ctx, swaps[0].Until, "swap_items", jsonList(list), values, quiet)
 	for _, rec := range r {
 		applied = append(applied, rec.tag == "written")
 	}

@@ -116,8 +116,12 @@ func (o *Ops) Swap(ctx context.Context, w txstore.Write) (txstore.Row, error) {
 	if w.Value != nil {
 		value = w.Value
 	}
-	r, err := o.call(ctx, "swap", w.Register.Space, []byte(w.Register.Name), int64(w.Old), value, w.Quiet)
-	if errors.Is(err, driver.ErrConflict) {
+	r, err := o.call(withUntil(ctx, w.Until), "swap", w.Register.Space, []byte(w.Register.Name), int64(w.Old), value, w.Quiet)
+	conflict := errors.Is(err, driver.ErrConflict)
+	if !w.Until.IsZero() && (err == nil && len(r) == 0 || conflict && r[0].Version == 0) {
+		return txstore.Row{}, txstore.ErrExpired
+	}
+	if conflict {
 		return r[0].Row, err
 	}
 	written, err := r.require("written", err)
