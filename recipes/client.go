@@ -127,7 +127,7 @@ type Client struct {
 	freezes freezeCache
 	shared  sharedReads
 
-	markersPruned sync.Map // the time of the last pruneMarkers, by space
+	latchesPruned, barriersPruned atomic.Int64 // see pruneMarkers
 
 	sessions *sessionSlot
 	// entering limits the concurrent requests of all private slots to join a queue. Those to open a session count as the zero queue.

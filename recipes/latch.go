@@ -230,6 +230,6 @@ func (l *Latch) Remove(ctx context.Context) error {
 	if _, err := v.Swap(ctx, marker); err != nil {
 		return err
 	}
-	l.state.client.pruneMarkers(ctx, driver.SpaceLatch)
+	l.state.client.pruneMarkers(ctx, driver.SpaceLatch, &l.state.client.latchesPruned)
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -26,12 +27,13 @@ func isMarker(e driver.Entry) bool {
 	return e.Queue.Space == driver.SpaceBarrier && readBarrierState(e) == nil || e.Queue.Space == driver.SpaceLatch && readLatchState(e) == nil
 }
 
-// pruneMarkers deletes the old markers in a space, which would accumulate if names are not reused.
-func (c *Client) pruneMarkers(ctx context.Context, space string) {
-	if last, ok := c.markersPruned.Load(space); ok && time.Since(last.(time.Time)) < markerPruneInterval {
+// pruneMarkers deletes the old markers in a space, which would accumulate if names are not reused. last is the Unix time of the
+// client's previous search.
+func (c *Client) pruneMarkers(ctx context.Context, space string, last *atomic.Int64) {
+	if time.Since(time.Unix(last.Load(), 0)) < markerPruneInterval {
 		return
 	}
-	c.markersPruned.Store(space, time.Now())
+	last.Store(time.Now().Unix())
 	entries, err := c.list(ctx, driver.Scope{Space: space, Prefix: true})
 	if err == nil {
 		err = c.deleteValues(ctx, slices.DeleteFunc(entries, func(e driver.Entry) bool {
