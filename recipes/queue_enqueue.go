@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/lockctl/lockctl/internal/dispatch"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // Stage implements sqldb.Enqueue and postgres.EnqueuePgx, which add items in the application's transaction. It is intended
@@ -56,7 +57,16 @@ func (p *bulkPut[T]) allBatches() (batches [][]dispatch.NewItem) {
 		}
 		batch := make([]dispatch.NewItem, len(g.swaps))
 		for k, s := range g.swaps {
-			batch[k] = dispatch.NewItem{Register: s.Old.Queue, Value: s.Value, Generated: p.generated(g.indexes[k])}
+			i := g.indexes[k]
+			batch[k] = dispatch.NewItem{Register: s.Old.Queue, Value: s.Value, Generated: p.generated(i)}
+			if !p.generated(i) && !p.items[i].Options.KeepExisting {
+				batch[k].Check = func(stored []byte) error {
+					if p.statusBeside(i, readRecord(driver.Entry{Queue: s.Old.Queue, Value: stored}).Value) == PutConflict {
+						return fmt.Errorf("items[%d]: %w", i, errOtherValue)
+					}
+					return nil
+				}
+			}
 		}
 		batches, p.next = append(batches, batch), g.indexes[len(batch)-1]+1
 	}

@@ -123,7 +123,7 @@ func (o *PutOptions) validate() error {
 
 // newRecord returns the record of an item that is put at the time now.
 func (q *Queue[T]) newRecord(putID string, now time.Time, value json.RawMessage, opts *PutOptions) itemRecord {
-	rec := itemRecord{Write: putID, By: q.client.opts.Owner, At: now.UTC(), Priority: opts.Priority, Value: value}
+	rec := itemRecord{Write: putID, By: q.client.opts.Owner, At: now.UTC(), MaxItems: q.maxItems(), Priority: opts.Priority, Value: value}
 	if opts.Delay > 0 {
 		rec.Due = rec.At.Add(opts.Delay)
 	}

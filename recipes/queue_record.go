@@ -18,9 +18,10 @@ import (
 
 // itemRecord is the stored form of an item. Servers read some of its fields; see dispatch.Header.
 type itemRecord struct {
-	Write     string          `json:"write"` // unique per write, so that a writer can recognize its own; see putID
-	By        Owner           `json:"by"`    // the producer
-	At        time.Time       `json:"at"`    // the time of the Put, by the producer's clock
+	Write     string          `json:"write"`               // unique per write, so that a writer can recognize its own; see putID
+	By        Owner           `json:"by"`                  // the producer
+	At        time.Time       `json:"at"`                  // the time of the Put, by the producer's clock
+	MaxItems  int             `json:"max_items,omitempty"` // the producer's limit; see Object.Usage
 	Priority  int             `json:"priority,omitempty"`
 	First     uint64          `json:"first,omitempty"` // the revision of the Put; 0 until the item is rewritten
 	Due       time.Time       `json:"due,omitzero"`
@@ -66,7 +67,7 @@ func (r *itemRecord) keepOrder(entry driver.Entry) {
 func (r *itemRecord) info(id string) *ItemInfo {
 	return &ItemInfo{
 		ID: id, Priority: r.Priority, Attempts: r.Attempts, By: r.By, At: r.At, Due: r.Due, Dead: deadReason(r.Dead), first: r.First,
-		LastError: r.lastError(), after: r.After,
+		LastError: r.lastError(), after: r.After, maxItems: r.MaxItems,
 	}
 }
 

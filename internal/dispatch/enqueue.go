@@ -25,4 +25,6 @@ type NewItem struct {
 	Register  driver.Queue
 	Value     []byte
 	Generated bool // the ID is random, so no other client writes to the register
+	// Check returns an error if the item must not be skipped in favor of the register's stored value. It may be nil.
+	Check func(stored []byte) error
 }

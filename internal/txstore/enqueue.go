@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/internal/dispatch"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -47,6 +49,7 @@ const (
 	maxCountAge = time.Minute
 	// maxCountedQueues bounds the memory of a client that generates the names of its queues.
 	maxCountedQueues = 4096
+	checkConcurrency = 4
 )
 
 // An enqueuer is the state that a Store keeps between calls of Enqueue.
@@ -88,12 +91,36 @@ func (s *Store) Enqueue(ctx context.Context, tx any, request dispatch.Enqueue) e
 	if err := e.reserve(ctx, countKey{request.Queue, request.MaxItems}, n); err != nil {
 		return err
 	}
+	if err := e.checkIDs(ctx, request); err != nil {
+		return err
+	}
 	if err := e.stage(ctx, tx, request); err != nil {
 		return err
 	}
 	e.publishAfterCommit(request.Queue)
 	s.pruneOccasionally(n)
 	return nil
+}
+
+// checkIDs checks the items against the committed ones with the same IDs. Like reserve, it does not read in the transaction.
+func (e *enqueuer) checkIDs(ctx context.Context, request dispatch.Enqueue) error {
+	items := slices.DeleteFunc(slices.Concat(request.Batches...), func(item dispatch.NewItem) bool { return item.Check == nil })
+	if len(items) == 0 || e.ops.PoolExhausted() {
+		return nil
+	}
+	bounded, cancel := context.WithTimeout(ctx, lookupWait)
+	defer cancel()
+	err := parallel.For(bounded, len(items), checkConcurrency, func(ctx context.Context, i int) error {
+		row, err := e.store.ops.Get(ctx, items[i].Register)
+		if err != nil || row.Value == nil {
+			return err
+		}
+		return items[i].Check(row.Value)
+	})
+	if !errors.Is(err, recipes.ErrConflict) && bounded.Err() != nil { // the transaction may hold the last connection
+		return ctx.Err()
+	}
+	return err
 }
 
 func (e *enqueuer) stage(ctx context.Context, tx any, request dispatch.Enqueue) error {

@@ -196,7 +196,7 @@ const (
 	SpaceBarrier  = "barrier"  // registers that have a value while a barrier is set
 	SpaceGroup    = "group"    // Group members
 	SpaceOnce     = "once"     // callers that run a Once operation, with the key as the part name
-	SpaceResult   = "result"   // registers that store the results of a Once with retention by count
+	SpaceResult   = "result"   // registers with the results of a Once from v0.2.0 or earlier
 	SpaceJob      = "job"      // registers that store the state of package job
 	SpaceRate     = "rate"     // registers that store the state of package ratelimit
 	SpaceRefused  = "refused"  // registers that list each rate limiter's most rejected keys

@@ -68,7 +68,7 @@ func Run(t *testing.T, d Database) {
 	require.NoError(t, d.Migrate(d.Other))
 	tests := map[string]func(*Env){
 		"Rollback": testRollback, "Options": testOptions, "Many": testMany, "Log": testLog, "WakeUp": testWakeUp,
-		"Limit": testLimit, "OneConnection": testOneConnection, "Rejected": testRejected,
+		"Limit": testLimit, "OneConnection": testOneConnection, "Rejected": testRejected, "OtherValue": testOtherValue,
 	}
 	if !d.SingleWriter {
 		tests["Outdated"] = testOutdated
@@ -82,10 +82,10 @@ func Run(t *testing.T, d Database) {
 	}
 }
 
-// Items returns items whose ID is the value without any trailing apostrophes.
+// Items returns items whose ID is the value without any trailing apostrophes, and that yield to an item with their ID.
 func Items(values ...string) (items []recipes.PutItem[string]) {
 	for _, value := range values {
-		items = append(items, recipes.PutItem[string]{Value: value, Options: recipes.PutOptions{ID: strings.TrimRight(value, "'")}})
+		items = append(items, recipes.PutItem[string]{Value: value, Options: recipes.PutOptions{ID: strings.TrimRight(value, "'"), KeepExisting: true}})
 	}
 	return items
 }
@@ -200,6 +200,19 @@ func testOptions(e *Env) {
 		require.Equal(e, want, item.Value)
 		require.NoError(e, item.Ack(e.ctx))
 	}
+}
+
+func testOtherValue(e *Env) {
+	e.Put("a")
+	tx := e.Begin(sql.LevelDefault)
+	for value, want := range map[string]error{"a": nil, "another": recipes.ErrConflict} {
+		_, err := sqldb.Enqueue(e.ctx, tx, e.Queue,
+			recipes.PutItem[string]{Value: "beside " + value}, recipes.PutItem[string]{Value: value, Options: recipes.PutOptions{ID: "a"}})
+		require.ErrorIs(e, err, want)
+	}
+	require.NoError(e, tx.Commit())
+	e.awaitRows(2)
+	require.Equal(e, []string{"a", "beside a"}, e.Drain())
 }
 
 func testMany(e *Env) {

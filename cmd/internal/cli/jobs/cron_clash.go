@@ -48,11 +48,11 @@ func similarLabels(a, b string) bool {
 
 // A crontabIdentity describes a process's crontab without revealing its contents.
 type crontabIdentity struct {
-	Session   string    `json:"session"`
-	Started   time.Time `json:"started"`
-	Path      uint32    `json:"path"`      // see pathDigest
-	Variables string    `json:"variables"` // see crontab.File.Digests
-	Versions  []string  `json:"versions"`  // the digests of the files that the process has loaded, oldest first
+	Session   string
+	Started   time.Time
+	Path      uint32   // see pathDigest
+	Variables string   // see crontab.File.Digests
+	Versions  []string // the digests of the files that the process has loaded, oldest first
 }
 
 func pathDigest(path string) uint32 { return crc32.ChecksumIEEE([]byte(withoutRelease(path))) }

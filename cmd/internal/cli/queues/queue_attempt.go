@@ -73,7 +73,11 @@ func (w *queueWorker) itemEnv(i *item, text string) []string {
 func (w *queueWorker) print(i *item) error {
 	w.outputMu.Lock()
 	defer w.outputMu.Unlock()
-	return cmdrun.WriteResult(w.Env, output.CompactValue(i.Value), takeJSON{
+	text := output.PlainValue(i.Value)
+	if strings.ContainsAny(text, "\r\n") && !w.o.single() { // each item has one line
+		text = output.CompactValue(i.Value)
+	}
+	return cmdrun.WriteResult(w.Env, text, takeJSON{
 		Header: output.NewHeader(w.Conn, w.Name),
 		ID:     i.ID(), Attempt: i.Attempt(), Token: statejson.Token(i.Token()), Value: i.Value,
 	})
