@@ -29,6 +29,7 @@ type holder struct {
 
 	orders      control // as last read
 	ordersStale bool    // orders must be read again before the next step
+	probed      bool    // so must the state
 	refused     string  // the ID of the last request that this holder has refused
 }
 
@@ -42,9 +43,6 @@ func (h *holder) runTicks(ctx context.Context) error {
 		return err
 	}
 	if err := h.recordLate(); err != nil {
-		return err
-	}
-	if err := h.withdrawLate(); err != nil {
 		return err
 	}
 	if err := h.compareClock(ctx); err != nil {
@@ -71,8 +69,14 @@ func (h *holder) runTicks(ctx context.Context) error {
 func (h *holder) advance(ctx context.Context) (handOver bool, err error) {
 	select {
 	case <-h.hold.Probed():
-		h.ordersStale = true
+		h.probed = true
 	default:
+	}
+	if h.probed {
+		h.probed, h.ordersStale = false, true
+		if err := h.load(ctx); err != nil { // see returnUnstarted
+			return false, err
+		}
 	}
 	if h.ordersStale {
 		if err := h.loadControl(ctx); err != nil {
@@ -179,7 +183,7 @@ func (h *holder) wait(ctx context.Context, until time.Time, recheck bool) (relea
 	case <-fired:
 	case <-due:
 	case <-h.hold.Probed():
-		h.ordersStale = true
+		h.probed = true
 	case <-ctx.Done():
 	case request := <-h.hold.Asked():
 		h.emit(Event{Kind: Asked, Request: request})
@@ -251,28 +255,13 @@ func (h *holder) write(next record) error {
 }
 
 // withdraw undoes the claim of an attempt that never started, for example because Run's context was canceled in the
-// meantime. If the lock was lost instead, see withdrawLate.
+// meantime. If the lock was lost instead, see returnUnstarted.
 func (h *holder) withdraw(cause error, before record) error {
 	if err := h.write(before); err != nil && !errors.Is(err, errChanged) {
 		return oneline.Join(cause, err)
 	}
+	h.unstarted = nil
 	return cause
-}
-
-// A claim is an attempt with the record that preceded it.
-type claim struct {
-	attempt Attempt
-	before  record
-}
-
-// withdrawLate undoes a claim of this process's previous hold whose run never started, so that an outage at that moment does not
-// cost the tick. It does nothing if another process has written since, because that process has abandoned the attempt.
-func (h *holder) withdrawLate() error {
-	c, r := h.unstarted, h.known.Value
-	if c == nil || !c.attempt.same(r.Current) || r.Write != c.before.Write+1 {
-		return nil
-	}
-	return h.withdraw(nil, c.before)
 }
 
 // perform calls the work function for a claimed attempt and records the outcome, even if the function panics.

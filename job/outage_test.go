@@ -2,11 +2,13 @@ package job
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -62,29 +64,45 @@ func TestStopDuringOutage(t *testing.T) {
 
 // Replies stop after each request on the way to a run, until the lock has long been lost. One of them is that to the claim.
 func TestTickSurvivesOutage(t *testing.T) {
+	t.Run("alone", func(t *testing.T) { testTickSurvivesOutage(t, false) })
+	t.Run("standby", func(t *testing.T) { testTickSurvivesOutage(t, true) })
+}
+
+func testTickSurvivesOutage(t *testing.T, standby bool) {
 	for before, stalled := int32(1), true; stalled && !t.Failed(); before++ {
 		synctest.Test(t, func(t *testing.T) {
-			link, tick := new(memory.Link), time.Now().Add(time.Hour)
-			var requests atomic.Int32
+			server, link, tick := memory.NewServer(), new(memory.Link), time.Now().Add(time.Hour)
+			var requests, runs atomic.Int32
 			trace := &recipes.Trace{Requested: func(_ context.Context, r recipes.RequestInfo) {
 				if r.Op != "renew" && !time.Now().Before(tick) && requests.Add(1) == before {
 					link.StallReplies()
 					time.AfterFunc(10*time.Minute, link.Resume)
 				}
 			}}
-			client, err := memory.Open(memory.NewServer(), &memory.Options{TTL: 5 * time.Minute, Link: link, Client: recipes.ClientOptions{Trace: trace}})
-			require.NoError(t, err)
-			defer client.Close()
-			j, err := New(client, "reports", &Options{Every: time.Hour, Notify: func(Event) {}})
-			require.NoError(t, err)
 			ctx, stop := context.WithTimeout(t.Context(), 90*time.Minute)
 			defer stop()
-			runs := 0
-			require.ErrorIs(t, j.Run(ctx, func(context.Context, *Run) error {
-				runs, stalled = runs+1, time.Since(tick) >= 10*time.Minute
-				return nil
-			}), context.DeadlineExceeded)
-			require.Equal(t, 1, runs, "outage after %d requests", before)
+			var processes sync.WaitGroup
+			start := func(opts *memory.Options) {
+				client, err := memory.Open(server, opts)
+				require.NoError(t, err)
+				j, err := New(client, "reports", &Options{Every: time.Hour, Notify: func(Event) {}})
+				require.NoError(t, err)
+				processes.Go(func() {
+					defer client.Close()
+					assert.ErrorIs(t, j.Run(ctx, func(context.Context, *Run) error {
+						runs.Add(1)
+						stalled = time.Now().After(tick)
+						return nil
+					}), context.DeadlineExceeded)
+				})
+				synctest.Wait()
+			}
+			start(&memory.Options{TTL: 4 * time.Minute, Link: link, Client: recipes.ClientOptions{Trace: trace}})
+			if standby {
+				start(nil)
+			}
+			processes.Wait()
+			require.EqualValues(t, 1, runs.Load(), "outage after %d requests", before)
 			require.True(t, stalled || before > 2, "the outages should have delayed the run")
 		})
 	}
@@ -121,4 +139,21 @@ func TestOverrunAfterStalledClaim(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestUndoneClaimIsTheOnlyChange(t *testing.T) {
+	t.Parallel()
+	own, other := Attempt{Tick: time.Unix(60, 0), Attempt: 1, Token: 7}, Attempt{Tick: time.Unix(60, 0), Attempt: 2, Token: 8}
+	c := claim{attempt: own, before: record{Token: 7, Write: 10}}
+	for name, r := range map[string]record{
+		"another holder's claim": {Token: 8, Write: 11, Current: &other},
+		"a retry":                {Token: 8, Write: 12, Current: &other, Last: &own},
+		"a later skip":           {Token: 8, Write: 13, Last: &own},
+	} {
+		_, err := c.undo(r)
+		require.ErrorIs(t, err, errNoChange, name)
+	}
+	undone, err := c.undo(record{Token: 8, Write: 12, Last: &own})
+	require.NoError(t, err)
+	require.Equal(t, record{Token: 8, Write: 14}, undone)
 }

@@ -126,7 +126,7 @@ func (p *plan) skip(r *record, ticks []time.Time, at situation) step {
 	r.Settled = ticks[len(ticks)-1]
 	late := LateTicks{At: at.now}
 	for _, tick := range ticks {
-		if at.now.Sub(tick) > p.grace && tick.After(at.suspendedUntil) && !r.Last.overran(tick) {
+		if tick.After(at.suspendedUntil) && !r.Last.overran(tick) {
 			late.Latest, late.Count = tick, late.Count+1
 		}
 	}

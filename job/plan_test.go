@@ -206,6 +206,7 @@ func TestPlanRunsOrReportsLateTicks(t *testing.T) {
 	}{
 		"outage":                 {at: 1.5 * hour, want: []string{"run 3600 attempt 1 missed 0"}},
 		"long outage":            {at: 3.5 * hour, want: []string{"skip 2 to 7200", "run 10800 attempt 1 missed 0"}, reported: 2},
+		"just over one interval": {at: 2*hour + 1, want: []string{"skip 1 to 3600", "run 7200 attempt 1 missed 0"}, reported: 1},
 		"pause":                  {at: 2.5 * hour, suspended: 2.5 * hour, want: []string{"skip 2 to 7200"}},
 		"short pause":            {at: hour + 30, suspended: hour + 30, want: []string{"run 3600 attempt 1 missed 0"}},
 		"outage after a pause":   {at: 2.5 * hour, suspended: 1.5 * hour, want: []string{"skip 1 to 3600", "run 7200 attempt 1 missed 0"}},
@@ -222,6 +223,9 @@ func TestPlanRunsOrReportsLateTicks(t *testing.T) {
 
 	s := newScenario(t, Options{}).at(60).expect("run 60 attempt 1 missed 0").at(610).finish(nil).expect("skip 9 to 600")
 	require.Nil(t, s.r.Skipped, "ticks that came due during a run are not late")
+
+	s = newScenario(t, Options{Every: 8 * time.Second}).at(25).expect("skip 2 to 16", "run 24 attempt 1 missed 0")
+	require.Equal(t, 2, s.r.Skipped.Count, "however brief the outage")
 
 	s = newScenario(t, Options{Every: time.Hour, Delivery: AtLeastOnce}).at(hour).expect("run 3600 attempt 1 missed 0")
 	s.at(2.5*hour).failover().expect("abandoned 3600 again true", "run 3600 attempt 2 missed 0").finish(nil)

@@ -126,6 +126,9 @@ func (r *runner) emit(events ...Event) {
 
 // lockAndRun acquires the lock and runs ticks until the lock is lost or released. No work is running when it returns.
 func (r *runner) lockAndRun(ctx context.Context) (err error) {
+	if err := r.returnUnstarted(ctx); err != nil {
+		return err
+	}
 	hold, err := r.lock(ctx)
 	if err != nil {
 		return err

@@ -44,6 +44,7 @@ func TestNearlyFull(t *testing.T) {
 		}
 		require.Contains(t, texts(), "nearly-full mails: has 9 of 10 items; puts fail at the limit, so add workers, remove dead letters or raise the limit")
 
+		time.Sleep(10 * time.Minute)
 		add(9, 100)
 		go c.ReportUsage(ctx, "sessions", func() recipes.Usage { return recipes.Usage{Used: 95, Limit: 100, Unit: "holds and waits"} })
 		require.ElementsMatch(t, []string{

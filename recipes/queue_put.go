@@ -96,7 +96,9 @@ func (q *Queue[T]) put(ctx context.Context, value T, opts *PutOptions, describe 
 		return PutResult{ID: id}, ErrClosed
 	}
 	result, err = q.store(ctx, id, q.newRecord(newPutID(), time.Now(), data, opts), opts, describe)
-	if err != nil {
+	if errors.Is(err, errOutcomeUnknown) {
+		return result, fmt.Errorf("put %s into queue %q: %w; the item may have been added, so retry with its ID", id, q.name, q.client.mapError(err))
+	} else if err != nil {
 		return result, fmt.Errorf("put %s into queue %q: %w", id, q.name, q.client.mapError(err))
 	}
 	return result, nil

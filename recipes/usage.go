@@ -17,6 +17,8 @@ import (
 const (
 	usageGroups   = "lockctl/nearly-full/"
 	usageInterval = 5 * time.Second
+	// producerWindow is how long before the newest item another item still shows the limit of a running producer.
+	producerWindow = 10 * time.Minute
 )
 
 // A Usage is how much of a size limit is in use. Other processes wrote its contents; treat them as untrusted.
@@ -49,13 +51,7 @@ func (o Object) Usage() (u Usage, ok bool) {
 	case OnceState:
 		return Usage{Used: s.Results, Limit: s.MaxKeys, Unit: "results"}, s.Results > 0 && s.MaxKeys > 0
 	case QueueState:
-		var newest time.Time // the latest producer's limit applies
-		for _, item := range s.Items {
-			if item.maxItems > 0 && !item.At.Before(newest) {
-				newest, u.Limit = item.At, item.maxItems
-			}
-		}
-		return Usage{Used: s.Total(), Limit: u.Limit, Unit: "items"}, u.Limit > 0
+		u = Usage{Used: s.Total(), Limit: s.maxItems(), Unit: "items"}
 	}
 	if o.Kind == KindGroup && strings.HasPrefix(o.Name, usageGroups) {
 		for _, e := range o.Entries {
@@ -65,6 +61,22 @@ func (o Object) Usage() (u Usage, ok bool) {
 		}
 	}
 	return u, u.Limit > 0
+}
+
+// maxItems returns the lowest limit of the latest producers, or 0 if it is unknown.
+func (s QueueState) maxItems() (limit int) {
+	var newest time.Time
+	for _, item := range s.Items {
+		if item.maxItems > 0 && item.At.After(newest) {
+			newest = item.At
+		}
+	}
+	for _, item := range s.Items {
+		if item.maxItems > 0 && newest.Sub(item.At) < producerWindow && (limit == 0 || item.maxItems < limit) {
+			limit = item.maxItems
+		}
+	}
+	return limit
 }
 
 // ReportUsage makes it visible that this process is near one of its limits. It warns, and is a member of the group

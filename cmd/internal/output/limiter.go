@@ -78,6 +78,9 @@ func limiterRows(s ratelimit.State) [][2]string {
 		{"leased", leasedText(s)},
 		{"admitted", fmt.Sprint(s.Admitted)}, {"rejected", fmt.Sprint(s.Denied)},
 	}
+	if s.Own {
+		rows = append(rows, [2]string{"set by", "an operator, so code and flags do not change it"})
+	}
 	if s.Config.Shadow || s.ShadowDenied > 0 {
 		rows = append(rows, [2]string{"shadow", fmt.Sprint(s.ShadowDenied, " would have been rejected")})
 	}

@@ -24,6 +24,6 @@ func (p *parser) refuseDifferences(command string) {
 	operators := literal().ReplaceAllString(command, "_")
 	if rest := background().FindString(operators); rest != "" && !waits().MatchString(rest) && !detaches().MatchString(operators) {
 		p.Errorf(p.line, "unlike in cron, a command that & starts in the background would block later runs until it exits, "+
-			"and stop with lockctl; remove the &, or start a daemon with setsid")
+			"and stop with lockctl; remove the &, quote it if it is part of a URL, or start a daemon with setsid")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -21,7 +22,11 @@ type storedJob struct {
 	schedule string
 	aliases  []string // the derived names of edited lines, oldest first
 	sessions []string // of the processes that hold or wait for the job
-	foreign  bool     // its processes are known to read a crontab at another path, or none
+	// otherVariables means that the crontab of each of those processes is known to set other variables.
+	otherVariables bool
+	// justLeft means that the job had processes a moment ago, which may only be restarting.
+	justLeft bool
+	foreign  bool // its processes are known to read a crontab at another path, or none
 }
 
 // A binder assigns a job to each line of a crontab. It performs no I/O.
@@ -119,9 +124,12 @@ func (b *binder) continueStored() {
 		}
 	}
 	related := func(name string) bool {
-		return slices.ContainsFunc(b.stored[name].sessions, func(session string) bool { return peers[session] })
+		s := b.stored[name]
+		return !s.otherVariables && slices.ContainsFunc(s.sessions, func(session string) bool { return peers[session] })
 	}
-	doubtful := func(name string) bool { return len(b.stored[name].sessions) > 0 && !related(name) }
+	doubtful := func(name string) bool {
+		return (len(b.stored[name].sessions) > 0 || b.stored[name].justLeft) && !related(name)
+	}
 	var missing []candidate
 	now := time.Now()
 	for _, name := range slices.Sorted(maps.Keys(b.stored)) {
@@ -133,7 +141,7 @@ func (b *binder) continueStored() {
 		}
 	}
 	for _, i := range b.match(missing, now, func(line, c candidate) bool {
-		return line.program == c.program && (line.ticks == c.ticks || related(c.name))
+		return line.program == c.program && related(c.name) || line.ticks == c.ticks && line.mayRun(c)
 	}) {
 		if doubtful(b.jobs[i]) {
 			b.waiting[i] = true
@@ -166,6 +174,16 @@ func (b *binder) match(candidates []candidate, now time.Time, eligible func(line
 		}
 	}
 	return matched
+}
+
+// wrappers are programs that run their arguments, and that a derived name does not skip.
+var wrappers = []string{"chronic", "cronic", "flock", "ionice", "nohup", "run-one", "runuser", "setpriv", "su", "sudo", "time", "timeout"}
+
+// mayRun reports whether a line can be an edit of other that runs the same program, perhaps with a wrapper added or removed.
+func (c candidate) mayRun(other candidate) bool {
+	program := path.Base(other.program)
+	return c.program == other.program || slices.Contains(wrappers, program) ||
+		slices.ContainsFunc(c.words, func(word string) bool { return path.Base(strings.Trim(word, `"';`)) == program })
 }
 
 // similarity ranks by the program, then by the schedule, and then by the number of common words.

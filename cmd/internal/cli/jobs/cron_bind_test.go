@@ -65,21 +65,25 @@ func TestRestartedLineKeepsItsJob(t *testing.T) {
 	t.Parallel()
 	old := parseLines("@daily bill\n@hourly sync")
 	for name, c := range map[string]struct {
-		text                        string
-		running, foreign, impatient bool
-		want                        string
+		text                                                  string
+		running, foreign, impatient, otherVariables, justLeft bool
+		want                                                  string
 	}{
 		"old process has exited":   {text: "0 0 * * * bill -v", want: "1"},
 		"old process shares a job": {text: "@weekly bill -v\n@hourly sync", running: true, want: "1 2"},
 		"update or application":    {text: "@daily bill -v", running: true, want: "wait"},
 		"no update takes so long":  {text: "@daily bill -v", running: true, impatient: true, want: "own"},
+		"old process restarts":     {text: "@daily bill -v", justLeft: true, want: "wait"},
+		"wrapper added":            {text: "@daily timeout 60 /bin/bill\n@hourly sync", running: true, want: "1 2"},
+		"other variables":          {text: "@weekly bill -v\n@hourly sync", running: true, otherVariables: true, want: "own 2"},
+		"variables and a flag":     {text: "@daily bill -v\n@hourly sync", running: true, otherVariables: true, want: "wait 2"},
 		"other path":               {text: "@daily bill -v", running: true, foreign: true, want: "own"},
 		"other program":            {text: "@daily clean", running: true, want: "own"},
 		"other schedule":           {text: "@weekly bill -v", running: true, want: "own"},
 	} {
 		b := &binder{lines: parseLines(c.text), stored: map[string]storedJob{}, patient: !c.impatient}
 		for _, line := range old {
-			s := storedJob{schedule: line.Schedule, foreign: c.foreign}
+			s := storedJob{schedule: line.Schedule, foreign: c.foreign, otherVariables: c.otherVariables, justLeft: c.justLeft}
 			if c.running {
 				s.sessions = []string{"old"}
 			}
@@ -87,6 +91,13 @@ func TestRestartedLineKeepsItsJob(t *testing.T) {
 		}
 		require.Equal(t, c.want, bindings(b, old), name)
 	}
+}
+
+func TestLineWithoutItsWrapperKeepsItsJob(t *testing.T) {
+	t.Parallel()
+	old := parseLines("@daily timeout 60 bill")
+	b := &binder{lines: parseLines("@daily bill"), stored: map[string]storedJob{old[0].Name: {schedule: "@daily"}}}
+	require.Equal(t, "1", bindings(b, old))
 }
 
 func TestExistingJobIsNotTakenForAnEdit(t *testing.T) {

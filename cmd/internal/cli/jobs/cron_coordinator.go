@@ -19,6 +19,8 @@ const (
 	coordinateInterval = 3 * time.Second
 	// updateTimeout is how long a rolling update may take. Crontabs that differ for longer belong to different applications.
 	updateTimeout = 30 * time.Minute
+	// restartTime is how long the processes of a job that a line waits for must be gone. They may belong to another application.
+	restartTime = 20 * time.Second
 )
 
 // A cronPlan tells the scheduler which jobs to run, or why it must stop.
@@ -39,15 +41,18 @@ type cronCoordinator struct {
 
 	jobs    []cronJob    // the lines that can run, with the names of their jobs
 	waiting map[int]bool // see binder; nil until the lines have been bound
+	// seen has the last time at which each job had a process that this one waited for.
+	seen    map[string]time.Time
+	clashes *clashDetector
 }
 
 // run sends a plan as soon as the backend allows, and another for each change, until ctx is done.
 func (c *cronCoordinator) run(ctx context.Context) {
-	clashes := &clashDetector{Runner: c.Runner, options: c.options}
-	defer clashes.withdraw()
+	c.clashes, c.seen = &clashDetector{Runner: c.Runner, options: c.options}, map[string]time.Time{}
+	defer c.clashes.withdraw()
 	var since time.Time // of the first binding
 	for ; ctx.Err() == nil; retry.Sleep(ctx, coordinateInterval) {
-		clashes.publish(ctx)
+		c.clashes.publish(ctx)
 		before := c.waiting
 		if before == nil || len(before) > 0 {
 			err := c.bind(ctx, before == nil || time.Since(since) < updateTimeout)
@@ -59,7 +64,7 @@ func (c *cronCoordinator) run(ctx context.Context) {
 			continue
 		}
 		since = cmp.Or(since, time.Now())
-		plan := cronPlan{c.jobs, clashes.check(ctx, c.jobs)}
+		plan := cronPlan{c.jobs, c.clashes.check(ctx, c.jobs)}
 		if plan.err != nil || before == nil || len(before) != len(c.waiting) {
 			select {
 			case c.plans <- plan:
@@ -88,6 +93,9 @@ func (c *cronCoordinator) bind(ctx context.Context, patient bool) error {
 	c.jobs = nil
 	for i, line := range c.lines {
 		line.options.Name = b.jobs[i]
+		if b.waiting[i] && len(stored[b.jobs[i]].sessions) > 0 {
+			c.seen[b.jobs[i]] = time.Now()
+		}
 		switch {
 		case !b.waiting[i]:
 			c.jobs = append(c.jobs, line)
@@ -112,7 +120,7 @@ func (c *cronCoordinator) mustRetry(ctx context.Context, err error) bool {
 // listJobs returns the jobs with the crontab's prefix.
 func (c *cronCoordinator) listJobs(ctx context.Context) (map[string]storedJob, error) {
 	objects, err := c.Conn.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindJob}, Prefix: c.options.prefix})
-	stored := map[string]storedJob{}
+	stored, unrelated := map[string]storedJob{}, c.clashes.unrelated(ctx)
 	for _, o := range objects {
 		state, _ := job.StateOf(o) // the job's worker reports malformed data
 		s := storedJob{schedule: state.Schedule}
@@ -129,6 +137,11 @@ func (c *cronCoordinator) listJobs(ctx context.Context) (map[string]storedJob, e
 			owners = append(owners, last.By)
 		}
 		s.foreign = len(owners) > 0 && !slices.ContainsFunc(owners, func(o recipes.Owner) bool { return similarLabels(o.Label, c.Label) })
+		s.justLeft = time.Since(c.seen[o.Name]) < restartTime
+		s.otherVariables = len(s.sessions) > 0 && !slices.ContainsFunc(s.sessions, func(session string) bool {
+			id, differs := unrelated[session]
+			return !differs || id.Variables == c.options.identity.Variables
+		})
 		stored[o.Name] = s
 	}
 	return stored, err

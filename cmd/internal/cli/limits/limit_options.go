@@ -94,6 +94,20 @@ func limitFlagError(err error) error {
 	})
 }
 
+// keepDefaultPolicy selects the stored policy if the flags have the stored rate, and select none.
+// "limit take" and "limit run" have different defaults, and must not keep replacing each other's.
+func (o *limitOptions) keepDefaultPolicy(ctx context.Context, client *recipes.Client, name string, options *ratelimit.Options) {
+	if o.isSet("burst", "policy") || options.Config.Rate.Per <= time.Second {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, backend.RequestTimeout)
+	defer cancel()
+	s, _ := ratelimit.Inspect(ctx, client, name) // the decision reports any error
+	if s.Config.Rate == options.Config.Rate && (s.Config.Policy == ratelimit.Window || s.Config.Burst == options.Config.Limit()) {
+		options.Config.Policy = s.Config.Policy
+	}
+}
+
 // desired returns the configuration that "limit set" would store for these flags.
 func (o *limitOptions) desired(stored ratelimit.Config) ratelimit.Config {
 	if o.isSet("burst") && !o.isSet("policy") {

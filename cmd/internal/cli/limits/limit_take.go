@@ -32,7 +32,7 @@ available. With --key, take them from that key's separate budget.
 
 ` + limitCreateHelp + `
 
-If the rate's interval is longer than a second and you omit --burst and --policy, the limiter uses the
+If the rate's interval is longer than a second and you omit --burst and --policy, a new rate uses the
 window policy: --rate 5/m allows at most five tokens in any minute. Adding --burst 5 selects the bucket
 policy, which allows five at once and then one every 12 seconds.
 
@@ -99,6 +99,7 @@ func runLimitTake(ctx context.Context, env *cmdutil.Env, name string, o tokenOpt
 		return err
 	}
 	defer c.Close(&err)
+	o.limit.keepDefaultPolicy(ctx, c.Recipes, name, options)
 	options.OnChange = warnAboutStoredLimit(ctx, env, c.Recipes, name, o.key, &o.limit)
 	d, err := ratelimit.Take(ctx, c.Recipes, name, o.key, o.tokens, options)
 	switch {
@@ -233,6 +234,7 @@ func runLimitRun(ctx context.Context, env *cmdutil.Env, o limitRunOptions, optio
 	options.Timeout = r.Conn.Timeout()
 	options.OnChange = warnAboutStoredLimit(ctx, r.Env, r.Conn.Recipes, o.Name, o.key, &o.limit)
 	waiting, stop := interrupt.OnSignal(ctx, r.Signals)
+	o.limit.keepDefaultPolicy(waiting, r.Conn.Recipes, o.Name, options)
 	err = waitForTokens(waiting, r, o, options)
 	stop()
 	if err = cmp.Or(interrupt.Err(waiting), err); err != nil { // a signal can arrive together with the tokens

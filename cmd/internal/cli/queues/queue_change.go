@@ -72,8 +72,8 @@ With --all, the command lists the matching items first, and skips those that hav
 			})(cmd, args)
 		},
 	}
-	cmd.Flags().BoolVar(&ch.all, "all", false, use+" all matching items instead of the given IDs")
-	cmd.Flags().StringVar(&ch.lastError, "error", "", use+" only items whose last error is exactly this `TEXT`, or belongs to this group of errors in the console")
+	cmd.Flags().BoolVar(&ch.all, "all", false, "select all matching items instead of the given IDs")
+	cmd.Flags().StringVar(&ch.lastError, "error", "", "select only items whose last error is exactly this `TEXT`, or belongs to this group of errors in the console")
 	cmdline.AddReasonFlag(cmd.Flags(), &ch.reason)
 	return cmd
 }
