@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/console/internal/live"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -51,6 +52,7 @@ func TestMetricsDescribeObjects(t *testing.T) {
 		putMember(driver.SpaceLock, "db/c", "c1", 63, recipes.KindMutex, `"since":"`+old+`"`, appOn("web-3")),
 		jobOf("nightly", "2026-03-01T00:00:00Z", "failed"), jobOf("weekly", "2026-02-01T00:00:00Z", "completed"),
 		putValue(driver.SpaceJob, "broken", 51, `7`, appOn("ctl-1")),
+		putMember(driver.SpaceGroup, "lockctl/nearly-full/sessions", "s1", 53, recipes.KindGroup, `"published":{"used":9,"limit":10}`, appOn("pay-1")),
 		putValue(driver.SpaceRetention, "pay/cards", 52, `{"retention_ns":1000000000,"max_keys":200,"keys":190}`, appOn("pay-1")),
 	)
 	s.emit(t, event(driver.Synced))
@@ -81,6 +83,9 @@ func TestMetricsDescribeObjects(t *testing.T) {
 	require.InDelta(t, time.Since(putAt).Seconds(), got[`queue_oldest_item_age_seconds{backend="etcd",group="/",kind="queue"}`], 60)
 	require.InDelta(t, 60, got[`lock_longest_wait_seconds{backend="etcd",group="db/",kind="mutex"}`], 50)
 	require.NotContains(t, got, `limiter_tokens_total{backend="etcd",group="/",kind="limiter",outcome="admitted"}`, "usage from before the console started is not counted")
+	testwait.Eventually(t, "the Once and the session to be problems", func() bool {
+		return scrapeMetrics(t, url)[`lockctl_problems{backend="etcd",rule="nearly-full",severity="critical"}`] == 2
+	})
 	require.NotContains(t, got, `capacity_used_ratio{backend="etcd",group="/",kind="once"}`, "unknown")
 	for name := range got {
 		require.NotContains(t, name, "boss", "custom kinds would make the label unbounded")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/shutdown"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -301,7 +302,7 @@ func (h *holder) perform(a Attempt) (err error) {
 
 // workContext returns the context for one run, which applies Options.Finish and Options.MaxRun.
 func (h *holder) workContext() (context.Context, context.CancelFunc) {
-	ctx, cancel := withGracePeriod(h.hold.Context(), h.runCtx, h.finishGrace, func() error {
+	ctx, cancel := withGracePeriod(shutdown.With(h.hold.Context(), h.runCtx), h.runCtx, h.finishGrace, func() error {
 		return fmt.Errorf("%w: %w", errShutdown, context.Cause(h.runCtx))
 	})
 	if h.maxRun == 0 {

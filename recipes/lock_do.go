@@ -7,8 +7,12 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/shutdown"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 )
+
+// shutdownReleaseWait is how long Do waits for a release during a shutdown. Client.Close completes the release.
+const shutdownReleaseWait = 100 * time.Millisecond
 
 // Do is [Mutex.Do] for any kind of lock, such as an [RWMutex], its RLocker, a [Semaphore] or a [Multi].
 func Do[H Held](ctx context.Context, lock Locker[H], f func(ctx context.Context, hold H) error) error {
@@ -46,6 +50,8 @@ func do[H Held](ctx context.Context, lock func(context.Context) (H, error), rele
 		cancel(nil)
 		releaseCtx, cancelRelease := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 		defer cancelRelease()
+		// Waiting must not use up the grace period of an enclosing job or handler, whose work would then count as unfinished.
+		defer shutdown.AfterStart(ctx, func() { time.AfterFunc(shutdownReleaseWait, cancelRelease) })()
 		err = workResult(ctx, hold, err, hold.Unlock(releaseCtx))
 	}()
 	if ctx.Err() != nil { // a retained or handed-off lock is granted without checking ctx
@@ -69,7 +75,7 @@ func workResult(ctx context.Context, hold Held, err, releaseErr error) error {
 	if own, ok := hold.Context().Value(holdKey{}).(*Hold); ok {
 		warn = own.lock.client.Warn
 	}
-	warn(ctx, &Warning{Level: slog.LevelWarn, Message: "release is unconfirmed", Err: fmt.Errorf("the work has ended: %w", releaseErr)})
+	warn(ctx, &Warning{Level: slog.LevelWarn, Message: "release is unconfirmed", Err: fmt.Errorf("this does not affect the result of the work: %w", releaseErr)})
 	return err
 }
 

@@ -145,6 +145,28 @@ func TestNestedWorkSurvivesAStall(t *testing.T) {
 	})
 }
 
+// TestNestedWorkSurvivesAStallDuringAShutdown finishes the work within the grace period, which the release outlasts.
+func TestNestedWorkSurvivesAStallDuringAShutdown(t *testing.T) {
+	for _, name := range []string{"queue", "job"} {
+		synctest.Test(t, func(t *testing.T) {
+			n := nesting{T: t, link: &memory.Link{}}
+			n.client = noError(memory.Open(memory.NewServer(), &memory.Options{Link: n.link, Client: *quietWarnings}))
+			defer n.client.Close()
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			require.NoError(t, repeatingWrappers[name](ctx, n.client, "outer", func(ctx context.Context) error {
+				err := lockWrappers["mutex"](ctx, n.client, "inner", func(context.Context) error {
+					stop()
+					time.Sleep(3 * time.Second)
+					n.stall(6 * time.Second)
+					return nil
+				})
+				return errors.Join(err, ctx.Err())
+			}), name)
+		})
+	}
+}
+
 // TestNestedWorkReportsABreak breaks the inner lock during the first run. The enclosing function follows the guide.
 func TestNestedWorkReportsABreak(t *testing.T) {
 	eachNesting(t, lockWrappers, func(n nesting, outer, inner wrapper) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/concurrency/shutdown"
 )
 
 // stuckAfter is how long a handler may ignore the cancellation of its context before Work warns.
@@ -35,7 +36,7 @@ func (w *workPool[T]) process(item *Item[T], next *taker) {
 
 // handlerContext returns the context for an item's handler. Call release when the handler has returned.
 func (w *workPool[T]) handlerContext(item *Item[T]) (_ context.Context, release func()) {
-	ctx, cancel := context.WithCancelCause(item.Context())
+	ctx, cancel := context.WithCancelCause(shutdown.With(item.Context(), w.taking))
 	stopShutdown := context.AfterFunc(w.handling, func() { cancel(errShutdown) })
 	stopTimeout := func() {}
 	if w.opts.Timeout > 0 {

@@ -76,7 +76,7 @@ func run(ctx context.Context, backend, listen string, work Work) error {
 	})
 	group.Go(func() error {
 		<-groupCtx.Done()
-		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
+		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 7*time.Second) // like the workers, to exit within 10 s
 		defer cancel()
 		return server.Shutdown(shutdownCtx)
 	})

@@ -35,7 +35,7 @@ type Work struct {
 	Sync func(ctx context.Context) error
 }
 
-// sendTimeout limits the time spent on one email, which also bounds the shutdown time.
+// sendTimeout limits the time spent on one email.
 const sendTimeout = 20 * time.Second
 
 // A Service is one replica.

@@ -142,7 +142,7 @@ func checkQueueCommands(p printedCommands) {
 		}
 		return states
 	}
-	bystander := firstWord + "=delayed"
+	bystander, command := firstWord+"=delayed", ""
 	p.lockctl("queue", "put", "--id", firstWord, "--delay", "1h", "--", p.name, "live")
 	require.Contains(t, p.shell(p.onPage("/item", url.Values{"id": {firstWord}}, "queue show")), "live")
 	for _, selection := range [][]string{nil, {"item", p.name}, {"error", "exit code 1: " + p.name}} {
@@ -151,7 +151,11 @@ func checkQueueCommands(p printedCommands) {
 		p.act("queue", "requeue", selection...)
 		require.ElementsMatch(t, []string{p.name + "=ready", bystander}, states(), selection)
 		kill()
-		p.act("queue", "delete", selection...)
+		testwait.Eventually(t, "the console to see the dead letter", func() bool {
+			command = p.command("queue", "delete", selection...)
+			return strings.Contains(command, "--state dead")
+		})
+		p.shell(command)
 		require.Equal(t, []string{bystander}, states(), selection)
 	}
 	require.Contains(t, p.act("queue", "pause", "for", "1h"), `"pause`)

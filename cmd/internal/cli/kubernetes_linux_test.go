@@ -152,7 +152,12 @@ func testMigration(t *testing.T, n *namespace) { testSerialized(t, n, n, "shop",
 func testCronJob(t *testing.T, n *namespace) {
 	other := newNamespace(t, n.Server)
 	other.bin = n.bin
-	testSerialized(t, n, other, "settle", "settle")
+	backend := n.URL(t, n.Addr, n.name)
+	n.createPod(t, "settle", "a", backend)
+	n.awaitLog(t, "a started with PPID 1")
+	b := other.createPod(t, "settle", "b", backend)
+	require.Equal(t, cmdutil.ExitNotAcquired, b.signalAndWait(t, 0))
+	require.Contains(t, readIfExists(b.output), `lock "settle" is held by settle@a:1`)
 }
 
 // testSerialized starts two pods of a workload, and checks that the lock makes them run one after the other.

@@ -78,9 +78,6 @@ func limiterRows(s ratelimit.State) [][2]string {
 		{"leased", leasedText(s)},
 		{"admitted", fmt.Sprint(s.Admitted)}, {"rejected", fmt.Sprint(s.Denied)},
 	}
-	if s.Own {
-		rows = append(rows, [2]string{"set by", "an operator, so code and flags do not change it"})
-	}
 	if s.Config.Shadow || s.ShadowDenied > 0 {
 		rows = append(rows, [2]string{"shadow", fmt.Sprint(s.ShadowDenied, " would have been rejected")})
 	}
@@ -88,6 +85,9 @@ func limiterRows(s ratelimit.State) [][2]string {
 		rows = append(rows, [2]string{"keys", "counted separately; the counts above are for requests without a key"})
 	}
 	rows = append(rows, [2]string{"updated", Age(s.At, time.Now()) + " ago"}) // "available" omits tokens that have accrued since
+	if s.Own {
+		rows = append(rows, [2]string{"set by", "an operator, so code and flags do not change the limit"})
+	}
 	if s.Degraded() {
 		rows = append(rows, [2]string{"degraded", "a process made decisions while the backend was unreachable"})
 	}

@@ -208,10 +208,11 @@ func (e *Evaluator) trackUpdates(found []problems.Problem, changes []problems.Ch
 func (e *Evaluator) applyObjects(objects []*live.Snapshot, now time.Time) {
 	for _, s := range objects {
 		o := s.Object
-		if !live.IsLock(o.Kind) && o.Kind != recipes.KindQueue { // no rule applies to other kinds
+		switch {
+		case o.Kind == recipes.KindOnce, o.Kind == recipes.KindGroup: // their problems show only a usage, which redaction would remove
+		case !live.IsLock(o.Kind) && o.Kind != recipes.KindQueue: // no rule applies to other kinds
 			continue
-		}
-		if e.config.Redact {
+		case e.config.Redact:
 			o = redact.Object(o)
 		}
 		e.monitor.Object(source(*s.Backend), o, s.Stale, now)
