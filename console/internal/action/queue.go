@@ -242,5 +242,5 @@ func selectedState(r *Request, s selection) recipes.ItemState {
 			return item.State(time.Now())
 		}
 	}
-	return recipes.ItemReady
+	return recipes.ItemDead
 }
