@@ -86,7 +86,7 @@ func TestEquivalentCommandFollowsTheForm(t *testing.T) {
 		"do=value&kind=register&version=4&value=":             "cas x 4 ''",
 		"do=value&kind=register&version=4&value=%2220%22":     "cas x 4 20 --text",
 
-		"do=delete&kind=queue&reason=r" + strings.Repeat("&item=i", 30): "queue rm x" + strings.Repeat(" i", 30) + " --state ready --reason r",
+		"do=delete&kind=queue&reason=r" + strings.Repeat("&item=i", 30): "queue rm x" + strings.Repeat(" i", 30) + " --state dead --reason r",
 	} {
 		response, err := http.PostForm(s.url+"/act", must(url.ParseQuery("preview=command&backend=mem&name=x&"+fields)))
 		require.NoError(t, err)

@@ -50,14 +50,15 @@ func (s *store) swapOnce(ctx context.Context, old driver.Entry, value []byte) (d
 	op, unchanged := clientv3.OpPut(key, string(value)), clientv3.Compare(clientv3.ModRevision(key), "=", int64(old.Version))
 	var conditions []clientv3.Cmp
 	var tombstones []clientv3.Op
+	commit := commitWithConditions
 	if value == nil {
-		op, tombstones = clientv3.OpDelete(key), s.recordDeletion(old.Queue)
+		op, tombstones, commit = clientv3.OpDelete(key), s.recordDeletion(old.Queue), commitWithTombstones
 	} else if old.Version == 0 {
 		conditions = s.notDeletedSinceSeen(old.Queue)
 	}
 	ctx, cancel := s.attemptContext(ctx)
 	defer cancel()
-	resp, err := commitWithTombstones(len(conditions)+len(tombstones) > 0, func(with bool) (*clientv3.TxnResponse, error) {
+	resp, err := commit(len(conditions)+len(tombstones) > 0, func(with bool) (*clientv3.TxnResponse, error) {
 		return s.api().Txn(ctx).If(append(optional(with, conditions), unchanged)...).
 			Then(append([]clientv3.Op{op}, optional(with, tombstones)...)...).Else(clientv3.OpGet(key)).Commit()
 	})

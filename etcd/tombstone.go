@@ -67,8 +67,18 @@ func (s *store) notDeletedSinceSeen(registers ...driver.Queue) []clientv3.Cmp {
 	}
 }
 
-// commitWithTombstones sends a transaction with its tombstones or their conditions, if it has any. If etcd rejects that, it sends
-// the transaction without them, because a deletion must work while etcd is full, and for a user who is restricted to some names.
+// commitWithConditions sends a creation with the conditions of notDeletedSinceSeen, if it has any, unless the user may not read
+// the tombstones or the server allows too few operations.
+func commitWithConditions(has bool, commit func(with bool) (*clientv3.TxnResponse, error)) (*clientv3.TxnResponse, error) {
+	resp, err := commit(has)
+	if has && isAny(err, rpctypes.ErrPermissionDenied, rpctypes.ErrTooManyOps) {
+		return commit(false)
+	}
+	return resp, err
+}
+
+// commitWithTombstones sends a deletion with its tombstones, if it has any. If etcd rejects that, it sends the deletion without
+// them, because that must work while etcd is full, and for a user who is restricted to some names.
 func commitWithTombstones(has bool, commit func(with bool) (*clientv3.TxnResponse, error)) (*clientv3.TxnResponse, error) {
 	resp, err := commit(has)
 	if !has || !isAny(err, rpctypes.ErrNoSpace, rpctypes.ErrPermissionDenied, rpctypes.ErrTooManyOps) {

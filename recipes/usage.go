@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A queue and a Once store what shows their usage. A limit that belongs to a process has no such place. While a process is near
@@ -146,7 +147,7 @@ func (s *session) reportUsageLocked() {
 		return
 	}
 	s.reportsUsage = s.client.spawn(func() { // exits with the session
-		s.client.ReportUsage(s.ctx, "sessions", func() Usage {
+		s.client.ReportUsage(s.ctx, strings.TrimPrefix(driver.NearlyFullSessions, usageGroups), func() Usage {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return s.usageLocked()

@@ -2,6 +2,7 @@ package zk
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 
 	gozk "github.com/go-zookeeper/zk"
@@ -17,8 +18,17 @@ import (
 // field, a slash, the prefix from newPrefix, and the sequence number.
 const entryOverhead = 4 + len("/_c_00000000-0000-0000-0000-000000000000"+lockMarker+"0000000000")
 
-// pathBytes returns the size of a path in that transaction.
-func pathBytes(path string) int { return 4 + len(path) }
+// pathBytes returns the size of a path in that transaction, or 0 for the one entry that the limit leaves room for.
+func pathBytes(path string) int {
+	if isUsageReport(path) {
+		return 0
+	}
+	return 4 + len(path)
+}
+
+var usageReportDir = "/" + driver.SpaceGroup + "/" + driver.Escape(driver.NearlyFullSessions)
+
+func isUsageReport(path string) bool { return strings.Contains(path, usageReportDir) }
 
 // A budget tracks the ephemeral nodes that a connection's session may own. It overestimates: a node counts from before
 // it is requested until the server has reported it gone.
@@ -51,6 +61,9 @@ func (b *budget) lock() {
 // reserve reserves space for the node of an attempt, or returns driver.ErrSessionFull.
 func (b *budget) reserve(a *attempt, limit int) error {
 	size := len(a.dir) + entryOverhead
+	if isUsageReport(a.dir) {
+		size = 0
+	}
 	b.lock()
 	defer b.mu.Unlock()
 	if b.used+size > limit {

@@ -89,11 +89,10 @@ func requireRoom(t *testing.T, c *recipes.Client, n int) {
 
 func testNearlyFullSessionIsReported(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
-	c := dial(t, urlFor(s, root)+fmt.Sprint("?max-session-bytes=", 30*entrySize(root, "000")), nil)
-	for i := range 27 {
-		lock(t, c, fmt.Sprintf("%03d", i+1))
-	}
-	lock(t, c, "new")
+	c := dial(t, urlFor(s, root)+fmt.Sprint("?max-session-bytes=", entrySize(root, "own")), nil)
+	lock(t, c, "own")
+	_, err := lockNamed(t, c, "max")
+	require.ErrorIs(t, err, recipes.ErrSessionFull)
 	eventually(t, "the usage to be reported", func() bool {
 		groups, err := c.Objects(testCtx(t), recipes.Filter{Kinds: []recipes.Kind{recipes.KindGroup}})
 		require.NoError(t, err)

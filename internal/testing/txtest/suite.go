@@ -72,7 +72,7 @@ func RunDelivery(t *testing.T, d Database) { delivery.RunVariable(t, gatedServer
 type gatedServer struct{ *Server }
 
 // Embedded implements delivery.EmbeddedStore.
-func (s gatedServer) Embedded() bool { return s.Database.Addr == "" && !s.InProcess }
+func (s gatedServer) Embedded() bool { return s.Addr == "" && !s.InProcess }
 
 func (s gatedServer) OpenGated(t testing.TB, o delivery.Options) *recipes.Client {
 	return s.OpenWith(t, recipetest.Options{Root: "delivery-" + o.Namespace, TTL: o.TTL}, func(b *txstore.Backend, options *recipes.LeaseOptions) {
