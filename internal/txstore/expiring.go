@@ -56,7 +56,7 @@ func (s *Store) create(ctx context.Context, w Write, send func(until time.Time) 
 			s.clock.Store(nil) // the server's clock may have jumped
 			continue
 		}
-		if err != nil && !isFinal(err) {
+		if err != nil && !isFinal(err) && !errors.Is(err, restoreError{}) { // the server has answered in both cases
 			s.awaitExpiry(ctx, w, expiry)
 		}
 		return err
