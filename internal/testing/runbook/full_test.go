@@ -103,7 +103,7 @@ func (f *fullStore) freeLocks() {
 func (f *fullStore) freeSpace() {
 	require.NoError(f.t, f.claimed.Ack(testwait.Context(f.t)))
 	require.NoError(f.t, f.client.Close())
-	f.run("unfreeze f/frozen", "barrier lift f/barrier", "queue resume f/queue", "queue rm f/queue "+f.items[1]+" "+f.items[2]+" --state ready",
+	f.run("unfreeze f/frozen", "rm f/barrier", "queue resume f/queue", "queue rm f/queue "+f.items[1], "queue rm f/queue "+f.items[2]+" --state ready",
 		"rm f/queue", "rm f/once", "rm f/value", "limit prune f/limit", "limit rm f/limit")
 	left, _, err := f.cli("ls")
 	require.NoError(f.t, err)

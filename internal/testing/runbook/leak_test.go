@@ -1,6 +1,7 @@
 package runbook_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,11 +9,13 @@ import (
 	"net/http"
 	"regexp"
 	"runtime"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
@@ -33,6 +36,12 @@ const (
 // A census counts what a leak would increase.
 type census map[string]int
 
+// markers are what a lifted barrier or a removed latch leaves for a day; see TestMarkersAreHiddenAndPruned in package recipes.
+var markers = map[string]census{
+	"Barrier": {"keys": leakNames, "nodes": 3 * leakNames},
+	"Latch":   {"keys": leakNames, "nodes": 3 * leakNames},
+}
+
 // TestLeaks checks that a long-lived client keeps nothing for a name that it no longer uses. It counts goroutines, so it is
 // not parallel.
 func TestLeaks(t *testing.T) {
@@ -41,9 +50,11 @@ func TestLeaks(t *testing.T) {
 		c := startEtcd(t, 1, "")
 		m := c.members[0]
 		testLeaks(t, c.url(), func() census {
-			keys := must(m.admin.Get(t.Context(), "/", clientv3.WithPrefix(), clientv3.WithCountOnly()))
+			keys := must(m.admin.Get(t.Context(), "/", clientv3.WithPrefix(), clientv3.WithKeysOnly())).Kvs
+			// Tombstones are swept at random, so package etcd tests their limit with fixed odds.
+			keys = slices.DeleteFunc(keys, func(kv *mvccpb.KeyValue) bool { return bytes.Contains(kv.Key, []byte("/!/")) })
 			return census{
-				"keys": int(keys.Count), "leases": len(must(m.admin.Leases(t.Context())).Leases),
+				"keys": len(keys), "leases": len(must(m.admin.Leases(t.Context())).Leases),
 				"watches": etcdMetric(t, m, "etcd_debugging_mvcc_watcher_total"), "streams": etcdMetric(t, m, "etcd_debugging_mvcc_watch_stream_total"),
 			}
 		})
@@ -100,7 +111,7 @@ func testLeaks(t *testing.T, url string, server func() census) {
 			for start := time.Now(); time.Since(start) < testwait.Timeout/3; time.Sleep(pause) {
 				leaks = nil
 				for what, n := range count() {
-					if n > before[what]+leakSlack {
+					if n > before[what]+leakSlack+markers[recipe][what] {
 						leaks = append(leaks, fmt.Errorf("%s have increased from %d to %d", what, before[what], n))
 					}
 				}
