@@ -105,7 +105,8 @@ func (e *etcdStore) leftovers(ctx context.Context, root string) ([]string, error
 	}
 	var left []string
 	for _, kv := range keys.Kvs {
-		if key := string(kv.Key); kv.Lease != 0 || strings.HasPrefix(key, root+"/item/") {
+		key := string(kv.Key)
+		if name, isItem := strings.CutPrefix(key, root+"/item/"); kv.Lease != 0 || isItem && !strings.HasPrefix(name, "!") { // not a tombstone
 			left = append(left, key)
 		}
 	}
