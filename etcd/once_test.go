@@ -25,7 +25,7 @@ func TestOnceWithNoRoomForItsReads(t *testing.T) {
 	}
 }
 
-// A role that may lock a key, but not read the results, must not be told that it cannot lock.
+// A role that may lock a key, but not read the state of its Once, must not be told that it cannot lock.
 func TestOnceWithPrefixPermissions(t *testing.T) {
 	t.Parallel()
 	server, ctx := startAuthServer(t, 0), testwait.Context(t)
@@ -34,8 +34,8 @@ func TestOnceWithPrefixPermissions(t *testing.T) {
 		_, err := root.RoleGrantPermission(ctx, "team", from, to, clientv3.PermissionType(clientv3.PermReadWrite))
 		require.NoError(t, err)
 	}
-	grant("/narrow/", "/narrow/result/")
-	grant("/narrow/result0", "/narrow0")
+	grant("/narrow/", "/narrow/once-retention/")
+	grant("/narrow/once-retention0", "/narrow0")
 	o := teamOptions()
 	o.Root, o.Client.Trace = "/narrow", &recipes.Trace{Warned: func(context.Context, error) {}}
 	once, err := recipes.NewOnce[int](dial(t, "etcd://"+server.Addr(), o), "pay", &recipes.OnceOptions{Retention: time.Hour})
@@ -49,7 +49,7 @@ func TestOnceWithPrefixPermissions(t *testing.T) {
 	require.NotContains(t, err.Error(), "permission for once/")
 	require.Zero(t, runs)
 
-	grant("/narrow/result/", "/narrow/result0")
+	grant("/narrow/once-retention/", "/narrow/once-retention0")
 	for range 2 {
 		result, err := do()
 		require.NoError(t, err)

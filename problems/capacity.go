@@ -18,7 +18,7 @@ func findNearlyFull(o recipes.Object) (finding, bool) {
 	usage, known := o.Usage()
 	return finding{text: func() string {
 		if o.Kind == recipes.KindGroup {
-			return fmt.Sprintf("%s uses %s; %s", clip(usage.Process.String()), clip(usage.String()), remedies[o.Kind])
+			return fmt.Sprintf("process %s uses %s; %s", clip(usage.Process.String()), clip(usage.String()), remedies[o.Kind])
 		}
 		return fmt.Sprintf("has %v; %s", usage, remedies[o.Kind])
 	}}, known && usage.NearlyFull()

@@ -49,7 +49,7 @@ func TestNearlyFull(t *testing.T) {
 		go c.ReportUsage(ctx, "sessions", func() recipes.Usage { return recipes.Usage{Used: 95, Limit: 100, Unit: "holds and waits"} })
 		require.ElementsMatch(t, []string{
 			"nearly-full payments: has 9 of 10 results; new keys fail at the limit, so raise OnceOptions.MaxKeys or lower Retention",
-			"nearly-full lockctl/nearly-full/sessions: api@web:7 uses 95 of 100 holds and waits; " +
+			"nearly-full lockctl/nearly-full/sessions: process api@web:7 uses 95 of 100 holds and waits; " +
 				"its calls fail at the limit, so raise the limit or spread the load over more clients",
 		}, texts())
 	})
