@@ -15,7 +15,7 @@ tests=(
 	{TestConformance,TestRecipes/Recipes}/shared/{Exclusion,FIFO,TryLock,Tokens,Names,StaleHold,Close,NothingLeft}
 	{TestConformance,TestRecipes/Recipes}/shared/{CancelWhileWaiting,ExpireWhileHolding,ExpireWhileWaiting,CutWhileWaiting}
 	{TestConformance,TestRecipes/Recipes}/shared/{RenewalKeeps,LostReplyToLock,LostReplyToUnlock,Break,Freeze,Detached,Guard}
-	{TestConformance,TestRecipes/Recipes}/shared/{RWOrder,RWUpgrade,SemaphoreOrder,Multi,Register,RegisterWatch,Once,OnceSwitch,Group}
+	{TestConformance,TestRecipes/Recipes}/shared/{RWOrder,RWUpgrade,SemaphoreOrder,Multi,Register,RegisterWatch,Once,OnceImport,Group}
 	{TestConformance,TestRecipes/Recipes}/shared/{QueueOrder,QueueWorkerDies,QueueDeadLetters,Watch,Follow,ObjectsLocks}
 	{TestConformance,TestRecipes/Recipes}/own/CostOfCycle
 	{TestElection,TestRecipes/Elections}/shared/{OneLeader,ExpiredLeader}
