@@ -56,7 +56,7 @@ func (s *Store) create(ctx context.Context, w Write, send func(until time.Time) 
 			s.clock.Store(nil) // the server's clock may have jumped
 			continue
 		}
-		if err != nil && !isFinal(err) && !errors.Is(err, restoreError{}) { // the server has answered in both cases
+		if err != nil && !isFinal(err) && !errors.Is(err, restoreError{}) { // the request may still be in flight
 			s.awaitExpiry(ctx, w, expiry)
 		}
 		return err

@@ -71,7 +71,7 @@ func (f *fullStore) run(commands ...string) {
 func (f *fullStore) requireCause(cause string) {
 	for _, command := range []string{
 		"hold f/new -- true", "acquire f/new --for 1m", "hold f/detached --id step -- true", "ask f/broken --reason test",
-		"limit take f/limit", "queue put f/new 1", "set f/new 1",
+		"limit take f/limit", "queue put f/new 1", "set f/new 1", "barrier lift f/barrier",
 	} {
 		_, stderr, err := f.cli(strings.Fields(command)...)
 		require.Error(f.t, err, command)
