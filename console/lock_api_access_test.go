@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/memory"
 )
 
 func TestLockAPIIsOffByDefault(t *testing.T) {
@@ -106,5 +107,62 @@ func TestLimiterKeysHaveASizeLimit(t *testing.T) {
 		refused := r.post("take", `{"name": "api", "key": "x`+longest+`"}`)
 		requireProblem(t, refused, 400, "invalid")
 		require.Equal(t, `The field "key" is 1025 bytes long; the maximum is 1024.`, refused.Detail)
+	})
+}
+
+func TestTokensReachOnlyTheirOwnHolds(t *testing.T) {
+	const byID, poll = `{"name": "pay", "id": "run"}`, `{"name": "pay", "id": "run", "ttl": "1m", "wait": "1h", "poll": true}`
+	synctest.Test(t, func(t *testing.T) {
+		server, opts := memory.NewServer(), &Options{Access: tokenPolicy("[{users: [ci, web], may: lock}]", "ci", "web")}
+		first, second := startReplica(t, server, opts), startReplica(t, server, opts)
+		hold := first.post("acquire", `{"name": "pay", "id": "run", "ttl": "1m"}`, bearer("ci")...)
+		first.stop()
+		expires := second.payEntries()[0].Expires()
+		for operation, fields := range map[string]string{"renew": `, "ttl": "1h"`, "release": ""} {
+			refused := second.post(operation, hold.keyed(fields), bearer("web")...)
+			requireProblem(t, refused, 403, "denied")
+			require.Contains(t, refused.Detail, "belongs to another owner")
+		}
+		require.False(t, second.post("release", byID, bearer("web")...).Released)
+		require.Equal(t, expires, second.payEntries()[0].Expires())
+
+		requireProblem(t, second.post("acquire", poll, bearer("web")...), 409, "waiting")
+		require.Equal(t, 200, second.post("renew", hold.keyed(`, "ttl": "1h"`), bearer("ci")...).Status)
+		require.True(t, second.post("release", hold.keyed(""), bearer("ci")...).Released)
+		require.False(t, second.post("release", byID, bearer("ci")...).Withdrawn)
+		require.True(t, second.post("release", byID, bearer("web")...).Withdrawn)
+	})
+}
+
+// Other clients choose their IDs freely, and a process can have a token's name as its program and user.
+func TestTokensCannotReachOtherClientsByID(t *testing.T) {
+	const byID, poll = `{"name": "pay", "id": "run"}`, `{"name": "pay", "id": "run", "ttl": "1m", "wait": "1h", "poll": true}`
+	synctest.Test(t, func(t *testing.T) {
+		server := memory.NewServer()
+		r, anonymous := startReplica(t, server, &Options{Access: tokenPolicy("[{users: ci, may: lock}]", "ci")}), startReplica(t, server, nil)
+		requireRefused := func() {
+			t.Helper()
+			requireProblem(t, r.post("acquire", poll, bearer("ci")...), 403, "denied")
+			requireProblem(t, r.post("release", byID, bearer("ci")...), 403, "denied")
+		}
+		for _, owner := range []recipes.Owner{{Program: "ci", User: "ci", PID: 7}, {Program: "ci"}, {User: "ci"}} {
+			hold := must(r.client.AcquireDetached(t.Context(), "pay", time.Hour, &recipes.DetachedOptions{ID: "ci:run", Owner: owner}))
+			requireRefused()
+			require.True(t, anonymous.post("release", reply{Key: hold.Key.String()}.keyed("")).Released)
+		}
+		anonymous.post("acquire", tryPay)
+		requireProblem(t, anonymous.post("acquire", strings.Replace(poll, "run", "ci:run", 1)), 409, "waiting")
+		requireRefused()
+		require.Len(t, r.payEntries(), 2)
+	})
+}
+
+func TestTokenResumesAndCancelsItsFrozenWait(t *testing.T) {
+	simulateReplica(t, &Options{Access: tokenPolicy("[{users: ci, may: lock}]", "ci")}, func(t *testing.T, r replica) {
+		must(r.client.Freeze(t.Context(), "pay", &recipes.FreezeOptions{Reason: "audit"}))
+		for range 2 {
+			requireProblem(t, r.post("acquire", `{"name": "pay", "id": "run", "ttl": "1m", "wait": "1h", "poll": true}`, bearer("ci")...), 409, "waiting")
+		}
+		require.True(t, r.post("release", `{"name": "pay", "id": "run"}`, bearer("ci")...).Withdrawn)
 	})
 }

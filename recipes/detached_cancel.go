@@ -105,9 +105,15 @@ func (s detachedHolds) collect(ctx context.Context, id string, names []string) (
 				return nil, nil, err
 			}
 			for _, e := range entries {
+				if readEntry(e).HoldID() != id {
+					continue
+				}
+				if err := checkCaller(ctx, e); err != nil {
+					return nil, nil, err
+				}
 				if hold, ok := s.holdWithID(e, id); ok {
 					holds = append(holds, hold)
-				} else if readEntry(e).HoldID() == id && !slices.ContainsFunc(others, func(o driver.Entry) bool { return o.ID == e.ID }) {
+				} else if !slices.ContainsFunc(others, func(o driver.Entry) bool { return o.ID == e.ID }) {
 					others = append(others, e)
 				}
 			}

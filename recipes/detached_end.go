@@ -61,7 +61,11 @@ func (s detachedHolds) release(ctx context.Context, key HoldKey) (released bool,
 	if err := s.checkKey(key); err != nil {
 		return false, err
 	}
-	if released, err = s.removeSafely(ctx, key, releaseReason); err != nil {
+	exists, err := s.checkCallerOwns(ctx, key)
+	if exists {
+		released, err = s.removeSafely(ctx, key, releaseReason)
+	}
+	if err != nil {
 		return false, fmt.Errorf("release lock %q: %w", key.name, err)
 	}
 	if released {

@@ -119,6 +119,9 @@ func (s detachedHolds) extend(ctx context.Context, x *extension) (DetachedHold, 
 		if err != nil {
 			return err
 		}
+		if err := checkCaller(ctx, e); err != nil {
+			return err
+		}
 		meta, _ := decodeMeta(e.Value) // the key proves that this package wrote it
 		x.seal = meta.Seal
 		if x.seal != nil || meta.Expires.IsZero() && !x.key.own { // only its owner knows whether a waiter has been admitted

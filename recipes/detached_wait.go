@@ -144,6 +144,11 @@ func (w *detachedWait) advance(ctx context.Context) (none DetachedHold, _ error)
 	if err := w.refreshView(ctx); err != nil {
 		return none, err
 	}
+	for _, own := range w.view.own {
+		if err := checkCaller(ctx, own.Entry); err != nil {
+			return none, err
+		}
+	}
 	e := w.chooseEntry()
 	if e != nil && !e.isHold() {
 		if err := w.keep(ctx, e); err != nil { // first, because the mirror may show an entry that is gone

@@ -99,7 +99,8 @@ func holdID(c *call) (string, error) {
 	return strings.NewReplacer("%", "%25", ":", "%3A").Replace(c.caller.Name) + ":" + id, nil
 }
 
-// owner describes the caller. The token's name is also the program, because Owner.String omits the user.
+// owner describes the caller. The token's name is also the program, because Owner.String omits the user. That binds the hold to
+// the token; see detach.WithCaller.
 func (h *Handler) owner(c *call) (recipes.Owner, error) {
 	label, labelErr := c.body.text("label")
 	host, hostErr := c.body.text("host")

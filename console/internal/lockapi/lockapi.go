@@ -19,6 +19,7 @@ import (
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
@@ -180,6 +181,7 @@ func (h *Handler) route(c *call) (response any, err error) {
 	if err != nil {
 		return nil, err
 	}
+	c.r = c.r.WithContext(detach.WithCaller(c.r.Context(), c.caller.Name))
 	c.body, err = readBody(c.r, op.fields)
 	if err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -86,6 +87,9 @@ func problemFor(err error) (_ *Problem, withheld bool) {
 		return invalidField(requestFields[bad.Field], "%s", bad.Problem), false
 	}
 	switch {
+	case errors.Is(err, detach.ErrNotOwn):
+		return &Problem{Status: http.StatusForbidden, Code: Denied, Detail: "The hold or the wait belongs to another owner. " +
+			"Use the API token that started it, or break the lock."}, false
 	case errors.Is(err, recipes.ErrDenied):
 		return &Problem{Status: http.StatusForbidden, Code: Denied,
 			Detail: "The backend denied the server access. An operator can find the cause in the server's log."}, true

@@ -1,12 +1,15 @@
 package compat_test
 
 import (
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -39,14 +42,17 @@ func TestConsoleData(t *testing.T) {
 }
 
 func testWaiters(t *testing.T, backend, released, current string) {
-	c := startConsole(t, released, backend, "--lock-api")
+	access := filepath.Join(t.TempDir(), "access.yml") // the holds and waits must remain the API token's own
+	policy := fmt.Sprintf("rules: [{users: ci, may: lock}]\ntokens: [{name: ci, sha256: %x}]\n", sha256.Sum256([]byte(apiToken)))
+	require.NoError(t, os.WriteFile(access, []byte(policy), 0o600))
+	c := startConsole(t, released, backend, "--lock-api", "--access", access)
 	holder := c.poll(t, "holder")
 	require.Empty(t, holder.Code)
 	require.Equal(t, "waiting", c.poll(t, "first").Code)
 	require.Equal(t, "waiting", c.poll(t, "second").Code)
 	c.Stop(t)
 
-	c = startConsole(t, current, backend, "--lock-api")
+	c = startConsole(t, current, backend, "--lock-api", "--access", access)
 	require.True(t, c.call(t, "release", `{"key": %q}`, holder.Key).Released)
 	require.Equal(t, "waiting", c.poll(t, "second").Code, "the first waiter has kept its position")
 	for _, id := range []string{"first", "second"} {
@@ -80,6 +86,9 @@ func testAcknowledgement(t *testing.T, backend, released, current string) {
 	require.Empty(t, differences("acknowledged", acknowledged, c.awaitProblem(t).Acknowledged))
 }
 
+// apiToken is sent with every request. A console without --access ignores it.
+const apiToken = "s3cret"
+
 // A console is a running "lockctl console". Stop kills it.
 type console struct {
 	*testserver.Server
@@ -107,6 +116,7 @@ func (c console) request(t *testing.T, method, path, body string) []byte {
 	t.Helper()
 	request := must(http.NewRequestWithContext(testwait.Context(t), method, c.url+path, strings.NewReader(body)))
 	request.Header.Set("Content-Type", "application/x-www-form-urlencoded") // the lock API ignores it
+	request.Header.Set("Authorization", "Bearer "+apiToken)
 	response, err := http.DefaultClient.Do(request)
 	require.NoError(t, err)
 	defer response.Body.Close()
