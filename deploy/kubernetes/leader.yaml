@@ -23,6 +23,7 @@ spec:
             - {name: LOCKCTL_BACKEND, value: "k8s://"}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: LOCKCTL_RESIGN_TOKEN, valueFrom: {fieldRef: {fieldPath: metadata.uid}}} # enables /resign
           # Probe lockctl rather than the application, which does not run in the standby pods.
           livenessProbe:
             httpGet: {path: /healthz, port: 8701}

@@ -27,6 +27,7 @@ spec:
             - {name: LOCKCTL_BACKEND, value: "k8s://"}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: LOCKCTL_RESIGN_TOKEN, valueFrom: {fieldRef: {fieldPath: metadata.uid}}} # enables /resign
           startupProbe:
             httpGet: {path: /healthz, port: 8701}
             periodSeconds: 1
@@ -37,6 +38,8 @@ spec:
       containers:
         - name: scheduler
           image: example.com/scheduler:1
+          env:
+            - {name: LOCKCTL_RESIGN_TOKEN, valueFrom: {fieldRef: {fieldPath: metadata.uid}}} # for a preStop hook
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
 ---
 apiVersion: v1

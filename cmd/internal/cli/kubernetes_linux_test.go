@@ -64,7 +64,8 @@ func testInitProcess(t *testing.T, n *namespace) {
 	n.awaitLog(t, "a started with PPID 1", "a exited", "b started with PPID 1")
 	n.awaitEndpoints(t, "billing", "b")
 
-	awaitStatus(t, b.addr, "POST /resign", http.StatusOK)
+	awaitStatus(t, b.addr, "POST /resign", http.StatusForbidden)
+	awaitStatus(t, b.addr, "POST /resign", http.StatusOK, string(b.UID))
 	require.Contains(t, readIfExists(filepath.Join(n.bin, "log")), "b exited")
 	b.signalAndWait(t, 0)
 	n.awaitEndpoints(t, "billing")
@@ -108,14 +109,14 @@ func testSidecar(t *testing.T, n *namespace) {
 	b := n.createPod(t, "scheduler", "b", "")
 
 	// A preStop hook hands off leadership, and the sidecar keeps running.
-	awaitStatus(t, a.addr, "POST /resign?for=1h", http.StatusOK)
+	awaitStatus(t, a.addr, "POST /resign?for=1h", http.StatusOK, string(a.UID))
 	awaitStatus(t, a.addr, "GET /leader", http.StatusServiceUnavailable)
 	n.awaitEndpoints(t, "scheduler-leader", "b")
 
 	// The next leader removes the label from the pod of a crashed leader.
 	b.signalAndWait(t, syscall.SIGKILL)
 	breakElection()
-	awaitStatus(t, a.addr, "POST /resign?for=0s", http.StatusOK)
+	awaitStatus(t, a.addr, "POST /resign?for=0s", http.StatusOK, string(a.UID))
 	n.awaitEndpoints(t, "scheduler-leader", "a")
 
 	// A restarted container removes the stale label from its own pod.

@@ -117,7 +117,7 @@ func (n *namespace) startContainer(t *testing.T, p *pod, secret string) {
 		"PATH=" + n.bin + ":" + os.Getenv("PATH"), "HOME=" + n.bin, raceEnvVar + "=" + os.Getenv(raceEnvVar),
 		"KUBERNETES_SERVICE_HOST=" + host, "KUBERNETES_SERVICE_PORT=" + port,
 	}
-	fields := map[string]string{"metadata.name": p.Name, "metadata.namespace": n.name, "spec.nodeName": p.Spec.NodeName}
+	fields := map[string]string{"metadata.name": p.Name, "metadata.namespace": n.name, "metadata.uid": string(p.UID), "spec.nodeName": p.Spec.NodeName}
 	for _, v := range c.Env {
 		if v.ValueFrom != nil && v.ValueFrom.FieldRef != nil {
 			v.Value = fields[v.ValueFrom.FieldRef.FieldPath]
@@ -160,13 +160,16 @@ func (p *pod) signalAndWait(t *testing.T, sig syscall.Signal) int {
 }
 
 // awaitStatus repeats a request, such as "GET /leader", until the response has the given status, and returns the body.
-func awaitStatus(t *testing.T, addr, request string, status int) (body string) {
+func awaitStatus(t *testing.T, addr, request string, status int, token ...string) (body string) {
 	t.Helper()
 	method, path, _ := strings.Cut(request, " ")
 	testwait.Eventually(t, fmt.Sprint(status, " for ", request), func() bool {
 		r, err := http.NewRequestWithContext(testwait.Context(t), method, "http://"+addr+path, nil)
 		require.NoError(t, err)
 		r.Close = true
+		for _, secret := range token {
+			r.Header.Set("Authorization", "Bearer "+secret)
+		}
 		reply, err := http.DefaultClient.Do(r)
 		if err != nil {
 			return false

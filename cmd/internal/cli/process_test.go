@@ -110,7 +110,7 @@ func scriptStart(ts *testscript.TestScript, _ bool, args []string) {
 		cmd = exec.Command("/usr/bin/env", append([]string{"PATH=" + path}, args[1:]...)...)
 	}
 	cmd.Dir, cmd.Stdout, cmd.Stderr = ts.MkAbs("."), out, errFile
-	names := []string{"PATH", "HOME", "TMPDIR", "LOCKCTL_BACKEND", serve.ActBackendVariable, "LINK", "WORK", "NOTIFY_SOCKET", raceEnvVar}
+	names := []string{"PATH", "HOME", "TMPDIR", "LOCKCTL_BACKEND", serve.ActBackendVariable, "LOCKCTL_RESIGN_TOKEN", "LINK", "WORK", "NOTIFY_SOCKET", raceEnvVar}
 	names = slices.AppendSeq(names, maps.Keys(ts.Value("backend").(scriptBackend).env))
 	for _, e := range names {
 		cmd.Env = append(cmd.Env, e+"="+ts.Getenv(e))

@@ -235,22 +235,26 @@ func scriptCapture(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // scriptGet implements "get URL PATTERN [FORM]", which fetches a page, or posts a form, until the response matches. It
-// polls because the console is updated asynchronously.
+// polls because the console is updated asynchronously. It sends $HEADER, if that is set to "NAME: VALUE".
 func scriptGet(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 || len(args) > 3 {
 		ts.Fatalf("usage: get url pattern [form to post]")
 	}
 	client := http.Client{Timeout: waitTimeout}
 	defer client.CloseIdleConnections()
-	fetch := func() (*http.Response, error) { return client.Get(args[0]) }
+	method, form := http.MethodGet, ""
 	if len(args) == 3 {
-		fetch = func() (*http.Response, error) {
-			return client.Post(args[0], "application/x-www-form-urlencoded", strings.NewReader(args[2]))
-		}
+		method, form = http.MethodPost, args[2]
 	}
 	pattern := regexp.MustCompile(args[1])
 	poll(ts, args[1]+" in "+args[0], func() bool {
-		response, err := fetch()
+		request, err := http.NewRequest(method, args[0], strings.NewReader(form))
+		ts.Check(err)
+		request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		if name, value, ok := strings.Cut(ts.Getenv("HEADER"), ": "); ok {
+			request.Header.Set(name, value)
+		}
+		response, err := client.Do(request)
 		ts.Check(err)
 		defer response.Body.Close()
 		page, err := io.ReadAll(response.Body)

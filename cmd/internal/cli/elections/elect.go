@@ -4,6 +4,7 @@ package elections
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -62,6 +63,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 			if err := o.parse(args, cmd.ArgsLenAtDash(), cmd.Flags().Changed); err != nil {
 				return err
 			}
+			o.resignToken = strings.TrimSpace(env.Getenv(resignTokenVariable))
 			return cmdrun.WithStdio(cmd.Context(), env, &o.Options, cmd.Flags().Changed("output"), func(ctx context.Context) error {
 				if !o.observe {
 					return runElect(ctx, env, o)
@@ -80,7 +82,7 @@ lockctl exits with the command's exit code, 128+n if signal n killed it, or:
 	flags.BoolVar(&o.releaseWhenAsked, "release-when-asked", false,
 		"on a release request (lockctl ask), send SIGTERM to the command and resign")
 	flags.BoolVar(&o.again, "again", false, "campaign again whenever leadership ends, for use as a sidecar; not allowed with a command")
-	flags.StringVar(&o.listen, "listen", "", "`ADDRESS` on which to serve /leader, /healthz and /resign, such as :8701")
+	flags.StringVar(&o.listen, "listen", "", "`ADDRESS` on which to serve /leader, /healthz and /resign, such as :8701; /resign requires $"+resignTokenVariable)
 	flags.StringVar(&o.podLabel, "pod-label", "", "`KEY=VALUE`: Kubernetes label to set on the leader's pod so that a Service can select it")
 	o.health.addFlags(flags)
 	cmdrun.AddStdioFlag(flags, &o.Options)
@@ -102,6 +104,7 @@ type electOptions struct {
 	health   healthOptions
 
 	releaseWhenAsked bool
+	resignToken      string // from the environment
 }
 
 // parse stores and validates the arguments and flags. The arguments from index dash onward followed "--".

@@ -2,9 +2,11 @@ package elections
 
 import (
 	"context"
+	"crypto/subtle"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -16,6 +18,9 @@ import (
 // defaultResignCooldown is how long a candidate stays out of the election after /resign. It matches the default
 // termination grace period of a pod.
 const defaultResignCooldown = 30 * time.Second
+
+// resignTokenVariable has the secret that /resign requires, because every user of the machine can reach a loopback address.
+const resignTokenVariable = "LOCKCTL_RESIGN_TOKEN"
 
 // serve starts the HTTP server of --listen, which is used by probes, lifecycle hooks and the application container.
 func (c *candidate) serve() (stop func(), err error) {
@@ -39,7 +44,7 @@ func (c *candidate) serve() (stop func(), err error) {
 	}, nil
 }
 
-func (c *candidate) serveLeader(w http.ResponseWriter, _ *http.Request) {
+func (c *candidate) serveLeader(w http.ResponseWriter, r *http.Request) {
 	event, status := c.event("waiting"), http.StatusServiceUnavailable
 	// After the process has been paused, this handler can run before the timer that cancels the context.
 	if lead := c.leading.Load(); lead != nil && lead.Context().Err() == nil && time.Now().Before(lead.Deadline()) {
@@ -47,16 +52,38 @@ func (c *candidate) serveLeader(w http.ResponseWriter, _ *http.Request) {
 			event, status = elected, http.StatusOK
 		}
 	}
+	if !isLocal(r) { // probes need only the status, and reading the value otherwise takes the backend's credentials
+		event.Value = ""
+	}
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
 	_ = json.NewEncoder(w).Encode(event) // fails only if the client has disconnected
 }
 
+// isLocal reports whether a request comes from a program on this machine. Service meshes and browsers also connect over
+// loopback, so it checks the Host and Origin headers too.
+func isLocal(r *http.Request) bool {
+	return serve.IsLoopback(r.RemoteAddr) && serve.IsLoopback(r.Host) && r.Header.Get("Origin") == ""
+}
+
+// resignRefusal returns why a request may not make the candidate resign, or "".
+func resignRefusal(r *http.Request, token string) string {
+	scheme, sent, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	switch {
+	case !isLocal(r):
+		return "/resign accepts only local, non-browser requests to 127.0.0.1"
+	case token == "":
+		return "/resign is disabled; start lockctl with a secret in " + resignTokenVariable + ", and send it in the header \"Authorization: Bearer SECRET\""
+	case !strings.EqualFold(scheme, "Bearer") || subtle.ConstantTimeCompare([]byte(sent), []byte(token)) != 1:
+		return "/resign requires the header \"Authorization: Bearer SECRET\", with the value of " + resignTokenVariable
+	}
+	return ""
+}
+
 func (c *candidate) serveResign(w http.ResponseWriter, r *http.Request) {
-	// Service meshes and browsers also connect over loopback, so the Host and Origin headers are checked too.
-	if !serve.IsLoopback(r.RemoteAddr) || !serve.IsLoopback(r.Host) || r.Header.Get("Origin") != "" {
-		http.Error(w, "/resign accepts only local, non-browser requests to 127.0.0.1", http.StatusForbidden)
+	if refusal := resignRefusal(r, c.o.resignToken); refusal != "" {
+		http.Error(w, refusal, http.StatusForbidden)
 		return
 	}
 	cooldown := defaultResignCooldown
