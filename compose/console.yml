@@ -8,6 +8,7 @@ services:
     command:
       - console
       - --listen=0.0.0.0:8700
+      - --allow-anonymous # the port is published only on the loopback interface
       - --backend=etcd://etcd1:2379,etcd2:2379,etcd3:2379
       - --backend=zk://zk1:2181,zk2:2181,zk3:2181
       - --record=sqlite:/var/lib/lockctl/history.db

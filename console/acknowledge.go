@@ -75,7 +75,7 @@ func mayAcknowledge(r access.Rights, p problems.Problem) bool {
 }
 
 func (p principal) mayAcknowledge(problem problems.Problem) bool {
-	return p.policy == nil && p.console.opts.AllowChanges || mayAcknowledge(p.rights, problem)
+	return mayAcknowledge(p.rights, problem)
 }
 
 // checkAcknowledge returns why the principal may not acknowledge one of the problems, or "" if all are allowed.

@@ -97,7 +97,7 @@ func (p principal) checkAction(r *action.Request) string {
 // buttonRefusal returns a function that explains why the user is not offered an action on an object, or returns "".
 func (c *Console) buttonRefusal(user principal, backend, name string) func(*action.Action) string {
 	return func(a *action.Action) string {
-		if c.backends[backend].Act == nil || !c.allowsActions() {
+		if c.backends[backend].Act == nil || user.policy == nil {
 			return "" // the button leads to the equivalent command
 		}
 		return user.check(a.Permission, backend, name)

@@ -15,7 +15,6 @@ import (
 
 	"github.com/labstack/echo/v4"
 
-	"github.com/lockctl/lockctl/console/internal/alerts"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/format/human"
@@ -286,9 +285,7 @@ func (c *Console) apiProblems(ec echo.Context) error {
 	}
 	for _, p := range assessment.Problems {
 		if include(p) {
-			var s *live.Snapshot
-			pages.Model.View(func(tx live.Tx) { s = tx.Get(alerts.Key(p)) })
-			response.Problems = append(response.Problems, c.alerts.WithError(p, s))
+			response.Problems = append(response.Problems, c.withErrorsFrom(pages.Model, p))
 		}
 	}
 	if wantsPretty(ec) {

@@ -35,7 +35,7 @@ func (p principal) withAllItems(ctx context.Context, row *live.Snapshot) *live.S
 		}
 		full.Object, full.Stale = change.Object, false
 	}
-	if !p.console.allowsActions() || p.policy != nil && !p.rights.May(access.SeeValues, row.Backend.Name, row.Object.Name) {
+	if !p.may(access.SeeValues, row.Backend.Name, row.Object.Name) {
 		full.Object = redact.Object(full.Object)
 	}
 	return full

@@ -64,10 +64,7 @@ func (c *Console) openAudit(ctx context.Context, user principal, backend string)
 			list.AuditEntries = append(list.AuditEntries, record.Act{Backend: c.names.recorded(name), Act: a})
 		}
 	}
-	s.source = list
-	if user.policy != nil {
-		s.source = redactedHistory{list, user}
-	}
+	s.source = redactedHistory{list, user}
 	return s
 }
 
@@ -124,9 +121,6 @@ func (s auditSource) actsOf(ctx context.Context, backend string, q record.Query)
 // maySeeAct reports whether the principal may see an audit entry. As on live pages, a freeze is visible if it covers a
 // name that the user may see, and so is a problem of the whole backend.
 func (p principal) maySeeAct(backend string, a recipes.Act) bool {
-	if p.policy == nil {
-		return true
-	}
 	if a.Name == "" {
 		return p.rights.MayIn(access.See, backend)
 	}

@@ -60,7 +60,7 @@ func TestBrowserKeepsRowsInPlace(t *testing.T) {
 	c, page, _, s := openList(t, "/locks?sort=queue", putEntry("a", "1", 1, program("p")), putEntry("b", "2", 2, program("p")), putEntry("c", "3", 3, program("p")))
 	page.mouse(input.DispatchMouseEventTypeMouseMoved, rowElement("etcd/lock/b"))
 	testwait.Eventually(t, "the server to learn that the pointer is over the table", func() bool {
-		return c.model.Stats().PinnedWindows > 0
+		return anonymousModel(c).Stats().PinnedWindows > 0
 	})
 	s.emit(t, putEntry("c", "4", 4, program("q")), deleteEntry("a", "1"), putEntry("0", "5", 5, program("p")))
 	page.waitFor(rowElement("etcd/lock/0") + " && " + rowElement("etcd/lock/c") + ".dataset.depth === '1'")
@@ -158,7 +158,7 @@ func TestBrowserShowsPendingSearch(t *testing.T) {
 	t.Parallel()
 	c, page, _, _ := openList(t, "/locks", putEntry("a", "1", 1, program("p")), putEntry("b", "2", 2, program("p")))
 	const nothing = "document.querySelector('#nomatch').checkVisibility()"
-	c.model.View(func(live.Tx) { // blocks the server
+	anonymousModel(c).View(func(live.Tx) { // blocks the server
 		page.press("/", "q") // matches no object
 		page.waitFor("document.querySelector('#count').innerText === 'Searching…'")
 		require.Equal(t, "false", page.eval("String("+nothing+")"))

@@ -24,7 +24,6 @@ import (
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/lockapi"
 	"github.com/lockctl/lockctl/console/internal/metrics"
-	"github.com/lockctl/lockctl/console/internal/redact"
 	"github.com/lockctl/lockctl/console/internal/stream"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/operate"
@@ -169,12 +168,14 @@ type Options struct {
 	Title string
 	// Version, if set, is displayed in the page footer.
 	Version string
-	// AllowChanges lets anyone who can reach the console perform all actions and see all values. Use it only for a
-	// single-user console on a loopback address. By default, the console is read-only.
+	// ShowValues grants [access.SeeValues] to anyone who can reach the console. It has no effect if Access is set.
+	ShowValues bool
+	// AllowChanges grants all actions and values to requests that come directly from a loopback address, and so to every user
+	// of the machine. It has no effect if Access is set.
 	AllowChanges bool
 	// Access enables authentication and role-based access control. Users are identified by headers from trusted proxies,
 	// and programs by API tokens. Unauthenticated clients can see only the console's health status. Use
-	// [Console.SetAccess] to replace the policy. If Access is nil, authentication is disabled.
+	// [Console.SetAccess] to replace the policy. If Access is nil, all callers are anonymous, and have only [access.See].
 	Access *access.Policy
 	// TrustedProxies lists the addresses of the proxies whose headers the console trusts: the user and group headers
 	// (see [access.Policy]) and X-Forwarded-Host. By default, no proxy is trusted.
@@ -186,7 +187,7 @@ type Options struct {
 	Rules []problems.Rule
 	// OnProblem is called when problems start or are resolved. Calls are sequential and must return quickly. A problem is
 	// reported again, with the same ID, when the console restarts, when it is acknowledged (with Acknowledged set), and
-	// when the acknowledgement ends. If Access is set, problem texts omit the errors of jobs and queue items.
+	// when the acknowledgement ends. Problem texts omit the errors of jobs and queue items; see [Console.WithErrors].
 	OnProblem func([]problems.Change)
 	// OnProblemUpdate is called with the active problems whose Text, Since or Cause has changed since they were reported, for
 	// example because a lock has a new holder. Calls are sequential with those to OnProblem, and must return quickly.
@@ -294,7 +295,7 @@ func (c *Console) build(backends []Backend) {
 	c.model, c.counters = live.New(sources, o.Now), metrics.NewCounters()
 	c.names = newBackendNames(backends, c.model)
 	c.alerts = alerts.New(c.model, alerts.Config{
-		Rules: o.Rules, OnProblem: o.OnProblem, OnUpdate: o.OnProblemUpdate, Redact: o.Access != nil, Restores: o.Record != nil,
+		Rules: o.Rules, OnProblem: o.OnProblem, OnUpdate: o.OnProblemUpdate, Restores: o.Record != nil,
 	})
 
 	hooks := live.Hooks{OnChange: c.counters.OnChange, OnAuditLog: c.alerts.ApplyAuditLog, Log: o.Warn}
@@ -303,10 +304,6 @@ func (c *Console) build(backends []Backend) {
 		hooks.OnHold = c.alerts.ApplyHold
 	}
 	config := ui.Config{Site: c.site(), Alerts: c.alerts}
-	if !c.allowsActions() { // all users are anonymous, and a worker's error can be as private as its work
-		hooks.Sanitize = redact.Anonymous
-		config.MayAcknowledge = func(problems.Problem) bool { return false }
-	}
 	for _, b := range backends {
 		c.watchers = append(c.watchers, live.NewWatcher(c.model, b.Name, c.withLockAPI(hooks, b)))
 		if follower, _ := b.Client.(record.Follower); o.Record != nil {
@@ -316,7 +313,7 @@ func (c *Console) build(backends []Backend) {
 		}
 	}
 	c.pages = ui.NewPages(c.model, config)
-	c.scopes = newScopes(c.pages, config)
+	c.scopes = newScopes(c.pages, config, o.Access == nil)
 	c.stream, c.actions = stream.NewServer(o.MaxViewers, c.assets.Version), action.NewRunner()
 	c.prober = c.newProber()
 }
@@ -414,6 +411,7 @@ func (c *Console) Run(ctx context.Context) error {
 	if !c.started.CompareAndSwap(false, true) {
 		return errors.New("run the console: Run may be called only once")
 	}
+	c.scopes.start()
 	var watchers, background sync.WaitGroup
 	for _, w := range c.watchers {
 		watchers.Go(func() { w.Run(ctx) })

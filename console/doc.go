@@ -11,8 +11,9 @@
 // WriteTimeout does not cut off long responses, because the console extends the deadline while the client is
 // reading.
 //
-// The console is read-only by default. To enable operator actions, set [Backend.Act] and either
-// [Options.AllowChanges] or [Options.Access].
+// By default, callers are anonymous and have only the permission "see": the console is read-only, and hides stored values,
+// errors and rate-limit keys. To show those, set [Options.ShowValues] or [Options.Access]. To enable operator actions, set
+// [Backend.Act] and either [Options.AllowChanges] or Options.Access.
 //
 // # Routes
 //
@@ -119,8 +120,7 @@
 //   - A reason has at most 256 bytes. If a script posts a longer one to /act or /acknowledge, the console truncates it and
 //     responds with a Lockctl-Warning header.
 //   - Authentication is disabled unless [Options.Access] is set. Anyone who can reach the console then sees all
-//     names, holders, member metadata and register values, but not the values of queue items. Listen on a loopback
-//     address, or run the console behind an authenticating proxy.
+//     names and owners, so listen on a loopback address or a trusted network.
 //   - Without [Options.Record], the hold durations on an object's page cover only the holds that this console saw start
 //     and end. The charts of queues and limiters are always kept in memory, in at most 7 KB per object.
 //   - A lease client sees no wait queue, so pages show the number of waiters as unknown. JSON and metrics report 0. On a

@@ -198,6 +198,11 @@ func awaitLive(t testing.TB, c *Console) {
 	eventually(t, "the backends should be live", func() bool { return len(live.NotLive(c.model.Backends())) == 0 })
 }
 
+// anonymousModel returns the model from which a console without Options.Access serves the test's requests.
+func anonymousModel(c *Console) *live.Model {
+	return c.scopes.pagesFor(c.anonymousRights(&http.Request{})).Model
+}
+
 // An httpResult is the metadata of a response.
 type httpResult struct {
 	code   int

@@ -15,7 +15,7 @@ import (
 // historyFor returns the history as a user may read it. A handler that reads Options.Record directly must use a
 // historyScope, and redact the result itself.
 func (c *Console) historyFor(user principal) record.Source {
-	if user.policy == nil {
+	if user.mayAll(access.SeeValues, "", "") {
 		return c.opts.Record
 	}
 	return redactedHistory{c.opts.Record, user}
@@ -71,11 +71,6 @@ func (r redactedHistory) Acts(ctx context.Context, q record.Query) iter.Seq2[rec
 			}
 		}
 	}
-}
-
-// maySeeHistoryValues reports whether the user may see the errors in an object's history. See historyFor.
-func (p principal) maySeeHistoryValues(backend, name string) bool {
-	return p.policy == nil || p.may(access.SeeValues, backend, name)
 }
 
 // A historyScope restricts a query of many objects to those that a user may see.

@@ -191,8 +191,8 @@ rules:
 		for _, content := range []string{text, string(streamed)} {
 			require.Equal(t, allowed, strings.Contains(content, "no space left"), group)
 			require.Equal(t, allowed, strings.Contains(content, "disk full"), group)
-			require.Equal(t, !allowed, strings.Contains(content, "The errors and the output of runs are hidden."), group)
 		}
+		require.Equal(t, !allowed, strings.Contains(text, "The errors and the output of runs are hidden."), group)
 	}
 
 	act := func(do, group string) int {
@@ -213,11 +213,10 @@ func TestReadOnlyConsoleHidesJobOutput(t *testing.T) {
 	s := newFixture(t, nil)
 	s.startJob("nightly").run(errors.New("disk full"))
 	text := s.readText(jobPath("nightly"), nil)
-	require.Contains(t, text, "Error: disk full")
-	require.Contains(t, text, "The output of runs is hidden")
+	require.Contains(t, text, "The errors and the output of runs are hidden. To show them, start the console with --show-values")
 	_, api := get(t, s.url+"/api/objects")
-	require.Contains(t, api, "disk full")
-	require.NotContains(t, text+api, "no space left")
+	require.Contains(t, api, `"outcome":"failed"`)
+	require.NotRegexp(t, "disk full|no space left", text+api)
 }
 
 func TestBrowserRerunsFailedJob(t *testing.T) {

@@ -98,7 +98,7 @@ func allKinds(ownerOn func(host string) recipes.Owner) []driver.Event {
 func TestPartitionAndJobPages(t *testing.T) {
 	t.Parallel()
 	s := newFakeStore("etcd")
-	c, url := startConsole(t, nil, s)
+	c, url := startConsole(t, &Options{ShowValues: true}, s)
 	shard := func(number, id string, revision uint64, member string) driver.Event {
 		ev := putMember(driver.SpaceShard, "ingest"+driver.PartSeparator+number, id, revision, "shard",
 			fmt.Sprintf(`"published":{"member":%q,"shards":5}`, member), appOn("etl-1"))
@@ -140,7 +140,7 @@ func appOn(host string) recipes.Owner { return recipes.Owner{Program: "app", Hos
 
 // startWithAllKinds starts a console with one object of each kind.
 func startWithAllKinds(t *testing.T) (string, *fakeStore) {
-	_, url, s := startSynced(t, nil, allKinds(appOn)...)
+	_, url, s := startSynced(t, &Options{ShowValues: true}, allKinds(appOn)...)
 	return url, s
 }
 

@@ -72,7 +72,7 @@ func TestIdleKeyHasAPageAndInheritsSettings(t *testing.T) {
 
 func TestKeyPageFollowsItsLimiter(t *testing.T) {
 	t.Parallel()
-	ctx, s := t.Context(), newFixture(t, nil)
+	ctx, s := t.Context(), newFixture(t, &Options{ShowValues: true})
 	must(ratelimit.Set(ctx, s.client, "api", ratelimit.Config{Rate: ratelimit.Rate{Tokens: 1, Per: time.Hour}, Shadow: true}))
 	must(ratelimit.Take(ctx, s.client, "api", "acme", 1, nil))
 	s.waitForObject(recipes.KindLimiter, "api/acme", hasState)

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"iter"
 	"net/http"
-	"net/netip"
-	"slices"
 
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/live"
@@ -86,15 +84,4 @@ func (c *Console) identifyCaller(r *http.Request) (none lockapi.Caller, _ *refus
 		return none, &refusal{cause: causeCredentials, code: http.StatusUnauthorized, message: human.Capitalize(err.Error()) + "."}
 	}
 	return lockapi.Caller{Name: person.Name, Rights: new(policy.Rights(person))}, nil
-}
-
-// proxyHeaders reveal that a request has passed through a proxy.
-var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-Ip"}
-
-// isLocal reports whether a request comes from this machine, and shows no sign that a proxy relays it from another.
-func isLocal(r *http.Request) bool {
-	host, _ := splitHost(r.Host)
-	addr, _ := netip.ParseAddr(host)
-	return remoteAddr(r).IsLoopback() && (host == "localhost" || addr.IsLoopback()) &&
-		!slices.ContainsFunc(proxyHeaders, func(name string) bool { return len(r.Header[name]) > 0 })
 }

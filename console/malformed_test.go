@@ -110,7 +110,7 @@ func TestMalformedDataIsDisplayedSafely(t *testing.T) {
 	server := memory.NewServer()
 	storeMalformed(t, server)
 	client := openMemory(t, server, recipes.Owner{})
-	c := must(New([]Backend{{Name: "memory", Client: client}}, nil))
+	c := must(New([]Backend{{Name: "memory", Client: client}}, &Options{ShowValues: true}))
 	baseURL := serve(t, c)
 	awaitLive(t, c)
 
@@ -192,7 +192,7 @@ func TestPanicIsConfined(t *testing.T) {
 	c, err := New([]Backend{{Name: "strange", Client: staticWatcher{
 		{Kind: recipes.KindRegister, Name: "bad", State: stored, Holding: 7}, {Kind: recipes.KindRegister, Name: "good", State: stored},
 		{Kind: recipes.KindMutex, Name: "worse", Entries: []recipes.Entry{{ID: "a"}}, Holding: 1},
-	}}}, nil)
+	}}}, &Options{ShowValues: true})
 	require.NoError(t, err)
 	url := serve(t, c)
 	awaitLive(t, c)

@@ -59,15 +59,7 @@ func (c *Console) newViewer(ec echo.Context, v ui.View) *ui.Viewer {
 	user, ctx := principalOf(ec), ec.Request().Context()
 	options := ui.ViewerOptions{Leaders: &c.leaders, Refusal: c.buttonRefusal(user, v.Backend, v.Object.Name)}
 	options.Blockers, options.BackendURL = c.explainLock(user, v.Backend, v.Object.Name, 0), c.backends[v.Backend].url()
-	switch refusal := user.check(access.SeeValues, v.Backend, v.Object.Name); {
-	case refusal == "":
-	case user.policy == nil:
-		options.HiddenOutput = "The output of runs is hidden because this console does not authenticate its users. " +
-			"To show it, start the console with --access or --allow-changes."
-	default:
-		options.HiddenOutput = "The errors and the output of runs are hidden. " + refusal
-	}
-	options.HidesKeys = user.policy != nil && options.HiddenOutput != ""
+	options.ValuesRefusal = user.check(access.SeeValues, v.Backend, v.Object.Name)
 	if c.opts.Record != nil {
 		options.History = func() ([]recipes.HoldRecord, error) { return c.recentHolds(ctx, user, v) }
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/a-h/templ"
 	"github.com/labstack/echo/v4"
 
+	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
 	"github.com/lockctl/lockctl/internal/format/human"
@@ -22,7 +23,7 @@ func (c *Console) renderer(ec echo.Context) ui.Renderer {
 	ec.Response().Header().Set("Referrer-Policy", "same-origin") // so that the next page can link back to a filtered list
 	return ui.Renderer{
 		Pages: user.pages, Site: c.site(), Assets: c.assets, Title: c.opts.Title, Version: c.opts.Version, User: user.name,
-		ReadOnly: !c.opts.AllowChanges && user.name == "",
+		ReadOnly: user.name == "" && !user.mayAll(access.Configure, "", ""),
 		Nonce:    nonce, Referer: ec.Request().Referer(), Now: c.opts.Now(),
 	}
 }

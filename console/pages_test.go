@@ -27,7 +27,7 @@ const maxListed, maxQueue = 100, 200
 // startWithLocks starts a console with a few locks on two backends, and returns the first backend's store.
 func startWithLocks(t *testing.T) (*Console, string, *fakeStore) {
 	a, b := newFakeStore("etcd"), newFakeStore("zookeeper")
-	c, url := startConsole(t, &Options{Title: "Locks of <us>", Version: "v9"}, a, b)
+	c, url := startConsole(t, &Options{Title: "Locks of <us>", Version: "v9", ShowValues: true}, a, b)
 	a.load(t,
 		putEntry("jobs/daily", "1", 10, recipes.Owner{Program: "report", Host: "web-1", PID: 11, User: "ann", Label: "nightly"}),
 		putEntry("jobs/daily", "2", 11, recipes.Owner{Program: "report", Host: "web-2", PID: 12}),
@@ -388,7 +388,7 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	const evil = "\x1b[31m\u202e<img src=x onerror=alert(1)>\u0000\n\"'\u200b"
 	const shown = `\x1b[31m\u202e&lt;img src=x onerror=alert(1)&gt;\x00\n&#34;&#39;\u200b`
 	s := newFakeStore("etcd")
-	c, url := startConsole(t, nil, s)
+	c, url := startConsole(t, &Options{ShowValues: true}, s)
 	foreign := putEntry("foreign", "f", 3, recipes.Owner{})
 	foreign.Entry.Value = []byte(evil + "\xff" + strings.Repeat("y", 1<<20))
 	hostile := putEntry("evil/"+evil+"\xfe", evil, 2, recipes.Owner{Program: evil, Host: evil, User: evil, Label: evil + strings.Repeat("x", 5000)})
@@ -474,7 +474,7 @@ func TestLocksAPIReturnsSnapshot(t *testing.T) {
 	require.Contains(t, response.header.Get("Content-Type"), "application/json")
 	var s Snapshot
 	require.NoError(t, json.Unmarshal([]byte(body), &s))
-	require.Equal(t, c.model.Epoch, s.Epoch)
+	require.Equal(t, anonymousModel(c).Epoch, s.Epoch)
 	require.Len(t, s.Backends, 2)
 	require.Len(t, *s.Locks, 4)
 	daily := (*s.Locks)[2]

@@ -75,7 +75,7 @@ func TestPageAllocationsAreBounded(t *testing.T) { //nolint:paralleltest // meas
 		}), putMember(driver.SpacePartition, "ingest", "s", 1, recipes.KindGroup, `"published":{"member":"one","shards":4096}`, appOn("a")))},
 	} {
 		t.Run(test.name, func(t *testing.T) { //nolint:paralleltest // as above
-			c, _, _ := startSynced(t, nil, test.events...)
+			c, _, _ := startSynced(t, &Options{ShowValues: true}, test.events...)
 			bytes, page := measureAllocs(t, c, "/locks")
 			require.Contains(t, page, `data-name="`+test.name+`"`)
 			require.Less(t, bytes, uint64(1<<20))

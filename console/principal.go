@@ -67,29 +67,40 @@ func (c *Console) authenticate(next echo.HandlerFunc) echo.HandlerFunc {
 		if !strings.HasPrefix(ec.Request().URL.Path+"/", c.opts.BasePath+"/") {
 			return echo.ErrNotFound // the response names the base path; credentials would not help
 		}
-		p := principal{console: c, pages: c.pages, policy: c.policy.Load()}
-		if p.policy != nil {
-			p.header, p.proxied = ec.Request().Header, c.guard.fromTrustedProxy(ec.Request())
-			person, err := p.policy.Identify(ec.Request(), p.proxied)
-			switch {
-			case len(p.policy.Rules) == 0 && err == nil:
-				return echo.NewHTTPError(http.StatusForbidden, noRulesMessage)
-			case len(p.policy.Rules) == 0:
-				return echo.NewHTTPError(http.StatusUnauthorized, noRulesMessage)
-			case errors.Is(err, access.ErrUnknown):
-				return c.noCredentials(ec.Request(), p)
-			case err != nil:
-				return &refusal{cause: causeCredentials, code: http.StatusUnauthorized, message: human.Capitalize(err.Error()) + "."}
-			}
-			p.name, p.groups, p.rights = person.Name, person.Groups, p.policy.Rights(person)
-			p.pages = c.scopes.pagesFor(p.rights)
-			if p.pages == nil {
-				return p.noAccess()
-			}
+		p, err := c.identify(ec.Request())
+		if err != nil {
+			return err
+		}
+		p.pages = c.scopes.pagesFor(p.rights)
+		if p.pages == nil {
+			return p.noAccess()
 		}
 		ec.Set(principalKey, p)
 		return next(ec)
 	}
+}
+
+// identify returns the sender of a request, without its pages.
+func (c *Console) identify(r *http.Request) (principal, error) {
+	p := principal{console: c, policy: c.policy.Load()}
+	if p.policy == nil {
+		p.rights = c.anonymousRights(r)
+		return p, nil
+	}
+	p.header, p.proxied = r.Header, c.guard.fromTrustedProxy(r)
+	person, err := p.policy.Identify(r, p.proxied)
+	switch {
+	case len(p.policy.Rules) == 0 && err == nil:
+		return p, echo.NewHTTPError(http.StatusForbidden, noRulesMessage)
+	case len(p.policy.Rules) == 0:
+		return p, echo.NewHTTPError(http.StatusUnauthorized, noRulesMessage)
+	case errors.Is(err, access.ErrUnknown):
+		return p, c.noCredentials(r, p)
+	case err != nil:
+		return p, &refusal{cause: causeCredentials, code: http.StatusUnauthorized, message: human.Capitalize(err.Error()) + "."}
+	}
+	p.name, p.groups, p.rights = person.Name, person.Groups, p.policy.Rights(person)
+	return p, nil
 }
 
 // noCredentials explains why a request has no identity. The response to an untrusted address does not depend on the
@@ -171,19 +182,13 @@ func displayName(text string) string {
 
 // may reports whether the principal has a permission on the named object, which need not exist.
 func (p principal) may(verb access.Verb, backend, name string) bool {
-	if p.policy != nil {
-		return p.rights.May(verb, backend, name)
-	}
-	return verb == access.See || p.console.opts.AllowChanges
+	return p.rights.May(verb, backend, name)
 }
 
 // mayAll reports whether the principal has a permission on all objects whose names start with prefix. An empty
 // backend means all backends.
 func (p principal) mayAll(verb access.Verb, backend, prefix string) bool {
-	if p.policy != nil {
-		return p.rights.MayAll(verb, backend, prefix)
-	}
-	return p.may(verb, backend, prefix)
+	return p.rights.MayAll(verb, backend, prefix)
 }
 
 // reauthenticated returns the principal with the rights that the same request would have now. Rules and tokens can
@@ -214,7 +219,7 @@ func (p principal) check(verb access.Verb, backend, name string) string {
 // groups to ask for help.
 func (p principal) refusal(verb access.Verb, backend, name string) string {
 	if p.policy == nil {
-		return "This console is read-only. To enable actions, start it with --allow-changes or --access."
+		return p.console.anonymousRefusal(verb)
 	}
 	if !p.may(access.See, backend, name) {
 		return fmt.Sprintf("This requires the “%s” permission.", verb)

@@ -19,7 +19,7 @@ func requireVisiblePrefix(next echo.HandlerFunc) echo.HandlerFunc {
 		if selected := p.pages.Model.Canonical(ec.QueryParam("backend")); slices.Contains(backends, selected) {
 			backends = []string{selected}
 		}
-		if p.policy != nil && !slices.ContainsFunc(backends, func(b string) bool { return p.rights.MayAny(access.See, b, prefix) }) {
+		if !slices.ContainsFunc(backends, func(b string) bool { return p.rights.MayAny(access.See, b, prefix) }) {
 			return echo.NewHTTPError(http.StatusForbidden,
 				fmt.Sprintf("You do not have permission to see any object whose name starts with “%s”.", displayName(prefix)))
 		}

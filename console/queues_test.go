@@ -227,14 +227,15 @@ func TestDeadLetterReasonReachesOnlyThoseWhoMaySeeIt(t *testing.T) {
 	t.Parallel()
 	const reason, hidden = "3 dead letters; most common reason (2 of 3): exit code 1: no route to …", "3 dead letters; reason: attempt 1 failed"
 	for name, test := range map[string]struct {
-		opts            *Options
-		group           string
-		shown, notified string
+		opts  *Options
+		group string
+		shown string
 	}{
-		"read-only":     {&Options{}, "", hidden, hidden},
-		"allow changes": {&Options{AllowChanges: true}, "", reason, reason},
-		"see-values":    {queueRoles(), "sre", reason, hidden},
-		"see":           {queueRoles(), "support", hidden, hidden},
+		"read-only":     {&Options{}, "", hidden},
+		"allow changes": {&Options{AllowChanges: true}, "", reason},
+		"show values":   {&Options{ShowValues: true}, "", reason},
+		"see-values":    {queueRoles(), "sre", reason},
+		"see":           {queueRoles(), "support", hidden},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -257,11 +258,12 @@ func TestDeadLetterReasonReachesOnlyThoseWhoMaySeeIt(t *testing.T) {
 			eventually(t, "the notification should have the reason", func() bool {
 				mu.Lock()
 				defer mu.Unlock()
-				return strings.Contains(notified, test.notified)
+				return strings.Contains(notified, hidden)
 			})
 			mu.Lock()
 			defer mu.Unlock()
-			require.Equal(t, test.notified == reason, strings.Contains(notified, "exit code"))
+			require.NotContains(t, notified, "exit code")
+			require.Equal(t, reason, s.c.WithErrors(s.c.alerts.Assess().Problems[0]).Text)
 		})
 	}
 }

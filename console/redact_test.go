@@ -397,8 +397,33 @@ func TestRedaction(t *testing.T) {
 		})
 	}
 	t.Run("filters", func(t *testing.T) { checkFilters(t, d) })
+	t.Run("anonymous", func(t *testing.T) { checkAnonymous(t, d, objects) })
 	assert.Contains(t, notified(), "nightly")
 	assert.Empty(t, canariesIn(notified(), "secret-"), "webhooks have no role")
+}
+
+// checkAnonymous restarts the console without authentication, and checks that only ShowValues reveals secrets.
+func checkAnonymous(t *testing.T, d *deployment, objects []recipes.Object) {
+	d.stoppedAt.Store(nil)
+	d.opts.Access = nil
+	for _, showValues := range []bool{false, true} {
+		d.stop()
+		d.opts.ShowValues = showValues
+		d.start()
+		eventually(t, "the problems should be known", func() bool { return len(d.problems()) > 1 })
+		c, all := crawler{d, "sre", objects}, ""
+		for route, p := range probes {
+			text := p.read(c)
+			all += text
+			if !showValues {
+				assert.Empty(t, canariesIn(text, "secret-"), "%s leaks", route)
+			}
+		}
+		if showValues {
+			assert.Equal(t, prefixed("secret-", secretCanaries), canariesIn(all, "secret-"))
+		}
+		assert.Equal(t, prefixed("open-", openCanaries), canariesIn(all, "open-"))
+	}
 }
 
 // checkFilters checks that filters give the same result for a correct guess at a secret as for a wrong one.

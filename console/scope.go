@@ -29,20 +29,33 @@ const (
 type scopes struct {
 	all    *ui.Pages // unrestricted
 	config ui.Config
+	// anonymous is set if there is no policy. Streams then stay open indefinitely, so the one scope never counts as idle.
+	anonymous bool
 
 	running lifetime.Group
 
-	mu    sync.Mutex
-	byKey map[string]*scope
+	mu      sync.Mutex
+	byKey   map[string]*scope
+	started bool
 }
 
 type scope struct {
 	pages    *ui.Pages
-	lastUsed time.Time
+	lastUsed time.Time // guarded by scopes.mu
+
+	mu     sync.Mutex
+	mirror *live.Mirror
 }
 
-func newScopes(all *ui.Pages, config ui.Config) *scopes {
-	return &scopes{all: all, config: config, byKey: map[string]*scope{}}
+// sync brings the mirror up to date, and returns a channel that is closed by the next change.
+func (sc *scope) sync() <-chan struct{} {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	return sc.mirror.Sync()
+}
+
+func newScopes(all *ui.Pages, config ui.Config, anonymous bool) *scopes {
+	return &scopes{all: all, config: config, anonymous: anonymous, byKey: map[string]*scope{}}
 }
 
 // pagesFor returns the pages for users with the given rights, or nil if they may see nothing.
@@ -56,41 +69,72 @@ func (s *scopes) pagesFor(r access.Rights) *ui.Pages {
 	if len(backends) == 0 {
 		return nil
 	}
+	sc := s.open(r, backends)
+	sc.sync() // a page is as current as the model, also right after an action or a successful readiness check
+	return sc.pages
+}
+
+// open returns the scope for the given rights, and creates it if necessary.
+func (s *scopes) open(r access.Rights, backends []string) *scope {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key := r.Scope()
 	sc := s.byKey[key]
 	if sc == nil {
-		config := s.config
-		config.MayAcknowledge = func(p problems.Problem) bool { return mayAcknowledge(r, p) }
-		config.MaySee = func(p problems.Problem) bool {
-			return p.Name == "" && r.MayIn(access.See, p.Backend) || p.Name != "" && r.May(access.See, p.Backend, p.Name)
-		}
-		config.MaySeeFreeze = func(backend string, f recipes.Freeze) bool {
-			prefix, isPrefix := f.Prefix()
-			return isPrefix && r.MayAny(access.See, backend, prefix) || r.May(access.See, backend, prefix)
-		}
-		config.MayFreeze = func(backend string, f recipes.Freeze) bool {
-			prefix, isPrefix := f.Prefix()
-			return isPrefix && r.MayAll(access.Configure, backend, prefix) || !isPrefix && r.May(access.Configure, backend, prefix)
-		}
-		config.MayFreezeIn = func(backend string) bool { return r.MayIn(access.Configure, backend) }
-		mirror := live.NewMirror(model, backends, redact.For(model, r))
-		sc = &scope{pages: ui.NewPages(mirror.Model, config)}
-		changed := mirror.Sync()
-		if s.running.Go(func() { s.maintain(key, mirror, changed) }) {
-			s.byKey[key] = sc
-		} else {
-			mirror.Close()
+		mirror := live.NewMirror(s.all.Model, backends, redact.For(s.all.Model, r))
+		sc = &scope{pages: ui.NewPages(mirror.Model, s.configFor(r)), mirror: mirror}
+		sc.pages.SummaryInterval, sc.pages.PanelInterval = s.all.SummaryInterval, s.all.PanelInterval
+		s.byKey[key] = sc
+		if s.started {
+			s.follow(key, sc)
 		}
 	}
 	sc.lastUsed = time.Now()
-	return sc.pages
+	return sc
+}
+
+// start makes all scopes follow the model, so that a console has goroutines only while it runs.
+func (s *scopes) start() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.started = true
+	for key, sc := range s.byKey {
+		s.follow(key, sc)
+	}
+}
+
+func (s *scopes) follow(key string, sc *scope) {
+	if !s.running.Go(func() { s.maintain(key, sc) }) { // the console has stopped
+		sc.mirror.Close()
+	}
+}
+
+// configFor returns the configuration of the pages for the given rights.
+func (s *scopes) configFor(r access.Rights) ui.Config {
+	config := s.config
+	config.MayAcknowledge = func(p problems.Problem) bool { return mayAcknowledge(r, p) }
+	config.MaySee = func(p problems.Problem) bool {
+		return p.Name == "" && r.MayIn(access.See, p.Backend) || p.Name != "" && r.May(access.See, p.Backend, p.Name)
+	}
+	config.MaySeeFreeze = func(backend string, f recipes.Freeze) bool {
+		prefix, isPrefix := f.Prefix()
+		return isPrefix && r.MayAny(access.See, backend, prefix) || r.May(access.See, backend, prefix)
+	}
+	if s.anonymous { // the buttons lead to the equivalent commands
+		return config
+	}
+	config.MayFreeze = func(backend string, f recipes.Freeze) bool {
+		prefix, isPrefix := f.Prefix()
+		return isPrefix && r.MayAll(access.Configure, backend, prefix) || !isPrefix && r.May(access.Configure, backend, prefix)
+	}
+	config.MayFreezeIn = func(backend string) bool { return r.MayIn(access.Configure, backend) }
+	return config
 }
 
 // maintain keeps a scope's mirror up to date until the scope is idle or the model is closed.
-func (s *scopes) maintain(key string, mirror *live.Mirror, changed <-chan struct{}) {
-	defer mirror.Close()
+func (s *scopes) maintain(key string, sc *scope) {
+	defer sc.mirror.Close()
+	changed := sc.sync()
 	ctx, idleCheck := s.all.Model.Context(), time.NewTicker(scopeIdle/3)
 	defer idleCheck.Stop()
 	for {
@@ -101,7 +145,7 @@ func (s *scopes) maintain(key string, mirror *live.Mirror, changed <-chan struct
 			if retry.Sleep(ctx, scopeInterval) != nil {
 				return
 			}
-			changed = mirror.Sync()
+			changed = sc.sync()
 		case <-idleCheck.C:
 			if s.removeIfIdle(key) {
 				return
@@ -114,7 +158,7 @@ func (s *scopes) removeIfIdle(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sc := s.byKey[key]
-	idle := sc == nil || time.Since(sc.lastUsed) > scopeIdle
+	idle := sc == nil || !s.anonymous && time.Since(sc.lastUsed) > scopeIdle
 	if idle {
 		delete(s.byKey, key)
 	}

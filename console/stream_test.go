@@ -127,7 +127,7 @@ func TestStreamFromSnapshotToChanges(t *testing.T) {
 	c, url, s := startSynced(t, nil, putEntry("jobs/daily", "a", 5, program("report")))
 
 	first, second := subscribe(t, url, "view=list"), subscribe(t, url, "view=list")
-	require.Equal(t, c.model.Epoch, first.hello.Epoch)
+	require.Equal(t, anonymousModel(c).Epoch, first.hello.Epoch)
 	require.Equal(t, c.assets.Version, first.hello.Assets)
 	require.WithinDuration(t, time.Now(), time.UnixMilli(first.hello.Now), time.Minute)
 	require.Equal(t, "snapshot", first.next().Type)

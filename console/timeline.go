@@ -110,7 +110,7 @@ func (c *Console) readTimeline(ctx context.Context, user principal, f ui.Timelin
 	for i := range report.Lanes {
 		lane := &report.Lanes[i]
 		lane.Backend = scope.shown[lane.Backend]
-		if !user.maySeeHistoryValues(lane.Backend, lane.Name) {
+		if !user.may(access.SeeValues, lane.Backend, lane.Name) {
 			for j, h := range lane.Holds {
 				lane.Holds[j] = redact.Hold(h)
 			}

@@ -82,7 +82,7 @@ func morningConsole(t *testing.T, opts Options) *Console {
 
 func TestTimelineShowsWhatHappened(t *testing.T) {
 	t.Parallel()
-	c := morningConsole(t, Options{Record: nightHistory(t, true)})
+	c := morningConsole(t, Options{Record: nightHistory(t, true), ShowValues: true})
 	for query, want := range map[string]struct{ shown, hidden []string }{
 		"at=03:00": {[]string{
 			"1 outage, 3 failures, 2 freezes, 2 operator actions, 105 holds of 4 objects. The history of this period is incomplete.",

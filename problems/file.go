@@ -29,6 +29,8 @@ type Webhook struct {
 	URLFile    string // a file that contains the URL, for URLs that are secret
 	SecretFile string // a file that contains the signing key; optional
 	Form       string // the payload format: "json", "slack" or "alertmanager"; "" infers it from the URL
+	// ShowErrors adds the errors of jobs and queue items to the problems' texts. They can contain secrets.
+	ShowErrors bool
 	// Severity and Names filter the problems that are sent. An empty value matches all problems.
 	Severity Severity
 	Names    []string // patterns, as in Rule.Names
@@ -167,12 +169,10 @@ func (r *reader) commonFields(longer *time.Duration, least *int, severity *Sever
 		},
 		"severity": func(n *yaml.Node) error { return r.severity(n, severity) },
 		"enabled": func(n *yaml.Node) error {
-			on, err := parse.Bool(n.Value)
-			if err != nil {
-				return r.Errorf(n, "%v", err)
-			}
+			var on bool
+			err := r.boolean(n, &on)
 			*off = !on
-			return nil
+			return err
 		},
 		"names": func(n *yaml.Node) error { return r.ParseList(n, names) },
 	}
@@ -204,6 +204,7 @@ func (r *reader) webhooks(node *yaml.Node) error {
 			"url-file":    func(n *yaml.Node) error { return r.Path(n, &w.URLFile) },
 			"secret-file": func(n *yaml.Node) error { return r.Path(n, &w.SecretFile) },
 			"form":        func(n *yaml.Node) error { return r.Choice(n, &w.Form, []string{"json", "slack", "alertmanager"}) },
+			"show-errors": func(n *yaml.Node) error { return r.boolean(n, &w.ShowErrors) },
 			"severity":    func(n *yaml.Node) error { return r.severity(n, &w.Severity) },
 			"names":       func(n *yaml.Node) error { return r.ParseList(n, &w.Names) },
 		})
@@ -248,6 +249,14 @@ func (r *reader) kinds(node *yaml.Node, to *[]recipes.Kind) error {
 			return r.Errorf(node, "%q is not one of %s", name, strings.Join(locks, ", "))
 		}
 		*to = append(*to, recipes.Kind(name))
+	}
+	return nil
+}
+
+func (r *reader) boolean(node *yaml.Node, to *bool) (err error) {
+	*to, err = parse.Bool(node.Value)
+	if err != nil {
+		return r.Errorf(node, "%v", err)
 	}
 	return nil
 }

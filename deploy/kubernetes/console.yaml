@@ -1,5 +1,5 @@
-# A read-only console for the Leases in its own namespace. Authentication is disabled, so any client that
-# can reach the Service can see all locks.
+# A read-only console for the Leases in its own namespace. With --allow-anonymous, any client that can reach
+# the Service sees all names and owners, but no values. To require authentication, use --access instead.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -41,7 +41,7 @@ spec:
           # No image is published. Build one with "make release", push it to your registry, and use that name here.
           image: lockctl:v0.3.0
           # The console rejects unknown host names. These are the Service's; add the name of any Ingress.
-          args: [console, --listen, ":8700", --allow-host=lockctl-console, --allow-host=lockctl-console.$(POD_NAMESPACE), --allow-host=lockctl-console.$(POD_NAMESPACE).svc, --allow-host=lockctl-console.$(POD_NAMESPACE).svc.cluster.local]
+          args: [console, --listen, ":8700", --allow-anonymous, --allow-host=lockctl-console, --allow-host=lockctl-console.$(POD_NAMESPACE), --allow-host=lockctl-console.$(POD_NAMESPACE).svc, --allow-host=lockctl-console.$(POD_NAMESPACE).svc.cluster.local]
           env:
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: LOCKCTL_BACKEND, value: "k8s://"}

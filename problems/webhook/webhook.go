@@ -15,6 +15,9 @@ type Options struct {
 	Secret string
 	// Console is the console's external URL. If it is empty, notifications contain no links.
 	Console string
+	// WithErrors, if not nil, adds the errors to a problem's text for the webhooks that have ShowErrors. Use the console's
+	// method of that name.
+	WithErrors func(problems.Problem) problems.Problem
 	// Warn, if not nil, is called when delivery to a receiver fails. It is not called again for that failure
 	// until delivery succeeds or the cause changes. Messages are single lines that include the start of the
 	// receiver's response, but no secrets. They identify the receiver by its position in Webhooks, starting at 1.
@@ -26,13 +29,14 @@ type Options struct {
 // A Sender delivers problem notifications to webhooks while [Sender.Run] is running. Its methods are safe for
 // concurrent use.
 type Sender struct {
-	receivers []*receiver
+	receivers  []*receiver
+	withErrors func(problems.Problem) problems.Problem
 }
 
 // New returns a Sender. It reads the URL and secret files immediately, and the Sender rereads them for every
 // request so that secrets can be rotated.
 func New(o Options) (*Sender, error) {
-	s := &Sender{}
+	s := &Sender{withErrors: o.WithErrors}
 	for i, w := range o.Webhooks {
 		r, err := newReceiver(i+1, w, o)
 		if err != nil {
@@ -50,6 +54,7 @@ func (s *Sender) Tell(changes []problems.Change) {
 		var wanted []problems.Change
 		for _, c := range changes {
 			if r.hook.Wants(c.Problem) {
+				c.Problem = s.problemFor(r, c.Problem)
 				wanted = append(wanted, c)
 			}
 		}
@@ -63,8 +68,20 @@ func (s *Sender) Tell(changes []problems.Change) {
 // resent to Alertmanager, use them. Update causes no notification of its own.
 func (s *Sender) Update(current []problems.Problem) {
 	for _, r := range s.receivers {
-		r.queue.update(current)
+		updates := make([]problems.Problem, len(current))
+		for i, p := range current {
+			updates[i] = s.problemFor(r, p)
+		}
+		r.queue.update(updates)
 	}
+}
+
+// problemFor returns p as the receiver may see it.
+func (s *Sender) problemFor(r *receiver, p problems.Problem) problems.Problem {
+	if r.hook.ShowErrors && s.withErrors != nil {
+		return s.withErrors(p)
+	}
+	return p
 }
 
 // Run delivers notifications until ctx is done. Notifications that are still queued then are not sent.

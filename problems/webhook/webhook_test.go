@@ -292,3 +292,17 @@ func TestNewErrors(t *testing.T) {
 		require.NotContains(t, err.Error(), "/secret")
 	}
 }
+
+func TestOnlyWebhooksWithShowErrorsGetErrors(t *testing.T) {
+	t.Parallel()
+	plain, redacted := startReceiver(t, accept)
+	trusted, complete := startReceiver(t, accept)
+	config, err := problems.Read("rules.yml", fmt.Appendf(nil, "webhooks: [{url: %q}, {url: %q, show-errors: true}]", plain, trusted))
+	require.NoError(t, err)
+	startSender(t, Options{Webhooks: config.Webhooks, WithErrors: func(p problems.Problem) problems.Problem {
+		p.Text += ": hunter2"
+		return p
+	}}).Tell(started("jobs/a"))
+	require.NotContains(t, nextRequest(t, redacted).body, "hunter2")
+	require.Contains(t, nextRequest(t, complete).body, "hunter2")
+}

@@ -24,7 +24,7 @@ func TestNginxAsDocumented(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := newDeployment(t, prefix)
-			console := d.startConsole(documented(t, guide, consoleBehindNginx) + " --allow-changes")
+			console := d.startConsole(documented(t, guide, consoleBehindNginx))
 			d.startNginx()
 			// Unlike an allowed host name, an IP address works only if the Host header keeps its port.
 			openTab(t, strings.Replace(d.url("/"), publicName, "127.0.0.1", 1)).waitForLive()
@@ -33,7 +33,6 @@ func TestNginxAsDocumented(t *testing.T) {
 			page.waitForLive()
 			d.hold("deploy")
 			page.waitForText("#rows", "deploy")
-			page.breakLock("deploy")
 			require.NotContains(t, d.consoleLog(), "no live updates")
 
 			page.waitForLive()

@@ -48,11 +48,30 @@ func (c *accessConfig) read() error {
 	if c.file == "" {
 		return nil
 	}
-	data, err := limitfile.Read(c.file, yamlfile.MaxSize)
+	data, err := readSettled(c.file)
 	if err != nil {
 		return cmdutil.UsageErrorf("--access: %w", err)
 	}
 	return c.parse(data)
+}
+
+// readSettled reads a file that may still be being written, as when a deployment also restarts the console. Like
+// accessReloader.load, it requires two identical reads, unless the file is older than the time between them.
+func readSettled(file string) ([]byte, error) {
+	var last []byte
+	for poll := range accessGracePolls {
+		text, err := limitfile.Read(file, yamlfile.MaxSize)
+		info, statErr := os.Stat(file)
+		if err != nil || statErr != nil || !info.Mode().IsRegular() { // a pipe is read to its end
+			return text, err
+		}
+		if time.Since(info.ModTime()) >= accessPollInterval || poll > 0 && bytes.Equal(text, last) {
+			return text, nil
+		}
+		last = text
+		time.Sleep(accessPollInterval)
+	}
+	return nil, errAccessUnsettled
 }
 
 // parse replaces the policy with the one in text. On error, it keeps the previous policy.

@@ -5,6 +5,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -28,6 +30,7 @@ func newReloadTest(t *testing.T) *reloadTest {
 	r := &reloadTest{t: t}
 	r.accessConfig = &accessConfig{file: filepath.Join(t.TempDir(), "access.yml"), proxies: []string{"127.0.0.1"}}
 	r.write(accessComplete)
+	require.NoError(t, os.Chtimes(r.file, time.Time{}, time.Now().Add(-time.Hour))) // so that read need not wait
 	require.NoError(t, r.read())
 	r.last, r.applied = r.text, r.policy
 	r.apply = func(p *access.Policy) error { r.applied = p; return nil }
@@ -87,4 +90,17 @@ func TestAccessIgnoresPartialWrites(t *testing.T) {
 	r.write(accessTruncated)
 	r.poll()
 	require.True(t, r.allows("payments"), "a stable change must be applied")
+}
+
+// The console starts while the file is being written.
+func TestAccessIgnoresAPartialFileAtStartup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, r := time.Now(), newReloadTest(t)
+		require.Zero(t, time.Since(start), "an old file is applied at once")
+		r.write(accessTruncated)
+		time.AfterFunc(accessPollInterval/2, func() { r.write(accessComplete) })
+		defer time.Sleep(accessPollInterval) // for the timer
+		require.NoError(t, r.read())
+		require.Equal(t, accessComplete, string(r.text))
+	})
 }

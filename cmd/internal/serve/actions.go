@@ -17,15 +17,8 @@ import (
 // ActBackendVariable is the environment variable whose URLs add to those of --act-backend.
 const ActBackendVariable = "LOCKCTL_ACT_BACKEND"
 
-// actionBackends checks the options that permit actions. For each monitored backend, it returns the values of
-// --act-backend that can have its data.
+// actionBackends returns, for each monitored backend, the values of --act-backend that can have its data.
 func actionBackends(env *cmdutil.Env, o ConsoleOptions, monitored []backend.Backend) ([][]backend.Backend, error) {
-	switch {
-	case o.AllowChanges && o.AccessFile != "":
-		return nil, cmdutil.UsageErrorf("specify either --allow-changes or --access, not both; with --access, roles determine who can make changes")
-	case o.AllowChanges && !IsLoopback(o.Listen):
-		return nil, cmdutil.UsageErrorf("--allow-changes requires a loopback address, but --listen is %s; use --access for remote users", o.Listen)
-	}
 	fromFlags, err := backend.ParseList(env, o.ActBackends, true, "--act-backend", ActBackendVariable)
 	if err != nil {
 		return nil, err

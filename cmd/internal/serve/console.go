@@ -42,6 +42,8 @@ type ConsoleOptions struct {
 
 	AccessFile     string
 	TrustedProxies []string
+	AllowAnonymous bool
+	ShowValues     bool
 	AllowChanges   bool
 	LockAPI        bool
 	ActBackends    []string // backend URLs with write credentials
@@ -51,10 +53,11 @@ type ConsoleOptions struct {
 func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 	ctx, cancel := interrupt.Context(ctx)
 	defer cancel()
-	sender, err := newWebhookSender(env, o)
+	var site *console.Console // exists before the first notification
+	sender, err := newWebhookSender(env, o, func(p problems.Problem) problems.Problem { return site.WithErrors(p) })
 	auth := &accessConfig{file: o.AccessFile, proxies: o.TrustedProxies}
 	hosts, hostsErr := listItems("--allow-host", o.AllowedHosts)
-	if err := cmp.Or(err, hostsErr, auth.read()); err != nil {
+	if err := cmp.Or(err, hostsErr, checkAnonymous(o), auth.read()); err != nil {
 		return err
 	}
 	backends, err := backend.All(env)
@@ -99,13 +102,13 @@ func Console(ctx context.Context, env *cmdutil.Env, o ConsoleOptions) error {
 	auth.warn(env.Logf)
 	options := console.Options{
 		BasePath: strings.TrimSuffix(o.BasePath, "/"), AllowedHosts: hosts, Version: o.Version, Rules: o.Rules.Rules,
-		Access: auth.policy, TrustedProxies: auth.networks, AllowChanges: o.AllowChanges, OnProblem: sender.Tell, Warn: warner(env),
-		OnProblemUpdate: sender.Update, Metrics: webhookMetrics(sender),
+		Access: auth.policy, TrustedProxies: auth.networks, ShowValues: o.ShowValues, AllowChanges: o.AllowChanges,
+		OnProblem: sender.Tell, OnProblemUpdate: sender.Update, Metrics: webhookMetrics(sender), Warn: warner(env),
 	}
 	if recorder != nil {
 		options.Record = recorder
 	}
-	site, err := console.New(shown, &options)
+	site, err = console.New(shown, &options)
 	if err != nil {
 		return err
 	}

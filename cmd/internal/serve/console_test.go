@@ -40,3 +40,27 @@ func TestConsoleNames(t *testing.T) {
 	require.Len(t, warnings, 1)
 	require.Contains(t, warnings[0], `etcd://a:1/other is shown as "etcd a:1 (2)"`)
 }
+
+func TestAnonymousCallersNeedAFlag(t *testing.T) {
+	t.Parallel()
+	for _, tc := range []struct {
+		o    ConsoleOptions
+		want string // "" if the options are valid
+	}{
+		{ConsoleOptions{Listen: ConsoleAddress, AllowChanges: true, LockAPI: true, ShowValues: true}, ""},
+		{ConsoleOptions{Listen: ":8700"}, "or accept that with --allow-anonymous"},
+		{ConsoleOptions{Listen: "10.0.0.7:8700", ShowValues: true}, "or accept that with --allow-anonymous"},
+		{ConsoleOptions{Listen: ":8700", AllowAnonymous: true, ShowValues: true}, ""},
+		{ConsoleOptions{Listen: ":8700", AllowAnonymous: true, AllowChanges: true}, "--allow-changes requires a loopback address"},
+		{ConsoleOptions{Listen: ":8700", AllowAnonymous: true, LockAPI: true}, "--lock-api requires API tokens"},
+		{ConsoleOptions{Listen: ":8700", AccessFile: "access.yml", LockAPI: true}, ""},
+		{ConsoleOptions{Listen: ":8700", AccessFile: "access.yml", ShowValues: true}, "either --show-values or --access"},
+		{ConsoleOptions{Listen: ":8700", AccessFile: "access.yml", AllowAnonymous: true}, "either --allow-anonymous or --access"},
+	} {
+		if err := checkAnonymous(tc.o); tc.want == "" {
+			require.NoError(t, err, "%+v", tc.o)
+		} else {
+			require.ErrorContains(t, err, tc.want, "%+v", tc.o)
+		}
+	}
+}

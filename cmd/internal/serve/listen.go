@@ -11,14 +11,22 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 )
 
-// Listen listens on the TCP address that flag specifies. Its errors name the flag.
-func Listen(address, flag string) (net.Listener, error) {
+// checkAddress checks the syntax of the TCP address that flag specifies.
+func checkAddress(address, flag string) error {
 	_, port, err := net.SplitHostPort(address)
 	if err == nil {
 		_, err = net.LookupPort("tcp", port)
 	}
 	if err != nil {
-		return nil, cmdutil.UsageErrorf("%s %q is not a valid address: expected HOST:PORT, such as %s", flag, address, ConsoleAddress)
+		return cmdutil.UsageErrorf("%s %q is not a valid address: expected HOST:PORT, such as %s", flag, address, ConsoleAddress)
+	}
+	return nil
+}
+
+// Listen listens on the TCP address that flag specifies. Its errors name the flag.
+func Listen(address, flag string) (net.Listener, error) {
+	if err := checkAddress(address, flag); err != nil {
+		return nil, err
 	}
 	listener, err := net.Listen("tcp", address)
 	if errors.Is(err, unix.EADDRINUSE) {

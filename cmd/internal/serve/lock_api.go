@@ -14,13 +14,10 @@ import (
 // depends on it.
 const waiterRenewals = 4
 
-// checkLockAPI checks that --lock-api, if it is set, can be served safely. It warns about the backends that it cannot serve.
+// checkLockAPI checks that --lock-api, if it is set, can serve a backend. It warns about those that it cannot serve.
 func checkLockAPI(env *cmdutil.Env, o ConsoleOptions, backends []backend.Backend) error {
 	if !o.LockAPI {
 		return nil
-	}
-	if o.AccessFile == "" && !IsLoopback(o.Listen) {
-		return cmdutil.UsageErrorf("--lock-api requires API tokens, because --listen %s is not a loopback address; define them in an --access file", o.Listen)
 	}
 	const problem = "--lock-api does not support %s, because %s has no wait queues"
 	unsupported := slices.DeleteFunc(slices.Clone(backends), supportsLockAPI)

@@ -4,7 +4,6 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/lockctl/lockctl/cmd/internal/backend"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/problems/webhook"
@@ -16,15 +15,12 @@ const (
 )
 
 // newWebhookSender returns the sender for the webhooks in the rules, the flags and the environment.
-func newWebhookSender(env *cmdutil.Env, o ConsoleOptions) (*webhook.Sender, error) {
+func newWebhookSender(env *cmdutil.Env, o ConsoleOptions, withErrors func(problems.Problem) problems.Problem) (*webhook.Sender, error) {
 	receivers := o.Rules.Webhooks
 	for _, address := range o.Webhooks {
-		if backend.HasPassword(address) {
-			return nil, cmdutil.UsageErrorf("--webhook contains a password, which other users can see in the process list; set the URL in %s instead", webhookVariable)
-		}
-		if strings.Contains(address, "://hooks.") { // such as Slack's, where the URL is the secret
-			env.Logf("warning: other users can see the webhook URL in the process list and post to it; set it in %s, or use url-file in the --rules file",
-				webhookVariable)
+		if webhook.IsSecretURL(address) {
+			return nil, cmdutil.UsageErrorf("--webhook contains a password or a token, which other users can see in the process list; "+
+				"set the URL in %s, or use url-file in the --rules file", webhookVariable)
 		}
 		receivers = append(receivers, problems.Webhook{URL: address})
 	}
@@ -36,7 +32,7 @@ func newWebhookSender(env *cmdutil.Env, o ConsoleOptions) (*webhook.Sender, erro
 			u.Path, o.BasePath)
 	}
 	sender, err := webhook.New(webhook.Options{
-		Webhooks: receivers, Secret: env.Getenv(webhookSecretVariable), Console: o.Rules.Console, Warn: warner(env),
+		Webhooks: receivers, Secret: env.Getenv(webhookSecretVariable), Console: o.Rules.Console, WithErrors: withErrors, Warn: warner(env),
 	})
 	if err != nil {
 		return nil, cmdutil.UsageErrorf("%w", err)

@@ -37,9 +37,6 @@ type Config struct {
 	OnProblem func([]problems.Change) // optional
 	// OnUpdate, if set, receives the active problems whose text, start or cause has changed, after any call to OnProblem.
 	OnUpdate func([]problems.Problem)
-	// Redact makes the evaluator see only redacted objects, because all users and receivers share its problems. See
-	// [Evaluator.WithError].
-	Redact bool
 	// Restores indicates that [Evaluator.RestoreTerms] will be called for each backend. Results are incomplete until
 	// then.
 	Restores bool
@@ -212,7 +209,7 @@ func (e *Evaluator) applyObjects(objects []*live.Snapshot, now time.Time) {
 		case o.Kind == recipes.KindOnce, o.Kind == recipes.KindGroup: // their problems show only a usage, which redaction would remove
 		case !live.IsLock(o.Kind) && o.Kind != recipes.KindQueue: // no rule applies to other kinds
 			continue
-		case e.config.Redact:
+		default: // all users and receivers share the problems; see WithError
 			o = redact.Object(o)
 		}
 		e.monitor.Object(source(*s.Backend), o, s.Stale, now)

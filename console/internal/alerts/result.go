@@ -18,10 +18,10 @@ type Result struct {
 // Replaced returns a channel that is closed when the evaluator publishes its next result.
 func (r *Result) Replaced() <-chan struct{} { return r.replaced }
 
-// WithError restores the error message that [Config.Redact] removed from a problem's text, by evaluating the rule
+// WithError restores the error message that a problem's text omits, by evaluating the rule
 // against s. If s comes from a user's own model, the error reaches exactly the users who may see it. s may be nil.
 func (e *Evaluator) WithError(p problems.Problem, s *live.Snapshot) problems.Problem {
-	if when := e.conditions[p.Rule]; s == nil || !e.config.Redact || when != problems.JobFailed && when != problems.DeadLetters {
+	if when := e.conditions[p.Rule]; s == nil || when != problems.JobFailed && when != problems.DeadLetters {
 		return p
 	}
 	i := slices.IndexFunc(e.config.Rules, func(r problems.Rule) bool { return r.ID == p.Rule })

@@ -77,12 +77,13 @@ func CountSynced(all []Backend) int {
 type backend struct {
 	Source
 
-	status  Backend
-	shared  *Backend                 // the copy of status that snapshots point to
-	acts    map[string][]recipes.Act // recent audit entries by object key, newest first
-	counts  Counts
-	longest *btree.BTreeG[*Snapshot] // the objects for which isTransientHold is true, oldest hold first
-	nested  map[string]*Snapshot     // the locks that have nested waits, by key
+	status      Backend
+	shared      *Backend                 // the copy of status that snapshots point to
+	acts        map[string][]recipes.Act // recent audit entries by object key, newest first
+	actsVersion int                      // counts the replacements of acts, which is immutable; in a mirror, only Sync uses it
+	counts      Counts
+	longest     *btree.BTreeG[*Snapshot] // the objects for which isTransientHold is true, oldest hold first
+	nested      map[string]*Snapshot     // the locks that have nested waits, by key
 }
 
 func newBackends(sources []Source, now time.Time) (all []*backend) {

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"context"
 	"slices"
 
 	"github.com/lockctl/lockctl/recipes"
@@ -27,6 +28,7 @@ func NewMirror(source *Model, backends []string, project Projection) *Mirror {
 	}
 	m := New(sources, source.Now)
 	m.Linger = source.Linger
+	m.ctx, m.cancel = context.WithCancel(source.ctx)
 	return &Mirror{Model: m, source: source, project: project}
 }
 
@@ -45,14 +47,22 @@ func (m *Mirror) Sync() (changed <-chan struct{}) {
 			continue
 		}
 		o, activity, visible := m.project(s)
-		if !visible { // remove it if it was visible before
-			o, activity = absent(s.Object), Activity{}
+		if !visible {
+			if !m.has(s.Key) {
+				continue
+			}
+			o, activity = absent(s.Object), Activity{} // it was visible before
 		}
 		projected = append(projected, &Snapshot{Key: s.Key, Backend: s.Backend, Object: o, Activity: activity, Stale: s.Stale})
 	}
+	acts := m.projectActs()
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.log.evicted = m.log.evicted || d.Evicted
+	for name, byKey := range acts {
+		m.backend(name).acts = byKey
+	}
 	m.copyStatus(d.Backends) // first, because snapshots refer to it
 	if d.Full {
 		m.bulk(func() { m.replaceAll(projected) })
@@ -62,11 +72,40 @@ func (m *Mirror) Sync() (changed <-chan struct{}) {
 	return d.Changed
 }
 
+func (m *Mirror) has(key string) (found bool) {
+	m.View(func(tx Tx) { found = tx.Get(key) != nil })
+	return found
+}
+
+// projectActs returns the visible audit entries of each backend whose log has changed. The page of an absent object shows them.
+func (m *Mirror) projectActs() map[string]map[string][]recipes.Act {
+	changed := map[string]map[string][]recipes.Act{}
+	for _, b := range m.backends {
+		var source *Backend
+		var acts map[string][]recipes.Act
+		m.source.View(func(Tx) {
+			if from := m.source.backend(b.Name); from.actsVersion != b.actsVersion {
+				source, acts, b.actsVersion = from.current(), from.acts, from.actsVersion
+			}
+		})
+		if source == nil {
+			continue
+		}
+		changed[b.Name] = map[string][]recipes.Act{}
+		for key, list := range acts {
+			o := recipes.Object{Kind: list[0].Kind, Name: list[0].Name}
+			if _, activity, visible := m.project(&Snapshot{Key: key, Backend: source, Object: o, Activity: Activity{Acts: list}}); visible {
+				changed[b.Name][key] = activity.Acts
+			}
+		}
+	}
+	return changed
+}
+
+// putAll also stores an object that has come and gone since the last sync, because its page shows its past holds.
 func (m *Mirror) putAll(objects []*Snapshot) {
 	for _, s := range objects {
-		if !s.Object.Gone() || m.log.get(s.Key) != nil {
-			m.put(m.backend(s.Backend.Name), s)
-		}
+		m.put(m.backend(s.Backend.Name), s)
 	}
 }
 

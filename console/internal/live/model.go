@@ -32,7 +32,6 @@ type Model struct {
 	// Linger is how long a removed object stays in listings, because a busy lock is soon held again.
 	Linger time.Duration
 
-	started  time.Time
 	backends []*backend      // fixed, but mu guards their mutable fields
 	ctx      context.Context // canceled by Close
 	cancel   context.CancelFunc
@@ -74,7 +73,7 @@ type slot struct {
 // New returns an empty model in which all backends are connecting.
 func New(sources []Source, now func() time.Time) *Model {
 	m := &Model{
-		Epoch: rand.Text(), Now: now, Linger: 5 * time.Second, started: now(), backends: newBackends(sources, now()),
+		Epoch: rand.Text(), Now: now, Linger: 5 * time.Second, backends: newBackends(sources, now()),
 		changed: make(chan struct{}), log: changeLog{slots: map[string]*slot{}}, listings: map[Filter]*listing{},
 	}
 	m.ctx, m.cancel = context.WithCancel(context.Background())

@@ -89,13 +89,13 @@ func (tx Tx) Object(backend string, o recipes.Object) *Snapshot {
 }
 
 // Unseen reports whether a live backend has shown no trace of the object, and since when the model has been watching.
-// The time is zero if the object may have been evicted or omitted. The backend must exist.
+// The time is zero if the object may have been evicted. The backend must exist.
 func (tx Tx) Unseen(backend string, o recipes.Object) (since time.Time, unseen bool) {
 	b, key := tx.m.backend(backend), Key(backend, o)
 	switch {
 	case tx.Get(key) != nil || b.status.State != StateLive || len(b.acts[key]) > 0:
 		return since, false
-	case tx.m.log.evicted, tx.m.started.After(b.status.Since): // a mirror omits what was removed before it started
+	case tx.m.log.evicted:
 		return since, true
 	}
 	return b.status.Since, true
@@ -127,6 +127,7 @@ type Delta struct {
 	Revision uint64
 	Full     bool        // Objects is complete, and replaces the consumer's objects
 	Objects  []*Snapshot // most recently changed first, including removed objects
+	Evicted  bool        // the model has dropped a removed object at some time
 	Backends []Backend
 	Changed  <-chan struct{} // closed by the model's next change
 }
@@ -134,7 +135,7 @@ type Delta struct {
 // Delta returns the changes after the revision, or the full state if the model can't resume from it.
 func (m *Model) Delta(revision uint64) (d Delta) {
 	m.View(func(tx Tx) {
-		d = Delta{Revision: tx.Revision, Full: !tx.CanResume(revision), Backends: tx.Backends(), Changed: tx.Changed}
+		d = Delta{Revision: tx.Revision, Full: !tx.CanResume(revision), Evicted: m.log.evicted, Backends: tx.Backends(), Changed: tx.Changed}
 		if d.Full {
 			revision = 0
 		}

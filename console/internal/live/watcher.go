@@ -31,8 +31,6 @@ var (
 
 // Hooks connect a [Watcher] to the rest of the console. Each hook is optional.
 type Hooks struct {
-	// Sanitize returns what the model stores of an object. It may modify the items of a queue in place.
-	Sanitize func(recipes.Object) recipes.Object
 	// OnChange receives each change to an object. It runs with the model locked, so it must be fast and must not call
 	// the model.
 	OnChange func(Change)
@@ -243,9 +241,6 @@ func (w *Watcher) beginListing() {
 // Apply stores the current state of an object.
 func (w *Watcher) Apply(o recipes.Object) {
 	o = election.InOrder(o)
-	if w.hooks.Sanitize != nil {
-		o = w.hooks.Sanitize(o)
-	}
 	m, b := w.model, w.backend
 	key := Key(b.Name, o)
 	m.mu.Lock()
@@ -348,6 +343,7 @@ func (w *Watcher) applyAuditLog(acts []recipes.Act) {
 		}
 	}
 	b.acts = byKey
+	b.actsVersion++
 }
 
 func sameObject(a, b recipes.Object) bool {

@@ -73,7 +73,7 @@ func redactState(o recipes.Object) recipes.State {
 			return s
 		}
 	case recipes.JobState:
-		return recipes.JobState{Written: s.Written, Record: redactJob(o, s.Record, publicAttempt.of), Control: s.Control}
+		return recipes.JobState{Written: s.Written, Record: redactJob(o, s.Record), Control: s.Control}
 	case recipes.LimiterState: // without the rejected keys, which can identify people
 		if _, err := ratelimit.StateOf(o); err != nil {
 			s.Record = nil
@@ -92,15 +92,8 @@ func redactState(o recipes.Object) recipes.State {
 	return recipes.RegisterState{Written: written, Hidden: true}
 }
 
-// anonymousAttempt returns the public fields of an attempt, and why it failed.
-func anonymousAttempt(a job.Attempt) job.Attempt {
-	public := publicAttempt.of(a)
-	public.Error, public.ExitCode = a.Error, a.ExitCode
-	return public
-}
-
-// redactJob returns the stored record of a job with what keep returns of each attempt, or nil if it is malformed.
-func redactJob(o recipes.Object, stored json.RawMessage, keep func(job.Attempt) job.Attempt) json.RawMessage {
+// redactJob returns the stored record of a job without errors and output, or nil if it is malformed.
+func redactJob(o recipes.Object, stored json.RawMessage) json.RawMessage {
 	var public struct {
 		Schedule  string          `json:"schedule"`
 		Settled   time.Time       `json:"settled"`
@@ -110,6 +103,7 @@ func redactJob(o recipes.Object, stored json.RawMessage, keep func(job.Attempt) 
 		Manual    *job.Attempt    `json:"manual,omitempty"`
 		Recent    []job.Attempt   `json:"recent,omitempty"`
 		Frozen    *recipes.Freeze `json:"frozen,omitempty"`
+		Skipped   *job.LateTicks  `json:"skipped,omitempty"`
 		Token     uint64          `json:"token,string"`
 		Write     uint64          `json:"write"`
 	}
@@ -122,7 +116,7 @@ func redactJob(o recipes.Object, stored json.RawMessage, keep func(job.Attempt) 
 	}
 	for _, attempt := range attempts {
 		if attempt != nil {
-			*attempt = keep(*attempt)
+			*attempt = publicAttempt.of(*attempt)
 		}
 	}
 	data, err := json.Marshal(public)
@@ -144,27 +138,6 @@ func redactItem(item recipes.ItemInfo) recipes.ItemInfo {
 	summary, _, _ := strings.Cut(item.Dead, ": ")
 	public.Dead = cmp.Or(summary, item.Dead)
 	return public
-}
-
-// Anonymous returns o as a console without authentication serves it: without the output of runs and the errors of items.
-//
-// It redacts the items in place. That is safe because the watch shares them only with the model, and necessary because the
-// model compares items by address.
-func Anonymous(o recipes.Object) recipes.Object {
-	if s, ok := o.State.(recipes.JobState); ok {
-		s.Record = redactJob(o, s.Record, anonymousAttempt)
-		o.State = s
-	}
-	s, _ := o.State.(recipes.QueueState)
-	for _, item := range s.Items {
-		if !publicItem.hides(item) {
-			continue
-		}
-		if redacted := redactItem(*item); redacted != *item { // don't write to an item that has readers
-			*item = redacted
-		}
-	}
-	return o
 }
 
 // IsLimiterKey reports whether an object is the budget of one key of a rate limiter. Its name contains the key, so the

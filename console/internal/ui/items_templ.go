@@ -293,7 +293,7 @@ func itemNotices(m itemsModel) templ.Component {
 			}
 		}
 		if m.Query.Filtered() && !m.Query.SeesValues {
-			templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 21, "<p class=\"note\">Only IDs are searched. Searching values and errors requires the “see-values” permission, or a console with --allow-changes.</p>")
+			templ_7745c5c3_Err = templruntime.WriteString(templ_7745c5c3_Buffer, 21, "<p class=\"note\">Only IDs are searched. Searching values and errors requires the “see-values” permission, or a console with --show-values.</p>")
 			if templ_7745c5c3_Err != nil {
 				return templ_7745c5c3_Err
 			}

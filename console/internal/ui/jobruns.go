@@ -153,10 +153,10 @@ func (s runStrip) label() string {
 // runsModel is the data of the table of runs on a job's page.
 type runsModel struct {
 	detailModel
-	Runs         []run
-	LastFailure  int    // an index in Runs, or -1
-	HiddenOutput string // see ViewerOptions
-	History      string // the URL of the history page, or ""
+	Runs        []run
+	LastFailure int // an index in Runs, or -1
+	HidesOutput bool
+	History     string // the URL of the history page, or ""
 }
 
 // jobPast returns the runs and the processes of a job.
@@ -165,7 +165,7 @@ func jobPast(site Site, v View, s *live.Snapshot, now time.Time) templ.Component
 	if v.ShowAll {
 		limit = math.MaxInt
 	}
-	m := runsModel{detailModel: newDetailModel(s, now, limit), HiddenOutput: v.Viewer.HiddenOutput}
+	m := runsModel{detailModel: newDetailModel(s, now, limit), HidesOutput: v.Viewer.ValuesRefusal != ""}
 	if !m.isJob() {
 		return templ.NopComponent
 	}
@@ -179,5 +179,5 @@ func jobPast(site Site, v View, s *live.Snapshot, now time.Time) templ.Component
 
 // lacksOutput reports whether the i-th run is a failure whose output a user would look for in vain.
 func (m runsModel) lacksOutput(i int) bool {
-	return i == m.LastFailure && m.HiddenOutput == "" && m.Runs[i].Output == ""
+	return i == m.LastFailure && !m.HidesOutput && m.Runs[i].Output == ""
 }

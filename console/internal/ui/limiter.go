@@ -18,7 +18,7 @@ func (v objectView) limitText() string { return operate.Allows(v.limiter.Config)
 
 // limiterOf returns the limiter and its settings if the view shows a key that inherits them. Otherwise it returns nil.
 func (v View) limiterOf(tx live.Tx) (*live.Snapshot, ratelimit.Config) {
-	if v.Viewer == nil || v.Viewer.HidesKeys {
+	if v.Viewer == nil || v.Viewer.ValuesRefusal != "" { // a hidden key only appears to be absent
 		return nil, ratelimit.Config{}
 	}
 	return tx.LimiterOf(v.Backend, v.Object)

@@ -2,6 +2,7 @@ package ui
 
 import (
 	"net/url"
+	"slices"
 
 	"github.com/a-h/templ"
 
@@ -16,6 +17,7 @@ type objectModel struct {
 	Backend string
 	History string          // the URL of the history page, or ""
 	Done    string          // the confirmation of the action that led to this page, or ""
+	Hidden  string          // what the user may not see and why, or ""
 	Hint    *hint           // nil if the object is known
 	Queue   templ.Component // nil unless the object is a queue
 }
@@ -38,8 +40,32 @@ func (r Renderer) Object(v View, query url.Values, items *itemsearch.Page) templ
 	if v.Object.Kind == recipes.KindQueue {
 		m.Queue = queueBody(m.pageModel, newQueueModel(r.Site, s, r.Now, v), items, newActionBar(r.Site, v, s, r.Now).ItemsForm != "")
 	}
+	if what := hiddenData(v.objectOf(s)); what != "" && v.Viewer.ValuesRefusal != "" {
+		m.Hidden = what + " are hidden. " + v.Viewer.ValuesRefusal
+	}
 	if v.Viewer.History != nil {
 		m.History = r.Site.history(v.Backend, v.Object)
 	}
 	return objectPage(m)
+}
+
+// hiddenData names what the page of an object shows only with the see-values permission, or returns "".
+func hiddenData(o recipes.Object) string {
+	switch o.Kind {
+	case recipes.KindJob:
+		return "The errors and the output of runs"
+	case recipes.KindQueue:
+		return "The values and errors of items"
+	case recipes.KindElection:
+		return "The values that leaders publish"
+	case recipes.KindGroup:
+		return "The values that members publish"
+	case recipes.KindLimiter:
+		return "Rate-limit keys"
+	}
+	s, _ := o.State.(recipes.RegisterState)
+	if s.Hidden || slices.ContainsFunc(o.Entries, func(e recipes.Entry) bool { return e.Kind == "" }) { // another library's entry
+		return "Stored values"
+	}
+	return ""
 }

@@ -14,10 +14,8 @@ import (
 type ViewerOptions struct {
 	// Refusal returns why the user can't perform an action, or "".
 	Refusal func(*action.Action) string
-	// HiddenOutput explains why the user may not see the output of a job's runs. It is "" if the user may see values.
-	HiddenOutput string
-	// HidesKeys reports whether the keys of limiters appear to be absent, because the user may not see them.
-	HidesKeys bool
+	// ValuesRefusal explains why the user may not see the object's values and errors, or is "".
+	ValuesRefusal string
 	// History reads the object's latest holds and waits, newest first. It is nil if history is disabled.
 	History func() ([]recipes.HoldRecord, error)
 	Leaders *live.PastLeaders

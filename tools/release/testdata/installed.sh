@@ -18,7 +18,7 @@ echo '@daily true' >/etc/lockctl/x.crontab
 for unit in /usr/lib/systemd/system/lockctl-*; do
 	code=0 want=69 options=
 	case $unit in *cron*) want=0 options=--check ;; esac
-	LOCKCTL_BACKEND=etcd://127.0.0.1:1 SCHEDULE=@daily COMMAND=true CONSOLE_OPTIONS='--listen 0.0.0.0:0' OPTIONS=$options \
+	LOCKCTL_BACKEND=etcd://127.0.0.1:1 SCHEDULE=@daily COMMAND=true CONSOLE_OPTIONS='--listen 0.0.0.0:0 --allow-anonymous' OPTIONS=$options \
 		unshare --net runuser -u lockctl -- sh -c "$(sed -n 's/%i/x/g; s/^ExecStart=//p' "$unit")" || code=$?
 	test $code = $want
 done

@@ -22,18 +22,19 @@ func NewConsoleCommand(env *cmdutil.Env) *cobra.Command {
 		Short: "Serve the web console",
 		Long: `Serve the live web console for one or more backends until interrupted.
 
-By default, the console listens on the loopback interface, is read-only, and has authentication
-disabled: anyone who can connect can see every lock.
+By default, the console listens on the loopback interface and is read-only. Anyone who can connect sees
+names, holders and waiters, but no stored values, errors or rate-limit keys.
 
-Use --access to enable authentication and role-based access control (RBAC). Roles can permit actions
-such as breaking locks and requeuing dead letters. For local use, --allow-changes permits all actions
-without authentication.
+Use --access to enable authentication and role-based access control (RBAC). Roles can permit viewing
+values, and actions such as breaking locks. Without authentication, --show-values shows values to all
+callers, --allow-changes permits everything to local ones, and --allow-anonymous permits a --listen
+address that other hosts can reach.
 
 With --lock-api, programs in any language can also acquire locks and take rate-limit tokens over HTTP.
 Unless the console listens on a loopback address, they need API tokens from --access.`,
 		Example: `  lockctl console --backend prod=etcd://10.0.0.1:2379 --backend staging=zk://10.0.0.2:2181
   lockctl console --record sqlite:/var/lib/lockctl/history.db
-  lockctl console --listen :8700 --base-path /locks --allow-host ops.example.com`,
+  lockctl console --listen :8700 --allow-anonymous --base-path /locks --allow-host ops.example.com`,
 		Args: cmdline.NameArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
@@ -55,8 +56,10 @@ Unless the console listens on a loopback address, they need API tokens from --ac
 	flags.StringVar(&o.AccessFile, "access", "", "access policy `FILE`; enables authentication and RBAC")
 	flags.StringArrayVar(&o.TrustedProxies, "trust-proxy", nil, "IP `ADDRESS` or network (such as 10.0.0.0/8) of a reverse proxy whose identity and "+
 		"forwarded-host headers are trusted (repeatable or comma-separated)")
-	flags.BoolVar(&o.AllowChanges, "allow-changes", false, "let anyone who can connect see data that is hidden by default, such as queue payloads, "+
-		"and perform all actions, such as breaking locks and pausing queues; requires a loopback address")
+	flags.BoolVar(&o.AllowAnonymous, "allow-anonymous", false, "permit a --listen address other than loopback without --access")
+	flags.BoolVar(&o.ShowValues, "show-values", false, "show stored values, errors and rate-limit keys to anyone who can connect")
+	flags.BoolVar(&o.AllowChanges, "allow-changes", false, "let every user of this machine see all values and perform all actions, "+
+		"such as breaking locks; does not apply to requests through a proxy")
 	flags.BoolVar(&o.LockAPI, "lock-api", false, "serve locks and rate limits over HTTP, under /api/v1/")
 	flags.StringArrayVar(&o.ActBackends, "act-backend", nil, "backend `URL` with write credentials, used for console actions and the lock API on a monitored backend "+
 		"(repeatable; adds to $"+serve.ActBackendVariable+")")
