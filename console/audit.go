@@ -12,6 +12,7 @@ import (
 	"github.com/lockctl/lockctl/console/internal/history"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/ui"
+	"github.com/lockctl/lockctl/internal/history/recordlist"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
 )
@@ -46,6 +47,10 @@ func (c *Console) auditPage(ec echo.Context) error {
 	}
 	page := ui.AuditPage{Filter: filter, Recorded: c.opts.Record != nil, Gaps: source.gaps, Continued: from.Read > 0}
 	page.Entries, page.Next, err = history.ReadActs(ctx, source, auditQuery(filter), from, auditPageSize, func(a record.Act) record.Act { return a })
+	if err != nil {
+		return historyError(err)
+	}
+	page.Missing, err = recordlist.Gaps(ctx, source.Acts, auditQuery(filter))
 	if err != nil {
 		return historyError(err)
 	}

@@ -113,7 +113,7 @@ func (c *Console) apiHistory(ec echo.Context) error {
 		return errHistoryDisabled
 	}
 	source, values := c.historyFor(principalOf(ec)), ec.QueryParams()
-	q, err := c.parseHistoryQuery(ec, "limit", "cursor", "acts")
+	q, err := c.parseHistoryQuery(ec, "limit", "cursor", "acts", "action")
 	if err != nil {
 		return err
 	}
@@ -127,6 +127,9 @@ func (c *Console) apiHistory(ec echo.Context) error {
 		if acts, err = parse.Bool(text); err != nil {
 			return badParameter("acts", text, err.Error())
 		}
+	}
+	if !acts && len(q.Actions) > 0 {
+		return badParameter("action", values.Get("action"), "only audit entries have an action, so add acts=true")
 	}
 	from, err := parseCursor(ec)
 	if err != nil {
@@ -188,6 +191,9 @@ func (c *Console) parseHistoryQuery(ec echo.Context, extra ...string) (q record.
 	}
 	backend := c.names.requested(values.Get("backend"), ec.Request().Header.Get(BackendURLHeader))
 	q = record.Query{Name: values.Get("name"), Prefix: values.Get("prefix"), User: values.Get("user"), Backend: c.names.recorded(backend)}
+	if action := values.Get("action"); action != "" {
+		q.Actions = []recipes.Action{recipes.Action(action)}
+	}
 	for _, list := range values["kind"] {
 		kinds, err := parse.List(list)
 		if err != nil || slices.ContainsFunc(kinds, func(kind string) bool { return len(kind) > live.MaxKind }) {
@@ -235,6 +241,9 @@ func (c *Console) checkHistoryKinds(ec echo.Context, q record.Query) error {
 
 // mayQuery reports whether the principal may see everything that a query selects on a backend ("" for all).
 func (p principal) mayQuery(backend string, q record.Query) bool {
+	if slices.Equal(q.Actions, []recipes.Action{recipes.ActGap}) { // a gap has no name, and concerns every object
+		return p.rights.MayIn(access.See, backend)
+	}
 	if q.Name != "" {
 		return p.may(access.See, backend, q.Name)
 	}

@@ -249,7 +249,7 @@ func (w *detachedWait) explainAbsence(ctx context.Context) error {
 	if id == "" {
 		return nil
 	}
-	acts, err := w.holds.client.Acts(ctx)
+	acts, err := w.holds.client.RecentActs(ctx)
 	if Retryable(err) {
 		return err
 	}

@@ -65,7 +65,7 @@
 //   - Diagnosis: [Client.Explain], [Client.Deadlocks], [Client.Probe] and [FindNestedWaits].
 //   - Intervention: [Client.Ask], [Client.Break], [Client.Freeze] and [Client.Remove].
 //   - History: [Client.Follow], with [Event] and [HoldRecord].
-//   - Audit log: [Client.NoteAct], [Client.Acts] and [Client.WatchActs], with [Act].
+//   - Audit log: [Client.NoteAct], [Client.Acts], [Client.RecentActs] and [Client.WatchActs], with [Act].
 //
 // # For authors of drivers and recipes
 //

@@ -3,12 +3,12 @@ package recipes
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -25,7 +25,7 @@ const (
 // Follow streams the history of all holds, deadlocks and operator actions, in order. It covers locks, elections,
 // jobs, queue items, shards and the keys of a [Once].
 //
-// The stream starts with [EventBegun], the existing holders and waiters, and [EventSynced]. Every [EventHold]
+// The stream starts with [EventBegun], the existing holders, waiters and audit entries, and [EventSynced]. Every [EventHold]
 // carries the full record, so a hold that ends while the consumer is not reading still arrives complete. If
 // the consumer falls too far behind, Follow restarts with EventBegun from the last position that it reported.
 //
@@ -86,7 +86,9 @@ func (c *Client) Follow(ctx context.Context, from Position) iter.Seq2[Event, err
 // follow feeds all of the store's events to h, and restarts the stream whenever the consumer is too slow. It
 // returns when the stream ends for any other reason. It is not a method of Client for the reason given at registerRef.
 func (h *historyBuilder) follow(ctx context.Context, c *Client) error {
-	everything := driver.Scope{Prefix: true}
+	everything := Filter{}.scope(space{})
+	everything.Needs += "," + driver.SpaceAct
+	h.withArchive = c.withArchive
 	for {
 		attempt, stop := context.WithCancel(ctx)
 		h.ctx, h.streamCtx, h.restart = ctx, attempt, stop
@@ -98,10 +100,21 @@ func (h *historyBuilder) follow(ctx context.Context, c *Client) error {
 		}
 		slow := attempt.Err() != nil && ctx.Err() == nil
 		stop()
-		if !slow {
-			return err
+		if !slow || h.failed != nil {
+			return cmp.Or(h.failed, err)
 		}
 	}
+}
+
+// restartAfter abandons the stream after a read has failed, because the stream would have a gap.
+func (h *historyBuilder) restartAfter(err error) {
+	if errors.Is(err, ErrDenied) {
+		h.failed = err
+	} else if h.streamCtx.Err() == nil {
+		h.handleEvent(driver.Event{Type: driver.Lost, Err: err})
+		_ = retry.Sleep(h.streamCtx, retry.DefaultMax) // the stream ends in either case
+	}
+	h.restart()
 }
 
 // emit sends an event to the consumer. If that blocks for too long, it makes the stream restart, because the
@@ -152,6 +165,9 @@ type historyBuilder struct {
 	ctx       context.Context    // canceled when the consumer stops
 	streamCtx context.Context    // also canceled when the stream must restart
 	restart   context.CancelFunc // cancels streamCtx
+	failed    error              // why the stream must not restart
+
+	withArchive func(ctx context.Context, head actLog, known uint64) ([]actLog, error)
 
 	queues      map[driver.Queue]*trackedQueue
 	previous    map[driver.Queue]*trackedQueue // the queues from before the last Reset, until Synced
@@ -270,7 +286,7 @@ func (h *historyBuilder) applyChange(ev driver.Event) {
 	switch {
 	case key.Space == driver.SpaceInbox && ev.Type == driver.Put:
 		h.applyNotice(ev.Entry)
-	case key.Space == driver.SpaceAct && ev.Type == driver.Put:
+	case key == auditHead && ev.Type == driver.Put:
 		h.applyAuditLog(ev.Entry)
 	case key.Space == driver.SpaceJob && ev.Type == driver.Put:
 		h.emit(Event{Type: EventJob, Job: Object{Kind: KindJob, Name: key.Name, State: readJobState(ev.Entry)}})
@@ -400,57 +416,4 @@ func laterOf(a, b time.Time) time.Time {
 		return a
 	}
 	return b
-}
-
-// applyNotice emits the audit entry for a notice, and records a break as the outcome of the targeted hold.
-func (h *historyBuilder) applyNotice(e driver.Entry) {
-	var n notice
-	if json.Unmarshal(e.Value, &n) != nil || n.Entry == "" {
-		return
-	}
-	if hold := h.queues[n.queue()].hold(n.Entry); hold != nil && n.Kind == noticeBreak {
-		outcome := hold.ensureOutcome()
-		outcome.end, outcome.by, outcome.reason = EndBroken, n.Owner, n.Why
-	}
-	h.emit(Event{Type: EventAct, Act: n.act()})
-}
-
-// act returns the audit entry for n.
-func (n notice) act() Act {
-	return Act{Do: Action(n.Kind), Kind: KindLock, Name: n.Lock, Part: n.Entry, Before: n.Target, Reason: n.Why, By: n.Owner, At: n.At}
-}
-
-// applyAuditLog emits the entries of the audit log that have not been emitted yet.
-func (h *historyBuilder) applyAuditLog(e driver.Entry) {
-	log, _, err := readStored[actLog](e)
-	if err != nil {
-		return
-	}
-	fresh := len(log.Acts)
-	if h.actsEmitted > 0 && log.Total >= h.actsEmitted {
-		fresh = int(min(log.Total-h.actsEmitted, uint64(fresh)))
-	}
-	h.actsEmitted = log.Total
-	for _, act := range log.Acts[len(log.Acts)-fresh:] {
-		if act.Do == noticeBreak {
-			h.applyBreak(act)
-		}
-		h.emit(Event{Type: EventAct, Act: act})
-	}
-}
-
-// applyBreak records an audited break as the outcome of its hold, because the notice may not have done so. A lease and a detached
-// hold get no notice. A plain watch can miss it, and the holder can react to it before the break is audited.
-func (h *historyBuilder) applyBreak(act Act) {
-	hold := h.queues[driver.Queue{Space: driver.SpaceLock, Name: act.Name}].hold(act.Part)
-	if hold != nil && act.After == "" {
-		outcome := hold.ensureOutcome()
-		outcome.end, outcome.by, outcome.reason = EndBroken, act.By, act.Reason
-	}
-	for i := range h.recent {
-		if r := &h.recent[i]; r.ID == act.Part && r.Name == act.Name && r.End != EndBroken {
-			r.End, r.By, r.Reason = EndBroken, act.By, act.Reason
-			h.emit(Event{Type: EventHold, Hold: *r})
-		}
-	}
 }

@@ -320,8 +320,10 @@ func testActs(t *testing.T, env *testEnv) {
 	require.Equal(t, `limit limiter api by a: a\nsale 5/s 8/s`, p.Acts()[0])
 	acts, err := b.Acts(ctx)
 	require.NoError(t, err)
-	require.Len(t, acts, 100)
+	require.Len(t, acts, 121)
 	require.Equal(t, "r119", acts[0].Name, "the latest entry comes first")
+	late, _ := Follow(t, b, recipes.Position{})
+	eventually(t, "a later stream to report all audit entries", func() bool { return len(late.Acts()) == 121 })
 	require.ErrorIs(t, a.NoteAct(ctx, recipes.Act{}), recipes.ErrInvalid)
 	require.Empty(t, listObjects(t, a, recipes.Filter{}), "the audit log is not listed as an object")
 }

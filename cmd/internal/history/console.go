@@ -169,6 +169,9 @@ func queryValues(q record.Query) url.Values {
 	for _, kind := range q.Kinds {
 		values.Add("kind", string(kind))
 	}
+	for _, action := range q.Actions {
+		values.Add("action", string(action))
+	}
 	for name, t := range map[string]time.Time{"since": q.Since, "until": q.Until} {
 		if !t.IsZero() {
 			values.Set(name, t.UTC().Format(time.RFC3339Nano))

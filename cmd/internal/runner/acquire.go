@@ -53,7 +53,7 @@ func (r *Runner) findMissedBreak(ctx context.Context, since time.Time) error {
 	if c == nil {
 		return nil
 	}
-	acts, err := c.Acts(ctx)
+	acts, err := c.RecentActs(ctx)
 	if operate.Retryable(err) { // a waiter needs no access to the audit log
 		return err
 	}

@@ -78,7 +78,7 @@ func (c *call) findLoss(client *recipes.Client, key recipes.HoldKey, err error) 
 	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), causeTimeout)
 	defer cancel()
-	acts, _ := client.Acts(ctx) // the record may still know
+	acts, _ := client.RecentActs(ctx) // the record may still know
 	if i := slices.IndexFunc(acts, func(a recipes.Act) bool {
 		return a.Do == recipes.ActBreak && a.Name == key.Name() && a.Part == key.EntryID()
 	}); i >= 0 {

@@ -188,13 +188,13 @@ func Hold(h recipes.HoldRecord) recipes.HoldRecord {
 	return public
 }
 
-// Act removes what an action changed, unless that is known to be configuration or an owner. The entry for a removal, for example,
-// quotes the removed value.
+// Act removes what an action changed, unless that is known to be configuration or an owner. The entry for a removal by v0.2.0, for
+// example, quotes the removed value.
 func Act(a recipes.Act) recipes.Act {
 	public := publicAct.of(a)
 	switch a.Do {
 	case recipes.ActLimit, recipes.ActPause, recipes.ActResume, recipes.ActAcknowledge, recipes.ActFreeze, recipes.ActUnfreeze, recipes.ActOverride, recipes.ActRollback,
-		recipes.ActBreak, recipes.ActAsk:
+		recipes.ActBreak, recipes.ActAsk, recipes.ActGap:
 		public.Before, public.After = a.Before, a.After
 	default:
 	}

@@ -59,6 +59,7 @@ type AuditPage struct {
 	Continued bool         // this is not the first page
 	Recorded  bool         // the entries come from the history database
 	Gaps      []AuditGap
+	Missing   []record.Act // the entries with recipes.ActGap in the selected period, whatever the other filters
 }
 
 type auditModel struct {
@@ -114,9 +115,9 @@ func (m auditModel) periods() []auditPeriod {
 
 // AuditActions lists the actions that lockctl writes to the audit log.
 var AuditActions = []recipes.Action{
-	recipes.ActAcknowledge, recipes.ActAsk, recipes.ActBreak, recipes.ActFreeze, recipes.ActLift, recipes.ActLimit, recipes.ActOverride,
-	recipes.ActPause, recipes.ActRemove, recipes.ActRequeue, recipes.ActReset, recipes.ActResume, recipes.ActRollback, recipes.ActRun, recipes.ActSet,
-	recipes.ActUnacknowledge, recipes.ActUnfreeze,
+	recipes.ActAcknowledge, recipes.ActAsk, recipes.ActBreak, recipes.ActFreeze, recipes.ActGap, recipes.ActLift, recipes.ActLimit,
+	recipes.ActOverride, recipes.ActPause, recipes.ActRemove, recipes.ActRequeue, recipes.ActReset, recipes.ActResume, recipes.ActRollback,
+	recipes.ActRun, recipes.ActSet, recipes.ActUnacknowledge, recipes.ActUnfreeze,
 }
 
 // auditKinds omits mutexes, because a break records only that its object is a lock.

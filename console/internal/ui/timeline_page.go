@@ -88,7 +88,7 @@ type TimelineReport struct {
 // AddAct adds the next older audit entry if it matches the filter, and reports whether there is room for more.
 func (r *TimelineReport) AddAct(a record.Act) bool {
 	concerns := func(l *record.Lane) bool { return l.Name == a.Name && l.Kind.Family() == a.Kind.Family() }
-	if a.Do == recipes.ActFreeze || !r.selects(a.Backend, concerns) { // Backends has the freezes
+	if a.Do == recipes.ActFreeze || a.Do == recipes.ActGap || !r.selects(a.Backend, concerns) { // Backends has freezes and coverage
 		return true
 	}
 	r.moreActs = len(r.acts) == maxEvents

@@ -80,6 +80,10 @@ func HoldOutcome(h recipes.HoldRecord) string {
 // Change describes what an action changed, such as "5 → 8".
 func Change(a recipes.Act) string {
 	switch {
+	case a.Do == recipes.ActGap && a.After == "1":
+		return "1 entry is missing"
+	case a.Do == recipes.ActGap:
+		return a.After + " entries are missing"
 	case a.Do == recipes.ActBreak && a.Before == "" && a.After == "": // older versions do not record which
 		return "lock broken or waiter removed"
 	case a.Do == recipes.ActBreak && a.After == "" && strings.HasPrefix(a.Before, string(recipes.RoleHolder)): // it may not be gone yet

@@ -140,5 +140,8 @@ func runHistory(ctx context.Context, env *cmdutil.Env, sourceURL string, q recor
 	if err == nil {
 		explainHistory(ctx, env, r, q, entries, found)
 	}
+	if err == nil && audit {
+		reportGaps(ctx, env, r, q)
+	}
 	return err
 }

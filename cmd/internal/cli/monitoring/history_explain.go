@@ -8,6 +8,9 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/history"
 	"github.com/lockctl/lockctl/cmd/internal/output"
+	"github.com/lockctl/lockctl/internal/format/human"
+	"github.com/lockctl/lockctl/internal/history/recordlist"
+	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/record"
 )
 
@@ -15,7 +18,7 @@ import (
 const historySourceHelp = `History is recorded by a console that runs with --record. To read it, set --record or LOCKCTL_RECORD to
 the URL of that console or of its history database, or use a context that has the console. Without a
 history source, this command uses only what the backend itself retains: recent holds on etcd, current
-holds on other stores, and the latest audit entries on the stores that run every recipe.`
+holds on other stores, and 30 days of audit entries on the stores that run every recipe.`
 
 // howToRecord is appended to the notices about missing history.
 const howToRecord = `to record history, run "lockctl console --record sqlite:FILE"`
@@ -59,6 +62,18 @@ func explainHistory(ctx context.Context, env *cmdutil.Env, r *history.Source, q 
 		env.Logf("no history source is configured, so this covers only the %s that the backend itself retains; %s", entries.plural, howToRead)
 	case !found:
 		env.Logf("%s", entries.whyEmpty(ctx, r, q))
+	}
+}
+
+// reportGaps reports on standard error where the audit log has lost entries, which the query's filters or its limit would hide.
+func reportGaps(ctx context.Context, env *cmdutil.Env, r *history.Source, q record.Query) {
+	gaps, err := recordlist.Gaps(ctx, r.Acts, q)
+	if err != nil {
+		env.Logf("cannot check the audit log for gaps: %v", err)
+	}
+	for _, gap := range gaps {
+		env.Logf("the audit log of %s has a gap before %s: %s",
+			termtext.Escape(gap.Backend), output.Time(gap.At), termtext.Escape(human.Change(gap.Act)))
 	}
 }
 
