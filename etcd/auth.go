@@ -183,7 +183,7 @@ func (a *authenticator) GetRequestMetadata(ctx context.Context, _ ...string) (ma
 	return map[string]string{rpctypes.TokenFieldNameGRPC: *token}, nil
 }
 
-// RequireTransportSecurity implements credentials.PerRPCCredentials. Dial warns about a password without TLS.
+// RequireTransportSecurity implements credentials.PerRPCCredentials. Dial checks whether the URL allows a password without TLS.
 func (a *authenticator) RequireTransportSecurity() bool { return false }
 
 // detectOldServer sets cannotLogIn and warns if a user-supplied client, which has no authenticator, uses a password with etcd 3.4.

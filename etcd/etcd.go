@@ -58,8 +58,7 @@ type Options struct {
 	// retries until Client.ConnectTimeout, because the servers may still be starting. Client.AllowUnavailable
 	// implies FailFast.
 	FailFast bool
-	// Warn, if not nil, receives human-readable warnings. Dial calls it once before connecting if a password
-	// would be sent to a remote host without TLS, and after connecting if etcd ignores the password. Open calls it if
+	// Warn, if not nil, receives human-readable warnings. Dial calls it if etcd ignores the password. Open calls it if
 	// the client uses a password with etcd 3.4.
 	Warn func(problem string)
 	// Client holds the options that are common to all drivers.
@@ -164,7 +163,7 @@ func Dial(ctx context.Context, url string, opts *Options) (*recipes.Client, erro
 	return open(ctx, s, o, reach.Service{Servers: u.Servers, TLS: o.tls != nil, TLSParam: "tls=true"})
 }
 
-// resolveURL parses a URL, merges it with opts, and reports any warnings about the result.
+// resolveURL parses a URL and merges it with opts.
 func resolveURL(url string, opts *Options) (u backendurl.URL, o Options, err error) {
 	if err := backendurl.CheckTypos(url); err != nil {
 		return u, o, err
@@ -178,9 +177,9 @@ func resolveURL(url string, opts *Options) (u backendurl.URL, o Options, err err
 		return u, o, err
 	}
 	if o.User != "" && o.tls == nil {
-		backendurl.WarnPlaintext(o.Warn, u.Servers, "tls=true")
+		err = u.CheckClearText(u.Servers...)
 	}
-	return u, o, nil
+	return u, o, err
 }
 
 // optionsFromURL returns opts with its unset fields filled in from u and the defaults.

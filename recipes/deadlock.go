@@ -145,7 +145,7 @@ func (c *Client) readWaitGraph(ctx context.Context) (*waitGraph, error) {
 
 // readNestedWaits returns the locks that have nested waits.
 func (c *Client) readNestedWaits(ctx context.Context) ([]Object, error) {
-	entries, err := c.list(ctx, driver.Scope{Space: driver.SpaceWait, Prefix: true})
+	entries, err := c.list(ctx, driver.Scope{Space: driver.SpaceWait, Prefix: true, Partial: true})
 	if err != nil {
 		return nil, err
 	}

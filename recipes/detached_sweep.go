@@ -71,6 +71,6 @@ func (w *holdSweeper) close(ctx context.Context, c *Client) {
 
 // sweepHolds reports whether a later sweep may find more. A failure blocks no lock, and the next sweep makes up for it.
 func sweepHolds(ctx context.Context, c *Client) (remaining bool) {
-	entries, err := c.reader.List(ctx, driver.Scope{Space: driver.SpaceLock, Prefix: true})
+	entries, err := c.reader.List(ctx, driver.Scope{Space: driver.SpaceLock, Prefix: true, Partial: true})
 	return err != nil && !isPermanent(err) || slices.ContainsFunc(entries, isDetachable)
 }

@@ -20,7 +20,7 @@ type inboxRelay struct {
 func (r *inboxRelay) subscribe(s *session) {
 	r.started.Do(func() {
 		r.sessions, r.notices = map[string]*session{}, map[string]map[string]driver.Event{}
-		s.client.startInboxWatch(s.client.ctx, driver.Scope{Space: driver.SpaceInbox, Prefix: true, Lazy: true}, r.relay)
+		s.client.startInboxWatch(s.client.ctx, driver.Scope{Space: driver.SpaceInbox, Prefix: true, Partial: true, Lazy: true}, r.relay)
 	})
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -132,7 +132,7 @@ func (c *Client) deliver(ctx context.Context, target driver.Entry, n notice) (wi
 		defer cancel()
 		_ = holds.queues.Remove(ctx, sent)
 		if holds.sharesSession() { // only a listing expires the notices of operators that did not wait
-			_, _ = c.reader.List(ctx, driver.Scope{Space: driver.SpaceInbox, Prefix: true})
+			_, _ = c.reader.List(ctx, driver.Scope{Space: driver.SpaceInbox, Prefix: true, Partial: true})
 		}
 	}, err
 }

@@ -1,10 +1,12 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -61,14 +63,29 @@ func spacesOf(kinds []Kind) []space {
 // scope returns a scope that covers the selected objects in s. The zero space stands for all spaces.
 func (f Filter) scope(s space) driver.Scope {
 	switch {
+	case s.name == "":
+		return driver.Scope{Name: cmp.Or(f.Name, f.Prefix), Prefix: true, Partial: true, Needs: f.neededSpaces()}
 	case f.Name == "":
 		return driver.Scope{Space: s.name, Name: f.Prefix, Prefix: true}
 	case s.name == driver.SpaceItem: // another queue with this prefix may be large
 		return driver.Scope{Space: s.name, Name: f.Name + driver.PartSeparator, Prefix: true}
-	case s.name == "" || s.parts:
+	case s.parts:
 		return driver.Scope{Space: s.name, Name: f.Name, Prefix: true}
 	}
 	return driver.Scope{Space: s.name, Name: f.Name}
+}
+
+// neededSpaces returns the Needs of a scope that covers all spaces.
+func (f Filter) neededSpaces() string {
+	spaces := spacesOf(f.Kinds)
+	if spaces == nil {
+		spaces = spacesOf(Kinds())
+	}
+	names := make([]string, len(spaces))
+	for i, s := range spaces {
+		names[i] = s.name
+	}
+	return strings.Join(names, ",")
 }
 
 // matches reports whether f selects o. It does not check Prefix, which the scope already enforces.

@@ -34,7 +34,6 @@ func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {
 	if err != nil {
 		return err
 	}
-	t.warnIfUnprotected(r.Warn)
 	r.Start("redis", o.Lease.TTL)
 	d := diagnosis{t, r}
 	switch {

@@ -32,7 +32,6 @@ func DialLeases(ctx context.Context, rawURL string, opts *Options) (*recipes.Lea
 	if err != nil {
 		return nil, err
 	}
-	t.warnIfUnprotected(o.Warn)
 	redisClient := t.newClient(readTimeout(o.Lease.Client.ConnectTimeout))
 	client, err := open(redisClient, o, true, t.newFailoverCheck())
 	if err != nil {
@@ -69,11 +68,9 @@ func (t *target) ping(ctx context.Context, client redis.UniversalClient) error {
 	return t.explainConnectError(classifyError(client.Ping(ctx).Err()))
 }
 
-// warnIfUnprotected warns if a server or Sentinel password would be sent without TLS.
-func (t *target) warnIfUnprotected(warn func(problem string)) {
-	if t.tls == nil && (t.User != "" || t.sentinelPassword != nil) {
-		backendurl.WarnPlaintext(warn, t.Servers, "tls=true")
-	}
+// sendsClearText reports whether a server or Sentinel password would be sent without TLS.
+func (t *target) sendsClearText() bool {
+	return t.tls == nil && (t.password.Current() != "" || t.sentinelPassword != nil)
 }
 
 // readTimeout returns go-redis's ReadTimeout, which applies even if the context allows more time. It must be at least
@@ -147,18 +144,21 @@ func (t *target) credentials() func() (user, password string) {
 	return func() (string, string) { return user, t.password.Current() }
 }
 
-// dialer returns a TLS dialer that reloads the certificates for each connection, or nil if TLS is off. With this
-// dialer, go-redis's TLSConfig only signals that TLS is in use.
+// dialer returns a dialer that protects the password and reloads the certificates for each connection, or nil if neither is needed.
+// With this dialer, go-redis's TLSConfig only signals that TLS is in use.
 func (t *target) dialer() dialFunc {
-	if t.tls == nil {
+	if t.tls == nil && !t.sendsClearText() {
 		return nil
 	}
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if err := t.CheckClearText(addr); err != nil && t.tls == nil { // a local Sentinel or cluster node can name a remote server
+			return nil, err
+		}
 		ctx, cancel := context.WithTimeout(ctx, defaultConnectTimeout)
 		defer cancel()
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-		if err != nil {
-			return nil, err
+		if err != nil || t.tls == nil {
+			return conn, err
 		}
 		return t.tls.Handshake(ctx, conn, addr)
 	}

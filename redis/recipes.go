@@ -58,7 +58,6 @@ func Dial(ctx context.Context, rawURL string, opts *Options) (*recipes.Client, e
 	if t.cluster && hashTag(o.Prefix) == "" {
 		return nil, invalidURL("selects Redis Cluster, %s", needsHashTag)
 	}
-	t.warnIfUnprotected(o.Warn)
 	backend, ops := newBackend(t.newClient(readTimeout(o.Lease.Client.ConnectTimeout)), o, true, t.newFailoverCheck())
 	client, err := txstore.NewClient(backend, &o.Lease)
 	if err != nil {

@@ -34,7 +34,6 @@ type Options struct {
 	//   - once, when a lock has to wait because a server without an append-only file has just started
 	//   - once, when a write fails because no replica has confirmed it
 	//   - once, when a lock cannot be acquired because the cluster is migrating its hash slot
-	//   - by Dial, DialLeases and DialRedlock before connecting, if a password would be sent to a remote host without TLS
 	//   - when the server used for listing becomes a replica and its address does not lead to a master
 	//   - once, if a client from Dial or DialLeases still renews locks after one TTL, and a Sentinel failover
 	//     would take longer than they survive

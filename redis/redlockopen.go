@@ -144,7 +144,6 @@ func resolveRedlock(rawURL string, opts *RedlockOptions) (t *target, o RedlockOp
 			return nil, o, invalidURL("lists the server %s twice", s)
 		}
 	}
-	t.warnIfUnprotected(o.Warn)
 	return t, o, nil
 }
 

@@ -132,6 +132,9 @@ func parseTarget(raw, scheme string, more ...string) (*target, error) {
 		}
 	}
 	t.tls, err = t.LoadTLS()
+	if err == nil && t.sendsClearText() {
+		err = t.CheckClearText(t.Servers...)
+	}
 	return t, err
 }
 

@@ -92,36 +92,38 @@ func testLockUnderReadOnlyParent(t *testing.T, s *zkserver.Server) {
 	require.NoError(t, lock(t, c, "any").Unlock(testCtx(t)))
 }
 
-// testUnreadableObjectsAreOmitted lists and watches a root in which another user owns one lock and the group space.
-func testUnreadableObjectsAreOmitted(t *testing.T, s *zkserver.Server) {
+// testUnreadableObjectsAreDenied lists and watches a root in which another user owns a foreign node, and then one lock and the group space.
+func testUnreadableObjectsAreDenied(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	createAll(t, connectTo(t, s), nil, root+"/lock")
-	other := dial(t, urlFor(s, root), &Options{User: "other", Password: "secret"})
+	_, err := connectTo(t, s).Create(root+"/another-program", nil, 0, gozk.DigestACL(gozk.PermAll, "other", "secret"))
+	require.NoError(t, err)
+	other := dial(t, urlFor(s, root)+"?acl=auth::cdrwa", &Options{User: "other", Password: "secret"})
+	c := dial(t, urlFor(s, root), nil)
+	ours := lock(t, c, "ours")
+
+	requireListing := func(filter recipes.Filter, want error) {
+		t.Helper()
+		_, err := c.Objects(testCtx(t), filter)
+		require.ErrorIs(t, err, want)
+		for change, err := range c.Watch(testCtx(t), filter) {
+			if err != nil || change.Kind == recipes.WatchSynced {
+				require.ErrorIs(t, err, want)
+				return
+			}
+		}
+		require.Fail(t, "the watch never synced")
+	}
+	requireListing(recipes.Filter{}, nil)
 	theirs := lock(t, other, "theirs")
+	requireListing(recipes.Filter{}, recipes.ErrDenied)
+	requireListing(recipes.Filter{Prefix: "our"}, nil)
 	group, err := other.Group("theirs")
 	require.NoError(t, err)
 	member, err := group.Join(testCtx(t), nil)
 	require.NoError(t, err)
-	c := dial(t, urlFor(s, root), nil)
-	ours := lock(t, c, "ours")
-
-	locks, err := c.Objects(testCtx(t), recipes.Filter{})
-	require.NoError(t, err)
-	require.Len(t, locks, 1)
-	require.Equal(t, "ours", locks[0].Name)
-	_, err = c.Objects(testCtx(t), recipes.Filter{Kinds: []recipes.Kind{recipes.KindGroup}})
-	require.ErrorIs(t, err, recipes.ErrDenied)
-	_, err = c.Inspect(testCtx(t), "theirs")
-	require.ErrorIs(t, err, recipes.ErrDenied)
-	ctx := testCtx(t)
-	for change, err := range c.Watch(ctx, recipes.Filter{}) {
-		require.NoError(t, err)
-		if change.Kind == recipes.WatchSynced {
-			break
-		}
-		require.Equal(t, "ours", change.Object.Name)
-	}
-	require.NoError(t, ctx.Err(), "the watch never synced")
+	requireListing(recipes.Filter{Prefix: "our"}, recipes.ErrDenied)
+	requireListing(recipes.Filter{Prefix: "our", Kinds: []recipes.Kind{recipes.KindLock}}, nil)
 	require.NoError(t, ours.Unlock(testCtx(t)))
 	require.NoError(t, theirs.Unlock(testCtx(t)))
 	require.NoError(t, member.Leave(testCtx(t)))
@@ -131,7 +133,7 @@ func testUnreadableObjectsAreOmitted(t *testing.T, s *zkserver.Server) {
 func testUnreadableItemsAreDenied(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	createAll(t, connectTo(t, s), nil, root+"/item")
-	producer, err := recipes.NewQueue[int](dial(t, urlFor(s, root), &Options{User: "other", Password: "secret"}), "theirs", nil)
+	producer, err := recipes.NewQueue[int](dial(t, urlFor(s, root)+"?acl=auth::cdrwa", &Options{User: "other", Password: "secret"}), "theirs", nil)
 	require.NoError(t, err)
 	worker, err := recipes.NewQueue[int](dial(t, urlFor(s, root), nil), "theirs", nil)
 	require.NoError(t, err)
@@ -205,4 +207,29 @@ func testHoldSurvivesCertificateRotation(t *testing.T, s *zkserver.Server) {
 	front.RequireSurvivesRotation(t, lock(t, c, "job"))
 	front.RequireLostWithStaleCert(t, lock(t, c, "job"))
 	front.Rotate(t) // so that Close can connect and end the session
+}
+
+func testCredentialsNeedAPrivateRoot(t *testing.T, s *zkserver.Server) {
+	root, admin := rootFor(t), connectTo(t, s)
+	createAll(t, admin, nil, root)
+	ann := &Options{User: "ann", Password: "secret"}
+	_, err := Dial(testCtx(t), urlFor(s, root), ann)
+	require.ErrorIs(t, err, recipes.ErrInvalid)
+	require.ErrorContains(t, err, "setAcl -R "+root)
+	dial(t, urlFor(s, root)+"?acl="+openACL, ann)
+
+	_, err = admin.SetACL(root, append(gozk.DigestACL(gozk.PermAll, "ann", "secret"), gozk.WorldACL(gozk.PermRead)...), -1)
+	require.NoError(t, err)
+	require.NoError(t, lock(t, dial(t, urlFor(s, root), ann), "job").Unlock(testCtx(t)))
+}
+
+func TestPasswordNeedsAUser(t *testing.T) {
+	t.Setenv("LOCKCTL_PASSWORD", "secret")
+	_, _, err := resolveURL("zk://127.0.0.1/locks", nil)
+	require.ErrorIs(t, err, recipes.ErrInvalid)
+	require.ErrorContains(t, err, "has no user for LOCKCTL_PASSWORD")
+	for _, url := range []string{"zk://ann@127.0.0.1/locks", "zk://127.0.0.1/locks?acl=" + openACL, "zk://ann@db.invalid/locks?tls=false", "zk://ann@db.invalid/locks?sasl=digest-md5"} {
+		_, _, err = resolveURL(url, nil)
+		require.NoError(t, err, url)
+	}
 }

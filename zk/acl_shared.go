@@ -2,7 +2,6 @@ package zk
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -42,15 +41,9 @@ func (s *store) loadSharedACL(ctx context.Context, z *zkSession, dir string) err
 	if !s.opts.creatorOnly || s.sharedACL.Load() != nil || !s.isShared(dir) {
 		return nil
 	}
-	root, err := call(ctx, z, func() ([]gozk.ACL, error) {
-		acl, _, err := z.conn.lib.GetACL(s.opts.Root)
-		return acl, err
-	})
-	switch {
-	case errors.Is(err, gozk.ErrNoNode): // this client is about to create it
-		return nil
-	case err != nil:
-		return opError("read the ACL of", s.opts.Root, err)
+	root, err := s.readRootACL(ctx, z)
+	if err != nil {
+		return ignoreNoNode(err) // this client is about to create it
 	}
 	// The server masks the password's hash for a client without the admin permission. Such a user then gets ErrDenied.
 	root = slices.DeleteFunc(root, func(entry gozk.ACL) bool { return entry.Scheme == "digest" && strings.HasSuffix(entry.ID, ":x") })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 
+	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/testing/locktest"
@@ -14,11 +15,13 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// orderedClients returns an anonymous client that has created the root, and an operator with a user.
+// orderedClients returns an anonymous client that the root admits by its address, and an operator with a user.
 func orderedClients(t *testing.T, s *zkserver.Server, query string) (pipeline, operator *recipes.Client, root string) {
 	root = rootFor(t)
 	pipeline = dial(t, urlFor(s, root), nil)
 	locktest.Unlock(t, lock(t, pipeline, "deploy"))
+	_, err := connectTo(t, s).SetACL(root, []gozk.ACL{{Scheme: "ip", ID: "127.0.0.1", Perms: gozk.PermAll}}, -1)
+	require.NoError(t, err)
 	return pipeline, dial(t, urlFor(s, root)+query, &Options{User: "ops", Password: "secret"}), root
 }
 

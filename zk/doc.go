@@ -64,8 +64,8 @@
 //     with [recipes.ErrSessionFull]; see [Options.MaxSessionBytes].
 //   - go-zookeeper cannot remove a watch. With [Open], a canceled wait or watch therefore leaves its watches in the client
 //     and on the server until their nodes change. Later calls reuse them. [Dial] removes unused watches within 2 s.
-//   - Client.Watch and Client.Objects omit what the client is not allowed to read: individual locks, or all objects
-//     of a kind if another user owns their parent node. Requesting such a lock by name returns [recipes.ErrDenied].
+//   - Client.Watch and Client.Objects return [recipes.ErrDenied] if their filter covers an object that the client may not read,
+//     or a kind whose parent node it may not read.
 //   - An unreadable entry counts like any other, but is shown without its contents. Client.Watch can report it up
 //     to 30 seconds late, plus 20 ms for each object of its kind.
 //   - On a client of the ensemble's leader, or of a deposed one, TryLock, Client.Inspect and watches can see stale locks. That
@@ -107,7 +107,7 @@
 //
 // ZooKeeper accepts any user name and password. A wrong password shows up as [recipes.ErrDenied] when a node's ACL
 // rejects a request. Give each application its own root and permission to create nodes below it. Existing nodes keep
-// their ACLs; docs/reference/stores/zookeeper.md explains how to restrict them.
+// their ACLs, so a client with a user refuses an open root; docs/reference/stores/zookeeper.md explains how to restrict it.
 //
 // # Interoperability
 //

@@ -159,8 +159,8 @@ func (s *store) listSpaces(ctx context.Context, z *zkSession, scope driver.Scope
 	}
 	err = parallel.For(ctx, len(spaces), maxConcurrentReads, func(ctx context.Context, i int) error {
 		err := listSpace(ctx, spaces[i])
-		if scope.Space == "" && errors.Is(err, driver.ErrDenied) {
-			return nil // belongs to another application
+		if errors.Is(err, driver.ErrDenied) && scope.Space == "" && mayOmit(scope, spaces[i]) {
+			return nil
 		}
 		return ignoreNoNode(err)
 	})
@@ -178,7 +178,7 @@ func (s *store) readQueues(ctx context.Context, z *zkSession, scope driver.Scope
 		r := newQueueReader(z, queues[i], dir)
 		r.firstOnly, r.behind, r.idsOnly, r.bulk = scope.First, scope.Behind, scope.IDsOnly && !scope.Prefix, scope.Prefix
 		all[i], _, err = r.read(ctx)
-		if errors.Is(err, driver.ErrDenied) && skipsUnreadable(scope) {
+		if errors.Is(err, driver.ErrDenied) && mayOmit(scope, queues[i].Space) {
 			return nil
 		}
 		return ignoreNoNode(err)
@@ -186,8 +186,7 @@ func (s *store) readQueues(ctx context.Context, z *zkSession, scope driver.Scope
 	return slices.Concat(all...), err
 }
 
-// skipsUnreadable reports whether a scope omits the queues of other applications; see Limitations in the package comment. The parts
-// of one object, such as a work queue's items and its pause, must not seem to be missing.
-func skipsUnreadable(scope driver.Scope) bool {
-	return scope.Prefix && !strings.Contains(scope.Name, driver.PartSeparator)
+// mayOmit reports whether a scope can do without the unreadable nodes of a space. The empty space stands for the root.
+func mayOmit(scope driver.Scope, space string) bool {
+	return scope.Partial && space != "" && !slices.Contains(strings.Split(scope.Needs, ","), space)
 }

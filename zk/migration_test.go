@@ -30,7 +30,7 @@ func testMigrationToACLs(t *testing.T, s *zkserver.Server) {
 
 	root := rootFor(t)
 	anonymous, anonymous2 := dial(t, urlFor(s, root), nil), dial(t, urlFor(s, root), nil)
-	user := dial(t, urlFor(s, root)+"?user="+url[1]+"&password-file="+file, nil)
+	user := dial(t, urlFor(s, root)+"?user="+url[1]+"&password-file="+file+"&acl=auth::cdrwa", nil)
 	hold := lock(t, anonymous, "job")
 	second := locktest.Async(testCtx(t), mutexOf(t, user, "job").Lock)
 	awaitWatchedEntries(t, user, 2)
@@ -57,6 +57,7 @@ func testMigrationToACLs(t *testing.T, s *zkserver.Server) {
 		_, _, err := admin.Children(path)
 		require.ErrorIs(t, err, gozk.ErrNoAuth, "%s: %s", path, out)
 	}
+	user = dial(t, urlFor(s, root)+"?user="+url[1]+"&password-file="+file, nil)
 	second = locktest.Async(testCtx(t), mutexOf(t, user, "job").Lock)
 	awaitWatchedEntries(t, user, 2)
 	require.NoError(t, hold.Context().Err(), "the anonymous holder keeps the lock")

@@ -256,7 +256,7 @@ func (w *nodeWatcher) watchSpace(ctx context.Context, space string, relist <-cha
 			names = nil
 			changed, err = w.awaitNode(ctx, path)
 		}
-		denied := errors.Is(err, driver.ErrDenied) && space != "" && w.scope.Space == "" // belongs to another application
+		denied := errors.Is(err, driver.ErrDenied) && w.scope.Space == "" && mayOmit(w.scope, space)
 		if err != nil && !denied {
 			w.fail(err)
 			return
@@ -311,7 +311,7 @@ func (w *nodeWatcher) watchQueue(ctx context.Context, r *queueReader) {
 			gone = false
 			changed, err = w.awaitNode(ctx, r.dir)
 		}
-		denied := errors.Is(err, driver.ErrDenied) && skipsUnreadable(w.scope)
+		denied := errors.Is(err, driver.ErrDenied) && mayOmit(w.scope, r.queue.Space)
 		if err != nil && !gone && !denied {
 			w.fail(err)
 			return

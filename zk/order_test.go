@@ -293,7 +293,7 @@ func testUnreadableReaderBlocksUpgrade(t *testing.T, s *zkserver.Server) {
 	root := rootFor(t)
 	anonymous := rwMutexOf(t, dial(t, urlFor(s, root), nil))
 	hold := locktest.Lock(t, anonymous.RLock)
-	other := locktest.Lock(t, rwMutexOf(t, dial(t, urlFor(s, root), &Options{User: "ann", Password: "secret"})).RLock)
+	other := locktest.Lock(t, rwMutexOf(t, dial(t, urlFor(s, root)+"?acl=auth::cdrwa", &Options{User: "ann", Password: "secret"})).RLock)
 	require.ErrorIs(t, anonymous.Upgrade(testCtx(t), hold), recipes.ErrHeld)
 	locktest.Unlock(t, other)
 	require.NoError(t, anonymous.Upgrade(testCtx(t), hold))

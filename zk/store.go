@@ -232,6 +232,9 @@ func (s *store) probe(ctx context.Context) error {
 		overlap.Start(ctx)
 		err = retryUntilReply(ctx, func() error {
 			_, err := z.children(ctx, s.opts.Root)
+			if err == nil && s.opts.creatorOnly {
+				err = s.checkRootIsPrivate(ctx, z)
+			}
 			return ignoreNoNode(err)
 		})
 		if !errors.Is(err, driver.ErrSessionOver) || ctx.Err() != nil {

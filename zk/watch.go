@@ -56,7 +56,7 @@ func (s *store) watch(ctx context.Context, scope driver.Scope, last *lastSynced,
 func (s *store) fallsBack(path string, err error) bool {
 	const effect = ", so this client watches each node separately, which suits only a few thousand objects"
 	switch {
-	case errors.Is(err, wire.NoAuth): // usual if several applications share a root
+	case errors.Is(err, wire.NoAuth): // the other watcher tells which denials matter
 	case errors.Is(err, wire.Unimplemented), errors.Is(err, wire.Unprocessable):
 		s.warnOnce(wire.Unimplemented, "ZooKeeper refused a recursive watch"+effect+": use ZooKeeper 3.6 or later, without watchManagerName=WatchManagerOptimized")
 	case errors.Is(err, wire.ErrHungUp):

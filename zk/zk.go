@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -85,7 +86,8 @@ type Options struct {
 	SASL SASLOptions
 	// ACL is applied to every node that the client creates. It defaults to the URL's acl parameter. Without
 	// either, it grants all permissions to the creator if User or SASL is set, and to everyone otherwise. With
-	// that default, freezes, pauses and the notices of breaks also get the ACL of the root, so that other users can obey them.
+	// that default, freezes, pauses and the notices of breaks also get the ACL of the root, so that other users can obey them,
+	// and Dial and Open return [recipes.ErrInvalid] if every client may change the root.
 	ACL []gozk.ACL
 	// DisconnectIsLoss ends the session as soon as the connection breaks, so every hold is lost. Only Dial
 	// supports it. By default, holds remain valid until their deadlines, and survive if the client
@@ -102,8 +104,8 @@ type Options struct {
 	//
 	// Defaults to the URL's max-session-bytes parameter, and then to [DefaultMaxSessionBytes].
 	MaxSessionBytes int
-	// Warn, if not nil, receives human-readable warnings. Dial calls it before connecting if a password would
-	// be sent to a remote host without TLS, or if MaxSessionBytes exceeds the default. The client calls it once,
+	// Warn, if not nil, receives human-readable warnings. Dial calls it before connecting
+	// if MaxSessionBytes exceeds the default. The client calls it once,
 	// from another goroutine, if a server grants its session a shorter timeout than TTL or refuses a watch, and
 	// whenever a session ends because SASL authentication has failed.
 	Warn func(problem string)
@@ -232,7 +234,7 @@ func Dialer(timeout time.Duration) gozk.Dialer { return wire.UserDialer(timeout)
 //
 // The URL can include credentials, as in zk://user:password@host. Otherwise, the password comes from password-file
 // or the LOCKCTL_PASSWORD environment variable. Certificates are reread for each connection, and the password file
-// is reread for each session.
+// is reread for each session. Without TLS or SASL, a remote server gets the password only if the URL has tls=false.
 //
 // Dial returns within ClientOptions.ConnectTimeout, with the same errors as [Open]. By default, it fails after 5 s if no
 // server shows any sign of life, and otherwise waits long enough for the ensemble to elect a new leader.
@@ -267,7 +269,9 @@ func resolveURL(url string, opts *Options) (u backendurl.URL, o Options, err err
 		return u, o, err
 	}
 	if o.digestUser() != "" && o.tls == nil {
-		backendurl.WarnPlaintext(o.Warn, u.Servers, "tls=true")
+		if err := u.CheckClearText(u.Servers...); err != nil {
+			return u, o, err
+		}
 	}
 	if o.Warn != nil && o.MaxSessionBytes > DefaultMaxSessionBytes {
 		o.Warn(fmt.Sprintf("%s is %d: unless jute.maxbuffer is larger on every server, a full session leaves ZooKeeper unable to restart",
@@ -299,6 +303,10 @@ func fromURL(u backendurl.URL, opts *Options) (Options, error) {
 	}
 	if err != nil {
 		return o, err
+	}
+	if o.User == "" && o.sasl == nil && len(o.ACL) == 0 && os.Getenv("LOCKCTL_PASSWORD") != "" {
+		return o, invalid("backend URL", "has no user for LOCKCTL_PASSWORD, so the data would be open to every client: "+
+			"write zk://USER@HOST, or add acl="+openACL+" if the password is for another backend")
 	}
 	if o.TLS != nil {
 		o.tls = tlsconfig.Fixed(o.TLS)

@@ -213,7 +213,7 @@ const (
 	SpaceJobControl = "job-control" // registers that store a job's pause and its request for a manual run
 
 	SpaceInbox = "inbox" // requests to a session, named by the session's ID
-	SpaceAct   = "act"   // a register that stores recent audit entries
+	SpaceAct   = "act"   // registers that store the audit log
 
 	SpaceRetention = "once-retention" // registers that store the options and the sweep of a Once with retention by age
 	// SpaceRecord has a register for each key of such a Once, with a hexadecimal hash as the part name. There can be millions,
@@ -267,6 +267,10 @@ type Scope struct {
 	// Confirm means that the caller acts on the result of List, or on the first state of Watch, without a write that would fail
 	// if it were stale. It must then be linearizable, even if that costs a commit.
 	Confirm bool
+	// Partial applies with Prefix. The driver may omit queues that the client may not read, except in the spaces that Needs lists,
+	// separated by commas. Otherwise, such a queue causes ErrDenied, so that a result never seems to be complete when it is not.
+	Partial bool
+	Needs   string
 	// ID applies with First to a List of one queue. If it is set, the driver may instead return only the entry with this ID,
 	// or nothing if there is none.
 	ID string

@@ -5,18 +5,21 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 )
 
-// WarnPlaintext warns that a password is sent without TLS, unless warn is nil or all servers are local. Each server
-// is host:port. tlsParam is the URL parameter that enables TLS.
-func WarnPlaintext(warn func(problem string), servers []string, tlsParam string) {
-	if warn != nil && slices.ContainsFunc(servers, isRemote) {
-		warn("the password can be intercepted because the connection does not use TLS: add " + tlsParam + " to the URL")
+// CheckClearText is for a client that is about to send a password without TLS to the given servers, each as host:port. It returns
+// ErrInvalid unless the URL has turned TLS off, or all of them are local.
+func (u URL) CheckClearText(servers ...string) error {
+	if i := slices.IndexFunc(servers, IsRemote); i >= 0 && u.TLS.Level != tlsconfig.Off {
+		return invalid("would send the password to %s in clear text: add tls=true, or tls=false if you trust the network", servers[i])
 	}
+	return nil
 }
 
-// isRemote reports whether a server may be on another machine. It does not resolve the name.
-func isRemote(server string) bool {
+// IsRemote reports whether a server may be on another machine. It does not resolve the name.
+func IsRemote(server string) bool {
 	host, _, err := net.SplitHostPort(server)
 	if err != nil {
 		host = server

@@ -8,16 +8,16 @@ import (
 	"github.com/lockctl/lockctl/internal/connect/backendurl"
 )
 
-func TestPlaintextWarningOnlyForRemoteServers(t *testing.T) {
+func TestClearTextIsRefusedOnlyForRemoteServers(t *testing.T) {
 	t.Parallel()
-	for server, want := range map[string]int{
-		"127.0.0.1:1": 0, "127.1.2.3:1": 0, "[::1]:1": 0, "[::ffff:127.0.0.1]:1": 0, "0.0.0.0:1": 0, "localhost:1": 0, "LOCALHOST.:1": 0,
-		"db.localhost:1": 0, "/run/db/.s.PGSQL.5432": 0,
-		"10.0.0.1:1": 1, "[2001:db8::1]:1": 1, "db:1": 1, "localhost.example:1": 1, "db": 1,
+	allowed, err := backendurl.Parse("etcd://db?tls=false", "etcd", "1")
+	require.NoError(t, err)
+	for server, remote := range map[string]bool{
+		"127.0.0.1:1": false, "127.1.2.3:1": false, "[::1]:1": false, "[::ffff:127.0.0.1]:1": false, "0.0.0.0:1": false, "localhost:1": false,
+		"LOCALHOST.:1": false, "db.localhost:1": false, "/run/db/.s.PGSQL.5432": false,
+		"10.0.0.1:1": true, "[2001:db8::1]:1": true, "db:1": true, "localhost.example:1": true, "db": true,
 	} {
-		warnings := 0
-		backendurl.WarnPlaintext(func(string) { warnings++ }, []string{"localhost:1", server, server}, "tls=true")
-		require.Equal(t, want, warnings, server)
+		require.Equal(t, remote, backendurl.URL{}.CheckClearText("localhost:1", server) != nil, server)
+		require.NoError(t, allowed.CheckClearText(server))
 	}
-	backendurl.WarnPlaintext(nil, []string{"db:1"}, "tls=true")
 }
