@@ -37,8 +37,7 @@ type Options struct {
 	// AllowMissing, together with Existing, makes DialLeases accept a table or SQLite file that has not been created
 	// yet. The client lists no locks until another client creates it. The database or directory must exist.
 	AllowMissing bool
-	// Warn, if not nil, receives human-readable warnings. Dial calls it before connecting if a password would
-	// be sent to a remote host without TLS. Migrate calls it if it cannot add an index, and Dial
+	// Warn, if not nil, receives human-readable warnings. Migrate calls it if it cannot add an index, and Dial
 	// if the schema is of an earlier version.
 	Warn func(problem string)
 	// MaxConns limits the pool of a client from Dial or DialLeases, not counting a connection that listens. It must be at

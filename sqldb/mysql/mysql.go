@@ -18,7 +18,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
@@ -73,9 +72,6 @@ func resolveURL(rawURL string, opts *sqldb.Options) (*target, *sqldb.Options, er
 	t, err := parseTarget(source)
 	if err != nil {
 		return nil, nil, err
-	}
-	if t.password() != "" && t.config.TLS == nil {
-		backendurl.WarnPlaintext(o.Warn, []string{t.config.Addr}, "tls=true")
 	}
 	return t, o, nil
 }

@@ -56,6 +56,7 @@ func (c *connector) config() *pgx.ConnConfig {
 	}
 	config := c.last.Copy()
 	config.OnNotice = recordUnreplicated
+	protectPassword(&config.Config, backendurl.IsRemote)
 	otherHost := func(f *pgconn.FallbackConfig) bool { return f.Host != config.Host || f.Port != config.Port }
 	if config.ConnectTimeout == 0 && slices.ContainsFunc(config.Fallbacks, otherHost) {
 		config.ConnectTimeout = hostTimeout
@@ -140,13 +141,6 @@ func (c *connector) ping(ctx context.Context, db *sql.DB, service reach.Service,
 	}))
 }
 
-// warnPlaintext calls warn if a password would be sent to a remote host without TLS.
-func (c *connector) warnPlaintext(warn func(problem string)) {
-	if config := c.config(); config.Password != "" && config.TLSConfig == nil {
-		backendurl.WarnPlaintext(warn, c.service().Servers, "sslmode=verify-full")
-	}
-}
-
 // tooManyConnections is the SQLSTATE code for the connection limits of the server, a database and a role.
 const tooManyConnections = "53300"
 
@@ -170,6 +164,8 @@ func (c *connector) explainError(err error) error {
 	switch connectErr := (*pgconn.ConnectError)(nil); {
 	case rejected != nil:
 		return invalidURL(rejected)
+	case errors.Is(err, errClearText):
+		return invalidURL(errClearText)
 	case errors.Is(err, recipes.ErrInvalid):
 		return err
 	case code == "" && errors.As(err, &connectErr):

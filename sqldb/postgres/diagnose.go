@@ -39,7 +39,6 @@ func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {
 	if err != nil {
 		return err
 	}
-	c.warnPlaintext(r.Warn)
 	r.Start("postgres", o.Lease.TTL)
 	addrs, configs := splitHosts(c.config())
 	states := make([]serverState, len(addrs))

@@ -218,7 +218,6 @@ func dial[C routines.Client](
 	if err != nil {
 		return none, err
 	}
-	connector.warnPlaintext(o.Warn)
 	listen := o.listenFunc()
 	if listen == nil && connector.listen {
 		listen = connector.connect
@@ -248,7 +247,6 @@ func Connect(ctx context.Context, source *sqldb.Source, opts *sqldb.Options) (*s
 	if err != nil {
 		return nil, err
 	}
-	connector.warnPlaintext(o.Warn)
 	db := connector.open()
 	db.SetConnMaxLifetime(time.Minute) // after a failover, new connections find the new primary
 	if err := connector.ping(ctx, db, connector.service(), o.Lease.Client.ConnectTimeout); err != nil {

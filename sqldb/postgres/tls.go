@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -36,6 +37,7 @@ func (t *target) translateTLS() (err error) {
 		t.params.Take(backendurl.TLSMode) // ssl=true adds nothing
 	}
 	if !repeated && !t.params.HasTLS() && (mode == "allow" || slices.Contains(sslModes, mode)) && !t.certIsCA() {
+		t.enforceCertificates()
 		t.tls = tlsconfig.Settings{CACert: t.params.Get("sslrootcert"), Cert: t.params.Get("sslcert")} // for advice
 		return nil
 	}
@@ -64,6 +66,23 @@ func (t *target) translateTLS() (err error) {
 		t.params.Set("sslkey", t.tls.Key)
 	}
 	return nil
+}
+
+// enforceCertificates raises an sslmode that would fall back to clear text, and so ignore the CA or the client certificate that the URL
+// or the environment names. A mode in the URL takes precedence over the environment's files.
+func (t *target) enforceCertificates() {
+	has := func(param, variable string) bool {
+		return t.params.Get(param) != "" || !t.params.Has(param) && !t.params.Has("sslmode") && os.Getenv(variable) != ""
+	}
+	switch mode := cmp.Or(t.params.Get("sslmode"), os.Getenv("PGSSLMODE")); {
+	case mode != "" && mode != "allow" && mode != "prefer":
+	case has("sslrootcert", "PGSSLROOTCERT") && mode == "":
+		t.params.Set("sslmode", "verify-full")
+	case has("sslrootcert", "PGSSLROOTCERT"):
+		t.params.Set("sslmode", "verify-ca")
+	case has("sslcert", "PGSSLCERT"):
+		t.params.Set("sslmode", "require")
+	}
 }
 
 // certIsCA reports whether sslcert names the CA, as in Prisma. It cannot name a client certificate if pgx finds no key.

@@ -24,8 +24,7 @@ import (
 // Options configure Open. A nil *Options selects the defaults. Limits in the URL take precedence over limits here.
 type Options struct {
 	record.Options
-	// Warn, if not nil, receives messages for an operator, such as a warning that a password is sent to another machine
-	// without TLS. It is also the default for record.Options.Log.
+	// Warn, if not nil, receives messages for an operator. It is also the default for record.Options.Log.
 	Warn func(problem string)
 	// Created, if not nil, is called with the name of a SQLite file that Open has created.
 	Created func(file string)

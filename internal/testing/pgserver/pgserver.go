@@ -81,8 +81,11 @@ func (s *Server) StartReplica(t testing.TB) *Server {
 	return start(t, data, noSyncArgs)
 }
 
-// PasswordRole is the name of a role whose members must log in with a password. Other users need none.
-const PasswordRole = "with_password"
+// The names of the roles whose members must log in with a password. Other users need none.
+const (
+	PasswordRole  = "with_password"
+	ClearTextRole = "with_clear_text" // the server asks for the password itself
+)
 
 // initialize creates a server's data directory.
 func initialize(scope *testserver.Scope) (*DataDir, error) {
@@ -93,7 +96,8 @@ func initialize(scope *testserver.Scope) (*DataDir, error) {
 	if err := data.Initialize(); err != nil {
 		return nil, err
 	}
-	return data, data.prependRule("host all +" + PasswordRole + " 127.0.0.1/32 scram-sha-256")
+	return data, data.prependRule("host all +" + PasswordRole + " 127.0.0.1/32 scram-sha-256\n" +
+		"host all +" + ClearTextRole + " 127.0.0.1/32 password")
 }
 
 // serve starts a server on existing data.
