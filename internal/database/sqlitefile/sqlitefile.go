@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"modernc.org/sqlite"
@@ -61,6 +62,9 @@ func Connector(file, parameters string) (driver.Connector, error) {
 	connector, err := sqlite.NewConnector(fmt.Sprintf("%s?_pragma=busy_timeout(%d)&_txlock=immediate&%s", &name, busyTimeout.Milliseconds(), parameters))
 	if err != nil {
 		return nil, fmt.Errorf("sqlite file %s: %w", file, err)
+	}
+	if file != Memory && strings.Contains(parameters, "mode=rwc") {
+		connector = privateConnector{connector, file}
 	}
 	return dirHintConnector{retryConnector{connector}, filepath.Dir(file)}, nil
 }
