@@ -179,3 +179,14 @@ func TestLeaseStoreSupportsOnlyBreak(t *testing.T) {
 	}
 	require.NoError(t, c.BreakNow(ctx, "deploy", lock.Entries[0], "stuck"))
 }
+
+func TestRemovalAuditsNoValue(t *testing.T) {
+	t.Parallel()
+	c := newOperator(t)
+	written, err := c.SetValue(t.Context(), "smtp", []byte(`"hunter2"`), nil, "")
+	require.NoError(t, err)
+	objects, err := c.Recipes.Objects(t.Context(), recipes.Filter{Name: "smtp"})
+	require.NoError(t, err)
+	require.NoError(t, c.Remove(t.Context(), objects[0], "pasted"))
+	require.Equal(t, fmt.Sprintf("remove register smtp||version %d, 9 bytes||pasted", written.Version), auditLog(t, c)[1])
+}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strconv"
 	"time"
 
+	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -17,7 +19,7 @@ func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string)
 	if err := c.requireRecipes("stored objects"); err != nil {
 		return err
 	}
-	act := recipes.Act{Do: recipes.ActRemove, Kind: seen.Kind, Name: seen.Name, Before: human.Summary(seen, time.Now()), Reason: reason}
+	act := recipes.Act{Do: recipes.ActRemove, Kind: seen.Kind, Name: seen.Name, Before: describeRemoved(seen), Reason: reason}
 	err := c.Recipes.Remove(ctx, seen.Kind.Family(), seen.Name)
 	if MayBePartial(seen, err) {
 		act.After = "interrupted; items may remain"
@@ -26,6 +28,23 @@ func (c *Client) Remove(ctx context.Context, seen recipes.Object, reason string)
 	}
 	c.Note(ctx, act)
 	return err
+}
+
+// describeRemoved summarizes an object without its values, which would outlive their removal in the audit log.
+func describeRemoved(o recipes.Object) string {
+	if s, ok := o.State.(recipes.RegisterState); ok {
+		if _, err := strconv.ParseInt(string(s.Value), 10, 64); err != nil || o.Kind != recipes.KindCounter {
+			return describeValue(s)
+		}
+	}
+	return human.Summary(election.WithoutValue(o), time.Now())
+}
+
+func describeValue(s recipes.RegisterState) string {
+	if s.Value == nil { // it is hidden or malformed, so its size is unknown
+		return versionText(s.Version)
+	}
+	return fmt.Sprintf("%s, %d bytes", versionText(s.Version), len(s.Value))
 }
 
 // RemoveOnceResult deletes the result of one key; see [recipes.Client.RemoveOnceResult]. A removal that may be incomplete is
