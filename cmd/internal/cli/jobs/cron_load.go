@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -63,7 +62,7 @@ func loadCrontab(env *cmdutil.Env, o *cronOptions, file crontabRead) (jobs []cro
 		return nil, err
 	}
 	defer l.offline.Close()
-	l.checkFile(file.info)
+	l.checkFile(file.access)
 	loaded := loadedCrontab{terminated: strings.HasSuffix(file.text, "\n"), users: map[string]bool{}}
 	if o.loaded.terminated && !loaded.terminated { // a truncated command can do harm
 		l.Errorf(0, "the file no longer ends with a newline, so it may be truncated; if it is complete, add one")
@@ -129,10 +128,9 @@ func findCronDaemon(env *cmdutil.Env) string {
 }
 
 // checkFile checks the file as a whole.
-func (l *cronLoader) checkFile(info os.FileInfo) {
-	if stat, ok := info.Sys().(*syscall.Stat_t); ok && os.Geteuid() == 0 && (l.spoolUser == "" || l.userColumn) &&
-		(stat.Uid != 0 || info.Mode()&0o002 != 0 || info.Mode()&0o020 != 0 && stat.Gid != 0) {
-		l.Warnf(0, "another user can edit this file, and thus run commands as root; use chown root and chmod go-w, or run lockctl as that user")
+func (l *cronLoader) checkFile(access fileAccess) {
+	if err := l.checkEditors(access); err != nil {
+		l.Errorf(0, "%v", err)
 	}
 	if !l.noDaemon && (l.spoolUser != "" || l.path == "/etc/crontab" || filepath.Dir(l.path) == "/etc/cron.d") {
 		if daemon := findCronDaemon(l.env); daemon != "" {

@@ -15,9 +15,9 @@ const watchInterval = 2 * time.Second
 
 // A crontabRead is the result of reading the crontab once.
 type crontabRead struct {
-	text string
-	info os.FileInfo
-	err  error
+	text   string
+	access fileAccess
+	err    error
 }
 
 func readCrontab(path string) crontabRead {
@@ -34,11 +34,11 @@ func readCrontab(path string) crontabRead {
 		return crontabRead{err: fmt.Errorf("%s is not a regular file; specify one crontab file", path)}
 	}
 	data, err := io.ReadAll(io.LimitReader(f, crontab.MaxSize+1))
-	return crontabRead{string(data), info, err}
+	return crontabRead{string(data), readAccess(path, info), err}
 }
 
 func (r crontabRead) equal(other crontabRead) bool {
-	return r.text == other.text && (r.err == nil) == (other.err == nil)
+	return r.text == other.text && r.access == other.access && (r.err == nil) == (other.err == nil)
 }
 
 // A crontabWatch decides when to reload the crontab without a signal.
