@@ -118,9 +118,6 @@ func ParseList(env *cmdutil.Env, urls []string, fromFlag bool, flag, variable st
 				env.Logf("%s: %s", b.Name(), problem)
 			}
 		}
-		if secret := PasswordParameter(u); secret != "" && fromFlag {
-			b.warn("other users can see the " + secret + " in the process list: set the URL in " + variable + ", or use password-file=")
-		}
 		for _, warning := range passwordFileWarnings(u) {
 			b.warn(warning)
 		}

@@ -32,19 +32,37 @@ func Scheme(backendURL string) string {
 	return scheme
 }
 
-// HasPassword reports whether a URL has a password in its user information or, on MySQL and Redis, in a parameter.
+// passwordParameters are the parameters in which database drivers accept a password.
+var passwordParameters = []string{"password", "passwd", "sslpassword"}
+
+// HasPassword reports whether a URL has a password in its user information or in a parameter.
 func HasPassword(rawURL string) bool {
 	_, user := backendurl.CutUserinfo(rawURL)
 	_, has := user.Password()
-	return has || slices.Contains([]string{"mysql", "redis", "rediss", "redlock", "redlocks"}, Scheme(rawURL)) && PasswordParameter(rawURL) != ""
+	return has || passwordParameter(rawURL) != ""
 }
 
-// PasswordParameter returns the name of a URL's query parameter that contains a password, or "". Database drivers
+// WithoutPassword returns a URL, which can have an alias, without its passwords. It keeps the user, so that the URL is not mistaken
+// for an anonymous one.
+func WithoutPassword(rawURL string) string {
+	if !HasPassword(rawURL) {
+		return rawURL
+	}
+	stripped, user := backendurl.CutUserinfo(rawURL)
+	if name := user.Username(); name != "" {
+		stripped = strings.Replace(stripped, "://", "://"+url.User(name).String()+"@", 1)
+	}
+	base, query, _ := strings.Cut(stripped, "?")
+	params := slices.DeleteFunc(strings.Split(query, "&"), func(param string) bool { return passwordParameter("?"+param) != "" })
+	return strings.TrimSuffix(base+"?"+strings.Join(params, "&"), "?")
+}
+
+// passwordParameter returns the name of a URL's query parameter that contains a password, or "". Database drivers
 // accept such parameters.
-func PasswordParameter(backendURL string) string {
+func passwordParameter(backendURL string) string {
 	_, query, _ := strings.Cut(backendURL, "?")
 	values, _ := url.ParseQuery(query) // the driver reports errors
-	for _, name := range []string{"password", "passwd", "sslpassword"} {
+	for _, name := range passwordParameters {
 		if lookUp(values, name) != "" {
 			return name
 		}

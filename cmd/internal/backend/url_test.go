@@ -28,7 +28,7 @@ func TestHasPassword(t *testing.T) {
 		"unix:///run/redis.sock?Password=x":           true,
 		"jdbc:mysql://h/db?user=u&password=":          false,
 		"mysql://u@h/db?allowCleartextPasswords=true": false,
-		"postgres://u@h/db?password=x":                false, // accepted with a warning
+		"postgres://u@h/db?password=x":                true,
 	} {
 		require.Equal(t, want, HasPassword(url), url)
 	}

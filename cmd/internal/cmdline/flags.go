@@ -167,12 +167,14 @@ func NoCommandError(usage string) error {
 	return cmdutil.UsageErrorf("missing command: lockctl %s -- CMD", usage)
 }
 
-// AddAttemptFlags adds --finish and --max-run. each names one execution of the command: "run" or "attempt".
+// AddAttemptFlags adds --finish, --max-run and --store-output. each names one execution of the command: "run" or "attempt".
 func AddAttemptFlags(flags *pflag.FlagSet, o *runner.AttemptOptions, each string) {
 	flags.DurationVar(&o.Finish, "finish", 0, fmt.Sprintf("`DURATION`: on a shutdown signal, give the current %s this long to finish\n"+
 		"(default: $LOCKCTL_FINISH, or 7s with SIGKILL after 9s)", each))
 	flags.DurationVar(&o.MaxRun, "max-run", 0, fmt.Sprintf("`DURATION`: time limit for each %s; "+
 		"a command that exceeds it is terminated and counts as failed", each))
+	flags.StringVar(&o.StoreOutput, "store-output", runner.StoreErrors, "`MODE`: output whose end is stored in the backend: errors (standard error of failures), none,\n"+
+		"or all (also of successful job runs, and standard output if it goes to the same file)")
 }
 
 // CheckAttemptFlags validates the flags of AddAttemptFlags.
@@ -182,6 +184,8 @@ func CheckAttemptFlags(o runner.AttemptOptions, isSet func(flag string) bool) er
 		return cmdutil.UsageErrorf("--finish must be positive, not %v", o.Finish)
 	case isSet("max-run") && o.MaxRun <= 0:
 		return cmdutil.UsageErrorf("--max-run must be positive, not %v", o.MaxRun)
+	case isSet("store-output") && !slices.Contains([]string{runner.StoreErrors, runner.StoreNone, runner.StoreAll}, o.StoreOutput):
+		return cmdutil.UsageErrorf("--store-output must be errors, none or all, not %q", o.StoreOutput)
 	}
 	return nil
 }

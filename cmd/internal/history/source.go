@@ -75,7 +75,7 @@ func Open(ctx context.Context, env *cmdutil.Env, from string) (context.Context, 
 
 // configuredURL returns the value of --record, or else that of EnvVar.
 func configuredURL(env *cmdutil.Env, flag string) (string, error) {
-	if backend.HasPassword(flag) || backend.PasswordParameter(flag) != "" {
+	if backend.HasPassword(flag) {
 		return "", cmdutil.UsageErrorf("--record contains a password, which other users can see in the process list; set the URL in %s instead", EnvVar)
 	}
 	return cmp.Or(flag, env.Getenv(EnvVar)), nil

@@ -63,7 +63,7 @@ type attemptJSON struct {
 	Error   string        `json:"error,omitempty"`   // why the attempt failed
 
 	ExitCode *int `json:"exit_code,omitempty"` // the command's exit code
-	// Output is the end of the command's standard error, and of its standard output if both go to the same file.
+	// Output is the end of a failed command's standard error, or what --store-output selects.
 	// It is present only in "recent" and for "job run --wait".
 	Output  string       `json:"output,omitempty"`
 	Trigger *job.Trigger `json:"trigger,omitempty"` // the request, for a manual run

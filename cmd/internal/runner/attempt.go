@@ -36,6 +36,8 @@ const (
 type AttemptOptions struct {
 	Finish time.Duration // how long to delay a shutdown signal; 0 for the default, which also kills the command
 	MaxRun time.Duration // 0 for no limit
+	// StoreOutput selects the output whose end is copied into the backend: StoreErrors (the default), StoreNone or StoreAll.
+	StoreOutput string
 }
 
 // A Result describes how an attempt ended.

@@ -21,7 +21,8 @@ const maxProbeDetail = 160
 
 // ShellProbe returns a health check that runs a script with /bin/sh, and passes if it exits with code 0. It can run alongside
 // Run. When its context is done, the script is killed with all of its processes.
-func ShellProbe(script string, environ func() []string) (func(context.Context) error, error) {
+func ShellProbe(script string, environ func(command []string) []string) (func(context.Context) error, error) {
+	args := []string{"sh", "-c", script}
 	if _, err := findExecutable(defaultShell); err != nil {
 		return nil, err
 	}
@@ -39,7 +40,7 @@ func ShellProbe(script string, environ func() []string) (func(context.Context) e
 		var reader sync.WaitGroup
 		reader.Go(func() { _, _ = io.Copy(&output, pr) }) // the output only adds detail
 		result, err := supervise.Run(probeLease{ctx}, supervise.Command{
-			Path: defaultShell, Args: []string{"sh", "-c", script}, Env: environ(), Stdin: stdin, Stdout: pw, Stderr: pw,
+			Path: defaultShell, Args: args, Env: environ(args), Stdin: stdin, Stdout: pw, Stderr: pw,
 			Isolated: true, Auxiliary: true, Grace: time.Second,
 		})
 		_, _ = pw.Close(), pr.SetReadDeadline(time.Now().Add(drainTimeout))

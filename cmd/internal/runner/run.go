@@ -151,9 +151,14 @@ var leaseVariables = []string{
 	"LOCKCTL_DEADLINE", "LOCKCTL_ID", "LOCKCTL_ITEM", "LOCKCTL_ATTEMPT", "LOCKCTL_TICK", "LOCKCTL_MISSED", "LOCKCTL_MANUAL",
 }
 
-// Environ returns a copy of lockctl's environment, with the variables that make a nested lockctl use the same backend.
-func (r *Runner) Environ() []string {
-	return setVariables(slices.Clone(r.Env.Environ), r.Conn.Backend.Exports()...)
+// Environ returns a copy of lockctl's environment for a command line, with the variables that make a nested lockctl use the same
+// backend. Only a command of lockctl's own user gets lockctl's credentials.
+func (r *Runner) Environ(command []string) []string {
+	env := setVariables(slices.Clone(r.Env.Environ), r.Conn.Backend.Exports()...)
+	if passesEnvToOtherUser(command) {
+		return withoutCredentials(env)
+	}
+	return env
 }
 
 // commandEnv returns the command's environment: lockctl's own, with the variables that describe l in place of those
@@ -162,7 +167,7 @@ func (r *Runner) commandEnv(l Lease) []string {
 	_, unlimited := l.Lease.(Unlimited)
 	var env []string
 	if r.process.User == nil {
-		env = r.Environ()
+		env = r.Environ(r.Command)
 	}
 	if r.process.Env != nil {
 		env = setVariables(env, r.process.Env()...)

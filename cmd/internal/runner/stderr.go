@@ -18,6 +18,13 @@ const (
 	drainTimeout = 100 * time.Millisecond // limits the wait for final output if a daemon keeps the pipe open
 )
 
+// The values of AttemptOptions.StoreOutput.
+const (
+	StoreErrors = "errors" // standard error of failed attempts, which is their error message
+	StoreNone   = "none"
+	StoreAll    = "all" // also that of successful attempts, and standard output if it goes to the same file
+)
+
 // A StderrTail forwards a command's standard error and retains the end of it. A nil StderrTail retains nothing.
 type StderrTail struct {
 	pr, pw *os.File // the command writes to pw
@@ -28,17 +35,17 @@ type StderrTail struct {
 	tail []byte
 }
 
-// NewStderrTail returns a StderrTail that forwards to stderr. It returns nil if stderr is a terminal, because programs
-// behave differently when they write to a pipe.
-func NewStderrTail(stdout, stderr *os.File) *StderrTail {
-	if cmdutil.IsTerminal(stderr) {
+// NewStderrTail returns a StderrTail that forwards to stderr. It returns nil if nothing is to be stored, or if stderr
+// is a terminal, because programs behave differently when they write to a pipe.
+func NewStderrTail(stdout, stderr *os.File, store string) *StderrTail {
+	if store == StoreNone || cmdutil.IsTerminal(stderr) {
 		return nil
 	}
 	pr, pw, err := os.Pipe()
 	if err != nil {
 		return nil // run the command without capturing its output
 	}
-	t := &StderrTail{pr: pr, pw: pw, merged: sameFile(stdout, stderr), done: make(chan struct{})}
+	t := &StderrTail{pr: pr, pw: pw, merged: store == StoreAll && sameFile(stdout, stderr), done: make(chan struct{})}
 	go func() {
 		defer close(t.done)
 		if _, err := io.Copy(io.MultiWriter(stderr, t), pr); errors.Is(err, os.ErrDeadlineExceeded) { // see Detach

@@ -49,7 +49,7 @@ func runElect(ctx context.Context, env *cmdutil.Env, o electOptions) (err error)
 	}
 	o.Features = backend.Elections | backend.Priorities.If(o.priority != 0) | backend.ReleaseRequests.If(o.releaseWhenAsked)
 	var r *runner.Runner
-	monitor, err := o.health.monitor(env, o.Name, func() []string { return r.Environ() })
+	monitor, err := o.health.monitor(env, o.Name, func(command []string) []string { return r.Environ(command) })
 	if err != nil {
 		return err
 	}

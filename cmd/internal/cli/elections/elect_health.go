@@ -85,7 +85,7 @@ func isHTTPURL(text string) bool {
 }
 
 // monitor returns the monitor for an election, or nil if there is no health check. Each check calls environ.
-func (o *healthOptions) monitor(env *cmdutil.Env, name string, environ func() []string) (_ *health.Monitor, err error) {
+func (o *healthOptions) monitor(env *cmdutil.Env, name string, environ func([]string) []string) (_ *health.Monitor, err error) {
 	check := o.check
 	if o.url != "" {
 		check.Probe = runner.HTTPProbe(o.url)

@@ -162,11 +162,15 @@ func (w *jobWorker) runTick(ctx context.Context, run *job.Run) error {
 	if w.Env.JSON() {
 		stdout = w.Env.Stderr // standard output is reserved for events
 	}
-	tail := runner.NewStderrTail(stdout, w.Env.Stderr)
+	tail := runner.NewStderrTail(stdout, w.Env.Stderr, w.attempts.StoreOutput)
 	l.Stdout, l.Stderr = tail.Files()
 	l.Stdout = cmp.Or(l.Stdout, stdout)
 	r := prepared.WithSignals(forward).Attempt(l, w.attempts)
-	run.Report(commandExitCode(r.Err), w.tails.Finish(tail))
+	text := w.tails.Finish(tail)
+	if r.Err == nil && w.attempts.StoreOutput != runner.StoreAll {
+		text = ""
+	}
+	run.Report(commandExitCode(r.Err), text)
 	shutdown := w.stopForwarding()
 	if shutdown || cmdutil.IsBrokenPipe(r.Err) {
 		w.stop(r.Err)

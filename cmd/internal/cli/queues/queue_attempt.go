@@ -37,7 +37,7 @@ func (w *queueWorker) process(i *item, signals <-chan os.Signal) error {
 	defer stop()
 	w.Verbosef("processing item %s, attempt %d", i.ID(), i.Attempt())
 	l := runner.Lease{Lease: i, What: w.what(i.ID()), Env: w.itemEnv(i, text), Stdin: input}
-	tail := runner.NewStderrTail(w.Env.Stdout, w.Env.Stderr)
+	tail := runner.NewStderrTail(w.Env.Stdout, w.Env.Stderr, w.o.StoreOutput)
 	l.Stdout, l.Stderr = tail.Files()
 	r := w.WithSignals(signals).Attempt(l, w.o.AttemptOptions)
 	w.outputMu.Lock()
