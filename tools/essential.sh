@@ -34,6 +34,7 @@ tests=(
 	TestZooKeeper/{hold,kinds}
 	TestRecipesOnDatabases/{PostgreSQL,SQLite,Redis}/{shared,kinds}
 
+	TestSecretsStayWhereTheyBelong
 	TestBrowserFollowsALock
 )
 
