@@ -122,7 +122,7 @@ func TestDialWithBadCredentialsIsDenied(t *testing.T) {
 		{"wrong password", url + "/team", &etcd.Options{User: "team", Password: "wrong"}, "invalid user ID or password"},
 		{"unknown user", url + "/team", &etcd.Options{User: "unknown", Password: "secret"}, "invalid user ID or password"},
 		{"no credentials", url + "/team", &etcd.Options{}, "user name is empty"},
-		{"another root", url + "/other", &etcd.Options{User: "team", Password: "secret"}, "permission denied: the user needs permission for the prefix /other/"},
+		{"another root", url + "/other", &etcd.Options{User: "team", Password: "secret"}, "permission denied: the user needs read permission for /other/"},
 	}
 	for _, c := range cases {
 		c.opts.Client.ConnectTimeout = time.Hour

@@ -12,8 +12,7 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A batch does the work of several calls of Enter or Leave in one transaction. Its writes are never nested, because older servers
-// don't check the permissions of nested operations.
+// A batch does the work of several calls of Enter or Leave in one transaction.
 
 var _ batch.Session = (*session)(nil)
 

@@ -51,11 +51,11 @@ func (s *session) commitOnce(ctx context.Context, key string, ops []clientv3.Op)
 			if err := s.checkCommit(dedup, seen, resp); err != nil || !isAborted(resp, rejection != nil) {
 				return resp, err
 			}
-			return nil, s.store.explainDenied(rejection, key, "session", "tail")
+			return nil, rejection
 		case isAny(err, rpctypes.ErrNoSpace) && !unsettled:
 			return nil, asRefusal(err)
 		case isAny(err, driver.ErrSessionOver, driver.ErrClosed), (rejected || isPermanent(err)) && !unsettled, ctx.Err() != nil:
-			return nil, s.store.explainDenied(err, key, "session", "tail")
+			return nil, err
 		case rejected: // etcd would reject every retry, so use up the key instead
 			rejection, ops = err, []clientv3.Op{clientv3.OpPut(dedup.key, abortedValue, clientv3.WithLease(s.lease))}
 		}

@@ -32,10 +32,7 @@ func (s *store) CreateEntry(ctx context.Context, r detach.Creation) (driver.Entr
 	// As in Claim, the conditions are nested, so that a request that fails them uses up the deduplication key too.
 	writer := newSession(s, lease.id, r.TTL)
 	defer writer.stop()
-	resp, err := writer.commitOnce(ctx, key, []clientv3.Op{
-		clientv3.OpTxn(s.creationConditions(r), writes, nil),
-		clientv3.OpDelete(key + "."), // only requires write permission, which older servers do not check for nested operations
-	})
+	resp, err := writer.commitOnce(ctx, key, []clientv3.Op{clientv3.OpTxn(s.creationConditions(r), writes, nil)})
 	if err != nil {
 		return s.abandonCreation(ctx, e, lease.id, err)
 	}

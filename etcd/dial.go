@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -141,7 +140,7 @@ func (s *store) explainConnectError(err error) error {
 		return reach.Denied(err, err.Error()+": add a user to the URL, and "+backendurl.PasswordHint)
 	}
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
-		return reach.Denied(err, fmt.Sprintf("%v: the user needs permission for the prefix %s/; check the root in the URL and the user's role", err, s.root))
+		return reach.Denied(err, err.Error()+"; check the root in the URL and the user's role")
 	}
 	// The last attempt may also have failed because the client left an unusable member.
 	leftMember := err != nil && grpcCode(err) == codes.Unavailable && s.conn.summary() != ""

@@ -126,5 +126,6 @@ package etcd
 //	  list.go       reads a scope in pages
 //	  register_batch.go writes many work items in one transaction
 //	  stopwatch.go  measures elapsed time
+//	authorize.go    makes older servers check the permissions of nested transactions
 //	layout.go       key names
 //	errors.go       maps etcd's errors to those of package driver

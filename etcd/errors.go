@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -142,14 +143,35 @@ func isPermanent(err error) bool {
 	return isAny(err, driver.ErrSessionOver, driver.ErrDenied, driver.ErrClosed, rpctypes.ErrNoSpace)
 }
 
-// explainDenied adds the prefixes that a write to key needs, if err is a missing permission. etcd does not say which key
-// it has objected to.
-func (s *store) explainDenied(err error, key string, otherSpaces ...string) error {
-	rest, underRoot := strings.CutPrefix(key, s.root+"/")
-	if !underRoot || !errors.Is(err, rpctypes.ErrPermissionDenied) {
+// explainDenied adds the prefixes that a request needs, if err is a missing permission. etcd does not report which key it has
+// objected to.
+func explainDenied(err error, root string, request clientv3.Op) error {
+	if !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		return err
 	}
-	space, _, _ := strings.Cut(rest, "/")
-	spaces := strings.Join(append([]string{space}, otherSpaces...), "/, ")
-	return fmt.Errorf("%w: the user needs readwrite permission for %s/ under %s/", err, spaces, s.root)
+	var a accesses
+	a.add(request)
+	written := permissionPrefixes(root, a.writes)
+	read := slices.DeleteFunc(permissionPrefixes(root, a.reads), func(prefix string) bool { return slices.Contains(written, prefix) })
+	var needs []string
+	if len(written) > 0 {
+		needs = append(needs, "readwrite permission for "+strings.Join(written, ", "))
+	}
+	if len(read) > 0 {
+		needs = append(needs, "read permission for "+strings.Join(read, ", "))
+	}
+	return fmt.Errorf("%w: the user needs %s", err, strings.Join(needs, " and "))
+}
+
+// permissionPrefixes returns the distinct prefixes for which a role is granted access to keys: their spaces, or else their directories.
+func permissionPrefixes(root string, keys []string) (prefixes []string) {
+	for _, key := range keys {
+		rest, underRoot := strings.CutPrefix(key, root+"/")
+		if space, _, found := strings.Cut(rest, "/"); underRoot && found {
+			key = root + "/" + space + "/"
+		}
+		prefixes = append(prefixes, directory(key))
+	}
+	slices.Sort(prefixes)
+	return slices.Compact(prefixes)
 }

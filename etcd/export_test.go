@@ -111,3 +111,6 @@ var ReconnectNow = reconnectNow
 
 // SetSweepOdds sets the average number of deletions per sweep of the tombstones.
 func SetSweepOdds(s driver.Store, odds int) { s.(*store).sweepOdds = odds }
+
+// Authorized returns the client as the driver uses it.
+func Authorized(c *clientv3.Client) clientv3.KV { return authorizedAPI{etcdAPI: c} }

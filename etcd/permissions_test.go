@@ -36,7 +36,7 @@ func TestUserWithPrefixPermissions(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, c.Break(ctx, "job", state.Entries[0], "stuck"))
 	require.ErrorIs(t, warning, recipes.ErrDenied)
-	require.ErrorContains(t, warning, "permission for act/ under /narrow/")
+	require.ErrorContains(t, warning, "permission for /narrow/act/")
 }
 
 // TestUnreadableStateIsDenied checks that a role never acts as if there were no freeze, or no work under a detached hold.

@@ -422,7 +422,7 @@ func (s *session) deleteIfSame(ctx context.Context, own driver.Entry) error {
 	case errors.Is(err, rpctypes.ErrNoSpace) && (own.Session == s.ID() || hasUniqueKey(own)):
 		return s.deleteDespiteNoSpace(ctx, h)
 	case errors.Is(err, rpctypes.ErrPermissionDenied) && h.dropsTail() && own.Session == s.ID():
-		return s.deleteEntry(ctx, h) // older servers may have allowed Enter's nested write of the tail unchecked
+		return s.deleteEntry(ctx, h) // a revoked permission for the tail must not keep the lock held
 	case err != nil:
 		return err
 	}

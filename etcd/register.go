@@ -63,7 +63,7 @@ func (s *store) swapOnce(ctx context.Context, old driver.Entry, value []byte) (d
 			Then(append([]clientv3.Op{op}, optional(with, tombstones)...)...).Else(clientv3.OpGet(key)).Commit()
 	})
 	if err != nil {
-		return driver.Entry{}, s.explainDenied(s.swapError(ctx, key, old, s.mapError(err)), key)
+		return driver.Entry{}, s.swapError(ctx, key, old, s.mapError(err))
 	}
 	s.health.observeQuorum(resp.Header)
 	s.observeRevision(resp.Header.Revision)

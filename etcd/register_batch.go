@@ -23,7 +23,7 @@ const tombstoneConditions = 2
 var errOutdated = errors.New("a register was deleted recently")
 
 // SwapBatch implements batch.Store. If some registers don't match, the transaction reads their revisions instead, and the next one
-// omits them. Nested transactions would avoid that, but servers before 3.5.9 don't check their permissions.
+// omits them.
 func (s *store) SwapBatch(ctx context.Context, swaps []batch.Swap) ([]bool, error) {
 	swaps = batch.Ascending(swaps)
 	mismatched := make([]bool, len(swaps))
@@ -95,7 +95,7 @@ func (s *store) swapAll(ctx context.Context, swaps []batch.Swap, members []int) 
 	}
 	if err != nil {
 		last := swaps[members[len(members)-1]].Old // the transaction is atomic, and workers remove the last item last
-		return nil, s.explainDenied(s.swapError(ctx, key, last, s.mapError(err)), key)
+		return nil, s.swapError(ctx, key, last, s.mapError(err))
 	}
 	s.health.observeQuorum(resp.Header)
 	s.observeRevision(resp.Header.Revision)

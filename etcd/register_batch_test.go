@@ -91,6 +91,6 @@ func TestPutManyNamesTheMissingPermission(t *testing.T) {
 	opts.Root = "/other"
 	counts, err := puttest.Put(t, puttest.Queue(t, dial(t, "etcd://"+server.Addr(), opts)), puttest.Items(5, "", false))
 	require.ErrorIs(t, err, recipes.ErrDenied)
-	require.ErrorContains(t, err, "the user needs readwrite permission for item/ under /other/")
+	require.ErrorContains(t, err, "the user needs readwrite permission for /other/item/")
 	require.Equal(t, 5, counts[recipes.PutNotSent])
 }

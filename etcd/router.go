@@ -68,12 +68,12 @@ type etcdAPI interface {
 	clientv3.Watcher
 }
 
-// api returns the client for the next request.
+// api returns the client for the next request. Every transaction must go through it; see authorize.go.
 func (s *store) api() etcdAPI {
 	if s.router.active.Load() {
-		return s.router.client()
+		return authorizedAPI{s.router.client(), s.root}
 	}
-	return s.client
+	return authorizedAPI{s.client, s.root}
 }
 
 // usesAllMembers reports whether the client spreads its requests over several members.

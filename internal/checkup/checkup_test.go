@@ -22,8 +22,9 @@ func TestVersions(t *testing.T) {
 		product, version string
 		want             Severity
 	}{
-		{"etcd", "3.3.27", Warning}, {"etcd", "3.4.21", Warning}, {"etcd", "3.4.22", OK}, {"etcd", "3.5.0-rc.1", Warning},
-		{"etcd", "3.5.5", Warning}, {"etcd", "3.5.6", OK}, {"etcd", "3.5.21", OK}, {"etcd", "3.10.0", OK},
+		{"etcd", "3.3.27", Warning}, {"etcd", "3.4.21", Warning}, {"etcd", "3.4.41", Warning}, {"etcd", "3.4.42", OK}, {"etcd", "3.5.0-rc.1", Warning},
+		{"etcd", "3.5.5", Warning}, {"etcd", "3.5.27", Warning}, {"etcd", "3.5.28", OK}, {"etcd", "3.6.8", Warning},
+		{"etcd", "3.6.9", OK}, {"etcd", "3.10.0", OK},
 		{"ZooKeeper", "3.9.3-c26634f, built on 2024", Warning}, {"ZooKeeper", "3.9.4-7246445", OK},
 		{"PgBouncer", "1.19.1", Warning}, {"PgBouncer", "1.20.0", OK},
 		{"PostgreSQL", "11.22 (Debian)", Warning}, {"PostgreSQL", "18beta1", OK},

@@ -15,7 +15,11 @@ type badRange struct {
 	upgrade     string
 }
 
-const unsupported = "is older than lockctl supports"
+const (
+	unsupported        = "is older than lockctl supports"
+	skipsAuthorization = "does not check the permissions of nested transactions, so any user can change any lock with another client"
+	fixedEtcd          = "3.4.42, 3.5.28, 3.6.9 or a later release of the same series"
+)
 
 // badVersions lists the ranges by product. The sources for etcd are:
 //
@@ -23,13 +27,16 @@ const unsupported = "is older than lockctl supports"
 //   - For 3.4: https://github.com/kubernetes/website/pull/40816
 //   - For 3.5.3 to 3.5.5: https://github.com/kubernetes/kubernetes/pull/114093
 //
-// The store pages in docs/reference explain the ranges for ZooKeeper and PgBouncer.
+// The store pages in docs/reference explain the other ranges.
 var badVersions = map[string][]badRange{
 	"etcd": {
-		{"0", "3.4", unsupported, "3.4.22, 3.5.6 or later"},
-		{"3.4", "3.4.22", "is older than etcd recommends for production, because of bugs that make the members' data inconsistent", "3.4.22 or later"},
-		{"3.5", "3.5.3", "can lose committed transactions on a member that is killed under load", "3.5.6 or later"},
-		{"3.5.3", "3.5.6", "can make the members' data inconsistent if it crashes during defragmentation", "3.5.6 or later"},
+		{"0", "3.4", unsupported, fixedEtcd},
+		{"3.4", "3.4.22", "is older than etcd recommends for production, because of bugs that make the members' data inconsistent", fixedEtcd},
+		{"3.4.22", "3.4.42", skipsAuthorization, fixedEtcd},
+		{"3.5", "3.5.3", "can lose committed transactions on a member that is killed under load", fixedEtcd},
+		{"3.5.3", "3.5.6", "can make the members' data inconsistent if it crashes during defragmentation", fixedEtcd},
+		{"3.5.6", "3.5.28", skipsAuthorization, fixedEtcd},
+		{"3.6", "3.6.9", skipsAuthorization, fixedEtcd},
 	},
 	"ZooKeeper": {
 		{"0", "3.8", unsupported, "3.9.4 or later"},
