@@ -11,7 +11,7 @@ import (
 )
 
 // Migrate calls [MigrateLeases], and then creates or upgrades the tables and stored procedures that [Open] needs, in the
-// lock table's database. New tables inherit the lock table's grants, if the user has GRANT OPTION. [RecipesDDL] returns the
+// lock table's database. Its writers get the new tables too, if the caller has GRANT OPTION. [RecipesDDL] returns the
 // statements. It is safe to call concurrently, and while clients of any version are running. It completes the work of a call
 // that was interrupted, and indexes the work items that earlier versions wrote.
 func Migrate(ctx context.Context, db *sql.DB, opts *sqldb.Options) error {

@@ -15,7 +15,7 @@ import (
 )
 
 // Migrate calls [MigrateLeases], and then creates or upgrades the tables and functions that [Open] needs, in the lock
-// table's schema. New tables inherit the lock table's grants. [RecipesDDL] returns the statements.
+// table's schema. Its writers get the new tables too. [RecipesDDL] returns the statements.
 //
 // It is safe to call concurrently, and while clients of any version are running. An upgrade requires ownership, and fails
 // after a few attempts if a long transaction, such as a dump, has read the tables. Migrate returns

@@ -10,8 +10,9 @@ BEGIN
 	EXECUTE lockctl_ddl;
 END//
 
--- A user who may acquire leases must also see freezes, so new objects inherit the lock table's grants. A restore drops
--- the grants on procedures, so the users of existing tables get those again. Procedures run with their caller's privileges.
+-- A user who may acquire leases must also see freezes, so it gets the new objects. A user who may only read the lock table
+-- does not, because they contain values and work items. A restore drops the grants on procedures, so the users of existing
+-- tables get those again. Procedures run with their caller's privileges.
 {procedure}inherit(p_new BOOLEAN) {invoker}
 BEGIN
 	DECLARE v_grantee, v_rights VARCHAR(400) CHARACTER SET utf8mb4;
@@ -19,7 +20,7 @@ BEGIN
 		SELECT REPLACE(grantee, '@''''', ''), IF(SUM(privilege_type IN ('INSERT', 'UPDATE')) = 2, 'SELECT, INSERT, UPDATE, DELETE', 'SELECT')
 		FROM information_schema.table_privileges
 		WHERE IF(p_new, {is_lock_table}, {is_entries_table}) AND grantee REGEXP '^''[[:alnum:]_.@ -]+''@''[[:alnum:]_.:%/-]*''$'
-		GROUP BY grantee HAVING SUM(privilege_type = 'SELECT') > 0;
+		GROUP BY grantee HAVING SUM(privilege_type = 'SELECT') > 0 AND (NOT p_new OR SUM(privilege_type IN ('INSERT', 'UPDATE')) = 2);
 	OPEN heirs;
 	each_heir: LOOP
 		{fetch heirs INTO v_grantee, v_rights OR LEAVE each_heir};

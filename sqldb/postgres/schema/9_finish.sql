@@ -1,4 +1,5 @@
--- A role that may acquire leases must also see freezes, so new objects inherit the lock table's grants.
+-- A role that may acquire leases must also see freezes, so it gets the new objects. A role that may only read the lock table
+-- does not, because they contain values and work items.
 DO $$
 DECLARE
 	new_objects regclass[] := current_setting('lockctl.new_objects');
@@ -7,14 +8,13 @@ DECLARE
 	routine regprocedure;
 BEGIN
 	FOR heir IN
-		SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS name, array_agg(privilege_type) @> '{INSERT,UPDATE}' AS writes
+		SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS name
 		FROM pg_class, aclexplode(COALESCE(relacl, acldefault('r', relowner)))
 		WHERE oid = '{table}'::regclass AND cardinality(new_objects) > 0
-		GROUP BY grantee HAVING bool_or(privilege_type = 'SELECT')
+		GROUP BY grantee HAVING array_agg(privilege_type) @> '{SELECT,INSERT,UPDATE}'
 	LOOP
 		FOREACH object IN ARRAY new_objects LOOP
 			EXECUTE format('GRANT %s ON %s TO %s', CASE
-				WHEN NOT heir.writes THEN 'SELECT'
 				WHEN object = '{table}_revision'::regclass THEN 'SELECT, USAGE, UPDATE'
 				ELSE 'SELECT, INSERT, UPDATE, DELETE' END, object, heir.name);
 		END LOOP;

@@ -21,7 +21,7 @@ limits and the other recipes need. The script is for the store and table that --
 selects. This command does not connect to the database.
 
 Commands such as "lockctl job" create the tables on first use. If their user lacks the privileges for that,
-run the script as an administrator. New tables inherit the lock table's grants. The script also upgrades
+run the script as an administrator. The lock table's writers get the new tables. The script also upgrades
 the schema of an earlier version. It is safe to run again, and does not affect locks that are held.`,
 		Example: `  lockctl schema --backend postgres://db.example/app | psql -h db.example app
   lockctl schema --backend "mysql://db.example/app?table=locks" | mysql -h db.example app`,
