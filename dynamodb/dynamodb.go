@@ -211,7 +211,11 @@ func prepare(ctx context.Context, client *dynamodb.Client, o *Options, endpoint 
 		checkErr = nil
 	case err != nil || opts.Existing || isHealthy(status):
 	case errors.Is(checkErr, driver.ErrDenied):
+		denial := checkErr
 		checkErr = s.probe(ctx)
+		if errors.Is(checkErr, recipes.ErrNoStore) {
+			checkErr = fmt.Errorf("table %s does not exist, and cannot be created: %w", opts.Table, denial)
+		}
 	default:
 		checkErr = s.mapError(Migrate(ctx, client, o))
 		if checkErr == nil && status != "" { // the table already existed, with a status in which requests may fail

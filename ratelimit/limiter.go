@@ -45,7 +45,8 @@ type Limiter struct {
 	configUntil atomic.Int64 // the moment until which base's view has a recent configuration
 	keysExist   atomic.Bool  // the last unfamiliar key was already stored, so the next one probably is too
 
-	warnedDenied atomic.Bool // see shadowAdmits
+	warnedDenied   atomic.Bool // see shadowAdmits
+	warnedUnlisted atomic.Bool // see flushRefused
 
 	base     *bucket  // the bucket of the key ""
 	buckets  sync.Map // key → *bucket, excluding base

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -214,7 +215,11 @@ func (l *Limiter) flushRefused(ctx context.Context, all []*bucket) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.opts.Timeout)
 	defer cancel()
-	_ = addRefused(ctx, l.client, l.name, counts)
+	if err := addRefused(ctx, l.client, l.name, counts); errors.Is(err, recipes.ErrDenied) && !l.warnedUnlisted.Swap(true) {
+		l.client.Warn(ctx, &recipes.Warning{
+			Level: slog.LevelWarn, Message: "cannot record rejected keys", Err: fmt.Errorf("limiter %q: cannot record the rejected keys: %w", l.name, err),
+		})
+	}
 }
 
 // hasUnlisted reports whether the bucket has refusals for flushRefused.

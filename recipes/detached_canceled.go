@@ -40,7 +40,7 @@ func cancellationHash(id, name string) string {
 func cancellationReason(id string) string { return fmt.Sprintf("its ID %q was released", id) }
 
 // recordCancellation only warns about a failure, which must not keep a lock held. Unless a waiter is known to be affected, it
-// accepts that a role lacks the permission, or that nothing was ever stored.
+// accepts that nothing was ever stored.
 func (s detachedHolds) recordCancellation(ctx context.Context, id string, names []string, hasWaiters bool) {
 	if s.queues == nil {
 		return
@@ -54,7 +54,7 @@ func (s detachedHolds) recordCancellation(ctx context.Context, id string, names 
 		log.Hashes = log.Hashes[max(0, len(log.Hashes)-maxCancellations):]
 		return log, nil
 	})
-	if err != nil && (hasWaiters || !errors.Is(err, ErrDenied) && !errors.Is(err, ErrNoStore)) {
+	if err != nil && (hasWaiters || !errors.Is(err, ErrNoStore)) {
 		s.client.warn(ctx, slog.LevelWarn, "cannot record a cancellation",
 			fmt.Errorf("a paused or disconnected waiter with the ID %q may still acquire the lock: %w", id, err))
 	}

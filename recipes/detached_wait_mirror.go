@@ -2,7 +2,6 @@ package recipes
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -73,7 +72,7 @@ func (s detachedHolds) listWaitView(ctx context.Context, name, id string) (waitV
 	var lists [2][]*queuedEntry
 	for i, scope := range waiterScopes(name) {
 		entries, err := s.list(ctx, scope)
-		if err != nil && (scope.Space == driver.SpaceLock || !errors.Is(err, ErrDenied)) {
+		if err != nil {
 			return waitView{}, err
 		}
 		for _, e := range entries {
@@ -187,13 +186,7 @@ func (m *waitMirror) watch(ctx context.Context, c *Client, space string, list **
 			m.update(func() { m.replace(list, next) })
 		}
 	})
-	m.update(func() {
-		if space == driver.SpaceWait && errors.Is(err, driver.ErrDenied) { // permissions that predate freezes must keep working
-			*list = &queuedList{}
-		} else {
-			m.err = c.mapError(err)
-		}
-	})
+	m.update(func() { m.err = c.mapError(err) })
 }
 
 func (m *waitMirror) put(list *queuedList, e *queuedEntry) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -60,7 +61,10 @@ func (s *session) answerProbe(name string) {
 		for _, e := range entries {
 			var n notice
 			if json.Unmarshal(e.Value, &n) == nil && n.Kind == noticeProbe && n.Lock == name {
-				_ = s.drv.Leave(s.ctx, e)
+				if err := s.drv.Leave(s.ctx, e); errors.Is(err, driver.ErrDenied) {
+					s.client.warn(s.ctx, slog.LevelWarn, "cannot answer a probe",
+						fmt.Errorf("lock %q: this client appears unresponsive, because it cannot write to its inbox: %w", name, mapError(err)))
+				}
 			}
 		}
 	})

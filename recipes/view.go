@@ -3,7 +3,6 @@ package recipes
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -203,13 +202,9 @@ func (c *Client) listSpace(ctx context.Context, filter Filter, s space) ([]drive
 func (c *Client) readSpace(ctx context.Context, filter Filter, s space, confirm bool) ([]driver.Entry, error) {
 	scope := filter.scope(s)
 	scope.Confirm = confirm
-	entries, err := readUntilClosed(ctx, c, func(ctx context.Context) ([]driver.Entry, error) {
+	return readUntilClosed(ctx, c, func(ctx context.Context) ([]driver.Entry, error) {
 		return c.readerFor(filter, scope).List(ctx, scope)
 	})
-	if s.optional && errors.Is(err, ErrDenied) {
-		return nil, nil
-	}
-	return entries, err
 }
 
 func (c *Client) list(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {

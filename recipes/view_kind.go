@@ -61,8 +61,6 @@ type space struct {
 	values bool // the space contains stored state rather than participants
 	parts  bool // an object can have several queues in the space
 	only   Kind // the only kind that uses the space; "" for the whole family
-	// optional means that the space counts as empty if access is denied, because permissions may predate it.
-	optional bool
 }
 
 // families lists all families in display order.
@@ -108,7 +106,7 @@ var families = []*family{
 		kind: KindOnce,
 		spaces: []space{
 			{name: driver.SpaceOnce, parts: true}, {name: driver.SpaceResult, values: true},
-			{name: driver.SpaceRetention, values: true, optional: true},
+			{name: driver.SpaceRetention, values: true},
 		},
 		newModel: func() model { return &onceModel{keys: map[string]*entryList{}} },
 		holder:   RoleWorker, activeSummary: Object.runningSummary,

@@ -189,16 +189,16 @@ func classifyError(err error) error {
 	if counter, ok := strings.CutPrefix(reply.Error(), "COUNTER "); ok {
 		return counterError(counter)
 	}
-	for _, prefix := range []string{"NOAUTH", "WRONGPASS", "NOPERM", "DENIED", "ERR AUTH", "ERR invalid password"} {
+	for _, prefix := range []string{"NOAUTH", "WRONGPASS", "DENIED", "ERR AUTH", "ERR invalid password"} {
 		if strings.HasPrefix(reply.Error(), prefix) {
 			return reach.Denied(err, err.Error())
 		}
 	}
-	// A command or key inside a script was denied. The wording depends on the server's version.
+	// A command or key was denied, possibly inside a script. The wording depends on the server's version.
 	for _, text := range []string{"NOPERM", "The user executing the script can't", "ACL failure in script"} {
 		if strings.Contains(reply.Error(), text) {
 			cause, _, _ := strings.Cut(err.Error(), " script: ") // a hash and a line number follow
-			return reach.Denied(err, cause+`: run "ACL LOG" to see what was denied, and add the ACL rules in docs/reference/stores/redis.md`)
+			return reach.Denied(err, cause+`: run "ACL LOG" to see what was denied, and add the ACL rules in docs/reference/permissions.md`)
 		}
 	}
 	return explainRefusal(err)

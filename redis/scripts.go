@@ -107,10 +107,9 @@ end
 const luaSaveMetadata = `
 local ttl = holder and math.max(redis.call('PTTL', KEYS[1]), tonumber(ARGV[2])) or tonumber(ARGV[2])
 local function save_metadata(...)
-	if is_wrong_type(redis.pcall('HSET', KEYS[2], ...)) then
-		redis.call('DEL', KEYS[2])
-		redis.call('HSET', KEYS[2], ...)
-	end
+	local reply = redis.pcall('HSET', KEYS[2], ...)
+	if is_wrong_type(reply) then redis.call('DEL', KEYS[2]) end
+	if type(reply) == 'table' then redis.call('HSET', KEYS[2], ...) end -- call raises any other error
 	redis.call('PEXPIRE', KEYS[2], ttl)
 end
 `

@@ -293,13 +293,18 @@ END $$;
 CREATE OR REPLACE FUNCTION {fn}open(p_session text, p_ttl bigint) {result} LANGUAGE plpgsql {settings} AS $$
 DECLARE
 	v_ttl interval := p_ttl * interval '1 microsecond';
+	v_missing text;
 BEGIN
 	PERFORM '{version_marker}';
 	-- A client with incomplete privileges must fail now, while it can still fall back to leases.
-	IF NOT (has_sequence_privilege('{table}_revision', 'UPDATE') AND (
-		SELECT bool_and(has_table_privilege('{table}' || suffix, privilege))
-		FROM unnest('{_sessions,_lanes,_entries,_changes}'::text[]) suffix, unnest('{SELECT,INSERT,DELETE}'::text[]) privilege)) THEN
-		RAISE insufficient_privilege USING MESSAGE = 'permission denied for the sequence {table}_revision or the tables for recipes';
+	SELECT string_agg(privilege || ' on {table}' || suffix, ', ') INTO v_missing FROM (
+		SELECT suffix, privilege
+		FROM unnest('{_sessions,_lanes,_entries,_changes}'::text[]) suffix, unnest('{SELECT,INSERT,DELETE}'::text[]) privilege
+		WHERE NOT has_table_privilege('{table}' || suffix, privilege)
+		UNION ALL
+		SELECT '_revision', 'UPDATE' WHERE NOT has_sequence_privilege('{table}_revision', 'UPDATE')) missing;
+	IF v_missing IS NOT NULL THEN
+		RAISE insufficient_privilege USING MESSAGE = 'permission denied: the user needs ' || v_missing;
 	END IF;
 	INSERT INTO {table}_sessions VALUES (p_session, v_ttl, clock_timestamp() + v_ttl) ON CONFLICT DO NOTHING;
 	tag := 'server';

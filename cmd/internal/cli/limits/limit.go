@@ -216,10 +216,10 @@ func decodeLimiters(ctx context.Context, env *cmdutil.Env, client *recipes.Clien
 		if s.Parent != "" && !s.Own {
 			if _, known := configs[s.Parent]; !known {
 				parent, err := ratelimit.Inspect(ctx, client, s.Parent)
-				if err != nil && !errors.Is(err, recipes.ErrInvalid) && !errors.Is(err, recipes.ErrConflict) && !errors.Is(err, recipes.ErrDenied) {
+				if err != nil && !errors.Is(err, recipes.ErrInvalid) && !errors.Is(err, recipes.ErrConflict) {
 					return nil, err
 				}
-				configs[s.Parent] = parent.Config // zero if the limiter is gone, malformed or not readable by this user
+				configs[s.Parent] = parent.Config // zero if the limiter is gone or malformed
 			}
 			s.Config = cmp.Or(configs[s.Parent], s.Config)
 		}

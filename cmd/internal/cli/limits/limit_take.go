@@ -158,7 +158,9 @@ const recordRejectionTimeout = 250 * time.Millisecond
 func recordRejection(ctx context.Context, client *recipes.Client, name string, o tokenOptions) {
 	ctx, cancel := context.WithTimeout(ctx, recordRejectionTimeout)
 	defer cancel()
-	_ = ratelimit.NoteRefused(ctx, client, name, o.key, o.tokens)
+	if err := ratelimit.NoteRefused(ctx, client, name, o.key, o.tokens); errors.Is(err, recipes.ErrDenied) {
+		client.Warn(ctx, fmt.Errorf("cannot record the rejected key: %w", err))
+	}
 }
 
 // tooManyTokensError returns a usage error for a request that can never succeed, so that scripts do not retry it.

@@ -142,7 +142,9 @@ func noteHoldTime(ctx context.Context, r *runner.Runner, o holdOptions, held tim
 	}
 	ctx, cancel := context.WithTimeout(ctx, explain.HolderTimeout)
 	defer cancel()
-	_ = r.Conn.Recipes.NoteHoldTime(ctx, o.Names[0], held) // only the estimate depends on it
+	if err := r.Conn.Recipes.NoteHoldTime(ctx, o.Names[0], held); errors.Is(err, recipes.ErrDenied) { // only the estimate depends on it
+		r.Conn.Recipes.Warn(ctx, err)
+	}
 }
 
 // acquireLocks waits for the locks, or tries them once with --try.

@@ -176,8 +176,6 @@ func checkBackend(ctx context.Context, b backend.Backend, rules []problems.Rule,
 	switch _, err := c.Recipes.Freezes(readCtx); {
 	case errors.Is(err, recipes.ErrConflict):
 		found = append(found, problems.EvaluateFreezes(rules, source, err.Error(), time.Now())...)
-	case errors.Is(err, recipes.ErrDenied):
-		c.Recipes.Warn(ctx, err)
 	case err != nil:
 		return found, interrupt.Cause(readCtx, err)
 	}

@@ -3,7 +3,6 @@ package operator
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -179,7 +178,7 @@ func reportQueue(ctx context.Context, env *cmdutil.Env, c *backend.Conn, name st
 	switch queues, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindQueue}, Name: name, SummarizeAbove: 1}); {
 	case len(queues) > 0:
 		env.Logf("warning: a freeze does not stop the work queue %q; use: lockctl queue pause %s", name, explain.NameArgument(name))
-	case err != nil && !errors.Is(err, recipes.ErrDenied): // a role may be limited to locks
+	case err != nil:
 		env.Logf("warning: cannot check for a work queue of that name: %v", err)
 	}
 }
