@@ -171,12 +171,12 @@ lint-scripts: ## lint and type-check the Python, JavaScript and shell scripts
 	./tools/setup.sh linters
 	./tools/scripts/lint.sh
 
-generate: ## generate Go files from the templates, and the CLI and JSON references from the code
+generate: ## generate Go files from the templates, and the CLI, JSON and permission references from the code
 	$(GO) generate ./...
 	$(GO) -C tools run ./jsondoc
 
 generated: generate ## fail if generated files are out of date
-	git diff --exit-code -- '*_templ.go' docs/reference/cli/commands.md docs/reference/json.md
+	git diff --exit-code -- '*_templ.go' docs/reference/cli/commands.md docs/reference/json.md docs/reference/permissions.md
 
 modules: ## fail if a modfile is not tidy, go.mod exceeds tools/floors/floors.txt, or current.mod is older than go.mod
 	$(GO) mod tidy -diff

@@ -54,7 +54,7 @@ var layers = []string{
 	"recipes/internal",
 	// Helpers.
 	"internal/yamlfile",
-	"internal/batch internal/detach internal/dispatch internal/input internal/server internal/watchloop",
+	"internal/batch internal/detach internal/dispatch internal/input internal/permission internal/server internal/watchloop",
 	"internal/concurrency internal/overlap internal/text recipes/driver",
 }
 

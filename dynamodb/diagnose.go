@@ -1,7 +1,6 @@
 package dynamodb
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
@@ -10,10 +9,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/dynamodb/types"
 
 	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/recipes"
 )
-
-const dynamoPage = "docs/reference/stores/dynamodb.md"
 
 // Diagnose implements "lockctl doctor", and is not intended for other programs. It changes no table and no item.
 func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {
@@ -45,38 +43,41 @@ func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {
 		if errors.Is(err, recipes.ErrUnavailable) {
 			return err
 		}
-		switch r.CheckTable(o.Table, err, "check the credentials, and grant the permissions that "+dynamoPage+" lists") {
+		switch r.CheckTable(o.Table, err, "check the credentials, and "+checkup.GrantRemedy) {
 		case checkup.TableUnusable:
 		case checkup.TableMissing:
 			r.Unknown(checkup.Permissions, errors.New("the table does not exist"), "run the check again after the first lock")
 		case checkup.TableReadable:
-			s.checkPermissions(ctx, r)
+			r.CheckPermissions(permission.DynamoDB(), false, func(p permission.Permission) (string, error) { return s.probeAction(ctx, p.Action, r.Lock) })
 			s.checkRegions(ctx, r)
 		}
 		return nil
 	})
 }
 
-// checkPermissions sends an update whose condition is never true. DynamoDB authorizes it before it evaluates the condition.
-func (s *store) checkPermissions(ctx context.Context, r *checkup.Report) {
-	_, updateErr := s.client.UpdateItem(ctx, &dynamodb.UpdateItemInput{
-		TableName: &s.table, Key: attributes{attrKey: text(r.Lock)}, ExpressionAttributeNames: map[string]string{"#key": attrKey},
-		ConditionExpression: aws.String("attribute_exists(#key) AND attribute_not_exists(#key)"),
-	})
-	if errors.As(updateErr, new(*types.ConditionalCheckFailedException)) {
-		updateErr = nil
-	}
-	_, scanErr := s.client.Scan(ctx, &dynamodb.ScanInput{TableName: &s.table, Limit: aws.Int32(1), Select: types.SelectCount})
-	switch updateErr, scanErr = s.mapError(updateErr), s.mapError(scanErr); {
-	case checkup.IsDenied(updateErr):
-		r.CheckGrants([]string{"dynamodb:UpdateItem"}, nil, "", dynamoPage)
-	case updateErr == nil && checkup.IsDenied(scanErr):
-		r.CheckGrants(nil, []string{"dynamodb:Scan"}, "listing fails", dynamoPage)
-	case updateErr != nil || scanErr != nil:
-		r.Unknown(checkup.Permissions, cmp.Or(updateErr, scanErr), "")
+// probeAction sends a request that has no effect. DynamoDB authorizes a write before it evaluates the condition, which is never true.
+func (s *store) probeAction(ctx context.Context, action, lock string) (missing string, err error) {
+	key, names := attributes{attrKey: text(lock)}, map[string]string{"#key": attrKey}
+	never := aws.String("attribute_exists(#key) AND attribute_not_exists(#key)")
+	switch action {
+	case "dynamodb:GetItem":
+		_, err = s.client.GetItem(ctx, &dynamodb.GetItemInput{TableName: &s.table, Key: key})
+	case "dynamodb:Scan":
+		_, err = s.client.Scan(ctx, &dynamodb.ScanInput{TableName: &s.table, Limit: aws.Int32(1), Select: types.SelectCount})
+	case "dynamodb:UpdateItem":
+		_, err = s.client.UpdateItem(ctx, &dynamodb.UpdateItemInput{TableName: &s.table, Key: key, ExpressionAttributeNames: names, ConditionExpression: never})
+	case "dynamodb:DeleteItem":
+		_, err = s.client.DeleteItem(ctx, &dynamodb.DeleteItemInput{TableName: &s.table, Key: key, ExpressionAttributeNames: names, ConditionExpression: never})
 	default:
-		r.CheckGrants(nil, nil, "", dynamoPage)
+		return "", errors.New("no request checks " + action)
 	}
+	switch {
+	case errors.As(err, new(*types.ConditionalCheckFailedException)):
+		return "", nil
+	case checkup.IsDenied(s.mapError(err)):
+		return action, nil
+	}
+	return "", s.mapError(err)
 }
 
 func (s *store) checkRegions(ctx context.Context, r *checkup.Report) {

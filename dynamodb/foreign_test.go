@@ -1,22 +1,12 @@
 package dynamodb_test
 
 import (
-	"io"
-	"net/http"
-	"net/http/httptest"
-	"net/http/httputil"
-	neturl "net/url"
-	"os"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/aws/aws-sdk-go-v2/service/dynamodb/types"
 	"github.com/stretchr/testify/require"
 
-	"github.com/lockctl/lockctl/dynamodb"
-	"github.com/lockctl/lockctl/internal/checkup/scratch"
 	"github.com/lockctl/lockctl/internal/testing/dynaserver"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -76,55 +66,4 @@ func testMalformedTokenIsReplaced(t *testing.T, server *dynaserver.Server) {
 		require.NoError(t, next.Unlock(testContext(t)))
 		h = next
 	}
-}
-
-// testDocumentedPermissionsSuffice uses a proxy that allows only the documented actions for each purpose.
-func testDocumentedPermissionsSuffice(t *testing.T, server *dynaserver.Server) {
-	page, err := os.ReadFile("../docs/reference/stores/dynamodb.md")
-	require.NoError(t, err)
-	rows := regexp.MustCompile(`(?m)^\|.*\| .dynamodb:.*$`).FindAllString(string(page), -1)
-	var permissions [][]string // for locking, listing, creating the table and removing scratch items
-	for _, purpose := range rows {
-		var actions []string
-		for _, m := range regexp.MustCompile("`dynamodb:([A-Z][A-Za-z]+)`").FindAllStringSubmatch(purpose, -1) {
-			actions = append(actions, m[1])
-		}
-		permissions = append(permissions, actions)
-	}
-	require.Len(t, permissions, 4)
-	allowOnly := func(actions ...string) string {
-		to := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-			r.SetURL(&neturl.URL{Scheme: "http", Host: server.Addr()})
-			r.Out.Host = r.In.Host // the signature covers the host
-		}}
-		proxyServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if _, action, _ := strings.Cut(r.Header.Get("X-Amz-Target"), "."); !slices.Contains(actions, action) {
-				w.WriteHeader(http.StatusBadRequest)
-				_, _ = io.WriteString(w, `{"__type":"com.amazon.coral.service#AccessDeniedException","Message":"not authorized"}`)
-				return
-			}
-			to.ServeHTTP(w, r)
-		}))
-		t.Cleanup(proxyServer.Close)
-		return strings.TrimPrefix(proxyServer.URL, "http://")
-	}
-	dial(t, url(server.Addr())) // creates the table
-	c := dial(t, url(allowOnly(permissions[0]...)))
-	h := lock(t, c, "rights")
-	_, err = mutex(t, c, "rights").TryLock(testContext(t))
-	require.ErrorIs(t, err, recipes.ErrHeld)
-	require.NoError(t, h.Publish(testContext(t), "renewed"))
-	_, err = c.Objects(testContext(t), recipes.Filter{})
-	require.ErrorIs(t, err, recipes.ErrDenied)
-	require.NoError(t, h.Unlock(testContext(t)))
-
-	_, err = dial(t, url(allowOnly(append(permissions[0], permissions[1]...)...))).Objects(testContext(t), recipes.Filter{})
-	require.NoError(t, err)
-	require.NoError(t, dynamodb.Migrate(testContext(t), awsClient(t, allowOnly(permissions[2]...)), &dynamodb.Options{Table: "rights"}))
-
-	c = dial(t, url(allowOnly(slices.Concat(permissions[0], permissions[3])...)))
-	name := scratch.Unique()
-	require.NoError(t, lock(t, c, name).Unlock(testContext(t)))
-	require.NoError(t, c.Close())
-	require.Empty(t, get(t, awsClient(t, server.Addr()), name))
 }

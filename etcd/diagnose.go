@@ -2,7 +2,6 @@ package etcd
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +20,6 @@ import (
 	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/connect/reach"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
-	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 const (
@@ -77,7 +75,7 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	s := newStore(o)
 	client, err := open(ctx, s, o, reach.Service{Servers: servers, TLS: o.tls != nil, TLSParam: "tls=true"})
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
-		d.shared.Do(func() { d.report.CheckGrants([]string{"read permission for " + o.Root + "/"}, nil, "", etcdPage) })
+		d.shared.Do(func() { d.report.Denied("read on " + o.Root + "/") })
 	}
 	if err != nil && isLearner(s.lastRequestError()) {
 		return checkup.WithRemedy(fmt.Errorf("%s is a learner, which clients skip", m.Addr), `run "etcdctl member promote" once it has caught up`)
@@ -206,51 +204,6 @@ func readQuotaMetric(ctx context.Context, m *checkup.Member, secure *tlsconfig.L
 		}
 	}
 	return 0, fmt.Errorf("/metrics does not report the quota (%s)", response.Status)
-}
-
-const etcdPage = "docs/reference/stores/etcd.md"
-
-// The spaces that a user needs in order to lock, and those that only some features need.
-var (
-	requiredSpaces = []string{driver.SpaceLock, "session", "tail"}
-	optionalSpaces = []string{
-		driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceWait, driver.SpaceAct, driver.SpaceHoldTime, driver.SpaceJobControl, driver.SpaceBuild,
-		driver.SpaceCanceled, driver.SpaceOnce, driver.SpaceRetention, driver.SpaceRecord, "pending",
-	}
-)
-
-// checkPermissions checks the root, and if that is denied, each prefix.
-func (s *store) checkPermissions(ctx context.Context, r *checkup.Report) {
-	var failure error
-	denied := func(prefix string) bool { // the condition is never true, but etcd authorizes the operations all the same
-		_, err := s.api().Txn(ctx).If(clientv3.Compare(clientv3.Version(prefix), "<", 0)).
-			Then(clientv3.OpGet(prefix, clientv3.WithPrefix()), clientv3.OpDelete(prefix)).Commit()
-		if err = s.mapError(err); !checkup.IsDenied(err) {
-			failure = cmp.Or(failure, err)
-		}
-		return checkup.IsDenied(err)
-	}
-	missing := func(spaces []string) (prefixes []string) {
-		for _, space := range spaces {
-			prefix := s.root + "/" + space + "/"
-			if denied(prefix) && (space != driver.SpaceLock || denied(s.prefix(driver.Queue{Space: space, Name: r.Lock}))) {
-				prefixes = append(prefixes, prefix)
-			}
-		}
-		if len(prefixes) > 0 {
-			prefixes[0] = "readwrite permission for the prefix " + prefixes[0]
-		}
-		return prefixes
-	}
-	var required, optional []string
-	if denied(s.root + "/") {
-		required, optional = missing(requiredSpaces), missing(optionalSpaces)
-	}
-	if failure != nil {
-		r.Unknown(checkup.Permissions, failure, "")
-		return
-	}
-	r.CheckGrants(required, optional, "the features that use those prefixes fail", etcdPage)
 }
 
 // checkCompaction checks how much history etcd retains. etcd does not report its settings for compaction.

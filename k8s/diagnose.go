@@ -6,12 +6,12 @@ import (
 	"crypto/tls"
 	"errors"
 	"net/http"
-	"slices"
 
 	"k8s.io/client-go/rest"
 
 	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/connect/kubeapi"
+	"github.com/lockctl/lockctl/internal/permission"
 )
 
 // Diagnose implements "lockctl doctor", and is not intended for other programs. It changes no object.
@@ -60,27 +60,28 @@ type jsonObject = map[string]any
 
 // checkAccess asks the API server which verbs the user has. The server does not store these reviews.
 func checkAccess(ctx context.Context, r *checkup.Report, api *kubeapi.Client, namespace string) {
-	var required, optional []string
-	for _, verb := range []string{"get", "update", "create", "delete", "watch", "list"} {
+	name := LeaseName(r.Lock)
+	may := func(verb string) (bool, error) {
 		attributes := jsonObject{"namespace": namespace, "group": "coordination.k8s.io", "resource": "leases", "verb": verb}
 		if verb != "create" && verb != "list" { // these requests name no object
-			attributes["name"] = LeaseName(r.Lock)
+			attributes["name"] = name
 		}
 		var review struct{ Status struct{ Allowed bool } }
 		request := jsonObject{"spec": jsonObject{"resourceAttributes": attributes}}
-		switch err := api.Do(ctx, http.MethodPost, "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", request, &review); {
-		case err != nil:
-			r.Unknown(checkup.Permissions, err, "")
-			return
-		case review.Status.Allowed:
-		case verb == "get" || verb == "update":
-			required = append(required, verb+" on leases")
-		default:
-			optional = append(optional, verb+" on leases")
-		}
+		err := api.Do(ctx, http.MethodPost, "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", request, &review)
+		return review.Status.Allowed, err
 	}
-	r.CheckGrants(required, optional, "some features are unavailable", "docs/reference/stores/kubernetes.md")
-	if !slices.Contains(optional, "create on leases") {
+	r.CheckPermissions(permission.Kubernetes(), false, func(p permission.Permission) (string, error) {
+		allowed, err := may(p.Action)
+		if !allowed && p.Action == "create" { // an administrator may have created the Lease
+			allowed = api.Do(ctx, http.MethodGet, "/apis/"+apiVersion+"/namespaces/"+namespace+"/leases/"+name, nil, nil) == nil
+		}
+		if allowed || err != nil {
+			return "", err
+		}
+		return p.Action + " on leases", nil
+	})
+	if allowed, _ := may("create"); allowed { // a failure has a finding
 		checkNamespace(ctx, r, api, namespace)
 	}
 }

@@ -31,5 +31,5 @@
 // and a Role without the create or delete verb causes additional requests. A waiter keeps a watch open and reads
 // the Lease once per LeaseOptions.Poll.
 //
-// See docs/reference/stores/kubernetes.md for the RBAC permissions and the contents of a Lease.
+// See docs/reference/stores/kubernetes.md for the contents of a Lease, and docs/reference/permissions.md for the RBAC verbs.
 package k8s

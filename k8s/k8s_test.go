@@ -48,6 +48,7 @@ func TestLeases(t *testing.T) {
 		"DeadConnectionIsReplaced":      testDeadConnectionIsReplaced,
 		"ForeignLeaderIsReported":       testForeignLeaderIsReported,
 		"MinimalRolesSuffice":           testMinimalRolesSuffice,
+		"PermissionTable":               testPermissionTable,
 		"CredentialPluginRecovers":      testCredentialPluginRecovers,
 		"AuthenticatorOutage":           webhook.testOutage,
 		"Prune":                         testPrune,

@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -16,7 +13,6 @@ import (
 )
 
 const (
-	redisPage    = "docs/reference/stores/redis.md"
 	infoRemedy   = "allow the user to run INFO (+info), or check the setting yourself"
 	configRemedy = "allow the user to run CONFIG GET (+config|get), or check the setting yourself"
 
@@ -180,91 +176,4 @@ func (s *server) checkReplication() {
 	default:
 		s.Add(checkup.Replication, checkup.Info, "make the protected resource check fencing tokens", risk)
 	}
-}
-
-// deniedScript returns the positions of the commands that the user may not run. Each command's words end with an empty one.
-const deniedScript = `if not redis.acl_check_cmd then return false end
-local denied, command, n = {}, {}, 0
-for _, word in ipairs(ARGV) do
-	if word ~= '' then command[#command + 1] = word else
-		if not redis.acl_check_cmd(unpack(command)) then denied[#denied + 1] = n end
-		command, n = {}, n + 1
-	end
-end
-return denied`
-
-// recipeCommands has a sample of each command that the recipes need, without its key.
-const recipeCommands = `hset 1 1, hget 1, hdel 1, pexpireat 1, xadd * 1 1, xrange - +, xtrim maxlen 1, zadd 1 1, zrem 1, zrange 0 0,
-	zrangebyscore 0 0, zrangebylex - +, zrevrangebylex + -, zlexcount - +`
-
-// commandsToCheck returns a sample of each command that locks need, and of those that only other features need.
-func (s *server) commandsToCheck() (required, optional [][]string) {
-	keys, channel := s.layout.keys(s.lock), s.layout.channel(s.lock)
-	lock, note, counter := keys[0], keys[1], keys[2]
-	required = [][]string{
-		{"evalsha", "0", "0"}, {"time"}, {"get", lock}, {"set", lock, "1"}, {"del", lock}, {"pexpire", lock, "1"}, {"pttl", lock},
-		{"hset", note, "1", "1"}, {"hmget", note, "1"}, {"set", counter, "1"},
-	}
-	optional = [][]string{{"scan", "0"}, {"publish", channel, "1"}, {"subscribe", channel}}
-	tag, clustered := defaultTag, s.info["cluster_enabled"] == "1"
-	if clustered {
-		tag = slotTag(s.layout.prefix)
-	}
-	if !clustered || hashTag(s.layout.prefix) != "" {
-		for _, sample := range s.ForFullClient(strings.Split(recipeCommands, ",")) {
-			words := strings.Fields(sample)
-			required = append(required, slices.Insert(words, 1, s.layout.recipeKey(tag, "data")))
-		}
-	}
-	return required, optional
-}
-
-// checkPermissions has the server evaluate its ACL without running the commands.
-func (s *server) checkPermissions(ctx context.Context) {
-	required, optional := s.commandsToCheck()
-	commands := slices.Concat(required, optional)
-	var args []any
-	for _, command := range commands {
-		for _, word := range command {
-			args = append(args, word)
-		}
-		args = append(args, "")
-	}
-	denied, err := s.client.Eval(ctx, deniedScript, nil, args...).Int64Slice()
-	switch {
-	case errors.Is(err, redis.Nil) && s.isUnrestricted(ctx):
-	case errors.Is(err, redis.Nil):
-		s.Unknown(checkup.Permissions, errors.New("before Redis 7, ACL rules cannot be checked without writing"), "acquire a lock to check the permissions")
-		return
-	case checkup.IsDenied(classifyError(err)):
-		s.CheckGrants([]string{"+@scripting"}, nil, "", redisPage)
-		return
-	case err != nil:
-		s.Unknown(checkup.Permissions, classifyError(err), "")
-		return
-	}
-	var missing, limiting []string
-	for _, i := range denied {
-		text := strings.ToUpper(commands[i][0])
-		if len(commands[i]) > 1 && text != "SCAN" && text != "EVALSHA" {
-			text = fmt.Sprintf("%s on %s", text, commands[i][1])
-		}
-		if int(i) < len(required) {
-			missing = append(missing, text)
-		} else {
-			limiting = append(limiting, text)
-		}
-	}
-	s.CheckGrants(missing, limiting, "listing or prompt handoffs are unavailable", redisPage)
-}
-
-// isUnrestricted reports whether the user may run all commands on all keys, on Redis 6.
-func (s *server) isUnrestricted(ctx context.Context) bool {
-	user, _ := s.client.Do(ctx, "acl", "whoami").Text()          // a restricted user gets errors,
-	rules, _ := s.client.Do(ctx, "acl", "getuser", user).Slice() // and thus no rules
-	if len(rules) < 2 {
-		return false
-	}
-	flags, _ := rules[1].([]any)
-	return slices.Contains(flags, "allkeys") && slices.Contains(flags, "allcommands")
 }

@@ -58,19 +58,7 @@
 //
 // # ACL permissions
 //
-// With the prefix "locks:", a lease client needs the following ACL rules. The last line is needed only for Redis Cluster.
-//
-//	~locks:* ~{*}lockctl:note:locks:* ~{*}lockctl:token &lockctl:released:locks:* +@scripting +ping
-//	+get +set +del +pexpire +pttl +hset +hmget +time +publish +subscribe +unsubscribe +scan +info +wait
-//	+cluster|slots +cluster|shards +command +asking
-//
-// A client for every recipe also needs these:
-//
-//	~{0}lockctl:recipes:locks:#* &lockctl:hints:locks:* +hget +hdel +pexpireat +xadd +xrange +xtrim
-//	+zadd +zrem +zrange +zrangebyscore +zrangebylex +zrevrangebylex +zlexcount
-//
-// Without access to the channels, waiters poll. All prefixes share the fencing token counters,
-// so any user who can write them can make other users' tokens jump.
+// docs/reference/permissions.md lists the ACL rules. Without access to the channels, waiters poll.
 //
 // # Costs
 //

@@ -41,7 +41,7 @@ func newItemEnv(t *testing.T) *itemEnv {
 	t.Helper()
 	server := redisserver.Start(t)
 	open := func(user string, rules ...string) txstore.Ops {
-		createUser(t, server, user, append(documentedACL(t, "doc.go"), rules...)...)
+		createUser(t, server, user, append(strings.Fields(documentedACL(false)), rules...)...)
 		b, err := redis.Backend("redis://" + user + ":secret@" + server.Addr() + "?prefix=locks:")
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, b.Leaser.Close()) })

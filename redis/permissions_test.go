@@ -2,32 +2,19 @@ package redis_test
 
 import (
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/tlsfront"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/redis"
 )
-
-// documentedACL returns the lines of ACL rules in a documentation file. The first two are for leases, the third applies
-// only to clusters, and the others are for recipes.
-func documentedACL(t testing.TB, file string) (lines []string) {
-	t.Helper()
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	for _, m := range regexp.MustCompile(`(?m)^(?://\t|    )([~+]\S+( [~&+]\S+)*)$`).FindAllSubmatch(text, -1) {
-		lines = append(lines, string(m[1]))
-	}
-	require.Len(t, lines, 5)
-	return lines
-}
 
 // createUser creates a user with exactly the given ACL rules.
 func createUser(t testing.TB, server *redisserver.Server, user string, rules ...string) {
@@ -43,23 +30,21 @@ func createUser(t testing.TB, server *redisserver.Server, user string, rules ...
 // with another prefix.
 func TestDocumentedPermissionsSuffice(t *testing.T) {
 	t.Parallel()
-	rules := documentedACL(t, "doc.go")
-	require.Equal(t, rules, documentedACL(t, "../docs/reference/stores/redis.md"))
-	rules = rules[:3]
+	rules := documentedACL(true)
 	secret := passwordFile(t, "secret")
 	t.Run("server", func(t *testing.T) {
 		t.Parallel()
 		server := redisserver.Start(t)
-		createUser(t, server, "ann", rules[:2]...)
-		createUser(t, server, "bob", strings.ReplaceAll(strings.Join(rules[:2], " "), "locks:", "others:"))
+		createUser(t, server, "ann", rules)
+		createUser(t, server, "bob", strings.ReplaceAll(rules, "locks:", "others:"))
 		testPermissions(t, []*redisserver.Server{server}, "redis://"+server.Addr()+"?password-file="+secret)
 	})
 	t.Run("cluster", func(t *testing.T) {
 		t.Parallel()
 		servers := redisserver.StartCluster(t)
 		for _, s := range servers {
-			createUser(t, s, "ann", rules...)
-			createUser(t, s, "bob", strings.ReplaceAll(strings.Join(rules, " "), "locks:", "others:"))
+			createUser(t, s, "ann", rules, permission.RedisCluster)
+			createUser(t, s, "bob", strings.ReplaceAll(rules, "locks:", "others:"), permission.RedisCluster)
 		}
 		testPermissions(t, servers, cluster(servers).URL()+"&password-file="+secret)
 	})

@@ -136,5 +136,5 @@ func explainDenied(err error) error {
 		return err
 	}
 	return reach.Denied(err, fmt.Sprintf("the user may not use the keys or commands that recipes need (%v): "+
-		"add the ACL rules in docs/reference/stores/redis.md; %s", err, backendurl.LeasesAdvice))
+		"add the ACL rules in docs/reference/permissions.md; %s", err, backendurl.LeasesAdvice))
 }

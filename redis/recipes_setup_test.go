@@ -136,14 +136,13 @@ func TestRecipesKeepToTheirPrefix(t *testing.T) {
 func TestRecipesPermissions(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
-	server, rules := redisserver.Start(t), documentedACL(t, "doc.go")
-	leaseRules, recipeRules := strings.Join(rules[:2], " "), strings.Join(rules[3:], " ")
+	server, leaseRules, allRules := redisserver.Start(t), documentedACL(true), documentedACL(false)
 	url := func(user, rules string) string {
 		createUser(t, server, user, strings.ReplaceAll(rules, "locks:", user+":"))
 		return fmt.Sprintf("redis://%s:secret@%s?prefix=%[1]s:", user, server.Addr())
 	}
 	t.Run("documented", func(t *testing.T) {
-		url := url("all", leaseRules+" "+recipeRules)
+		url := url("all", allRules)
 		useRecipes(t, url, func() {
 			eventually(t, "the waiter to subscribe", func() bool {
 				return len(server.Client(t).PubSubChannels(t.Context(), "lockctl:hints:all:a").Val()) == 1
@@ -154,7 +153,7 @@ func TestRecipesPermissions(t *testing.T) {
 		require.ErrorIs(t, err, recipes.ErrDenied)
 	})
 	t.Run("without channels", func(t *testing.T) {
-		useRecipes(t, url("polls", leaseRules+" "+recipeRules+" resetchannels"), func() {})
+		useRecipes(t, url("polls", allRules+" resetchannels"), func() {})
 		require.NotEmpty(t, server.Client(t).Do(t.Context(), "acl", "log").Val())
 	})
 	for user, rules := range map[string]string{"keys": leaseRules + " +@all", "commands": "~* " + strings.ReplaceAll(leaseRules, "~", "&")} {
@@ -172,7 +171,7 @@ func TestRecipesPermissions(t *testing.T) {
 		})
 	}
 	t.Run("read-only", func(t *testing.T) {
-		url := url("reader", leaseRules+" "+recipeRules+" -@write")
+		url := url("reader", allRules+" -@write")
 		_, err := redis.Dial(t.Context(), url, nil)
 		require.ErrorIs(t, err, recipes.ErrDenied)
 		locktest.Lock(t, queuedMutex(t, dialRecipes(t, "redis://"+server.Addr()+"?prefix=reader:", nil), "a").Lock)

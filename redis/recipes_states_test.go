@@ -13,8 +13,7 @@ import (
 
 func TestSchemaStates(t *testing.T) {
 	t.Parallel()
-	server, rules := redisserver.Start(t), documentedACL(t, "doc.go")
-	leaseRules, allRules := strings.Join(rules[:2], " "), strings.Join(append(rules[:2:2], rules[3:]...), " ")
+	server, leaseRules, allRules := redisserver.Start(t), documentedACL(true), documentedACL(false)
 	as := func(user, rules string, used bool) func(*testing.T) string {
 		return func(t *testing.T) string {
 			createUser(t, server, user, strings.ReplaceAll(rules, "locks:", user+":"))

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,7 +22,6 @@ import (
 )
 
 const (
-	zkPage               = "docs/reference/stores/zookeeper.md"
 	connectionsPerClient = 3
 	maxCommandReply      = 4 << 20 // in bytes
 )
@@ -69,7 +67,7 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	s, start := newStore(nil, servers, o), time.Now()
 	client, err := open(ctx, s, o, reach.Service{Servers: servers, TLS: o.tls != nil, TLSParam: "tls=true", DownTimeout: minClientTimeout})
 	if errors.Is(err, gozk.ErrNoAuth) {
-		d.shared.Do(func() { d.report.CheckGrants([]string{"READ on " + o.Root}, nil, "", zkPage) })
+		d.shared.Do(func() { d.report.Denied("READ on " + o.Root) })
 	}
 	if err != nil {
 		return d.options.tls.Explain(err)
@@ -172,54 +170,6 @@ func countDistinct(servers []*memberState, id func(*memberState) string) int {
 		}
 	}
 	return len(ids)
-}
-
-// checkPermissions reads the ACL of the node under which the next lock would create a node.
-func (z *zkSession) checkPermissions(ctx context.Context, r *checkup.Report, o Options) {
-	saslID := z.saslID(ctx, o)
-	checkNewACL(r, o, saslID)
-	for node := o.Root + "/" + driver.SpaceLock; ; node = path.Dir(node) {
-		acl, err := call(ctx, z, func() ([]gozk.ACL, error) {
-			acl, _, err := z.conn.lib.GetACL(node)
-			return acl, err
-		})
-		if errors.Is(err, gozk.ErrNoNode) && node != "/" {
-			continue
-		}
-		switch allowed, otherScheme := mayCreate(acl, o, saslID); {
-		case errors.Is(err, gozk.ErrNoAuth):
-			r.CheckGrants([]string{"READ on " + node}, nil, "", zkPage)
-		case err != nil:
-			r.Unknown(checkup.Permissions, opError("read the ACL of", node, err), "")
-		case allowed:
-			r.CheckGrants(nil, nil, "", zkPage)
-		case otherScheme != "":
-			r.Unknown(checkup.Permissions, fmt.Errorf("the ACL of %s uses the scheme %s, which only the server can evaluate", node, otherScheme),
-				"acquire a lock to check the permissions")
-		default:
-			r.CheckGrants([]string{"CREATE on " + node}, nil, "", zkPage)
-		}
-		return
-	}
-}
-
-// mayCreate reports whether an ACL lets the client create children. otherScheme is that of an entry that may allow it.
-func mayCreate(acl []gozk.ACL, o Options, saslID string) (allowed bool, otherScheme string) {
-	own := []string{digestID(o), o.User + ":x"} // the server hides the hash without ADMIN
-	for _, entry := range acl {
-		switch {
-		case entry.Perms&gozk.PermCreate == 0:
-		case entry.Scheme == "world", entry.Scheme == "digest" && o.digestUser() != "" && slices.Contains(own, entry.ID):
-			return true, ""
-		case entry.Scheme == "sasl" && saslID != "":
-			if entry.ID == saslID {
-				return true, ""
-			}
-		case entry.Scheme != "digest":
-			otherScheme = entry.Scheme
-		}
-	}
-	return false, otherScheme
 }
 
 // An admin sends four-letter commands to one server.

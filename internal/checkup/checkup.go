@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -90,10 +91,11 @@ type Finding struct {
 
 // Options configure the checks.
 type Options struct {
-	TTL    time.Duration // replaces the URL's TTL unless it is 0; the minimum of an adaptive TTL
-	MaxTTL time.Duration // the maximum of an adaptive TTL that replaces the URL's, or 0
-	Lock   string        // the lock name for which permissions are checked
-	Leases bool          // the backend has only leases
+	TTL    time.Duration    // replaces the URL's TTL unless it is 0; the minimum of an adaptive TTL
+	MaxTTL time.Duration    // the maximum of an adaptive TTL that replaces the URL's, or 0
+	Lock   string           // the lock name for which permissions are checked
+	Needs  []permission.Use // the uses for which permissions are checked; empty for all
+	Leases bool             // the backend has only leases
 	Warn   func(problem string)
 }
 
@@ -173,7 +175,10 @@ func (s Scope) OK(id ID, format string, args ...any) { s.Add(id, OK, "", format,
 // Unknown records that a check could not run because of err. If remedy is "", it gives general advice.
 func (s Scope) Unknown(id ID, err error, remedy string) {
 	general := "run the check again, and inspect the server's log if it keeps failing"
+	var known remedyError
 	switch {
+	case errors.As(err, &known):
+		general = known.remedy
 	case IsDenied(err):
 		general, err = "run the check as a user who may read this setting", errorOfKind{err, recipes.ErrDenied}
 	case !errors.Is(err, recipes.ErrInvalid):

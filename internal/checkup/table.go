@@ -3,7 +3,6 @@ package checkup
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -48,28 +47,6 @@ func (s Scope) CheckTable(table string, err error, grant string) TableState {
 	}
 	s.Unknown(Permissions, err, "")
 	return TableUnusable
-}
-
-// CheckGrants reports the permissions that the user lacks: those that locks require, and those without which locks still
-// work but have the stated limitation.
-func (s Scope) CheckGrants(required, optional []string, limitation, page string) {
-	remedy := "grant the permissions that " + page + " lists"
-	switch {
-	case len(required) > 0:
-		s.Add(Permissions, Critical, remedy, "the user cannot acquire locks without %s", strings.Join(required, ", "))
-	case len(optional) > 0:
-		s.Add(Permissions, Info, remedy, "the user can acquire locks, but lacks %s, so %s", strings.Join(optional, ", "), limitation)
-	default:
-		s.OK(Permissions, "the user can acquire locks")
-	}
-}
-
-// ForFullClient returns the given permissions, which only the full client of a database needs, unless the URL selects the lease client.
-func (s Scope) ForFullClient(permissions []string) []string {
-	if s.report.Leases {
-		return nil
-	}
-	return permissions
 }
 
 // NoReplicas records that a database has no replica. Its storage may still be replicated, as by a hosting provider.

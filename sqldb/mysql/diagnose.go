@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	mysqlPage            = "docs/reference/stores/mysql.md"
 	connectionsPerClient = 5
 )
 

@@ -8,60 +8,33 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
 )
 
-// checkTable checks the lock table and the user's privileges. The server checks privileges when it prepares a statement,
-// which covers roles and wildcards, and executes nothing.
+// checkTable checks the lock table and the user's privileges.
 func (s *server) checkTable(ctx context.Context, o *sqldb.Options) {
-	var failure error
-	need := func(missing *[]string, privilege, table, statement string) {
-		prepared, err := s.db.PrepareContext(ctx, strings.ReplaceAll(statement, "{table}", table))
-		switch err = fault(err); {
-		case err == nil:
-			_ = prepared.Close() // the connection is closed soon in any case
-		case checkup.IsDenied(err):
-			*missing = append(*missing, privilege+" on "+table)
-		case !readOnly(err): // the server checks privileges first
-			failure = err
-		}
-	}
-	var required, forRecipes []string
-	switch s.CheckTable(s.table, s.readTable(ctx, o), "grant the privileges that "+mysqlPage+" lists") {
-	case checkup.TableUnusable:
+	state := s.CheckTable(s.table, s.readTable(ctx, o), checkup.GrantRemedy)
+	if state == checkup.TableUnusable {
 		return
-	case checkup.TableMissing:
-		need(&required, "CREATE", s.table, "CREATE TABLE {table} (name INT)")
-	case checkup.TableReadable:
-		need(&required, "INSERT", s.table, "INSERT INTO {table} (name) SELECT '' FROM DUAL WHERE FALSE")
-		need(&required, "UPDATE", s.table, "UPDATE {table} SET id = '' WHERE FALSE")
-		// The catalog lists only the tables on which the user has a privilege.
-		if s.db.QueryRowContext(ctx, "SELECT 1 FROM information_schema.tables WHERE "+isTable(s.table+"_entries")).Scan(new(int)) == nil {
-			need(&forRecipes, "DELETE", s.table+"_entries", "DELETE FROM {table} WHERE FALSE")
-		}
+	}
+	needsSetup, mayExecute := state == checkup.TableMissing, true
+	if state == checkup.TableReadable {
 		outdated := false
 		err := prepareRecipes(ctx, s.db, &sqldb.Options{Table: s.table, Existing: true, Warn: func(string) { outdated = true }})
 		routines.ReportSchema(s.Scope, err, outdated)
-		if checkup.IsDenied(err) {
-			forRecipes = append(forRecipes, "EXECUTE")
-		} else if errors.Is(err, recipes.ErrNoStore) {
-			need(&forRecipes, "CREATE", s.table+"_entries", "CREATE TABLE {table} (name INT)")
-		} else if err == nil && !outdated {
+		mayExecute = !checkup.IsDenied(err)
+		needsSetup = mayExecute && errors.Is(err, recipes.ErrNoStore) && !s.LeasesOnly()
+		if err == nil && !outdated {
 			s.checkItemIndex(ctx)
-			if len(required)+len(forRecipes) == 0 { // other users cannot run workers
-				s.checkStaged(ctx)
-			}
+			s.checkStaged(ctx)
 		}
 		s.checkEngine(ctx)
 		s.checkChangeLog(ctx)
 	}
-	if failure != nil && len(required) == 0 {
-		s.Unknown(checkup.Permissions, failure, "")
-		return
-	}
-	s.CheckGrants(append(required, s.ForFullClient(forRecipes)...), nil, "", mysqlPage)
+	s.CheckPermissions(permission.MySQL(s.LeasesOnly()), needsSetup, s.probe(ctx, mayExecute))
 }
 
 // readTable returns an error unless the lock table is usable. A view is assumed to have a key.
@@ -87,6 +60,9 @@ func (s *server) checkItemIndex(ctx context.Context) {
 
 // checkStaged checks the table that an upgrade adds, which earlier grants may not cover.
 func (s *server) checkStaged(ctx context.Context) {
+	if missing, err := s.prepare(ctx, "DELETE", s.table+"_entries", ""); missing != "" || err != nil { // the user cannot run workers
+		return
+	}
 	table := s.table + "_staged"
 	switch prepared, err := s.db.PrepareContext(ctx, "DELETE FROM "+table+" WHERE serial_no = 0"); {
 	case err == nil:
@@ -118,7 +94,7 @@ func (s *server) checkEngine(ctx context.Context) {
 func (s *server) checkChangeLog(ctx context.Context) {
 	log := checkup.Log{
 		Table: s.table + "_changes", Order: "serial_no", Micros: "logged",
-		Remedy: "grant every writer the privileges that " + mysqlPage + " lists, and make sure that no trigger or transaction blocks DELETE on the table",
+		Remedy: "grant every writer the privileges that " + permission.PagePath + " lists, and make sure that no trigger or transaction blocks DELETE on the table",
 	}
 	s.CheckLog(log, func(query string, result *int64) error { return fault(s.db.QueryRowContext(ctx, query).Scan(result)) })
 }

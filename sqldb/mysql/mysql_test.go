@@ -98,7 +98,7 @@ func TestConformance(t *testing.T) {
 			Examined: func(t *testing.T) int { return rowsExamined(t, openAsRoot(t, server, name)) },
 		},
 		Rights: sqldbtest.Rights{
-			Page: "mysql.md", User: "CREATE USER %s", OnTable: "GRANT %s ON %s TO %s", ToMigrate: "GRANT %s ON " + name + ".* TO %s",
+			User: "CREATE USER %s", OnTable: "GRANT %s ON %s TO %s",
 			Open: func(user string) (*sql.DB, error) { return sql.Open("mysql", user+"@tcp("+server.Addr()+")/"+name) },
 		},
 		Rubbish: []string{

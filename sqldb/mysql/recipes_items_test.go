@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/dispatch"
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/sqldb/mysql"
@@ -123,7 +124,7 @@ func testStaleItems(t *testing.T, d testDB) {
 	q.writeOld(`,"first":5,"due":"2200-02-31T00:00:00Z"`, "tie1", "tie2")
 	q.writeOld(`,"first":4,"priority":-1`, "oldest")
 
-	d.createUser(t, "viewer")
+	d.createUser(t, "viewer", permission.MySQL(false).Needs(permission.View))
 	viewer := &testQueue{t: t, items: d.ops(t, "viewer")}
 	ready := []string{"urgent", "tie1", "tie2", "revived", "kept", "oldest"}
 	check := func() {

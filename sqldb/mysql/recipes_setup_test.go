@@ -4,7 +4,6 @@ import (
 	"database/sql"
 	"fmt"
 	"net/url"
-	"os"
 	"regexp"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/mariaserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
@@ -225,19 +225,6 @@ func testPrintedDDL(t *testing.T, d testDB) {
 	locktest.Unlock(t, hold)
 }
 
-// createUser creates a user with the privileges that the store's page grants to that user.
-func (d testDB) createUser(t *testing.T, user string) {
-	t.Helper()
-	page, err := os.ReadFile("../../docs/reference/stores/mysql.md")
-	require.NoError(t, err)
-	grants := regexp.MustCompile(`GRANT [^;]* TO `+user+`;`).FindAllString(string(page), -1)
-	require.NotEmpty(t, grants)
-	exec(t, d.admin, "CREATE USER "+user)
-	for _, grant := range grants {
-		exec(t, d.admin, strings.Replace(grant, " ON app.", " ON "+d.name+".", 1))
-	}
-}
-
 // watchRelease checks that a client's watch reports the release of a lock.
 func watchRelease(t *testing.T, c *recipes.Client, release func()) {
 	t.Helper()
@@ -255,8 +242,8 @@ func watchRelease(t *testing.T, c *recipes.Client, release func()) {
 func testRecipePrivileges(t *testing.T, d testDB) {
 	require.NoError(t, mysql.MigrateLeases(t.Context(), d.admin, nil))
 	exec(t, d.admin, "CREATE USER leases", "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO leases")
-	for _, user := range []string{"app", "viewer", "installer"} {
-		d.createUser(t, user)
+	for user, use := range map[string]permission.Use{"app": permission.Locks, "viewer": permission.View, "installer": permission.Setup} {
+		d.createUser(t, user, permission.MySQL(false).Needs(use))
 	}
 	requireDenied := func(user string, o *sqldb.Options) {
 		_, err := mysql.Dial(t.Context(), d.url(user), o)

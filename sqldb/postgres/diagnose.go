@@ -20,7 +20,6 @@ import (
 )
 
 const (
-	postgresPage         = "docs/reference/stores/postgresql.md"
 	connectionsPerClient = 6
 )
 

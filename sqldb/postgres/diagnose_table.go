@@ -7,29 +7,11 @@ import (
 	"strings"
 
 	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
 	"github.com/lockctl/lockctl/sqldb/internal/routines"
-)
-
-// The queries select the privileges that the user lacks, separated by commas. Their parameter is the lock table.
-const (
-	missingForCreation = `SELECT COALESCE(string_agg('CREATE on the schema ' || COALESCE(name, '(none is in the search_path)') ||
-			CASE WHEN name NOT IN (SELECT nspname FROM pg_namespace) THEN ' (which does not exist)' ELSE '' END, ','), '')
-		FROM (SELECT CASE WHEN $1::text LIKE '%.%' THEN lower(split_part($1::text, '.', 1)) ELSE current_schema()::text END AS name) wanted
-		WHERE NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = name AND has_schema_privilege(oid, 'CREATE'))`
-	missingForLocks = `SELECT COALESCE(string_agg(p || ' on ' || $1::text, ','), '')
-		FROM unnest('{INSERT,UPDATE}'::text[]) p WHERE NOT has_table_privilege($1::text, p)`
-	missingForRecipes = `SELECT COALESCE(string_agg(DISTINCT 'write access to ' || c.relname, ','), '')
-		FROM pg_class locks JOIN pg_class c USING (relnamespace), unnest('{_sessions,_lanes,_entries,_changes,_pruning,_revision}'::text[]) suffix,
-			unnest('{SELECT,INSERT,UPDATE,DELETE}'::text[]) p
-		WHERE locks.oid = to_regclass($1::text) AND c.relname = (locks.relname || suffix)::name
-			AND NOT CASE WHEN c.relkind = 'S' THEN has_sequence_privilege(c.oid, 'UPDATE') ELSE has_table_privilege(c.oid, p) END`
-	missingForFunctions = `SELECT COALESCE(min('EXECUTE on the functions ' || locks.relname || '` + functionPrefix + `*'), '')
-		FROM pg_class locks JOIN pg_proc p ON p.pronamespace = locks.relnamespace
-		WHERE locks.oid = to_regclass($1::text) AND starts_with(p.proname::text, locks.relname || '` + functionPrefix + `')
-			AND NOT has_function_privilege(p.oid, 'EXECUTE')`
 )
 
 // keyQuery selects whether a unique index covers exactly the name. A view is assumed to have one.
@@ -49,37 +31,18 @@ func (s server) readTable(ctx context.Context, o *sqldb.Options) error {
 
 // checkTable checks the lock table and the user's privileges.
 func (s server) checkTable(ctx context.Context, o *sqldb.Options) {
-	var err error
-	missing := func(query string) []string {
-		var list string
-		err = errors.Join(err, s.db.QueryRowContext(ctx, query, s.table).Scan(&list))
-		return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
-	}
-	var required, forRecipes []string
-	var rowSecurity bool
-	switch s.CheckTable(s.table, s.readTable(ctx, o), "grant the privileges that "+postgresPage+" lists") {
-	case checkup.TableUnusable:
+	state := s.CheckTable(s.table, s.readTable(ctx, o), checkup.GrantRemedy)
+	if state == checkup.TableUnusable {
 		return
-	case checkup.TableMissing:
-		required = missing(missingForCreation)
-	case checkup.TableReadable:
-		required, forRecipes = missing(missingForLocks), append(missing(missingForRecipes), missing(missingForFunctions)...)
-		err = errors.Join(err, s.db.QueryRowContext(ctx, "SELECT row_security_active($1::text)", s.table).Scan(&rowSecurity))
-		if len(forRecipes) == 0 && s.checkRecipes(ctx) == txstore.SchemaMissing { // a denial would add an error to the server's log on every run
-			forRecipes = missing(missingForCreation)
-		}
+	}
+	needsSetup := state == checkup.TableMissing
+	if state == checkup.TableReadable {
+		needsSetup = s.mayRead(ctx) && s.checkRecipes(ctx) == txstore.SchemaMissing && !s.LeasesOnly()
+		s.checkRowSecurity(ctx)
 		s.checkLogged(ctx)
 		s.checkChangeLog(ctx)
 	}
-	switch {
-	case err != nil:
-		s.Unknown(checkup.Permissions, Fault(err), "")
-	case rowSecurity && len(required) == 0:
-		s.Unknown(checkup.Permissions, errors.New("row-level security restricts the user's access to "+s.table),
-			"disable row-level security, or acquire a lock to check the policies")
-	default:
-		s.CheckGrants(append(required, s.ForFullClient(forRecipes)...), nil, "", postgresPage)
-	}
+	s.CheckPermissions(permission.PostgreSQL(s.LeasesOnly()), needsSetup, s.probe(ctx))
 }
 
 // checkRecipes checks the schema for recipes, and returns its state.
@@ -125,7 +88,7 @@ func (s server) checkLogged(ctx context.Context) {
 func (s server) checkChangeLog(ctx context.Context) {
 	log := checkup.Log{
 		Table: s.table + "_changes", Order: "xid", Micros: "(extract(epoch FROM logged_at) * 1000000)::bigint",
-		Remedy: "find the error in the server's log: every writer needs the privileges that " + postgresPage + " lists, and a published table needs a replica identity",
+		Remedy: "find the error in the server's log: every writer needs the privileges that " + permission.PagePath + " lists, and a published table needs a replica identity",
 	}
 	const probe = "SELECT has_table_privilege(to_regclass($1::text)::oid, 'SELECT') IS TRUE"
 	var readable bool

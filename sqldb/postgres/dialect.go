@@ -6,7 +6,7 @@
 // listens by default, whereas [Open] listens only if Options.ListenURL is set. Without a listener, waiters poll.
 //
 // The database user needs the SELECT, INSERT and UPDATE privileges on the table, and CREATE on the schema for
-// [MigrateLeases]. Pruning also needs DELETE. docs/reference/stores/postgresql.md lists the privileges for the other recipes.
+// [MigrateLeases]. Pruning also needs DELETE. docs/reference/permissions.md lists the privileges for the other recipes.
 package postgres
 
 import (

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/testing/enqueuetest"
 	"github.com/lockctl/lockctl/internal/testing/pgbouncer"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
@@ -107,7 +108,7 @@ func testEnqueueRole(t *testing.T, url string) {
 	exec(t, db, "CREATE ROLE app LOGIN", "CREATE PUBLICATION everything FOR ALL TABLES")
 	e := enqueueEnv(t, url, strings.Replace(url, "://postgres@", "://app@", 1))
 	require.ErrorIs(t, e.Commit("x"), recipes.ErrDenied)
-	exec(t, db, documentedGrants(t, "app")...)
+	exec(t, db, documentedGrants("app", permission.Enqueue)...)
 	require.NoError(t, e.Commit("a"))
 	for _, damage := range []string{"DROP TABLE distributed_locks_staged", "ALTER TABLE distributed_locks_staged DISABLE TRIGGER ALL"} {
 		exec(t, db, damage)

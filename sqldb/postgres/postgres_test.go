@@ -85,7 +85,7 @@ func describeDatabase(t *testing.T, serverAddr, url, dialURL, listenURL string) 
 			Examined: func(t *testing.T) int { return rowsExamined(t, openDB(t, url)) },
 		},
 		Rights: sqldbtest.Rights{
-			Page: "postgresql.md", User: "CREATE ROLE %s LOGIN", OnTable: "GRANT %s ON %s TO %s", ToMigrate: "GRANT %s ON SCHEMA public TO %s",
+			User: "CREATE ROLE %s LOGIN", OnTable: "GRANT %s ON %s TO %s",
 			Open: func(user string) (*sql.DB, error) {
 				return sql.Open("pgx", strings.Replace(url, "://postgres@", "://"+user+"@", 1))
 			},

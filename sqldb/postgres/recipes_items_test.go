@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/internal/dispatch"
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/internal/txstore"
@@ -210,11 +211,11 @@ func testItemGrants(t *testing.T, q *itemQueue) {
 	exec(t, q.db, "CREATE ROLE app LOGIN", "CREATE ROLE viewer LOGIN", "ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC",
 		"REVOKE ALL ON ALL FUNCTIONS IN SCHEMA public FROM PUBLIC", "GRANT ALL ON ALL FUNCTIONS IN SCHEMA public TO app, viewer",
 		"DROP FUNCTION distributed_locks_v1_sort_key, distributed_locks_v1_tally", postgres.RecipesDDL("distributed_locks"))
-	as := func(role string) *itemQueue {
-		exec(t, q.db, documentedGrants(t, role)...)
+	as := func(role string, use permission.Use) *itemQueue {
+		exec(t, q.db, documentedGrants(role, use)...)
 		return openItemQueue(t, strings.Replace(q.url, "://postgres@", "://"+role+"@", 1))
 	}
-	app, viewer := as("app"), as("viewer")
+	app, viewer := as("app", permission.Queues), as("viewer", permission.View)
 	app.put(t, "", "a", "b")
 	require.Equal(t, "a", app.take(t, 1))
 	tallies, err := viewer.TallyItems(t.Context(), "", true, time.Now())

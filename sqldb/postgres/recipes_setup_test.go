@@ -2,8 +2,6 @@ package postgres_test
 
 import (
 	"context"
-	"os"
-	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -11,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/testing/locktest"
 	"github.com/lockctl/lockctl/internal/testing/pgserver"
 	"github.com/lockctl/lockctl/internal/testing/suite"
@@ -143,16 +142,6 @@ func testDroppedTable(t *testing.T, url string) {
 	}
 }
 
-// documentedGrants returns the statements on the store's page that grant privileges to a role.
-func documentedGrants(t *testing.T, role string) []string {
-	t.Helper()
-	page, err := os.ReadFile("../../docs/reference/stores/postgresql.md")
-	require.NoError(t, err)
-	grants := regexp.MustCompile(`GRANT [^;]* TO `+role+`;`).FindAllString(string(page), -1)
-	require.NotEmpty(t, grants)
-	return grants
-}
-
 func testRecipePrivileges(t *testing.T, url string) {
 	admin := openDB(t, url)
 	as := func(role string) string { return strings.Replace(url, "://postgres@", "://"+role+"@", 1) }
@@ -170,11 +159,11 @@ func testRecipePrivileges(t *testing.T, url string) {
 	exec(t, admin, "REVOKE ALL ON distributed_locks FROM leases") // or the new tables would inherit the grants
 	require.NoError(t, postgres.Migrate(t.Context(), admin, nil))
 	exec(t, admin, "GRANT SELECT, INSERT, UPDATE ON distributed_locks TO leases")
-	grants := documentedGrants(t, "app")
-	exec(t, admin, grants[0])
+	grants := documentedGrants("app", permission.Locks)
+	exec(t, admin, grants[:len(grants)-1]...) // all but the sequence
 	require.ErrorIs(t, dialRecipes(t, as("app"), nil).Connect(t.Context()), recipes.ErrDenied)
-	exec(t, admin, grants[1:]...)
-	exec(t, admin, documentedGrants(t, "viewer")...)
+	exec(t, admin, grants...)
+	exec(t, admin, documentedGrants("viewer", permission.View)...)
 	app := dialRecipes(t, as("app"), nil)
 	useEveryFunction(t, app, dialRecipes(t, as("app"), nil))
 	exec(t, openDB(t, as("app")), "SELECT distributed_locks_v1_prune()")

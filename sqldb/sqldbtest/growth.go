@@ -186,7 +186,7 @@ func testPruneSkipsGuardedRow(t *testing.T, d Database) {
 
 // testPrunePrivileges checks that nothing is deleted without the trigger, unless the caller rules out old clients.
 func testPrunePrivileges(t *testing.T, d Database) {
-	if d.Rights.Page == "" {
+	if d.Rights.User == "" {
 		t.Skip("the database has no privileges")
 	}
 	ctx, admin, o := testwait.Context(t), d.Open(t), &sqldb.Options{Table: "pruned_by_users"}

@@ -3,14 +3,12 @@ package sqldbtest
 import (
 	"database/sql"
 	"fmt"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/sqldb"
@@ -18,37 +16,17 @@ import (
 
 // Rights describes how to grant privileges in a database. The statements are format strings.
 type Rights struct {
-	Page      string // the store's page in docs/reference/stores
-	User      string // creates a user; takes the user name
-	OnTable   string // grants table privileges; takes the privileges, table and user
-	ToMigrate string // grants the privileges that Migrate needs; takes the privileges and user
-	Open      func(user string) (*sql.DB, error)
+	User    string // creates a user; takes the user name
+	OnTable string // grants table privileges; takes the privileges, table and user
+	Open    func(user string) (*sql.DB, error)
 }
 
-// documented returns the privileges that the page lists for locking, and the additional ones for Migrate.
-func (r Rights) documented(t testing.TB) (table, migrate string) {
-	t.Helper()
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "reference", "stores", r.Page))
-	require.NoError(t, err)
-	found := regexp.MustCompile(`(?m)^- Locking requires (.*)\n- .MigrateLeases. also requires (.*)$`).FindSubmatch(text)
-	require.NotNil(t, found)
-	list := func(text []byte) string {
-		var rights []string
-		for _, m := range regexp.MustCompile("`([A-Z]+)`").FindAllSubmatch(text, -1) {
-			rights = append(rights, string(m[1]))
-		}
-		return strings.Join(rights, ", ")
-	}
-	return list(found[1]), list(found[2])
-}
-
-// testDocumentedPrivileges checks that the privileges listed on the store's page are sufficient.
+// testDocumentedPrivileges checks that a lease client's privileges, which are the same in each database, also suffice for Guard.
 func testDocumentedPrivileges(t *testing.T, d Database) {
-	if d.Rights.Page == "" {
+	if d.Rights.User == "" {
 		t.Skip("the database has no privileges")
 	}
 	ctx, admin := testwait.Context(t), d.Open(t)
-	table, migrate := d.Rights.documented(t)
 	openAs := func(user string, grants ...string) *sql.DB {
 		t.Helper()
 		for _, statement := range append([]string{fmt.Sprintf(d.Rights.User, user)}, grants...) {
@@ -61,8 +39,12 @@ func testDocumentedPrivileges(t *testing.T, d Database) {
 		return db
 	}
 	o := &sqldb.Options{Table: "granted"}
+	var privileges []string
+	for _, p := range permission.PostgreSQL(true).Needs(permission.Locks) {
+		privileges = append(privileges, p.Action)
+	}
 	require.NoError(t, d.Migrate(ctx, admin, o))
-	db := openAs("locker", fmt.Sprintf(d.Rights.OnTable, table, o.Table, "locker"))
+	db := openAs("locker", fmt.Sprintf(d.Rights.OnTable, strings.Join(privileges, ", "), o.Table, "locker"))
 	c, err := d.Client(db, o)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
@@ -82,6 +64,4 @@ func testDocumentedPrivileges(t *testing.T, d Database) {
 		require.Len(t, objects, 1)
 		require.NoError(t, h.Unlock(ctx))
 	}
-	migrator := openAs("maker", fmt.Sprintf(d.Rights.ToMigrate, migrate, "maker"))
-	require.NoError(t, d.Migrate(ctx, migrator, &sqldb.Options{Table: "made"}))
 }

@@ -48,8 +48,7 @@ type Database struct {
 	// as other programs might. Rows named "held …" are held locks, rows named "free …" can be acquired, and
 	// rows named "full …" are free but have the maximum fencing token. If it is nil, the test is skipped.
 	Rubbish []string
-	// Rights describes how to grant the privileges that the store's page lists. Rights.Page is empty if the
-	// database has no privileges.
+	// Rights describes how to grant privileges. It is zero if the database has none.
 	Rights Rights
 	// Listing describes how to measure listings. If it is zero, the test is skipped.
 	Listing Listing

@@ -52,7 +52,7 @@ func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {
 	if err := sqlitefile.CheckWritable(file); err != nil {
 		r.Add(checkup.Permissions, checkup.Critical, grant, "%v", err)
 	} else {
-		r.CheckGrants(nil, nil, "", "")
+		r.OK(checkup.Permissions, "the user can read and write the file")
 	}
 	return nil
 }

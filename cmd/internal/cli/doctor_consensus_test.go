@@ -147,12 +147,22 @@ func TestDoctorEtcdPermissions(t *testing.T) {
 	for _, prefix := range []string{"/narrow/lock", "/narrow/session"} {
 		check(client.RoleGrantPermission(ctx, "writer", prefix+"/", prefix+"0", clientv3.PermissionType(clientv3.PermReadWrite)))
 	}
+	check(client.RoleGrantPermission(ctx, "writer", "/few/", "/few0", clientv3.PermissionType(clientv3.PermRead)))
+	for _, prefix := range []string{"/few/lock", "/few/wait", "/few/inbox", "/few/session", "/few/tail"} {
+		check(client.RoleGrantPermission(ctx, "writer", prefix+"/", prefix+"0", clientv3.PermissionType(clientv3.PermReadWrite)))
+	}
 	check(client.AuthEnable(ctx))
 	as := func(user, root string) diagnosis { return doctor(t, "etcd://"+user+"@"+server.Addr()+root) }
 	as("writer:secret", "/locks").passes(checkup.Permissions, checkup.Version, checkup.Quota).finds(checkup.SingleMember, checkup.Warning, "")
-	as("reader:secret", "/locks").finds(checkup.Permissions, checkup.Critical, "readwrite permission for the prefix /locks/")
-	as("writer:secret", "/narrow").finds(checkup.Permissions, checkup.Critical, "readwrite permission for the prefix /narrow/tail/")
-	as("writer:secret", "/other").finds(checkup.Permissions, checkup.Critical, "read permission for /other/")
+	as("reader:secret", "/locks").finds(checkup.Permissions, checkup.Critical, "readwrite on /locks/lock/")
+	doctor(t, "etcd://reader:secret@"+server.Addr()+"/locks", "--needs", "view").passes(checkup.Permissions)
+	as("writer:secret", "/narrow").finds(checkup.Permissions, checkup.Critical, "readwrite on /narrow/tail/")
+	locker := "etcd://writer:secret@" + server.Addr() + "/few"
+	doctor(t, locker).finds(checkup.Permissions, checkup.Warning, "for limits, the user lacks readwrite on /few/rate/, readwrite on /few/refused/").
+		finds(checkup.Permissions, checkup.Info, "/few/freeze/").lacks(checkup.Permissions, checkup.OK).lacks(checkup.Permissions, checkup.Critical)
+	doctor(t, locker, "--needs", "locks,elections").passes(checkup.Permissions)
+	doctor(t, locker, "--needs", "locks,jobs").finds(checkup.Permissions, checkup.Critical, "for jobs, the user lacks readwrite on /few/job/")
+	as("writer:secret", "/other").finds(checkup.Permissions, checkup.Critical, "read on /other/")
 	as("writer:wrong", "/locks").finds(checkup.Connection, checkup.Unknown, "credentials").exits(cmdutil.ExitDenied)
 }
 

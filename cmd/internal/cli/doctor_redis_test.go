@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/internal/checkup"
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/testing/redisserver"
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
@@ -61,20 +62,21 @@ func TestDoctorRedisPermissions(t *testing.T) {
 		require.False(t, d.finds(id, checkup.Unknown, "+info").has(id, checkup.OK, ""))
 	}
 	as("~* &* +@all -@scripting").finds(checkup.Permissions, checkup.Critical, "+@scripting")
-	const documented = `~locks:* ~{*}lockctl:note:locks:* ~{*}lockctl:token &lockctl:released:locks:* +@scripting +ping
-		+get +set +del +pexpire +pttl +hset +hmget +time +publish +subscribe +unsubscribe +scan +info`
+	rules := func(leases bool) string {
+		table := permission.Redis(leases)
+		return " " + strings.Join(table.Grant("ann", table.Needs(permission.Uses()...)), " ")
+	}
+	documented, forRecipes := rules(true), rules(false)
 	if strings.Contains(admin.Info(t.Context(), "server").Val(), "redis_version:6.") {
 		as(documented).finds(checkup.Permissions, checkup.Unknown, "before Redis 7")
 		return
 	}
-	as(documented).finds(checkup.Permissions, checkup.Critical, "HSET on {0}lockctl:recipes:locks:#data")
-	const forRecipes = ` ~{0}lockctl:recipes:locks:#* &lockctl:hints:locks:* +hget +hdel +pexpireat +xadd +xrange +xtrim
-		+zadd +zrem +zrange +zrangebyscore +zrangebylex +zrevrangebylex +zlexcount`
+	as(documented).finds(checkup.Permissions, checkup.Critical, "access to {0}lockctl:recipes:locks:#data")
 	as(documented + forRecipes).passes(checkup.Permissions)
-	as(documented+forRecipes+" -zrem").finds(checkup.Permissions, checkup.Critical, "without ZREM on")
-	as(documented+" -evalsha").finds(checkup.Permissions, checkup.Critical, "without EVALSHA")
-	as(documented+" -pexpire").finds(checkup.Permissions, checkup.Critical, "without PEXPIRE on locks:")
-	narrow := strings.Replace(documented+forRecipes, "~locks:*", "~locks:jobs/*", 1)
+	as(documented+forRecipes+" -zrem").finds(checkup.Permissions, checkup.Critical, "lacks +zrem")
+	as(forRecipes+" -evalsha").finds(checkup.Permissions, checkup.Critical, "lacks +@scripting")
+	as(strings.Replace(forRecipes, "~locks:*", "%R~locks:*", 1)).finds(checkup.Permissions, checkup.Critical, "lacks access to locks:")
+	narrow := strings.Replace(forRecipes, "~locks:*", "~locks:jobs/*", 1)
 	as(narrow).finds(checkup.Permissions, checkup.Critical, "")
 	as(narrow, "--lock", "jobs/daily").passes(checkup.Permissions)
 }
@@ -209,7 +211,7 @@ func TestDoctorRedisClusterFailures(t *testing.T) {
 	testwait.Eventually(t, "a healthy cluster", func() bool { return !doctor(t, url).has(checkup.SingleMember, checkup.Warning, "") })
 	require.NoError(t, masters[0].Client(t).Do(t.Context(), "acl", "setuser", "default", "-zrem").Err())
 	doctor(t, url).passes(checkup.ReadOnly, checkup.Permissions)
-	doctor(t, url+"&prefix={app}:").finds(checkup.Permissions, checkup.Critical, "without ZREM on")
+	doctor(t, url+"&prefix={app}:").finds(checkup.Permissions, checkup.Critical, "lacks +zrem")
 	require.NoError(t, replica.Client(t).ConfigSet(t.Context(), "cluster-replica-no-failover", "yes").Err())
 	awaitFinding(t, url, checkup.SingleMember, checkup.Warning, "no replica of the master "+masters[0].Addr())
 	require.NoError(t, replica.Process().Kill())

@@ -294,8 +294,10 @@ func TestDoctorKubernetes(t *testing.T) {
 		server.Grant(t, namespace, account, "{apiGroups: [coordination.k8s.io], resources: [leases], "+rule+"}")
 		return fmt.Sprintf("k8s://%s?kubeconfig=%s", namespace, server.Kubeconfig(t, server.Addr, server.Token(t, namespace, account)))
 	}
-	doctor(t, as("viewer", "verbs: [get, list]")).finds(checkup.Permissions, checkup.Critical, "without update on leases")
+	doctor(t, as("viewer", "verbs: [get, list]")).finds(checkup.Permissions, checkup.Critical, "lacks create on leases, update on leases")
 	narrow := as("narrow", "verbs: [get, update], resourceNames: [billing]")
 	doctor(t, narrow).finds(checkup.Permissions, checkup.Critical, "")
-	doctor(t, narrow, "--lock", "billing").finds(checkup.Permissions, checkup.Info, "create on leases").exits(cmdutil.ExitOK)
+	doctor(t, narrow, "--lock", "billing").finds(checkup.Permissions, checkup.Critical, "lacks create on leases")
+	server.Create(t, namespace, "{apiVersion: coordination.k8s.io/v1, kind: Lease, metadata: {name: billing}}")
+	doctor(t, narrow, "--lock", "billing").finds(checkup.Permissions, checkup.Info, "list on leases").exits(cmdutil.ExitOK)
 }

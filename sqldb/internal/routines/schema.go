@@ -57,7 +57,7 @@ func ReportSchema(s checkup.Scope, err error, outdated bool) {
 // Inaccessible adds the remedies to the error for a user who may not use the tables or routines for recipes.
 func Inaccessible(err error) error {
 	return &reach.Error{Kind: recipes.ErrDenied, Cause: err, Text: fmt.Sprintf(
-		"%v: grant the privileges that docs/reference/stores lists; %s", err, backendurl.LeasesAdvice)}
+		"%v: grant the privileges that docs/reference/permissions.md lists; %s", err, backendurl.LeasesAdvice)}
 }
 
 // Template concatenates the files in a driver's schema directory, with their macros.

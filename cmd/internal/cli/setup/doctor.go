@@ -21,6 +21,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/output"
 	"github.com/lockctl/lockctl/internal/checkup"
 	"github.com/lockctl/lockctl/internal/input/parse"
+	"github.com/lockctl/lockctl/internal/permission"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes"
 )
@@ -29,7 +30,8 @@ import (
 type doctorOptions struct {
 	ttl                  parse.TTL
 	lock                 string
-	ignore               checksFlag
+	ignore               []checkup.ID
+	needs                []permission.Use
 	cycles               int
 	latency, all, nagios bool
 }
@@ -55,6 +57,7 @@ Exit codes:
   64+  a check could not run (77 if access was denied, otherwise 69)`,
 		Example: `  lockctl doctor
   lockctl doctor --backend etcd://etcd1,etcd2,etcd3/locks --latency
+  lockctl doctor --needs queues,limits
   lockctl doctor --ignore single-member,durability --nagios`,
 		Args: cmdline.NameArgs(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -68,7 +71,9 @@ Exit codes:
 	}
 	flags := cmd.Flags()
 	flags.BoolVar(&o.all, "all", false, "also list the checks that passed")
-	flags.Var(&o.ignore, "ignore", "exclude the findings of these `CHECKS` (comma-separated) from the text output and the exit code")
+	flags.Var(choicesFlag[permission.Use]{&o.needs, permission.Uses(), "use"}, "needs",
+		"check only the permissions for these `USES` (comma-separated, such as locks,queues or view), and treat any missing one as critical")
+	flags.Var(choicesFlag[checkup.ID]{&o.ignore, checkup.IDs(), "check"}, "ignore", "exclude the findings of these `CHECKS` (comma-separated) from the text output and the exit code")
 	flags.Var(cmdline.TTLValue(&o.ttl), "ttl", "`DURATION`: the TTL to check against (default: the backend URL's ttl, or 15s; 40s on ZooKeeper)")
 	flags.BoolVar(&o.latency, "latency", false, "also measure the latency of a temporary lock, and compare it with the TTL")
 	flags.IntVar(&o.cycles, "cycles", o.cycles, "`NUMBER` of times that --latency acquires and releases the lock")
@@ -156,7 +161,7 @@ func diagnoseAll(ctx context.Context, env *cmdutil.Env, o doctorOptions) ([][]ou
 }
 
 func diagnose(ctx context.Context, env *cmdutil.Env, b backend.Backend, o doctorOptions) (found []output.Finding, err error) {
-	r, err := b.Diagnose(ctx, checkup.Options{TTL: o.ttl.Min, MaxTTL: o.ttl.Max, Lock: o.lock})
+	r, err := b.Diagnose(ctx, checkup.Options{TTL: o.ttl.Min, MaxTTL: o.ttl.Max, Lock: o.lock, Needs: o.needs})
 	if r == nil {
 		return nil, err
 	}
@@ -187,30 +192,34 @@ func checkLatency(ctx context.Context, env *cmdutil.Env, b backend.Backend, r *c
 
 const measuringTTL = 15 * time.Second
 
-// checksFlag is the value of --ignore.
-type checksFlag []checkup.ID
+// A choicesFlag is a list of words from a fixed set.
+type choicesFlag[T ~string] struct {
+	chosen *[]T
+	valid  []T
+	noun   string
+}
 
 // String implements [pflag.Value]. It is empty so that the help shows no default.
-func (c *checksFlag) String() string { return "" }
+func (c choicesFlag[T]) String() string { return "" }
 
 // Type implements [pflag.Value].
-func (c *checksFlag) Type() string { return "CHECKS" }
+func (c choicesFlag[T]) Type() string { return strings.ToUpper(c.noun) + "S" }
 
-// Set implements [pflag.Value]. It appends a comma-separated list of IDs.
-func (c *checksFlag) Set(text string) error {
+// Set implements [pflag.Value]. It appends a comma-separated list of words.
+func (c choicesFlag[T]) Set(text string) error {
 	words, err := parse.List(text)
 	if err != nil {
 		return err
 	}
 	var valid []string
-	for _, id := range checkup.IDs() {
-		valid = append(valid, string(id))
+	for _, word := range c.valid {
+		valid = append(valid, string(word))
 	}
 	for _, word := range words {
 		if !slices.Contains(valid, word) {
-			return fmt.Errorf("unknown check %q; valid checks are %s", word, strings.Join(valid, ", "))
+			return fmt.Errorf("unknown %s %q; valid %[1]ss are %[3]s", c.noun, word, strings.Join(valid, ", "))
 		}
-		*c = append(*c, checkup.ID(word))
+		*c.chosen = append(*c.chosen, T(word))
 	}
 	return nil
 }
