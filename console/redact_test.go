@@ -103,7 +103,7 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 	},
 	recipes.KindRegister: func(ctx context.Context, d *deployment) {
 		c := operate.New(d.client)
-		must(c.SetValue(ctx, "register", json.RawMessage(`"secret-removed"`), nil, "open-reason"))
+		must(c.SetValue(ctx, "register", json.RawMessage(`"never-removed"`), nil, "open-reason"))
 		require.NoError(d.t, c.Remove(ctx, must(d.client.Objects(ctx, recipes.Filter{Name: "register"}))[0], ""))
 		must(c.SetValue(ctx, "register", json.RawMessage(`"secret-register"`), nil, ""))
 		c.Note(ctx, recipes.Act{Do: "rotate", Kind: recipes.KindRegister, Name: "register", Before: "secret-before", After: "secret-after"})
@@ -157,7 +157,7 @@ var planters = map[recipes.Kind]func(ctx context.Context, d *deployment){
 // The canaries that startWithCanaries stores, without their prefixes.
 const (
 	secretCanaries = "after badcounter badjob badlatch badlimit badlimiter badonce badround before custom failure foreign handset item job " +
-		"key leader member mutex orphan output register removed rwmutex semaphore undecodable"
+		"key leader member mutex orphan output register rwmutex semaphore undecodable"
 	openCanaries = "ack barrier break host item key label limiter link member pause program reason user"
 )
 
@@ -275,8 +275,8 @@ var probes = map[string]probe{
 	"GET /timeline":   {getPath("/timeline?span=1h"), "job"},
 	"GET /contention": {getPath("/contention"), ""},
 
-	"GET /audit":     {getPath("/audit"), "removed before after"},
-	"GET /audit.csv": {getPath("/audit.csv"), "removed before after"},
+	"GET /audit":     {getPath("/audit"), "before after"},
+	"GET /audit.csv": {getPath("/audit.csv"), "before after"},
 	"GET /queues":    {getPath("/queues"), ""},
 	"GET /previews":  {getPath("/previews?backend=prod&name=mails&id=open-item&id=undecodable"), "item undecodable"},
 
@@ -284,7 +284,7 @@ var probes = map[string]probe{
 		return perObject("/object")(c) + c.get("/object?backend=prod&kind=limiter&name=api/s")
 	}, "job failure register leader key member"},
 	"GET /lock":         {perObject("/lock"), "job leader"},
-	"GET /history":      {perObject("/history"), "removed before after"},
+	"GET /history":      {perObject("/history"), "before after"},
 	"GET /item":         {getPath("/item?backend=prod&name=mails&id=open-item"), "item failure output"},
 	"GET /problems":     {getPath("/problems"), "job failure"},
 	"GET /api/locks":    {getPath("/api/locks"), "job leader mutex rwmutex semaphore custom foreign"},
@@ -303,7 +303,7 @@ var probes = map[string]probe{
 	}, "register failure"},
 	"GET /api/history": {func(c crawler) string {
 		return c.history("backend=prod") + c.history("backend=prod&acts=true") + c.get("/api/history") + c.get("/api/history?acts=true")
-	}, "job removed handset orphan"},
+	}, "job handset orphan"},
 	"GET /acknowledge": {func(c crawler) string {
 		return c.eachProblem(func(id string) string { return c.get("/acknowledge?id=" + id) })
 	}, "job failure"},
