@@ -73,3 +73,27 @@ func TestUnreadableStateIsDenied(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, released)
 }
+
+// TestPartialReaderGetsNoListing lets a user read all but one of the spaces of each listing.
+func TestPartialReaderGetsNoListing(t *testing.T) {
+	t.Parallel()
+	server, ctx := startAuthServer(t, 0), testwait.Context(t)
+	root, read := rootClient(t, server), clientv3.PermissionType(clientv3.PermRead)
+	must(root.RoleGrantPermission(ctx, "team", "/narrow/", "", read)) // all that Dial checks
+	grant := func(spaces ...string) {
+		for _, space := range spaces {
+			must(root.RoleGrantPermission(ctx, "team", "/narrow/"+space+"/", "/narrow/"+space+"0", read))
+		}
+	}
+	grant("once", "result", "item", "turn")
+	c := dial(t, "etcd://team:secret@"+server.Addr()+"/narrow", nil)
+	for kind, space := range map[recipes.Kind]string{recipes.KindOnce: "once-retention", recipes.KindQueue: "claim"} {
+		filter := recipes.Filter{Kinds: []recipes.Kind{kind}}
+		_, err := c.Objects(ctx, filter)
+		require.ErrorIs(t, err, recipes.ErrDenied)
+		require.ErrorContains(t, err, "read permission for /narrow/"+space+"/")
+		grant(space)
+		must(c.Objects(ctx, filter))
+	}
+	require.ErrorIs(t, errorOf(c.Objects(ctx, recipes.Filter{})), recipes.ErrDenied)
+}

@@ -52,7 +52,9 @@ func on(object, actions string) (permissions []Permission) {
 	return permissions
 }
 
-func row(uses []Use, needs ...[]Permission) Row { return Row{Uses: uses, Needs: slices.Concat(needs...)} }
+func row(uses []Use, needs ...[]Permission) Row {
+	return Row{Uses: uses, Needs: slices.Concat(needs...)}
+}
 
 // extend returns a row with the permissions of a store's first row, and some more.
 func extend(first Row, uses []Use, adds []Permission) Row {

@@ -12,12 +12,12 @@ import (
 )
 
 // TestSnippetsComeFromExamples checks that each Go and SQL snippet in the docs appears in an example, which other
-// tests run. It skips the store pages, whose table schemas are checked by the drivers' tests.
+// tests run. It skips the pages of the stores and permissions, whose statements are checked by the drivers' tests.
 func TestSnippetsComeFromExamples(t *testing.T) {
 	t.Parallel()
 	code := examples(t)
 	for _, file := range docPages(t) {
-		if strings.HasPrefix(file, "docs/reference/stores/") {
+		if strings.HasPrefix(file, "docs/reference/stores/") || file == "docs/reference/permissions.md" {
 			continue
 		}
 		p := readPage(t, filepath.Join(checkout, file))

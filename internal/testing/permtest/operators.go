@@ -43,7 +43,8 @@ func view(e *env) {
 // watchRelease releases a hold once a watch has reported it, and waits for the watch to report that too.
 func watchRelease(e *env, watch iter.Seq2[recipes.Change, error], hold *recipes.Hold) {
 	for change, err := range watch {
-		switch check(err); {
+		check(err)
+		switch {
 		case change.Kind == recipes.WatchSynced:
 			check(hold.Unlock(e.ctx))
 		case change.Kind == recipes.WatchLost:

@@ -181,13 +181,14 @@ func (e *env) run(stopAtWarning bool) (err, warning error) {
 	e.ctx, e.options = ctx, recipes.ClientOptions{ConnectTimeout: quiet.Timeout, CloseTimeout: cmp.Or(e.closeTimeout, quiet.Timeout), BreakGrace: quiet.Timeout}
 	e.helper, err = e.role.Dial(ctx, true, e.options)
 	require.NoError(e.t, err)
-	defer e.helper.Close()
+	defer func() { _ = e.helper.Close() }() // the user may have broken its locks
 	e.options.Trace = &recipes.Trace{Warned: func(_ context.Context, err error) {
 		if checkup.IsDenied(err) {
 			report(warnings, err, stopAtWarning)
 		}
 	}}
-	if e.tested, err = e.role.Dial(ctx, false, e.options); err != nil {
+	e.tested, err = e.role.Dial(ctx, false, e.options)
+	if err != nil {
 		return err, nil
 	}
 	var running sync.WaitGroup

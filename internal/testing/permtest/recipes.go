@@ -176,7 +176,7 @@ func useQueues(e *env) {
 func useLimits(e *env) {
 	o := &ratelimit.Options{Config: ratelimit.Config{Rate: must(ratelimit.ParseRate("1/h"))}, Timeout: time.Minute}
 	l := must(ratelimit.New(e.user(), e.object(), o))
-	defer l.Close(e.ctx)
+	defer func() { _ = l.Close(e.ctx) }() // after a failure
 	must(l.Allow(e.ctx, "key"))
 	must(l.Allow(e.ctx, "key"))
 	check(l.Close(e.ctx))
