@@ -102,7 +102,7 @@ func (v visitor) follow(query string) {
 	conn, response, err := websocket.DefaultDialer.Dial("ws://"+v.addr+"/socket?"+query, v.header())
 	require.NoError(v.t, err, query)
 	require.NoError(v.t, response.Body.Close())
-	v.t.Cleanup(func() { conn.Close() })
+	v.t.Cleanup(func() { _ = conn.Close() }) // the console may have closed it
 	read := func() error {
 		_, message, err := conn.ReadMessage()
 		v.scan(v.place, "/socket?"+query, string(message))
