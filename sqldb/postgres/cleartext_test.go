@@ -17,7 +17,7 @@ func TestPasswordCrossesTheNetworkOnlyIfTheURLSaysSo(t *testing.T) {
 	database, _, _ := strings.Cut(pgserver.Start(t).Database(t), "?")
 	admin, err := pgconn.Connect(t.Context(), database)
 	require.NoError(t, err)
-	defer admin.Close(t.Context())
+	defer func() { require.NoError(t, admin.Close(t.Context())) }()
 	const create = "CREATE ROLE %s LOGIN PASSWORD 'secret';"
 	require.NoError(t, admin.Exec(t.Context(), fmt.Sprintf(create+create, pgserver.PasswordRole, pgserver.ClearTextRole)).Close())
 
