@@ -31,7 +31,10 @@ func (s *store) isShared(node string) bool {
 // aclOf returns the ACL for a new node. For a shared node, the caller must have called loadSharedACL.
 func (s *store) aclOf(node string) []gozk.ACL {
 	if acl := s.sharedACL.Load(); acl != nil && s.isShared(node) {
-		return *acl
+		return slices.Concat(s.inheritedACL(node), *acl)
+	}
+	if inherited := s.inheritedACL(node); inherited != nil {
+		return slices.Concat(inherited, s.opts.ACL)
 	}
 	return s.opts.ACL
 }
@@ -41,12 +44,10 @@ func (s *store) loadSharedACL(ctx context.Context, z *zkSession, dir string) err
 	if !s.opts.creatorOnly || s.sharedACL.Load() != nil || !s.isShared(dir) {
 		return nil
 	}
-	root, err := s.readRootACL(ctx, z)
+	root, err := readACL(ctx, z, s.opts.Root)
 	if err != nil {
 		return ignoreNoNode(err) // this client is about to create it
 	}
-	// The server masks the password's hash for a client without the admin permission. Such a user then gets ErrDenied.
-	root = slices.DeleteFunc(root, func(entry gozk.ACL) bool { return entry.Scheme == "digest" && strings.HasSuffix(entry.ID, ":x") })
 	s.sharedACL.Store(new(slices.Concat(root, s.opts.ACL)))
 	return nil
 }

@@ -106,7 +106,7 @@ func (s *session) commitClaim(ctx context.Context, a *attempt, swap []any, claim
 
 // sendClaim sends the transaction once. Like sendCreate, it returns an error only if it did not wait for the reply.
 func (s *session) sendClaim(ctx context.Context, a *attempt, swap []any, claim []byte) (createResult, error) {
-	node, acl := a.dir+"/"+a.nextPrefix()+firstSequence, s.store.opts.ACL
+	node, acl := a.dir+"/"+a.nextPrefix()+firstSequence, s.store.aclOf(a.dir)
 	ops := append(swap[:len(swap):len(swap)],
 		&gozk.CreateRequest{Path: a.dir, Acl: acl, Flags: gozk.FlagContainer},
 		&gozk.CreateRequest{Path: node, Data: claim, Acl: acl, Flags: gozk.FlagEphemeral})

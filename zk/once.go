@@ -55,7 +55,7 @@ func (s *session) CreateAndLeave(ctx context.Context, register driver.Queue, val
 		return err
 	}
 	node := dir + "/" + own.ID
-	ops := []any{&gozk.CreateRequest{Path: registerDir, Acl: s.store.opts.ACL, Flags: gozk.FlagContainer}}
+	ops := []any{&gozk.CreateRequest{Path: registerDir, Acl: s.store.aclOf(registerDir), Flags: gozk.FlagContainer}}
 	ops = append(ops, s.store.swapOps(registerDir, "", newName(valueMarker)+firstSequence, value)...)
 	ops = withDirRemoval(append(ops, &gozk.DeleteRequest{Path: node, Version: anyVersion}), dir)
 	defer s.switchIfUnanswered().Stop()

@@ -59,7 +59,7 @@ func (s *store) encodeSwaps(swaps []batch.Swap) (members []batchedSwap, _ error)
 		if err != nil {
 			return nil, err
 		}
-		container := &gozk.CreateRequest{Path: dir, Acl: s.opts.ACL, Flags: gozk.FlagContainer}
+		container := &gozk.CreateRequest{Path: dir, Acl: s.aclOf(dir), Flags: gozk.FlagContainer}
 		ops := append([]any{container}, s.swapOps(dir, swap.Old.ID, newName(valueMarker)+"0000000000", swap.Value)...)
 		m := batchedSwap{dir: dir, ops: ops, bytes: wire.Size(ops)}
 		members, size = append(members, m), size+m.bytes

@@ -47,7 +47,7 @@ func marksRelease(name string) bool {
 // entry that announces marking counts as a loss.
 func (s *store) releaseOps(node string, version int32) []any {
 	return []any{
-		&gozk.CreateRequest{Path: node + releasedSuffix, Acl: s.opts.ACL},
+		&gozk.CreateRequest{Path: node + releasedSuffix, Acl: s.aclOf(node)},
 		&gozk.DeleteRequest{Path: node + releasedSuffix, Version: anyVersion},
 		&gozk.DeleteRequest{Path: node, Version: version},
 	}

@@ -56,6 +56,7 @@ func TestServer(t *testing.T) {
 		"LockUnderReadOnlyParent":         testLockUnderReadOnlyParent,
 		"LockWithUnreadableSlash":         testLockWithUnreadableSlash,
 		"UnreadableObjectsAreDenied":      testUnreadableObjectsAreDenied,
+		"UsersShareOnlyTheirSpaces":       testUsersShareOnlyTheirSpaces,
 		"CredentialsNeedAPrivateRoot":     testCredentialsNeedAPrivateRoot,
 		"UnreadableItemsAreDenied":        testUnreadableItemsAreDenied,
 		"ForeignNodesAreIgnored":          testForeignNodesAreIgnored,

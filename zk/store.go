@@ -49,7 +49,8 @@ type store struct {
 	clock           serverClock
 	versions        versionLog
 	presence        presenceCache
-	sharedACL       atomic.Pointer[[]gozk.ACL] // nil until it is needed; see acl_shared.go
+	sharedACL       atomic.Pointer[[]gozk.ACL]            // nil until it is needed; see acl_shared.go
+	spaceACLs       atomic.Pointer[map[string][]gozk.ACL] // nil unless the client has the default ACL; see acl_space.go
 }
 
 var errAllRefused = errors.New("no server accepts connections")
@@ -231,9 +232,12 @@ func (s *store) probe(ctx context.Context) error {
 		}
 		overlap.Start(ctx)
 		err = retryUntilReply(ctx, func() error {
-			_, err := z.children(ctx, s.opts.Root)
+			spaces, err := z.children(ctx, s.opts.Root)
 			if err == nil && s.opts.creatorOnly {
 				err = s.checkRootIsPrivate(ctx, z)
+				if err == nil {
+					err = s.loadSpaceACLs(ctx, z, spaces.Names)
+				}
 			}
 			return ignoreNoNode(err)
 		})
