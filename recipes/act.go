@@ -48,5 +48,6 @@ const (
 	ActUnacknowledge Action = "unacknowledge"
 	// ActGap is not an operator's action, but stands for entries that the backend no longer has. Act.After is their number.
 	// They were written before Act.At, and after the time in Act.Before (RFC 3339), if that is known. The entry has no name.
+	// Act.At is one microsecond before the next entry, so a consumer that already has that entry can ignore the gap.
 	ActGap Action = "gap"
 )

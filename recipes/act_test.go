@@ -57,8 +57,8 @@ func readActs(t *testing.T, c *recipes.Client) []recipes.Act {
 }
 
 // followedActs returns the entries with which a stream starts.
-func followedActs(t *testing.T, c *recipes.Client, from recipes.Position) (acts []recipes.Act) {
-	for ev, err := range c.Follow(t.Context(), from) {
+func followedActs(t *testing.T, c *recipes.Client) (acts []recipes.Act) {
+	for ev, err := range c.Follow(t.Context(), recipes.Position{}) {
 		require.NoError(t, err)
 		if ev.Type == recipes.EventSynced {
 			break
@@ -114,9 +114,7 @@ func TestAuditEntriesExpireByAge(t *testing.T) {
 	noteActs(t, c, 102, 210, recipes.Act{At: now})
 	require.Equal(t, "gap:50 51-210", describeActs(readActs(t, c)))
 
-	require.Equal(t, "gap:50 51-210", describeActs(followedActs(t, c, recipes.Position{})))
-	require.Equal(t, "gap:50 51-210", describeActs(followedActs(t, c, recipes.Position{At: now.Add(-32 * day)})))
-	require.Equal(t, "51-210", describeActs(followedActs(t, c, recipes.Position{At: now.Add(-day)})), "the consumer has the deleted entries")
+	require.Equal(t, "gap:50 51-210", describeActs(followedActs(t, c)))
 }
 
 func TestAuditLogIsBounded(t *testing.T) {

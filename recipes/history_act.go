@@ -40,11 +40,8 @@ func (h *historyBuilder) applyAuditLog(e driver.Entry) {
 		return
 	}
 	for _, act := range joinActs(logs, h.actsEmitted) {
-		switch {
-		case act.Do == noticeBreak:
+		if act.Do == noticeBreak {
 			h.applyBreak(act)
-		case act.Do == ActGap && h.actsEmitted == 0 && act.At.Before(h.position.At):
-			continue // an earlier stream reported those entries before they were deleted
 		}
 		h.emit(Event{Type: EventAct, Act: act})
 	}

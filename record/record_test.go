@@ -46,6 +46,7 @@ var suite = map[string]func(t *testing.T, d database){
 	"ContentionIgnoresRollups":        testContentionIgnoresRollups,
 	"ContentionMergesObjects":         testContentionMergesObjects,
 	"ContentionReadsRollups":          testContentionReadsRollups,
+	"GapNeedsMissedEntries":           testGapNeedsMissedEntries,
 	"Coverage":                        testCoverage,
 	"CoverageOfOlderHistory":          testCoverageOfOlderHistory,
 	"Deadlocks":                       testDeadlocks,

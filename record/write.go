@@ -25,6 +25,8 @@ func newBatch() *batch {
 
 func (b *batch) len() int { return len(b.holds) + len(b.acts) + len(b.unobservedEnds) }
 
+const countActsAt = `SELECT COUNT(*) FROM lockctl_acts WHERE at = $1`
+
 const upsertActs = `INSERT INTO lockctl_acts (at, id, backend, action, kind, name, part, before, after, reason,
 	program, host, pid, login, label) VALUES {rows} ON CONFLICT (at, id) DO NOTHING`
 
@@ -139,6 +141,15 @@ func (r *Record) writeActs(ctx context.Context, tx *sql.Tx, backend int64, b *ba
 	var rows [][]any
 	for _, k := range sortedKeys(b.acts) {
 		a := b.acts[k]
+		if a.Do == recipes.ActGap { // the history has no gap if it already has the next entry
+			var next int
+			if err := tx.QueryRowContext(ctx, r.dialect.expand(countActsAt), k.time+1).Scan(&next); err != nil {
+				return err
+			}
+			if next > 0 {
+				continue
+			}
+		}
 		rows = append(rows, []any{
 			k.time, k.id, backend, blob(string(a.Do)), blob(string(a.Kind)), blob(a.Name), blob(a.Part), blob(a.Before), blob(a.After), blob(a.Reason),
 			blob(a.By.Program), blob(a.By.Host), int64(a.By.PID), blob(a.By.User), blob(a.By.Label),

@@ -83,7 +83,7 @@ func Change(a recipes.Act) string {
 	case a.Do == recipes.ActGap && a.After == "1":
 		return "1 entry is missing"
 	case a.Do == recipes.ActGap:
-		return a.After + " entries are missing"
+		return "up to " + a.After + " entries are missing" // a history database can have some of them
 	case a.Do == recipes.ActBreak && a.Before == "" && a.After == "": // older versions do not record which
 		return "lock broken or waiter removed"
 	case a.Do == recipes.ActBreak && a.After == "" && strings.HasPrefix(a.Before, string(recipes.RoleHolder)): // it may not be gone yet
