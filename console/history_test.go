@@ -128,7 +128,7 @@ func TestHistoryAPIErrors(t *testing.T) {
 		"history?kind=":                                   "Invalid kind “”: expected a kind, such as lock, or a comma-separated list of kinds.\n",
 		"history?cursor=x":                                "Invalid cursor “x”: expected a cursor from a previous response.\n",
 		"history?cursor=" + url.QueryEscape(history.Cursor{At: baseTime, Read: -1}.String()): "Invalid cursor “MjAyNi0xMi0wMVQwMzowMDowMFogLTE”: expected a cursor from a previous response.\n",
-		"history?title=x": "Unknown parameter “title”. Valid parameters: name, prefix, kind, backend, user, since, until, limit, cursor, acts.\n",
+		"history?title=x": "Unknown parameter “title”. Valid parameters: name, prefix, kind, backend, user, since, until, limit, cursor, acts, action.\n",
 		"stats?limit=3":   "Unknown parameter “limit”. Valid parameters: name, prefix, kind, backend, user, since, until.\n",
 	} {
 		response, body := get(t, api+query)

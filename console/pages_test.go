@@ -445,6 +445,8 @@ func TestListShowsRejectedCredentials(t *testing.T) {
 	eventually(t, "the backend should be marked as lost", func() bool { return c.model.Backends()[0].State == live.StateLost })
 	_, page := get(t, url+"/locks")
 	require.Contains(t, page, "access denied")
+	require.Contains(t, page, "denies the console access")
+	require.NotContains(t, page, "unreachable")
 }
 
 func TestHealthReflectsBackendState(t *testing.T) {

@@ -53,6 +53,7 @@ type Backend struct {
 	Since  time.Time // when State last changed to or from StateLive, or else when the console started
 	Synced bool      // it has been live at least once
 	Error  string    // why State is StateLost, escaped for display
+	Denied bool      // that error is a denial
 
 	freezes *[]recipes.Freeze // nil if unknown; see ActiveFreezes
 	// MalformedFreeze describes a stored freeze that is malformed, if there is one.

@@ -290,7 +290,7 @@ func (w *Watcher) Synced() {
 	w.listed = nil
 	w.trends.setLive(true, m.Now())
 	if status := &b.status; status.State != StateLive {
-		status.State, status.Since, status.Synced, status.Error = StateLive, m.Now(), true, ""
+		status.State, status.Since, status.Synced, status.Error, status.Denied = StateLive, m.Now(), true, "", false
 		m.statusChanged()
 	}
 }
@@ -308,7 +308,7 @@ func (w *Watcher) Lost(err error) {
 	case b.status.State == StateLost && b.status.Error == reason:
 		return
 	}
-	b.status.State, b.status.Error = StateLost, reason
+	b.status.State, b.status.Error, b.status.Denied = StateLost, reason, errors.Is(err, recipes.ErrDenied)
 	m.bulk(func() {
 		for _, s := range m.log.forBackend(b) {
 			if !s.Stale && !s.Object.Gone() {

@@ -235,10 +235,21 @@ func backendNames(backends []live.Backend) string {
 
 // backendStateLabel returns a backend's state for display.
 func backendStateLabel(b live.Backend) string {
-	if b.State == live.StateLost {
+	switch {
+	case b.Denied:
+		return "denied"
+	case b.State == live.StateLost:
 		return "unreachable"
 	}
 	return string(b.State)
+}
+
+// lossPhrase completes a sentence that starts with the name of a lost backend.
+func lossPhrase(b live.Backend) string {
+	if b.Denied {
+		return "denies the console access"
+	}
+	return "is unreachable"
 }
 
 // hostOf returns the host name of a URL, for use as link text.
