@@ -25,7 +25,7 @@ func TestEveryFlagUsesTheSharedParsers(t *testing.T) {
 	help.EachFlag(newRootCommand(&cmdutil.Env{}, nil), func(flag *pflag.Flag) {
 		sample, ok := samples[flag.Value.Type()]
 		if !ok {
-			require.Contains(t, []string{"string", "stringArray", "KIND", "CHECKS"}, flag.Value.Type(), "add the type of --%s to canonicalForms", flag.Name)
+			require.Contains(t, []string{"string", "stringArray", "KIND", "CHECKS", "USES"}, flag.Value.Type(), "add the type of --%s to canonicalForms", flag.Name)
 			return
 		}
 		require.NoError(t, flag.Value.Set(sample.typed), flag.Name)

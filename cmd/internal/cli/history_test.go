@@ -43,7 +43,7 @@ func (emptyClient) Watch(context.Context, recipes.Filter) iter.Seq2[recipes.Chan
 
 // serveHistory starts a console that serves the given history, and returns its URL.
 func serveHistory(t *testing.T, r console.Recorder) string {
-	site, err := console.New([]console.Backend{{Name: "etcd", Client: emptyClient{}}}, &console.Options{Record: r})
+	site, err := console.New([]console.Backend{{Name: "etcd", Client: emptyClient{}}}, &console.Options{Record: r, ShowValues: true})
 	require.NoError(t, err)
 	server := httptest.NewServer(site)
 	t.Cleanup(server.Close)

@@ -56,6 +56,8 @@ func TestSQLiteFileOfAnotherUser(t *testing.T) {
 		}
 	}
 	expect(owner, "lockctl hold x -- true", cmdutil.ExitOK, "^$")
+	expect(other, "lockctl ls", cmdutil.ExitDenied, "cannot read")
+	expect(owner, "chmod 644 locks.db*", 0, "^$")
 	expect(other, "lockctl hold x -- true", cmdutil.ExitDenied, `^lockctl: .*cannot write to \S+/locks.db: permission denied: .*\n$`)
 	expect(other, "lockctl elect x -- true", cmdutil.ExitDenied, "cannot write to")
 	expect(other, "lockctl ls", cmdutil.ExitOK, "^$")

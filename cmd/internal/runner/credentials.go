@@ -52,13 +52,17 @@ func switchesUser(args []string) bool {
 	}))
 }
 
-// withoutCredentials removes lockctl's own secrets from env. URLs keep everything but their passwords, because a nested
+// withoutCredentials removes lockctl's own secrets from env, given its backend's scheme. URLs keep everything but their passwords, because a nested
 // lockctl would otherwise select another backend.
-func withoutCredentials(env []string) (kept []string) {
+func withoutCredentials(env []string, scheme string) (kept []string) {
 	for _, variable := range env {
 		switch name, value, _ := strings.Cut(variable, "="); name {
 		case "LOCKCTL_PASSWORD", "LOCKCTL_SENTINEL_PASSWORD", "LOCKCTL_CONSOLE_TOKEN", "LOCKCTL_WEBHOOK", "LOCKCTL_WEBHOOK_SECRET":
 			continue
+		case "PGPASSWORD":
+			if strings.HasPrefix(scheme, "postgres") { // otherwise, it is meant for the command
+				continue
+			}
 		case backend.URLVariable, "LOCKCTL_ACT_BACKEND", "LOCKCTL_RECORD", "LOCKCTL_CONSOLE":
 			variable = name + "=" + backend.WithoutPassword(value)
 		}

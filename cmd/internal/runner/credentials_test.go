@@ -39,5 +39,7 @@ func TestEnvironmentWithoutCredentials(t *testing.T) {
 		"LOCKCTL_WEBHOOK_SECRET=secret", "LOCKCTL_BACKEND=prod=etcd://ann:sec%40ret@a:1,b:1/locks?ttl=5s",
 		"LOCKCTL_RECORD=postgres://ann@db/history?password=secret&sslpassword=secret",
 		"LOCKCTL_ACT_BACKEND=redis://:secret@cache?db=1&Password=secret&password-file=/run/p", "LOCKCTL_CONSOLE=http://locks",
-	}))
+		"PGPASSWORD=secret",
+	}, "postgres"))
+	require.Len(t, withoutCredentials([]string{"PGPASSWORD=secret"}, "etcd"), 1)
 }

@@ -156,7 +156,7 @@ var leaseVariables = []string{
 func (r *Runner) Environ(command []string) []string {
 	env := setVariables(slices.Clone(r.Env.Environ), r.Conn.Backend.Exports()...)
 	if passesEnvToOtherUser(command) {
-		return withoutCredentials(env)
+		return withoutCredentials(env, r.Conn.Backend.Scheme())
 	}
 	return env
 }

@@ -62,9 +62,9 @@ func (c *candidate) serveLeader(w http.ResponseWriter, r *http.Request) {
 }
 
 // isLocal reports whether a request comes from a program on this machine. Service meshes and browsers also connect over
-// loopback, so it checks the Host and Origin headers too.
+// loopback, so it checks the headers too.
 func isLocal(r *http.Request) bool {
-	return serve.IsLoopback(r.RemoteAddr) && serve.IsLoopback(r.Host) && r.Header.Get("Origin") == ""
+	return serve.IsLoopback(r.RemoteAddr) && serve.IsLoopback(r.Host) && r.Header.Get("Origin") == "" && r.Header.Get("X-Forwarded-For") == ""
 }
 
 // resignRefusal returns why a request may not make the candidate resign, or "".

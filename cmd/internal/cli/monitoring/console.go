@@ -59,7 +59,7 @@ Unless the console listens on a loopback address, they need API tokens from --ac
 	flags.BoolVar(&o.AllowAnonymous, "allow-anonymous", false, "permit a --listen address other than loopback without --access")
 	flags.BoolVar(&o.ShowValues, "show-values", false, "show stored values, errors and rate-limit keys to anyone who can connect")
 	flags.BoolVar(&o.AllowChanges, "allow-changes", false, "let every user of this machine see all values and perform all actions, "+
-		"such as breaking locks; does not apply to requests through a proxy")
+		"such as breaking locks; except in requests that a proxy has marked as forwarded")
 	flags.BoolVar(&o.LockAPI, "lock-api", false, "serve locks and rate limits over HTTP, under /api/v1/")
 	flags.StringArrayVar(&o.ActBackends, "act-backend", nil, "backend `URL` with write credentials, used for console actions and the lock API on a monitored backend "+
 		"(repeatable; adds to $"+serve.ActBackendVariable+")")
