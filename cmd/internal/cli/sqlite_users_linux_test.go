@@ -73,6 +73,8 @@ func TestSQLiteFileOfAnotherUser(t *testing.T) {
 	expect(other, "lockctl ls", cmdutil.ExitOK, "(?m)^x ")
 	expect(other, "lockctl break x --yes --reason test", cmdutil.ExitDenied, "cannot write to")
 	expect(owner, "LOCKCTL_RECORD=sqlite:history.db lockctl break x --yes --reason test", cmdutil.ExitOK, "")
+	expect(other, "lockctl history --audit --record sqlite:history.db", cmdutil.ExitDenied, "cannot read")
+	expect(owner, "chmod 644 history.db*", 0, "^$")
 	expect(other, "lockctl history --audit --record sqlite:history.db", cmdutil.ExitOK, "test")
 	expect(owner, "rm history.db-wal history.db-shm", 0, "")
 	expect(other, "lockctl history --audit --record sqlite:history.db", cmdutil.ExitOK, "test")
