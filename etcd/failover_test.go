@@ -239,7 +239,7 @@ func TestDialErrorCoversAllServers(t *testing.T) {
 		status, err := direct.Status(t.Context(), survivor.Addr())
 		return err == nil && status.Leader == 0
 	})
-	url := "etcd://" + strings.Join([]string{survivor.Addr(), refused.Addr(), silent.Addr(), "gone.test:2379"}, ",")
+	url := "etcd://" + strings.Join([]string{survivor.Addr(), refused.Addr(), silent.Addr(), "gone.test:2379"}, ",") + "?tls=false"
 	for _, opts := range withAndWithoutPassword() {
 		opts.Client.ConnectTimeout = 2 * time.Second
 		_, err := etcd.Dial(t.Context(), url, opts)

@@ -125,7 +125,9 @@ func testBulkListMatchesSession(t *testing.T, s *zkserver.Server) {
 	}
 	for _, addr := range []string{s.Addrs()[0], oldServer} {
 		sess := newSessionAt(t, []string{addr}, root, waitTimeout)
-		for _, scope := range []driver.Scope{allQueues, {Prefix: true, First: true}} {
+		_, err := sess.store.List(testCtx(t), allQueues)
+		require.ErrorIs(t, err, driver.ErrDenied)
+		for _, scope := range []driver.Scope{{Prefix: true, Partial: true}, {Prefix: true, Partial: true, First: true}} {
 			queues, _, err := sess.store.listSpaces(testCtx(t), sess.zk, scope, []string{driver.SpaceLock, driver.SpaceItem}, false)
 			require.NoError(t, err)
 			want := byQueue(sess.store.readQueues(testCtx(t), sess.zk, scope, queues))
