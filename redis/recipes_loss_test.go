@@ -104,7 +104,7 @@ func TestRecipesAfterFlushAll(t *testing.T) {
 // opsOf returns the operations of a server, without a prefix.
 func opsOf(t testing.TB, server *redisserver.Server) txstore.Ops {
 	t.Helper()
-	b, err := redis.Backend("redis://" + server.Addr())
+	b, err := redis.Backend("redis://" + server.Addr() + "?accept=failover") // the tests lose writes on purpose
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, b.Leaser.Close()) })
 	return b.Ops
