@@ -94,6 +94,9 @@ func (r *runner) run(ctx context.Context, pkg string, mutation int, flags ...str
 		return outcome{}, err
 	}
 	defer func() { _ = os.RemoveAll(temp) }()
+	if err := errors.Join(os.Chmod(r.dir, 0o711), os.Chmod(temp, 0o711)); err != nil { // root runs PostgreSQL as another user
+		return outcome{}, err
+	}
 	log := filepath.Join(temp, "reached")
 	if err := os.WriteFile(log, nil, 0o600); err != nil {
 		return outcome{}, err
