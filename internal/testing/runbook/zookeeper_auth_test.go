@@ -44,6 +44,7 @@ func zkAuthentication(t *testing.T) {
 
 	w := startWorkload(t, zkURL(e.Addrs()...))
 	w = rollOut(w, as("old", "world:anyone:cdrwa"))
+	setACL(w, "old", "auth::cdrwa")
 	w = rollOut(w, as("old", ""))
 	setACL(w, "old", "auth::cdrwa")
 	requireDenied(zkURL(e.Addrs()...))
@@ -52,6 +53,7 @@ func zkAuthentication(t *testing.T) {
 	w = rollOut(w, as("old", both))
 	setACL(w, "old", both)
 	w = rollOut(w, as("new", both))
+	setACL(w, "new", "auth::cdrwa")
 	w = rollOut(w, as("new", ""))
 	setACL(w, "new", "auth::cdrwa")
 	requireDenied(as("old", ""))
