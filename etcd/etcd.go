@@ -150,7 +150,7 @@ func clientProblem(client *clientv3.Client) string {
 //
 // The URL can include credentials, as in etcd://user:password@host. Otherwise, the password comes from
 // password-file or the LOCKCTL_PASSWORD environment variable. Password and certificate files are reread for each
-// connection.
+// connection. Without TLS, a remote server gets the password only if the URL has tls=false.
 //
 // Dial returns the same errors as [Open]. If the server is not etcd, the error reports that. Servers that belong to different
 // clusters cause [recipes.ErrInvalid].

@@ -36,6 +36,7 @@ import (
 // The URL can include credentials, as in redis://user:password@host. Otherwise, the password comes from
 // password-file or, if a user is specified, from the LOCKCTL_PASSWORD environment variable. If the URL has a
 // password or password-file but no user, the user is "default", which is the user that requirepass applies to.
+// Without TLS, a remote server gets the password only if the URL has tls=false.
 //
 // Sentinels have separate credentials: sentinel-user, and either sentinel-password-file or the
 // LOCKCTL_SENTINEL_PASSWORD environment variable. Without sentinel-user, Dial does not authenticate to Sentinels.

@@ -99,7 +99,7 @@
 // # Authentication and ACLs
 //
 // Without a user, any client that can connect can read, modify and delete every node that the driver creates, even
-// with mTLS. With a user, only that user has access:
+// with mTLS. With a user, only that user and those in the ACL of the recipe's node have access:
 //
 //	zk://ann@zk1:2281/locks?tls=true
 //
