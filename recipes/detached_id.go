@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
@@ -148,7 +149,7 @@ const twinPollInterval = time.Second
 // abortOnTwin returns a context that is canceled with errTwin once a twin has detached a hold. The caller must call stop.
 func (s detachedHolds) abortOnTwin(ctx context.Context, r *detachedRequest) (_ context.Context, stop func()) {
 	ctx, abort := context.WithCancelCause(ctx)
-	c, polls, stalls := s.client, 0, stalledTwins{}
+	c, polls, stalls := s.client, 0, &stalledTwins{}
 	stopPolls := lifetime.Repeat(ctx, twinPollInterval, func(ctx context.Context) (time.Duration, bool) { // the caller has just checked
 		name := r.names[polls%len(r.names)]
 		polls++
@@ -159,7 +160,7 @@ func (s detachedHolds) abortOnTwin(ctx context.Context, r *detachedRequest) (_ c
 			if _, ok := s.holdWithID(front[0], r.ID); ok {
 				abort(errTwin)
 			} else {
-				stalls.evict(ctx, c, r, front[0])
+				stalls.examine(ctx, c, r, front[0])
 			}
 		}
 		return twinPollInterval, true
@@ -170,21 +171,39 @@ func (s detachedHolds) abortOnTwin(ctx context.Context, r *detachedRequest) (_ c
 	}
 }
 
-// stalledTwins has the time at which a call first saw each twin that is first in a queue, by entry ID.
-type stalledTwins map[string]time.Time
+// stalledTwins has the IDs of the entries that a call is examining.
+type stalledTwins struct{ examined sync.Map }
 
-// evict removes a twin that has been first in its queue for BreakGrace without detaching its hold. Its process has most likely
-// died, and the caller would wait for its session to expire. No work can have started under it, and the removal fails if the twin
-// detaches the hold first.
-func (seen stalledTwins) evict(ctx context.Context, c *Client, r *detachedRequest, front driver.Entry) {
+// examine evicts a twin that stays first in its queue and does not answer a probe. Its process has most likely died, and the
+// caller would wait for its session to expire. Time alone proves nothing, because a twin can need a dozen requests to move on.
+// It runs in the background until ctx is done. After an error, the entry ends with its session.
+func (s *stalledTwins) examine(ctx context.Context, c *Client, r *detachedRequest, front driver.Entry) {
 	if r.slot == nil || c.store.finder == nil || readEntry(front).HoldID() != r.ID || isDetachedWaiter(front) || r.slot.live().owns(front) {
 		return
 	}
-	if seen[front.ID].IsZero() {
-		seen[front.ID] = time.Now()
+	if _, busy := s.examined.LoadOrStore(front.ID, nil); busy {
+		return
 	}
-	if time.Since(seen[front.ID]) >= c.opts.BreakGrace {
-		_ = c.store.finder.RemoveIdle(ctx, front) // otherwise, the entry ends with its session
+	c.spawn(func() {
+		defer s.examined.Delete(front.ID)
+		if retry.Sleep(ctx, c.opts.BreakGrace/4) != nil { // most twins move on sooner, and a probe costs two commits
+			return
+		}
+		if responded, err := c.Probe(ctx, front.Queue.Name, readEntry(front)); err == nil && !responded {
+			c.evictTwin(ctx, front)
+		}
+	})
+}
+
+// evictTwin removes the entry of a twin. No work can have started under it, and the removal fails if the twin has detached the
+// hold. It also fails while the twin's inbox has a probe, so evictTwin outlasts those that other calls have sent.
+func (c *Client) evictTwin(ctx context.Context, twin driver.Entry) {
+	ctx, cancel := context.WithTimeout(ctx, 2*c.opts.BreakGrace)
+	defer cancel()
+	for backoff := (retry.Backoff{Initial: time.Millisecond, Max: maxWorkPoll}); ctx.Err() == nil; backoff.Wait(ctx) {
+		if !errors.Is(c.store.finder.RemoveIdle(ctx, twin), driver.ErrConflict) {
+			return
+		}
 	}
 }
 
@@ -211,7 +230,7 @@ func (s detachedHolds) checkEvictedByTwin(ctx context.Context, r *detachedReques
 func (s detachedHolds) awaitTwin(ctx context.Context, r *detachedRequest) bool {
 	ctx, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
 	defer cancel()
-	stalls := stalledTwins{}
+	stalls := &stalledTwins{}
 	for backoff, waited := (retry.Backoff{Initial: time.Millisecond, Max: maxWorkPoll}), false; ctx.Err() == nil; waited = true {
 		pending := false
 		for _, name := range r.names {
@@ -223,7 +242,7 @@ func (s detachedHolds) awaitTwin(ctx context.Context, r *detachedRequest) bool {
 				return true
 			default:
 				pending = true
-				stalls.evict(ctx, s.client, r, *twin)
+				stalls.examine(ctx, s.client, r, *twin)
 			}
 		}
 		if !pending {

@@ -216,35 +216,60 @@ func testDetachedCancelUnlisted(t *testing.T, env *testEnv) {
 	locktest.RequireLost(t, waiter.Wait(t).Err, recipes.LostBroken)
 }
 
-// testDetachedStalledTwin stops a call between its grant and its first extension, while its session stays alive.
-func testDetachedStalledTwin(t *testing.T, env *testEnv) {
+// stallTwin starts a call with the ID "run-1", and stops it between its grant and its first extension, while its session stays alive.
+func (env *testEnv) stallTwin(t *testing.T, other *recipes.Client, link Link) (_ *locktest.Attempt[recipes.DetachedHold], resume func()) {
+	t.Helper()
+	stalled := make(chan struct{})
+	paused, resume := context.WithCancel(t.Context())
+	c := env.client(t, Options{Link: link, Trace: &recipes.Trace{Granted: func(ctx context.Context, _ recipes.HoldInfo) context.Context {
+		close(stalled)
+		<-paused.Done()
+		return ctx
+	}}})
+	blocker := lock(t, mutex(t, other, "deploy"))
+	twin := detachtest.AcquireAs(t, c, "run-1", "deploy")
+	env.waitForEntries(t, other, "deploy", 2)
+	unlock(t, blocker)
+	await(t, stalled, "the grant")
+	return twin, resume
+}
+
+func testDetachedSilentTwin(t *testing.T, env *testEnv) {
 	if env.limits.Detached == nil {
 		t.Skip("the retry waits for the session to expire")
 	}
 	tier.RealTime(t)
 	a := env.client(t, Options{})
 	for _, try := range []bool{false, true} {
-		stalled, resume := make(chan struct{}), make(chan struct{})
-		b := env.client(t, Options{Trace: &recipes.Trace{Granted: func(ctx context.Context, _ recipes.HoldInfo) context.Context {
-			close(stalled)
-			select {
-			case <-resume:
-			case <-t.Context().Done():
-			}
-			return ctx
-		}}})
-		blocker := lock(t, mutex(t, a, "deploy"))
-		first := detachtest.AcquireAs(t, b, "run-1", "deploy")
-		env.waitForEntries(t, a, "deploy", 2)
-		unlock(t, blocker)
-		await(t, stalled, "the grant")
+		link := env.server.Link(t)
+		first, resume := env.stallTwin(t, a, link)
+		link.StallBoth()
 
 		hold, err := a.AcquireDetached(testContext(t), "deploy", time.Hour, &recipes.DetachedOptions{ID: "run-1", Try: try})
 		require.NoError(t, err)
-		close(resume)
+		link.Resume()
+		resume()
 		require.Equal(t, hold.Key, first.Granted(t).Key, "the evicted call must reuse the hold of its twin")
 		released, err := a.ReleaseDetached(testContext(t), hold.Key)
 		require.NoError(t, err)
 		require.True(t, released)
 	}
+}
+
+// testDetachedSlowTwin checks that a call that responds keeps its entry, however long it takes to detach its hold.
+func testDetachedSlowTwin(t *testing.T, env *testEnv) {
+	if env.limits.Detached == nil {
+		t.Skip("no call evicts a twin")
+	}
+	tier.RealTime(t)
+	a := env.client(t, Options{})
+	first, resume := env.stallTwin(t, a, nil)
+	entry := env.entry(t, a, "deploy", 0)
+
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second) // a silent twin is evicted after 2.5 s
+	defer cancel()
+	_, err := a.AcquireDetached(ctx, "deploy", time.Hour, &recipes.DetachedOptions{ID: "run-1", Try: true})
+	require.ErrorIs(t, err, recipes.ErrHeld)
+	resume()
+	require.Equal(t, entry.Token, first.Granted(t).Key.Token())
 }
