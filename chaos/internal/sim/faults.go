@@ -167,8 +167,12 @@ func (p *process) expireSession() {
 	p.Add(history.Event{Type: history.Expired, ID: id})
 }
 
-// restart ends a process in the way that fault specifies, and starts its successor.
+// restart ends a process in the way that fault specifies, and starts its successor. It does nothing if another fault already has.
 func (r *run) restart(p *process, fault string) {
+	already := p.restarted.Swap(true)
+	if already {
+		return
+	}
 	p.fire(fault)
 	p.Add(history.Event{Type: history.FaultBegin, Kind: history.ProcessFault, Name: fault})
 	switch fault {

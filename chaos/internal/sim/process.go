@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/history"
@@ -28,6 +29,8 @@ type process struct {
 
 	cancel context.CancelFunc // stops the loops
 	done   chan struct{}      // closed when the loops have stopped
+
+	restarted atomic.Bool // a fault has begun to replace the process
 
 	mu     sync.Mutex
 	killed bool

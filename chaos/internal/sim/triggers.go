@@ -43,6 +43,9 @@ func (r *run) triggeredFaults(i int) (faults []triggeredFault) {
 			add(typ, "", 12*r.ttl, func(random *rand.Rand, p *process) { p.disrupt(pick(random, linkFaults...), r.faultDuration(random)) })
 		}
 		add(history.LongHold, "", 6*r.ttl, r.injectLateRenewal)
+		for _, kind := range []string{history.Job, history.Queue} { // a shutdown at any other event rarely finds running work
+			add(history.Granted, kind, 24*r.ttl, func(_ *rand.Rand, p *process) { r.restart(p, shutDown) })
+		}
 	}
 	switch r.store { // random faults rarely leave an entry to reap
 	case etcd:
