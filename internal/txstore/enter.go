@@ -92,6 +92,9 @@ func (s *session) enter(ctx context.Context, request Enter, mark string) (positi
 			s.roster.set(request.Queue, request.ID, failovers, false)
 		}
 		position, err = s.store.call(ctx, Call{Op: OpEnter, Enter: new(request)})
+		if err == nil && unknown {
+			err = s.identifyServer(ctx, position.Own.Key)
+		}
 		switch {
 		case err == nil:
 			position.Own.Value, position.repeated = request.Value, repeated

@@ -1,8 +1,10 @@
 package txstore
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"sync"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -63,6 +65,22 @@ func (s *Store) Server() string {
 	}
 	sum := sha256.Sum256([]byte(f.server))
 	return hex.EncodeToString(sum[:8])
+}
+
+// identifyServer must follow a retry of Enter. The retry can find the entry at the front on a new primary, and its reply does
+// not identify the server. Like Enter, it returns ErrDuplicate if the entry has been removed.
+func (s *session) identifyServer(ctx context.Context, key Key) error {
+	if s.store.backend.Failovers == nil || key.Queue.Space != driver.SpaceLock {
+		return nil
+	}
+	err := s.store.send(ctx, func(ctx context.Context) error {
+		_, err := s.store.ops.Locate(ctx, s.id, key)
+		return err
+	})
+	if errors.Is(err, driver.ErrGone) {
+		return ErrDuplicate
+	}
+	return err
 }
 
 var _ driver.FailoverDetector = (*session)(nil)
