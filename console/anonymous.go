@@ -2,17 +2,16 @@ package console
 
 import (
 	"net/http"
-	"net/netip"
-	"slices"
 
 	"github.com/lockctl/lockctl/console/access"
+	"github.com/lockctl/lockctl/internal/connect/localreq"
 )
 
 // anonymousRights returns the rights of a request to a console without Options.Access.
 func (c *Console) anonymousRights(r *http.Request) access.Rights {
 	verbs := []access.Verb{access.See}
 	switch {
-	case c.opts.AllowChanges && isLocal(r):
+	case c.opts.AllowChanges && localreq.IsDirect(r):
 		verbs = access.Verbs()
 	case c.opts.ShowValues:
 		verbs = append(verbs, access.SeeValues)
@@ -31,16 +30,4 @@ func (c *Console) anonymousRefusal(verb access.Verb) string {
 			"Open the console at a loopback address, or start it with --access."
 	}
 	return "This console is read-only. To enable actions, start it with --allow-changes or --access."
-}
-
-// proxyHeaders reveal that a request has passed through a proxy.
-var proxyHeaders = []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"}
-
-// isLocal reports whether a request comes from this machine, and shows no sign that a proxy relays it from another. Only such
-// a request can change anything without authentication.
-func isLocal(r *http.Request) bool {
-	host, _ := splitHost(r.Host)
-	addr, _ := netip.ParseAddr(host)
-	return remoteAddr(r).IsLoopback() && (host == "localhost" || addr.IsLoopback()) &&
-		!slices.ContainsFunc(proxyHeaders, func(name string) bool { return len(r.Header[name]) > 0 })
 }

@@ -24,7 +24,7 @@ func TestAllowChangesServesOnlyLocalRequests(t *testing.T) {
 	s.waitForObject(recipes.KindRegister, "smtp", hasState)
 	address := s.url + "/object?backend=mem&kind=register&name=smtp"
 	form := url.Values{"do": {"freeze"}, "backend": {"mem"}, "name": {"deploy"}, "reason": {"audit"}}
-	for _, name := range proxyHeaders {
+	for _, name := range []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"} {
 		_, page := fetch(t, http.MethodGet, address, http.Header{name: {"203.0.113.9"}})
 		require.NotContains(t, page, "hunter2", name)
 		response, page := s.postForm("/api/act", form, name, "203.0.113.9")

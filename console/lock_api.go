@@ -9,6 +9,7 @@ import (
 	"github.com/lockctl/lockctl/console/access"
 	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/console/internal/lockapi"
+	"github.com/lockctl/lockctl/internal/connect/localreq"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/record"
@@ -67,7 +68,7 @@ func (c *Console) identifyCaller(r *http.Request) (none lockapi.Caller, _ *refus
 	}
 	policy := c.policy.Load()
 	if policy == nil {
-		if !isLocal(r) {
+		if !localreq.IsDirect(r) {
 			return none, &refusal{cause: causeNotLocal, code: http.StatusForbidden, message: "The lock API requires API tokens for requests " +
 				"from other hosts and through proxies. Start the console with --access."}
 		}

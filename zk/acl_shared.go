@@ -44,7 +44,7 @@ func (s *store) loadSharedACL(ctx context.Context, z *zkSession, dir string) err
 	if !s.opts.creatorOnly || s.sharedACL.Load() != nil || !s.isShared(dir) {
 		return nil
 	}
-	root, err := readACL(ctx, z, s.opts.Root)
+	root, err := copyableACL(ctx, z, s.opts.Root)
 	if err != nil {
 		return ignoreNoNode(err) // this client is about to create it
 	}

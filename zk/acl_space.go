@@ -19,7 +19,7 @@ import (
 func (s *store) loadSpaceACLs(ctx context.Context, z *zkSession, spaces []string) error {
 	read := make([][]gozk.ACL, len(spaces))
 	err := parallel.For(ctx, len(spaces), maxConcurrentReads, func(ctx context.Context, i int) (err error) {
-		read[i], err = readACL(ctx, z, s.spacePath(spaces[i]))
+		read[i], err = copyableACL(ctx, z, s.spacePath(spaces[i]))
 		if errors.Is(err, driver.ErrDenied) { // this client does not use the space
 			return nil
 		}

@@ -30,13 +30,6 @@ func (z *zkSession) checkPermissions(ctx context.Context, r *checkup.Report, o O
 	})
 }
 
-func (z *zkSession) readACL(ctx context.Context, node string) ([]gozk.ACL, error) {
-	return call(ctx, z, func() ([]gozk.ACL, error) {
-		acl, _, err := z.conn.lib.GetACL(node)
-		return acl, err
-	})
-}
-
 // probeRead is the [checkup.Probe] for reading the root and some of its children.
 func (z *zkSession) probeRead(ctx context.Context, root string, include func(child string) bool) (string, error) {
 	children, err := call(ctx, z, func() ([]string, error) {

@@ -86,8 +86,9 @@ type Options struct {
 	SASL SASLOptions
 	// ACL is applied to every node that the client creates. It defaults to the URL's acl parameter. Without
 	// either, it grants all permissions to the creator if User or SASL is set, and to everyone otherwise. With
-	// that default, a node also admits the users of its recipe's node, such as ROOT/item, as of the client's start. Freezes, pauses and the notices of breaks also get the ACL of the root, so that other users can obey them,
-	// and Dial and Open return [recipes.ErrInvalid] if every client may change the root.
+	// that default, a node also admits the users of its recipe's node, such as ROOT/item, as of the client's start.
+	// Freezes, pauses and the notices of breaks also get the ACL of the root, so that other users can obey them.
+	// Dial and Open then return [recipes.ErrInvalid] if every client may change the root.
 	ACL []gozk.ACL
 	// DisconnectIsLoss ends the session as soon as the connection breaks, so every hold is lost. Only Dial
 	// supports it. By default, holds remain valid until their deadlines, and survive if the client

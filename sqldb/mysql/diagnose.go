@@ -14,9 +14,7 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-const (
-	connectionsPerClient = 5
-)
+const connectionsPerClient = 5
 
 // Diagnose implements "lockctl doctor", and is not intended for other programs. It only reads.
 func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {

@@ -19,9 +19,7 @@ import (
 	"github.com/lockctl/lockctl/sqldb"
 )
 
-const (
-	connectionsPerClient = 6
-)
+const connectionsPerClient = 6
 
 // Diagnose implements "lockctl doctor", and is not intended for other programs. It only reads.
 func Diagnose(ctx context.Context, rawURL string, r *checkup.Report) error {

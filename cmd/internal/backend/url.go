@@ -32,14 +32,11 @@ func Scheme(backendURL string) string {
 	return scheme
 }
 
-// passwordParameters are the parameters in which database drivers accept a password.
-var passwordParameters = []string{"password", "passwd", "sslpassword"}
-
 // HasPassword reports whether a URL has a password in its user information or in a parameter.
 func HasPassword(rawURL string) bool {
 	_, user := backendurl.CutUserinfo(rawURL)
 	_, has := user.Password()
-	return has || passwordParameter(rawURL) != ""
+	return has || hasPasswordParameter(rawURL)
 }
 
 // WithoutPassword returns a URL, which can have an alias, without its passwords. It keeps the user, so that the URL is not mistaken
@@ -53,21 +50,15 @@ func WithoutPassword(rawURL string) string {
 		stripped = strings.Replace(stripped, "://", "://"+url.User(name).String()+"@", 1)
 	}
 	base, query, _ := strings.Cut(stripped, "?")
-	params := slices.DeleteFunc(strings.Split(query, "&"), func(param string) bool { return passwordParameter("?"+param) != "" })
+	params := slices.DeleteFunc(strings.Split(query, "&"), func(param string) bool { return hasPasswordParameter("?" + param) })
 	return strings.TrimSuffix(base+"?"+strings.Join(params, "&"), "?")
 }
 
-// passwordParameter returns the name of a URL's query parameter that contains a password, or "". Database drivers
-// accept such parameters.
-func passwordParameter(backendURL string) string {
+// hasPasswordParameter reports whether a URL's query has a parameter in which database drivers accept a password.
+func hasPasswordParameter(backendURL string) bool {
 	_, query, _ := strings.Cut(backendURL, "?")
 	values, _ := url.ParseQuery(query) // the driver reports errors
-	for _, name := range passwordParameters {
-		if lookUp(values, name) != "" {
-			return name
-		}
-	}
-	return ""
+	return slices.ContainsFunc([]string{"password", "passwd", "sslpassword"}, func(name string) bool { return lookUp(values, name) != "" })
 }
 
 // lookUp returns the value of a parameter in any of the spellings that the drivers accept, or "".

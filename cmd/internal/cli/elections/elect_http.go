@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockctl/lockctl/cmd/internal/backend"
 	"github.com/lockctl/lockctl/cmd/internal/serve"
+	"github.com/lockctl/lockctl/internal/connect/localreq"
 	"github.com/lockctl/lockctl/internal/input/parse"
 )
 
@@ -61,11 +62,8 @@ func (c *candidate) serveLeader(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(event) // fails only if the client has disconnected
 }
 
-// isLocal reports whether a request comes from a program on this machine. Service meshes and browsers also connect over
-// loopback, so it checks the headers too.
-func isLocal(r *http.Request) bool {
-	return serve.IsLoopback(r.RemoteAddr) && serve.IsLoopback(r.Host) && r.Header.Get("Origin") == "" && r.Header.Get("X-Forwarded-For") == ""
-}
+// isLocal reports whether a request comes from a program on this machine, and not from a web page in a local browser.
+func isLocal(r *http.Request) bool { return localreq.IsDirect(r) && r.Header.Get("Origin") == "" }
 
 // resignRefusal returns why a request may not make the candidate resign, or "".
 func resignRefusal(r *http.Request, token string) string {
