@@ -112,11 +112,7 @@ func (s *store) swapError(ctx context.Context, key string, old driver.Entry, cau
 		return cause
 	}
 	resp, err := s.api().Get(ctx, key, clientv3.WithKeysOnly())
-	var version uint64 // 0 for a key that does not exist
-	if err == nil && len(resp.Kvs) > 0 {
-		version = uint64(resp.Kvs[0].ModRevision)
-	}
-	if err != nil || version != old.Version {
+	if err != nil || modRevision(resp.Kvs) != old.Version {
 		return cause // the outcome is unknown
 	}
 	return &driverError{driver.ErrRefused, cause}

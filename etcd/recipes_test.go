@@ -81,7 +81,7 @@ func TestFirstWriteIsNotRepeatedAfterDelete(t *testing.T) {
 	require.NoError(t, b.Delete(ctx, v.Version))
 	link.Cut()
 	link.Resume()
-	require.ErrorIs(t, <-written, recipes.ErrUnavailable)
+	require.NoError(t, <-written)
 	v, err = b.Get(ctx)
 	require.NoError(t, err)
 	require.Zero(t, v.Version)

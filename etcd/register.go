@@ -39,11 +39,13 @@ func (s *store) untilProposed(ctx context.Context, write func() error) error {
 	backoff := retry.Backoff{Max: readRetryDelay}
 	for start := time.Now(); ; {
 		err := write()
-		if !errors.Is(err, rpctypes.ErrNoLeader) && !isLearner(err) || time.Since(start) > s.requestTimeout || retry.Sleep(ctx, backoff.Next()) != nil {
+		if !isUnproposed(err) || time.Since(start) > s.requestTimeout || retry.Sleep(ctx, backoff.Next()) != nil {
 			return err
 		}
 	}
 }
+
+func isUnproposed(err error) bool { return errors.Is(err, rpctypes.ErrNoLeader) || isLearner(err) }
 
 func (s *store) swapOnce(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
 	key := s.prefix(old.Queue) + registerID
@@ -56,17 +58,17 @@ func (s *store) swapOnce(ctx context.Context, old driver.Entry, value []byte) (d
 	} else if old.Version == 0 {
 		conditions = s.notDeletedSinceSeen(old.Queue)
 	}
-	ctx, cancel := s.attemptContext(ctx)
-	defer cancel()
-	resp, err := commit(len(conditions)+len(tombstones) > 0, func(with bool) (*clientv3.TxnResponse, error) {
-		return s.api().Txn(ctx).If(append(optional(with, conditions), unchanged)...).
-			Then(append([]clientv3.Op{op}, optional(with, tombstones)...)...).Else(clientv3.OpGet(key)).Commit()
+	resp, err := s.commitSwap(ctx, old, value, func(ctx context.Context) (_ *clientv3.TxnResponse, guarded bool, _ error) {
+		resp, err := commit(len(conditions)+len(tombstones) > 0, func(with bool) (*clientv3.TxnResponse, error) {
+			guarded = with || len(conditions) == 0
+			return s.api().Txn(ctx).If(append(optional(with, conditions), unchanged)...).
+				Then(append([]clientv3.Op{op}, optional(with, tombstones)...)...).Else(clientv3.OpGet(key)).Commit()
+		})
+		return resp, guarded, err
 	})
 	if err != nil {
-		return driver.Entry{}, s.swapError(ctx, key, old, s.mapError(err))
+		return driver.Entry{}, err
 	}
-	s.health.observeQuorum(resp.Header)
-	s.observeRevision(resp.Header.Revision)
 	if !resp.Succeeded {
 		current := driver.Entry{Queue: old.Queue}
 		for _, kv := range resp.Responses[0].GetResponseRange().Kvs {

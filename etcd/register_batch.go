@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -74,40 +75,36 @@ func (s *store) swapSize(swap batch.Swap) int {
 func (s *store) swapAll(ctx context.Context, swaps []batch.Swap, members []int) (failed []int, err error) {
 	var unchanged []clientv3.Cmp
 	var puts, reads []clientv3.Op
-	var key string
 	var created []driver.Queue
 	for _, i := range members {
-		key = s.prefix(swaps[i].Old.Queue) + registerID
+		key := s.prefix(swaps[i].Old.Queue) + registerID
 		unchanged = append(unchanged, clientv3.Compare(clientv3.ModRevision(key), "=", int64(swaps[i].Old.Version)))
 		puts, reads = append(puts, clientv3.OpPut(key, string(swaps[i].Value))), append(reads, clientv3.OpGet(key, clientv3.WithKeysOnly()))
 		if !swaps[i].Replaces() {
 			created = append(created, swaps[i].Old.Queue)
 		}
 	}
-	ctx, cancel := s.attemptContext(ctx)
-	defer cancel()
-	commit := func(conditions []clientv3.Cmp) (*clientv3.TxnResponse, error) {
-		return s.api().Txn(ctx).If(conditions...).Then(puts...).Else(reads...).Commit()
-	}
-	resp, err := commit(append(s.notDeletedSinceSeen(created...), unchanged...))
-	if len(created) > 0 && errors.Is(err, rpctypes.ErrPermissionDenied) { // see commitWithTombstones
-		resp, err = commit(unchanged)
-	}
+	guards := s.notDeletedSinceSeen(created...)
+	last := swaps[members[len(members)-1]] // the transaction is atomic, and workers remove the last item last
+	resp, err := s.commitSwap(ctx, last.Old, last.Value, func(ctx context.Context) (*clientv3.TxnResponse, bool, error) {
+		commit := func(conditions []clientv3.Cmp) (*clientv3.TxnResponse, error) {
+			return s.api().Txn(ctx).If(conditions...).Then(puts...).Else(reads...).Commit()
+		}
+		resp, err := commit(slices.Concat(guards, unchanged))
+		if len(created) > 0 && errors.Is(err, rpctypes.ErrPermissionDenied) { // see commitWithTombstones
+			resp, err = commit(unchanged)
+			return resp, false, err
+		}
+		return resp, true, err
+	})
 	if err != nil {
-		last := swaps[members[len(members)-1]].Old // the transaction is atomic, and workers remove the last item last
-		return nil, s.swapError(ctx, key, last, s.mapError(err))
+		return nil, err
 	}
-	s.health.observeQuorum(resp.Header)
-	s.observeRevision(resp.Header.Revision)
 	if resp.Succeeded {
 		return nil, nil
 	}
 	for k, i := range members {
-		var version uint64 // 0 for a key that does not exist
-		if kvs := resp.Responses[k].GetResponseRange().Kvs; len(kvs) > 0 {
-			version = uint64(kvs[0].ModRevision)
-		}
-		if version != swaps[i].Old.Version {
+		if modRevision(resp.Responses[k].GetResponseRange().Kvs) != swaps[i].Old.Version {
 			failed = append(failed, i)
 		}
 	}

@@ -54,10 +54,14 @@ func (s *store) recordDeletion(q driver.Queue) []clientv3.Op {
 // notDeletedSinceSeen returns conditions that fail if any of the registers, which belong to one space, is deleted from now on.
 // They can also fail for another reason, but then succeed once the client has seen a later revision.
 func (s *store) notDeletedSinceSeen(registers ...driver.Queue) []clientv3.Cmp {
+	return s.notDeletedSince(s.seen.Load(), registers...)
+}
+
+func (s *store) notDeletedSince(revision int64, registers ...driver.Queue) []clientv3.Cmp {
 	if len(registers) == 0 || registers[0].IsDisposable() {
 		return nil
 	}
-	keys, next := make([]string, len(registers)), s.seen.Load()+1
+	keys, next := make([]string, len(registers)), revision+1
 	for i, q := range registers {
 		keys[i] = s.tombstoneKey(q)
 	}

@@ -1,0 +1,127 @@
+package etcd_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockctl/lockctl/internal/batch"
+	"github.com/lockctl/lockctl/recipes/driver"
+)
+
+// swap replaces old with value, or deletes it if value is "".
+func (d *bareDriver) swap(old driver.Entry, value string) (driver.Entry, error) {
+	old.Queue = jobRegister
+	if value == "" {
+		return d.store.Swap(d.ctx, old, nil)
+	}
+	return d.store.Swap(d.ctx, old, []byte(value))
+}
+
+func (d *bareDriver) mustSwap(old driver.Entry, value string) driver.Entry {
+	d.t.Helper()
+	entry, err := d.swap(old, value)
+	require.NoError(d.t, err)
+	return entry
+}
+
+// register returns the register's entry, or the zero Entry.
+func (d *bareDriver) register() driver.Entry {
+	d.t.Helper()
+	entries, err := d.store.List(d.ctx, driver.Scope{Space: jobRegister.Space, Name: jobRegister.Name})
+	require.NoError(d.t, err)
+	return append(entries, driver.Entry{})[0]
+}
+
+// dropAfter returns a fault that calls f, and fails without sending the request.
+func dropAfter(f func()) fault {
+	return func(func() error, any) error {
+		f()
+		return errReplyLost
+	}
+}
+
+// TestInterruptedSwap cuts off a write, as a client does that leaves its member.
+func TestInterruptedSwap(t *testing.T) {
+	runBare(t, map[string]func(*testing.T, *bareDriver){
+		"NeverArrived": func(t *testing.T, d *bareDriver) {
+			d.inject(methodTxn, refuse(errReplyLost), refuse(rpctypes.ErrGRPCNoLeader))
+			require.Equal(t, d.mustSwap(driver.Entry{}, "new").Revision, d.register().Revision)
+		},
+		"AppliedAndOverwritten": func(t *testing.T, d *bareDriver) {
+			rival, old := d.connectRival(), d.mustSwap(driver.Entry{}, "old")
+			var own driver.Entry
+			d.inject(methodTxn, loseReply(func() {
+				own = rival.register()
+				rival.mustSwap(own, "rival")
+			}))
+			require.Equal(t, d.mustSwap(old, "new").Revision, own.Revision)
+			require.Equal(t, "rival", string(d.register().Value))
+		},
+		"CreatedAndDeleted": func(t *testing.T, d *bareDriver) {
+			rival := d.connectRival()
+			d.register()
+			d.inject(methodTxn, loseReply(func() { rival.mustSwap(rival.register(), "") }))
+			d.mustSwap(driver.Entry{}, "new")
+			require.Empty(t, d.register().ID, "the item was added twice")
+		},
+		"Overtaken": func(t *testing.T, d *bareDriver) {
+			rival, old := d.connectRival(), d.mustSwap(driver.Entry{}, "old")
+			d.inject(methodTxn, dropAfter(func() { rival.mustSwap(rival.mustSwap(old, "rival"), "new") }))
+			_, err := d.swap(old, "new")
+			require.ErrorIs(t, err, driver.ErrConflict)
+		},
+		"OutdatedFromTheStart": func(t *testing.T, d *bareDriver) {
+			rival, old := d.connectRival(), d.mustSwap(driver.Entry{}, "old")
+			current := d.mustSwap(old, "current")
+			d.inject(methodTxn, loseReply(func() { rival.mustSwap(current, "new") }))
+			_, err := d.swap(old, "new")
+			require.ErrorIs(t, err, driver.ErrConflict)
+		},
+		"DeletedByEitherClient": func(t *testing.T, d *bareDriver) {
+			rival, old := d.connectRival(), d.mustSwap(driver.Entry{}, "old")
+			d.inject(methodTxn, dropAfter(func() { rival.mustSwap(old, "") }))
+			_, err := d.swap(old, "")
+			require.ErrorIs(t, err, errReplyLost)
+		},
+		"HistoryIsCompacted": func(t *testing.T, d *bareDriver) {
+			d = newBareDriver(t, startSmallServer(t).Addr())
+			old := d.mustSwap(driver.Entry{}, "old")
+			d.inject(methodTxn, loseReply(func() {
+				resp, err := d.admin.Put(d.ctx, "/elsewhere", "")
+				require.NoError(t, err)
+				_, err = d.admin.Compact(d.ctx, resp.Header.Revision, clientv3.WithCompactPhysical())
+				require.NoError(t, err)
+			}))
+			_, err := d.swap(old, "new")
+			require.ErrorIs(t, err, errReplyLost)
+		},
+		"SecondCopyIsRefused": func(t *testing.T, d *bareDriver) {
+			old := d.mustSwap(driver.Entry{}, "old")
+			d.inject(methodTxn, loseReply(), refuse(rpctypes.ErrGRPCPermissionDenied), refuse(rpctypes.ErrGRPCPermissionDenied))
+			_, err := d.swap(old, "")
+			require.ErrorIs(t, err, errReplyLost)
+		},
+		"WithoutTombstones": func(t *testing.T, d *bareDriver) {
+			rival := d.connectRival()
+			d.inject(methodTxn, refuse(rpctypes.ErrGRPCPermissionDenied), loseReply(func() { rival.mustSwap(rival.register(), "") }))
+			_, err := d.swap(driver.Entry{}, "new")
+			require.ErrorIs(t, err, errReplyLost)
+			require.Empty(t, d.register().ID)
+		},
+		"Batch": func(t *testing.T, d *bareDriver) {
+			rival := d.connectRival()
+			d.register()
+			d.inject(methodTxn, loseReply(func() { rival.mustSwap(rival.register(), "") }))
+			applied, err := d.store.(batch.Store).SwapBatch(d.ctx, []batch.Swap{
+				{Old: driver.Entry{Queue: driver.Queue{Space: jobRegister.Space, Name: "first"}}, Value: []byte("1")},
+				{Old: driver.Entry{Queue: jobRegister}, Value: []byte("2")},
+			})
+			require.NoError(t, err)
+			require.Equal(t, []bool{true, true}, applied)
+			require.Empty(t, d.register().ID, "the item was added twice")
+		},
+	})
+}
