@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -198,10 +199,25 @@ func (s *session) renewOnce() (r renewal) {
 	} else {
 		r.err = s.drv.Renew(ctx)
 	}
+	if errors.Is(r.err, driver.ErrLagging) && s.hasHolds() { // waiters alone would block locks of which they never learn
+		r.err = nil
+	}
 	if errors.Is(r.err, context.DeadlineExceeded) {
 		r.err = fmt.Errorf("a renewal got no reply within %v: %w", timeout.Round(time.Millisecond), r.err)
 	}
 	return r
+}
+
+// hasHolds reports whether any of the session's entries is held.
+func (s *session) hasHolds() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, queue := range s.entries {
+		if slices.ContainsFunc(queue, func(qe *queueEntry) bool { return qe.hold != nil }) {
+			return true
+		}
+	}
+	return false
 }
 
 // remaining returns the time until the deadline by the monotonic clock and by the wall clock.

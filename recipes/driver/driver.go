@@ -33,6 +33,10 @@ var (
 	// ErrConflict means that a register does not match the entry that was passed to Swap.
 	ErrConflict = errors.New("register has changed")
 
+	// ErrLagging means that the client's server has not been receiving the store's changes. Renew may return it for a session
+	// that it has extended nonetheless. Holds then continue, but a session that only waits is left to expire.
+	ErrLagging = errors.New("the server lags")
+
 	// ErrClosed means that the Store or its underlying client was closed.
 	ErrClosed = errors.New("closed")
 )
@@ -126,7 +130,7 @@ type Life interface {
 	Done() <-chan struct{}
 
 	// Renew extends the session. Success proves that the store considered the session alive at some instant
-	// after the call started. An error other than [ErrSessionOver] proves nothing about the session.
+	// after the call started. An error other than [ErrSessionOver] and [ErrLagging] proves nothing about the session.
 	Renew(ctx context.Context) error
 }
 
