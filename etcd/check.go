@@ -4,15 +4,21 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 )
+
+// The rule is that a client leaves a member only for one that completes a linearizable read sooner, despite a later start. A
+// member completes that read once it has reached a leader and applied every committed write, so the rule covers any reason why it
+// cannot. If all members are slow, none overtakes another, and the client stays.
+//
+// Renewals are the exception, because a leader that is behind in applying writes renews only the leases of its own clients. They
+// take precedence: a client never moves to a member that cannot renew a lease, and leaves one for a member that can.
+//
+// check_own.go applies the rule to the driver's own connection, and check_shared.go to a caller-supplied client.
 
 // errCheckRejected shows that a member responds, although it did not serve the check.
 var errCheckRejected = errors.New("no valid auth token")
@@ -41,60 +47,52 @@ func (s *store) sendCheck(ctx context.Context, conn grpc.ClientConnInterface, me
 	return err
 }
 
-// check sends one read, and passes the member's raft term to observeCheck. It returns that term, or 0 with an error.
-func (h *healthChecker) check(timeout time.Duration, read *pb.RangeRequest, opts ...grpc.CallOption) (uint64, error) {
-	ctx, cancel := context.WithTimeout(h.ctx, timeout)
-	defer cancel()
+// A check is a request that a healthy member completes at once. It returns nil if the member has.
+type check func(context.Context, grpc.ClientConnInterface, ...grpc.CallOption) error
+
+// checkRead sends a linearizable read, and returns the member's raft term, or 0 if that is unknown.
+func (s *store) checkRead(ctx context.Context, conn grpc.ClientConnInterface, opts ...grpc.CallOption) (uint64, error) {
+	read := localRead(s.root + "/")
+	read.Serializable = false
 	var resp pb.RangeResponse
-	err := h.store.sendCheck(ctx, h.store.client.ActiveConnection(), pb.KV_Range_FullMethodName, read, &resp, append(opts, grpc.WaitForReady(true))...)
-	if err != nil {
-		return 0, serverError(err)
-	}
-	h.observeCheck(resp.Header.GetRaftTerm())
-	return resp.Header.GetRaftTerm(), nil
+	err := s.sendCheck(ctx, conn, pb.KV_Range_FullMethodName, read, &resp, append(opts, grpc.WaitForReady(true))...)
+	return resp.Header.GetRaftTerm(), checkError(err)
 }
 
-// observeCheck handles a successful check, and aborts the stalled requests of earlier terms. A member reports a new term only
-// once it has applied all writes that survived the election.
-func (h *healthChecker) observeCheck(term uint64) {
-	h.slow.recordResponse()
-	h.observeTerm(term)
-	h.abort(func(r *trackedRequest) bool { return r.term != 0 && r.term < term })
+// checkRenewal renews the lease that marks the cluster, which has no effect. The reply also counts if the lease does not exist.
+func (s *store) checkRenewal(ctx context.Context, conn grpc.ClientConnInterface, opts ...grpc.CallOption) error {
+	if s.proxied.Load() { // the proxy does not forward renewals
+		return nil
+	}
+	ctx, cancel := context.WithCancel(withoutLogin(clientv3.WithRequireLeader(ctx)))
+	defer cancel()
+	stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx, append(opts, grpc.WaitForReady(true))...)
+	if err == nil {
+		_, err = exchange(stream, markLease)
+	}
+	return checkError(err)
+}
+
+// checkError returns nil for a denial, because a member catches up before it checks permissions.
+func checkError(err error) error {
+	if err == nil || errors.Is(err, errCheckRejected) || isDenied(serverError(err)) {
+		return nil
+	}
+	return serverError(err)
+}
+
+// observeCheck handles a read that was sent at start and has completed, and aborts the stalled requests of earlier terms. A member
+// reports a new term only once it has applied all writes that survived the election.
+func (h *healthChecker) observeCheck(start time.Time, term uint64) {
+	h.confirm(start)
+	h.slow.recordResponse(start)
+	if term != 0 {
+		h.observeTerm(term)
+		h.abort(func(r *trackedRequest) bool { return r.term != 0 && r.term < term })
+	}
 }
 
 // localRead returns a cheap request that a member serves without its peers. The limit keeps a proxy from answering from its cache.
 func localRead(key string) *pb.RangeRequest {
 	return &pb.RangeRequest{Key: []byte(key), Serializable: true, CountOnly: true, Limit: 1 + rand.Int64N(1<<62)}
-}
-
-// classifyMembers sends one check per member, relying on round-robin balancing. A member counts as silent only if another
-// one responds promptly, which rules out a slow network.
-func (h *healthChecker) classifyMembers(round *checkRound) {
-	var mu sync.Mutex
-	var checks sync.WaitGroup
-	start, limit := time.Now(), 2*h.stallAfter()
-	if !h.store.usesAllMembers() { // a late reply still shows that the only member is slow, and not silent
-		limit = h.store.attemptTimeout()
-	}
-	for range h.store.client.Endpoints() {
-		checks.Go(func() {
-			var member peer.Peer
-			read := localRead(h.store.root + "/")
-			read.Serializable = !h.store.usesAllMembers() // a learner or a lagging member is as bad as a silent one
-			term, err := h.check(limit, read, grpc.Peer(&member))
-			mu.Lock()
-			defer mu.Unlock()
-			round.term = max(round.term, term)
-			switch {
-			case grpcCode(err) == codes.DeadlineExceeded, isLearner(err):
-				round.silent = append(round.silent, memberAddress(&member))
-			case (err == nil || errors.Is(err, errCheckRejected)) && time.Since(start) < h.stallAfter():
-				round.responsive = append(round.responsive, memberAddress(&member))
-			}
-		})
-	}
-	checks.Wait()
-	if len(round.responsive) == 0 {
-		round.silent = nil
-	}
 }

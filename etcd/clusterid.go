@@ -210,7 +210,7 @@ func (c *connection) verify(ctx context.Context) error {
 	}
 	err := c.guard.Verify(ctx, conn.server)
 	if errors.Is(err, onecluster.ErrForeign) {
-		c.leave(conn, err.Error())
+		c.leave(conn, c.alternatives(conn.server)[0], err.Error())
 		return fmt.Errorf("%s %w", conn.server, err)
 	}
 	conn.verified.Store(err == nil)

@@ -17,13 +17,8 @@ import (
 )
 
 const (
-	// minConnAge is how long the client stays with a member that it has recently left before. It limits the reconnect
-	// rate when the whole cluster has no leader.
-	minConnAge = time.Second
 	// problemMemory is how long the reason for leaving a member is considered current.
 	problemMemory = 10 * time.Second
-	// loneSilenceLimit is how long the only server may be silent. A new connection helps only behind a load balancer.
-	loneSilenceLimit = 2500 * time.Millisecond
 	// minBulkRead is the size in bytes that distinguishes part of a large reply from HTTP/2 pings and window updates,
 	// which a stuck member or its proxy still sends.
 	minBulkRead = 512
@@ -39,7 +34,6 @@ type connection struct {
 	setEndpoints func(...string) // gives gRPC a new list
 
 	probeCredentials credentials.TransportCredentials // for the connections of dialSide
-	probeKey         string
 	auth             *authenticator
 	guard            *onecluster.Guard // nil for a single server; see clusterid.go
 
@@ -64,27 +58,16 @@ func newConnection(servers []string) *connection {
 	return c
 }
 
-// hasAlternatives reports whether there are several servers.
-func (c *connection) hasAlternatives() bool {
+// alternatives returns all servers in order of preference, with the given one last.
+func (c *connection) alternatives(last string) []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.servers) > 1
+	return append(without(c.servers, last), last)
 }
 
-// alternatives returns all servers, with conn's last.
-func (c *connection) alternatives(conn *trackedConn) []string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return moveToEnd(c.servers, conn.server)
-}
-
-// moveToEnd returns a reordered copy of servers, or servers itself if it does not contain server.
-func moveToEnd(servers []string, server string) []string {
-	i := slices.Index(servers, server)
-	if i < 0 {
-		return servers
-	}
-	return slices.Concat(servers[:i], servers[i+1:], servers[i:i+1])
+// without returns a copy of servers that lacks server.
+func without(servers []string, server string) []string {
+	return slices.DeleteFunc(slices.Clone(servers), func(other string) bool { return other == server })
 }
 
 // current returns the connection that carries new requests, or nil. Others may be open while gRPC tries several servers
@@ -100,15 +83,6 @@ func (c *connection) current() *trackedConn {
 	return nil
 }
 
-// silenceLimit returns how long conn may take to deliver any data in response to a request. It exceeds the given
-// minimum if the server was slow to greet the client, so that a distant or overloaded cluster stays usable.
-func (c *connection) silenceLimit(conn *trackedConn, minimum time.Duration) time.Duration {
-	if !c.hasAlternatives() {
-		minimum = loneSilenceLimit
-	}
-	return max(minimum, 4*time.Duration(conn.firstRead.Load()))
-}
-
 // recordProblem records a problem for summary, without leaving the member.
 func (c *connection) recordProblem(conn *trackedConn, text string) {
 	c.mu.Lock()
@@ -116,43 +90,24 @@ func (c *connection) recordProblem(conn *trackedConn, text string) {
 	c.problems[conn.server] = problem{text, time.Now()}
 }
 
-// prefer moves server to the front of the list, which takes effect with the next leave.
-func (c *connection) prefer(server string) {
+// leave closes conn, and makes gRPC try the server next first. Requests in flight fail, and the client library resumes its watches on
+// the next connection.
+func (c *connection) leave(conn *trackedConn, next, reason string) {
+	servers := append([]string{next}, without(c.alternatives(conn.server), next)...)
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	i := slices.Index(c.servers, server)
-	c.servers = slices.Concat(c.servers[i:i+1], c.servers[:i], c.servers[i+1:])
-}
-
-// leave closes conn, if it is still open, and moves its server to the end of the list. Requests in flight fail, and the
-// client library resumes its watches on the next connection.
-func (c *connection) leave(conn *trackedConn, reason string) {
-	c.mu.Lock()
-	if !slices.Contains(c.open, conn) {
-		c.mu.Unlock()
-		return
-	}
-	stay := time.Since(c.problems[conn.server].at) < problemMemory && time.Since(conn.createdAt) < minConnAge
-	c.problems[conn.server] = problem{reason, time.Now()}
-	reorder := !stay && len(c.servers) > 1
-	if reorder {
-		c.servers = moveToEnd(c.servers, conn.server)
-	}
-	servers := c.servers
+	c.servers, c.problems[conn.server] = servers, problem{reason, time.Now()}
 	c.mu.Unlock()
-	if reorder {
+	if len(servers) > 1 {
 		c.setEndpoints(servers...)
 	}
-	if !stay {
-		conn.leftBecause.Store(&reason)
-		_ = conn.Close() // gRPC's next read fails, and it reconnects
-	}
+	conn.leftBecause.Store(&reason)
+	_ = conn.Close() // gRPC's next read fails, and it reconnects
 }
 
 // summary lists the members that have recently failed, and how. It returns "" for a single server, whose
 // errors need no summary, and for a nil connection.
 func (c *connection) summary() string {
-	if c == nil || !c.hasAlternatives() {
+	if c == nil || c.guard == nil {
 		return ""
 	}
 	c.mu.Lock()
@@ -242,8 +197,12 @@ func (c *trackedConn) Close() error {
 	return c.Conn.Close()
 }
 
-func (c *trackedConn) receivedSince(t time.Time) bool {
-	return c.createdAt.Add(time.Duration(c.lastRead.Load())).After(t)
+// describeDelay describes a member that has not answered a request since start.
+func (c *trackedConn) describeDelay(start time.Time) string {
+	if c.createdAt.Add(time.Duration(c.lastRead.Load())).After(start) {
+		return "does not complete requests"
+	}
+	return "does not respond"
 }
 
 func (c *trackedConn) receivedBulkSince(t time.Time) bool {

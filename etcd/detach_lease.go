@@ -98,6 +98,7 @@ func (s *store) keepAlive(ctx context.Context, lease clientv3.LeaseID) (entryLea
 	if err != nil { // r has closed its stream
 		return entryLease{}, s.mapError(clientv3.ContextError(ctx, err))
 	}
+	r.failures = 0
 	select {
 	case s.renewers <- r:
 	default:

@@ -54,7 +54,7 @@ func (s *store) dial(ctx context.Context, servers []string, o Options) error {
 	if err != nil && !disabled {
 		return err
 	}
-	check, cancel := context.WithTimeout(ctx, s.health.stallAfter())
+	check, cancel := context.WithTimeout(ctx, 2*s.health.stallAfter())
 	defer cancel()
 	switch {
 	case !disabled && s.checkProxy(check):
@@ -85,7 +85,7 @@ func (s *store) createClient(servers []string, o Options) error {
 		options = append(options, grpc.WithDisableServiceConfig()) // selects gRPC's default policy, pick_first
 	}
 	conn := newConnection(endpoints(servers))
-	conn.probeCredentials, conn.probeKey, conn.auth = probeCreds, s.root+"/", auth
+	conn.probeCredentials, conn.auth = probeCreds, auth
 	options = append(options, grpc.WithTransportCredentials(&trackingCredentials{creds, conn}))
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:            conn.servers,

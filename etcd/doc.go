@@ -40,8 +40,8 @@
 // After a long wait, the client reads the freezes at the same time. A candidate's read also has the other candidates' priorities.
 // A Once with a retention looks up a new key in the transaction that locks it, and unlocks it in the one that records its result.
 //
-// A hold that is older than an eighth of the TTL costs one read and one watch. While a client has such holds, each
-// renewal includes one read. With several endpoints, a client from [Open] also reads from each member at every renewal.
+// A hold that is older than an eighth of the TTL costs one read and one watch. An idle client that has a session or a watch
+// sends one read per renewal interval. With several endpoints, a client from [Open] sends one to each member.
 //
 // The driver acquires a free lock as a detached hold with two commits. A renewal with the original duration costs a
 // keepalive and a concurrent read, and then one commit. A release costs one commit, and another in the background.
@@ -63,11 +63,12 @@
 // TTL to become free. Clients then enforce the expiry of a detached hold, once both their own clock and a member's
 // have passed it. See docs/reference/stores/etcd.md.
 //
-// A client from [Dial] is connected to one member at a time. When a request has waited for 500 ms, the driver checks
-// that member, and moves to the next one if it has no leader or stays silent for another second while another
-// member responds. A request that was lost in an election is retried as soon as there is a new leader. A client from
-// [Open] uses all members, and the driver routes its requests and watches around one that is silent or lags. While it can
-// reach no member, the driver resets its gRPC connection backoff, at most once per second.
+// A client from [Dial] is connected to one member at a time. While it is idle, and when a request has waited for 250 ms,
+// the driver sends that member a linearizable read. After another 250 ms, it sends the same read to the other members, and
+// moves to one that completes it first and can renew a lease. A client from [Open] uses all members, and the driver routes its
+// requests and watches around those that are slower in the same way. While such a client can reach no member, the driver resets
+// its gRPC connection backoff, at most once per second. A request that was lost in an election is retried as soon as there is
+// a new leader.
 //
 // While etcd is slow but responds, the checks back off, and the timeout of a request grows from 3 s to at most 24 s. Clients
 // from [Open] that use the same etcd client, root and TTL share their checks.
@@ -104,9 +105,10 @@ package etcd
 //	etcd.go         Open and Dial; dial.go connects, using credentials.go for TLS and auth.go for passwords
 //	  connection.go moves the connection from one member to the next
 //	  clusterid.go  keeps it away from the servers of other clusters
-//	  health.go     finds out why requests are stalled; check.go sends its reads, and check_shared.go shares them
+//	  health.go     decides when to check a member; lag.go does so for an idle client
+//	  check.go      the rule for leaving one; check_own.go applies it for Dial, and check_shared.go for Open
 //	  overload.go   lengthens timeouts and pauses while etcd is slow
-//	  router.go     keeps a caller-supplied client away from silent members; reconnect.go resets its backoff
+//	  router.go     keeps a caller-supplied client away from sick members; reconnect.go resets its backoff
 //	queue.go        a session's queue operations, from Enter to Leave
 //	  dedup.go      makes Enter idempotent
 //	  batch.go      enters or leaves many queues in one transaction; txnlimit.go learns how many
@@ -118,13 +120,13 @@ package etcd
 //	session.go      the session's lifecycle; renew.go renews its lease
 //	  restore.go    ends a session whose writes were undone by a restore
 //	  verify.go     detects entries that another client has deleted
-//	  lag.go        detects a member whose watches would not report that
 //	detach.go       finds and extends detached entries; detach_create.go and detach_remove.go add and remove them
 //	  detach_lease.go  chooses and renews their leases
 //	  detach_expiry.go enforces their expiry after an election, using a member's clock from clock.go
 //	store.go        operations that need no session, along with register.go, count.go, watch.go and follow.go
 //	  list.go       reads a scope in pages
 //	  register_batch.go writes many work items in one transaction
+//	  register_lost.go determines the outcome of a write that got no reply
 //	  stopwatch.go  measures elapsed time
 //	authorize.go    makes older servers check the permissions of nested transactions
 //	layout.go       key names

@@ -109,7 +109,7 @@ func (o *Options) withDefaults() (Options, error) {
 // [recipes.ErrUnavailable], [recipes.ErrDenied], [recipes.ErrInvalid] or the context's error.
 //
 // Set DialKeepAliveTime to 10 s and DialKeepAliveTimeout to 3 s on the etcd client. The driver routes requests around a
-// member that stops responding, but only the keepalive can replace a connection that has died silently. Until then, the
+// member that lags or is silent, but only the keepalive can replace a connection that has died silently. Until then, the
 // etcd client logs a warning for each rerouted request. Routed requests bypass any wrappers of the client's KV, Lease
 // and Watcher.
 //

@@ -34,7 +34,7 @@ type frontedServer struct {
 	links []*faultlink.Link
 	addrs []string
 
-	latest      atomic.Int64 // index of the link that carried the latest request
+	latest      atomic.Int64 // index of the link that carried the latest request other than a check
 	connections sync.Map     // the keys are pairs of a link's index and a connection's number
 }
 
@@ -43,7 +43,8 @@ func startFronted(t *testing.T, server *etcdtest.Server) *frontedServer {
 	for i := range 3 {
 		link := newLink(t, server.Addr())
 		link.Observe(func(conn int, dir faultlink.Direction, data []byte) {
-			if dir == faultlink.Requests && strings.Contains(string(data), "/lockctl/") {
+			const check = "/lockctl/\x18" // the root, followed by the field for a limit
+			if dir == faultlink.Requests && strings.Count(string(data), "/lockctl/") > strings.Count(string(data), check) {
 				f.latest.Store(int64(i))
 				f.connections.Store([2]int{i, conn}, nil)
 			}
@@ -83,40 +84,26 @@ func TestShortRequestsLeaveSilentMember(t *testing.T) {
 	})
 }
 
-// TestClientLeavesUnusableMember covers members that respond, but cannot serve the client.
+// TestClientLeavesUnusableMember covers servers that refuse every request. See sick_test.go for those that lag.
 func TestClientLeavesUnusableMember(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
-	for name, fail := range map[string]func(ctx context.Context, local bool) error{
-		"no leader":        func(context.Context, bool) error { return rpctypes.ErrGRPCNoLeader },
-		"proxy to nothing": func(context.Context, bool) error { return status.Error(codes.Unavailable, "no upstream") },
-		"defragmenting": func(ctx context.Context, _ bool) error {
-			<-ctx.Done()
-			return ctx.Err()
-		},
-		"stuck disk": func(ctx context.Context, local bool) error {
-			if !local {
-				<-ctx.Done()
-			}
-			return ctx.Err()
-		},
+	for name, refusal := range map[string]error{
+		"no leader":        rpctypes.ErrGRPCNoLeader,
+		"proxy to nothing": status.Error(codes.Unavailable, "no upstream"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var broken atomic.Value // the address through which requests fail
-			o := etcdtest.Options()
-			o.GRPC = []grpc.ServerOption{grpc.ChainUnaryInterceptor(
-				func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-					authority := strings.Join(metadata.ValueFromIncomingContext(ctx, ":authority"), "")
-					broken.CompareAndSwap(nil, authority) // whichever member the client tries first
-					if read, _ := req.(*pb.RangeRequest); broken.Load() == authority {
-						if err := fail(ctx, read.GetSerializable()); err != nil {
-							return nil, err
-						}
-					}
-					return handle(ctx, req)
-				})}
-			c := dial(t, startFronted(t, etcdtest.StartWith(t, o)).url(), nil)
+			server := startIntercepted(t, func(ctx context.Context, _ any) error {
+				authority := strings.Join(metadata.ValueFromIncomingContext(ctx, ":authority"), "")
+				broken.CompareAndSwap(nil, authority) // whichever member the client tries first
+				if broken.Load() == authority {
+					return refusal
+				}
+				return nil
+			})
+			c := dial(t, startFronted(t, server).url(), nil)
 			unlock(t, lock(t, c, "job"))
 		})
 	}

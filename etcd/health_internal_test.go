@@ -29,7 +29,7 @@ func TestTimeoutGrowsOnlyWhileTheMemberResponds(t *testing.T) {
 			start := time.Now()
 			time.Sleep(s.attemptTimeout())
 			if responds {
-				s.health.slow.recordResponse()
+				s.health.slow.recordResponse(time.Now())
 			}
 			s.health.slow.recordStall(start, false)
 		}

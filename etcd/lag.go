@@ -3,40 +3,78 @@ package etcd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// A follower whose disk is stuck still forwards renewals, but its watches deliver nothing, so a holder would miss the
-// deletion of its entry. While a session watches its own entries, each renewal therefore includes a linearizable read,
-// which a member serves only after it has caught up. A watch can also be slow on a healthy member, so the read checks
-// that those entries exist.
+// A follower whose disk is stuck still forwards renewals and answers progress requests, but its watches deliver nothing. An idle
+// client therefore confirms once per renewal interval that its member is current. A watch can also be slow on a healthy member, so
+// a holder uses that read to check its entries.
 
-// maxCheckedEntries bounds the cost of a lag check. Of more entries, each check takes a random sample.
+// maxCheckedEntries bounds the cost of that check. Of more entries, each check takes a random sample.
 const maxCheckedEntries = 64
 
-var errLagging = errors.New("the member renews the lease but does not apply writes, possibly because its disk is stuck")
+var errLagging = &driverError{driver.ErrLagging, errors.New("the etcd member lags behind its cluster, and the client has found no better one")}
 
-// startLagCheck sends the read. The returned channel is closed unless the read times out. It is nil if the session
-// watches none of its entries.
-func (s *session) startLagCheck(ctx context.Context) <-chan struct{} {
-	if s.own.empty() {
-		return nil
+// confirm records that the member was current at the given time.
+func (h *healthChecker) confirm(at time.Time) {
+	if age := int64(at.Sub(h.createdAt)); age > h.confirmedAt.Load() {
+		h.confirmedAt.Store(age)
 	}
-	passed := make(chan struct{})
-	s.running.Go(func() {
-		ctx, cancel := context.WithCancel(ctx)
+}
+
+// unconfirmedFor returns how long the member has not been known to be current, counting from start at the earliest.
+func (h *healthChecker) unconfirmedFor(start time.Time) time.Duration {
+	return min(time.Since(start), time.Since(h.createdAt)-time.Duration(h.confirmedAt.Load()))
+}
+
+// keepConfirming checks the member of a watch until ctx is done, or returns errLagging after half a TTL without a confirmation.
+func (h *healthChecker) keepConfirming(ctx context.Context) error {
+	start, interval := time.Now(), h.renewalInterval()
+	limit := interval + max(interval, h.store.requestTimeout)
+	for {
+		age := h.unconfirmedFor(start)
+		if age >= limit {
+			return fmt.Errorf("%w: no quorum read has completed for %v", errLagging, limit)
+		}
+		if age >= interval {
+			h.requestCheck()
+		}
+		// The extra eighth lets the read of a renewal come first.
+		if err := retry.Sleep(ctx, min(max(interval-age, 0)+interval/8, limit-age)); err != nil {
+			return err
+		}
+	}
+}
+
+// startChecks sends the read that accompanies a renewal, unless other requests have just confirmed the member. The returned context
+// ends when the entries have been checked, or when that has stalled, which must not delay the renewal.
+func (s *session) startChecks(ctx context.Context) (context.Context, context.CancelFunc) {
+	health, idle := s.store.health, s.own.empty()
+	if (idle || s.store.usesAllMembers()) && health.unconfirmedFor(s.start) >= health.renewalInterval()/2 {
+		health.requestCheck()
+	}
+	checking, checked := context.WithTimeout(ctx, health.stallAfter())
+	started := !idle && s.running.Go(func() {
+		defer checked()
+		ctx, cancel := s.store.attemptContext(s.ctx)
 		defer cancel()
-		defer context.AfterFunc(s.ctx, cancel)()
-		err := s.checkEntries(noDeadline{ctx}, s.own.sample(maxCheckedEntries))
-		// etcd catches up before it checks the auth token, so a rejection will do. Other errors are no sign of lag.
-		if err == nil || ctx.Err() == nil && !errors.Is(serverError(err), rpctypes.ErrTimeout) {
-			close(passed)
+		if checkError(s.checkEntries(ctx, s.own.sample(maxCheckedEntries))) != nil {
+			health.requestCheck()
+		} else if !s.store.usesAllMembers() {
+			health.confirm(time.Now())
 		}
 	})
-	return passed
+	if !started {
+		checked()
+	}
+	return checking, checked
 }
 
 // checkEntries sends a linearizable read. If any of the entries is gone, all of them must be verified again.
@@ -61,25 +99,4 @@ func (s *session) checkEntries(ctx context.Context, entries []*handle) error {
 		return s.checkEntries(ctx, entries[:len(entries)/2])
 	}
 	return err
-}
-
-// awaitLagCheck returns errLagging if the member has not caught up by the time that ctx is done.
-func (s *session) awaitLagCheck(ctx context.Context, passed <-chan struct{}) error {
-	if passed == nil {
-		return nil
-	}
-	brief := s.store.health.stallAfter() / 2
-	for slow := time.After(brief); ; {
-		select {
-		case <-passed:
-			return nil
-		case <-ctx.Done():
-			return errLagging
-		case <-slow:
-			// If local reads fail too, the cause is the network, an election or a login, none of which should end a hold.
-			if _, err := s.store.health.check(brief, localRead(s.store.root+"/")); err != nil && !errors.Is(err, errCheckRejected) {
-				return nil
-			}
-		}
-	}
 }

@@ -2,9 +2,7 @@ package etcd_test
 
 import (
 	"context"
-	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -22,54 +20,6 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
-
-// TestHolderNoticesDeletionDespiteStuckMember uses a follower that forwards renewals, but delivers no events.
-// If the client can fail over, it loses only the deleted lock. Otherwise, the hold ends at its deadline.
-func TestHolderNoticesDeletionDespiteStuckMember(t *testing.T) {
-	tier.RealTime(t)
-	t.Parallel()
-	const ttl = 12 * time.Second
-	for _, kind := range []string{"Dial", "Open", "Dial alone", "Open alone"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			cluster := etcdtest.StartCluster(t, 3)
-			leader := cluster.Leader(t)
-			stuck := cluster.Members[(slices.Index(cluster.Members, leader)+1)%3]
-			healthy := newLink(t, leader.Addr())
-			healthy.Refuse() // until the holder's watch is on the other member
-			addrs := []string{stuck.Addr(), healthy.Addr()}
-			alone := strings.HasSuffix(kind, "alone")
-			if alone {
-				addrs = addrs[:1]
-			}
-			var c *recipes.Client
-			reconnect := func() {}
-			if strings.HasPrefix(kind, "Dial") {
-				c = dial(t, "etcd://"+strings.Join(addrs, ","), &etcd.Options{TTL: ttl})
-			} else {
-				user := stuck.ClientAt(t, addrs...)
-				c, reconnect = openWithClient(t, user, ttl), user.ActiveConnection().ResetConnectBackoff
-				t.Cleanup(func() { require.NoError(t, c.Close()) })
-			}
-			hold, other := lock(t, c, "job"), lock(t, c, "other")
-			eventually(t, "the verification at the first renewal to end", func() bool { return stuck.Calls()["LeaseKeepAlive"] >= 2 })
-			healthy.Resume()
-			reconnect()
-			cluster.BlockWrites(t, stuck)
-			require.NoError(t, context.Cause(hold.Context()))
-			_, err := leader.Client(t).Delete(t.Context(), "/lockctl/lock/job/", clientv3.WithPrefix())
-			require.NoError(t, err)
-
-			start := time.Now()
-			eventually(t, "the hold to end", func() bool { return hold.Context().Err() != nil })
-			t.Logf("after %v: %v", time.Since(start), context.Cause(hold.Context()))
-			require.ErrorIs(t, context.Cause(hold.Context()), recipes.ErrLost)
-			if !alone {
-				require.NoError(t, context.Cause(other.Context()))
-			}
-		})
-	}
-}
 
 // A silentWatchStream delivers no events.
 type silentWatchStream struct{ grpc.ClientStream }

@@ -26,13 +26,15 @@ const (
 // A slowLog remembers the recent signs of overload. It is safe for concurrent use.
 type slowLog struct {
 	mu          sync.Mutex
-	respondedAt time.Time // when a member with a leader last answered a check
+	respondedAt time.Time // when a member last completed a check
 	rejectedAt  time.Time // when a member last rejected a write because it is behind
 	slowest     time.Duration
 	endedAt     time.Time // when the slowest request ended
 }
 
-func (l *slowLog) recordResponse() {
+// recordResponse records the reply to a check that was sent at start.
+func (l *slowLog) recordResponse(start time.Time) {
+	l.recordStall(start, true)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.respondedAt = time.Now()

@@ -18,12 +18,12 @@ import (
 // does not report when a renewal was sent. KeepAliveOnce opens a stream for each call, which with password
 // authentication costs a slow hash and a commit.
 type renewer struct {
-	ctx    context.Context // parent of the stream's context
-	sem    chan struct{}   // held during a renewal; guards the fields below
-	stream pb.Lease_LeaseKeepAliveClient
-	cancel context.CancelFunc
-	failed bool  // a stream or a lag check has failed since the last renewal
-	seen   int64 // the store's latest revision at the last renewal
+	ctx      context.Context // parent of the stream's context
+	sem      chan struct{}   // held during a renewal; guards the fields below
+	stream   pb.Lease_LeaseKeepAliveClient
+	cancel   context.CancelFunc
+	failures int   // renewals that have failed on their stream since the last success
+	seen     int64 // the store's latest revision at the last renewal
 }
 
 // Renew sends one renewal. A leader that is a second behind in applying writes refuses it. Renew then takes about as long as
@@ -44,32 +44,31 @@ func (s *session) renewOnce(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	s.store.health.checkIdleWatches()
-	ctx, done := s.store.health.trackRenewal(ctx)
-	defer done()
-	if !r.failed {
-		s.store.health.renewing.Add(1)
-		defer s.store.health.renewing.Add(-1)
+	checking, cancel := s.startChecks(ctx)
+	defer cancel()
+	tracked, done := s.store.health.track(ctx, true)
+	resp, err := r.renew(tracked, s.store, s.lease)
+	if err != nil && tracked.Err() != nil {
+		err = tracked.Err()
 	}
-	lagCheck := s.startLagCheck(ctx)
-	resp, err := r.renew(ctx, s.store, s.lease)
+	done()
 	switch {
-	case err == nil && resp.TTL <= 0:
-		err = rpctypes.ErrLeaseNotFound
-	case err == nil:
-		// Behind a proxy, these are the only signs of a restore. A member may lag, but rarely by a whole renewal
-		// interval.
-		if r.failed || resp.Header.GetRevision() < r.seen {
-			s.verifySoon()
-		}
-		r.failed, r.seen = false, s.store.seen.Load()
-		s.store.health.observeTerm(resp.Header.GetRaftTerm())
-		err = s.awaitLagCheck(ctx, lagCheck)
-		r.failed = err != nil
-	case err != nil && ctx.Err() != nil:
-		err = ctx.Err()
+	case err != nil:
+		return s.store.mapError(err)
+	case resp.TTL <= 0:
+		return s.store.mapError(rpctypes.ErrLeaseNotFound)
 	}
-	return s.store.mapError(err)
+	// Behind a proxy, these are the only signs of a restore. A member may lag, but rarely by a whole renewal interval.
+	if r.failures > 0 || resp.Header.GetRevision() < r.seen {
+		s.verifySoon()
+	}
+	r.failures, r.seen = 0, s.store.seen.Load()
+	s.store.health.observeTerm(resp.Header.GetRaftTerm())
+	<-checking.Done()
+	if s.store.health.unconfirmedFor(s.start) > s.ttl {
+		return errLagging
+	}
+	return nil
 }
 
 // renew restarts a lease's TTL.
@@ -108,10 +107,10 @@ func (r *renewer) renewOnStream(ctx context.Context, s *store, lease clientv3.Le
 // cannot be mistaken for the reply to the next request.
 func (r *renewer) keepAlive(ctx context.Context, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
 	stop := context.AfterFunc(ctx, r.cancel)
-	resp, err := r.exchange(&pb.LeaseKeepAliveRequest{ID: int64(lease)})
+	resp, err := exchange(r.stream, lease)
 	if !stop() || err != nil {
 		r.close()
-		r.failed = true
+		r.failures++
 	}
 	return resp, err
 }
@@ -123,24 +122,25 @@ func (r *renewer) close() {
 	}
 }
 
-// open waits for a new stream until ctx is done. The stream lasts as long as parent.
+// open waits for a new stream until ctx is done. The stream lasts as long as parent. A member that the router avoids gets every
+// other attempt, because it may be the only one that can renew (see check.go).
 func (r *renewer) open(ctx, parent context.Context, s *store) error {
 	streamCtx, cancel := context.WithCancel(clientv3.WithRequireLeader(parent))
 	defer context.AfterFunc(ctx, cancel)()
-	stream, err := pb.NewLeaseClient(s.router).LeaseKeepAlive(streamCtx, grpc.WaitForReady(true))
+	route := routeOption{toAvoided: r.failures > 0 && r.failures%2 == 0}
+	stream, err := pb.NewLeaseClient(s.router).LeaseKeepAlive(streamCtx, grpc.WaitForReady(true), route)
 	if err != nil {
 		cancel()
 		return err
 	}
-	s.router.onSilence(stream, cancel)
 	s.detectProxy(streamCtx, cancel)
 	r.stream, r.cancel = stream, cancel
 	return nil
 }
 
-func (r *renewer) exchange(req *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
-	if err := r.stream.Send(req); err != nil && !errors.Is(err, io.EOF) {
+func exchange(stream pb.Lease_LeaseKeepAliveClient, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
+	if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease)}); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	return r.stream.Recv() // if Send returned io.EOF, Recv returns the actual error
+	return stream.Recv() // if Send returned io.EOF, Recv returns the actual error
 }

@@ -16,27 +16,32 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// A caller-supplied client sends each request to the next member, even to a silent one. The driver can neither close
+// A caller-supplied client sends each request to the next member, even to a sick one. The driver can neither close
 // that connection nor replace the load balancer. But gRPC asks a call's credentials for headers after it has picked a
 // member and before it sends anything, so credentials that fail can reject the pick. Repeating such a call is safe.
 
 const (
-	// maxRejections bounds the rejected picks of one call, because the silent member may be the only one left.
+	// maxRejections bounds the rejected picks of one call, because an avoided member may be the only one left.
 	maxRejections = 8
-	// silenceMemory is how long a member counts as silent if no further check reaches it. Its connection is then
-	// probably closed.
-	silenceMemory = 5 * time.Second
+	// avoidFor is how long a member is avoided after it was last found behind. A slow disk passes some checks.
+	avoidFor = 5 * time.Second
 )
 
-// A router keeps the requests of a caller-supplied client away from silent members. It identifies members by address.
+// A router keeps the requests of a caller-supplied client away from members that are behind. It identifies members by address.
 type router struct {
 	store  *store
-	active atomic.Bool             // silent is not empty
+	active atomic.Bool             // avoided is not empty
 	client func() *clientv3.Client // has the KV, Lease and Watcher that send through the router
 
 	mu      sync.Mutex
-	silent  map[string]time.Time // when a check of each silent member last timed out
+	avoided map[string]time.Time // when each member was last found behind
 	streams map[*routedStream]struct{}
+}
+
+// A routeOption can reverse the router's choice for one call.
+type routeOption struct {
+	grpc.EmptyCallOption
+	toAvoided bool
 }
 
 type routedStream struct {
@@ -45,7 +50,7 @@ type routedStream struct {
 }
 
 func newRouter(s *store) *router {
-	r := &router{store: s, silent: map[string]time.Time{}, streams: map[*routedStream]struct{}{}}
+	r := &router{store: s, avoided: map[string]time.Time{}, streams: map[*routedStream]struct{}{}}
 	r.client = sync.OnceValue(func() *clientv3.Client {
 		return &clientv3.Client{
 			KV:      clientv3.NewKVFromKVClient(pb.NewKVClient(r), s.client),
@@ -95,10 +100,10 @@ func (r *router) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 	return stream, err
 }
 
-// route repeats call until gRPC picks a member that is not silent.
+// route repeats call until gRPC picks a member that is not avoided.
 func (r *router) route(opts []grpc.CallOption, call func([]grpc.CallOption) error) error {
 	for i := 0; i < maxRejections && r.active.Load(); i++ {
-		filter := &memberFilter{router: r}
+		filter := &memberFilter{router: r, toAvoided: slices.Contains(opts, grpc.CallOption(routeOption{toAvoided: true}))}
 		err := call(append(slices.Clip(opts), grpc.PerRPCCredentials(filter)))
 		if err == nil || !filter.rejected.Load() || filter.accepted.Load() {
 			return err
@@ -107,17 +112,18 @@ func (r *router) route(opts []grpc.CallOption, call func([]grpc.CallOption) erro
 	return call(opts)
 }
 
-// A memberFilter fails a call before it is sent to a silent member. Interceptors may retry, so it can see several picks.
+// A memberFilter fails a call before it is sent to the wrong member. Interceptors may retry, so it can see several picks.
 type memberFilter struct {
 	router             *router
+	toAvoided          bool
 	accepted, rejected atomic.Bool
 }
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.
 func (f *memberFilter) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
-	if member, _ := peer.FromContext(ctx); f.router.isSilent(memberAddress(member)) {
+	if f.router.avoids(memberOf(ctx)) != f.toAvoided {
 		f.rejected.Store(true)
-		return nil, status.Error(codes.Unavailable, "lockctl skipped a member that does not respond")
+		return nil, status.Error(codes.Unavailable, "lockctl skipped a member that lags or does not respond")
 	}
 	f.accepted.Store(true)
 	return map[string]string{}, nil
@@ -126,28 +132,27 @@ func (f *memberFilter) GetRequestMetadata(ctx context.Context, _ ...string) (map
 // RequireTransportSecurity implements credentials.PerRPCCredentials.
 func (*memberFilter) RequireTransportSecurity() bool { return false }
 
-// memberAddress returns "" if gRPC has not picked a member.
-func memberAddress(p *peer.Peer) string {
-	if p == nil || p.Addr == nil {
-		return ""
+// memberOf returns the address of the member that gRPC has picked for a call, or "".
+func memberOf(ctx context.Context) string {
+	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
+		return p.Addr.String()
 	}
-	return p.Addr.String()
+	return ""
 }
 
-func (r *router) isSilent(member string) bool {
+func (r *router) avoids(member string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	_, ok := r.silent[member]
+	_, ok := r.avoided[member]
 	return ok
 }
 
-// onSilence calls abort, which must not block, if the stream's member is found silent while the stream is open.
-func (r *router) onSilence(stream grpc.ClientStream, abort func()) {
+// onAvoid calls abort, which must not block, if the stream's member is found behind while the stream is open.
+func (r *router) onAvoid(stream grpc.ClientStream, abort func()) {
 	if r.store.conn != nil { // the driver closes its own connection instead
 		return
 	}
-	member, _ := peer.FromContext(stream.Context())
-	routed := &routedStream{member: memberAddress(member), abort: abort}
+	routed := &routedStream{member: memberOf(stream.Context()), abort: abort}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.streams[routed] = struct{}{}
@@ -158,23 +163,23 @@ func (r *router) onSilence(stream grpc.ClientStream, abort func()) {
 	})
 }
 
-// update records a round of checks. It reports whether a member has become silent, and whether the last silent member
-// has recovered or was forgotten.
-func (r *router) update(silent, responsive []string) (found, cleared bool) {
+// update records a round of checks. It reports whether a member has fallen behind, and whether the router has stopped avoiding any.
+func (r *router) update(behind []string) (found, cleared bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.silent, func(member string, at time.Time) bool {
-		return slices.Contains(responsive, member) || time.Since(at) > silenceMemory
-	})
-	for _, member := range silent {
-		found = found || r.silent[member].IsZero()
-		r.silent[member] = time.Now()
+	for _, member := range behind {
+		found = found || r.avoided[member].IsZero()
+		r.avoided[member] = time.Now()
 	}
-	wasActive := r.active.Swap(len(r.silent) > 0)
+	all := len(r.avoided) >= len(r.store.client.Endpoints())
+	maps.DeleteFunc(r.avoided, func(member string, at time.Time) bool {
+		return time.Since(at) > avoidFor || all && !slices.Contains(behind, member)
+	})
+	wasActive := r.active.Swap(len(r.avoided) > 0)
 	for stream := range r.streams {
-		if slices.Contains(silent, stream.member) {
+		if slices.Contains(behind, stream.member) {
 			stream.abort()
 		}
 	}
-	return found, wasActive && len(r.silent) == 0
+	return found, wasActive && len(r.avoided) == 0
 }

@@ -22,6 +22,7 @@ type session struct {
 	store *store
 	lease clientv3.LeaseID
 	ttl   time.Duration
+	start time.Time
 	done  chan struct{}
 	end   func() // closes done, once
 	names entryNames
@@ -48,7 +49,7 @@ type session struct {
 }
 
 func newSession(s *store, lease clientv3.LeaseID, ttl time.Duration) *session {
-	sess := &session{store: s, lease: lease, ttl: ttl, done: make(chan struct{})}
+	sess := &session{store: s, lease: lease, ttl: ttl, start: time.Now(), done: make(chan struct{})}
 	sess.end = sync.OnceFunc(func() { close(sess.done) })
 	sess.names = entryNames{lease: lease, present: map[string]presentEntries{}, ids: map[string]struct{}{}}
 	sess.dedup = dedupKeys{prefix: s.dedupPrefix(sess.ID()), idle: map[string]int64{}}

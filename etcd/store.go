@@ -146,6 +146,7 @@ func (s *store) probe(ctx context.Context) error {
 		resp, err := s.api().Get(ctx, s.root+"/", clientv3.WithCountOnly())
 		if err == nil {
 			s.health.observeQuorum(resp.Header)
+			s.observeRevision(resp.Header.Revision)
 		}
 		return err
 	})
@@ -196,7 +197,7 @@ func (s *store) attemptContext(ctx context.Context) (context.Context, context.Ca
 // limit returns the context for a request. It ends after timeout, or once the request is probably lost.
 func (s *store) limit(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
-	ctx, done := s.health.track(ctx)
+	ctx, done := s.health.track(ctx, false)
 	return ctx, func() {
 		done()
 		cancel()

@@ -80,10 +80,10 @@ func (s *store) watchOnce(ctx context.Context, scope driver.Scope, listTimeout *
 // receive watches scope from the given revision, and passes each response to handle until an error occurs. A response
 // without a header is a sign of life from a proxy that reports no progress.
 func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, watchdog *time.Timer, handle func(*pb.WatchResponse)) error {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
 	var requests sync.WaitGroup
 	defer requests.Wait()
-	defer cancel()
+	defer cancel(nil)
 	resetWatchdog := func() { watchdog.Reset(watchTimeout) }
 	if scope.Lazy {
 		resetWatchdog = func() {}
@@ -93,9 +93,10 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 	if err != nil {
 		return s.mapError(err)
 	}
-	s.router.onSilence(stream, func() { watchdog.Reset(0) })
+	s.router.onAvoid(stream, func() { watchdog.Reset(0) })
 	responses, isMember := make(chan struct{}, 1), make(chan struct{})
 	foundMember := sync.OnceFunc(func() { close(isMember) })
+	requests.Go(func() { cancel(s.health.keepConfirming(ctx)) })
 	for created := false; ; created = true {
 		resp, err := stream.Recv()
 		probed := err == nil && created && resp.Created // the response to watchProbe
@@ -113,6 +114,8 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 			resp, err = &pb.WatchResponse{}, probeError(resp)
 		case err == nil:
 			err = watchError(resp)
+		case errors.Is(context.Cause(ctx), driver.ErrLagging):
+			err = context.Cause(ctx)
 		}
 		if err != nil {
 			return s.mapError(err)

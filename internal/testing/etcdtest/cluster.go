@@ -127,7 +127,9 @@ func (c *Cluster) Rejoin(member *Server) {
 	}
 }
 
-// BlockWrites keeps a member from applying writes until the test ends, as a stuck disk does.
-func (c *Cluster) BlockWrites(t testing.TB, member *Server) {
-	t.Cleanup(c.embedded(member).BlockWrites())
+// BlockWrites keeps a member from applying writes until unblock is called or the test ends, as a stuck disk does.
+func (c *Cluster) BlockWrites(t testing.TB, member *Server) (unblock func()) {
+	unblock = sync.OnceFunc(c.embedded(member).BlockWrites())
+	t.Cleanup(unblock)
+	return unblock
 }

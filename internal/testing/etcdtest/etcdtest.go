@@ -262,7 +262,7 @@ const LagCheck = "LagCheck"
 func countsOneKey(r *pb.RangeRequest) bool { return r.GetCountOnly() && len(r.RangeEnd) == 0 }
 
 func isHealthCheck(r *pb.RangeRequest) bool {
-	return countsOneKey(r) && r.Serializable && strings.HasSuffix(string(r.Key), "/")
+	return countsOneKey(r) && r.Limit > 0 && strings.HasSuffix(string(r.Key), "/")
 }
 
 func isLagCheck(txn *pb.TxnRequest) bool {
