@@ -149,9 +149,6 @@ func (r *router) avoids(member string) bool {
 
 // onAvoid calls abort, which must not block, if the stream's member is found behind while the stream is open.
 func (r *router) onAvoid(stream grpc.ClientStream, abort func()) {
-	if r.store.conn != nil { // the driver closes its own connection instead
-		return
-	}
 	routed := &routedStream{member: memberOf(stream.Context()), abort: abort}
 	r.mu.Lock()
 	defer r.mu.Unlock()

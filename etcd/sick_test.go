@@ -156,6 +156,7 @@ func TestClientsLeaveStuckFollower(t *testing.T) {
 		}
 		unlock(t, next.Granted(t))
 		v.until(t, "a later lock", func() bool { return v.locks["later"] == 1 })
+		v.until(t, "a move without an outage", func() bool { return v.lost == 0 })
 		testwait.Await(t, deleted.Context().Done(), "the holder to notice the deletion")
 		require.ErrorIs(t, context.Cause(deleted.Context()), recipes.ErrLost)
 		awaitRenewedFor(t, ttl/8, kept)

@@ -44,8 +44,11 @@ func (s *store) keepWatching(ctx context.Context, sink func(driver.Event), watch
 		defer cancel(nil)
 		watchdog := time.AfterFunc(watchTimeout, func() { cancel(errWatchTimeout) })
 		defer watchdog.Stop()
+		conn := s.conn.current()
 		err := watch(attempt, watchdog)
 		switch {
+		case errors.Is(err, errWatchMoved), conn != nil && conn.leftBecause.Load() != nil: // a better member is ready
+			return nil
 		case errors.Is(context.Cause(attempt), errWatchTimeout):
 			return errWatchTimeout
 		case errors.Is(err, rpctypes.ErrCompacted): // etcd is reachable; the watch only fell behind
@@ -93,7 +96,7 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 	if err != nil {
 		return s.mapError(err)
 	}
-	s.router.onAvoid(stream, func() { watchdog.Reset(0) })
+	s.router.onAvoid(stream, func() { cancel(errWatchMoved) })
 	responses, isMember := make(chan struct{}, 1), make(chan struct{})
 	foundMember := sync.OnceFunc(func() { close(isMember) })
 	requests.Go(func() { cancel(s.health.keepConfirming(ctx)) })
@@ -114,7 +117,7 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 			resp, err = &pb.WatchResponse{}, probeError(resp)
 		case err == nil:
 			err = watchError(resp)
-		case errors.Is(context.Cause(ctx), driver.ErrLagging):
+		case isAny(context.Cause(ctx), driver.ErrLagging, errWatchMoved):
 			err = context.Cause(ctx)
 		}
 		if err != nil {
