@@ -44,6 +44,7 @@ need_rest() {
 	need prometheus-alertmanager command -v prometheus-alertmanager
 	need mmdebstrap command -v mmdebstrap
 	need systemd command -v systemd-analyze
+	need strace command -v strace
 	need jq command -v jq
 	need curl command -v curl
 	need docker-compose command -v docker-compose

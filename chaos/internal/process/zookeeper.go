@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
 	"github.com/lockctl/lockctl/internal/server/freeport"
@@ -103,7 +102,7 @@ func (z *zkStore) connect(n *Network) error {
 			}
 			n.listeners, z.quorumProxies[from][to] = append(n.listeners, listener), listener.Addr().String()
 			n.accept(listener, func(conn net.Conn) {
-				awaitLeader(m.quorum)
+				zkserver.AwaitLeader(m.quorum)
 				quorum.Serve(conn)
 			})
 		}
@@ -120,17 +119,6 @@ func (z *zkStore) connect(n *Network) error {
 		}
 	}
 	return nil
-}
-
-// awaitLeader waits briefly until a newly elected leader listens on its quorum port. A follower retries a refused
-// connection. If the proxy accepted and then closed it instead, the election would take initLimit ticks longer.
-func awaitLeader(addr string) {
-	for begin := time.Now(); time.Since(begin) < time.Second; time.Sleep(20 * time.Millisecond) {
-		if conn, err := net.Dial("tcp", addr); err == nil {
-			_ = conn.Close()
-			return
-		}
-	}
 }
 
 // configure writes server i's configuration, using its links as the addresses of the other servers.

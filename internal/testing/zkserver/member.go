@@ -27,6 +27,11 @@ type member struct {
 	dir       string
 	addr      string // the client address
 	classPath string // for the next start
+
+	// Only the members of a Server have these.
+	quorum   string               // the address at which it accepts followers
+	election int                  // the port for elections
+	links    map[int]*quorumProxy // to the other members' quorum addresses; see StartLaggable
 }
 
 // newMember prepares a server that has no configuration yet.

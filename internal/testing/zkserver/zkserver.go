@@ -64,8 +64,10 @@ const RequireSASL = "zookeeper.sessionRequireClientSASLAuth=true"
 // StartStock is like Start, but with the timings of zoo_sample.cfg, under which a failover can take more than 10 s.
 func StartStock(t testing.TB, n int) *Server {
 	t.Helper()
-	return Start(t, n, "tickTime=2000", "initLimit=10", "syncLimit=5", "maxSessionTimeout=40000")
+	return Start(t, n, stockTimings...)
 }
+
+var stockTimings = []string{"tickTime=2000", "initLimit=10", "syncLimit=5", "maxSessionTimeout=40000"}
 
 // StartForBenchmark is like Start, but enables the optimizing JIT compiler, for benchmarks.
 func StartForBenchmark(t testing.TB, n int) *Server {
@@ -78,31 +80,51 @@ func serve(scope *testserver.Scope, n int, jvmFlags, extra []string) (*Server, e
 	if err != nil {
 		return nil, err
 	}
-	s, settings := &Server{}, slices.Clone(extra)
-	for i := range n {
+	s, err := prepare(scope, n, classPath, jvmFlags)
+	if err != nil {
+		return nil, err
+	}
+	for i, m := range s.members {
+		if err := m.configure(i+1, slices.Concat(extra, s.addresses(nil))); err != nil {
+			return nil, err
+		}
+	}
+	return s, run(s.members...)
+}
+
+// prepare creates n members that have ports, but no configuration.
+func prepare(scope *testserver.Scope, n int, classPath string, jvmFlags []string) (*Server, error) {
+	s := &Server{}
+	for range n {
 		m, err := newMember(scope, classPath, jvmFlags)
 		if err != nil {
 			return nil, err
 		}
 		s.members = append(s.members, m)
-		if n == 1 {
-			host, port, _ := strings.Cut(m.addr, ":")
-			settings = append(settings, "clientPortAddress="+host, "clientPort="+port)
-			break
-		}
-		quorum, quorumErr := freeport.Port()
+		quorum, quorumErr := freeport.Addr()
 		election, electionErr := freeport.Port()
 		if err := errors.Join(quorumErr, electionErr); err != nil {
 			return nil, err
 		}
-		settings = append(settings, fmt.Sprintf("server.%d=127.0.0.1:%d:%d;%s", i+1, quorum, election, m.addr))
+		m.quorum, m.election = quorum, election
+	}
+	return s, nil
+}
+
+// addresses returns the lines of zoo.cfg with the members' addresses. Each link that is not nil replaces a quorum address.
+func (s *Server) addresses(links map[int]*quorumProxy) (lines []string) {
+	if len(s.members) == 1 {
+		host, port, _ := strings.Cut(s.members[0].addr, ":")
+		return []string{"clientPortAddress=" + host, "clientPort=" + port}
 	}
 	for i, m := range s.members {
-		if err := m.configure(i+1, settings); err != nil {
-			return nil, err
+		quorum := m.quorum
+		if links[i] != nil {
+			quorum = links[i].addr
 		}
+		lines = append(lines, fmt.Sprintf("server.%d=%s:%d;%s", i+1, quorum, m.election, m.addr))
 	}
-	return s, run(s.members...)
+	return lines
 }
 
 func start(t testing.TB, n int, jvmFlags, extra []string) *Server {
