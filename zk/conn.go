@@ -36,6 +36,9 @@ func dialConn(servers []string, timeout time.Duration, o *Options, guard *oneclu
 	if err != nil {
 		return nil, err
 	}
+	if o.DisconnectIsLoss {
+		transport.Stay()
+	}
 	return &conn{lib: lib, transport: transport, budget: newBudget(lib)}, nil
 }
 

@@ -89,6 +89,11 @@
 // switches servers if the current one answers neither a renewal nor a ping in time. With Options.DisconnectIsLoss, a broken
 // connection ends the session instead.
 //
+// A server can also respond, but lag. Each connection therefore syncs about as often as a session is renewed. If any reply
+// is overdue, which is after 250 ms with the default TTL, the client opens and closes a session on every server, and moves if
+// another is clearly faster than its own. Register writes in flight finish first. While no server is better, those comparisons
+// become as rare as 4 to 8 per TTL. A connection that uses [Dialer] cannot compare servers, so it tries the next one once.
+//
 // Close ends a session that Dial created, using another connection if the current server does not respond. On a
 // connection that was passed to Open, Close only removes the client's entries.
 //
@@ -133,6 +138,7 @@ package zk
 //	  budget.go           limits the total size of a session's ephemeral paths
 //	store.go              driver.Store: opens ZooKeeper sessions, and closes the unclaimed ones
 //	  list.go, register.go  List and Swap; reader.go reads queues for them and for Watch
+//	  current.go          checks that the server of a session is current
 //	  catchup.go          makes the server catch up before a read
 //	  register_swap_batch.go  writes many work items in one transaction
 //	  requestlimit.go     keeps all batches below jute.maxbuffer, and headroom.go within hard quotas

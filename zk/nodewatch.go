@@ -89,6 +89,9 @@ func newNodeWatcher(s *store, scope driver.Scope, sink func(driver.Event)) *node
 
 func (w *nodeWatcher) run(ctx context.Context) (err error) {
 	w.zk, err = w.store.freshSession(ctx, freshnessOf(w.scope))
+	if err == nil && w.zk.checkCurrent() != nil { // only a sync counts, and keepSyncing may be waiting to retry
+		err = w.store.withConnectTimeout(ctx, w.zk.sync)
+	}
 	if err != nil {
 		return err
 	}
@@ -110,6 +113,9 @@ func (w *nodeWatcher) loop(ctx context.Context) error {
 	ticker := time.NewTicker(connCheckInterval)
 	defer ticker.Stop()
 	for {
+		if err := w.zk.checkCurrent(); err != nil {
+			return err
+		}
 		if w.pending == 0 && !w.synced {
 			w.synced = true
 			w.sink(driver.Event{Type: driver.Synced})

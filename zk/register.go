@@ -30,6 +30,7 @@ func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (entry
 	err = s.withConnectTimeout(ctx, func(ctx context.Context) error {
 		z, err := s.prepareSwap(ctx, dir, old.ID == "" && value != nil)
 		if err == nil {
+			defer z.pin(ctx)()
 			entry, err = s.swap(ctx, z, dir, old, value)
 		}
 		return asInterrupted(err)

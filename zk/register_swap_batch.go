@@ -80,6 +80,7 @@ func (s *store) swapBatchOnce(ctx context.Context, swaps []batch.Swap, members [
 	if err != nil {
 		return nil, err
 	}
+	defer z.pin(ctx)()
 	p := z.conn.pipeline()
 	if len(listed) == 0 || p == nil {
 		return nil, batch.ErrDeclined

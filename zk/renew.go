@@ -39,7 +39,11 @@ func effectiveTTL(timeout time.Duration) time.Duration { return timeout * 3 / 4 
 // session is alive, because a server that has caught up with an expiry closes the connection. A ping proves nothing,
 // because a follower that is partitioned from its leader still answers pings.
 func (z *zkSession) sync(ctx context.Context) error {
+	confirm := z.syncs.begin()
 	_, err := roundTrip(ctx, z, wire.Sync(z.root), (*wire.Request).Path, func() (string, error) { return z.conn.lib.Sync(z.root) })
+	if err == nil {
+		confirm()
+	}
 	return opError("sync", z.root, err)
 }
 

@@ -225,7 +225,8 @@ func Open(ctx context.Context, userConn *gozk.Conn, opts *Options) (*recipes.Cli
 //
 // A server that is paused or still starting can accept a connection and never respond. By default, go-zookeeper
 // then waits for almost seven times the session timeout, and all locks are lost. With this dialer, it tries the
-// next server after a third of the timeout or 5 s, whichever is shorter.
+// next server after a third of the timeout or 5 s, whichever is shorter. It also leaves a server that lags, at a moment
+// when no request is in flight. Use each dialer for only one connection.
 func Dialer(timeout time.Duration) gozk.Dialer { return wire.UserDialer(timeout) }
 
 // Dial connects to ZooKeeper, trying the servers in random order. The URL has the form

@@ -31,6 +31,7 @@ type zkSession struct {
 	containers containerLog
 	windows    readWindows
 	activity   activityLog
+	syncs      syncLog
 	redials    redialLog
 	claimed    bool // a driver.Session uses this session; guarded by store.openSem
 
@@ -65,12 +66,14 @@ func (z *zkSession) open(ctx context.Context, o *Options) error {
 	default:
 		return err
 	}
+	z.syncs.begin()() // the server has just confirmed the session
 	z.windows = newReadWindows(z.ttl)
 	dials := z.dials() // must be read before callers can set watches
 	z.redials.dials = dials
 	if !z.conn.calls.Go(func() { z.monitor(dials, o) }) || !z.conn.calls.Go(func() { z.keepExpiryWatch(fired) }) {
 		return driver.ErrClosed
 	}
+	z.conn.calls.Go(z.keepSyncing)
 	if z.conn.transport != nil {
 		z.conn.calls.Go(z.watches.keepRemovingUnused)
 	}

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"bufio"
+	"context"
 	"encoding/binary"
 	"net"
 	"sync/atomic"
@@ -18,6 +19,9 @@ type tappedConn struct {
 	server   string    // as in the URL
 	deadline time.Time // for the handshake
 
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
+
 	pipeline    *Pipeline
 	replies     replyStream  // used only by tap
 	established atomic.Bool  // the handshake is complete
@@ -29,6 +33,8 @@ func newTappedConn(conn net.Conn, d *dialer, server string, handshakeTimeout tim
 	now := time.Now()
 	c := &tappedConn{Conn: conn, dialer: d, server: server, deadline: now.Add(handshakeTimeout), liveness: liveness{opened: now}}
 	c.pipeline, c.replies.whole = newPipeline(conn, &d.xids), true
+	c.pipeline.clock.add(1) // the handshake
+	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.in = bufio.NewReader(readerFunc(c.tap))
 	return c
 }
@@ -65,6 +71,7 @@ func (c *tappedConn) handlePacket(packet []byte) {
 			c.dialer.handshakeDone(h, c.opened)
 			c.start(PingInterval(h.timeout), c.ping, func() { c.dialer.drop(c) })
 		}
+		c.pipeline.clock.add(-1)
 		c.established.Store(true)
 		return
 	}
@@ -103,6 +110,7 @@ func (c *tappedConn) ping() {
 // Close implements net.Conn.
 func (c *tappedConn) Close() error {
 	c.stop()
+	c.cancel()
 	return c.pipeline.close()
 }
 

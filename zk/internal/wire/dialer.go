@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	gozk "github.com/go-zookeeper/zk"
@@ -44,6 +45,10 @@ type dialer struct {
 	resumes bool              // later connections attach to the first one's session
 	xids    xidSequence
 
+	moveGate
+	stays      atomic.Bool    // see Stay
+	supervisor sync.WaitGroup // the current connection's leaveIfLagging; only the connect loop adds to it
+
 	ctx     context.Context // canceled by shutdown
 	stop    context.CancelFunc
 	parked  chan struct{} // closed when go-zookeeper's connect loop is waiting for release
@@ -60,6 +65,7 @@ type dialer struct {
 
 	mu       sync.Mutex
 	dials    int
+	next     int           // the index of the server to try next
 	attempts int           // since the last successful handshake
 	refusals int           // attempts that failed to connect, other than by a timeout
 	stalled  time.Duration // the duration of the attempts that timed out, since the last successful handshake
@@ -106,6 +112,7 @@ func Connect(servers []string, timeout time.Duration, secure *tlsconfig.Loader, 
 		for range events {
 			continue // handleEvent has seen it
 		}
+		d.retire()
 	}()
 	return lib, d, nil
 }
@@ -121,8 +128,8 @@ func (d *dialer) Len() int { return len(d.servers) }
 func (d *dialer) Next() (server string, retryStart bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	server = d.servers[d.dials%len(d.servers)]
-	d.dials++
+	server = d.servers[d.next]
+	d.dials, d.next = d.dials+1, (d.next+1)%len(d.servers)
 	return server, isClosed(d.release)
 }
 
@@ -161,6 +168,7 @@ func (d *dialer) Connected() {
 
 // dial is go-zookeeper's Dialer.
 func (d *dialer) dial(network, address string, _ time.Duration) (net.Conn, error) {
+	d.retire()
 	if err := d.pace(); err != nil {
 		return nil, err
 	}
@@ -177,14 +185,26 @@ func (d *dialer) dial(network, address string, _ time.Duration) (net.Conn, error
 	tapped := newTappedConn(conn, d, address, d.handshakeTimeout())
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.current != nil {
-		_ = d.current.Close() // go-zookeeper leaves it open when the session expires
-	}
 	d.current = tapped
+	if len(d.servers) > 1 {
+		d.supervisor.Go(func() { d.leaveIfLagging(tapped) })
+	}
 	if d.ctx.Err() != nil {
 		_ = conn.Close() // shut down while dialing; go-zookeeper notices on its next read
 	}
 	return tapped, nil
+}
+
+// retire cleans up after a connection that go-zookeeper has stopped using.
+func (d *dialer) retire() {
+	d.mu.Lock()
+	c := d.current
+	d.mu.Unlock()
+	if c != nil {
+		_ = c.Close() // go-zookeeper leaves it open when the session expires
+	}
+	d.supervisor.Wait()
+	d.reopen() // go-zookeeper now queues requests for the next connection
 }
 
 // connect opens a network connection, and records a failure to do so.

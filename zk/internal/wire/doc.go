@@ -12,6 +12,7 @@
 //	                       the server confirmed a close, or end a session whose server does not respond.
 //	failures.go            Report why each server is unusable.
 //	liveness.go            Leave a silent server soon: it waits for two thirds of the session timeout.
+//	lag.go, move.go        Leave a server that responds, but lags behind the others.
 //	packet.go              Survive a peer that is not ZooKeeper: it allocates whatever length it reads, and panics on a
 //	                       short reply.
 //	pipeline.go            Send several requests in one write, which saves each Lock a round trip. Return a reply's
@@ -20,7 +21,7 @@
 //	tree.go                Set a recursive watch, or read many nodes in one request (both since ZooKeeper 3.6).
 //	sasl.go                Authenticate with SASL.
 //	code.go                Identify newer error codes, such as an exceeded quota: it returns them only as text.
-//	userdialer.go          The handshake timeout and packet checks from above, for a connection that the user creates.
+//	userdialer.go          What is possible of the above for a connection that the user creates.
 //
 // request.go encodes and decodes the messages for pipeline.go and tree.go, and xid.go numbers those of pipeline.go.
 package wire
@@ -56,6 +57,11 @@ type Transport interface {
 	Expired() <-chan struct{}
 	// DropIfIdle switches to the next server if nothing has been received since the given time.
 	DropIfIdle(since time.Time)
+	// Pin keeps the session from leaving a lagging server until unpin is called, but for at most an eighth of the session
+	// timeout. If a move has begun, Pin first waits for it or for ctx. unpin is idempotent.
+	Pin(ctx context.Context) (unpin func())
+	// Stay keeps an established session from ever leaving a server because it lags.
+	Stay()
 	// Reattach returns once a server has accepted the session on a connection that was opened after start. It
 	// reconnects if necessary.
 	Reattach(ctx context.Context, start time.Time) error

@@ -18,6 +18,7 @@ import (
 type Pipeline struct {
 	conn    net.Conn
 	xids    *xidSequence
+	clock   replyClock
 	writeMu sync.Mutex // keeps packets whole and in the order of pending; acquired before mu
 
 	mu       sync.Mutex
@@ -114,6 +115,7 @@ func (p *Pipeline) write(b *batch) {
 	}
 	p.pending = append(p.pending, b)
 	p.inFlight += len(b.rest)
+	p.clock.add(len(b.rest))
 	p.backlog += len(packets)
 	p.mu.Unlock()
 	if _, err := p.conn.Write(packets); err != nil {
@@ -132,6 +134,7 @@ func (p *Pipeline) forward(xid, op int32, packet []byte) (int, error) {
 		p.xids.avoid(xid)
 	}
 	p.inFlight++
+	p.clock.add(1)
 	p.backlog += len(packet)
 	p.mu.Unlock()
 	return p.conn.Write(packet)
@@ -151,6 +154,7 @@ func (p *Pipeline) handlePacket(packet []byte) (inOrder bool) {
 		return true
 	}
 	p.inFlight--
+	p.clock.add(-1)
 	if p.inFlight == 0 {
 		p.backlog = 0
 	}

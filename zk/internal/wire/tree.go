@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	gozk "github.com/go-zookeeper/zk"
@@ -26,6 +27,11 @@ import (
 
 // ErrNoResponse means that no server replied in time.
 var ErrNoResponse = errors.New("no response")
+
+var errLagging = errors.New("the server lags behind the others")
+
+// xidSync is the xid of a TreeConn's periodic sync. Its other requests start at 1.
+const xidSync = int32(0)
 
 // A TreeConfig configures a [TreeDialer].
 type TreeConfig struct {
@@ -53,10 +59,19 @@ func NewTreeDialer(cfg TreeConfig) *TreeDialer {
 }
 
 // A TreeConn is a read-only connection with its own session, for watching and reading a tree. It does not use
-// go-zookeeper and never reconnects. It is safe for concurrent use.
+// go-zookeeper and never reconnects. It ends if another server is better, or if its server does not confirm in time that it
+// is current. It is safe for concurrent use.
 type TreeConn struct {
 	conn    net.Conn
 	timeout time.Duration // the granted session timeout
+	alone   bool          // there is no other server
+	clock   replyClock
+	syncing atomic.Bool // a sync from writeLoop has no reply yet
+
+	// Only readLoop uses these.
+	replyAt time.Time // when part of a reply last arrived
+	inReply bool      // the current packet is a reply
+
 	onEvent func(kind gozk.EventType, path string)
 
 	ctx      context.Context // canceled, with the reason as its cause, when the connection ends
@@ -103,19 +118,31 @@ func (td *TreeDialer) dialServer(ctx context.Context, server string, onEvent fun
 	if err != nil {
 		return nil, err
 	}
+	c := &TreeConn{conn: conn, alone: len(cfg.Servers) == 1, onEvent: onEvent, outgoing: make(chan []byte), pending: map[int32]chan<- []byte{}}
+	c.ctx, c.cancel = context.WithCancelCause(ctx)
+	c.clock.add(1) // the handshake
+	if !c.alone {
+		cfg.Group.Go(func() {
+			if better := d.awaitBetterServer(c.ctx, server, &c.clock); better != "" {
+				d.prefer(better)
+				c.cancel(errLagging)
+			}
+		})
+	}
 	opened := time.Now()
 	_ = conn.SetDeadline(opened.Add(timeout))
-	granted, err := openSession(ctx, conn, cfg.Timeout)
+	granted, err := openSession(c.ctx, conn, cfg.Timeout)
 	if err != nil {
+		c.cancel(err)
 		_ = conn.Close()
 		d.attemptFailed(newFailure(server, true, err), opened)
-		return nil, err
+		return nil, c.Err()
 	}
+	c.clock.add(-1)
 	d.handshakeDone(granted, opened)
 	d.Connected()
 
-	c := &TreeConn{conn: conn, timeout: granted.timeout, onEvent: onEvent, outgoing: make(chan []byte), pending: map[int32]chan<- []byte{}}
-	c.ctx, c.cancel = context.WithCancelCause(ctx)
+	c.timeout, c.replyAt = granted.timeout, time.Now()
 	if !cfg.Group.Go(c.run) {
 		c.cancel(driver.ErrClosed)
 		c.run() // ends the session
@@ -161,24 +188,34 @@ func (c *TreeConn) run() {
 	_ = c.conn.Close()
 }
 
-func (c *TreeConn) pingInterval() time.Duration { return min(c.timeout/3, PingInterval(c.timeout)) }
+// ioTimeout returns how long the server may send no reply. If there are other servers, the connection leaves a silent one
+// sooner, and a short timeout would only add reconnects while all are slow.
+func (c *TreeConn) ioTimeout() time.Duration {
+	if c.alone {
+		return min(c.timeout/3, 2*PingInterval(c.timeout))
+	}
+	return c.timeout / 3
+}
 
-// ioTimeout returns how long the server may be unresponsive.
-func (c *TreeConn) ioTimeout() time.Duration { return 2 * c.pingInterval() }
-
-// writeLoop sends requests, pings while there are none, and finally the request that closes the session.
+// writeLoop sends requests, periodic syncs, and finally the request that closes the session. The server replies in order, so
+// there are no more replies until it has caught up with a sync. In the meantime, pings keep the session alive.
 func (c *TreeConn) writeLoop() {
-	idle := time.NewTimer(c.pingInterval())
-	defer idle.Stop()
-	for closing := false; !closing; idle.Reset(c.pingInterval()) {
+	ticker := time.NewTicker(c.timeout * 3 / 40)
+	defer ticker.Stop()
+	for closing := false; !closing; {
 		var packet []byte
 		select {
 		case packet = <-c.outgoing:
-		case <-idle.C:
+		case <-ticker.C:
 			packet = encodeRequest(xidPing, opPing, nil)
+			if !c.syncing.Load() {
+				c.syncing.Store(true)
+				packet = encodeRequest(xidSync, opSync, appendString(nil, "/"))
+			}
 		case <-c.ctx.Done():
 			packet, closing = encodeRequest(c.nextXid(), opCloseSession, nil), true
 		}
+		c.clock.add(1)
 		_ = c.conn.SetWriteDeadline(time.Now().Add(c.ioTimeout()))
 		if _, err := c.conn.Write(packet); err != nil {
 			c.cancel(err)
@@ -200,20 +237,34 @@ func (c *TreeConn) readLoop() error {
 			return errBadReply
 		}
 		packet := make([]byte, size)
-		if _, err := io.ReadFull(in, packet); err != nil {
+		if _, err := io.ReadFull(in, packet[:4]); err != nil {
 			return err
 		}
+		c.inReply = int32(binary.BigEndian.Uint32(packet)) != xidEvent
+		c.noteProgress()
+		if _, err := io.ReadFull(in, packet[4:]); err != nil {
+			return err
+		}
+		c.inReply = false
 		if err := c.dispatch(packet); err != nil {
 			return err
 		}
 	}
 }
 
-// read limits the time without data rather than the time per packet, because a large reply can take longer than the
+// noteProgress postpones the timeout of read during a reply. Events do not count, because a lagging server sends old ones.
+func (c *TreeConn) noteProgress() {
+	if c.inReply {
+		c.replyAt = time.Now()
+	}
+}
+
+// read limits the time without progress rather than the time per packet, because a large reply can take longer than the
 // session timeout on a slow link.
 func (c *TreeConn) read(b []byte) (int, error) {
-	_ = c.conn.SetReadDeadline(time.Now().Add(c.ioTimeout()))
+	_ = c.conn.SetReadDeadline(c.replyAt.Add(c.ioTimeout()))
 	n, err := c.conn.Read(b)
+	c.noteProgress()
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = fmt.Errorf("%w for %v", ErrNoResponse, c.ioTimeout())
@@ -233,6 +284,10 @@ func (c *TreeConn) dispatch(packet []byte) error {
 		}
 		c.onEvent(kind, path)
 		return nil
+	}
+	c.clock.add(-1)
+	if xid == xidSync {
+		c.syncing.Store(false)
 	}
 	if replyCode(packet) == Unimplemented { // the server disconnects next, and every caller needs the reason
 		return Unimplemented
