@@ -84,7 +84,9 @@ func (t *timeline) leaseBetween(name string, from, to uint64) bool {
 // takes replyTime. During a fault, checkBreaks sets the limit.
 func (t *timeline) grantedAfterBreak(o *op) bool {
 	delay := replyTime
-	if o.kind == history.Job { // a run starts under a lock that is already held, whose loss only a renewal may reveal
+	// A run starts under a lock that is already held, and a Multi holds its first locks while it waits. Only a renewal may
+	// reveal the loss of such a lock.
+	if o.kind == history.Job || o.via == history.ViaMulti {
 		delay = t.ttlOf(o)
 	}
 	return slices.ContainsFunc(o.forcedBreaks(), func(b *breakAttempt) bool {

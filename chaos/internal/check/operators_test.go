@@ -68,6 +68,26 @@ func TestBreakAndReleaseRequestChecks(t *testing.T) {
 			300 a.1 1 granted job m token=4096 id=tick
 			301 a.1 1 release job m
 			310 b.1 1 release seized m`},
+		"Multi completes before it can know of BreakNow": {nil, `
+			1 a.1 1 called seized m via=Multi
+			4 c.1 1 called operator m
+			5 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
+			6 c.1 1 granted operator m token=4096
+			7 b.1 1 called seized m
+			8 b.1 1 granted seized m token=8192
+			300 a.1 1 granted seized m token=4096 via=Multi
+			301 a.1 1 release seized m
+			310 b.1 1 release seized m`},
+		"waiter is granted long after BreakNow": {[]string{"exclusion", "tokens", "model"}, `
+			1 a.1 1 called seized m
+			4 c.1 1 called operator m
+			5 c.1 1 breaking operator m token=4096 id=a.1 via=BreakNow
+			6 c.1 1 granted operator m token=4096
+			7 b.1 1 called seized m
+			8 b.1 1 granted seized m token=8192
+			300 a.1 1 granted seized m token=4096
+			301 a.1 1 release seized m
+			310 b.1 1 release seized m`},
 		"job run after a break that waits": {[]string{"exclusion", "tokens", "model"}, `
 			1 a.1 1 called job m
 			4 c.1 1 called operator m
