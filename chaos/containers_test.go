@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/lockctl/lockctl/chaos/internal/cluster"
 )
 
 // stubCommands replaces docker and cluster.sh with shell scripts, and returns a function that lists their calls.
@@ -83,6 +85,24 @@ func TestComposeSavesLogsAndRemovesEverything(t *testing.T) {
 			logs, err := os.ReadFile(filepath.Join("results", containerLog))
 			require.NoError(t, err)
 			require.Equal(t, "server output\n", string(logs))
+		})
+	}
+}
+
+// Only a server that keeps running tests how it rejoins, and how its clients fare while it catches up.
+func TestComposeRestartsOnlyZooKeeperToReconnect(t *testing.T) {
+	for engine, restarts := range map[string]bool{cluster.Etcd: false, cluster.ZooKeeper: true} {
+		t.Run(engine, func(t *testing.T) {
+			calls := stubCommands(t, `[ "$1" != ps ] || echo one`, "")
+			project, err := newProject(Options{Cluster: composeCluster}, t.TempDir(), io.Discard)
+			require.NoError(t, err)
+			c, err := project.Cluster(engine)
+			require.NoError(t, err)
+			defer c.Close()
+			require.NoError(t, c.Server(0).Disconnect())
+			require.NoError(t, c.Server(0).Reconnect())
+			require.Contains(t, calls(), "docker network connect --alias ")
+			require.Equal(t, restarts, strings.Contains(calls(), "docker restart one"))
 		})
 	}
 }

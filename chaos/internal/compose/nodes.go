@@ -121,11 +121,11 @@ func (s *server) Start() error {
 	return err
 }
 
-// Reconnect also restarts the server, because it may get a new address, and ZooKeeper would keep listening for its peers
-// on the old one. Without the alias, the service's name would not resolve.
+// Reconnect also restarts ZooKeeper, which may get a new address and would keep listening for its peers on the old one. etcd
+// listens on all addresses. Without the alias, the service's name would not resolve.
 func (s *server) Reconnect() error {
 	changed, err := s.transition(&s.disconnected, false, "network", "connect", "--alias", s.service, s.cluster.network)
-	if !changed {
+	if !changed || s.cluster.engine != cluster.ZooKeeper {
 		return err
 	}
 	s.mu.Lock()
