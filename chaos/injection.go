@@ -26,6 +26,7 @@ type injection struct {
 	rand       *rand.Rand
 	victim     string         // the worker process that may lose its locks in the stock profile, if any
 	err        error          // the result of the background work
+	summary    string         // what the background work has measured, if anything
 	undo       []func() error // run in reverse order
 	background sync.WaitGroup
 	active     context.Context

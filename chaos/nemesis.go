@@ -15,6 +15,7 @@ import (
 	"github.com/lockctl/lockctl/chaos/internal/cluster"
 	"github.com/lockctl/lockctl/chaos/internal/history"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/testing/slowdisk"
 	"github.com/lockctl/lockctl/internal/testing/wallclock"
 )
 
@@ -49,6 +50,10 @@ func newNemesis(r *run, seed uint64, only []string) *nemesis {
 	}
 	if r.options.Engine == cluster.Redis || r.options.Engine == cluster.MariaDB {
 		n.markUnsupported("rubbish")
+	}
+	if slowdisk.Available() != nil {
+		n.markUnsupported(stuckDiskFault)
+		n.markUnsupported(slowDiskFault)
 	}
 	if !wallclock.Supported() {
 		n.markUnsupported("shift-clock")

@@ -68,7 +68,8 @@ func portableStockFaults(engine string) []fault {
 
 func stockFaults(engine string) []fault {
 	portable := portableStockFaults(engine)
-	return append(portable, fault{"isolate-leader", isolateLeader, portable[0].minDuration})
+	pastDeadline := portable[0].minDuration
+	return slices.Concat(portable, []fault{{"isolate-leader", isolateLeader, pastDeadline}}, sickFaults(engine, pastDeadline))
 }
 
 // onSteadyHolder targets the worker that holds the steady mutex, or a random one if the run has no such mutex.
@@ -110,6 +111,10 @@ func (r *run) checkServiceDuring(ctx context.Context, in *injection, length time
 		return ctx.Err()
 	}
 	in.background.Wait()
+	if in.summary != "" {
+		r.log.note("%s", in.summary)
+		r.logf("%s", in.summary)
+	}
 	if in.err != nil {
 		return nil //nolint:nilerr // heal reports it
 	}

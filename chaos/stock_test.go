@@ -25,7 +25,7 @@ func requireSurvival(t *testing.T, o Options) {
 		want = faultNames(stockFaults(o.Engine))
 	}
 	for _, name := range want {
-		require.Positive(t, out.Result.Counts.Faults[name], name)
+		require.True(t, out.Result.Counts.Faults[name] > 0 || slices.Contains(out.Left, name), name)
 	}
 }
 
@@ -38,7 +38,7 @@ func TestHoldersFollowServersToNewAddresses(t *testing.T) {
 	requireSurvival(t, o)
 }
 
-// TestStockProfile runs the scenarios of "make cluster-test" on local processes.
+// TestStockProfile runs the scenarios of "make cluster-test", and those that containers lack, on local processes.
 func TestStockProfile(t *testing.T) {
 	soak.Only(t)
 	for _, engine := range []string{cluster.Etcd, cluster.ZooKeeper} {

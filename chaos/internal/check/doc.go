@@ -34,6 +34,7 @@
 //   - console, memory: the console always responds, its responses are bounded, and no process grows without limit.
 //   - stream: after each fault, a new lock appears on a console WebSocket that stays open throughout.
 //   - survival: in the stock profile, a fault interrupts no client other than its target.
+//   - current: in the stock profile, a sick follower fails no call, and delays no waiter or observer by half a TTL.
 //   - activity: the run performed enough operations for the other checks to be meaningful.
 //
 // The simulator omits console, memory, stream and survival, and adds these:

@@ -239,6 +239,9 @@ func (c *Cluster) PeakMemory() (clients, console int) {
 // Running reports whether the process of server i exists, even if it is paused.
 func (c *Cluster) Running(i int) bool { return c.servers[i].current().Running() }
 
+// PID returns the process ID of server i, which must be running.
+func (c *Cluster) PID(i int) int { return c.servers[i].current().PID() }
+
 // pids returns the members' process IDs, with 0 for members that are down.
 func (c *Cluster) pids() []int {
 	pids := make([]int, len(c.servers))
