@@ -1,10 +1,13 @@
 package zk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/connect/onecluster"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -16,14 +19,42 @@ func (s *store) startSurvey() onecluster.Survey {
 	return wire.NewEnsembleSurvey(s.opts.TTL, s.opts.tls, s.opts.sasl, &s.background)
 }
 
+// surveyPatience is how long a survey may take before its server has to prove that it is current.
+const surveyPatience = 100 * time.Millisecond
+
+// checkSession calls checkEnsemble for a new session. The survey has its own connections, so the session syncs in the meantime.
+// If that makes it leave a lagging server, the survey starts over on the new one.
+func (s *store) checkSession(ctx context.Context, z *zkSession) error {
+	for s.guard != nil {
+		dials := z.dials()
+		surveying, abandon := context.WithCancel(ctx)
+		stop := lifetime.Repeat(surveying, surveyPatience, func(ctx context.Context) (time.Duration, bool) {
+			_ = z.sync(ctx) // only its delay matters
+			if z.dials() != dials {
+				abandon()
+			}
+			return surveyPatience, true
+		})
+		err := s.checkEnsemble(surveying, z.conn.transport.Server())
+		stop()
+		abandoned := surveying.Err() != nil && ctx.Err() == nil
+		abandon()
+		if !abandoned {
+			return err
+		}
+		if err := retryUntilReply(ctx, func() error { return z.sync(ctx) }); err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+	}
+	return nil
+}
+
 // checkEnsemble checks the server that has granted a new session. For the store's first session, all servers must belong to
 // one ensemble. A later session must be on that ensemble. After ErrSessionOver, another session may succeed.
 func (s *store) checkEnsemble(ctx context.Context, server string) (err error) {
-	switch {
-	case s.guard == nil:
-	case s.guard.Checked():
+	if s.guard.Checked() {
 		err = s.guard.Verify(ctx, server)
-	default:
+	} else {
 		survey := s.startSurvey()
 		defer survey.Close()
 		err = s.guard.Check(ctx, survey, server)

@@ -39,8 +39,9 @@ type store struct {
 	// long-lived watch of one space could keep receiving the events of all spaces.
 	rootSide, spaceSide sideSlot
 
-	openSem chan struct{} // held while a session is being opened, and permanently after Close
-	current *zkSession    // the most recently opened session; guarded by openSem
+	openSem chan struct{}  // held while a session is being opened, and permanently after Close
+	current *zkSession     // the most recently opened session; guarded by openSem
+	dialed  wire.Transport // of the latest attempt to open a session; guarded by openSem
 
 	timeout         atomic.Int64 // the session timeout to request, as a time.Duration
 	warnedShortened atomic.Bool
@@ -178,10 +179,15 @@ func (s *store) open(ctx context.Context, timeout time.Duration) (*zkSession, er
 		z.watches.refused = s.warnIfWatchRefused
 		return z, z.open(ctx, &s.opts)
 	}
-	c, err := dialConn(s.orderServers(s.servers), timeout, &s.opts, s.guard)
+	servers := s.orderServers(s.servers)
+	if s.dialed != nil { // a local session ends when it moves, and the next one must not return to that server
+		servers = s.dialed.LaggardLast(servers)
+	}
+	c, err := dialConn(servers, timeout, &s.opts, s.guard)
 	if err != nil {
 		return nil, err
 	}
+	s.dialed = c.transport
 	var refused <-chan struct{}
 	if s.current == nil {
 		refused = c.transport.Refused()
@@ -203,7 +209,7 @@ func (s *store) open(ctx context.Context, timeout time.Duration) (*zkSession, er
 		s.discard(z)
 		return nil, cmp.Or(context.Cause(denied), c.withDialError(err))
 	}
-	if err := s.checkEnsemble(ctx, c.transport.Server()); err != nil {
+	if err := s.checkSession(ctx, z); err != nil {
 		s.discard(z)
 		return nil, err
 	}

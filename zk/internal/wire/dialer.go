@@ -66,6 +66,7 @@ type dialer struct {
 	mu       sync.Mutex
 	dials    int
 	next     int           // the index of the server to try next
+	laggard  string        // the server that was last left because it lagged
 	attempts int           // since the last successful handshake
 	refusals int           // attempts that failed to connect, other than by a timeout
 	stalled  time.Duration // the duration of the attempts that timed out, since the last successful handshake
@@ -453,7 +454,7 @@ func (d *dialer) shutdown() {
 func (d *dialer) EndSession(ctx context.Context) error {
 	backoff := retry.Backoff{Max: maxBackoff}
 	for {
-		for _, server := range d.servers {
+		for _, server := range d.LaggardLast(d.servers) {
 			if d.sessionEnded() {
 				return nil
 			}

@@ -62,6 +62,8 @@ type Transport interface {
 	Pin(ctx context.Context) (unpin func())
 	// Stay keeps an established session from ever leaving a server because it lags.
 	Stay()
+	// LaggardLast returns servers in the same order, except that the one that the session last left for lagging is at the end.
+	LaggardLast(servers []string) []string
 	// Reattach returns once a server has accepted the session on a connection that was opened after start. It
 	// reconnects if necessary.
 	Reattach(ctx context.Context, start time.Time) error

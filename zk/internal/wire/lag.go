@@ -156,9 +156,18 @@ func succeed(ctx context.Context, conn net.Conn, request []byte) error {
 	return nil
 }
 
-// prefer makes server the next one that the dialer tries.
-func (d *dialer) prefer(server string) {
+// prefer makes better the next server that the dialer tries.
+func (d *dialer) prefer(better, laggard string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.next = slices.Index(d.servers, server)
+	d.next, d.laggard = slices.Index(d.servers, better), laggard
+}
+
+func (d *dialer) LaggardLast(servers []string) []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if i := slices.Index(servers, d.laggard); i >= 0 {
+		return slices.Concat(servers[:i], servers[i+1:], servers[i:i+1])
+	}
+	return servers
 }

@@ -81,7 +81,7 @@ func (d *dialer) leaveIfLagging(c *tappedConn) {
 	ctx, cancel := context.WithTimeout(c.ctx, max(d.SessionTimeout()/8, time.Second)) // holds need the rest of their time to move
 	defer cancel()
 	d.drain(ctx)
-	d.prefer(better)
+	d.prefer(better, c.server)
 	_ = c.Close() // go-zookeeper notices on its next read
 }
 

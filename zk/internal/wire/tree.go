@@ -124,7 +124,7 @@ func (td *TreeDialer) dialServer(ctx context.Context, server string, onEvent fun
 	if !c.alone {
 		cfg.Group.Go(func() {
 			if better := d.awaitBetterServer(c.ctx, server, &c.clock); better != "" {
-				d.prefer(better)
+				d.prefer(better, server)
 				c.cancel(errLagging)
 			}
 		})
