@@ -271,14 +271,14 @@ func (f *lagFixture) slowDisk(t *testing.T, delay time.Duration, members ...int)
 	}
 }
 
-// starve lets a member run for 20 ms in every two seconds, until the test ends.
-func (f *lagFixture) starve(t *testing.T, member int) {
+// starve lets a member run for 20 ms after each pause, until the test ends.
+func (f *lagFixture) starve(t *testing.T, member int, pause time.Duration) {
 	var starving sync.WaitGroup
 	t.Cleanup(starving.Wait)
 	f.Pause(t, member)
 	starving.Go(func() {
 		defer f.Resume(t, member)
-		for retry.Sleep(t.Context(), 2*time.Second) == nil {
+		for retry.Sleep(t.Context(), pause) == nil {
 			f.Resume(t, member)
 			time.Sleep(20 * time.Millisecond)
 			f.Pause(t, member)
@@ -297,7 +297,7 @@ func TestSickFollowerCostsNothing(t *testing.T) {
 		"lag with local sessions": {lag, []string{"localSessionsEnabled=true", "localSessionsUpgradingEnabled=true"}},
 		"stuck disk":              {fault: func(f *lagFixture, t *testing.T) { f.slowDisk(t, slowdisk.Stuck, f.sick) }},
 		"slow disk":               {fault: func(f *lagFixture, t *testing.T) { f.slowDisk(t, time.Second, f.sick) }},
-		"short of CPU":            {fault: func(f *lagFixture, t *testing.T) { f.starve(t, f.sick) }},
+		"short of CPU":            {fault: func(f *lagFixture, t *testing.T) { f.starve(t, f.sick, 2*time.Second) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newLagFixture(t, c.settings...)
@@ -320,12 +320,13 @@ func TestSickFollowerCostsNothing(t *testing.T) {
 	}
 }
 
+// Round trips take up to 2.5 s here. If they took much longer, holders would have to reconnect; see confirmRenewal.
 func TestClientsStayOnSlowEnsemble(t *testing.T) {
 	soak.Only(t)
 	for name, slow := range map[string]func(*lagFixture, *testing.T){
-		"leader's links": func(f *lagFixture, t *testing.T) { f.lag(t, 2*time.Second, f.sick, f.healthy) },
+		"leader's links": func(f *lagFixture, t *testing.T) { f.lag(t, 800*time.Millisecond, f.sick, f.healthy) },
 		"all disks":      func(f *lagFixture, t *testing.T) { f.slowDisk(t, 500*time.Millisecond, 0, 1, 2) },
-		"leader's CPU":   func(f *lagFixture, t *testing.T) { f.starve(t, f.leader) },
+		"leader's CPU":   func(f *lagFixture, t *testing.T) { f.starve(t, f.leader, 500*time.Millisecond) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newLagFixture(t)
