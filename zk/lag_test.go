@@ -326,7 +326,7 @@ func TestClientsStayOnSlowEnsemble(t *testing.T) {
 	for name, slow := range map[string]func(*lagFixture, *testing.T){
 		"leader's links": func(f *lagFixture, t *testing.T) { f.lag(t, 800*time.Millisecond, f.sick, f.healthy) },
 		"all disks":      func(f *lagFixture, t *testing.T) { f.slowDisk(t, 500*time.Millisecond, 0, 1, 2) },
-		"leader's CPU":   func(f *lagFixture, t *testing.T) { f.starve(t, f.leader, 500*time.Millisecond) },
+		"leader's CPU":   func(f *lagFixture, t *testing.T) { f.starve(t, f.leader, time.Second) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newLagFixture(t)

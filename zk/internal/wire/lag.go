@@ -92,21 +92,25 @@ func (d *dialer) compare(ctx context.Context, own string, timeout time.Duration)
 	prober := newDialer(nil, timeout, d.tls) // its failures are not those of the connection
 	prober.sasl, prober.guard = d.sasl, d.guard
 
+	// A failure counts as a response, because a server at its connection limit can be healthy.
+	unanswered, answered := context.WithCancel(ctx)
+	defer answered()
 	start := time.Now()
 	errs, done := make([]error, len(d.servers)), make(chan int, len(d.servers))
 	for i, server := range d.servers {
 		probes.Go(func() {
 			errs[i] = prober.probe(ctx, server)
+			if server == own {
+				answered()
+			}
 			done <- i
 		})
 	}
 	var passed []int
-	var ownDone bool // a failure counts too: a server at its connection limit can be healthy
 	var verdict <-chan time.Time
 	for range d.servers {
 		select {
 		case i := <-done:
-			ownDone = ownDone || d.servers[i] == own
 			if errs[i] == nil {
 				passed = append(passed, i)
 			}
@@ -114,10 +118,12 @@ func (d *dialer) compare(ctx context.Context, own string, timeout time.Duration)
 				verdict = time.After((lagFactor-1)*time.Since(start) + lagMargin)
 			}
 		case <-verdict:
-			if ownDone {
+			better := d.servers[slices.Min(passed)] // each client has its own order, so they do not all pick the fastest
+			// The leader may have stalled between two probes. If so, a second probe of better cannot overtake the one of own.
+			if unanswered.Err() != nil || prober.probe(unanswered, better) != nil {
 				return ""
 			}
-			return d.servers[slices.Min(passed)] // each client has its own order, so they do not all pick the fastest
+			return better
 		}
 	}
 	return ""
