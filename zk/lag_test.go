@@ -160,9 +160,9 @@ func (f *lagFixture) testClientsLeave(t *testing.T) {
 
 	f.lag(t, followerLag, f.sick)
 	start := time.Now()
-	startWatchProbe(t, dialing, "")
 	lock(t, late, "new")
-	require.Less(t, time.Since(start), followerLag, "a new client's session, side connection and lock")
+	require.Equal(t, sick, dialing.dialed.LaggardLast(f.addrs())[2], "a new client must not wait for its handshake to time out")
+	startWatchProbe(t, dialing, "")
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		assert.False(c, onSick(holding), "holder")
 		assert.False(c, onSick(watching), "observer")
