@@ -31,6 +31,9 @@ func (l *userLag) sent(packet []byte) {
 	defer l.mu.Unlock()
 	head := decoder{rest: packet}
 	_, xid, op := head.int32(), head.int32(), head.int32()
+	if l.started && op == opPing { // no caller waits for it
+		return
+	}
 	if l.started && op == opSync && l.syncStart.IsZero() {
 		l.syncXid, l.syncStart = xid, time.Now()
 	}
@@ -41,7 +44,7 @@ func (l *userLag) sent(packet []byte) {
 // received records the start of a packet from the server.
 func (l *userLag) received(packet []byte) {
 	xid := int32(binary.BigEndian.Uint32(packet))
-	if xid == xidEvent {
+	if xid == xidEvent || xid == xidPing {
 		return
 	}
 	l.mu.Lock()

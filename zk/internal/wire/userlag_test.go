@@ -30,6 +30,7 @@ func TestUserConnectionMovesOncePerSlowPeriod(t *testing.T) {
 			}
 			for _, d := range times {
 				l.sent(encodeRequest(1, opSync, nil))
+				l.sent(encodeRequest(xidPing, opPing, nil))
 				time.Sleep(d)
 				l.received(replyOf(1, 0, 0))
 				l.leaveIfDue(&moves)
