@@ -98,7 +98,7 @@ func TestComposeRestartsOnlyZooKeeperToReconnect(t *testing.T) {
 			require.NoError(t, err)
 			c, err := project.Cluster(engine)
 			require.NoError(t, err)
-			defer c.Close()
+			defer func() { require.NoError(t, c.Close()) }()
 			require.NoError(t, c.Server(0).Disconnect())
 			require.NoError(t, c.Server(0).Reconnect())
 			require.Contains(t, calls(), "docker network connect --alias ")

@@ -36,8 +36,9 @@ func (g *Group) startHandoff(ctx context.Context, healthy *recipes.Client, name 
 		_, err := lock(g.ctx, waiter, name) // Close releases it
 		granted <- err
 	})
-	locks := []recipes.Kind{recipes.KindLock}
-	for kind, filter := range map[string]recipes.Filter{"observer": {Kinds: locks, Name: name}, "prefix observer": {Kinds: locks, Prefix: name}} {
+	for kind, filter := range map[string]recipes.Filter{ // on ZooKeeper, they use different connections
+		"observer": {Kinds: []recipes.Kind{recipes.KindMutex}, Name: name}, "prefix observer": {Prefix: name},
+	} {
 		_, err := g.seat(ctx, func(c *recipes.Client) (err error) {
 			h.results[kind], err = g.observe(ctx, c, filter)
 			return err

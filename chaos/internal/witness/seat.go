@@ -11,7 +11,7 @@ import (
 	"github.com/lockctl/lockctl/recipes"
 )
 
-// seat returns a client that can reach all servers, and has sent the last request of use to the sick one. A client picks its
+// seat returns a client that can reach all servers, and whose last message during use was through the sick one. A client picks its
 // server at random, so seat tries new ones until then. Proxies reveal the choice, on whichever connection the driver uses.
 func (g *Group) seat(ctx context.Context, use func(*recipes.Client) error) (*recipes.Client, error) {
 	var addrs []string
@@ -22,17 +22,17 @@ func (g *Group) seat(ctx context.Context, use func(*recipes.Client) error) (*rec
 			return nil, err
 		}
 		g.cleanups, addrs = append(g.cleanups, link.Close), append(addrs, link.Addr())
-		link.Observe(func(_ int, dir faultlink.Direction, data []byte) {
-			if dir == faultlink.Requests && bytes.Contains(data, []byte(prefix)) {
+		link.Observe(func(_ int, _ faultlink.Direction, data []byte) {
+			if bytes.Contains(data, []byte(prefix)) {
 				onSick.Store(i == g.config.Sick)
 			}
 		})
 	}
-	for {
+	for try := 1; ; try++ {
 		onSick.Store(false)
 		c, err := g.config.Dial(ctx, addrs)
 		if err != nil {
-			return nil, fmt.Errorf("connect a client to server %d: %w", g.config.Sick+1, err)
+			return nil, fmt.Errorf("dial client %d for server %d: %w", try, g.config.Sick+1, err)
 		}
 		err = use(c)
 		if err == nil && onSick.Load() {
@@ -40,7 +40,7 @@ func (g *Group) seat(ctx context.Context, use func(*recipes.Client) error) (*rec
 			return c, nil
 		}
 		if err := errors.Join(err, c.Close()); err != nil {
-			return nil, fmt.Errorf("connect a client to server %d: %w", g.config.Sick+1, err)
+			return nil, fmt.Errorf("start client %d for server %d: %w", try, g.config.Sick+1, err)
 		}
 	}
 }
