@@ -121,6 +121,7 @@ type lockConfig struct {
 	kind      Kind            // overrides the lock's own kind, unless empty
 	published json.RawMessage // the initial published value of each entry
 	mutexMode lockMode        // for a Mutex
+	lingers   bool            // see entryMeta.Lingers
 
 	override        string // the reason to ignore freezes, or ""
 	exactFreezeOnly bool
@@ -139,6 +140,9 @@ func (l *lockable) newTemplate(kind Kind, mode string, permits permitInfo) metaT
 	t := newPermitTemplate(cmp.Or(l.kind, kind), mode, permits, l.owner)
 	if l.exactFreezeOnly {
 		t = t.withField("exact_freeze", json.RawMessage("true"))
+	}
+	if l.lingers {
+		t = t.withField("lingers", json.RawMessage("true"))
 	}
 	if l.build != 0 {
 		t = t.withField("build", strconv.AppendUint(nil, l.build, 10))
@@ -164,7 +168,7 @@ func (c *Client) newLockable(name string, opts *MutexOptions) (lockable, error) 
 	if opts.Path != "" {
 		l.queue = driver.Queue{Raw: opts.Path}
 	}
-	if opts.Label == "" && opts.MinHold == 0 && opts.MaxHold == 0 && opts.Kind == "" && opts.Publish == nil &&
+	if opts.Label == "" && opts.MinHold == 0 && opts.MaxHold == 0 && opts.Retain == 0 && opts.Kind == "" && opts.Publish == nil &&
 		opts.OverrideFreeze == "" && !opts.ExactFreezeOnly && !opts.FailOnDeadlock && opts.Build == 0 {
 		return l, nil
 	}
@@ -172,7 +176,7 @@ func (c *Client) newLockable(name string, opts *MutexOptions) (lockable, error) 
 	config := lockConfig{
 		owner: c.opts.Owner, minHold: opts.MinHold, maxHold: opts.MaxHold, kind: opts.Kind, published: published,
 		override: opts.OverrideFreeze, exactFreezeOnly: opts.ExactFreezeOnly, failOnDeadlock: opts.FailOnDeadlock,
-		build: opts.Build, rollback: opts.Rollback,
+		build: opts.Build, rollback: opts.Rollback, lingers: opts.MinHold > 0 || opts.Retain > 0,
 	}
 	if opts.Label != "" {
 		config.owner.Label = sanitize(opts.Label)

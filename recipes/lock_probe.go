@@ -13,9 +13,9 @@ import (
 // No store reports when another client last renewed its session, so a client adds a probe to the other's
 // inbox, and the owner removes it. A probe targets no entry, which makes older versions ignore it.
 
-// Probe reports whether the owner of an entry of the named lock responds. An owner that does not is paused,
-// disconnected or dead. It is not renewing its session either, so it loses the lock within its TTL unless it
-// recovers. A holder sees the probe through [Hold.Probed].
+// Probe reports whether the owner of an entry of the named lock responds. An owner that does not is usually
+// paused, disconnected or dead, and loses the lock within its TTL. However, it can also be renewing its session through a
+// server that sends it no notifications. A holder sees the probe through [Hold.Probed].
 //
 // Probe waits for ClientOptions.BreakGrace, or 5 s longer on PostgreSQL and MySQL, and costs two commits. It
 // returns [errors.ErrUnsupported] for an entry that cannot respond; see [Entry.IsLegacy], [Entry.IsDetached] and

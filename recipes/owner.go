@@ -92,6 +92,8 @@ type entryMeta struct {
 	// Acquired in that case, which older versions do not.
 	Acquired time.Time `json:"acquired,omitzero"`
 	Timed    bool      `json:"timed,omitempty"`
+	// Lingers means that the entry can outlast a hold that is too short to set Acquired; see MinHold and Retain.
+	Lingers bool `json:"lingers,omitempty"`
 
 	Expires  time.Time `json:"expires,omitzero"`      // set for a detached hold, by the clock of its last renewer
 	Duration int64     `json:"duration_ms,omitempty"` // with which a detached hold was acquired
@@ -122,9 +124,10 @@ type entryMeta struct {
 
 // The version of an entry declares what its owner supports. The earliest releases store none.
 const (
-	versionWithFreezes = 2 // it honors freezes and the pauses of jobs, and answers probes
-	versionWithReaping = 3 // as a waiter, it makes sure that every detached hold ahead of it expires
-	entryVersion       = versionWithReaping
+	versionWithFreezes   = 2 // it honors freezes and the pauses of jobs, and answers probes
+	versionWithReaping   = 3 // as a waiter, it makes sure that every detached hold ahead of it expires
+	versionWithLingering = 4 // it sets Lingers if that applies
+	entryVersion         = versionWithLingering
 )
 
 // encode returns the stored form of m, preserving the exact bytes of the published value.

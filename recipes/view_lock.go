@@ -21,12 +21,15 @@ type lockModel struct {
 
 	holders []holderTime // one per holder, in order
 	freedAt time.Time    // when the lock was seen to become free; zero while it is held
+
+	waitingSince map[string]time.Time // by entry ID, when a watch first saw each waiter; see view_unstarted.go
 }
 
 // A holderTime records when an entry became a holder.
 type holderTime struct {
 	token   uint64    // identifies the entry
 	granted time.Time // zero if the grant was not observed
+	waited  bool      // the owner must record the acquisition; see endWait
 }
 
 func (m *lockModel) put(e driver.Entry, _ string) {
@@ -77,12 +80,16 @@ func (m *lockModel) remove(q driver.Queue, _ string, id string) {
 		}
 	default:
 		m.queue.Remove(id)
+		delete(m.waitingSince, id)
 	}
 }
 
 // updateHolders recomputes the holders, and records now as the grant time of any new ones.
 func (m *lockModel) updateHolders(now time.Time) {
 	holders := m.queue.Entries()[:countHolders(m.queue.Entries())]
+	if !m.queueOnly {
+		m.noteWaiters(m.queue.Entries()[len(holders):], time.Now())
+	}
 	same := 0
 	for same < min(len(m.holders), len(holders)) && m.holders[same].token == holders[same].Token {
 		same++
@@ -93,7 +100,7 @@ func (m *lockModel) updateHolders(now time.Time) {
 		for len(before) > 0 && before[0].token < e.Token {
 			before = before[1:]
 		}
-		t := holderTime{e.Token, now}
+		t := holderTime{e.Token, now, m.endWait(e, now)}
 		if len(before) > 0 && before[0].token == e.Token {
 			t = before[0]
 		}
@@ -123,6 +130,9 @@ func (m *lockModel) snapshot(name string) Object {
 	for i := range o.HoldingSince {
 		if i < len(m.holders) {
 			o.HoldingSince[i] = m.holders[i].granted
+			if m.holders[i].waited && o.unstarted == "" && o.Entries[i].isUnconfirmed() {
+				o.unstarted = o.Entries[i].ID
+			}
 		}
 		if o.HoldingSince[i].IsZero() {
 			o.HoldingSince[i] = o.Entries[i].acquired

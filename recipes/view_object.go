@@ -46,7 +46,8 @@ type Object struct {
 	// nil for other kinds, or if nothing is stored.
 	State State
 
-	nested []waitRecord // the waits for this lock whose callers hold other locks
+	nested    []waitRecord // the waits for this lock whose callers hold other locks
+	unstarted string       // the ID of the first holder that has not recorded an observed wait
 }
 
 // Key returns a string that uniquely identifies the object among a client's objects. It does not change when
@@ -105,6 +106,7 @@ type Entry struct {
 	sharesSession bool        // see driver.Entry.SharesSession
 	ttlSeconds    int32       // see entryMeta.TTLSeconds
 	admission     admission   // set only for semaphores
+	confirms      bool        // the owner records its acquisition after a long wait, unless it removes the entry first
 	acquired      time.Time   // see acquiredTime
 	deploy        *deployment // nil for most entries
 	frozen        *Freeze     // set for a parked waiter; see lock_park.go
@@ -134,7 +136,7 @@ func readEntry(e driver.Entry) Entry {
 		entry.exactFreeze, entry.ttlSeconds = meta.ExactFreeze, clampInt32(meta.TTLSeconds)
 		entry.Permits, entry.admission = meta.Permits, admission{clampInt32(int64(meta.Limit)), meta.Granted}
 		entry.pausable, entry.current, entry.withdrawn = meta.Mode == modePausable, meta.Version >= versionWithFreezes, meta.withdrawal()
-		entry.deploy = newDeployment(meta)
+		entry.deploy, entry.confirms = newDeployment(meta), meta.Version >= versionWithLingering && !meta.Lingers
 		if meta.TTL != "" {
 			ttl, _ := time.ParseDuration(meta.TTL) // 0 if another program has damaged it
 			entry.TTL = max(ttl, 0)
