@@ -91,8 +91,8 @@ func (c *Client) RecentActs(ctx context.Context) ([]Act, error) {
 	return head.Value.Acts, nil
 }
 
-// WatchActs yields the result of [Client.RecentActs], first immediately and then whenever an entry is added. The
-// sequence ends under the same conditions as [Client.Watch]. It costs one watch on a single value.
+// WatchActs yields the result of [Client.RecentActs], first immediately and then whenever an entry is added. It warns
+// like [Register.Watch], and ends under the same conditions. It costs one watch on a single value.
 func (c *Client) WatchActs(ctx context.Context) iter.Seq2[[]Act, error] {
 	return func(yield func([]Act, error) bool) {
 		for head, err := range auditRegister(c, auditHead.Name).Watch(ctx) {

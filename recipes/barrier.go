@@ -74,13 +74,15 @@ func (b *Barrier) IsSet(ctx context.Context) (bool, error) {
 }
 
 // Wait blocks while the barrier is set. Once Wait has seen the barrier set, it succeeds only after a lift, even if the
-// barrier is set again immediately. Wait keeps waiting while the backend is unreachable.
+// barrier is set again immediately. While the backend is unreachable, Wait continues, and warns as described for [WithWarnings].
 //
 // It returns [ErrConflict] if the barrier disappears without a lift, as after [Client.Remove] or a loss of data, and the
-// context's error if ctx is done first. Other errors are [ErrDenied] and [ErrClosed].
+// context's error if ctx is done first. That error also matches [ErrUnavailable] if the barrier's state is unknown. Other errors
+// are [ErrDenied] and [ErrClosed].
 func (b *Barrier) Wait(ctx context.Context) error {
 	var seen uint64 // the version at which the barrier was last seen set
-	for v, err := range asRegister(b.state).Watch(ctx) {
+	status := b.state.client.newWatchStatus(ctx, asRegister(b.state).describe())
+	for v, err := range asRegister(b.state).watch(ctx, status) {
 		switch {
 		case err != nil:
 			return withPrefix(asRegister(b.state).describe(), err)
@@ -92,5 +94,5 @@ func (b *Barrier) Wait(ctx context.Context) error {
 		}
 		seen = v.Version
 	}
-	return fmt.Errorf("barrier %q: still set: %w", b.state.name, ctx.Err())
+	return status.gaveUp("still set")
 }

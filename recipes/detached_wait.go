@@ -397,10 +397,11 @@ func (w *detachedWait) giveUp(ctx context.Context) bool {
 	return !granted
 }
 
-// heldError names the holder, because the mirror knows it.
+// heldError names the holder, if the mirror knows it.
 func (w *detachedWait) heldError(cause error) error {
 	var holder *driver.Entry
-	if front := w.mirror.current(w.request.ID).front; front != nil && front.record.HoldID != w.request.ID && !front.record.isWaiter() {
+	front := w.mirror.current(w.request.ID).front
+	if front != nil && w.mirror.status.isCurrent() && front.record.HoldID != w.request.ID && !front.record.isWaiter() {
 		holder = &front.Entry
 	}
 	err := newHeldError(w.lock.name, holder, cause)

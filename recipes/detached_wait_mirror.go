@@ -2,6 +2,7 @@ package recipes
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -90,9 +91,10 @@ type waitMirrors struct {
 
 // A waitMirror follows one lock. It is safe for concurrent use.
 type waitMirror struct {
-	name  string
-	ready chan struct{} // closed once both lists are complete, or err is set
-	stop  context.CancelFunc
+	name   string
+	ready  chan struct{} // closed once both lists are complete, or err is set
+	stop   context.CancelFunc
+	status *watchStatus // of the wait queue's watch
 
 	// Guarded by waitMirrors.mu.
 	users int
@@ -165,6 +167,7 @@ func (ms *waitMirrors) closeIfIdle(m *waitMirror) {
 func startWaitMirror(c *Client, name string) *waitMirror {
 	ctx, stop := context.WithCancel(c.ctx)
 	m := &waitMirror{name: name, ready: make(chan struct{}), stop: stop, calls: map[string][]chan struct{}{}, removed: map[string]removedWaiter{}}
+	m.status = c.newWatchStatus(ctx, fmt.Sprintf("lock %q", name))
 	if !c.spawn(func() { m.watch(ctx, c, driver.SpaceLock, &m.queue) }) || !c.spawn(func() { m.watch(ctx, c, driver.SpaceWait, &m.parked) }) {
 		m.update(func() { m.err = ErrClosed })
 	}
@@ -174,7 +177,7 @@ func startWaitMirror(c *Client, name string) *waitMirror {
 // watch maintains *list until ctx is done. During a resync, the old list stays in use.
 func (m *waitMirror) watch(ctx context.Context, c *Client, space string, list **queuedList) {
 	next := &queuedList{}
-	err := c.reader.Watch(ctx, driver.Scope{Space: space, Name: m.name}, func(ev driver.Event) {
+	sink := func(ev driver.Event) {
 		switch ev.Type {
 		case driver.Reset:
 			next = &queuedList{}
@@ -185,7 +188,12 @@ func (m *waitMirror) watch(ctx context.Context, c *Client, space string, list **
 		case driver.Synced:
 			m.update(func() { m.replace(list, next) })
 		}
-	})
+	}
+	if space == driver.SpaceLock {
+		sink = m.status.track(sink)
+		defer m.status.stop()
+	}
+	err := c.reader.Watch(ctx, driver.Scope{Space: space, Name: m.name}, sink)
 	m.update(func() { m.err = c.mapError(err) })
 }
 

@@ -314,8 +314,8 @@ func (c *Crossing) Context() context.Context { return c.hold.Context() }
 // Deadline returns the time at which the member's session will be lost unless a renewal succeeds.
 func (c *Crossing) Deadline() time.Time { return c.hold.Deadline() }
 
-// Leave leaves the round and blocks until all other members have left or crashed. It keeps waiting while the
-// backend is unreachable.
+// Leave leaves the round and blocks until all other members have left or crashed. While the backend is
+// unreachable, it continues, and warns as described for [WithWarnings].
 //
 // If ctx is done first, Leave returns the context's error. The member still leaves, in the background if
 // necessary, and you can call Leave again to resume waiting. If the member's session was lost, Leave still
@@ -330,8 +330,8 @@ func (c *Crossing) Leave(ctx context.Context) error {
 	}
 	b := c.barrier
 	var queue []Entry
-	synced := false
-	for change, err := range b.client.watchQueues(ctx, b.scope()) {
+	synced, status := false, b.client.newWatchStatus(ctx, fmt.Sprintf("double barrier %q", b.name))
+	for change, err := range b.client.watchQueues(ctx, b.scope(), status) {
 		if err != nil {
 			return oneline.Join(leaveErr, fmt.Errorf("double barrier %q: %w", b.name, err))
 		}

@@ -9,9 +9,9 @@ import (
 )
 
 // WatchFreezes yields the result of [Client.Freezes], first immediately and then whenever a freeze is set, ends or
-// expires by the local clock. It yields nothing while the backend is unreachable, except when a known freeze expires.
-// After [ErrConflict], it continues. The sequence ends under the same conditions as [Client.Watch]. It costs one watch on
-// a single value.
+// expires by the local clock. While the backend is unreachable, it yields only when a known freeze expires, and
+// warns as described for [WithWarnings]. After [ErrConflict], it continues. The sequence ends under the same conditions as
+// [Client.Watch]. It costs one watch on a single value.
 func (c *Client) WatchFreezes(ctx context.Context) iter.Seq2[[]Freeze, error] {
 	return func(yield func([]Freeze, error) bool) {
 		type update struct {

@@ -132,14 +132,19 @@ func readMember(e driver.Entry) (m Member, ok bool) {
 // its metadata. Each slice is in join order, and the consumer may retain it.
 //
 // A slow consumer skips intermediate states and receives the latest one. The final state is always delivered,
-// even across reconnects. Watch yields nothing while the backend is unreachable. The sequence ends under the
-// same conditions as [Client.Watch].
+// even across reconnects. While the backend is unreachable, Watch yields nothing, and warns as described for
+// [WithWarnings]. The sequence ends under the same conditions as [Client.Watch].
 func (g *Group) Watch(ctx context.Context) iter.Seq2[[]Member, error] {
+	return g.watch(ctx, fmt.Sprintf("group %q", g.name))
+}
+
+// watch implements Watch. what describes the group in warnings.
+func (g *Group) watch(ctx context.Context, what string) iter.Seq2[[]Member, error] {
 	scope := g.scope()
 	return func(yield func([]Member, error) bool) {
 		var last, now []Member
 		synced := false
-		for change, err := range g.client.watchQueues(ctx, scope) {
+		for change, err := range g.client.watchQueues(ctx, scope, g.client.newWatchStatus(ctx, what)) {
 			if err != nil {
 				yield(nil, fmt.Errorf("group %q: %w", g.name, err))
 				return

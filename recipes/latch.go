@@ -182,15 +182,16 @@ func (l *Latch) Left(ctx context.Context) (int, error) {
 	return v.Value.Left, nil
 }
 
-// Wait blocks until the latch has reached zero, even if it is then removed and reused immediately. It keeps waiting while the
-// backend is unreachable.
+// Wait blocks until the latch has reached zero, even if it is then removed and reused immediately. While the backend is
+// unreachable, it continues, and warns as described for [WithWarnings].
 //
 // Wait returns [ErrConflict] if the stored latch has a different initial count, or if a latch that Wait has seen closed
 // disappears without opening, as after [Client.Remove] or a loss of data. It returns the context's error if ctx is done first.
-// Other errors are [ErrDenied] and [ErrClosed].
+// That error also matches [ErrUnavailable] if the latch's state is unknown. Other errors are [ErrDenied] and [ErrClosed].
 func (l *Latch) Wait(ctx context.Context) error {
 	var seen *Versioned[latchState] // the previous state
-	for v, err := range asRegister(l.state).Watch(ctx) {
+	status := l.state.client.newWatchStatus(ctx, asRegister(l.state).describe())
+	for v, err := range asRegister(l.state).watch(ctx, status) {
 		s := v.Value
 		openedSince := seen != nil && s.Previous.Version > seen.Version
 		switch {
@@ -209,7 +210,7 @@ func (l *Latch) Wait(ctx context.Context) error {
 		}
 		seen = &v
 	}
-	return fmt.Errorf("latch %q: still closed: %w", l.state.name, ctx.Err())
+	return status.gaveUp("still closed")
 }
 
 // Remove removes an open latch so that its name can be reused. Its waiters still succeed. Remove also lists the latches, at most

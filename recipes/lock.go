@@ -324,6 +324,7 @@ func (qe *queueEntry) keepWaiting(ctx context.Context, step func(ctx context.Con
 	defer context.AfterFunc(qe.session.ctx, cancel)()
 	qe.setWake(cancel)
 
+	var failures waitFailures
 	for backoff := (retry.Backoff{}); ; {
 		done, err := step(waitCtx)
 		if lost := qe.lossError(); lost != nil {
@@ -334,6 +335,7 @@ func (qe *queueEntry) keepWaiting(ctx context.Context, step func(ctx context.Con
 			if fatal := qe.abandonIfFatal(ctx, waitCtx, err); fatal != nil {
 				return fatal
 			}
+			failures.add(ctx, qe, err)
 			backoff.Wait(waitCtx)
 			continue
 		}
@@ -341,6 +343,7 @@ func (qe *queueEntry) keepWaiting(ctx context.Context, step func(ctx context.Con
 			return nil
 		}
 		backoff.Reset()
+		failures = waitFailures{}
 	}
 }
 

@@ -158,7 +158,7 @@ func (m *partitionMember) run(ctx context.Context) error {
 	updates := make(chan memberUpdate)
 	var watch sync.WaitGroup
 	watch.Go(func() {
-		for members, err := range m.partition.group.Watch(watchCtx) {
+		for members, err := range m.partition.group.watch(watchCtx, fmt.Sprintf("partition %q", m.partition.name)) {
 			select {
 			case updates <- memberUpdate{members, err}:
 			case <-watchCtx.Done():

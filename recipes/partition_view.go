@@ -53,16 +53,16 @@ func (p *Partition) Owners(ctx context.Context) ([]ShardOwner, error) {
 // next owner changes. Members do not need to call Watch.
 //
 // A slow consumer skips intermediate states and receives the latest state of each shard. The final state is
-// always delivered, even across reconnects. Watch yields nothing while the backend is unreachable. The
-// sequence ends under the same conditions as [Client.Watch], or with [ErrConflict] if the current owners use
-// a different shard count.
+// always delivered, even across reconnects. While the backend is unreachable, Watch yields nothing, and warns as
+// described for [WithWarnings]. The sequence ends under the same conditions as [Client.Watch], or with
+// [ErrConflict] if the current owners use a different shard count.
 //
 // Watch does not need a session. It costs one watch, or with zk.Open one watch for each shard, owner and waiter.
 func (p *Partition) Watch(ctx context.Context) iter.Seq2[ShardOwner, error] {
 	return func(yield func(ShardOwner, error) bool) {
 		shown := p.unownedShards() // buffers the initial state until synced
-		synced := false
-		for change, err := range p.client.watchQueues(ctx, p.scope()) {
+		synced, status := false, p.client.newWatchStatus(ctx, fmt.Sprintf("partition %q", p.name))
+		for change, err := range p.client.watchQueues(ctx, p.scope(), status) {
 			var owner ShardOwner
 			var ok bool
 			switch {

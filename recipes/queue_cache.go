@@ -67,7 +67,9 @@ func (q *Queue[T]) acquireCache(start bool) *itemCache {
 		}
 		items, claims := q.scope(driver.SpaceItem), q.scope(driver.SpaceClaim)
 		items.Coalesce, claims.PresenceOnly = coalesceRewrites, true
-		q.cache.watch(ctx, q.client, items, q.cache.applyItem)
+		status := q.client.newWatchStatus(ctx, fmt.Sprintf("queue %q", q.name)) // one is enough, because the watches share a connection
+		context.AfterFunc(ctx, status.stop)
+		q.cache.watch(ctx, q.client, items, status.track(q.cache.applyItem))
 		q.cache.watch(ctx, q.client, claims, q.cache.applyClaim)
 	}
 	if q.cache.linger != nil {

@@ -176,17 +176,23 @@ func (r *Register[T]) Delete(ctx context.Context, version uint64) error {
 }
 
 // Watch yields the current value and then each change. A slow consumer skips intermediate values and receives
-// the latest one. Watch yields nothing while the backend is unreachable.
+// the latest one. While the backend is unreachable, Watch yields nothing, and warns as described for [WithWarnings].
 //
 // If a value cannot be decoded as a T, Watch yields [ErrConflict] and continues. The sequence ends under the
 // same conditions as [Client.Watch].
 func (r *Register[T]) Watch(ctx context.Context) iter.Seq2[Versioned[T], error] {
-	scope := r.scope()
+	return func(yield func(Versioned[T], error) bool) {
+		r.watch(ctx, r.client.newWatchStatus(ctx, r.describe()))(yield)
+	}
+}
+
+// watch implements Watch. Its result can be used once.
+func (r *Register[T]) watch(ctx context.Context, status *watchStatus) iter.Seq2[Versioned[T], error] {
 	return func(yield func(Versioned[T], error) bool) {
 		var last uint64
 		var queue []Entry
 		first := true
-		for change, err := range r.client.watchQueues(ctx, scope) {
+		for change, err := range r.client.watchQueues(ctx, r.scope(), status) {
 			if err != nil {
 				yield(Versioned[T]{}, err)
 				return

@@ -22,8 +22,8 @@ const (
 	ObjectChanged ChangeKind = iota + 1
 	// WatchSynced reports that the current state has been delivered in full. Later changes are live.
 	WatchSynced
-	// WatchLost reports that the backend is unreachable, so the delivered state may be stale. The watch keeps
-	// retrying, and reports WatchSynced when it has caught up.
+	// WatchLost reports that the backend is unreachable or not current, so the delivered state may be stale. The watch
+	// keeps retrying, and reports WatchSynced when it has caught up.
 	WatchLost
 )
 
@@ -59,7 +59,7 @@ func (c *Client) Watch(ctx context.Context, filter Filter) iter.Seq2[Change, err
 		if all := spacesOf(filter.Kinds); len(all) == 1 {
 			target = all[0]
 		}
-		for change, err := range c.watchInto(ctx, filter.scope(target), newObjectCache(locateObject, filter)) {
+		for change, err := range c.watchInto(ctx, filter.scope(target), newObjectCache(locateObject, filter), nil) {
 			if !yield(change, err) {
 				return
 			}
@@ -67,20 +67,25 @@ func (c *Client) Watch(ctx context.Context, filter Filter) iter.Seq2[Change, err
 	}
 }
 
-// watchQueues is like Watch, but reports each queue in scope as a separate object, whatever its recipe.
-func (c *Client) watchQueues(ctx context.Context, scope driver.Scope) iter.Seq2[Change, error] {
-	return c.watchInto(ctx, scope, newObjectCache(locateQueue, Filter{}))
+// watchQueues is like Watch, but reports each queue in scope as a separate object, whatever its recipe. It updates status, and
+// stops it at the end.
+func (c *Client) watchQueues(ctx context.Context, scope driver.Scope, status *watchStatus) iter.Seq2[Change, error] {
+	return c.watchInto(ctx, scope, newObjectCache(locateQueue, Filter{}), status)
 }
 
-// watchInto feeds a watch of scope into cache, and yields the resulting changes.
-func (c *Client) watchInto(ctx context.Context, scope driver.Scope, cache *objectCache) iter.Seq2[Change, error] {
+// watchInto feeds a watch of scope into cache, and yields the resulting changes. status may be nil.
+func (c *Client) watchInto(ctx context.Context, scope driver.Scope, cache *objectCache, status *watchStatus) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		defer context.AfterFunc(c.ctx, cancel)()
 
-		ended := make(chan error, 1)
-		if !c.spawn(func() { ended <- c.readerFor(cache.filter, scope).Watch(ctx, scope, cache.apply) }) {
+		ended, sink := make(chan error, 1), cache.apply
+		if status != nil {
+			sink = status.track(sink)
+			defer status.stop()
+		}
+		if !c.spawn(func() { ended <- c.readerFor(cache.filter, scope).Watch(ctx, scope, sink) }) {
 			yield(Change{}, ErrClosed)
 			return
 		}

@@ -36,6 +36,15 @@ func (e *MismatchError) Error() string {
 	return fmt.Sprintf("the %s is %d, not %d", e.Setting, e.Stored, e.Requested)
 }
 
+// A WatchStatusError is the warning that a watch is interrupted or has caught up. Unlike other warnings, it can recur with the same text.
+type WatchStatusError struct{ Err error }
+
+// Error implements error.
+func (e *WatchStatusError) Error() string { return e.Err.Error() }
+
+// Unwrap returns e.Err.
+func (e *WatchStatusError) Unwrap() error { return e.Err }
+
 type detailedError struct{ kind, detail error }
 
 func (e *detailedError) Error() string   { return e.kind.Error() + ": " + e.detail.Error() }
