@@ -44,7 +44,7 @@ var alertByRule = map[string]string{
 	"lock-held": "LockctlLockHeldLong", "lock-wait": "LockctlLongWait", "lock-lost": "LockctlLockLost", "no-leader": "LockctlNoLeader",
 	"queue-old": "LockctlQueueOld", "dead-letters": "LockctlDeadLetters", "job-failed": "LockctlJobFailed", "job-late": "LockctlJobLate",
 	"backend-away": "LockctlBackendAway", "deadlock": "LockctlDeadlock", "malformed-freeze": "LockctlMalformedFreeze",
-	"job-skipped": "LockctlJobSkipped", "nearly-full": "LockctlNearlyFull",
+	"job-skipped": "LockctlJobSkipped", "nearly-full": "LockctlNearlyFull", "not-started": "LockctlNotStarted",
 }
 
 // TestAlertsMatchDefaultRules compares each alert's threshold and severity with those of its rule.

@@ -46,7 +46,7 @@ func TestReadOverridesDefaults(t *testing.T) {
 			{Names: []string{"daemons/", "*-standby"}, Off: true},
 		},
 	}, c.Rules[0])
-	require.True(t, c.Rules[8].Off)
+	require.True(t, c.Rules[9].Off)
 	require.Equal(t, Rule{ID: "imports", When: DeadLetters, AtLeast: 10, Severity: Warning, Names: []string{"imports/"}}, c.Rules[len(rules)])
 
 	again, err := Read("printed.yml", []byte(Format(c.Rules)))

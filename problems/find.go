@@ -44,7 +44,8 @@ func (f finding) problem(source Source, now time.Time) Problem {
 
 // Evaluate applies the rules to a current listing of objects and returns the problems, ordered as by [Sort].
 // It does not detect [Leaderless], [Lost] or [BackendAway], which require a [Monitor]. It detects a [Deadlock]
-// only if objects includes all locks of the cycle.
+// only if objects includes all locks of the cycle. It cannot tell how long ago a handoff began, so confirm [NotStarted] with
+// a later listing.
 func Evaluate(rules []Rule, source Source, objects []recipes.Object, now time.Time) []Problem {
 	all := []Problem{}
 	cycles := findCycles(objects)
@@ -85,6 +86,8 @@ func (r Rule) find(o recipes.Object) (f finding, ok bool) {
 		f, ok = findNearlyFull(o)
 	case Waiting:
 		f, ok = r.findWaiting(o)
+	case NotStarted:
+		f, ok = r.findNotStarted(o, time.Time{})
 	case ItemWaiting, DeadLetters:
 		if s, isQueue := o.State.(recipes.QueueState); isQueue {
 			f, ok = r.findQueue(s)

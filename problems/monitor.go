@@ -75,6 +75,7 @@ type objectState struct {
 	vacantSince time.Time    // when the election lost its leader, or another object disappeared; else zero
 	lost        *loss        // the most recent loss within LostFor; see recordLoss
 	cycle       *cycle       // nil unless the lock is part of a deadlock
+	handoff     *handoff     // nil unless the lock's new holder has not started
 	outage      *outage      // nil unless this is an unreachable backend
 	malformed   string       // set only for a backend; see Monitor.Freezes
 	expected    recipes.Kind // the kind of object that a rule expects here, or ""
@@ -122,6 +123,7 @@ func (m *Monitor) Object(source Source, o recipes.Object, stale bool, now time.T
 	m.update(s, func() {
 		wasStale := s.stale
 		s.object, s.stale, s.round, s.seen = o, stale, m.round, s.seen || !o.Gone()
+		s.trackHandoff(wasStale, now)
 		switch {
 		case stale:
 		case o.Kind != recipes.KindElection && !o.Gone():
@@ -446,6 +448,11 @@ func (s *objectState) find(rule Rule) (f finding, ok bool) {
 		return finding{}, false
 	case rule.When == Deadlock:
 		return rule.findDeadlock(s.object, s.cycle)
+	case rule.When == NotStarted:
+		if s.handoff == nil {
+			return finding{}, false
+		}
+		return rule.findNotStarted(s.object, s.handoff.since)
 	case s.expected != "" && s.object.Gone() && rule.expects(s.object.Name):
 		return rule.findMissing(recipes.Object{Kind: s.expected, Name: s.object.Name}, s.vacantSince, s.seen)
 	case rule.When != Leaderless:

@@ -13,6 +13,7 @@ var descriptions = map[Condition]string{
 	Held:        "A lock has been held for longer than the threshold.",
 	Waiting:     "A waiter has been waiting for a lock for longer than the threshold.",
 	Lost:        "A lock was lost in the last 15 minutes because its holder's session ended.",
+	NotStarted:  "A waiter has reached the front of a wait queue, but has not started within the threshold.",
 	Deadlock:    "A lock is part of a cycle of processes that each wait for a lock that the next one holds.",
 	Leaderless:  "An election has had no leader for longer than the threshold.",
 	ItemWaiting: "An unfinished queue item has been due for longer than the threshold.",

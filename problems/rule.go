@@ -17,6 +17,7 @@ type Condition string
 const (
 	Held        Condition = "held"         // a lock has been held for longer than the threshold
 	Waiting     Condition = "waiting"      // a waiter has been waiting for longer than the threshold
+	NotStarted  Condition = "not-started"  // a lock's new holder has not started within the threshold; see [Unstarted]
 	Deadlock    Condition = "deadlock"     // a lock is part of a [recipes.Deadlock]
 	Leaderless  Condition = "leaderless"   // an election has had no leader for longer than the threshold
 	Lost        Condition = "lost"         // a lock was lost because its holder's session ended
@@ -83,6 +84,7 @@ func Defaults() []Rule {
 		{ID: "lock-held", When: Held, LongerThan: 4 * time.Hour, Severity: Warning, Kinds: locks},
 		{ID: "lock-wait", When: Waiting, LongerThan: 30 * time.Minute, Severity: Warning, Kinds: locks},
 		{ID: "lock-lost", When: Lost, Severity: Warning, Kinds: locks},
+		{ID: "not-started", When: NotStarted, LongerThan: 30 * time.Second, Severity: Warning},
 		{ID: "deadlock", When: Deadlock, Severity: Critical},
 		{ID: "no-leader", When: Leaderless, LongerThan: time.Minute, Severity: Critical},
 		{ID: "queue-old", When: ItemWaiting, LongerThan: time.Hour, Severity: Warning},
@@ -173,7 +175,7 @@ func (r Rule) appliesToKind(kind recipes.Kind) bool {
 		return kind == recipes.KindJob
 	case NearlyFull:
 		return remedies[kind] != ""
-	case Deadlock:
+	case Deadlock, NotStarted:
 		return kind.Family() == recipes.KindLock
 	case BackendAway:
 		return false

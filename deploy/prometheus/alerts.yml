@@ -77,6 +77,13 @@ groups:
           summary: A client has been waiting {{ $value | humanizeDuration }} for a {{ $labels.kind }} in group {{ $labels.group }} on backend {{ $labels.backend }}.
           runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctllongwait
 
+      - alert: LockctlNotStarted
+        expr: max by (backend, rule) (lockctl_problems{rule="not-started"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Locks on backend {{ $labels.backend }} whose new holder has not started: {{ $value }}."
+          runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlnotstarted
+
       - alert: LockctlQueueOld
         expr: max by (backend, group) (lockctl_fleet_queue_oldest_item_age_seconds) > 3600
         for: 1m

@@ -251,6 +251,23 @@ tests:
               summary: "Jobs on backend etcd that have skipped a late tick: 1."
               runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctljobskipped
 
+  - name: a holder that has not started alerts at once
+    interval: 1m
+    input_series:
+      - series: 'lockctl_problems{backend="etcd", rule="not-started", instance="a"}'
+        values: "0 1"
+    alert_rule_test:
+      - eval_time: 0m
+        alertname: LockctlNotStarted
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: LockctlNotStarted
+        exp_alerts:
+          - exp_labels: {severity: warning, backend: etcd, rule: not-started}
+            exp_annotations:
+              summary: "Locks on backend etcd whose new holder has not started: 1."
+              runbook_url: https://github.com/lockctl/lockctl/blob/main/docs/operations.md#lockctlnotstarted
+
   - name: an object alerts at nine tenths of its limit
     interval: 1m
     input_series:
