@@ -123,6 +123,10 @@ func TestMetricsTrackChanges(t *testing.T) {
 	require.InDelta(t, time.Now().Unix(), got[`backend_last_seen_timestamp_seconds{backend="etcd"}`], 60)
 	require.Equal(t, 1.0, got[holds], "histograms survive an outage")
 	require.NotContains(t, got, elections+`"deserted"}`, "gauges are omitted during an outage")
+	require.NotContains(t, got, `lockctl_problems{backend="etcd",rule="lock-held",severity="warning"}`, "zero would be a guess")
+	require.Contains(t, got, `lockctl_problems{backend="etcd",rule="backend-away",severity="critical"}`)
+	_, page := get(t, url+"/")
+	require.NotContains(t, page, "Nothing is frozen")
 
 	again := putValue(driver.SpaceRate, "api", 42, limiterRecord(5, 0), appOn("api-1"))
 	s.load(t, candidate, again)

@@ -3,6 +3,7 @@ package alerts
 import (
 	"slices"
 
+	"github.com/lockctl/lockctl/console/internal/live"
 	"github.com/lockctl/lockctl/problems"
 )
 
@@ -12,6 +13,7 @@ type Assessment struct {
 	Problems []problems.Problem
 
 	unread    []string           // the backends whose objects have not been evaluated yet
+	lost      []string           // the backends whose objects may be out of date
 	restoring []string           // the backends whose history has not been evaluated yet
 	undecided []problems.Problem // see problems.Monitor.Undecided
 }
@@ -23,6 +25,9 @@ func (e *Evaluator) Assess() Assessment {
 	now := e.model.Now()
 	a := Assessment{Problems: e.monitor.Problems(), undecided: e.monitor.Undecided(now)}
 	e.markAcknowledged(a.Problems, now)
+	for _, b := range live.NotLive(e.model.Backends()) {
+		a.lost = append(a.lost, b.Name)
+	}
 	for _, name := range e.model.BackendNames() {
 		if e.firstSynced[name].IsZero() {
 			a.unread = append(a.unread, name)
@@ -57,7 +62,7 @@ func (a Assessment) Complete(backend string, r problems.Rule) bool {
 	switch {
 	case r.When == problems.BackendAway:
 		return true
-	case slices.Contains(a.unread, backend), needsHolds(r) && slices.Contains(a.restoring, backend):
+	case slices.Contains(a.unread, backend), slices.Contains(a.lost, backend), needsHolds(r) && slices.Contains(a.restoring, backend):
 		return false
 	}
 	return !slices.ContainsFunc(a.undecided, func(p problems.Problem) bool { return p.Backend == backend && p.Rule == r.ID })

@@ -28,7 +28,7 @@ var ErrReadOnly = errors.New("the console is read-only")
 type Liveness struct {
 	At         time.Time       // when the latest probe finished
 	Responding int             // the number of holders that answered it
-	Silent     []recipes.Entry // the holders that did not, because they are paused, disconnected or dead
+	Silent     []recipes.Entry // the holders that did not; see recipes.Client.Probe
 	Unknown    int             // the number of holders that could not be probed
 	Err        error           // why they could not
 	Pending    int             // the number of holders that are being probed for the first time

@@ -84,8 +84,9 @@ func (w *Watcher) Run(ctx context.Context) {
 			return
 		}
 		wg.Go(func() { resubscribe(ctx, w.followHolds) })
-		wg.Go(func() { w.watchFreezes(ctx, client) })
-		w.watchAuditLog(ctx, client)
+		quiet := recipes.WithWarnings(ctx, func(error) {}) // the backend's state reports outages
+		wg.Go(func() { w.watchFreezes(quiet, client) })
+		w.watchAuditLog(quiet, client)
 	})
 	resubscribe(ctx, w.watchObjects)
 	if ctx.Err() != nil {
@@ -349,7 +350,14 @@ func (w *Watcher) applyAuditLog(acts []recipes.Act) {
 func sameObject(a, b recipes.Object) bool {
 	return a.Kind == b.Kind && a.Holding == b.Holding && slices.EqualFunc(a.HoldingSince, b.HoldingSince, time.Time.Equal) &&
 		slices.EqualFunc(a.Entries, b.Entries, recipes.Entry.Equal) && sameState(a.State, b.State) &&
-		slices.Equal(a.NestedWaits(), b.NestedWaits())
+		slices.Equal(a.NestedWaits(), b.NestedWaits()) && unstartedID(a) == unstartedID(b)
+}
+
+func unstartedID(o recipes.Object) string {
+	if e, ok := o.Unstarted(); ok {
+		return e.ID
+	}
+	return ""
 }
 
 // sameState compares queue items by address, because the watch allocates a new item for each change.

@@ -82,17 +82,19 @@ func describeNestedWait(w recipes.NestedWait) sentence {
 	return sentence{}.text("While ").quote(w.Holds).text(" is held, ").process(newOwnerView(w.Waiter)).text(" has waited ").since(w.Since).text(" to acquire ")
 }
 
+const silentAdvice = "A holder that is paused, disconnected or dead loses the lock when its TTL expires. " +
+	"If it keeps the lock, it receives no notifications, and may never have learned of its turn."
+
 // describeSilent reports the holders that did not answer a probe.
 func describeSilent(o recipes.Object, l blockers.Liveness) (s sentence) {
 	if o.Holding == 1 {
-		return s.text("That process did not answer a probe, so it is paused, disconnected or dead. It loses the lock when its TTL expires.")
+		return s.text("That process did not answer a probe. %s", silentAdvice)
 	}
 	s = s.owner(l.Silent[0])
 	if more := len(l.Silent) - 1; more > 0 {
-		return s.text(" and %s did not answer a probe. They are paused, disconnected or dead, and lose the lock when their TTL expires.",
-			human.Plural(more, "other holder", "other holders"))
+		return s.text(" and %s did not answer a probe. %s", human.Plural(more, "other holder", "other holders"), silentAdvice)
 	}
-	return s.text(" did not answer a probe. It is paused, disconnected or dead, and loses the lock when its TTL expires.")
+	return s.text(" did not answer a probe. %s", silentAdvice)
 }
 
 // describeLiveness reports the holders that are not known to be silent. lock refers to o. It returns nil if there is nothing

@@ -43,7 +43,7 @@ func freezesPanel(f *fleet) templ.Component {
 		}
 		freezes, ok := f.Pages.Freezes(b)
 		m.Supported, m.CanAdd = true, m.CanAdd || f.Pages.config.MayFreezeIn(b.Name)
-		if !ok {
+		if !ok || b.State != live.StateLive {
 			m.Unknown = append(m.Unknown, b)
 		}
 		for _, freeze := range freezes {

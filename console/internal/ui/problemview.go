@@ -24,6 +24,7 @@ const (
 var problemTitles = map[problems.Condition]string{
 	problems.Held:            "Long hold",
 	problems.Waiting:         "Long wait",
+	problems.NotStarted:      "Holder not started",
 	problems.Deadlock:        "Deadlock",
 	problems.Leaderless:      "No leader",
 	problems.Lost:            "Lock lost",
@@ -185,7 +186,7 @@ func describeAcknowledgement(a problems.Acknowledgement) sentence {
 // describeProblem returns the text of a problem's rule.
 func describeProblem(p problems.Problem, when problems.Condition) sentence {
 	words := human.Escape(p.Text, human.Long)
-	if when != problems.Waiting { // that text starts with the name of a program
+	if when != problems.Waiting && when != problems.NotStarted { // those texts start with the name of a program
 		words = human.Capitalize(words)
 	}
 	return withProblemTimes(words, when)
