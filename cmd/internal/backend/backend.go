@@ -39,7 +39,8 @@ type Backend struct {
 	url       string // may contain a password
 	isDefault bool
 	exports   []string
-	warn      func(problem string)
+	log       func(message string)
+	warn      func(problem string) // like log, but drops repetitions
 
 	identity      backendurl.Identity
 	invalid       error // why the driver cannot identify the backend
@@ -113,9 +114,10 @@ func ParseList(env *cmdutil.Env, urls []string, fromFlag bool, flag, variable st
 				"set the URL in %s, or omit the password and set LOCKCTL_PASSWORD", flag, variable)
 		}
 		var logged sync.Map // the console reconnects repeatedly to an unreachable backend
+		b.log = func(message string) { env.Logf("%s: %s", b.Name(), message) }
 		b.warn = func(problem string) {
 			if _, again := logged.LoadOrStore(problem, true); !again {
-				env.Logf("%s: %s", b.Name(), problem)
+				b.log(problem)
 			}
 		}
 		for _, warning := range passwordFileWarnings(u) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/input/parse"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -192,7 +194,7 @@ func WhileResponsive(ctx context.Context, c *Conn) (context.Context, func()) {
 			_, err := c.Client.Inspect(probe, "lockctl")
 			done()
 			if errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
-				cancel(err)
+				cancel(WithoutProbe(err))
 			}
 		}
 	})
@@ -200,4 +202,19 @@ func WhileResponsive(ctx context.Context, c *Conn) (context.Context, func()) {
 		cancel(nil)
 		stop()
 	}
+}
+
+// WithoutProbe removes the operation and the lock's name from the error of an internal request that met an outage. The result
+// matches the same errors. A denial keeps the name, which the user may need for a permission.
+func WithoutProbe(err error) error {
+	if lost, ok := errors.AsType[*recipes.LostError](err); ok {
+		return cmdutil.WithMessage(err, lost.Reason.String())
+	}
+	if detail := errdetail.Of(err, recipes.ErrUnavailable); detail != nil {
+		return cmdutil.WithMessage(err, fmt.Sprintf("%v: %v", recipes.ErrUnavailable, detail))
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return cmdutil.WithMessage(err, fmt.Sprintf("%v: no reply", recipes.ErrUnavailable))
+	}
+	return err
 }

@@ -2,11 +2,14 @@ package backend
 
 import (
 	"context"
+	"fmt"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/lockctl/lockctl/recipes"
+	"github.com/lockctl/lockctl/recipes/memory"
 )
 
 func TestOpenRefusesPasswordInClearText(t *testing.T) {
@@ -22,5 +25,24 @@ func TestOpenRefusesPasswordInClearText(t *testing.T) {
 		_, err = b.Open(ctx, Options{})
 		require.ErrorIs(t, err, recipes.ErrInvalid, url)
 		require.ErrorContains(t, err, "in clear text: add tls=true, or tls=false", url)
+	}
+}
+
+func TestErrorsDoNotNameTheProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link := &memory.Link{}
+		client, err := memory.Open(memory.NewServer(), &memory.Options{Link: link})
+		require.NoError(t, err)
+		defer client.Close()
+		ctx, stop := WhileResponsive(t.Context(), &Conn{Client: client})
+		defer stop()
+		link.StallBoth()
+		<-ctx.Done()
+		require.ErrorIs(t, context.Cause(ctx), recipes.ErrUnavailable)
+		require.NotContains(t, context.Cause(ctx).Error(), "lock")
+	})
+	for _, err := range []error{&recipes.LostError{Name: "probe"}, fmt.Errorf("lock probe: %w", context.DeadlineExceeded)} {
+		require.ErrorIs(t, WithoutProbe(err), err)
+		require.NotContains(t, WithoutProbe(err).Error(), "probe")
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/database/sqlitefile"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/internal/txstore"
 	"github.com/lockctl/lockctl/recipes"
 	"github.com/lockctl/lockctl/recipes/memory"
@@ -74,8 +75,7 @@ func (b Backend) explainUnavailable(ctx context.Context, err error) error {
 // connect returns a connection with the client that dial creates.
 func (b Backend) connect(ctx context.Context, dial dialFunc, o Options) (*Conn, error) {
 	m := newMonitor()
-	warnings := &recipes.Trace{Warned: func(_ context.Context, err error) { b.note("warning: " + err.Error()) }}
-	o.warn, o.trace = b.warn, recipes.JoinTraces(m.trace(), warnings, o.Trace)
+	o.warn, o.trace = b.warn, recipes.JoinTraces(m.trace(), &recipes.Trace{Warned: b.warned}, o.Trace)
 	client, err := dial(ctx, b.url, o)
 	if err != nil {
 		return nil, err
@@ -137,6 +137,15 @@ type emptyRecipes struct {
 }
 
 func (c emptyRecipes) Close() error { return errors.Join(c.standIn.Close(), c.Client.Close()) }
+
+// warned logs a warning of a client. It logs every interruption of a watch, because the last line must describe the present.
+func (b Backend) warned(_ context.Context, err error) {
+	if _, recurs := errors.AsType[*errdetail.WatchStatusError](err); recurs && b.log != nil {
+		b.log(err.Error())
+		return
+	}
+	b.note("warning: " + err.Error())
+}
 
 // note logs a message about the backend, once.
 func (b Backend) note(message string) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
+	"github.com/lockctl/lockctl/election"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/text/termtext"
 	"github.com/lockctl/lockctl/job"
@@ -16,10 +17,11 @@ import (
 // Why is what "lockctl why" has found out about a name.
 type Why struct {
 	recipes.Explanation
-	Silent  []recipes.Entry  // the holders that did not respond to a probe
-	Unknown []recipes.Entry  // the holders that could not be probed
-	Others  []recipes.Object // the queue, barrier and latch of the same name
-	Queued  bool             // the store shows waiters
+	Silent    []recipes.Entry  // the holders that did not respond to a probe
+	Unknown   []recipes.Entry  // the holders that could not be probed
+	Unstarted *recipes.Entry   // the entry whose turn has come, but whose owner has not started; or nil
+	Others    []recipes.Object // the queue, barrier and latch of the same name
+	Queued    bool             // the store shows waiters
 }
 
 // A cause is one finding of "lockctl why".
@@ -50,7 +52,8 @@ type whyJSON struct {
 // WriteWhy writes the findings about a name in the selected format, the most fundamental first.
 func WriteWhy(env *cmdutil.Env, header Header, w Why) error {
 	now := time.Now()
-	causes := slices.Concat(w.deadlockCauses(), w.freezeCauses(now), w.holderCauses(now), w.jobCauses(now), w.waiterCauses(now), w.otherCauses(now))
+	causes := slices.Concat(w.deadlockCauses(), w.freezeCauses(now), w.unstartedCauses(), w.holderCauses(now), w.jobCauses(now),
+		w.waiterCauses(now), w.otherCauses(now))
 	blocked := slices.ContainsFunc(causes, func(c cause) bool { return c.Blocks })
 	if env.JSON() {
 		return WriteJSON(env, whyJSON{header, blocked, append([]cause{}, causes...), w.Estimate.Milliseconds()})
@@ -65,7 +68,7 @@ func WriteWhy(env *cmdutil.Env, header Header, w Why) error {
 			lines = append(lines, fmt.Sprintf("  %-12s    %s holds %q and has waited %s for %q", "", wait.Owner, wait.Holds, roughly(now.Sub(wait.Since)), wait.WaitsFor))
 		}
 	}
-	if w.Estimate > 0 && len(w.Silent) == 0 {
+	if w.Estimate > 0 && len(w.Silent) == 0 && w.Unstarted == nil {
 		lines = append(lines, fmt.Sprintf("  %-12s  a new request would wait about %s", "estimate", roughly(w.Estimate)))
 	}
 	for i, line := range lines {
@@ -109,14 +112,22 @@ func (w Why) freezeCauses(now time.Time) (causes []cause) {
 	return causes
 }
 
+func (w Why) unstartedCauses() []cause {
+	e := w.Unstarted
+	if e == nil {
+		return nil
+	}
+	return []cause{{Cause: "not-started", Blocks: true, Owner: &e.Owner, Text: e.Owner.String() +
+		" has reached the front of the wait queue, but has not started"}}
+}
+
 func (w Why) holderCauses(now time.Time) (causes []cause) {
 	lock := w.Lock
 	if lock.Holding == 0 {
 		return nil
 	}
 	for _, e := range w.Silent {
-		causes = append(causes, cause{Cause: "unresponsive", Blocks: true, Owner: &e.Owner, Text: e.Owner.String() +
-			" has stopped renewing: it is paused, disconnected or dead, and loses the lock when its TTL expires"})
+		causes = append(causes, cause{Cause: "unresponsive", Blocks: true, Owner: &e.Owner, Text: w.silentText(e)})
 	}
 	held := cause{Cause: "held", Blocks: true, Text: strings.TrimPrefix(heldText(lock, now), "held ")}
 	if first := lock.Entries[0]; first.Kind != "" {
@@ -139,6 +150,17 @@ func (w Why) holderCauses(now time.Time) (causes []cause) {
 		held.Text += "; whether " + Owners(w.Unknown[:1]) + " is still renewing is unknown"
 	}
 	return append(causes, held)
+}
+
+// silentText describes a holder that did not answer a probe. It may still be renewing, through a server that sends no notifications.
+func (w Why) silentText(e recipes.Entry) string {
+	text := e.Owner.String() + " did not answer a probe: if it is paused, disconnected or dead, it loses the lock when its TTL expires"
+	i := slices.IndexFunc(w.Lock.Holders(), func(holder recipes.Entry) bool { return holder.ID == e.ID })
+	recordedWait := i >= 0 && i < len(w.Lock.HoldingSince) && w.Lock.HoldingSince[i].After(e.Since)
+	if _, leads := election.LeaderOf(w.Lock); leads || recordedWait {
+		return text
+	}
+	return text + "; if it keeps the lock, it may never have learned of its turn"
 }
 
 func (w Why) jobCauses(now time.Time) (causes []cause) {

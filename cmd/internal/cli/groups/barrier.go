@@ -70,8 +70,8 @@ func newBarrierWaitCommand(env *cmdutil.Env) *cobra.Command {
 		Short: "Wait until a barrier is lifted",
 		Long: `Wait until a barrier is lifted. If the barrier is not set, return immediately.
 
-Exits with code 75 if the barrier is still set after --timeout, and with code 64 if it is removed or lost
-without being lifted.`,
+Exits with code 75 if the barrier is still set after --timeout, with code 69 if its state is unknown
+then, and with code 64 if it is removed or lost without being lifted.`,
 		Example: `  lockctl barrier wait maintenance --timeout 1h && ./start`,
 		Args:    cmdline.NameArgs(1, 1),
 		PreRunE: func(cmd *cobra.Command, _ []string) error {

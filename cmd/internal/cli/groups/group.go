@@ -51,7 +51,7 @@ func newGroupWatchCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `List the members of a group, then report joins, departures and metadata changes until interrupted. With
 -o json, each change is printed as an object that contains the full member list.
 
-While the backend is unreachable, nothing is printed. Changes are reported after it reconnects.`,
+An outage is logged to standard error after 3 seconds. Changes are reported when it ends.`,
 		Example: `  lockctl group watch web -o json | jq -c '[.members[].meta.address]'`,
 		Args:    cmdline.NameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -76,8 +76,8 @@ func newLatchWaitCommand(env *cmdutil.Env) *cobra.Command {
 		Short: "Wait until a latch is open",
 		Long: `Wait until a latch has been counted down to zero.
 
-Exits with code 75 if the latch is still closed after --timeout, and with code 64 if it is removed or lost
-before it opens.`,
+Exits with code 75 if the latch is still closed after --timeout, with code 69 if its state is unknown
+then, and with code 64 if it is removed or lost before it opens.`,
 		Example: `  lockctl latch wait migrated/shards --count 16 && ./switch-over`,
 		Args:    cmdline.NameArgs(1, 1),
 		PreRunE: func(cmd *cobra.Command, _ []string) error {

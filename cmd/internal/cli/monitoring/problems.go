@@ -20,7 +20,6 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/history"
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
 	"github.com/lockctl/lockctl/cmd/internal/output"
-	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/internal/format/human"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/problems"
@@ -48,10 +47,10 @@ and dead letters. With PREFIX, check only the objects whose names start with PRE
 Rules define what counts as a problem. To customize them, save the output of --print-rules to a file,
 edit the file, and pass it to --rules.
 
-By default, this command checks the backends once. With --console, it fetches the problems from a
-running console instead. A console monitors the backends continuously, so it also detects elections
-without a leader, lost locks and unreachable backends. Problems that were acknowledged in the console
-do not affect the exit code, and appear only in JSON output.
+By default, this command checks the backends once, and follows a stuck handoff for up to 30 seconds.
+With --console, it fetches the problems from a running console instead. A console monitors the backends
+continuously, so it also detects elections without a leader, lost locks and unreachable backends.
+Problems that were acknowledged in the console do not affect the exit code, and appear only in JSON.
 
 Exit codes:
     0  no problems
@@ -192,42 +191,6 @@ func listWithCycles(ctx context.Context, c *backend.Conn, prefix string) ([]reci
 	return append(objects, slices.DeleteFunc(locks, func(o recipes.Object) bool {
 		return strings.HasPrefix(o.Name, prefix) || len(o.NestedWaits()) == 0
 	})...), err
-}
-
-// confirmDelay is how long a new holder may need to record when it acquired its lock; see [recipes.Object.HeldSince].
-const confirmDelay = time.Second
-
-// evaluateConfirmed applies the rules to the objects that list returns. Just after a handoff, a holder that waited for
-// a long time looks as if it had held the lock all along, and a listing is not atomic, so long holds and deadlocks are
-// confirmed by a second listing.
-func evaluateConfirmed(ctx context.Context, rules []problems.Rule, source problems.Source, list func() ([]recipes.Object, error)) ([]problems.Problem, error) {
-	objects, err := list()
-	if err != nil {
-		return nil, err
-	}
-	listed := time.Now()
-	found := problems.Evaluate(rules, source, objects, listed)
-	needsConfirming := func(p problems.Problem) bool {
-		return slices.ContainsFunc(rules, func(r problems.Rule) bool {
-			return r.ID == p.Rule && (r.When == problems.Held || r.When == problems.Deadlock)
-		})
-	}
-	if !slices.ContainsFunc(found, needsConfirming) {
-		return found, nil
-	}
-	if err := retry.Sleep(ctx, confirmDelay); err != nil {
-		return nil, err
-	}
-	if objects, err = list(); err != nil {
-		return nil, err
-	}
-	seen := map[string]bool{}
-	for _, p := range found {
-		seen[p.ID] = true
-	}
-	return slices.DeleteFunc(problems.Evaluate(rules, source, objects, listed), func(p problems.Problem) bool {
-		return needsConfirming(p) && !seen[p.ID]
-	}), nil
 }
 
 // problemsResult returns the error that determines the exit code.

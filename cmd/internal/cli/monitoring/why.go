@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +13,8 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/cmdrun"
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/output"
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/problems"
 	"github.com/lockctl/lockctl/recipes"
 )
 
@@ -24,7 +27,8 @@ func NewWhyCommand(env *cmdutil.Env) *cobra.Command {
 		Use:   "why NAME",
 		Short: "Explain what blocks a lock or job",
 		Long: `Explain everything that blocks a name: the holder and what it is waiting for, a deadlock, a freeze,
-a full semaphore, a pause, an idle job that owns the lock, or a holder that has stopped renewing.
+a full semaphore, a pause, an idle job that owns the lock, or a holder that does not respond
+or has not started.
 
 To find out whether a holder is still alive, lockctl sends it a probe through the backend, and
 waits for up to 2 seconds (7 on PostgreSQL and MySQL). That needs write access.
@@ -62,12 +66,20 @@ func investigate(ctx context.Context, c *backend.Conn, name string) (why output.
 	if err != nil {
 		return why, err
 	}
+	confirmAt := time.Now().Add(confirmDelay)
 	why.Silent, why.Unknown = probeHolders(ctx, c.Recipes, why.Lock)
-	if len(why.Silent) == 0 {
+	first, unstarted := problems.Unstarted(why.Lock)
+	if len(why.Silent) == 0 && !unstarted {
 		return why, ctx.Err()
 	}
-	// A holder that has exited in the meantime does not respond either.
+	// A holder that has exited in the meantime does not respond either, and every handoff takes a moment.
+	if err := retry.Sleep(ctx, time.Until(confirmAt)); err != nil {
+		return why, err
+	}
 	why.Explanation, err = c.Recipes.Explain(ctx, name)
+	if e, still := problems.Unstarted(why.Lock); unstarted && still && e.ID == first.ID {
+		why.Unstarted = &e
+	}
 	why.Silent = slices.DeleteFunc(why.Silent, func(silent recipes.Entry) bool {
 		return !slices.ContainsFunc(why.Lock.Holders(), func(e recipes.Entry) bool { return e.ID == silent.ID })
 	})

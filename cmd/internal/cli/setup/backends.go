@@ -173,7 +173,7 @@ func measureLatency(ctx context.Context, c *backend.Conn, cycles int) (*latencyJ
 		}
 		cancel()
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("measure the latency of a lock: %w", backend.WithoutProbe(err))
 		}
 		if i > 0 { // the first cycle also opens the session and the connections
 			acquires, releases = append(acquires, acquired.Sub(start)), append(releases, time.Since(acquired))
