@@ -129,6 +129,9 @@ func (w Why) holderCauses(now time.Time) (causes []cause) {
 	for _, e := range w.Silent {
 		causes = append(causes, cause{Cause: "unresponsive", Blocks: true, Owner: &e.Owner, Text: w.silentText(e)})
 	}
+	if w.Unstarted != nil && lock.Holding == 1 {
+		return causes
+	}
 	held := cause{Cause: "held", Blocks: true, Text: strings.TrimPrefix(heldText(lock, now), "held ")}
 	if first := lock.Entries[0]; first.Kind != "" {
 		held.Owner = &first.Owner
