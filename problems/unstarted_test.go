@@ -32,8 +32,8 @@ func runHandoffTest(t *testing.T, name string, test func(*handoffTest)) {
 			h := &handoffTest{T: t, server: memory.NewServer(), monitor: NewMonitor(Defaults())}
 			h.client = h.open("healthy", false)
 			go func() {
-				for change := range h.client.Watch(t.Context(), recipes.Filter{}) {
-					if change.Kind == recipes.ObjectChanged {
+				for change, err := range h.client.Watch(t.Context(), recipes.Filter{}) {
+					if err == nil && change.Kind == recipes.ObjectChanged {
 						h.mu.Lock()
 						h.monitor.Object(Source{}, change.Object, false, time.Now())
 						h.mu.Unlock()
@@ -154,7 +154,7 @@ func TestHoldersThatRecordNothingHaveStarted(t *testing.T) {
 		runHandoffTest(t, name, func(h *handoffTest) {
 			session, err := hookstore.New(h, h.server, &memory.Options{TTL: time.Hour}).Connect(h.Context())
 			require.NoError(h, err)
-			defer session.Close(h.Context())
+			defer func() { _ = session.Close(h.Context()) }()
 			enter := func() {
 				_, _, _ = session.Enter(h.Context(), driver.Queue{Space: driver.SpaceLock, Name: "x"}, []byte(value))
 			}
