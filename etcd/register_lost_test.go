@@ -86,8 +86,8 @@ func TestInterruptedSwap(t *testing.T) {
 			_, err := d.swap(old, "")
 			require.ErrorIs(t, err, errReplyLost)
 		},
-		"HistoryIsCompacted": func(t *testing.T, d *bareDriver) {
-			d = newBareDriver(t, startSmallServer(t).Addr())
+		"HistoryIsCompacted": func(t *testing.T, _ *bareDriver) {
+			d := newBareDriver(t, startSmallServer(t).Addr()) // the other tests need their history
 			old := d.mustSwap(driver.Entry{}, "old")
 			d.inject(methodTxn, loseReply(func() {
 				resp, err := d.admin.Put(d.ctx, "/elsewhere", "")
@@ -106,6 +106,7 @@ func TestInterruptedSwap(t *testing.T) {
 		},
 		"WithoutTombstones": func(t *testing.T, d *bareDriver) {
 			rival := d.connectRival()
+			d.register()
 			d.inject(methodTxn, refuse(rpctypes.ErrGRPCPermissionDenied), loseReply(func() { rival.mustSwap(rival.register(), "") }))
 			_, err := d.swap(driver.Entry{}, "new")
 			require.ErrorIs(t, err, errReplyLost)
