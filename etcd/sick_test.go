@@ -42,6 +42,7 @@ type placedClient struct {
 	*recipes.Client
 	release     func()
 	connections sync.Map // the keys are pairs of a member's index and a connection's number
+	locked      sync.Map // the keys are the members that got a request about a lock
 }
 
 // place returns a client from the function called kind, whose requests and watches start on member.
@@ -56,6 +57,8 @@ func (c *sickCluster) place(t *testing.T, kind string, member *etcdtest.Server, 
 			p.connections.Store([2]int{i, conn}, nil)
 			if bytes.Contains(data, []byte("marker")) {
 				inUse.Store(m)
+			} else if bytes.Contains(data, []byte("/lock/")) {
+				p.locked.Store(m, nil)
 			}
 		})
 		links, addrs = append(links, link), append(addrs, link.Addr())
@@ -86,6 +89,12 @@ func (c *sickCluster) place(t *testing.T, kind string, member *etcdtest.Server, 
 		reconnect()
 	}
 	return p
+}
+
+func (p *placedClient) requireOnly(t *testing.T, member *etcdtest.Server) {
+	for used := range p.locked.Range {
+		require.True(t, used == member, "the client has moved")
+	}
 }
 
 // stick keeps the members from applying writes, and gives them one to get stuck on.
@@ -229,6 +238,9 @@ func TestHoldsOutlastStuckLeader(t *testing.T) {
 		awaitRenewedFor(t, ttl/8, holds...) // lets a caller-supplied client connect
 		defer c.stick(t, c.leader)()
 		awaitRenewedFor(t, ttl, holds...)
+		if kind == "Dial" {
+			stays.requireOnly(t, c.leader)
+		}
 	})
 }
 
@@ -242,15 +254,6 @@ func TestClientsStayIfAllMembersAreStuck(t *testing.T) {
 	suite.WaitForEntries(t, p.Client, "job", 1)
 	p.release()
 	p.connections.Clear()
-	usedOthers := func() (calls int) {
-		for _, m := range c.Members {
-			if m != c.follower {
-				calls += m.Calls()["Txn"] + m.Calls()["Watch"]
-			}
-		}
-		return calls
-	}
-	before := usedOthers()
 	unstick := c.stick(t, c.Members...)
 	defer unstick()
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
@@ -266,7 +269,7 @@ func TestClientsStayIfAllMembersAreStuck(t *testing.T) {
 
 	unstick()
 	require.NoError(t, hold.Context().Err())
-	require.Equal(t, before, usedOthers(), "the client has moved")
+	p.requireOnly(t, c.follower)
 }
 
 func TestIdleClientReadsOncePerRenewal(t *testing.T) {
