@@ -287,3 +287,15 @@ func TestIdleClientReadsOncePerRenewal(t *testing.T) {
 	awaitRenewedFor(t, ttl, hold)
 	require.InDelta(t, renewals, reads()-before, renewals-1, "a busy machine can cause further checks")
 }
+
+// TestRenewalsAloneConfirmTheMember covers a session that has neither a long hold nor a watch that checks the member.
+func TestRenewalsAloneConfirmTheMember(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	server := etcdtest.Start(t)
+	session := connectStore(t, etcd.NewStore(server.Client(t), "/test", 8*time.Second, time.Minute))
+	eventually(t, "a check", func() bool {
+		require.NoError(t, session.Renew(t.Context()))
+		return server.Calls()[etcdtest.HealthCheck] > 0
+	})
+}
