@@ -25,7 +25,7 @@ const surveyPatience = 100 * time.Millisecond
 // checkSession calls checkEnsemble for a new session. The survey has its own connections, so the session syncs in the meantime.
 // If that makes it leave a lagging server, the survey starts over on the new one.
 func (s *store) checkSession(ctx context.Context, z *zkSession) error {
-	for s.guard != nil {
+	for {
 		dials := z.dials()
 		surveying, abandon := context.WithCancel(ctx)
 		stop := lifetime.Repeat(surveying, surveyPatience, func(ctx context.Context) (time.Duration, bool) {
@@ -46,15 +46,16 @@ func (s *store) checkSession(ctx context.Context, z *zkSession) error {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 	}
-	return nil
 }
 
 // checkEnsemble checks the server that has granted a new session. For the store's first session, all servers must belong to
 // one ensemble. A later session must be on that ensemble. After ErrSessionOver, another session may succeed.
 func (s *store) checkEnsemble(ctx context.Context, server string) (err error) {
-	if s.guard.Checked() {
+	switch {
+	case s.guard == nil:
+	case s.guard.Checked():
 		err = s.guard.Verify(ctx, server)
-	} else {
+	default:
 		survey := s.startSurvey()
 		defer survey.Close()
 		err = s.guard.Check(ctx, survey, server)
