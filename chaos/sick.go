@@ -79,7 +79,12 @@ func sicken(ctx context.Context, in *injection, s sickness, config witness.Confi
 
 func delayFlushes(delay time.Duration) sickness {
 	return func(in *injection, member int) (func() error, error) {
-		disk, err := slowdisk.Start(in.local.PID(member), delay)
+		// If etcd's database got stuck along with its log, local reads would hang too, which is easier for a client to notice.
+		var files []string
+		if delay == slowdisk.Stuck {
+			files = in.local.EtcdLogs(member)
+		}
+		disk, err := slowdisk.Start(in.local.PID(member), delay, files...)
 		if err != nil {
 			return nil, err
 		}

@@ -119,6 +119,13 @@ func (e *etcdStore) command(i int) *exec.Cmd {
 	return exec.Command(e.cluster.options.Program, EtcdCommand, string(text))
 }
 
+// EtcdLogs returns the files of server i's write-ahead log, including those that are prepared for its next segments. It
+// returns nil for another store.
+func (c *Cluster) EtcdLogs(i int) []string {
+	files, _ := filepath.Glob(filepath.Join(c.servers[i].dir, "data", "member", "wal", "*")) // the pattern is valid
+	return files
+}
+
 func (e *etcdStore) expire(ctx context.Context, session string) error {
 	return e.cluster.admin.Expire(ctx, session)
 }

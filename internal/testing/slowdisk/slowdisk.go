@@ -58,14 +58,17 @@ func Available() error {
 	return nil
 }
 
-// Start delays each fsync and fdatasync of a process until Stop is called.
-func Start(pid int, delay time.Duration) (_ *Disk, err error) {
+// Start delays each fsync and fdatasync of a process until Stop is called. If there are files, it delays only their flushes.
+func Start(pid int, delay time.Duration, files ...string) (_ *Disk, err error) {
 	if err := Available(); err != nil {
 		return nil, err
 	}
 	d := &Disk{}
 	cmd := exec.Command("strace", "-f", "-e", "trace=fsync,fdatasync", "-e", "signal=none",
 		"-e", fmt.Sprintf("inject=fsync,fdatasync:delay_enter=%dms", delay.Milliseconds()), "-p", strconv.Itoa(pid))
+	for _, file := range files {
+		cmd.Args = append(cmd.Args, "-P", file)
+	}
 	d.strace, err = child.Start(cmd, child.Options{Output: &d.trace, OwnGroup: true})
 	if err != nil {
 		return nil, err
