@@ -77,6 +77,7 @@ func (h *healthChecker) race(conn *trackedConn, own, others check) (moved bool) 
 	defer cancel()
 	if server != "" && own(last, client) != nil && ctx.Err() == nil {
 		h.raisePatience(2 * patience)
+		h.store.router.abortStreams(func(string) bool { return true })
 		c.leave(conn, server, problem)
 		h.requestCheck()
 		return true

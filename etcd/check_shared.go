@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -42,6 +43,7 @@ func (h *healthChecker) checkAllMembers() (moved bool) {
 		return false
 	}
 	found, cleared := h.store.router.update(round.behind)
+	h.store.router.abortStreams(func(member string) bool { return slices.Contains(round.behind, member) })
 	if found || cleared { // after either, new watches could not share the current stream
 		h.moveWatches()
 	}

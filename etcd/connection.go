@@ -73,9 +73,6 @@ func without(servers []string, server string) []string {
 // current returns the connection that carries new requests, or nil. Others may be open while gRPC tries several servers
 // at once, or drains a connection.
 func (c *connection) current() *trackedConn {
-	if c == nil {
-		return nil
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, conn := range slices.Backward(c.open) {

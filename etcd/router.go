@@ -147,8 +147,8 @@ func (r *router) avoids(member string) bool {
 	return ok
 }
 
-// onAvoid calls abort, which must not block, if the stream's member is found behind while the stream is open.
-func (r *router) onAvoid(stream grpc.ClientStream, abort func()) {
+// onLeave calls abort, which must not block, if the client leaves the stream's member while the stream is open.
+func (r *router) onLeave(stream grpc.ClientStream, abort func()) {
 	routed := &routedStream{member: memberOf(stream.Context()), abort: abort}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -158,6 +158,17 @@ func (r *router) onAvoid(stream grpc.ClientStream, abort func()) {
 		defer r.mu.Unlock()
 		delete(r.streams, routed)
 	})
+}
+
+// abortStreams aborts the streams of the members that match.
+func (r *router) abortStreams(match func(member string) bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for stream := range r.streams {
+		if match(stream.member) {
+			stream.abort()
+		}
+	}
 }
 
 // update records a round of checks. It reports whether a member has fallen behind, and whether the router has stopped avoiding any.
@@ -173,10 +184,5 @@ func (r *router) update(behind []string) (found, cleared bool) {
 		return time.Since(at) > avoidFor || all && !slices.Contains(behind, member)
 	})
 	wasActive := r.active.Swap(len(r.avoided) > 0)
-	for stream := range r.streams {
-		if slices.Contains(behind, stream.member) {
-			stream.abort()
-		}
-	}
 	return found, wasActive && len(r.avoided) == 0
 }

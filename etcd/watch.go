@@ -44,10 +44,9 @@ func (s *store) keepWatching(ctx context.Context, sink func(driver.Event), watch
 		defer cancel(nil)
 		watchdog := time.AfterFunc(watchTimeout, func() { cancel(errWatchTimeout) })
 		defer watchdog.Stop()
-		conn := s.conn.current()
 		err := watch(attempt, watchdog)
 		switch {
-		case errors.Is(err, errWatchMoved), conn != nil && conn.leftBecause.Load() != nil: // a better member is ready
+		case errors.Is(err, errWatchMoved): // a better member is ready
 			return nil
 		case errors.Is(context.Cause(attempt), errWatchTimeout):
 			return errWatchTimeout
@@ -96,7 +95,7 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 	if err != nil {
 		return s.mapError(err)
 	}
-	s.router.onAvoid(stream, func() { cancel(errWatchMoved) })
+	s.router.onLeave(stream, func() { cancel(errWatchMoved) })
 	responses, isMember := make(chan struct{}, 1), make(chan struct{})
 	foundMember := sync.OnceFunc(func() { close(isMember) })
 	requests.Go(func() { cancel(s.health.keepConfirming(ctx)) })
