@@ -82,7 +82,7 @@ func (h *healthChecker) race(conn *trackedConn, own, others check) (moved bool) 
 		h.requestCheck()
 		return true
 	}
-	if server == "" {
+	if server == "" { // a large reply may still be arriving
 		<-ctx.Done()
 	}
 	if !refused && errors.Is(context.Cause(ctx), errPassed) && h.term.Load() == term {

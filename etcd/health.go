@@ -108,10 +108,10 @@ func (h *healthChecker) track(ctx context.Context, renewal bool) (_ context.Cont
 			h.slow.recordStall(start, ctx.Err() == nil)
 		}
 		h.mu.Lock()
-		defer h.mu.Unlock()
 		delete(h.stalled, r)
+		h.mu.Unlock()
 		if timedOut {
-			h.requestCheckLocked()
+			h.requestCheck()
 		}
 	}
 }
@@ -121,14 +121,14 @@ func hasTimedOut(ctx context.Context) bool {
 	return errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(context.Cause(ctx), errWatchTimeout)
 }
 
-// markStalled starts the checks for r, unless it has ended.
+// markStalled starts the checks, which continue until r has ended.
 func (h *healthChecker) markStalled(r *trackedRequest) {
 	h.mu.Lock()
-	defer h.mu.Unlock()
 	if r.Context.Err() == nil {
 		h.stalled[r] = struct{}{}
-		h.requestCheckLocked()
 	}
+	h.mu.Unlock()
+	h.requestCheck()
 }
 
 // expectWatch is like expect, for the creation of a watch. If that is aborted, the watches move to a new stream.
@@ -189,10 +189,6 @@ func (h *healthChecker) observeTerm(term uint64) {
 func (h *healthChecker) requestCheck() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.requestCheckLocked()
-}
-
-func (h *healthChecker) requestCheckLocked() {
 	h.requested = true
 	if !h.checking {
 		h.checking = h.running.Go(h.run)
