@@ -47,9 +47,6 @@ func (s *store) sendCheck(ctx context.Context, conn grpc.ClientConnInterface, me
 	return err
 }
 
-// A check is a request that a healthy member completes at once. It returns nil if the member has.
-type check func(context.Context, grpc.ClientConnInterface, ...grpc.CallOption) error
-
 // checkRead sends a linearizable read, and returns the member's raft term, or 0 if that is unknown.
 func (s *store) checkRead(ctx context.Context, conn grpc.ClientConnInterface, opts ...grpc.CallOption) (uint64, error) {
 	read := localRead(s.root + "/")

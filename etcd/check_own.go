@@ -16,6 +16,9 @@ import (
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
+// A check is a request that a healthy member completes at once. It returns nil if the member has.
+type check func(context.Context, grpc.ClientConnInterface, ...grpc.CallOption) error
+
 // checkConnection checks the member of the driver's own connection, and reports whether the client has left it.
 func (h *healthChecker) checkConnection() (moved bool) {
 	s, conn := h.store, h.store.conn.current()
@@ -53,8 +56,7 @@ func (h *healthChecker) race(conn *trackedConn, own, others check) (moved bool) 
 	var refusal atomic.Value
 	owner.Go(func() {
 		for c.current() == conn && ctx.Err() == nil {
-			err := own(ctx, client)
-			if err == nil {
+			if err := own(ctx, client); err == nil {
 				finish(errPassed)
 			} else if ctx.Err() == nil {
 				refusal.Store(describeRefusal(err))

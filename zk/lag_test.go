@@ -104,8 +104,8 @@ func sessionOf(t *testing.T, st *store) *zkSession {
 
 // A watchProbe runs a watch of the lock space, or of one lock.
 type watchProbe struct {
-	lost, puts atomic.Int64
-	synced     atomic.Bool
+	lost, puts, snapshots atomic.Int64
+	synced                atomic.Bool
 }
 
 func startWatchProbe(t *testing.T, st *store, name string) *watchProbe {
@@ -120,6 +120,7 @@ func startWatchProbe(t *testing.T, st *store, name string) *watchProbe {
 				p.synced.Store(false)
 			case driver.Synced:
 				p.synced.Store(true)
+				p.snapshots.Add(1)
 			case driver.Put:
 				p.puts.Add(1)
 			default:
@@ -167,9 +168,10 @@ func (f *lagFixture) testClientsLeave(t *testing.T) {
 		assert.False(c, onSick(holding), "holder")
 		assert.False(c, onSick(watching), "observer")
 		assert.NotEqual(c, sick, user.Server(), "user's connection")
-		assert.True(c, tree.lost.Load() > 0 && tree.synced.Load(), "side connection")
+		assert.True(c, tree.snapshots.Load() > 1, "side connection")
 		assert.Positive(c, node.puts.Load())
 	}, opts.TTL/2-time.Since(start), 10*time.Millisecond)
+	require.Zero(t, tree.lost.Load(), "a move is no outage")
 	require.NoError(t, hold.Unlock(testCtx(t)))
 	require.NoError(t, fragileHold.Context().Err())
 }

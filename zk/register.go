@@ -30,7 +30,6 @@ func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (entry
 	err = s.withConnectTimeout(ctx, func(ctx context.Context) error {
 		z, err := s.prepareSwap(ctx, dir, old.ID == "" && value != nil)
 		if err == nil {
-			defer z.pin(ctx)()
 			entry, err = s.swap(ctx, z, dir, old, value)
 		}
 		return asInterrupted(err)
@@ -64,6 +63,7 @@ func (s *store) swap(ctx context.Context, z *zkSession, dir string, old driver.E
 	ops := s.swapOps(dir, old.ID, name, value)
 	var stat *gozk.Stat
 	var err error
+	unpin := z.pin(ctx)
 	switch {
 	case old.ID == "":
 		if stat, err = s.multiInDir(ctx, z, dir, ops); errors.Is(err, wire.QuotaExceeded) {
@@ -74,6 +74,7 @@ func (s *store) swap(ctx context.Context, z *zkSession, dir string, old driver.E
 	default:
 		stat, err = z.multi(ctx, ops)
 	}
+	unpin() // a read can be repeated on another server
 	if isConflict(err) {
 		current := currentValue(ctx, z, old.Queue, dir)
 		if current.Queue != old.Queue || current.ID != old.ID {

@@ -30,6 +30,9 @@ func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.
 		if s.ctx.Err() != nil {
 			return driver.ErrClosed
 		}
+		if errors.Is(err, wire.ErrOvertaken) { // a move is no outage
+			return nil
+		}
 		return err
 	})
 }

@@ -28,7 +28,8 @@ import (
 // ErrNoResponse means that no server replied in time.
 var ErrNoResponse = errors.New("no response")
 
-var errLagging = errors.New("the server lags behind the others")
+// ErrOvertaken means that a TreeConn has ended because another server is better. The next connection goes there.
+var ErrOvertaken = errors.New("the server lags behind the others")
 
 // xidSync is the xid of a TreeConn's periodic sync. Its other requests start at 1.
 const xidSync = int32(0)
@@ -125,7 +126,7 @@ func (td *TreeDialer) dialServer(ctx context.Context, server string, onEvent fun
 		cfg.Group.Go(func() {
 			if better := d.awaitBetterServer(c.ctx, server, &c.clock); better != "" {
 				d.prefer(better, server)
-				c.cancel(errLagging)
+				c.cancel(ErrOvertaken)
 			}
 		})
 	}
