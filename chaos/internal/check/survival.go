@@ -18,6 +18,13 @@ func (c *checker) checkSurvival() {
 	if !c.opts.Survival {
 		return
 	}
+	revoked := map[string][]time.Duration{} // by process
+	interrupt := func(proc string, at time.Duration, format string, args ...any) {
+		if c.wasRevoked(at) {
+			revoked[proc] = append(revoked[proc], at)
+		}
+		c.interrupted(proc, at, format, args...)
+	}
 	for _, o := range c.ops {
 		if !slices.Contains(survivingKinds, o.kind) {
 			continue
@@ -27,14 +34,17 @@ func (c *checker) checkSurvival() {
 		}
 		switch {
 		case o.lost != never:
-			c.interrupted(o.key.proc, o.lost, "%v was lost: %s", o, o.lostErr)
+			interrupt(o.key.proc, o.lost, "%v was lost: %s", o, o.lostErr)
 		case o.failed != never && !o.abandoned:
-			c.interrupted(o.key.proc, o.failed, "the wait for %v failed: %s", o, o.failErr)
+			interrupt(o.key.proc, o.failed, "the wait for %v failed: %s", o, o.failErr)
 		}
 	}
 	for proc, opened := range c.sessionOpened {
-		for _, at := range opened[1:] {
-			c.interrupted(proc, at, "%s had to open a new session", proc)
+		for i, at := range opened[1:] {
+			// Replacing a revoked session can take longer than the revocations last.
+			if !slices.ContainsFunc(revoked[proc], func(t time.Duration) bool { return opened[i] < t && t <= at }) {
+				c.interrupted(proc, at, "%s had to open a new session", proc)
+			}
 		}
 	}
 	for _, e := range c.events {
@@ -46,13 +56,18 @@ func (c *checker) checkSurvival() {
 
 // interrupted reports a violation unless the interruption of proc at the given time has an accepted cause.
 func (c *checker) interrupted(proc string, at time.Duration, format string, args ...any) {
-	switch fault := c.faultAt(at); {
-	case fault.Proc == proc:
-	case fault.Name == history.PauseLeader && !c.opts.StaleReads && c.followsResume(at): // only etcd has this bug
+	switch {
+	case c.faultAt(at).Proc == proc:
+	case c.wasRevoked(at):
 		c.counts.Revoked++
 	default:
 		c.violation("survival", at, format, args...)
 	}
+}
+
+// wasRevoked reports whether a former leader explains an interruption at the given time. Only etcd has this bug.
+func (c *checker) wasRevoked(at time.Duration) bool {
+	return c.faultAt(at).Name == history.PauseLeader && !c.opts.StaleReads && c.followsResume(at)
 }
 
 // faultAt returns the FaultBegin event of the fault that was active at the given time, or from which the clients were

@@ -35,6 +35,8 @@ func TestSurvival(t *testing.T) {
 		"holder was not running":            {"8500 a.1 0 stalled since=7000\n" + lost, false, 1},
 		"command exits":                     {"9000 cli 0 interrupted err=76", false, 1},
 		"former etcd leader revokes":        {"8500 - 0 woken since=8500\n" + lost + "\n9001 cli 0 interrupted err=76", false, 0},
+		"revoked session is replaced late":  {"8500 - 0 woken since=8500\n" + lost + "\n12000 a.1 0 session id=s2", false, 0},
+		"and replaced again":                {"8500 - 0 woken since=8500\n" + lost + "\n12000 a.1 0 session id=s2\n13000 a.1 0 session id=s3", false, 1},
 		"lost long after the pause":         {"6000 - 0 woken since=6000\n" + lost, false, 1},
 		"resuming takes seconds":            {"8500 - 0 woken since=6000\n" + lost, false, 0},
 		"lost during the pause":             {lost + "\n9600 - 0 woken since=9500", false, 1},
