@@ -30,6 +30,8 @@ const (
 	// failoverTTL is the TTL that outlasts an election of 2 s. A holder survives an outage of a third of the TTL.
 	failoverTTL = 6 * time.Second
 
+	localReadTimeout = time.Second
+
 	maxMetricsSize = 16 << 20 // in bytes
 	freeSpace      = "compact etcd and defragment each member while it is not the leader, or raise --quota-backend-bytes"
 )
@@ -80,6 +82,9 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	if err != nil && isLearner(s.lastRequestError()) {
 		return checkup.WithRemedy(fmt.Errorf("%s is a learner, which clients skip", m.Addr), `run "etcdctl member promote" once it has caught up`)
 	}
+	if errors.Is(err, context.DeadlineExceeded) && servesLocalReads(ctx, servers, o) {
+		return checkup.Lagging(fmt.Errorf("the etcd member at %s lags behind its cluster: it answers local reads, but quorum requests time out", m.Addr))
+	}
 	if err != nil {
 		return d.options.tls.Explain(err)
 	}
@@ -104,6 +109,20 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 		s.checkCompaction(ctx, d.report, local.Header.Revision)
 	})
 	return nil
+}
+
+// servesLocalReads reports whether a member knows of a leader, and answers a read from its own state.
+func servesLocalReads(ctx context.Context, servers []string, o Options) bool {
+	o.User, o.Password = "", "" // logging in needs a current member, and a denial is an answer too
+	s := newStore(o)
+	if err := s.createClient(servers, o); err != nil {
+		return false
+	}
+	defer func() { _ = s.Close() }() // the result is known by then
+	ctx, cancel := context.WithTimeout(clientv3.WithRequireLeader(ctx), localReadTimeout)
+	defer cancel()
+	_, err := s.client.Get(ctx, s.root+"/", clientv3.WithCountOnly(), clientv3.WithSerializable())
+	return err == nil || isAny(err, rpctypes.ErrUserEmpty, rpctypes.ErrPermissionDenied)
 }
 
 // countVoters returns the number of voting members, and whether the member with the given ID is one of them.

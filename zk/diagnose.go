@@ -35,7 +35,7 @@ func Diagnose(ctx context.Context, url string, r *checkup.Report) error {
 	}
 	r.Start("zookeeper", o.TTL)
 	o.TTL = max(o.TTL, o.MaxTTL) // the servers must grant the maximum of an adaptive TTL too
-	d := &diagnosis{report: r, options: o, members: make([]*memberState, len(u.Servers))}
+	d := &diagnosis{report: r, options: o, members: make([]*memberState, len(u.Servers)), pace: newPace()}
 	if err := r.Each(ctx, u.Servers, d.checkMember); err != nil {
 		return err
 	}
@@ -49,6 +49,7 @@ type diagnosis struct {
 	options Options
 	members []*memberState // by position in the URL; nil for an unreachable server
 	shared  sync.Once      // runs the checks that any server can answer
+	pace    *pace
 }
 
 // A memberState is what one server has reported about its ensemble.
@@ -64,8 +65,8 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	if o.tls != nil {
 		o.tls = tlsconfig.Fixed(m.WatchTLS(o.tls.Config()))
 	}
-	s, start := newStore(nil, servers, o), time.Now()
-	client, err := open(ctx, s, o, reach.Service{Servers: servers, TLS: o.tls != nil, TLSParam: "tls=true", DownTimeout: minClientTimeout})
+	s, start, a := newStore(nil, servers, o), time.Now(), admin{m, o.tls}
+	client, z, err := d.connect(ctx, a, s, o)
 	if errors.Is(err, gozk.ErrNoAuth) {
 		d.shared.Do(func() { d.report.Denied("READ on " + o.Root) })
 	}
@@ -73,10 +74,6 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 		return d.options.tls.Explain(err)
 	}
 	defer client.Close()
-	z, err := s.zkSession(ctx, false)
-	if err != nil {
-		return reach.Service{Protocol: reach.ZooKeeper, Servers: servers}.WrapError(err)
-	}
 	state := z.readMembership(ctx)
 	d.members[m.Index] = state
 	granted := z.conn.transport.SessionTimeout()
@@ -89,7 +86,6 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 	if o.TTL > d.report.TTL {
 		granted = min(granted, d.report.TTL) // an adaptive TTL is usually at its minimum when a failover starts
 	}
-	a := admin{m, o.tls}
 	a.checkVersion(ctx)
 	a.checkSettings(ctx, granted, len(state.voters) > 1)
 	a.checkClock(ctx, z, start)

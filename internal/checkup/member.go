@@ -62,6 +62,11 @@ func WithRemedy(err error, remedy string) error {
 	return remedyError{errorOfKind{err, recipes.ErrUnavailable}, remedy}
 }
 
+// Lagging returns the error for a member that responds, but does not keep up with its cluster.
+func Lagging(err error) error {
+	return WithRemedy(err, "check the member's disk, CPU and link to the leader, and then restart or replace it; if all members lag, check the leader")
+}
+
 type remedyError struct {
 	errorOfKind
 	remedy string

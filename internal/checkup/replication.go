@@ -39,8 +39,12 @@ func (s Scope) CheckMembers(voters, active int) {
 	case voters == 2:
 		s.Add(SingleMember, Warning, remedy, "the cluster has two members, so it stops if either one fails")
 	case active < voters:
+		quorum, effect := voters/2+1, ""
+		if active == quorum {
+			effect = ", so one more failure can stop it"
+		}
 		s.Add(SingleMember, Warning, "restore or replace the other members",
-			"only %d of %d voting members are known to be working, and the cluster needs %d", active, voters, voters/2+1)
+			"only %d of %d voting members are known to be working, and the cluster needs %d%s", active, voters, quorum, effect)
 	default:
 		s.OK(SingleMember, "all %d voting members are working", voters)
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -21,6 +22,7 @@ import (
 	"github.com/lockctl/lockctl/internal/testing/soak"
 	"github.com/lockctl/lockctl/internal/testing/testcert"
 	"github.com/lockctl/lockctl/internal/testing/testwait"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/wallclock"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
 )
@@ -62,7 +64,54 @@ func TestDoctorEtcdIsolatedMember(t *testing.T) {
 	t.Parallel()
 	cluster := etcdtest.StartCluster(t, 3)
 	cluster.Isolate(cluster.Leader(t))
-	awaitFinding(t, joinURL("etcd", cluster.Addrs()...), checkup.SingleMember, checkup.Warning, "only 2 of 3")
+	url := joinURL("etcd", cluster.Addrs()...)
+	awaitFinding(t, url, checkup.SingleMember, checkup.Warning, "only 2 of 3")
+	require.NotContains(t, doctor(t, url).output, "lags", "a member without a leader has another problem")
+}
+
+func TestDoctorEtcdLaggingMember(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	for name, user := range map[string]string{"anonymous": "", "with a password": "root:secret@"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster, ctx := etcdtest.StartCluster(t, 3), testwait.Context(t)
+			leader := cluster.Leader(t)
+			follower, client := cluster.Members[(slices.Index(cluster.Members, leader)+1)%3], leader.Client(t)
+			check := func(_ any, err error) {
+				t.Helper()
+				require.NoError(t, err)
+			}
+			write := func() { check(client.Put(ctx, "x", "")) }
+			if user != "" {
+				check(client.UserAdd(ctx, "root", "secret"))
+				check(client.UserGrantRole(ctx, "root", "root"))
+				check(client.AuthEnable(ctx))
+				url := "etcd://" + user + follower.Addr()
+				mustOutput(t, url, "ls") // the follower has enabled authentication
+				write = func() { mustOutput(t, "etcd://"+user+leader.Addr(), "set x 1") }
+			}
+			defer cluster.BlockWrites(t, follower)()
+			write()
+			d := doctor(t, "etcd://"+user+strings.Join(cluster.Addrs(), ",")).
+				finds(checkup.Connection, checkup.Warning, follower.Addr()+" lags behind its cluster").
+				finds(checkup.Connection, checkup.Warning, "check the member's disk").
+				finds(checkup.SingleMember, checkup.Warning, "needs 2, so one more failure can stop it")
+			require.NotContains(t, d.output, "mistyped")
+		})
+	}
+}
+
+func TestDoctorZooKeeperLaggingFollower(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	ensemble := zkserver.StartLaggable(t)
+	url, follower := joinURL("zk", ensemble.Addrs()...), (ensemble.Leader(t)+1)%3
+	awaitFinding(t, url, checkup.SingleMember, checkup.OK, "all 3")
+	ensemble.Lag(follower, 4*time.Second)
+	defer ensemble.Lag(follower, 0)
+	awaitFinding(t, url, checkup.Connection, checkup.Warning, ensemble.Addrs()[follower]+" lags behind its leader").
+		finds(checkup.SingleMember, checkup.Warning, "only 2 of 3").passes(checkup.MixedClusters, checkup.Permissions)
 }
 
 func TestDoctorEtcdQuota(t *testing.T) {
