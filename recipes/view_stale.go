@@ -61,13 +61,17 @@ func (s *watchStatus) interrupt(cause error) {
 			s.client.runInline(func() {
 				s.mu.Lock()
 				defer s.mu.Unlock()
-				if s.timer == timer {
+				if s.timer == timer && !s.warned {
 					s.warned = true
 					s.report(slog.LevelWarn, "watch is interrupted", fmt.Errorf("the current state of %s is unknown, retrying: %w", s.what, s.cause))
 				}
 			})
 		})
 		s.timer = timer
+	}
+	// A driver reports a lag only after it has lasted for a large part of the TTL.
+	if errors.Is(cause, driver.ErrLagging) {
+		s.timer.Reset(0)
 	}
 	s.cause = cmp.Or(mapError(cause), ErrUnavailable)
 }

@@ -1,6 +1,7 @@
 package recipes_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -95,6 +96,29 @@ func TestInterruptedObserverWarns(t *testing.T) {
 					require.Equal(t, slog.LevelInfo, w.Level)
 				}
 				require.Empty(t, done, "an outage does not end the call")
+			})
+		})
+	}
+}
+
+func TestLaggingObserverWarnsAtOnce(t *testing.T) {
+	for what, observe := range observers {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				store := &losableStore{Store: hookstore.New(t, memory.NewServer(), nil), lose: make(chan struct{}), cause: driver.ErrLagging}
+				opts, warnings := warningLog()
+				c := orPanic(recipes.NewClient(store, &opts))
+				defer c.Close()
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				go func() { _ = observe(ctx, c) }()
+				time.Sleep(time.Second)
+				close(store.lose)
+				synctest.Wait()
+				require.Len(t, warnings, 1)
+				require.ErrorIs(t, <-warnings, recipes.ErrUnavailable)
+				time.Sleep(5 * time.Second)
+				require.Empty(t, warnings, "an interruption is reported once")
 			})
 		})
 	}
@@ -199,7 +223,8 @@ func TestInterruptedDetachedWaiterNamesNoHolder(t *testing.T) {
 // A losableStore reports all watches as lost when lose is closed, and still serves requests.
 type losableStore struct {
 	*hookstore.Store
-	lose chan struct{}
+	lose  chan struct{}
+	cause error // optional
 }
 
 func (s *losableStore) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
@@ -212,7 +237,10 @@ func (s *losableStore) Watch(ctx context.Context, scope driver.Scope, sink func(
 	case <-s.lose:
 		stop()
 		reporting.Wait()
-		sink(driver.Event{Type: driver.Lost, Err: errors.New("the member is not current")})
+		for range 2 { // a driver reports each failed attempt
+			sink(driver.Event{Type: driver.Lost, Err: cmp.Or(s.cause, errors.New("the member is not current"))})
+			time.Sleep(time.Millisecond)
+		}
 	case <-ctx.Done():
 	}
 	<-ctx.Done()

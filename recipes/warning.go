@@ -28,8 +28,9 @@ type warningsKey struct{}
 // server can use it to show a warning to the user whose request caused it.
 //
 // A watch or wait that has no other way to report stale state, such as [Register.Watch] or [Barrier.Wait], warns when it has
-// been interrupted for 3 seconds. That warning matches [ErrUnavailable]. Another, with the level Info, follows when the call has
-// caught up. report may be called on another goroutine, and must return quickly.
+// been interrupted for 3 seconds, or as soon as its server is found to lag. That warning matches [ErrUnavailable]. Another, with
+// the level Info, follows when the call has caught up.
+// report may be called on another goroutine, and must return quickly.
 func WithWarnings(ctx context.Context, report func(error)) context.Context {
 	if report == nil {
 		return ctx

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
 )
 
@@ -53,7 +54,7 @@ func (z *zkSession) keepSyncing() {
 // checkCurrent returns an error if what the session's watches have reported may be almost half a TTL old.
 func (z *zkSession) checkCurrent() error {
 	if _, age := z.syncs.ages(); age > z.ttl*5/12 {
-		return fmt.Errorf("%w from the ZooKeeper leader for %v", wire.ErrNoResponse, age.Round(100*time.Millisecond))
+		return fmt.Errorf("%w: %w from the ZooKeeper leader for %v", driver.ErrLagging, wire.ErrNoResponse, age.Round(100*time.Millisecond))
 	}
 	return nil
 }
