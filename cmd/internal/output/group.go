@@ -60,17 +60,30 @@ func WriteMemberChanges(env *cmdutil.Env, c *backend.Conn, name string, previous
 	if !env.JSON() {
 		return writeMemberLines(env, previous, current, first)
 	}
-	event := membersJSON{NewEvent(c, name, "members"), []memberJSON{}}
-	for _, m := range current {
+	return WriteJSON(env, newMembersJSON(NewEvent(c, name, "members"), current))
+}
+
+// WriteGroupOutage reports in JSON that the members of the named group are unknown. It repeats the last list, because programs
+// read "members" from every line.
+func WriteGroupOutage(env *cmdutil.Env, c *backend.Conn, name string, last []recipes.Member, cause error) error {
+	event := newMembersJSON(NewEvent(c, name, "unreachable"), last)
+	event.Error = cause.Error()
+	return WriteJSON(env, event)
+}
+
+func newMembersJSON(e Event, members []recipes.Member) membersJSON {
+	event := membersJSON{Event: e, Members: []memberJSON{}}
+	for _, m := range members {
 		event.Members = append(event.Members, newMemberJSON(m))
 	}
-	return WriteJSON(env, event)
+	return event
 }
 
 // membersJSON is a line of "lockctl group watch -o json".
 type membersJSON struct {
 	Event
-	Members []memberJSON `json:"members"` // all current members
+	Members []memberJSON `json:"members"`         // all members, as last seen
+	Error   string       `json:"error,omitempty"` // why the backend is unreachable
 }
 
 // writeMemberLines writes a line for each member that has joined, left or changed its metadata.

@@ -12,7 +12,6 @@ import (
 	"github.com/lockctl/lockctl/cmd/internal/cmdutil"
 	"github.com/lockctl/lockctl/cmd/internal/interrupt"
 	"github.com/lockctl/lockctl/cmd/internal/output"
-	"github.com/lockctl/lockctl/recipes"
 )
 
 // NewGroupCommand returns "lockctl group".
@@ -51,37 +50,12 @@ func newGroupWatchCommand(env *cmdutil.Env) *cobra.Command {
 		Long: `List the members of a group, then report joins, departures and metadata changes until interrupted. With
 -o json, each change is printed as an object that contains the full member list.
 
-An outage is logged to standard error after 3 seconds. Changes are reported when it ends.`,
+An outage is logged to standard error after 3 seconds, and causes an "unreachable" event in JSON.
+Changes follow when it ends.`,
 		Example: `  lockctl group watch web -o json | jq -c '[.members[].meta.address]'`,
 		Args:    cmdline.NameArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return interrupt.Ignore(runGroupWatch(cmd.Context(), env, args[0]))
 		},
 	}
-}
-
-func runGroupWatch(ctx context.Context, env *cmdutil.Env, name string) (err error) {
-	ctx, c, err := backend.ConnectReader(ctx, env, backend.NoTimeout)
-	if err != nil {
-		return err
-	}
-	defer c.Close(&err)
-	var last []recipes.Member
-	first := true
-	return c.KeepReading(ctx, func(ctx context.Context, c *backend.Conn) error {
-		group, err := c.Recipes.Group(name)
-		if err != nil {
-			return err
-		}
-		for members, err := range group.Watch(ctx) {
-			if err == nil {
-				err = output.WriteMemberChanges(env, c, name, last, members, first)
-			}
-			if err != nil {
-				return err
-			}
-			last, first = members, false
-		}
-		return nil
-	})
 }
