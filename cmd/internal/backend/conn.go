@@ -73,8 +73,9 @@ type Conn struct {
 	monitor *monitor
 	redial  func(context.Context) (*Conn, error) // nil unless a database had no tables
 
-	ctx  context.Context // the context that ConnectWith returned
-	stop func()          // releases ctx
+	ctx         context.Context // the context that ConnectWith returned
+	stop        func()          // releases ctx
+	connectTime time.Duration   // how long ConnectWith took to connect
 }
 
 // Connect calls ConnectWith for a command that uses Conn.Recipes.
@@ -107,11 +108,14 @@ func ConnectWith(ctx context.Context, env *cmdutil.Env, policy TimeoutPolicy, o 
 		b.announce(env)
 	}
 	ctx, cancel := interrupt.Context(ctx)
+	start, connected := time.Now(), b.noteIfSlow(ctx, slowAfter)
 	c, err := b.OpenRetrying(ctx, env, o)
+	connected()
 	if err != nil {
 		defer cancel()
 		return nil, nil, interrupt.Cause(ctx, err)
 	}
+	c.connectTime = time.Since(start)
 	ctx, stop := policy(ctx, c)
 	c.ctx, c.stop = ctx, func() { stop(); cancel() }
 	if env.Idempotent {
@@ -140,7 +144,7 @@ func (c *Conn) awaitReplicas(ctx context.Context) error {
 // underlying cause, such as a signal, and reports an error from closing only if the command succeeded.
 func (c *Conn) Close(err *error) {
 	defer c.stop()
-	*err = interrupt.Cause(c.ctx, cmp.Or(*err, c.Client.Close()))
+	*err = c.withConnectTime(interrupt.Cause(c.ctx, cmp.Or(*err, c.Client.Close())))
 }
 
 // Timeout returns how long to wait for a response before reporting the backend as unavailable. It outlasts a failover
@@ -181,7 +185,12 @@ func NoTimeout(ctx context.Context, _ *Conn) (context.Context, func()) { return 
 
 // ShortTimeout is the policy for commands that need only a few small requests. It allows [Conn.Timeout] in total.
 func ShortTimeout(ctx context.Context, c *Conn) (context.Context, func()) {
-	return context.WithTimeout(ctx, c.Timeout())
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout())
+	finished := c.Backend.noteIfSlow(ctx, slowAfter)
+	return ctx, func() {
+		cancel()
+		finished()
+	}
 }
 
 // WhileResponsive is the policy for commands that may read a lot of data. It probes the backend periodically, and
@@ -191,7 +200,9 @@ func WhileResponsive(ctx context.Context, c *Conn) (context.Context, func()) {
 	stop := cmdutil.Go(ctx, func(ctx context.Context) {
 		for retry.Sleep(ctx, RequestTimeout) == nil {
 			probe, done := context.WithTimeout(ctx, c.Timeout())
+			answered := c.Backend.noteIfSlow(probe, slowAfter-RequestTimeout)
 			_, err := c.Client.Inspect(probe, "lockctl")
+			answered()
 			done()
 			if errors.Is(err, recipes.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
 				cancel(WithoutProbe(err))
