@@ -71,9 +71,13 @@ func (m leakChecker) Run() int {
 	if code != 0 {
 		return code
 	}
-	if err := goleak.Find(); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
+	// The members of an etcd cluster take longer to disconnect from each other than goleak waits.
+	deadline := time.Now().Add(waitTimeout)
+	for err := goleak.Find(); err != nil; err = goleak.Find() {
+		if time.Now().After(deadline) {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
 	}
 	return 0
 }
