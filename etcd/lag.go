@@ -20,8 +20,7 @@ import (
 // maxCheckedEntries bounds the cost of that check. Of more entries, each check takes a random sample.
 const maxCheckedEntries = 64
 
-var errLagging = &driverError{driver.ErrLagging, errors.New(
-	"the etcd member lags behind its cluster, and the client has found no better one (list every member in the URL, or repair this member)")}
+var errLagging = &driverError{driver.ErrLagging, errors.New("the etcd member lags behind its cluster (repair it, or list every member in the URL)")}
 
 // confirm records that the member was current at the given time.
 func (h *healthChecker) confirm(at time.Time) {

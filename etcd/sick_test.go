@@ -219,7 +219,7 @@ func TestOnlyMemberIsStuck(t *testing.T) {
 		stuck.Wait(t)
 		require.ErrorIs(t, stuck.Err, recipes.ErrLost)
 		require.ErrorContains(t, stuck.Err, "lags behind")
-		require.ErrorContains(t, stuck.Err, "list every member in the URL, or repair this member")
+		require.ErrorContains(t, stuck.Err, "list every member in the URL")
 		awaitRenewedFor(t, ttl/8, kept)
 		unstick()
 		v.until(t, "the observer to recover", func() bool { return v.synced > 1 && v.locks["job"] == 0 })

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -71,25 +69,6 @@ func TestDoctorEtcdIsolatedMember(t *testing.T) {
 	require.NotContains(t, doctor(t, url).output, "lags", "a member without a leader has another problem")
 }
 
-// awaitClusterVersion waits until a member has stored its cluster's version. If it gets stuck on that write, it serves no reads.
-func awaitClusterVersion(t *testing.T, addr string) {
-	t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	testwait.Eventually(t, "the cluster version", func() bool {
-		request, err := http.NewRequestWithContext(testwait.Context(t), http.MethodGet, "http://"+addr+"/version", nil)
-		require.NoError(t, err)
-		response, err := client.Do(request)
-		require.NoError(t, err)
-		defer response.Body.Close()
-		var version struct {
-			Server  string `json:"etcdserver"`
-			Cluster string `json:"etcdcluster"`
-		}
-		require.NoError(t, json.NewDecoder(response.Body).Decode(&version))
-		return strings.HasPrefix(version.Server, strings.TrimSuffix(version.Cluster, "0"))
-	})
-}
-
 func TestDoctorEtcdLaggingMember(t *testing.T) {
 	tier.RealTime(t)
 	t.Parallel()
@@ -112,7 +91,6 @@ func TestDoctorEtcdLaggingMember(t *testing.T) {
 				mustOutput(t, url, "ls") // the follower has enabled authentication
 				write = func() { mustOutput(t, "etcd://"+user+leader.Addr(), "set x 1") }
 			}
-			awaitClusterVersion(t, follower.Addr())
 			defer cluster.BlockWrites(t, follower)()
 			write()
 			d := doctor(t, "etcd://"+user+strings.Join(cluster.Addrs(), ",")).

@@ -3,6 +3,7 @@ package etcdtest
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/internal/server/etcdserver"
+	"github.com/lockctl/lockctl/internal/testing/testwait"
 )
 
 // A Cluster is a multi-member etcd cluster for one test.
@@ -129,7 +131,12 @@ func (c *Cluster) Rejoin(member *Server) {
 
 // BlockWrites keeps a member from applying writes until unblock is called or the test ends, as a stuck disk does.
 func (c *Cluster) BlockWrites(t testing.TB, member *Server) (unblock func()) {
-	unblock = sync.OnceFunc(c.embedded(member).BlockWrites())
+	server := c.embedded(member)
+	testwait.Eventually(t, "the cluster version", func() bool { // a member that gets stuck on that write serves no reads either
+		var v struct{ EtcdServer, EtcdCluster string }
+		return get(member.Addr(), "/version", &v) == nil && strings.HasPrefix(v.EtcdServer, strings.TrimSuffix(v.EtcdCluster, "0"))
+	})
+	unblock = sync.OnceFunc(server.BlockWrites())
 	t.Cleanup(unblock)
 	return unblock
 }
