@@ -251,7 +251,7 @@ func (c *counter) counts() Counts {
 	return Counts{Calls: calls, Events: c.events}
 }
 
-// HealthCheck is the method name under which the driver's checks of a slow member are counted, instead of "Range". Their
+// HealthCheck is the method name under which the driver's checks of its member are counted, instead of "Range". Their
 // number depends on the machine's load.
 const HealthCheck = "HealthCheck"
 
