@@ -24,6 +24,10 @@ const (
 // dropped byte.
 const defaultLossWindow = 50 * time.Millisecond
 
+// packetSize is the most bytes that a throttled link forwards at once. A slow network delivers a large reply steadily, and a
+// client would take a long pause for a dead server.
+const packetSize = 1460
+
 // A Link forwards TCP connections to one target. A new link injects no faults. A Link is safe for concurrent use.
 type Link struct {
 	listener net.Listener // nil if the caller passes connections to Serve
@@ -68,7 +72,7 @@ type flow struct {
 	sentAt  time.Time // when the last chunk will have been transmitted at the link's rate
 }
 
-// A chunk is the data from one Read call.
+// A chunk is the data from one Read call, or one packet of it if the link is throttled.
 type chunk struct {
 	data []byte
 	due  time.Time // the earliest time to forward it
@@ -294,8 +298,12 @@ func (l *Link) read(f *flow, from net.Conn) {
 	for {
 		n, err := from.Read(buf)
 		l.set(func() {
-			if n > 0 {
-				f.chunks = append(f.chunks, chunk{slices.Clone(buf[:n]), l.due(f, n)})
+			size := len(buf)
+			if l.rate > 0 {
+				size = packetSize
+			}
+			for data := range slices.Chunk(slices.Clone(buf[:n]), size) {
+				f.chunks = append(f.chunks, chunk{data, l.due(f, len(data))})
 			}
 			f.eof = err != nil
 		})
