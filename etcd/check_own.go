@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/url"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -73,19 +72,20 @@ func (h *healthChecker) race(conn *trackedConn, own, others check) (moved bool) 
 		problem = conn.describeDelay(start)
 	}
 	c.recordProblem(conn, problem)
-	server := c.findAlternative(ctx, conn, start, patience, others)
+	server := c.findAlternative(ctx, conn, patience, others)
 	// The member gets a last attempt, because all members recover from an election at about the same time.
 	last, cancel := context.WithTimeout(ctx, h.minPause()/2)
 	defer cancel()
-	if server != "" && own(last, client) != nil && ctx.Err() == nil {
+	overtaken := server != "" && own(last, client) != nil
+	if overtaken && c.isOnlyBusy(ctx, conn, start, others) {
+		<-ctx.Done()
+	}
+	if overtaken && ctx.Err() == nil {
 		h.raisePatience(2 * patience)
 		h.store.router.abortStreams(func(string) bool { return true })
 		c.leave(conn, server, problem)
 		h.requestCheck()
 		return true
-	}
-	if server == "" { // a large reply may still be arriving
-		<-ctx.Done()
 	}
 	if !refused && errors.Is(context.Cause(ctx), errPassed) && h.term.Load() == term {
 		h.raisePatience(2 * time.Since(start))
@@ -120,19 +120,13 @@ func (h *healthChecker) raisePatience(to time.Duration) {
 }
 
 // findAlternative returns the first server that passes the check on a new connection, or "" if ctx ends first. The interval between
-// its attempts doubles.
-//
-// It also tries conn's own server, because a load balancer or a new DNS record may lead to another member. If a large reply has
-// been arriving since start, that may be all that delays conn. Its server then goes first, and the client stays if it passes.
-func (c *connection) findAlternative(ctx context.Context, conn *trackedConn, start time.Time, interval time.Duration, passes check) string {
+// its attempts doubles. It also tries conn's own server, because a load balancer or a new DNS record may lead to another member.
+func (c *connection) findAlternative(ctx context.Context, conn *trackedConn, interval time.Duration, passes check) string {
 	ctx, cancel := context.WithCancel(ctx)
 	var attempts sync.WaitGroup
 	defer attempts.Wait()
 	defer cancel()
 	servers, found := c.alternatives(conn.server), make(chan string)
-	if conn.receivedBulkSince(start) {
-		servers = slices.Insert(servers, 0, conn.server)
-	}
 	for i := 0; ; i, interval = i+1, 2*interval {
 		server := servers[i%len(servers)]
 		attempts.Go(func() {
@@ -145,15 +139,20 @@ func (c *connection) findAlternative(ctx context.Context, conn *trackedConn, sta
 		})
 		select {
 		case server := <-found:
-			if server == conn.server && conn.receivedBulkSince(start) {
-				return ""
-			}
 			return server
 		case <-time.After(interval):
 		case <-ctx.Done():
 			return ""
 		}
 	}
+}
+
+// isOnlyBusy reports whether a large reply is all that has delayed conn since start. A sick member can send much data too, so
+// conn's server must also pass the check on a new connection, in as much time as has passed since start.
+func (c *connection) isOnlyBusy(ctx context.Context, conn *trackedConn, start time.Time, passes check) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Since(start))
+	defer cancel()
+	return conn.receivedBulkSince(start) && c.await(ctx, conn.server, passes)
 }
 
 // await repeats a check on a new connection to server, and reports whether it has passed before ctx is done.

@@ -109,13 +109,65 @@ func TestLargeReplyKeepsConnection(t *testing.T) {
 			eventually(t, "the checks to end", func() bool { return !checking() })
 			_, err = c.Inspect(testwait.Context(t), "job")
 			require.NoError(t, err)
-			used := 0
-			for range f.connections.Range {
-				used++
-			}
-			require.Equal(t, 1, used)
+			require.Equal(t, 1, f.usedConnections())
 		})
 	}
+}
+
+// TestLateLargeReplyKeepsConnection delays the start of a page until the client is trying another member.
+func TestLateLargeReplyKeepsConnection(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	f := startFronted(t, etcdtest.Start(t))
+	putItems(t, f.Client(t), "/lockctl", "work", 4, 128<<10)
+	c := dial(t, f.url(), &etcd.Options{TTL: time.Minute})
+	own := f.links[f.latest.Load()]
+	others := slices.DeleteFunc(slices.Clone(f.links), func(link *faultlink.Link) bool { return link == own })
+	for _, link := range f.links {
+		link.Throttle(256 << 10)
+		link.Stall(faultlink.Replies)
+	}
+	listed := make(chan error, 1)
+	go func() {
+		_, err := c.Objects(testwait.Context(t), recipes.Filter{})
+		listed <- err
+	}()
+	eventually(t, "the page", func() bool { return own.Buffered() > 256<<10 })
+	eventually(t, "an attempt on another member", func() bool { return others[0].Buffered()+others[1].Buffered() > 0 })
+	for _, link := range slices.Insert(others, 0, own) {
+		link.Resume()
+	}
+	require.NoError(t, <-listed)
+	require.Equal(t, 1, f.usedConnections())
+}
+
+// TestClientLeavesDegradedMemberThatSendsData watches large values on a member that completes no other request.
+func TestClientLeavesDegradedMemberThatSendsData(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	var broken atomic.Value // the address through which requests hang
+	f := startFronted(t, startIntercepted(t, func(ctx context.Context, _ any) error {
+		if broken.Load() == strings.Join(metadata.ValueFromIncomingContext(ctx, ":authority"), "") {
+			<-ctx.Done()
+		}
+		return ctx.Err()
+	}))
+	c, writer := dial(t, f.url(), &etcd.Options{TTL: time.Minute}), f.Client(t)
+	startViewer(t, c)
+	broken.Store(f.addrs[f.latest.Load()])
+	defer broken.Store("")
+	inspected := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second) // a race that the client stays in lasts 10 s
+		defer cancel()
+		_, err := c.Inspect(ctx, "job")
+		inspected <- err
+	}()
+	eventually(t, "a reply", func() bool {
+		putItems(t, writer, "/lockctl", "work", 1, 4<<10)
+		return len(inspected) > 0
+	})
+	require.NoError(t, <-inspected)
 }
 
 // TestSwapAfterElectionIsNotAborted rejects a write until the driver has seen the new term. No copy was lost in the

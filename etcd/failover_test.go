@@ -56,6 +56,14 @@ func startFronted(t *testing.T, server *etcdtest.Server) *frontedServer {
 
 func (f *frontedServer) url() string { return "etcd://" + strings.Join(f.addrs, ",") }
 
+// usedConnections returns how many connections have carried requests other than checks.
+func (f *frontedServer) usedConnections() (n int) {
+	for range f.connections.Range {
+		n++
+	}
+	return n
+}
+
 // TestWaiterLeavesSilentMember checks that a renewal also rescues the watch, which sends nothing.
 func TestWaiterLeavesSilentMember(t *testing.T) {
 	tier.RealTime(t)
@@ -118,11 +126,7 @@ func TestSlowClusterKeepsConnection(t *testing.T) {
 		link.Delay(300*time.Millisecond, 0)
 	}
 	unlock(t, lock(t, dial(t, f.url(), nil), "job"))
-	used := 0
-	for range f.connections.Range {
-		used++
-	}
-	require.Equal(t, 1, used)
+	require.Equal(t, 1, f.usedConnections())
 }
 
 // TestLostWriteIsResentAfterElection drops a write, as a member does that has forwarded it to a dead leader. The
