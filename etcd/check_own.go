@@ -77,8 +77,9 @@ func (h *healthChecker) race(conn *trackedConn, own, others check) (moved bool) 
 	last, cancel := context.WithTimeout(ctx, h.minPause()/2)
 	defer cancel()
 	overtaken := server != "" && own(last, client) != nil
-	if overtaken && c.isOnlyBusy(ctx, conn, start, others) {
-		<-ctx.Done()
+	// The client stays only while the reply keeps arriving, because the connection can still die.
+	for busy := overtaken && c.isOnlyBusy(ctx, conn, start, others); busy && retry.Sleep(ctx, h.minPause()) == nil; {
+		busy = conn.receivedBulkSince(time.Now().Add(-4 * h.stallAfter()))
 	}
 	if overtaken && ctx.Err() == nil {
 		h.raisePatience(2 * patience)

@@ -141,6 +141,31 @@ func TestLateLargeReplyKeepsConnection(t *testing.T) {
 	require.Equal(t, 1, f.usedConnections())
 }
 
+// TestClientLeavesConnectionThatDiesDuringLargeReply silences the connection after the client has decided to stay.
+func TestClientLeavesConnectionThatDiesDuringLargeReply(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	f := startFronted(t, etcdtest.Start(t))
+	putItems(t, f.Client(t), "/lockctl", "work", 8, 128<<10)
+	c := dial(t, f.url(), &etcd.Options{TTL: time.Minute})
+	own := f.links[f.latest.Load()]
+	own.Throttle(256 << 10)
+	listed := make(chan error, 1)
+	go func() {
+		_, err := c.Objects(testwait.Context(t), recipes.Filter{})
+		listed <- err
+	}()
+	eventually(t, "the page", func() bool { return own.Buffered() > 768<<10 })
+	eventually(t, "half of it to arrive", func() bool { return own.Buffered() < 512<<10 })
+	own.Abandon()
+	own.Resume()
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // the race would last another 8 s
+	defer cancel()
+	_, err := c.Inspect(ctx, "job")
+	require.NoError(t, err)
+	require.NoError(t, <-listed)
+}
+
 // TestClientLeavesDegradedMemberThatSendsData watches large values on a member that completes no other request.
 func TestClientLeavesDegradedMemberThatSendsData(t *testing.T) {
 	tier.RealTime(t)
