@@ -85,7 +85,7 @@ func (s *store) swapAll(ctx context.Context, swaps []batch.Swap, members []int) 
 		}
 	}
 	guards := s.notDeletedSinceSeen(created...)
-	last := swaps[members[len(members)-1]] // the transaction is atomic, and workers remove the last item last
+	last := swaps[members[len(members)-1]] // the transaction is atomic, so any member shows its outcome
 	resp, err := s.commitSwap(ctx, last.Old, last.Value, func(ctx context.Context) (*clientv3.TxnResponse, bool, error) {
 		commit := func(conditions []clientv3.Cmp) (*clientv3.TxnResponse, error) {
 			return s.api().Txn(ctx).If(conditions...).Then(puts...).Else(reads...).Commit()

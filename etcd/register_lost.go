@@ -15,7 +15,7 @@ import (
 
 // A write that is pending when the client leaves a member gets no reply, and that member may still forward it much later. The
 // driver therefore sends the same transaction again. At most one copy can match, so a success is final. After a mismatch, no copy
-// can match any more, and the key's history shows whether the first one did.
+// can match any more, and the key's past versions show whether the first one did.
 
 // A swapFunc sends a transaction, with the same conditions each time. guarded is false if they can match a second time.
 type swapFunc func(context.Context) (_ *clientv3.TxnResponse, guarded bool, _ error)
@@ -23,7 +23,7 @@ type swapFunc func(context.Context) (_ *clientv3.TxnResponse, guarded bool, _ er
 // commitSwap sends a transaction that replaces old with value, among other writes. It repeats one that was cut off. The
 // revision in a successful reply is that of the write.
 func (s *store) commitSwap(ctx context.Context, old driver.Entry, value []byte, send swapFunc) (*clientv3.TxnResponse, error) {
-	key, since := s.prefix(old.Queue)+registerID, max(s.seen.Load(), int64(old.Version))
+	key, since := s.prefix(old.Queue)+registerID, max(s.seen.Load(), int64(old.Version), 1)
 	attempt := func() (_ *clientv3.TxnResponse, cutOff bool, _ error) {
 		ctx, cancel := s.attemptContext(ctx)
 		defer cancel()
@@ -41,7 +41,9 @@ func (s *store) commitSwap(ctx context.Context, old driver.Entry, value []byte, 
 		return resp, lost
 	}
 	err := s.untilProposed(ctx, func() (err error) {
-		resp, _, err = attempt()
+		if err = s.fenceCreation(ctx, old); err == nil {
+			resp, _, err = attempt()
+		}
 		return err
 	})
 	if err != nil {
@@ -50,43 +52,108 @@ func (s *store) commitSwap(ctx context.Context, old driver.Entry, value []byte, 
 	if resp.Succeeded {
 		return resp, nil
 	}
-	next, err := s.findSuccessor(ctx, old, since)
+	written, err := lostWrite{s, key, old.Version, value}.find(ctx, since, resp.Header.Revision)
 	switch {
-	case err != nil, next != nil && next.Type == mvccpb.Event_DELETE && value == nil: // a deletion does not identify its client
+	case err != nil, written != 0 && value == nil: // a deletion does not identify its client
 		return nil, lost
-	case next != nil && next.Type == mvccpb.Event_PUT && value != nil && bytes.Equal(next.Kv.Value, value):
-		return &clientv3.TxnResponse{Succeeded: true, Header: &pb.ResponseHeader{Revision: next.Kv.ModRevision}}, nil
+	case written != 0:
+		return &clientv3.TxnResponse{Succeeded: true, Header: &pb.ResponseHeader{Revision: written}}, nil
 	}
 	return resp, nil
 }
 
-// findSuccessor returns the change that replaced old after the revision since, or nil if there is none.
-func (s *store) findSuccessor(ctx context.Context, old driver.Entry, since int64) (*mvccpb.Event, error) {
-	if since == 0 || uint64(s.seen.Load()-since) > s.maxReplay {
-		return nil, errors.New("the write is too far back")
+// fenceCreation writes the tombstone of a register that a pending transaction creates, so that no copy of it matches any more.
+// The register may be gone again without a tombstone (see commitWithTombstones), and a second copy would then bring it back.
+func (s *store) fenceCreation(ctx context.Context, old driver.Entry) error {
+	if old.Version != 0 || old.Queue.IsDisposable() {
+		return nil
 	}
 	ctx, cancel := s.attemptContext(ctx)
 	defer cancel()
-	key := s.prefix(old.Queue) + registerID
-	unchanged := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", int64(old.Version))}
-	if old.Version == 0 {
-		unchanged = append(unchanged, s.notDeletedSince(since, old.Queue)...)
+	_, err := s.api().Txn(ctx).Then(clientv3.OpPut(s.tombstoneKey(old.Queue), "")).Commit()
+	return s.mapError(err)
+}
+
+// maxCreationSearch is the maximum number of revisions in which a client looks for a creation.
+const maxCreationSearch = 100_000
+
+// A lostWrite replaces a key's version, or its absence, with a value, or deletes the key if the value is nil.
+type lostWrite struct {
+	store   *store
+	key     string
+	version uint64
+	value   []byte
+}
+
+// find returns the revision of the write if it is after from and no later than to, and otherwise 0. It reads the key at past
+// revisions. A watch would make the server load the changes of all keys, and cannot show that there were none.
+func (w lostWrite) find(ctx context.Context, from, to int64) (int64, error) {
+	if w.version == 0 && to-from > maxCreationSearch {
+		return 0, errors.New("the write is too far back")
 	}
-	now, err := s.api().Txn(ctx).If(unchanged...).Else(clientv3.OpGet(key, clientv3.WithRev(since), clientv3.WithKeysOnly())).Commit()
-	if err != nil || now.Succeeded || modRevision(now.Responses[0].GetResponseRange().Kvs) != old.Version {
-		return nil, err
-	}
-	stream, err := s.openWatch(ctx, key, "", since+1, true)
-	for err == nil {
-		var resp *pb.WatchResponse
-		resp, err = stream.Recv()
-		if len(resp.GetEvents()) > 0 {
-			return resp.Events[0], nil
-		} else if err == nil {
-			err = watchError(resp)
+	for from < to {
+		revisions, versions, err := w.sample(ctx, from, to)
+		if err != nil {
+			return 0, err
 		}
+		for i := 1; i < len(revisions); i++ {
+			if versions[i-1] != w.version || versions[i] == w.version {
+				continue
+			}
+			if revisions[i] > revisions[i-1]+1 {
+				return w.find(ctx, revisions[i-1], revisions[i])
+			}
+			if own, err := w.isAt(ctx, revisions[i]); own || err != nil {
+				return revisions[i], err
+			}
+		}
+		from = revisions[len(revisions)-1]
 	}
-	return nil, err
+	return 0, nil
+}
+
+// sample reads the key's version at as many revisions as fit into one request, starting with from. A version never returns, so
+// they span the whole range. A key can be absent again, so they are consecutive for a creation.
+func (w lostWrite) sample(ctx context.Context, from, to int64) (revisions []int64, versions []uint64, err error) {
+	ctx, cancel := w.store.attemptContext(ctx)
+	defer cancel()
+	limit, readSize := w.store.txnLimit.get(), len(w.key)+swapOverhead
+	steps := min(int64(min(limit.ops, limit.bytes/readSize))-1, to-from)
+	if steps < min(2, to-from) {
+		return nil, nil, errors.New("the server's request limits are too low")
+	}
+	if w.version == 0 {
+		to = from + steps
+	}
+	var reads []clientv3.Op
+	for i := range steps + 1 {
+		revisions = append(revisions, from+(to-from)*i/steps)
+		reads = append(reads, clientv3.OpGet(w.key, clientv3.WithRev(revisions[i]), clientv3.WithKeysOnly()))
+	}
+	resp, err := w.store.api().Txn(ctx).Then(reads...).Commit()
+	if w.store.txnLimit.lower(err, txnSize{len(reads), len(reads) * readSize}) {
+		return w.sample(ctx, from, to)
+	} else if err != nil {
+		return nil, nil, err
+	}
+	for _, r := range resp.Responses {
+		versions = append(versions, modRevision(r.GetResponseRange().Kvs))
+	}
+	return revisions, versions, nil
+}
+
+// isAt reports whether the key is in the written state at a revision.
+func (w lostWrite) isAt(ctx context.Context, revision int64) (bool, error) {
+	ctx, cancel := w.store.attemptContext(ctx)
+	defer cancel()
+	resp, err := w.store.get(ctx, w.key, clientv3.WithRev(revision))
+	if err != nil {
+		return false, err
+	}
+	if len(resp.Kvs) == 0 {
+		return w.value == nil, nil
+	}
+	return w.value != nil && bytes.Equal(resp.Kvs[0].Value, w.value), nil
 }
 
 // modRevision returns the mod revision in the result of reading one key, or 0 if the key does not exist.

@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/internal/batch"
+	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -33,6 +34,23 @@ func (d *bareDriver) register() driver.Entry {
 	entries, err := d.store.List(d.ctx, driver.Scope{Space: jobRegister.Space, Name: jobRegister.Name})
 	require.NoError(d.t, err)
 	return append(entries, driver.Entry{})[0]
+}
+
+// finishWithoutTombstone deletes the register as a worker does whose role is restricted to some names.
+func (d *bareDriver) finishWithoutTombstone() {
+	d.t.Helper()
+	old := d.register()
+	d.inject(methodTxn, refuse(rpctypes.ErrGRPCPermissionDenied))
+	d.mustSwap(old, "")
+}
+
+// advance commits n unrelated changes.
+func (d *bareDriver) advance(n int) {
+	d.t.Helper()
+	for range n {
+		_, err := d.admin.Put(d.ctx, "/elsewhere", "")
+		require.NoError(d.t, err)
+	}
 }
 
 // dropAfter returns a fault that calls f, and fails without sending the request.
@@ -65,6 +83,43 @@ func TestInterruptedSwap(t *testing.T) {
 			d.register()
 			d.inject(methodTxn, loseReply(func() { rival.mustSwap(rival.register(), "") }))
 			d.mustSwap(driver.Entry{}, "new")
+			require.Empty(t, d.register().ID, "the item was added twice")
+		},
+		"DeletedWithoutTombstone": func(t *testing.T, d *bareDriver) {
+			rival := d.connectRival()
+			d.register()
+			d.inject(methodTxn, loseReply(rival.finishWithoutTombstone))
+			d.mustSwap(driver.Entry{}, "new")
+			require.Empty(t, d.register().ID, "the item was added twice")
+		},
+		"FirstCopyArrivesLast": func(t *testing.T, d *bareDriver) {
+			d.register()
+			d.takeSent()
+			d.inject(methodTxn, refuse(errReplyLost))
+			d.mustSwap(driver.Entry{}, "new")
+			first := d.takeSent()[0]
+			d.connectRival().finishWithoutTombstone()
+			d.replay(first)
+			require.Empty(t, d.register().ID, "the item was added twice")
+		},
+		"FenceIsDenied": func(t *testing.T, d *bareDriver) {
+			rival := d.connectRival()
+			d.register()
+			d.inject(methodTxn, loseReply(rival.finishWithoutTombstone), refuse(rpctypes.ErrGRPCPermissionDenied))
+			_, err := d.swap(driver.Entry{}, "new")
+			require.ErrorIs(t, err, errReplyLost)
+			require.Empty(t, d.register().ID)
+		},
+		"CreatedAfterARival": func(t *testing.T, d *bareDriver) {
+			rival := d.connectRival()
+			d.register()
+			var own driver.Entry
+			d.inject(methodTxn, func(send func() error, reply any) error {
+				rival.mustSwap(driver.Entry{}, "rival")
+				rival.finishWithoutTombstone()
+				return loseReply(func() { own = rival.register() }, rival.finishWithoutTombstone)(send, reply)
+			})
+			require.Equal(t, d.mustSwap(driver.Entry{}, "new").Revision, own.Revision)
 			require.Empty(t, d.register().ID, "the item was added twice")
 		},
 		"Overtaken": func(t *testing.T, d *bareDriver) {
@@ -115,7 +170,7 @@ func TestInterruptedSwap(t *testing.T) {
 		"Batch": func(t *testing.T, d *bareDriver) {
 			rival := d.connectRival()
 			d.register()
-			d.inject(methodTxn, loseReply(func() { rival.mustSwap(rival.register(), "") }))
+			d.inject(methodTxn, loseReply(rival.finishWithoutTombstone))
 			applied, err := d.store.(batch.Store).SwapBatch(d.ctx, []batch.Swap{
 				{Old: driver.Entry{Queue: driver.Queue{Space: jobRegister.Space, Name: "first"}}, Value: []byte("1")},
 				{Old: driver.Entry{Queue: jobRegister}, Value: []byte("2")},
@@ -125,4 +180,26 @@ func TestInterruptedSwap(t *testing.T) {
 			require.Empty(t, d.register().ID, "the item was added twice")
 		},
 	})
+}
+
+// TestInterruptedSwapIsFoundAmongOtherWrites puts the write at each position in the requests that look for it.
+func TestInterruptedSwapIsFoundAmongOtherWrites(t *testing.T) {
+	t.Parallel()
+	d := newBareDriver(t, etcdtest.StartInstalled(t, "--max-txn-ops", "8"))
+	rival := d.connectRival()
+	for earlier := range 20 {
+		var old, own driver.Entry
+		interrupt := func(overwrite func()) {
+			d.register()
+			rival.advance(earlier)
+			d.inject(methodTxn, loseReply(func() { own = rival.register() }, overwrite, func() { rival.advance(20 - earlier) }))
+			require.Equal(t, d.mustSwap(old, "new").Revision, own.Revision)
+		}
+		interrupt(rival.finishWithoutTombstone)
+		require.Empty(t, d.register().ID, "the item was added twice")
+
+		old = d.mustSwap(driver.Entry{}, "old")
+		interrupt(func() { rival.mustSwap(own, "rival") })
+		d.mustSwap(d.register(), "")
+	}
 }
