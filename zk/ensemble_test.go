@@ -65,3 +65,25 @@ func TestEnsembleWithLocalSessionsIsOneCluster(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"ensemble 1", "ensemble 1", "ensemble 1", "ensemble 2"}, names)
 }
+
+// TestDeposedLeaderIsNotAnotherCluster dials while a leader does not know yet that the others have replaced it.
+func TestDeposedLeaderIsNotAnotherCluster(t *testing.T) {
+	t.Parallel()
+	tier.RealTime(t)
+	s := zkserver.StartLaggable(t, "syncLimit=300")
+	old := s.Leader(t)
+	f := &lagFixture{Server: s, sick: old, healthy: (old + 1) % 3, leader: (old + 2) % 3}
+	leads := func(i int) bool { return strings.Contains(s.FourLetterWord(t, i, "srvr"), "Mode: leader") }
+	s.Depose(old)
+	eventually(t, "a new leader", func() bool { return leads(f.healthy) || leads(f.leader) })
+
+	c, st := f.client(t, Options{}, f.healthy, f.leader, old)
+	lock(t, c, "job")
+
+	// Dial may ignore a server that answers late, but doctor waits for each one.
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	names, err := st.nameEnsembles(ctx, f.addrs(f.healthy, old))
+	require.Error(t, err, "the servers are in %v", names)
+	require.True(t, leads(old))
+}

@@ -4,6 +4,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -34,12 +35,13 @@ func StartLaggable(t testing.TB, extra ...string) *Server {
 type quorumProxy struct {
 	*faultlink.Link
 	addr string
+	last atomic.Pointer[net.Conn] // the follower's latest connection
 }
 
 func startQuorumProxy(t testing.TB, target string) *quorumProxy {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	testserver.Check(t, err)
-	p := &quorumProxy{faultlink.NewWithoutListener(target), listener.Addr().String()}
+	p := &quorumProxy{Link: faultlink.NewWithoutListener(target), addr: listener.Addr().String()}
 	var accepting sync.WaitGroup
 	t.Cleanup(func() {
 		_ = listener.Close() // ends the loop below
@@ -49,6 +51,7 @@ func startQuorumProxy(t testing.TB, target string) *quorumProxy {
 	accepting.Go(func() {
 		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
 			AwaitLeader(target)
+			p.last.Store(&conn)
 			p.Serve(conn)
 		}
 	})
@@ -70,6 +73,17 @@ func AwaitLeader(addr string) {
 func (s *Server) Lag(i int, d time.Duration) {
 	for _, link := range s.members[i].links {
 		link.Delay(d/2, 0)
+	}
+}
+
+// Depose disconnects the followers from the leader, so that they elect another one. The old leader sees only silence, and keeps
+// serving clients for syncLimit ticks.
+func (s *Server) Depose(leader int) {
+	for i, m := range s.members {
+		if i != leader {
+			m.links[leader].Abandon()
+			_ = (*m.links[leader].last.Load()).Close() // fails only if it is already closed
+		}
 	}
 }
 

@@ -52,8 +52,17 @@ func (s *EnsembleSurvey) Matches(ctx context.Context, server string) (bool, erro
 		return accepted, err
 	}
 	// With localSessionsEnabled, only the anchor knows the session.
-	global, err := s.openGlobalSession(ctx)
-	defer s.endSession(global)
+	global, err := s.openGlobalSession(ctx, s.anchor)
+	defer s.endSession(s.anchor, global)
+	if err != nil {
+		return false, err
+	}
+	if accepted, err := s.attach(ctx, server, global); accepted || err != nil {
+		return accepted, err
+	}
+	// A deposed leader rejects the sessions of its successor, so only a rejection after a commit counts.
+	committed, err := s.openGlobalSession(ctx, server)
+	defer s.endSession(server, committed)
 	if err != nil {
 		return false, err
 	}
@@ -86,12 +95,12 @@ func (s *EnsembleSurvey) attach(ctx context.Context, server string, h handshake)
 	return attached.session == h.session, nil
 }
 
-// openGlobalSession opens a session on the anchor that the whole ensemble knows. A request for an ephemeral node has that
+// openGlobalSession opens a session on server that its whole ensemble knows. A request for an ephemeral node has that
 // effect, even though it fails.
-func (s *EnsembleSurvey) openGlobalSession(ctx context.Context) (handshake, error) {
-	conn, err := s.dialer.connect(ctx, "tcp", s.anchor)
+func (s *EnsembleSurvey) openGlobalSession(ctx context.Context, server string) (handshake, error) {
+	conn, err := s.dialer.connect(ctx, "tcp", server)
 	if err == nil {
-		conn, err = s.dialer.withSASL(ctx, conn, s.anchor)
+		conn, err = s.dialer.withSASL(ctx, conn, server)
 	}
 	if err != nil {
 		return handshake{}, err
@@ -130,16 +139,16 @@ func (s *EnsembleSurvey) Alive(server string) bool {
 }
 
 // Close implements onecluster.Survey.
-func (s *EnsembleSurvey) Close() { s.endSession(s.session) }
+func (s *EnsembleSurvey) Close() { s.endSession(s.anchor, s.session) }
 
 // endSession closes a session in the background. If that fails, the session expires.
-func (s *EnsembleSurvey) endSession(h handshake) {
+func (s *EnsembleSurvey) endSession(server string, h handshake) {
 	if h.session == 0 {
 		return
 	}
 	s.cleanup.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), CloseTimeout)
 		defer cancel()
-		_ = s.dialer.closeSessionAt(ctx, s.anchor, h)
+		_ = s.dialer.closeSessionAt(ctx, server, h)
 	})
 }
