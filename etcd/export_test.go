@@ -56,6 +56,9 @@ func DialWithCheckState(t *testing.T, url string, opts *Options) (_ *recipes.Cli
 // SetMaxReplay overrides maxReplay for a store from NewStore.
 func SetMaxReplay(s driver.Store, revisions uint64) { s.(*store).maxReplay = revisions }
 
+// MakeIdle makes a store from NewStore act as if it had received no reply for a TTL.
+func MakeIdle(s driver.Store) { s.(*store).seenAt.Add(-int64(s.(*store).ttl)) }
+
 // SetContentionWindow overrides contentionWindow, so that a slow machine still takes the fast handoff paths.
 func SetContentionWindow(s driver.Store, d time.Duration) { s.(*store).contentionWindow = d }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -23,7 +24,13 @@ type swapFunc func(context.Context) (_ *clientv3.TxnResponse, guarded bool, _ er
 // commitSwap sends a transaction that replaces old with value, among other writes. It repeats one that was cut off. The
 // revision in a successful reply is that of the write.
 func (s *store) commitSwap(ctx context.Context, old driver.Entry, value []byte, send swapFunc) (*clientv3.TxnResponse, error) {
-	key, since := s.prefix(old.Queue)+registerID, max(s.seen.Load(), int64(old.Version), 1)
+	key := s.prefix(old.Queue) + registerID
+	if !old.Queue.IsDisposable() {
+		if err := s.refreshSeen(ctx, key); err != nil {
+			return nil, err
+		}
+	}
+	since := max(s.seen.Load(), int64(old.Version), 1)
 	attempt := func() (_ *clientv3.TxnResponse, cutOff bool, _ error) {
 		ctx, cancel := s.attemptContext(ctx)
 		defer cancel()
@@ -60,6 +67,18 @@ func (s *store) commitSwap(ctx context.Context, old driver.Entry, value []byte, 
 		return &clientv3.TxnResponse{Succeeded: true, Header: &pb.ResponseHeader{Revision: written}}, nil
 	}
 	return resp, nil
+}
+
+// refreshSeen reads key if the client has been idle for a TTL. The search for a write starts at the last revision that the client
+// has seen, which etcd may have compacted by then.
+func (s *store) refreshSeen(ctx context.Context, key string) error {
+	if time.Since(s.health.createdAt)-time.Duration(s.seenAt.Load()) < s.ttl {
+		return nil
+	}
+	_, err := s.getWithRetry(ctx, func(ctx context.Context) (*clientv3.GetResponse, error) {
+		return s.get(ctx, key, clientv3.WithCountOnly())
+	})
+	return err
 }
 
 // fenceCreation writes the tombstone of a register that a pending transaction creates, so that no copy of it matches any more.

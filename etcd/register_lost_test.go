@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -51,6 +52,15 @@ func (d *bareDriver) advance(n int) {
 		_, err := d.admin.Put(d.ctx, "/elsewhere", "")
 		require.NoError(d.t, err)
 	}
+}
+
+// compact discards all revisions so far.
+func (d *bareDriver) compact() {
+	d.t.Helper()
+	resp, err := d.admin.Put(d.ctx, "/elsewhere", "")
+	require.NoError(d.t, err)
+	_, err = d.admin.Compact(d.ctx, resp.Header.Revision, clientv3.WithCompactPhysical())
+	require.NoError(d.t, err)
 }
 
 // dropAfter returns a fault that calls f, and fails without sending the request.
@@ -144,14 +154,20 @@ func TestInterruptedSwap(t *testing.T) {
 		"HistoryIsCompacted": func(t *testing.T, _ *bareDriver) {
 			d := newBareDriver(t, startSmallServer(t).Addr()) // the other tests need their history
 			old := d.mustSwap(driver.Entry{}, "old")
-			d.inject(methodTxn, loseReply(func() {
-				resp, err := d.admin.Put(d.ctx, "/elsewhere", "")
-				require.NoError(t, err)
-				_, err = d.admin.Compact(d.ctx, resp.Header.Revision, clientv3.WithCompactPhysical())
-				require.NoError(t, err)
-			}))
+			d.inject(methodTxn, loseReply(d.compact))
 			_, err := d.swap(old, "new")
 			require.ErrorIs(t, err, errReplyLost)
+		},
+		"CompactedWhileIdle": func(t *testing.T, _ *bareDriver) {
+			d := newBareDriver(t, startSmallServer(t).Addr())
+			d.register()
+			d.compact()
+			etcd.MakeIdle(d.store)
+			d.inject(methodTxn, refuse(errReplyLost))
+			created := d.mustSwap(driver.Entry{}, "new")
+			d.takeSent()
+			d.mustSwap(created, "")
+			require.Len(t, d.takeSent(), 1, "a busy client needs no read")
 		},
 		"SecondCopyIsRefused": func(t *testing.T, d *bareDriver) {
 			old := d.mustSwap(driver.Entry{}, "old")

@@ -48,6 +48,7 @@ type store struct {
 	txnLimit         txnLimit
 	reads            inflight.Window       // see read
 	seen             atomic.Int64          // the latest revision that etcd has reported; see read
+	seenAt           atomic.Int64          // when etcd last reported a revision, as a time.Duration since health.createdAt
 	stream           atomic.Int64          // number of the current watch stream; see rotateStream
 	cannotLogIn      atomic.Bool           // the client cannot replace an expired auth token
 	fewTxnOps        atomic.Bool           // --max-txn-ops is too low for formUnknown
@@ -238,6 +239,7 @@ func (s *store) read(ctx context.Context, revision int64, key string, opts ...cl
 
 // observeRevision records a revision that etcd reported, so that later reads can detect a lagging member.
 func (s *store) observeRevision(revision int64) {
+	s.seenAt.Store(int64(time.Since(s.health.createdAt)))
 	for {
 		old := s.seen.Load()
 		if revision <= old || s.seen.CompareAndSwap(old, revision) {
