@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
 
+	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -21,8 +22,8 @@ import (
 // A swapFunc sends a transaction, with the same conditions each time. guarded is false if they can match a second time.
 type swapFunc func(context.Context) (_ *clientv3.TxnResponse, guarded bool, _ error)
 
-// commitSwap sends a transaction that replaces old with value, among other writes. It repeats one that was cut off. The
-// revision in a successful reply is that of the write.
+// commitSwap sends a transaction that replaces old with value, among other writes. It repeats one that was cut off, for up to
+// requestTimeout. The revision in a successful reply is that of the write.
 func (s *store) commitSwap(ctx context.Context, old driver.Entry, value []byte, send swapFunc) (*clientv3.TxnResponse, error) {
 	key := s.prefix(old.Queue) + registerID
 	if !old.Queue.IsDisposable() {
@@ -47,26 +48,26 @@ func (s *store) commitSwap(ctx context.Context, old driver.Entry, value []byte, 
 	if !cutOff {
 		return resp, lost
 	}
-	err := s.untilProposed(ctx, func() (err error) {
-		if err = s.fenceCreation(ctx, old); err == nil {
-			resp, _, err = attempt()
+	settle := func() (*clientv3.TxnResponse, error) {
+		if err := s.fenceCreation(ctx, old); err != nil {
+			return nil, err
 		}
-		return err
-	})
-	if err != nil {
-		return nil, lost // a refusal of the second copy says nothing about the first
+		resp, _, err := attempt()
+		if err != nil || resp.Succeeded {
+			return resp, err
+		}
+		return lostWrite{s, key, old.Version, value}.outcome(ctx, since, resp)
 	}
-	if resp.Succeeded {
-		return resp, nil
+	backoff := retry.Backoff{Max: readRetryDelay}
+	for start := time.Now(); ; {
+		resp, err := settle()
+		if err == nil {
+			return resp, nil
+		}
+		if isPermanent(err) || errors.Is(err, errUndecidable) || time.Since(start) > s.requestTimeout || retry.Sleep(ctx, backoff.Next()) != nil {
+			return nil, lost // a refusal of a later copy says nothing about the first
+		}
 	}
-	written, err := lostWrite{s, key, old.Version, value}.find(ctx, since, resp.Header.Revision)
-	switch {
-	case err != nil, written != 0 && value == nil: // a deletion does not identify its client
-		return nil, lost
-	case written != 0:
-		return &clientv3.TxnResponse{Succeeded: true, Header: &pb.ResponseHeader{Revision: written}}, nil
-	}
-	return resp, nil
 }
 
 // refreshSeen reads key if the client has been idle for a TTL. The search for a write starts at the last revision that the client
@@ -104,12 +105,29 @@ type lostWrite struct {
 	value   []byte
 }
 
+// errUndecidable means that no request can show whether a write was applied.
+var errUndecidable = errors.New("the outcome cannot be determined")
+
+// outcome returns a successful reply if the write was applied after the revision since, and otherwise the reply to its last copy.
+func (w lostWrite) outcome(ctx context.Context, since int64, mismatch *clientv3.TxnResponse) (*clientv3.TxnResponse, error) {
+	if w.version == 0 && mismatch.Header.Revision-since > maxCreationSearch {
+		return nil, errUndecidable
+	}
+	written, err := w.find(ctx, since, mismatch.Header.Revision)
+	switch {
+	case err != nil:
+		return nil, err
+	case written == 0:
+		return mismatch, nil
+	case w.value == nil: // a deletion does not identify its client
+		return nil, errUndecidable
+	}
+	return &clientv3.TxnResponse{Succeeded: true, Header: &pb.ResponseHeader{Revision: written}}, nil
+}
+
 // find returns the revision of the write if it is after from and no later than to, and otherwise 0. It reads the key at past
 // revisions. A watch would make the server load the changes of all keys, and cannot show that there were none.
 func (w lostWrite) find(ctx context.Context, from, to int64) (int64, error) {
-	if w.version == 0 && to-from > maxCreationSearch {
-		return 0, errors.New("the write is too far back")
-	}
 	for from < to {
 		revisions, versions, err := w.sample(ctx, from, to)
 		if err != nil {
@@ -139,7 +157,7 @@ func (w lostWrite) sample(ctx context.Context, from, to int64) (revisions []int6
 	limit, readSize := w.store.txnLimit.get(), len(w.key)+swapOverhead
 	steps := min(int64(min(limit.ops, limit.bytes/readSize))-1, to-from)
 	if steps < min(2, to-from) {
-		return nil, nil, errors.New("the server's request limits are too low")
+		return nil, nil, errUndecidable // the server's request limits are too low
 	}
 	if w.version == 0 {
 		to = from + steps
@@ -153,7 +171,7 @@ func (w lostWrite) sample(ctx context.Context, from, to int64) (revisions []int6
 	if w.store.txnLimit.lower(err, txnSize{len(reads), len(reads) * readSize}) {
 		return w.sample(ctx, from, to)
 	} else if err != nil {
-		return nil, nil, err
+		return nil, nil, w.store.mapError(err)
 	}
 	for _, r := range resp.Responses {
 		versions = append(versions, modRevision(r.GetResponseRange().Kvs))

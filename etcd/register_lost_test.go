@@ -102,6 +102,21 @@ func TestInterruptedSwap(t *testing.T) {
 			d.mustSwap(driver.Entry{}, "new")
 			require.Empty(t, d.register().ID, "the item was added twice")
 		},
+		"EveryRequestIsCutOffOnce": func(t *testing.T, d *bareDriver) {
+			rival := d.connectRival()
+			d.register()
+			d.inject(methodTxn, loseReply(rival.finishWithoutTombstone))
+			d.inject(methodTxn, loseReply())                   // the fence
+			d.inject(methodTxn, deliver, loseReply())          // the second copy
+			d.inject(methodTxn, deliver, deliver, loseReply()) // the search
+			d.mustSwap(driver.Entry{}, "new")
+			require.Empty(t, d.register().ID, "the item was added twice")
+		},
+		"SecondCopyIsApplied": func(t *testing.T, d *bareDriver) {
+			old := d.mustSwap(driver.Entry{}, "old")
+			d.inject(methodTxn, refuse(errReplyLost), loseReply())
+			require.Equal(t, d.mustSwap(old, "new").Revision, d.register().Revision)
+		},
 		"FirstCopyArrivesLast": func(t *testing.T, d *bareDriver) {
 			d.register()
 			d.takeSent()
