@@ -97,7 +97,8 @@ func (q *Queue[T]) put(ctx context.Context, value T, opts *PutOptions, describe 
 	}
 	result, err = q.store(ctx, id, q.newRecord(newPutID(), time.Now(), data, opts), opts, describe)
 	if errors.Is(err, errOutcomeUnknown) {
-		return result, fmt.Errorf("put %s into queue %q: %w; the item may have been added, so retry with its ID", id, q.name, q.client.mapError(err))
+		return result, fmt.Errorf("put %s into queue %q: %w; the item may have been added, so retry with its ID, "+
+			"which prevents a duplicate unless a worker has finished the item", id, q.name, q.client.mapError(err))
 	} else if err != nil {
 		return result, fmt.Errorf("put %s into queue %q: %w", id, q.name, q.client.mapError(err))
 	}

@@ -98,6 +98,7 @@ func (b *bulkPut) run(ctx context.Context, input *replayable) error {
 		b.logf("%s before stopping at line %d", b.summary(), b.resumeAt)
 		if b.lastUnknown > 0 {
 			b.logf("lines %d to %d may have been added too; later lines were not sent", b.resumeAt, b.lastUnknown)
+			b.logf("continuing adds one of them again only if a worker has already finished it")
 		}
 		b.logf("to continue, repeat the command on the same input with: --from-line %d%s", b.resumeAt, sameIDs)
 		return explainFull(err)
