@@ -48,7 +48,7 @@ func TestUnknownOutcome(t *testing.T) {
 			require.NoError(t, d.session.(driver.Claimer).Complete(d.ctx, own, written))
 		},
 		"SwapIsStillInFlight": func(t *testing.T, d *bareDriver) {
-			d.inject(methodTxn, refuse(errReplyLost), refuse(errReplyLost))
+			d.inject(methodTxn, refuse(errReplyLost), refuse(rpctypes.ErrGRPCNoSpace))
 			_, err := d.store.Swap(d.ctx, driver.Entry{Queue: jobRegister}, []byte("new"))
 			require.Error(t, err)
 			require.NotErrorIs(t, err, driver.ErrRefused)
