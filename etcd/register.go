@@ -17,16 +17,20 @@ import (
 // registerID is the last element of a register's key. The key has no lease.
 const registerID = "value"
 
+// maxCreationAttempts limits the attempts of a creation that only tombstones refuse. A limit in time would turn one slow attempt,
+// which fenceCreation has fenced, into a false conflict.
+const maxCreationAttempts = 32
+
 // Swap compares the key's mod revision, which is unique to each value of the register. On a mismatch, the same
 // transaction reads the current value.
 func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (entry driver.Entry, err error) {
-	for start := time.Now(); ; {
+	for attempt := 1; ; attempt++ {
 		err = s.untilProposed(ctx, func() error {
 			entry, err = s.swapOnce(ctx, old, value)
 			return err
 		})
 		outdated := errors.Is(err, driver.ErrConflict) && old.Version == 0 && entry.ID == "" // only a tombstone has failed to match
-		if !outdated || time.Since(start) > s.requestTimeout {
+		if !outdated || attempt == maxCreationAttempts {
 			return entry, err
 		}
 	}
