@@ -2,6 +2,7 @@ package etcd_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -10,6 +11,8 @@ import (
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
+	"github.com/lockctl/lockctl/internal/testing/quiet"
+	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -233,4 +236,19 @@ func TestInterruptedSwapIsFoundAmongOtherWrites(t *testing.T) {
 		interrupt(func() { rival.mustSwap(own, "rival") })
 		d.mustSwap(d.register(), "")
 	}
+}
+
+// TestSlowInterruptedCreationIsNoConflict cuts off a creation only after the request timeout, as a long election does.
+func TestSlowInterruptedCreationIsNoConflict(t *testing.T) {
+	t.Parallel()
+	tier.RealTime(t)
+	const timeout = 3 * time.Second
+	addr := startSmallServer(t).Addr()
+	d := newBareDriver(t, addr)
+	store := etcd.NewStore(newEtcdClient(t, addr, d.intercept), d.root, quiet.TTL, timeout)
+	defer func() { require.NoError(t, store.Close()) }()
+	d.inject(methodTxn, dropAfter(func() { time.Sleep(timeout) }))
+	created, err := store.Swap(d.ctx, driver.Entry{Queue: jobRegister}, []byte("new"))
+	require.NoError(t, err)
+	require.Equal(t, created.Revision, d.register().Revision)
 }
