@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -63,7 +62,7 @@ const (
 // newBareDriver connects to addr, with a root that is named after the test.
 func newBareDriver(t *testing.T, addr string) *bareDriver {
 	d := &bareDriver{t: t, ctx: testwait.Context(t), root: "/" + t.Name(), admin: newEtcdClient(t, addr), faults: map[string][]fault{}}
-	d.store = etcd.NewStore(newEtcdClient(t, addr, d.intercept), d.root, quiet.TTL, quiet.Timeout)
+	d.store = etcd.NewStore(newEtcdClient(t, addr, exceptChecks(d.intercept)), d.root, quiet.TTL, quiet.Timeout)
 	etcd.SetContentionWindow(d.store, quiet.TTL)
 	var err error
 	d.session, err = d.store.Connect(d.ctx)
@@ -88,9 +87,6 @@ func (d *bareDriver) inject(method string, faults ...fault) {
 func (d *bareDriver) intercept(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker,
 	opts ...grpc.CallOption,
 ) error {
-	if method == pb.Cluster_MemberList_FullMethodName { // detects a proxy in the background, once per keepalive stream
-		return invoke(ctx, method, req, reply, conn, opts...)
-	}
 	next := deliver
 	d.mu.Lock()
 	d.sent = append(d.sent, sentRequest{method, req, reply})

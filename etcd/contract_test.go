@@ -27,13 +27,13 @@ func TestContract(t *testing.T) {
 
 // OpenStore implements drivertest.Server.
 func (h *harness) OpenStore(t *testing.T, namespace string, before func() drivertest.Fault) driver.Store {
-	client := newEtcdClient(t, h.members[0].Addr(),
+	client := newEtcdClient(t, h.members[0].Addr(), exceptChecks(
 		func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 			handle := map[drivertest.Fault]fault{
 				drivertest.Deliver: deliver, drivertest.LoseRequest: refuse(errReplyLost), drivertest.LoseReply: loseReply(),
 			}[before()]
 			return handle(func() error { return invoke(ctx, method, req, reply, conn, opts...) }, reply)
-		})
+		}))
 	store := etcd.NewStore(client, "/"+namespace, quiet.TTL, quiet.Timeout)
 	t.Cleanup(func() { require.NoError(t, store.Close()) })
 	return store

@@ -113,6 +113,7 @@ func TestFirstLeaseIsGrantedOnce(t *testing.T) {
 			require.Error(t, d.detacher().Extend(d.ctx, e, e.Value, time.Hour, 0))
 			d.requireLeases(1)
 			revocation := d.takeSent()[1]
+			require.Equal(t, methodRevoke, revocation.method)
 			require.NoError(t, d.detacher().Extend(d.ctx, e, e.Value, time.Hour, 0))
 			d.replay(revocation)
 			d.only()

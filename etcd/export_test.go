@@ -53,6 +53,9 @@ func DialWithCheckState(t *testing.T, url string, opts *Options) (_ *recipes.Cli
 	}
 }
 
+// IsHealthCheck reports whether ctx belongs to a check of the member.
+func IsHealthCheck(ctx context.Context) bool { return isHealthCheck(ctx) }
+
 // SetMaxReplay overrides maxReplay for a store from NewStore.
 func SetMaxReplay(s driver.Store, revisions uint64) { s.(*store).maxReplay = revisions }
 

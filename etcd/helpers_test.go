@@ -106,6 +106,17 @@ func newEtcdClient(t testing.TB, addr string, interceptors ...grpc.UnaryClientIn
 	return client
 }
 
+// exceptChecks hides the driver's checks of its member from an interceptor. Any lost reply starts one in the background, which
+// would race with the test's own requests for a place in a recording, or for the next injected fault.
+func exceptChecks(intercept grpc.UnaryClientInterceptor) grpc.UnaryClientInterceptor {
+	return func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if etcd.IsHealthCheck(ctx) {
+			return invoke(ctx, method, req, reply, conn, opts...)
+		}
+		return intercept(ctx, method, req, reply, conn, invoke, opts...)
+	}
+}
+
 func mutex(t testing.TB, c *recipes.Client, name string) *recipes.Mutex {
 	t.Helper()
 	m, err := c.Mutex(name, nil)
