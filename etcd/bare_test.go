@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -62,7 +63,7 @@ const (
 // newBareDriver connects to addr, with a root that is named after the test.
 func newBareDriver(t *testing.T, addr string) *bareDriver {
 	d := &bareDriver{t: t, ctx: testwait.Context(t), root: "/" + t.Name(), admin: newEtcdClient(t, addr), faults: map[string][]fault{}}
-	d.store = etcd.NewStore(newEtcdClient(t, addr, exceptChecks(d.intercept)), d.root, quiet.TTL, quiet.Timeout)
+	d.store = d.openStore(quiet.Timeout)
 	etcd.SetContentionWindow(d.store, quiet.TTL)
 	var err error
 	d.session, err = d.store.Connect(d.ctx)
@@ -75,6 +76,11 @@ func newBareDriver(t *testing.T, addr string) *bareDriver {
 		}
 	})
 	return d
+}
+
+// openStore returns a store whose requests d intercepts. The caller must close it.
+func (d *bareDriver) openStore(requestTimeout time.Duration) driver.Store {
+	return etcd.NewStore(newEtcdClient(d.t, d.admin.Endpoints()[0], exceptChecks(d.intercept)), d.root, quiet.TTL, requestTimeout)
 }
 
 // inject applies the faults to the next requests of a method, one each.

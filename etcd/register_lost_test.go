@@ -1,17 +1,18 @@
 package etcd_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/etcd"
 	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/testing/etcdtest"
-	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -238,14 +239,46 @@ func TestInterruptedSwapIsFoundAmongOtherWrites(t *testing.T) {
 	}
 }
 
+func TestSwapLimitsItsRequests(t *testing.T) {
+	runBare(t, map[string]func(*testing.T, *bareDriver){
+		"DeletedBeforeEachAttempt": func(t *testing.T, d *bareDriver) {
+			rival := d.connectRival()
+			overtake := after(func() { rival.mustSwap(rival.mustSwap(driver.Entry{}, "rival"), "") })
+			d.inject(methodTxn, slices.Repeat([]fault{overtake}, 32)...)
+			_, err := d.swap(driver.Entry{}, "new")
+			require.ErrorIs(t, err, driver.ErrConflict)
+		},
+		"CutOffAfterTheTimeout": func(t *testing.T, d *bareDriver) {
+			store := d.openStore(time.Nanosecond)
+			defer func() { require.NoError(t, store.Close()) }()
+			d.takeSent()
+			d.inject(methodTxn, refuse(errReplyLost), refuse(errReplyLost))
+			_, err := store.Swap(d.ctx, driver.Entry{Queue: jobRegister}, []byte("new"))
+			require.ErrorIs(t, err, errReplyLost)
+			d.requireSent("Txn", "Txn")
+		},
+		"TooManyRevisionsToSearch": func(t *testing.T, d *bareDriver) {
+			muchLater := func(send func() error, reply any) error {
+				require.NoError(t, send())
+				reply.(*pb.TxnResponse).Header.Revision += 100_000
+				return nil
+			}
+			d.takeSent()
+			d.inject(methodTxn, loseReply(), deliver, muchLater) // the first copy, the fence and the second copy
+			_, err := d.swap(driver.Entry{}, "new")
+			require.ErrorIs(t, err, errReplyLost)
+			d.requireSent("Txn", "Txn", "Txn")
+		},
+	})
+}
+
 // TestSlowInterruptedCreationIsNoConflict cuts off a creation only after the request timeout, as a long election does.
 func TestSlowInterruptedCreationIsNoConflict(t *testing.T) {
 	t.Parallel()
 	tier.RealTime(t)
 	const timeout = 3 * time.Second
-	addr := startSmallServer(t).Addr()
-	d := newBareDriver(t, addr)
-	store := etcd.NewStore(newEtcdClient(t, addr, d.intercept), d.root, quiet.TTL, timeout)
+	d := newBareDriver(t, startSmallServer(t).Addr())
+	store := d.openStore(timeout)
 	defer func() { require.NoError(t, store.Close()) }()
 	d.inject(methodTxn, dropAfter(func() { time.Sleep(timeout) }))
 	created, err := store.Swap(d.ctx, driver.Entry{Queue: jobRegister}, []byte("new"))
