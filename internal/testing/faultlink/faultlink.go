@@ -357,7 +357,7 @@ func (l *Link) next(p *pair, f *flow) ([]byte, bool) {
 		case len(f.chunks) > 0 && (mayPass || f.allowed > 0):
 			first := f.chunks[0]
 			if wait := time.Until(first.due); wait > 0 {
-				timer := time.AfterFunc(wait, l.changed.Broadcast)
+				timer := time.AfterFunc(wait, func() { l.set(func() {}) }) // the mutex delays the broadcast until Wait
 				l.changed.Wait()
 				timer.Stop()
 				continue
