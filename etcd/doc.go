@@ -125,6 +125,7 @@ package etcd
 //	  detach_expiry.go enforces their expiry after an election, using a member's clock from clock.go
 //	store.go        operations that need no session, along with register.go, count.go, watch.go and follow.go
 //	  list.go       reads a scope in pages
+//	  backlog.go    reads past changes in steps
 //	  register_batch.go writes many work items in one transaction
 //	  register_lost.go determines the outcome of a write that got no reply
 //	  stopwatch.go  measures elapsed time

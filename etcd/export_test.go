@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/internal/connect/reach"
@@ -56,8 +57,19 @@ func DialWithCheckState(t *testing.T, url string, opts *Options) (_ *recipes.Cli
 // IsHealthCheck reports whether ctx belongs to a check of the member.
 func IsHealthCheck(ctx context.Context) bool { return isHealthCheck(ctx) }
 
-// SetMaxReplay overrides maxReplay for a store from NewStore.
-func SetMaxReplay(s driver.Store, revisions uint64) { s.(*store).maxReplay = revisions }
+// SetReplayLimits overrides the limits of a backlog for a store from NewStore.
+func SetReplayLimits(s driver.Store, revisions uint64, changes, bytes int, scanTime time.Duration) {
+	s.(*store).replay = replayLimits{revisions, changes, bytes, scanTime}
+}
+
+// NewFollower returns the handler of a follower's watch, and a function that simulates a long silence.
+func NewFollower(s driver.Store, sink func(driver.Event)) (handle func(*pb.WatchResponse), wait func()) {
+	f := &follower{store: s.(*store), scope: driver.Scope{Prefix: true}, sink: sink}
+	return func(resp *pb.WatchResponse) {
+		f.handleResponse(resp)
+		f.lastResponse = time.Now().Add(time.Hour) // however slow the machine is
+	}, func() { f.lastResponse = time.Now().Add(-progressInterval) }
+}
 
 // MakeIdle makes a store from NewStore act as if it had received no reply for a TTL.
 func MakeIdle(s driver.Store) { s.(*store).seenAt.Add(-int64(s.(*store).ttl)) }

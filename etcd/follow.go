@@ -2,24 +2,18 @@ package etcd
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockctl/lockctl/recipes/driver"
 )
-
-// maxReplay is the maximum number of past revisions that Follow replays. While a watch catches up, etcd rescans the
-// whole backlog for every 1,000 revisions, and blocks writes during each scan. A scan takes up to a third of a second
-// at this size, and grows linearly.
-const maxReplay = 100_000
 
 // Follow implements driver.Journal. It can report every change because etcd keeps all revisions until compaction.
 func (s *store) Follow(ctx context.Context, scope driver.Scope, from driver.Position, sink func(driver.Event)) error {
@@ -36,8 +30,10 @@ type follower struct {
 
 	pos          driver.Position // all changes up to here have been reported
 	synced       bool            // the sink has a snapshot that the watch can resume from
-	watchStart   uint64          // etcd's revision when the current watch was created
-	lastResponse time.Time       // when the watch last received a response from a member
+	reported     uint64          // the events up to this revision are repeats
+	watchStart   uint64          // the changes up to this revision happened before the current watch was created
+	lastResponse time.Time       // when the watch's last response from a member was handled
+	lastRevision uint64          // etcd's revision in that response
 }
 
 // follow resumes from f.pos and reports changes until an error occurs.
@@ -46,44 +42,39 @@ func (f *follower) follow(ctx context.Context, watchdog *time.Timer) error {
 	if err != nil {
 		return err
 	}
-	now := position(resp.Header)
-	if !f.synced || !precedes(f.pos, now) || now.Revision-f.pos.Revision > f.store.maxReplay {
-		if err := f.resync(ctx, now, watchdog); err != nil {
+	if err := f.catchUp(ctx, position(resp.Header), watchdog); err != nil {
+		return err
+	}
+	watch := f.store.watchRequest(f.scope, int64(f.pos.Revision))
+	return f.store.receive(ctx, watch, f.scope.Lazy, watchdog, f.handleResponse)
+}
+
+// catchUp reports the backlog since f.pos. If that is incomplete, or f.pos is not in this cluster's history, it first reports a
+// snapshot as of the backlog's start.
+func (f *follower) catchUp(ctx context.Context, now driver.Position, watchdog *time.Timer) (err error) {
+	missed, resumes := backlog{start: now.Revision}, precedes(f.pos, now)
+	if resumes {
+		missed, err = f.store.readBacklog(ctx, f.scope, f.pos.Revision, now.Revision, watchdog)
+		if err != nil {
 			return err
 		}
 	}
-	err = f.store.receive(ctx, f.scope, int64(f.pos.Revision), watchdog, f.handleResponse)
-	if errors.Is(err, rpctypes.ErrCompacted) {
-		f.synced = false
-	}
-	return err
-}
-
-// resync reports a snapshot as of f.pos, or of the nearest revision that can still be replayed. If f.pos is not in this
-// cluster's history, it uses the current position, at.
-func (f *follower) resync(ctx context.Context, at driver.Position, watchdog *time.Timer) error {
-	if precedes(f.pos, at) {
-		at.Revision = max(f.pos.Revision, at.Revision-min(f.store.maxReplay, at.Revision))
-	}
-	f.synced = false // an interrupted snapshot must be repeated
-	err := f.snapshot(ctx, at, watchdog)
-	if errors.Is(err, rpctypes.ErrCompacted) {
-		watchdog.Reset(watchTimeout)
-		var oldest uint64
-		if oldest, err = f.store.oldestRevision(ctx); err != nil {
-			return f.store.mapError(err)
+	if !f.synced || !resumes || missed.start != f.pos.Revision {
+		at := now
+		at.Revision, f.synced = missed.start, false // an interrupted snapshot must be repeated
+		err = reportSnapshot(ctx, f.store.newPager(f.scope, int64(at.Revision)), at, &f.listTimeout, watchdog, f.sink)
+		if err != nil {
+			return err
 		}
-		at.Revision = max(at.Revision, oldest)
-		err = f.snapshot(ctx, at, watchdog)
-	}
-	if err == nil {
 		f.pos, f.synced = at, true
 	}
-	return err
-}
-
-func (f *follower) snapshot(ctx context.Context, at driver.Position, watchdog *time.Timer) error {
-	return reportSnapshot(ctx, f.store.newPager(f.scope, int64(at.Revision)), at, &f.listTimeout, watchdog, f.sink)
+	watchdog.Stop()
+	f.reported, f.watchStart = f.pos.Revision, math.MaxUint64
+	for _, events := range slices.Backward(missed.steps) {
+		f.report(events)
+		f.sink(driver.Event{Type: driver.Reached, Position: f.pos, Late: true})
+	}
+	return nil
 }
 
 // position returns the position of the reply with header h.
@@ -98,54 +89,41 @@ func precedes(earlier, now driver.Position) bool {
 		0 < earlier.Revision && earlier.Revision <= now.Revision
 }
 
-// oldestRevision returns the oldest revision that etcd still has. etcd reveals it only to a watch that starts at a
-// compacted revision.
-func (s *store) oldestRevision(ctx context.Context) (uint64, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := s.openWatch(ctx, s.root+"/", clientv3.GetPrefixRangeEnd(s.root+"/"), 1, false)
-	for err == nil {
-		var resp *pb.WatchResponse
-		if resp, err = stream.Recv(); err == nil && resp.CompactRevision != 0 {
-			return uint64(resp.CompactRevision), nil
-		}
-	}
-	return 0, err
-}
-
 // handleResponse reports the events in a watch response.
+//
+// Before 3.4.25 and 3.5.8, a progress notification can overtake any number of events, and a proxy sends none. But etcd sends pending
+// events well within a second, so a longer silence shows that the watch had caught up when the silence began.
 func (f *follower) handleResponse(resp *pb.WatchResponse) {
+	caughtUp := len(resp.Events) == 0 && !resp.Created && time.Since(f.lastResponse) > progressInterval/2
 	if resp.Header == nil {
-		// A proxy does not say when a replay is complete, but etcd sends the next batch well within a second.
-		if time.Since(f.lastResponse) > progressInterval/2 {
+		if caughtUp {
 			f.sink(driver.Event{Type: driver.Reached, Position: f.pos})
 		}
 		return
 	}
 	now := position(resp.Header)
-	f.lastResponse = time.Now()
-	switch {
-	case resp.Created:
+	if resp.Created {
 		f.watchStart = now.Revision
-	case len(resp.Events) == 0: // a progress notification, which follows all earlier events
-		f.pos.Revision = max(f.pos.Revision, now.Revision)
 	}
-	for events := resp.Events; len(events) > 0; {
-		revision := events[0].Kv.ModRevision
-		n := slices.IndexFunc(events, func(ev *mvccpb.Event) bool { return ev.Kv.ModRevision != revision })
-		if n < 0 {
-			n = len(events)
-		}
-		if uint64(revision) > f.pos.Revision { // the watch starts at a revision that was already reported
-			f.reportTxn(events[:n])
-			f.pos.Revision = uint64(revision)
-		}
-		events = events[n:]
+	if caughtUp {
+		f.pos.Revision = max(f.pos.Revision, f.lastRevision)
 	}
+	f.report(resp.Events)
 	if resp.Header.ClusterId != 0 { // a proxy makes up the response to a watch that it can share
 		f.pos.Service, f.pos.Epoch = now.Service, max(f.pos.Epoch, now.Epoch)
 	}
 	f.sink(driver.Event{Type: driver.Reached, Position: f.pos, Late: f.pos.Revision < f.watchStart})
+	f.lastResponse, f.lastRevision = time.Now(), now.Revision
+}
+
+// report reports the events of whole transactions, except for repeats: a watch starts at a revision that was already reported.
+func (f *follower) report(events []*mvccpb.Event) {
+	for _, txn := range transactions(events) {
+		if revision := revisionOf(txn[0]); revision > f.reported {
+			f.reportTxn(txn)
+			f.reported, f.pos.Revision = revision, max(f.pos.Revision, revision)
+		}
+	}
 }
 
 // reportTxn reports the events of one transaction. When a session ends, etcd deletes the session's key in the same
@@ -162,7 +140,7 @@ func (f *follower) reportTxn(events []*mvccpb.Event) {
 		if !ok {
 			continue
 		}
-		event.Late = uint64(ev.Kv.ModRevision) <= f.watchStart
+		event.Late = revisionOf(ev) <= f.watchStart
 		session, _, _ := strings.Cut(event.Entry.ID, "-") // see entryNames.id
 		event.SessionOver = event.Type == driver.Delete && ended[session]
 		f.sink(event)

@@ -173,7 +173,7 @@ func TestFollowLimitsReplay(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
 	store := etcd.NewStore(server.Client(t), "/lockctl", quiet.TTL, quiet.Timeout)
-	etcd.SetMaxReplay(store, 20) // each hold takes two revisions
+	etcd.SetReplayLimits(store, 20, 1<<30, 1<<30, time.Hour) // each hold takes two revisions
 	c := newClient(t, store, nil)
 	held := lockCycles(t, c, 40)
 	history, stop := recipetest.Follow(t, c, recipes.Position{Position: driver.Position{Revision: 2}})

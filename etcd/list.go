@@ -141,6 +141,8 @@ type pager struct {
 	from, to string // the range of the next page
 	keys     int    // the limit of the next page; 0 for none
 	took     time.Duration
+
+	readKeys, readBytes int // of all pages so far
 }
 
 // newPager returns a pager for the given revision, or for the current one if that is 0.
@@ -166,6 +168,7 @@ func (p *pager) run(ctx context.Context, send func(context.Context, getFunc) (*c
 			return err
 		}
 		p.revision = cmp.Or(p.revision, resp.Header.Revision)
+		p.readKeys, p.readBytes = p.readKeys+len(resp.Kvs), p.readBytes+sizeOf(resp.Kvs...)
 		entries = p.store.appendEntries(entries, resp.Kvs, p.scope)
 		complete := len(entries)
 		if more = p.advance(resp); more { // a queue's keys are adjacent, so only the last queue can continue
@@ -246,13 +249,18 @@ func (p *pager) advance(resp *clientv3.GetResponse) (more bool) {
 
 // affordableKeys returns how many keys like those of the last page the connection can carry without delaying renewals.
 func (p *pager) affordableKeys(kvs []*mvccpb.KeyValue) int {
-	size := 0
-	for _, kv := range kvs {
-		size += len(kv.Key) + len(kv.Value)
-	}
+	size := sizeOf(kvs...)
 	speedup := float64(min(p.store.ttl/pageTimeDivisor, maxPageTime)) / float64(max(p.took, 1))
 	bytes := min(max(speedup*float64(size), minPageBytes), maxPageBytes)
 	return max(1, int(float64(len(kvs))*min(bytes/float64(size), maxPageGrowth)))
+}
+
+// sizeOf returns the bytes of the keys and values.
+func sizeOf(kvs ...*mvccpb.KeyValue) (size int) {
+	for _, kv := range kvs {
+		size += len(kv.Key) + len(kv.Value)
+	}
+	return size
 }
 
 // keyGroup returns the prefix that key shares with the other parts of its object, or with its space if the object has no

@@ -25,7 +25,7 @@ import (
 // contacts a member, and its response has no revision.
 func (s *store) watchProbe() *pb.WatchRequest {
 	key := []byte(s.root + "/")
-	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: key, RangeEnd: key}}}
+	return createRequest(&pb.WatchCreateRequest{Key: key, RangeEnd: key})
 }
 
 // probeError returns the reason why the proxy could not serve watchProbe, such as a stale auth token, or nil. No user

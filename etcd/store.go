@@ -42,7 +42,7 @@ type store struct {
 	requestTimeout   time.Duration
 	contentionWindow time.Duration
 	notifyDelay      time.Duration
-	maxReplay        uint64
+	replay           replayLimits
 	sweepOdds        int
 	pageTurn         chan struct{} // held while a page of a large listing is read
 	txnLimit         txnLimit
@@ -62,7 +62,7 @@ type store struct {
 func newStore(o Options) *store {
 	s := &store{
 		root: o.Root, ttl: o.TTL, maxTTL: o.MaxTTL, pageTurn: make(chan struct{}, 1),
-		requestTimeout: requestTimeout, contentionWindow: contentionWindow, notifyDelay: notifyDelay, maxReplay: maxReplay,
+		requestTimeout: requestTimeout, contentionWindow: contentionWindow, notifyDelay: notifyDelay, replay: defaultReplayLimits,
 		sweepOdds: sweepOdds,
 		renewers:  make(chan *renewer, maxIdleRenewers), tls: o.tls, wallClock: time.Now,
 	}

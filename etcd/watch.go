@@ -24,6 +24,8 @@ const (
 	progressInterval = 2 * time.Second // between a watch's progress requests
 	watchTimeout     = 5 * time.Second // how long a watch waits for any response
 	maxListTimeout   = 5 * time.Minute // maximum timeout for reading one page, in Watch and List
+
+	minFragmentedValue = 2 << 10 // in bytes; see watchOnce
 )
 
 var errWatchTimeout = errors.New("the backend stopped responding")
@@ -67,7 +69,11 @@ func (s *store) watchOnce(ctx context.Context, scope driver.Scope, listTimeout *
 	// Start at the listed revision, not the next one. etcd sends no progress notifications to a watch on a future
 	// revision until something is written.
 	listed := pages.revision
-	return s.receive(ctx, scope, listed, watchdog, func(resp *pb.WatchResponse) {
+	watch := s.watchRequest(scope, listed)
+	// A watch that has fallen behind receives 1,000 revisions at once, unless etcd splits them. That takes it time in proportion to
+	// the square of the events in each fragment, so it is only worthwhile for large values.
+	watch.Fragment = pages.readBytes > pages.readKeys*minFragmentedValue
+	return s.receive(ctx, watch, scope.Lazy, watchdog, func(resp *pb.WatchResponse) {
 		for _, ev := range resp.Events {
 			if ev.Kv.ModRevision <= listed {
 				continue
@@ -79,19 +85,24 @@ func (s *store) watchOnce(ctx context.Context, scope driver.Scope, listTimeout *
 	})
 }
 
-// receive watches scope from the given revision, and passes each response to handle until an error occurs. A response
-// without a header is a sign of life from a proxy that reports no progress.
-func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, watchdog *time.Timer, handle func(*pb.WatchResponse)) error {
+// watchRequest returns the request that watches scope from the given revision.
+func (s *store) watchRequest(scope driver.Scope, from int64) *pb.WatchCreateRequest {
+	return &pb.WatchCreateRequest{Key: []byte(s.scopePrefix(scope)), RangeEnd: []byte(s.scopeEnd(scope)), StartRevision: from}
+}
+
+// receive creates a watch, and passes each response to handle until an error occurs. A response without a header is a sign of
+// life from a proxy that reports no progress. lazy is driver.Scope.Lazy.
+func (s *store) receive(ctx context.Context, watch *pb.WatchCreateRequest, lazy bool, watchdog *time.Timer, handle func(*pb.WatchResponse)) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var requests sync.WaitGroup
 	defer requests.Wait()
 	defer cancel(nil)
 	resetWatchdog := func() { watchdog.Reset(watchTimeout) }
-	if scope.Lazy {
+	if lazy {
 		resetWatchdog = func() {}
 	}
 	resetWatchdog()
-	stream, err := s.openWatch(ctx, s.scopePrefix(scope), s.scopeEnd(scope), from, scope.Space == driver.SpaceItem)
+	stream, err := s.openWatch(ctx, watch)
 	if err != nil {
 		return s.mapError(err)
 	}
@@ -100,8 +111,8 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 	foundMember := sync.OnceFunc(func() { close(isMember) })
 	requests.Go(func() { cancel(s.health.keepConfirming(ctx)) })
 	for created := false; ; created = true {
-		resp, err := stream.Recv()
-		probed := err == nil && created && resp.Created // the response to watchProbe
+		resp, err := recvWatch(ctx, stream)
+		probed := created && resp.GetCreated() // the response to watchProbe
 		if probed && resp.Header.GetRevision() != 0 {
 			foundMember()
 			continue
@@ -111,18 +122,13 @@ func (s *store) receive(ctx context.Context, scope driver.Scope, from int64, wat
 		case responses <- struct{}{}:
 		default:
 		}
-		switch {
-		case probed:
+		if probed {
 			resp, err = &pb.WatchResponse{}, probeError(resp)
-		case err == nil:
-			err = watchError(resp)
-		case isAny(context.Cause(ctx), driver.ErrLagging, errWatchMoved):
-			err = context.Cause(ctx)
 		}
 		if err != nil {
 			return s.mapError(err)
 		}
-		if !created && !scope.Lazy {
+		if !created && !lazy {
 			requests.Go(func() { s.requestProgress(ctx, stream, responses, isMember) })
 		}
 		s.observeRevision(resp.Header.GetRevision())
@@ -168,19 +174,29 @@ func reportSnapshot(ctx context.Context, pages *pager, at driver.Position, timeo
 // openWatch watches a range of keys on a dedicated stream. The client library's watches are unsuitable: they
 // reconnect silently, leak a stream if they are canceled during creation, and cannot request progress while
 // disconnected.
-//
-// fragment limits the size of a response. A watch that has fallen behind otherwise receives up to 1,000 values at once.
-func (s *store) openWatch(ctx context.Context, from, to string, revision int64, fragment bool) (pb.Watch_WatchClient, error) {
+func (s *store) openWatch(ctx context.Context, watch *pb.WatchCreateRequest) (pb.Watch_WatchClient, error) {
 	stream, err := pb.NewWatchClient(s.router).Watch(ctx,
 		grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
 		return nil, err
 	}
-	return stream, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
-		CreateRequest: &pb.WatchCreateRequest{
-			Key: []byte(from), RangeEnd: []byte(to), StartRevision: revision, Fragment: fragment,
-		},
-	}})
+	return stream, stream.Send(createRequest(watch))
+}
+
+func createRequest(watch *pb.WatchCreateRequest) *pb.WatchRequest {
+	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: watch}}
+}
+
+// recvWatch returns the next response on a stream whose context is ctx. If that response ends a watch, it also returns the reason.
+func recvWatch(ctx context.Context, stream pb.Watch_WatchClient) (*pb.WatchResponse, error) {
+	resp, err := stream.Recv()
+	switch {
+	case err == nil:
+		return resp, watchError(resp)
+	case isAny(context.Cause(ctx), driver.ErrLagging, errWatchMoved):
+		return nil, context.Cause(ctx)
+	}
+	return nil, err
 }
 
 // requestProgress periodically requests a progress notification. It ignores errors, because the watchdog detects a

@@ -32,7 +32,8 @@ const (
 // With the zero Position, Follow starts at the present. With a position from an earlier [EventReached], it
 // resumes there if the store still has that history. Stores differ in what they report:
 //
-//   - etcd keeps its history until compaction. Follow replays at most the last 100,000 changes.
+//   - etcd keeps its history until compaction. Follow replays about 100,000 changes or 64 MiB at most, and less
+//     if other programs' changes make that slow. The position of EventBegun shows where it starts.
 //   - ZooKeeper reports only what a watch sees, so short holds can be missed, and a hold that was reported
 //     as ended can be reported again as broken or as a dead letter. A dead letter is reported even if its claim
 //     was missed.

@@ -14,7 +14,10 @@ import (
 
 // A backendSource is a record.Source that reports a backend's current holders and waiters, and whatever history the
 // store retains.
-type backendSource struct{ *backend.Conn }
+type backendSource struct {
+	*backend.Conn
+	truncated *bool // see Source.Truncated
+}
 
 // Holds implements record.Source.
 func (s backendSource) Holds(ctx context.Context, q record.Query) iter.Seq2[record.Hold, error] {
@@ -59,6 +62,8 @@ func (s backendSource) holds(ctx context.Context) (*recordlist.List, error) {
 		switch {
 		case err != nil:
 			return nil, err
+		case ev.Type == recipes.EventBegun && ev.Position.Revision > oldest.Revision:
+			*s.truncated = true
 		case ev.Type == recipes.EventHold:
 			key := holdKey{ev.Hold.Kind.Family(), ev.Hold.Name, ev.Hold.Part, ev.Hold.ID, ev.Hold.Token}
 			i, ok := indexes[key]

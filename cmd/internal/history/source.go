@@ -24,6 +24,8 @@ type Source struct {
 	record.Source
 	Backend string        // the backend to restrict queries to, or "" for all
 	Conn    *backend.Conn // non-nil if no history is configured, so that the backend itself is the source
+	// Truncated is set once a query has read the backend's own history of holds, and its beginning was unavailable.
+	Truncated bool
 
 	// Close closes the source and updates the command's error, like [backend.Conn.Close].
 	Close func(err *error)
@@ -47,7 +49,9 @@ func Open(ctx context.Context, env *cmdutil.Env, from string) (context.Context, 
 		if err != nil {
 			return nil, nil, err
 		}
-		return ctx, &Source{Source: backendSource{c}, Conn: c, Close: c.Close}, nil
+		s := &Source{Conn: c, Close: c.Close}
+		s.Source = backendSource{c, &s.Truncated}
+		return ctx, s, nil
 	}
 	var b backend.Backend
 	if filter {

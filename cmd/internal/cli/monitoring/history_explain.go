@@ -51,6 +51,9 @@ func explainHistory(ctx context.Context, env *cmdutil.Env, r *history.Source, q 
 	const howToRead = howToRecord + " and set " + history.EnvVar + " to the same URL"
 	backendOnly := r.Conn != nil
 	leaseStore := backendOnly && !r.Conn.Backend.Supports(backend.AuditLog)
+	if r.Truncated {
+		env.Logf("older holds can be missing, because the backend has compacted them, or replaying them would delay its writes")
+	}
 	switch {
 	case leaseStore && !found:
 		env.Logf("no history source is configured, so this covers current holders only, and none match; %s", howToRead)
