@@ -85,6 +85,7 @@ func forEachRequest(t *testing.T, resolved any, f func(method string, call func(
 			for in := range method.Type.Ins() {
 				args = append(args, reflect.Zero(in))
 			}
+			args[0] = reflect.ValueOf(t.Context())
 			f(method.Name, func() error {
 				results := capability.MethodByName(method.Name).Call(args)
 				err, _ := results[len(results)-1].Interface().(error)

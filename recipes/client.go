@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 	"github.com/lockctl/lockctl/internal/concurrency/lifetime"
 	"github.com/lockctl/lockctl/internal/text/oneline"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -132,6 +133,7 @@ type Client struct {
 	sessions *sessionSlot
 	// entering limits the concurrent requests of all private slots to join a queue. Those to open a session count as the zero queue.
 	entering throttle.EnterSlots
+	renewals inflight.Window // see renewalScale
 	inboxes  inboxRelay
 
 	pendingJoins atomic.Int32 // see introspect.PendingJoins
@@ -190,6 +192,7 @@ func newClient(reader storeReader, opts *ClientOptions) (*Client, error) {
 	c.defaultConfig = lockConfig{owner: o.Owner, mutexMode: lockMode{meta: newTemplate(KindMutex, "", o.Owner)}}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.sessions = &sessionSlot{client: c, ctx: c.ctx}
+	c.renewals.Scale = renewalScale
 	return c, nil
 }
 

@@ -43,8 +43,8 @@ func (i *interceptor) do(ctx context.Context, op, name string, request func() er
 			return err
 		}
 	}
-	if i.lanes != nil && i.lane != laneDirect {
-		slot, unsent := i.lanes[i.lane].Acquire(ctx, nil)
+	if window := i.lanes.window(ctx, i.lane); window != nil {
+		slot, unsent := window.Acquire(ctx, nil)
 		if unsent != nil {
 			return unsent
 		}

@@ -131,7 +131,7 @@ func (w *interceptedStore) Extend(ctx context.Context, e driver.Entry, value []b
 }
 
 func (w *interceptedStore) KeepWaiter(ctx context.Context, e driver.Entry) error {
-	return w.i.in(laneUpkeep).do(ctx, "update", displayName(e.Queue), func() error { return w.keeper.KeepWaiter(ctx, e) })
+	return w.i.do(ctx, "update", displayName(e.Queue), func() error { return w.keeper.KeepWaiter(ctx, e) })
 }
 
 func (w *interceptedStore) JoinWaiter(ctx context.Context, e driver.Entry) (driver.Entry, error) {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -211,7 +212,7 @@ var errSealed = errors.New("the hold is being released")
 
 func (a *attachment) Renew(ctx context.Context) error {
 	x := a.newExtension()
-	switch _, err := a.holds.extend(ctx, x); {
+	switch _, err := a.holds.extend(inflight.WithRenewal(ctx), x); {
 	case x.seal != nil:
 		a.own.session.applyNotice(x.seal.notice(a.key))
 		return errSealed

@@ -8,7 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -92,7 +94,12 @@ func (s detachedHolds) renew(ctx context.Context, key HoldKey, d time.Duration) 
 	if err := cmp.Or(s.checkKey(key), checkDetachedDuration(d)); err != nil {
 		return DetachedHold{}, err
 	}
-	return s.extend(ctx, &extension{key: key, duration: d})
+	slot, err := s.client.renewals.Acquire(ctx, nil)
+	if err != nil {
+		return DetachedHold{}, fmt.Errorf("extend the hold of lock %q: %w", key.name, errdetail.Errorf(ErrUnavailable, "%w", err))
+	}
+	defer slot.Release(nil) // a renewal retries through an outage
+	return s.extend(inflight.WithRenewal(ctx), &extension{key: key, duration: d})
 }
 
 // clockDriftDivisor determines how much longer the store keeps a detached hold, in case its clock runs faster.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/flight"
+	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -182,6 +183,7 @@ func (s detachedHolds) reread(ctx context.Context, e driver.Entry) (driver.Entry
 // keepWaiter renews a waiter. If f is not nil, it also makes the record of a parked waiter name f. It returns driver.ErrGone if e
 // has ended or is outdated.
 func (s detachedHolds) keepWaiter(ctx context.Context, e driver.Entry, f *Freeze) error {
+	ctx = inflight.WithRenewal(ctx)
 	if keeper := s.client.store.keeper; keeper != nil && f == nil {
 		return keeper.KeepWaiter(ctx, e)
 	}

@@ -73,14 +73,10 @@ func (e *enqueuer) keepPublishing(ctx context.Context, p Publisher, queue string
 func (e *enqueuer) publish(ctx context.Context, p Publisher, queue string) (found, pending bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, e.store.timeout)
 	defer cancel()
-	if slots := e.store.slots; slots != nil {
-		select {
-		case slots <- struct{}{}:
-			defer func() { <-slots }()
-		case <-ctx.Done():
-			return false, true, ctx.Err()
-		}
+	if err := e.store.slots.acquire(ctx); err != nil {
+		return false, true, err
 	}
+	defer e.store.slots.release()
 	if found, pending, err = p.Publish(ctx, queue); found {
 		e.store.hub.deliver(queue, Added)
 	}

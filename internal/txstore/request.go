@@ -23,14 +23,10 @@ func (s *Store) send(ctx context.Context, request func(context.Context) error) e
 }
 
 func (s *Store) sendWithin(ctx context.Context, timeout time.Duration, request func(context.Context) error) error {
-	if s.slots != nil {
-		select {
-		case s.slots <- struct{}{}:
-			defer func() { <-s.slots }()
-		case <-ctx.Done():
-			return s.explain(ctx.Err())
-		}
+	if err := s.slots.acquire(ctx); err != nil {
+		return s.explain(err)
 	}
+	defer s.slots.release()
 	lenient, stop := retry.WithGrace(ctx, s.backend.CancelGrace)
 	defer stop()
 	attempt, cancel := context.WithTimeout(lenient, timeout)

@@ -2,12 +2,14 @@ package txstore
 
 import (
 	"context"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 )
 
@@ -43,4 +45,22 @@ func TestSendAcceptsUncomparableContext(t *testing.T) {
 	}
 	s := &Store{timeout: time.Minute}
 	require.NoError(t, s.send(tagged{Context: t.Context()}, func(context.Context) error { return nil }))
+}
+
+func TestDetachedRenewalGetsTheNextConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Store{timeout: time.Minute, slots: newConnSlots(1)}
+		request := func(ctx context.Context) error { return retry.Sleep(ctx, time.Second) }
+		start := time.Now()
+		var others sync.WaitGroup
+		for range 10 {
+			others.Go(func() { _ = s.send(t.Context(), request) })
+		}
+		synctest.Wait()
+		require.NoError(t, s.send(inflight.WithRenewal(t.Context()), request))
+		require.Equal(t, 2*time.Second, time.Since(start))
+		others.Wait()
+		require.Equal(t, 11*time.Second, time.Since(start), "one request at a time")
+		require.Empty(t, s.slots.taken)
+	})
 }

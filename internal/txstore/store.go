@@ -60,7 +60,7 @@ type Store struct {
 	maxTTL  time.Duration // 0 if the TTL is fixed
 	poll    time.Duration // the longest polling interval without hints
 	timeout time.Duration // per request
-	slots   chan struct{} // limits the requests other than renewals; nil if there is no limit
+	slots   *connSlots    // limits the requests other than the renewals of sessions
 
 	tasks    lifetime.Group
 	calls    callQueue
@@ -101,7 +101,7 @@ func NewClient(b Backend, opts *recipes.LeaseOptions) (*recipes.Client, error) {
 		timeout: cmp.Or(o.Client.ConnectTimeout, defaultTimeout), janitor: janitor{pruning: make(chan struct{}, 1)},
 	}
 	if pooled, ok := b.Leaser.(driver.Pooled); ok && pooled.PoolSize() > 0 {
-		s.slots = make(chan struct{}, max(1, pooled.PoolSize()-1)) // one connection is reserved for renewals
+		s.slots = newConnSlots(max(1, pooled.PoolSize()-1)) // one connection is reserved for the renewals of sessions
 	}
 	s.hub = &hub{notifier: b.Notifier, tasks: &s.tasks, topics: map[string]*topic{}}
 	s.combineCalls(b.Ops)

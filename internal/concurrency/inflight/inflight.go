@@ -6,6 +6,7 @@
 package inflight
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -22,24 +23,33 @@ const (
 )
 
 const (
-	// A request is slow if it takes twice as long as the fastest one, within these bounds. The lower bound is far below the
-	// timeout of a renewal, and the range leaves room for a distant server.
+	// A request is slow if it takes 50% longer than the baseline, within these bounds. The range leaves room for a distant
+	// server. The upper bound is below the timeout of a renewal, and keeps clients that share a busy server from raising
+	// each other's baselines without end.
 	minSlow = 250 * time.Millisecond
 	maxSlow = time.Second
 	// idleAfter is how long replies predict the server's capacity.
 	idleAfter = time.Second
+	// baselineDecay is the number of faster replies over which the baseline falls by about two thirds of the difference.
+	baselineDecay = 8
 )
 
 // A Window admits requests in FIFO order. While requests are waiting, each fast reply adds a slot, and a slow reply halves
 // the number of slots. The zero value is ready to use, and is safe for concurrent use.
 //
+// Slow is relative to a baseline: the time that requests take while the window is nearly empty. If the latency rises for another
+// reason than the window's own load, the window shrinks, measures the new baseline, and grows again.
+//
 // A request that has spent half of its time waiting yields to the others. Under lasting overload, every request would
 // otherwise be sent just before its deadline, and none would succeed.
 type Window struct {
+	// Scale multiplies MinSize, InitialSize and MaxSize, unless it is 0. It must not change after the first use.
+	Scale int
+
 	mu            sync.Mutex
 	size, active  int
 	waiting, late list.List     // of *waiter
-	fastest       time.Duration // since the window was idle
+	baseline      time.Duration // 0 if there was no reply since the window was idle
 	latest        time.Duration // how long the latest reply took
 	shrunkAt      time.Time
 	repliedAt     time.Time
@@ -49,6 +59,7 @@ type Window struct {
 type waiter struct {
 	since, lateAt time.Time // lateAt is zero without a deadline
 	result        chan error
+	active        int        // see Slot; set before result has a value
 	queue         *list.List // nil once result has a value
 	element       *list.Element
 }
@@ -58,6 +69,7 @@ type Slot struct {
 	window *Window
 	ctx    context.Context
 	start  time.Time
+	active int // the requests in flight at start, including this one
 }
 
 // Acquire waits for a slot, which the caller must release. It fails if ctx is done or ended is closed first, or if an outage
@@ -66,12 +78,12 @@ func (w *Window) Acquire(ctx context.Context, ended <-chan struct{}) (Slot, erro
 	now := time.Now()
 	w.mu.Lock()
 	if w.active == 0 && now.Sub(w.repliedAt) > idleAfter {
-		w.size, w.fastest = InitialSize, maxSlow
+		w.size, w.baseline = w.scaled(InitialSize), 0
 	}
 	if w.active < w.size {
 		w.active++
-		w.mu.Unlock()
-		return Slot{w, ctx, now}, nil
+		defer w.mu.Unlock()
+		return Slot{w, ctx, now, w.active}, nil
 	}
 	r := &waiter{since: now, result: make(chan error, 1)}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -83,7 +95,7 @@ func (w *Window) Acquire(ctx context.Context, ended <-chan struct{}) (Slot, erro
 	var cause error
 	select {
 	case err := <-r.result:
-		return Slot{w, ctx, time.Now()}, err
+		return Slot{w, ctx, time.Now(), r.active}, err
 	case <-ctx.Done():
 		cause = ctx.Err()
 	case <-ended:
@@ -116,6 +128,8 @@ func (w *Window) AwaitDrained(ctx context.Context, ended <-chan struct{}) bool {
 
 func (w *Window) backlog() int { return w.waiting.Len() + w.late.Len() }
 
+func (w *Window) scaled(size int) int { return size * max(w.Scale, 1) }
+
 // abandon removes a waiter, and passes on a slot that it has received in the meantime.
 func (w *Window) abandon(r *waiter) {
 	w.mu.Lock()
@@ -137,16 +151,19 @@ func (s Slot) Release(failure error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if failure == nil {
-		w.repliedAt, w.fastest, w.latest = now, min(w.fastest, took), took
+		w.repliedAt, w.latest = now, took
+		if s.active <= w.scaled(MinSize) { // it follows the slower replies, because some requests take several round trips
+			w.baseline = max(took, w.baseline-(w.baseline-took)/baselineDecay)
+		}
 	}
-	slow := took > min(max(2*w.fastest, minSlow), maxSlow)
+	slow := took > min(max(cmp.Or(w.baseline*3/2, maxSlow), minSlow), maxSlow)
 	switch {
 	case slow || errors.Is(s.ctx.Err(), context.DeadlineExceeded):
 		if !s.start.Before(w.shrunkAt) { // an older request says nothing about the current size
-			w.size, w.shrunkAt = max(w.size/2, MinSize), now
+			w.size, w.shrunkAt = max(w.size/2, w.scaled(MinSize)), now
 		}
 	case failure == nil && w.backlog() > 0:
-		w.size = min(w.size+1, MaxSize)
+		w.size = min(w.size+1, w.scaled(MaxSize))
 	}
 	if failure != nil && slow && s.ctx.Err() == nil && !w.repliedAt.After(s.start) {
 		w.reject(s.start, fmt.Errorf("the request was not sent because an earlier one has failed: %w", failure))
@@ -174,6 +191,7 @@ func (w *Window) free() {
 			r = first(&w.late)
 		}
 		w.active++
+		r.active = w.active
 		r.finish(nil)
 	}
 	if w.drained != nil && w.backlog() == 0 {

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -95,6 +96,57 @@ func TestDistantServerGetsManyRequests(t *testing.T) {
 		s.cost, s.latency, s.peak = 100*time.Millisecond, 0, 0
 		s.burst(t, 1000)
 		require.Less(t, s.peak, 2*InitialSize, "an idle window forgets its size")
+	})
+}
+
+func TestWindowAdaptsToAHigherLatency(t *testing.T) {
+	for name, roundTrips := range map[string]int{"one round trip": 1, "one or two round trips": 2} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var w Window
+				var wg sync.WaitGroup
+				start := time.Now()
+				for i := range 6000 { // for 30 s, and never idle
+					took := time.Millisecond
+					if time.Since(start) > 5*time.Second {
+						took = 400 * time.Millisecond * time.Duration(1+i%roundTrips)
+					}
+					wg.Go(func() {
+						called := time.Now()
+						slot, _ := w.Acquire(t.Context(), nil)
+						if called.Sub(start) > 10*time.Second {
+							assert.Zero(t, time.Since(called))
+						}
+						time.Sleep(took)
+						slot.Release(nil)
+					})
+					time.Sleep(5 * time.Millisecond)
+				}
+				wg.Wait()
+			})
+		})
+	}
+}
+
+func TestWindowForgetsAHigherLatency(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &server{latency: 900 * time.Millisecond}
+		s.burst(t, 1)
+		s.cost, s.latency = 5*time.Millisecond, 0
+		for range 5 * baselineDecay {
+			s.burst(t, 1)
+		}
+		s.longest = 0
+		s.burst(t, 5000)
+		require.Less(t, s.longest, 3*minSlow)
+	})
+}
+
+func TestSlowServerDoesNotRaiseTheBaselineWithoutEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &server{cost: 100 * time.Millisecond}
+		s.burst(t, 500)
+		require.Equal(t, MinSize, s.window.size)
 	})
 }
 

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"sync"
+
+	"github.com/lockctl/lockctl/internal/concurrency/inflight"
 )
 
 // A Class is the priority of a request to a lease store. Lower values go first.
@@ -46,8 +48,11 @@ func NewScheduler(size int) *Scheduler {
 	return &Scheduler{size: size, bulk: make(chan struct{}, min(max((size-1)/2, 1), maxBulkRequests))}
 }
 
-// Do calls request once a slot is available.
+// Do calls request once a slot is available. A context from [inflight.WithRenewal] overrides the class.
 func (s *Scheduler) Do(ctx context.Context, class Class, request func() error) error {
+	if inflight.IsRenewal(ctx) {
+		class = Renewal
+	}
 	if class == Bulk {
 		select {
 		case s.bulk <- struct{}{}:

@@ -1,6 +1,7 @@
 package throttle
 
 import (
+	"context"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -19,6 +20,17 @@ func TestSchedulerReservesSlotForRenewals(t *testing.T) {
 	require.False(t, s.TryEnter(Release))
 	require.True(t, s.TryEnter(Renewal))
 	require.False(t, s.TryEnter(Renewal))
+}
+
+func TestSchedulerLetsDetachedRenewalsUseTheReservedSlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewScheduler(2)
+		require.True(t, s.TryEnter(Normal))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.NoError(t, s.Do(inflight.WithRenewal(ctx), Normal, func() error { return nil }))
+		require.ErrorIs(t, s.Do(ctx, Normal, func() error { return nil }), context.DeadlineExceeded)
+	})
 }
 
 func TestSchedulerServesClassesByPriority(t *testing.T) {
