@@ -98,26 +98,25 @@ func (s *session) enterTogether(ctx context.Context, members []driver.Entry) ([]
 		return nil, err
 	}
 	entries := make([]driver.Entry, len(members))
-	var fronts, backs, puts []clientv3.Op
+	var fronts, backs []clientv3.Op
 	for i, m := range members {
 		prefix := s.store.prefix(m.Queue)
 		id, first := s.names.next(prefix)
-		own, h := s.newEntry(m.Queue, prefix, id, m.Value)
+		own, _ := s.newEntry(m.Queue, prefix, id, m.Value)
 		reads := s.names.readOps(prefix, first)
 		entries[i], fronts, backs = own, append(fronts, reads[0]), append(backs, reads[1])
-		puts = append(puts, clientv3.OpPut(h.key, string(m.Value), clientv3.WithLease(s.lease)))
 	}
-	ops := append([]clientv3.Op{clientv3.OpTxn(nil, fronts, nil), clientv3.OpTxn(nil, backs, nil)}, puts...)
-	if !s.hasKey.Load() {
-		ops = append(ops, s.putKeyOp())
-	}
-	resp, err := s.commitOnce(ctx, entries[0].Handle.(*handle).key, ops)
+	lease, err := s.assignLease(ctx, entries...)
 	if err != nil {
-		for _, own := range entries {
-			if ctx.Err() == nil { // otherwise, the outcome is unknown
-				s.forget(own)
-			}
-		}
+		return nil, err
+	}
+	ops := []clientv3.Op{clientv3.OpTxn(nil, fronts, nil), clientv3.OpTxn(nil, backs, nil)}
+	for _, own := range entries {
+		ops = append(ops, lease.put(own.Handle.(*handle).key, string(own.Value)))
+	}
+	resp, err := s.commitOnce(ctx, entries[0].Handle.(*handle).key, lease.withKey(ops...))
+	if err != nil {
+		s.forgetFailed(ctx, entries...)
 		return nil, err
 	}
 	s.store.observeRevision(resp.Header.Revision)

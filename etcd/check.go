@@ -65,7 +65,7 @@ func (s *store) checkRenewal(ctx context.Context, conn grpc.ClientConnInterface,
 	defer cancel()
 	stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx, append(opts, grpc.WaitForReady(true))...)
 	if err == nil {
-		_, err = exchange(stream, markLease)
+		_, err = exchange(stream, []clientv3.LeaseID{markLease})
 	}
 	return checkError(err)
 }

@@ -2,7 +2,6 @@ package etcd
 
 import (
 	"context"
-	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -34,11 +33,12 @@ func (s *session) Claim(ctx context.Context, q driver.Queue, claim []byte, old d
 	}
 	prefix, register := s.store.prefix(q), s.store.prefix(old.Queue)+registerID
 	id, _ := s.names.next(prefix)
-	h := &handle{key: prefix + id, enteredAt: time.Now()}
-	writes := []clientv3.Op{clientv3.OpPut(h.key, string(claim), clientv3.WithLease(s.lease)), clientv3.OpPut(register, string(value))}
-	if !s.hasKey.Load() {
-		writes = append(writes, s.putKeyOp())
+	own, h := s.newEntry(q, prefix, id, claim)
+	lease, err := s.assignLease(ctx, own)
+	if err != nil {
+		return driver.Entry{}, written, err
 	}
+	writes := lease.withKey(lease.put(h.key, string(claim)), clientv3.OpPut(register, string(value)))
 	conditions := []clientv3.Cmp{
 		clientv3.Compare(clientv3.ModRevision(register), "=", int64(old.Version)),
 		clientv3.Compare(clientv3.CreateRevision(prefix), "=", 0).WithPrefix(),
@@ -46,15 +46,16 @@ func (s *session) Claim(ctx context.Context, q driver.Queue, claim []byte, old d
 	txn := clientv3.OpTxn(conditions, writes, []clientv3.Op{clientv3.OpGet(register, clientv3.WithKeysOnly())})
 	resp, err := s.commitOnce(ctx, h.key, []clientv3.Op{txn})
 	if err != nil {
-		return own, written, err
+		s.forgetFailed(ctx, own)
+		return driver.Entry{}, written, err
 	}
 	s.store.observeRevision(resp.Header.Revision)
 	revision, err := claimRevision(resp, old)
 	if err != nil {
-		s.names.markRemoved(prefix, id)
-		return own, written, err
+		s.forget(own)
+		return driver.Entry{}, written, err
 	}
-	own = driver.Entry{Queue: q, ID: id, Session: s.ID(), Value: claim, Alone: true, Handle: h}
+	own.Alone = true
 	s.recordCreated(&own, revision, revision)
 	return own, driver.Entry{
 		Queue: old.Queue, ID: registerID, Revision: uint64(revision), Version: uint64(revision), Value: value,
@@ -98,6 +99,6 @@ func (s *session) Complete(ctx context.Context, own, old driver.Entry) error {
 	if !resp.Succeeded {
 		return driver.ErrConflict
 	}
-	s.names.markRemoved(s.store.prefix(own.Queue), own.ID)
+	s.forget(own)
 	return nil
 }

@@ -26,7 +26,7 @@ import (
 // known. If an earlier attempt applied them, the reply's Succeeded is false and its first response is a read of key.
 func (s *session) commitOnce(ctx context.Context, key string, ops []clientv3.Op) (*clientv3.TxnResponse, error) {
 	dedup, seen := s.dedup.take(), s.store.seen.Load()
-	ops = append(ops, clientv3.OpPut(dedup.key, "", clientv3.WithLease(s.lease)))
+	ops = append(ops, s.useUp(dedup, ""))
 	unsettled := false  // an earlier attempt may have been applied, or may still be
 	var rejection error // why etcd rejected a later attempt
 	for backoff := (retry.Backoff{}); ; s.store.backOff(ctx, &backoff) {
@@ -57,10 +57,18 @@ func (s *session) commitOnce(ctx context.Context, key string, ops []clientv3.Op)
 		case isAny(err, driver.ErrSessionOver, driver.ErrClosed), (rejected || isPermanent(err)) && !unsettled, ctx.Err() != nil:
 			return nil, err
 		case rejected: // etcd would reject every retry, so use up the key instead
-			rejection, ops = err, []clientv3.Op{clientv3.OpPut(dedup.key, abortedValue, clientv3.WithLease(s.lease))}
+			rejection, ops = err, []clientv3.Op{s.useUp(dedup, abortedValue)}
 		}
 		unsettled = true
 	}
+}
+
+// useUp returns the operation that increments the version of a deduplication key.
+func (s *session) useUp(dedup dedupKey, value string) clientv3.Op {
+	if dedup.version > 0 && s.leases.spreads.Load() { // this costs etcd a read, but saves it from authorizing the lease's keys
+		return clientv3.OpPut(dedup.key, value, clientv3.WithIgnoreLease())
+	}
+	return s.leases.own.put(dedup.key, value)
 }
 
 // abortedValue is the value of a deduplication key that was used up without its operations.

@@ -11,6 +11,7 @@
 //	<root>/register/!                        replaces the tombstones, after about 1,000 deletions
 //	<root>/session/<lease>                   a session; records which of its entries was last notified of being first
 //	<root>/session/<lease>.<n>               its version prevents a request from creating an entry twice
+//	<root>/session/<lease>+<extra lease>     marks an extra lease, which has up to 64 entries of an ordinary user's session
 //	<root>/session/<lease>.until             confirms that the expiry in a detached entry's value may be enforced
 //	<root>/tail/lock/<escaped name>          the last entry of a contended queue
 //
@@ -42,6 +43,9 @@
 //
 // A hold that is older than an eighth of the TTL costs one read and one watch. An idle client that has a session or a watch
 // sends one read per renewal interval. With several endpoints, a client from [Open] sends one to each member.
+//
+// When a session exceeds 64 entries, one request determines whether its user has the root role. If not, each further 64 entries cost
+// a lease, because etcd would otherwise authorize all of the session's keys for each new one.
 //
 // The driver acquires a free lock as a detached hold with two commits. A renewal with the original duration costs a
 // keepalive and a concurrent read, and then one commit. A release costs one commit, and another in the background.
@@ -118,6 +122,7 @@ package etcd
 //	  handoff.go    reuses watches, and avoids reads, under continuous contention
 //	  successor.go  avoids the read after a handoff in a crowded queue
 //	session.go      the session's lifecycle; renew.go renews its lease
+//	  leases.go     spreads an ordinary user's entries over more leases
 //	  restore.go    ends a session whose writes were undone by a restore
 //	  verify.go     detects entries that another client has deleted
 //	detach.go       finds and extends detached entries; detach_create.go and detach_remove.go add and remove them

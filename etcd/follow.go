@@ -126,12 +126,13 @@ func (f *follower) report(events []*mvccpb.Event) {
 	}
 }
 
-// reportTxn reports the events of one transaction. When a session ends, etcd deletes the session's key in the same
+// reportTxn reports the events of one transaction. When a session's lease ends, etcd deletes the lease's key in the same
 // transaction as its entries.
 func (f *follower) reportTxn(events []*mvccpb.Event) {
 	ended := map[string]bool{}
 	for _, ev := range events {
 		if id, ok := strings.CutPrefix(string(ev.Kv.Key), f.store.sessionKey("")); ok && ev.Type == mvccpb.Event_DELETE {
+			id, _, _ = strings.Cut(id, extraLeaseMark)
 			ended[id] = true
 		}
 	}

@@ -57,6 +57,13 @@ func (s *store) sessionKey(id string) string { return s.root + "/session/" + id 
 // user that can lock has permission for that prefix.
 func (s *store) dedupPrefix(id string) string { return s.sessionKey(id) + "." }
 
+// extraLeaseKey returns the key of one of a session's extra leases (see leases.go). Listings ignore it too.
+func (s *store) extraLeaseKey(id string, lease clientv3.LeaseID) string {
+	return s.sessionKey(id) + extraLeaseMark + sessionID(lease)
+}
+
+const extraLeaseMark = "+"
+
 // untilKey returns the key that confirms the expiry of a detached entry (see detach_expiry.go). Listings ignore it, as they do
 // deduplication keys.
 func (s *store) untilKey(id string) string { return s.sessionKey(id) + ".until" }

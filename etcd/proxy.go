@@ -67,19 +67,19 @@ func (s *store) detectProxy(ctx context.Context, closeStream func()) {
 	})
 }
 
-// renewThroughProxy renews a lease on a stream of its own. The proxy acts on a new stream within half a second, unless it
+// renewThroughProxy renews leases on a stream of their own. The proxy acts on a new stream within half a second, unless it
 // has not finished closing the previous one.
-func (r *renewer) renewThroughProxy(ctx context.Context, s *store, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
+func (r *renewer) renewThroughProxy(ctx context.Context, s *store, leases []clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
 	r.close()
 	for start, limit := time.Now(), time.Second; ; limit *= 2 {
 		attempt, cancel := context.WithTimeout(ctx, limit)
-		resp, err := r.renewOnStream(attempt, s, lease)
+		resp, err := r.renewOnStream(attempt, s, leases)
 		timedOut := attempt.Err() != nil && ctx.Err() == nil
 		cancel()
 		r.close()
 		switch {
 		case err == nil && resp.TTL > 0:
-			return resp, s.confirmRenewal(ctx, lease, start)
+			return resp, eachLease(ctx, leases, func(ctx context.Context, lease clientv3.LeaseID) error { return s.confirmRenewal(ctx, lease, start) })
 		case err == nil || !timedOut:
 			return resp, err
 		}

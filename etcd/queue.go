@@ -49,15 +49,20 @@ func (s *session) enter(ctx context.Context, q driver.Queue, value []byte, mark 
 		h.owner = s
 		s.store.clock.prefetch() // for Extend
 	}
+	lease, err := s.assignLease(ctx, own)
+	if err != nil {
+		return own, nil, nil, err
+	}
 	form := s.chooseForm(q, prefix)
-	ops := s.enterOps(form, own, first)
+	ops := s.enterOps(form, own, first, lease)
 	resp, err := s.commitOnce(ctx, h.key, append(ops, reads...))
 	if form == formUnknown && errors.Is(err, rpctypes.ErrTooManyOps) {
 		s.store.fewTxnOps.Store(true)
-		form, ops = formShort, s.enterOps(formShort, own, first)
+		form, ops = formShort, s.enterOps(formShort, own, first, lease)
 		resp, err = s.commitOnce(ctx, h.key, append(ops, reads...))
 	}
 	if err != nil {
+		s.forgetFailed(ctx, own)
 		return own, nil, nil, err
 	}
 	if resp.Succeeded {
@@ -81,17 +86,24 @@ func (s *session) forgetIfGone(own driver.Entry, err error) {
 	}
 }
 
+// forgetFailed forgets entries for which commitOnce has failed, unless the outcome is unknown.
+func (s *session) forgetFailed(ctx context.Context, entries ...driver.Entry) {
+	for _, own := range entries {
+		if ctx.Err() == nil {
+			s.forget(own)
+		}
+	}
+}
+
 // forget records that own does not exist and never will.
-func (s *session) forget(own driver.Entry) { s.names.markRemoved(s.store.prefix(own.Queue), own.ID) }
+func (s *session) forget(own driver.Entry) {
+	s.names.markRemoved(s.store.prefix(own.Queue), own.ID)
+	s.leases.release(own.ID)
+}
 
 // enterOps returns the operations that read the queue in the given form, and then create own. first is from entryNames.next.
-func (s *session) enterOps(form enterForm, own driver.Entry, first uint64) []clientv3.Op {
-	put := clientv3.OpPut(own.Handle.(*handle).key, string(own.Value), clientv3.WithLease(s.lease))
-	ops := append(s.queueOps(form, own, first), put)
-	if !s.hasKey.Load() {
-		ops = append(ops, s.putKeyOp())
-	}
-	return ops
+func (s *session) enterOps(form enterForm, own driver.Entry, first uint64, lease *sessionLease) []clientv3.Op {
+	return lease.withKey(append(s.queueOps(form, own, first, lease), lease.put(own.Handle.(*handle).key, string(own.Value)))...)
 }
 
 // finishEnter determines the new entry's revisions and predecessor from the reply to Enter's transaction. If an earlier
@@ -135,11 +147,12 @@ func (s *session) locate(ctx context.Context, own driver.Entry, view queueView) 
 	return own, ahead, err
 }
 
-// recordCreated sets the revisions of a new entry. The session's key was created no later than the entry.
+// recordCreated sets the revisions of a new entry. The keys of its session and its lease were created no later.
 func (s *session) recordCreated(own *driver.Entry, created, written int64) {
 	own.Handle.(*handle).created = created
 	own.Revision, own.Version = uint64(created), uint64(written)
 	s.markKeyCreated(created)
+	s.leases.of(own.ID).hasKey.Store(true)
 }
 
 // scanEntries returns the keys in kvs that are entries of q, and the newest of those entries.
@@ -309,7 +322,7 @@ func (s *session) missingError(ctx context.Context) error {
 
 // goneError returns ErrSessionOver if a read of the session's key found it deleted, and ErrGone otherwise.
 func (s *session) goneError(key []*mvccpb.KeyValue) error {
-	if s.hasKey.Load() && len(key) == 0 {
+	if s.hasKey() && len(key) == 0 {
 		return driver.ErrSessionOver
 	}
 	return driver.ErrGone
@@ -322,7 +335,7 @@ func (s *session) Update(ctx context.Context, own driver.Entry, value []byte) (d
 	h := own.Handle.(*handle)
 	ctx, cancel := s.store.attemptContext(ctx)
 	defer cancel()
-	put := clientv3.OpPut(h.key, string(value), clientv3.WithLease(s.lease))
+	put := s.leases.of(own.ID).put(h.key, string(value))
 	for {
 		h.replacing.Store(max(h.replacing.Load(), own.Version))
 		resp, err := s.ifUnchanged(ctx, own, put)

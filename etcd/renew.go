@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -47,7 +48,7 @@ func (s *session) renewOnce(ctx context.Context) error {
 	checking, cancel := s.startChecks(ctx)
 	defer cancel()
 	tracked, done := s.store.health.track(ctx, true)
-	resp, err := r.renew(tracked, s.store, s.lease)
+	resp, err := r.renew(tracked, s.store, s.startRenewal()...)
 	if err != nil && tracked.Err() != nil {
 		err = tracked.Err()
 	}
@@ -71,19 +72,19 @@ func (s *session) renewOnce(ctx context.Context) error {
 	return nil
 }
 
-// renew restarts a lease's TTL.
-func (r *renewer) renew(ctx context.Context, s *store, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
+// renew restarts the TTL of each lease. It returns the reply with the lowest TTL, which is 0 if a lease has ended.
+func (r *renewer) renew(ctx context.Context, s *store, leases ...clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
 	if !s.proxied.Load() {
-		if resp, err := r.renewOnStream(ctx, s, lease); !s.proxied.Load() {
+		if resp, err := r.renewOnStream(ctx, s, leases); !s.proxied.Load() {
 			return resp, err
 		}
 	}
-	return r.renewThroughProxy(ctx, s, lease)
+	return r.renewThroughProxy(ctx, s, leases)
 }
 
 // renewOnStream retries on a new stream if the stream has failed since its last use, or if etcd rejects the auth token. Only a
 // rejection makes it wait for a login, because older servers accept renewals without a valid token.
-func (r *renewer) renewOnStream(ctx context.Context, s *store, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
+func (r *renewer) renewOnStream(ctx context.Context, s *store, leases []clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
 	for parent, refreshed := withoutLogin(r.ctx), false; ; {
 		used := r.stream != nil
 		if !used {
@@ -91,7 +92,7 @@ func (r *renewer) renewOnStream(ctx context.Context, s *store, lease clientv3.Le
 				return nil, err
 			}
 		}
-		resp, err := r.keepAlive(ctx, lease)
+		resp, err := r.keepAlive(ctx, leases)
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return resp, err
@@ -103,11 +104,11 @@ func (r *renewer) renewOnStream(ctx context.Context, s *store, lease clientv3.Le
 	}
 }
 
-// keepAlive sends one request and waits for the reply. It discards the stream after a failure, so that a late reply
+// keepAlive sends the requests and waits for their replies. It discards the stream after a failure, so that a late reply
 // cannot be mistaken for the reply to the next request.
-func (r *renewer) keepAlive(ctx context.Context, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
+func (r *renewer) keepAlive(ctx context.Context, leases []clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
 	stop := context.AfterFunc(ctx, r.cancel)
-	resp, err := exchange(r.stream, lease)
+	resp, err := exchange(r.stream, leases)
 	if !stop() || err != nil {
 		r.close()
 		r.failures++
@@ -138,9 +139,25 @@ func (r *renewer) open(ctx, parent context.Context, s *store) error {
 	return nil
 }
 
-func exchange(stream pb.Lease_LeaseKeepAliveClient, lease clientv3.LeaseID) (*pb.LeaseKeepAliveResponse, error) {
-	if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease)}); err != nil && !errors.Is(err, io.EOF) {
-		return nil, err
+// maxUnanswered is how many renewals are sent before their replies are read. Flow control would block far more.
+const maxUnanswered = 1000
+
+func exchange(stream pb.Lease_LeaseKeepAliveClient, leases []clientv3.LeaseID) (lowest *pb.LeaseKeepAliveResponse, _ error) {
+	for chunk := range slices.Chunk(leases, maxUnanswered) {
+		for _, lease := range chunk {
+			if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(lease)}); err != nil && !errors.Is(err, io.EOF) {
+				return nil, err
+			}
+		}
+		for range chunk {
+			resp, err := stream.Recv() // if Send returned io.EOF, Recv returns the actual error
+			if err != nil {
+				return nil, err
+			}
+			if lowest == nil || resp.TTL < lowest.TTL {
+				lowest = resp
+			}
+		}
 	}
-	return stream.Recv() // if Send returned io.EOF, Recv returns the actual error
+	return lowest, nil
 }

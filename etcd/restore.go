@@ -43,7 +43,7 @@ func (s *session) verifyAfterReconnects() {
 // verifySoon ends the session if etcd has lost its writes, and otherwise restarts the watches. The check runs in the
 // background, so that it never delays a renewal.
 func (s *session) verifySoon() {
-	if !s.hasKey.Load() || s.verifications.Add(1) > 1 {
+	if !s.hasKey() || s.verifications.Add(1) > 1 {
 		return
 	}
 	s.running.Go(func() {
@@ -70,7 +70,7 @@ func (s *session) verify(ctx context.Context) error {
 	if err := s.verifyEntered(ctx); err != nil {
 		return err
 	}
-	return s.verifyLeft(ctx)
+	return eachLease(ctx, s.leases.all(), s.verifyLeft)
 }
 
 func (s *session) verifyEntered(ctx context.Context) error {
@@ -93,8 +93,8 @@ func (s *session) verifyEntered(ctx context.Context) error {
 	return nil
 }
 
-func (s *session) verifyLeft(ctx context.Context) error {
-	lease, err := s.store.api().TimeToLive(ctx, s.lease, clientv3.WithAttachedKeys())
+func (s *session) verifyLeft(ctx context.Context, id clientv3.LeaseID) error {
+	lease, err := s.store.api().TimeToLive(ctx, id, clientv3.WithAttachedKeys())
 	if err != nil {
 		return s.store.mapError(err)
 	}

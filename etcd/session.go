@@ -17,16 +17,17 @@ import (
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
-// session implements driver.Session with an etcd lease. Its queue operations are in queue.go.
+// session implements driver.Session with an etcd lease, or with several (see leases.go). Its queue operations are in queue.go.
 type session struct {
-	store *store
-	lease clientv3.LeaseID
-	ttl   time.Duration
-	start time.Time
-	done  chan struct{}
-	end   func() // closes done, once
-	names entryNames
-	dedup dedupKeys
+	store  *store
+	lease  clientv3.LeaseID
+	ttl    time.Duration
+	start  time.Time
+	done   chan struct{}
+	end    func() // closes done, once
+	names  entryNames
+	dedup  dedupKeys
+	leases leasePool
 
 	ctx      context.Context // canceled by Close
 	stop     context.CancelFunc
@@ -36,7 +37,6 @@ type session struct {
 	waiters  waiters
 	own      ownWatches
 
-	hasKey    atomic.Bool                 // the session's key has been created
 	short     atomic.Pointer[recentQueue] // see recordLength
 	longQueue atomic.Pointer[string]      // prefix of the last queue that a survey found to be long
 	crowded   atomic.Pointer[recentQueue] // see takeCrowded
@@ -53,6 +53,7 @@ func newSession(s *store, lease clientv3.LeaseID, ttl time.Duration) *session {
 	sess.end = sync.OnceFunc(func() { close(sess.done) })
 	sess.names = entryNames{lease: lease, present: map[string]presentEntries{}, ids: map[string]struct{}{}}
 	sess.dedup = dedupKeys{prefix: s.dedupPrefix(sess.ID()), idle: map[string]int64{}}
+	sess.leases = leasePool{own: sessionLease{id: lease, key: sess.key()}, growing: make(chan struct{}, 1), byEntry: map[string]*sessionLease{}}
 	sess.waiters.byKey = map[string]*waiter{}
 	sess.own.byScope = map[string]*ownWatch{}
 	sess.ctx, sess.stop = context.WithCancel(context.Background())
@@ -73,21 +74,22 @@ func (s *session) Close(ctx context.Context) error {
 	ended := s.running.Close()
 	s.stop()
 	<-ended
-	return s.store.revoke(ctx, s.lease)
+	if err := s.store.revoke(ctx, s.lease); err != nil { // this comes first, because it prevents new entries
+		return err
+	}
+	return eachLease(ctx, s.leases.all()[1:], s.store.revoke)
 }
 
 // key returns the session's key. It is attached to the lease, so its deletion signals that the lease has ended. The
 // first Enter creates it, because a session without entries has nothing to lose.
 func (s *session) key() string { return s.store.sessionKey(s.ID()) }
 
-// putKeyOp returns the operation that creates the session's key.
-func (s *session) putKeyOp() clientv3.Op {
-	return clientv3.OpPut(s.key(), "", clientv3.WithLease(s.lease))
-}
+// hasKey reports whether the session's key has been created.
+func (s *session) hasKey() bool { return s.leases.own.hasKey.Load() }
 
 // markKeyCreated records that the session's key existed at revision, and starts monitoring the session.
 func (s *session) markKeyCreated(revision int64) {
-	if s.hasKey.CompareAndSwap(false, true) {
+	if s.leases.own.hasKey.CompareAndSwap(false, true) {
 		s.running.Go(func() { s.monitorKey(revision) })
 		s.running.Go(s.verifyAfterReconnects)
 	}

@@ -159,8 +159,17 @@ func (s *store) Connect(ctx context.Context) (driver.Session, error) { return s.
 // TTLRange implements driver.AdaptiveStore.
 func (s *store) TTLRange() (shortest, longest time.Duration) { return s.ttl, s.maxTTL }
 
-// ConnectFor grants a lease. If the reply to an attempt is lost, the lease from that attempt simply expires.
+// ConnectFor implements driver.AdaptiveStore.
 func (s *store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Session, error) {
+	granted, err := s.grant(ctx, ttl)
+	if err != nil {
+		return nil, err
+	}
+	return newSession(s, granted.ID, time.Duration(granted.TTL)*time.Second), nil
+}
+
+// grant grants a lease. If the reply to an attempt is lost, the lease from that attempt simply expires.
+func (s *store) grant(ctx context.Context, ttl time.Duration) (*clientv3.LeaseGrantResponse, error) {
 	var granted *clientv3.LeaseGrantResponse
 	err := s.withRetry(ctx, func(ctx context.Context) error {
 		var err error
@@ -174,7 +183,7 @@ func (s *store) ConnectFor(ctx context.Context, ttl time.Duration) (driver.Sessi
 		return nil, asRefusal(err)
 	}
 	s.health.observeQuorum(granted.ResponseHeader)
-	return newSession(s, granted.ID, time.Duration(granted.TTL)*time.Second), nil
+	return granted, nil
 }
 
 // revoke ends a lease, unless it has already ended.

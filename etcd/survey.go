@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -27,26 +26,26 @@ func (s *session) EnterTagged(ctx context.Context, q driver.Queue, value []byte,
 	}
 	prefix := s.store.prefix(q)
 	id, first := s.names.next(prefix)
-	h := &handle{key: prefix + id, enteredAt: time.Now()}
-	own := driver.Entry{Queue: q, ID: id, Session: s.ID(), Value: value, Handle: h}
+	own, h := s.newEntry(q, prefix, id, value)
+	lease, err := s.assignLease(ctx, own)
+	if err != nil {
+		return own, nil, err
+	}
 	var ops []clientv3.Op
 	if long := s.longQueue.Load(); long == nil || *long != prefix {
 		ops = s.names.readOps(prefix, first)
 	}
 	reads := len(ops)
-	ops = append(ops, clientv3.OpPut(h.key, string(value), clientv3.WithLease(s.lease)))
-	if !s.hasKey.Load() {
-		ops = append(ops, s.putKeyOp())
-	}
-	resp, err := s.commitOnce(ctx, h.key, ops)
+	resp, err := s.commitOnce(ctx, h.key, lease.withKey(append(ops, lease.put(h.key, string(value)))...))
 	if err != nil {
+		s.forgetFailed(ctx, own)
 		return own, nil, err
 	}
 	s.store.observeRevision(resp.Header.Revision)
 	if !resp.Succeeded { // an earlier attempt created the entry
 		kvs := resp.Responses[0].GetResponseRange().Kvs
 		if len(kvs) == 0 {
-			s.names.markRemoved(prefix, id)
+			s.forget(own)
 			return own, nil, driver.ErrGone
 		}
 		s.recordCreated(&own, kvs[0].CreateRevision, kvs[0].ModRevision)

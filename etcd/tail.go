@@ -60,13 +60,13 @@ func (s *session) chooseForm(q driver.Queue, prefix string) enterForm {
 }
 
 // queueOps returns the operations that read own's queue and make own its tail, as far as the form requires.
-func (s *session) queueOps(form enterForm, own driver.Entry, first uint64) []clientv3.Op {
+func (s *session) queueOps(form enterForm, own driver.Entry, first uint64, lease *sessionLease) []clientv3.Op {
 	reads := s.names.readOps(s.store.prefix(own.Queue), first)
 	if form == formShort {
 		return reads
 	}
 	tail := s.store.tailKey(own.Queue)
-	get, put := clientv3.OpGet(tail), clientv3.OpPut(tail, own.ID, clientv3.WithLease(s.lease))
+	get, put := clientv3.OpGet(tail), lease.put(tail, own.ID)
 	if form == formCrowded {
 		return []clientv3.Op{get, put}
 	}
