@@ -50,8 +50,7 @@ type View struct {
 // ctx is done or the consumer breaks out of the loop. It yields an error and stops only if retrying cannot
 // help, that is, on [recipes.ErrDenied] or [recipes.ErrClosed].
 //
-// Observe does not need a session. It uses one watch on etcd. On ZooKeeper, it uses one watch for the wait
-// queue and one per candidate.
+// Observe does not need a session. It uses two watches, and on ZooKeeper one more per candidate.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[View, error] {
 	return func(yield func(View, error) bool) {
 		o := observer{yield: yield}

@@ -90,6 +90,17 @@ func (s *store) scopeEnd(scope driver.Scope) string {
 	return clientv3.GetPrefixRangeEnd(s.scopePrefix(scope))
 }
 
+// splitScope returns scopes that together cover scope, without the keys of other names. A key starts with its space.
+func splitScope(scope driver.Scope) (parts []driver.Scope) {
+	if !scope.Prefix || scope.Space != "" || scope.Name == "" || scope.Needs == "" {
+		return []driver.Scope{scope}
+	}
+	for scope.Space = range strings.SplitSeq(scope.Needs, ",") {
+		parts = append(parts, scope)
+	}
+	return parts
+}
+
 // queueOf returns the queue that key belongs to, and reports whether that queue is in scope.
 func (s *store) queueOf(key string, scope driver.Scope) (driver.Queue, bool) {
 	if scope.Raw != "" {

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -25,6 +26,8 @@ const (
 	// maxMixedPageKeys applies while the keys belong to several objects, whose sizes are unrelated.
 	maxMixedPageKeys = 1024
 	maxPageGrowth    = 16
+	// maxConcurrentRanges is how many spaces a listing of a name prefix reads at once. Most of them are empty.
+	maxConcurrentRanges = 8
 
 	minPageBytes = 128 << 10
 	maxPageBytes = 4 << 20
@@ -55,6 +58,20 @@ func (s *store) List(ctx context.Context, scope driver.Scope) ([]driver.Entry, e
 			return entries, nil
 		}
 	}
+	parts := splitScope(scope)
+	if len(parts) == 1 {
+		return s.listRange(ctx, parts[0])
+	}
+	lists := make([][]driver.Entry, len(parts))
+	err := parallel.For(ctx, len(parts), maxConcurrentRanges, func(ctx context.Context, i int) (err error) {
+		lists[i], err = s.listRange(ctx, parts[i])
+		return err
+	})
+	return slices.Concat(lists...), err
+}
+
+// listRange reads one range of keys, in pages.
+func (s *store) listRange(ctx context.Context, scope driver.Scope) ([]driver.Entry, error) {
 	for {
 		var all []driver.Entry
 		err := s.newPager(scope, 0).run(ctx, s.getWithRetry, func(entries []driver.Entry) { all = append(all, entries...) })

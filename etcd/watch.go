@@ -31,6 +31,11 @@ const (
 var errWatchTimeout = errors.New("the backend stopped responding")
 
 func (s *store) Watch(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
+	return watchloop.Merge(ctx, splitScope(scope), s.watchRange, sink)
+}
+
+// watchRange is Watch for one range of keys.
+func (s *store) watchRange(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
 	listTimeout := watchTimeout // see reportSnapshot
 	return s.keepWatching(ctx, sink, func(ctx context.Context, watchdog *time.Timer) error {
 		return s.watchOnce(ctx, scope, &listTimeout, watchdog, sink)

@@ -27,10 +27,8 @@ func (b journalBridge) Follow(ctx context.Context, scope driver.Scope, from driv
 	})
 }
 
-type watchFunc func(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error
-
 // merge runs watch, and adds the plain leases to its events. It starts over whenever it cannot read them.
-func (b *bridge) merge(ctx context.Context, scope driver.Scope, sink func(driver.Event), watch watchFunc) error {
+func (b *bridge) merge(ctx context.Context, scope driver.Scope, sink func(driver.Event), watch watchloop.WatchFunc) error {
 	if !includesLocks(scope) {
 		return watch(ctx, scope, sink)
 	}
@@ -56,7 +54,7 @@ type mergedWatch struct {
 }
 
 // run returns when ctx is done, the store's watch fails, or the plain leases cannot be read.
-func (m *mergedWatch) run(ctx context.Context, watch watchFunc) error {
+func (m *mergedWatch) run(ctx context.Context, watch watchloop.WatchFunc) error {
 	m.ctx, m.fail = context.WithCancelCause(ctx)
 	var poller sync.WaitGroup
 	poller.Go(func() {

@@ -66,20 +66,23 @@ func (f Filter) scope(s space) driver.Scope {
 		return driver.Scope{Name: cmp.Or(f.Name, f.Prefix), Prefix: true, Partial: true, Needs: f.neededSpaces()}
 	case f.Name == "":
 		return driver.Scope{Space: s.name, Name: f.Prefix, Prefix: true}
-	case s.name == driver.SpaceItem: // another queue with this prefix may be large
-		return driver.Scope{Space: s.name, Name: f.Name + driver.PartSeparator, Prefix: true}
 	case s.parts:
-		return driver.Scope{Space: s.name, Name: f.Name, Prefix: true}
+		return driver.Scope{Space: s.name, Name: f.Name + driver.PartSeparator, Prefix: true}
 	}
 	return driver.Scope{Space: s.name, Name: f.Name}
 }
 
+// spaces returns the spaces that the selected objects can be stored in.
+func (f Filter) spaces() []space {
+	if len(f.Kinds) == 0 {
+		return spacesOf(Kinds())
+	}
+	return spacesOf(f.Kinds)
+}
+
 // neededSpaces returns the Needs of a scope that covers all spaces.
 func (f Filter) neededSpaces() string {
-	spaces := spacesOf(f.Kinds)
-	if spaces == nil {
-		spaces = spacesOf(Kinds())
-	}
+	spaces := f.spaces()
 	names := make([]string, len(spaces))
 	for i, s := range spaces {
 		names[i] = s.name
@@ -110,13 +113,9 @@ func (c *Client) Objects(ctx context.Context, filter Filter) ([]Object, error) {
 	if err := filter.validate(); err != nil {
 		return nil, err
 	}
-	spaces := spacesOf(filter.Kinds)
-	switch {
-	case spaces != nil:
-	case filter.Name == "":
+	spaces := filter.spaces()
+	if len(filter.Kinds) == 0 && filter.Name == "" {
 		spaces = []space{{}}
-	default: // one small read per space avoids reading all names with this prefix
-		spaces = spacesOf(Kinds())
 	}
 	cache := newObjectCache(locateObject, filter)
 	cache.keepSource = true

@@ -109,9 +109,6 @@ func (c *Client) storedValues(ctx context.Context, kind Kind, name string, space
 			return nil, err
 		}
 		for _, e := range entries {
-			if object, _, _ := locateObject(e.Queue); object.name != name {
-				continue // another object whose name has this prefix
-			}
 			if !space.values && !isPause(e.Queue) {
 				return nil, fmt.Errorf("%w: in use by %s", ErrConflict, readEntry(e).who())
 			}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/watchloop"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
 
@@ -45,21 +46,24 @@ type Change struct {
 // The sequence ends without an error when ctx is done or the consumer stops iterating. It ends with an error
 // if retrying cannot help: [ErrInvalid], [ErrDenied] or [ErrClosed].
 //
-// Watch does not need a session. It costs one watch. On ZooKeeper, a filter that selects a single wait queue
-// costs one watch per entry, and a client from zk.Open needs one watch for each namespace, wait queue and entry.
-// If the selected kinds span several namespaces, as queues, semaphores, double barriers and [Once] do, the watch
-// covers all namespaces.
+// Watch does not need a session. It costs one watch. With Filter.Name, and on etcd with Filter.Prefix, it instead costs
+// one for each namespace of the selected kinds, and does not receive the changes of other objects. On ZooKeeper, each
+// entry of a named lock costs a watch too, and a client from zk.Open needs one for each namespace, wait queue and entry.
 func (c *Client) Watch(ctx context.Context, filter Filter) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		if err := filter.validate(); err != nil {
 			yield(Change{}, err)
 			return
 		}
-		target := space{}
-		if all := spacesOf(filter.Kinds); len(all) == 1 {
-			target = all[0]
+		spaces := filter.spaces()
+		if len(spaces) > 1 && filter.Name == "" {
+			spaces = []space{{}}
 		}
-		for change, err := range c.watchInto(ctx, filter.scope(target), newObjectCache(locateObject, filter), nil) {
+		var scopes []driver.Scope
+		for _, s := range spaces {
+			scopes = append(scopes, filter.scope(s))
+		}
+		for change, err := range c.watchInto(ctx, scopes, newObjectCache(locateObject, filter), nil) {
 			if !yield(change, err) {
 				return
 			}
@@ -70,11 +74,11 @@ func (c *Client) Watch(ctx context.Context, filter Filter) iter.Seq2[Change, err
 // watchQueues is like Watch, but reports each queue in scope as a separate object, whatever its recipe. It updates status, and
 // stops it at the end.
 func (c *Client) watchQueues(ctx context.Context, scope driver.Scope, status *watchStatus) iter.Seq2[Change, error] {
-	return c.watchInto(ctx, scope, newObjectCache(locateQueue, Filter{}), status)
+	return c.watchInto(ctx, []driver.Scope{scope}, newObjectCache(locateQueue, Filter{}), status)
 }
 
-// watchInto feeds a watch of scope into cache, and yields the resulting changes. status may be nil.
-func (c *Client) watchInto(ctx context.Context, scope driver.Scope, cache *objectCache, status *watchStatus) iter.Seq2[Change, error] {
+// watchInto feeds a watch of scopes into cache, and yields the resulting changes. status may be nil.
+func (c *Client) watchInto(ctx context.Context, scopes []driver.Scope, cache *objectCache, status *watchStatus) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -85,7 +89,10 @@ func (c *Client) watchInto(ctx context.Context, scope driver.Scope, cache *objec
 			sink = status.track(sink)
 			defer status.stop()
 		}
-		if !c.spawn(func() { ended <- c.readerFor(cache.filter, scope).Watch(ctx, scope, sink) }) {
+		watch := func(ctx context.Context, scope driver.Scope, sink func(driver.Event)) error {
+			return c.readerFor(cache.filter, scope).Watch(ctx, scope, sink)
+		}
+		if !c.spawn(func() { ended <- watchloop.Merge(ctx, scopes, watch, sink) }) {
 			yield(Change{}, ErrClosed)
 			return
 		}

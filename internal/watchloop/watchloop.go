@@ -1,4 +1,4 @@
-// Package watchloop restarts a watch after a failure, as [driver.Store.Watch] requires.
+// Package watchloop restarts a watch after a failure, as [driver.Store.Watch] requires, and merges watches.
 package watchloop
 
 import (

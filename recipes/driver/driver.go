@@ -273,6 +273,7 @@ type Scope struct {
 	Confirm bool
 	// Partial applies with Prefix. The driver may omit queues that the client may not read, except in the spaces that Needs lists,
 	// separated by commas. Otherwise, such a queue causes ErrDenied, so that a result never seems to be complete when it is not.
+	// If Space is empty and Name is not, the driver may omit all other spaces.
 	Partial bool
 	Needs   string
 	// ID applies with First to a List of one queue. If it is set, the driver may instead return only the entry with this ID,
