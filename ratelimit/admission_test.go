@@ -23,6 +23,7 @@ func TestContentionLongerThanTheTimeoutRefusesNothing(t *testing.T) {
 			start := time.Now()
 			var wg sync.WaitGroup
 			for _, l := range newFleet(t, memory.NewServer(), 1, 32, 10*time.Millisecond, Config{Rate: PerSecond(1), Burst: 64, Mode: mode}) {
+				l.opts.Timeout = maxBriefTimeout
 				wg.Go(func() {
 					d, err := l.Allow(t.Context(), "ann")
 					assert.NoError(t, err)
@@ -30,7 +31,7 @@ func TestContentionLongerThanTheTimeoutRefusesNothing(t *testing.T) {
 				})
 			}
 			wg.Wait()
-			require.Greater(t, time.Since(start), defaultTimeout)
+			require.Greater(t, time.Since(start), maxBriefTimeout)
 		})
 	}
 }
@@ -43,6 +44,7 @@ func TestQuietKeyUsesTheStoreAgainAfterAnOutage(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		store.down.Store(false)
+		time.Sleep(2 * maxBackoff)
 		require.True(t, mustAllow(t, l, "ann").OK)
 	})
 }

@@ -116,7 +116,8 @@ func (s *syncer) postponement(a *attempt) time.Duration {
 			refused += min(a.update.calls[i], maxTokens)
 		}
 	}
-	if wait := a.record.timeUntilFree(refused); wait < s.b.l.opts.Timeout/2-time.Since(s.roundStart) {
+	limit := max(s.b.l.briefTimeout()/2, s.b.l.opts.Timeout/20)
+	if wait := a.record.timeUntilFree(refused); wait < limit-time.Since(s.roundStart) {
 		return wait
 	}
 	return 0
@@ -130,6 +131,9 @@ func (s *syncer) needsWrite(a *attempt) bool {
 		return true
 	}
 	if a.record.Parent != known.Value.Parent || a.record.Proposal != known.Value.Proposal { // another process would keep using the budget
+		return true
+	}
+	if u.degraded { // a store that only answers reads has not recovered
 		return true
 	}
 	if s.oneShot && a.record.Shadow { // no later write could count the request

@@ -116,7 +116,7 @@ func (b *bucket) allowSlow(ctx context.Context, n int64) (Decision, error) {
 		}
 		return d, nil
 	}
-	unreachable, refuses := b.rounds.unreachable(now), b.refusesLocally(n, now)
+	unreachable, refuses := b.rounds.unreachable(now) || b.rounds.joinOutage(), b.refusesLocally(n, now)
 	// A round may have added tokens and then started a hold-off since the call missed the lease, so check the lease last.
 	if left, now, ok := b.spend(n); ok {
 		return b.view.Load().decision(true, left, now), nil
@@ -124,7 +124,7 @@ func (b *bucket) allowSlow(ctx context.Context, n int64) (Decision, error) {
 	b.usage.recordMiss(n)
 	switch {
 	case unreachable:
-		if now >= b.rounds.next.Load() {
+		if b.l.now() >= b.rounds.next.Load() {
 			b.rounds.start() // probe the store without blocking the caller
 		}
 		return b.decideDegraded(n), nil
@@ -150,7 +150,7 @@ func (b *bucket) refuse(n int64) Decision {
 	b.countDenied(n)
 	v, now := b.view.Load(), b.l.now()
 	d := v.decision(false, b.tokens.free.Load(), now)
-	d.RetryAfter = b.l.opts.Timeout
+	d.RetryAfter = b.l.briefTimeout()
 	if v.known {
 		d.RetryAfter = v.retryAfter(n, now)
 	}
@@ -220,7 +220,8 @@ func (l *Limiter) reserve(ctx context.Context, key string, n int64) (*Reservatio
 
 // reserve queues a reservation for n tokens, and grants it immediately if the lease covers it.
 func (b *bucket) reserve(ctx context.Context, n int64) (*Reservation, error) {
-	if v := b.view.Load(); !v.known || n > v.config.Limit() {
+	down := b.rounds.joinOutage()
+	if v := b.view.Load(); !down && (!v.known || n > v.config.Limit()) {
 		if err := b.loadLimit(ctx); err != nil && !b.shadowAdmits(ctx, err) {
 			return nil, err
 		}

@@ -39,22 +39,50 @@ func (b *bucket) awaitDecision(ctx context.Context, n int64) (Decision, error) {
 	}
 	b.mu.Unlock()
 
-	var timeout <-chan time.Time
+	switch {
+	case b.awaitCall(ctx, c) || !b.removeCall(c):
+		return c.decision, c.err
+	case ctx.Err() != nil: // a commit in flight may still spend its tokens
+		return Decision{}, fmt.Errorf("limiter %q: %w", b.name, context.Cause(ctx))
+	}
+	return b.decideDegraded(n), nil
+}
+
+// awaitCall waits until c is decided. It returns false if ctx is done first, or the caller can wait no longer for a silent store.
+func (b *bucket) awaitCall(ctx context.Context, c *call) bool {
+	l := b.l
+	var timeout, hurry <-chan time.Time
 	if b.rounds.storeDown.Load() { // the round's grace period may exceed Options.Timeout
-		timeout = time.After(b.l.opts.Timeout)
+		timeout = time.After(l.opts.Timeout)
 	}
-	select {
-	case <-c.done:
-	case <-timeout:
-		if b.removeCall(c) {
-			return b.decideDegraded(n), nil
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline)/2 < l.opts.Timeout { // an admitted request needs time too
+		hurry = time.After(max(time.Until(deadline)/2, l.briefTimeout()))
+	}
+	for {
+		var established <-chan time.Time
+		s, silenced := l.contact.watch()
+		if s != nil {
+			established = time.After(l.opts.Timeout - time.Since(s.since))
 		}
-	case <-ctx.Done():
-		if b.removeCall(c) { // a commit in flight may still spend its tokens
-			return Decision{}, fmt.Errorf("limiter %q: %w", b.name, context.Cause(ctx))
+		select {
+		case <-c.done:
+			return true
+		case <-silenced:
+		case <-established:
+			if b.rounds.joinOutage() {
+				return false
+			}
+		case <-hurry:
+			if !l.contact.repliedWithin(l.briefTimeout()) {
+				return false
+			}
+			hurry = time.After(l.briefTimeout())
+		case <-timeout:
+			return false
+		case <-ctx.Done():
+			return false
 		}
 	}
-	return c.decision, c.err
 }
 
 // removeCall removes a pending call. It reports false if the call has already been decided.

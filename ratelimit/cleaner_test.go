@@ -291,7 +291,7 @@ func TestCloseWithManyLeasesDuringOutage(t *testing.T) {
 		link.StallBoth()
 		start := time.Now()
 		require.ErrorIs(t, l.Close(t.Context()), recipes.ErrUnavailable)
-		require.LessOrEqual(t, time.Since(start), 4*defaultTimeout)
+		require.LessOrEqual(t, time.Since(start), DefaultTimeout+3*maxBriefTimeout)
 		link.Resume()
 		require.NoError(t, client.Close())
 	})

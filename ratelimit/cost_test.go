@@ -64,12 +64,13 @@ func TestWaiterBacksOffDuringOutage(t *testing.T) {
 			_, err := l.WaitN(t.Context(), "", 100)
 			require.NoError(t, err)
 			store.down.Store(true)
-			before := store.requests.Load()
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			var before atomic.Int64
+			time.AfterFunc(DefaultTimeout, func() { before.Store(store.requests.Load()) })
+			ctx, cancel := context.WithTimeout(t.Context(), DefaultTimeout+20*time.Second)
 			defer cancel()
 			_, err = l.WaitN(ctx, "", 100)
 			require.ErrorIs(t, err, context.DeadlineExceeded)
-			require.Less(t, store.requests.Load()-before, int64(40), "policy %d", policy)
+			require.Less(t, store.requests.Load()-before.Load(), int64(40), "policy %d", policy)
 			store.down.Store(false)
 		})
 	}

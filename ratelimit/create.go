@@ -32,7 +32,7 @@ func (l *Limiter) enterNewKey(ctx context.Context, timeout time.Duration) error 
 	}
 	if timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout*2/3)
+		ctx, cancel = context.WithTimeout(ctx, timeout-min(timeout/3, maxBriefTimeout))
 		defer cancel()
 	}
 	select {

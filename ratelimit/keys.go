@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"time"
 )
 
 // bucket returns the key's bucket, creating it on first use.
@@ -141,7 +142,7 @@ func (b *bucket) releaseEvicted() {
 		<-r.done
 	}
 	if b.hasLease() || b.hasUnreported() {
-		_ = b.releaseAll(b.l.ctx) // on failure, the tokens expire with the lease
+		_ = b.releaseAll(b.l.ctx, b.l.opts.Timeout) // on failure, the tokens expire with the lease
 	}
 	b.scheduleDeletion()
 }
@@ -155,6 +156,6 @@ func (b *bucket) hasUnreported() bool {
 }
 
 // releaseAll returns the lease and writes the counters. The bucket must be closed and have no running round.
-func (b *bucket) releaseAll(ctx context.Context) error {
-	return b.syncer.run(ctx, releaseLease, b.l.opts.Timeout)
+func (b *bucket) releaseAll(ctx context.Context, timeout time.Duration) error {
+	return b.syncer.run(ctx, releaseLease, patience{timeout: timeout})
 }

@@ -31,13 +31,14 @@ var ErrUnset = errors.New("no limit is set")
 // stored as "name/key". If that name is in use as a limiter, or as a key of a limiter with a longer name, the key gets a
 // separate budget, but still follows the settings that [Set] has stored for the name.
 type Limiter struct {
-	client *recipes.Client
-	name   string
-	opts   Options
-	owner  string
-	start  time.Time        // the origin of all moments
-	wall   func() time.Time // overrides the wall clock if not nil
-	trace  *tracer          // nil if tracing is off
+	client  *recipes.Client
+	contact *contact // shared by the client's limiters
+	name    string
+	opts    Options
+	owner   string
+	start   time.Time        // the origin of all moments
+	wall    func() time.Time // overrides the wall clock if not nil
+	trace   *tracer          // nil if tracing is off
 
 	keysExpire bool // see expiry.go
 
@@ -81,7 +82,7 @@ func New(c *recipes.Client, name string, opts *Options) (*Limiter, error) {
 		return nil, fmt.Errorf("limiter %q: %w", name, err)
 	}
 	l := &Limiter{client: c, name: name, opts: o, owner: c.Owner().String(), start: time.Now(), wall: o.Clock, closeDone: make(chan struct{})}
-	l.trace = newTracer(c, name)
+	l.trace, l.contact = newTracer(c, name), contactOf(c)
 	l.cleaner.l, l.newKeyRounds = l, make(chan struct{}, maxNewKeyRounds)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.base, err = l.newBucket("")
@@ -166,14 +167,18 @@ func (l *Limiter) Close(ctx context.Context) error {
 }
 
 func (l *Limiter) close(ctx context.Context) error {
+	down := l.outage() != nil
 	l.cancel()
 	l.tasks.Stop()
 	all := l.allBuckets()
 	for _, b := range all {
 		b.close()
 	}
-	if err := releaseBuckets(ctx, all); err != nil {
+	if err := l.releaseBuckets(ctx, all, down); err != nil {
 		return fmt.Errorf("limiter %q: return unspent tokens: %w", l.name, err)
+	}
+	if down {
+		return nil
 	}
 	l.flushRefused(ctx, slices.DeleteFunc(all, func(b *bucket) bool { return b.rounds.storeDown.Load() }))
 	l.awaitAgreement(ctx)
@@ -184,8 +189,9 @@ func (l *Limiter) close(ctx context.Context) error {
 const closeConcurrency = 16
 
 // releaseBuckets returns the leases and writes the counters of closed buckets. It fails only if a lease was not
-// returned. After many consecutive failures it stops trying, because each key would wait for its own timeout.
-func releaseBuckets(ctx context.Context, all []*bucket) error {
+// returned. After many consecutive failures it stops trying, because each key would wait for its own timeout. That timeout
+// is brief after a failure, or if the store is known to be down.
+func (l *Limiter) releaseBuckets(ctx context.Context, all []*bucket, down bool) error {
 	all = slices.DeleteFunc(slices.Clone(all), func(b *bucket) bool { return !b.hasLease() && !b.hasUnreported() })
 	var mu sync.Mutex
 	var last, failed error
@@ -193,10 +199,14 @@ func releaseBuckets(ctx context.Context, all []*bucket) error {
 	parallel.Each(all, closeConcurrency, func(b *bucket) {
 		mu.Lock()
 		err, skip := last, failures >= 2*closeConcurrency
+		timeout := l.opts.Timeout
+		if down || failures > 0 {
+			timeout = l.briefTimeout()
+		}
 		mu.Unlock()
 		leased := b.hasLease()
 		if !skip {
-			err = b.releaseAll(ctx)
+			err = b.releaseAll(ctx, timeout)
 		}
 		mu.Lock()
 		defer mu.Unlock()

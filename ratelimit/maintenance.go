@@ -97,7 +97,7 @@ func (b *bucket) maintain(now int64) bool {
 	case b.closed:
 		return false // releaseEvicted takes over
 	case idle <= idleTimeout || len(b.waiters)+len(b.calls) > 0 || b.rounds.running.Load() != nil:
-	case v.known && failing && idle < time.Minute:
+	case v.known && failing && idle < time.Minute, b.l.contact.isProber(&b.rounds):
 	case v.known && (b.hasLease() || b.hasUnreported()):
 		if idle > v.config.period() {
 			b.rounds.requestLocked(releaseLease)

@@ -5,10 +5,14 @@ import (
 	"time"
 )
 
-const (
-	defaultTimeout = 250 * time.Millisecond
-	defaultMaxKeys = 10_000
+// DefaultTimeout is the default of [Options.Timeout]. It covers a leader election on etcd.
+const DefaultTimeout = 2500 * time.Millisecond
 
+const (
+	// maxBriefTimeout is more than a healthy store takes to answer.
+	maxBriefTimeout = 250 * time.Millisecond
+
+	defaultMaxKeys     = 10_000
 	defaultMaxIdleKeys = 500_000
 )
 
@@ -50,10 +54,10 @@ type Options struct {
 	// OnUnavailable determines whether requests are admitted while the backend is unreachable. Defaults to
 	// FailClosed. To start a process during an outage, also set [recipes.ClientOptions].AllowUnavailable.
 	OnUnavailable Unavailable
-	// Timeout is how long a decision waits for an unresponsive backend, from 1 ms to 1 minute. After a timeout,
-	// decisions for that key are immediate until the backend responds again or the key has been idle for two
-	// seconds. A decision whose writes keep conflicting with those of other processes retries for up to 20 times
-	// Timeout. Defaults to 250 ms.
+	// Timeout is how long decisions wait for an unresponsive backend, from 1 ms to 1 minute. Once the client's limiters
+	// have had no reply for that long, decisions for all keys are immediate until the backend responds again. A call
+	// whose context has a deadline waits for only half of its time, but at least 250 ms. A decision whose writes keep conflicting
+	// with those of other processes retries for at least 5 seconds. Defaults to [DefaultTimeout].
 	Timeout time.Duration
 	// MaxKeys is the maximum number of keys that a Limiter keeps in memory, from 1 to 10^6. When there are more,
 	// it evicts the least recently used keys and returns their tokens. Defaults to 10,000.
@@ -88,7 +92,7 @@ func (o *Options) withDefaults() (Options, error) {
 		opts = *o
 	}
 	opts.OnUnavailable = orDefault(opts.OnUnavailable, FailClosed)
-	opts.Timeout = orDefault(opts.Timeout, defaultTimeout)
+	opts.Timeout = orDefault(opts.Timeout, DefaultTimeout)
 	opts.MaxKeys = orDefault(opts.MaxKeys, defaultMaxKeys)
 	opts.MaxIdleKeys = orDefault(opts.MaxIdleKeys, defaultMaxIdleKeys)
 	switch {

@@ -15,12 +15,13 @@ import (
 // still waiting when it finishes, the next round is scheduled.
 type rounds struct {
 	b            *bucket
-	running      atomic.Pointer[round] // nil between rounds; written only while b.mu is held
-	next         atomic.Int64          // the earliest moment to request tokens for waiters or for the lease
-	holdOffUntil atomic.Int64          // the moment until which calls are refused locally; 0 for none
-	lowWater     atomic.Int64          // the lease is renewed when fewer tokens are left
-	storeDown    atomic.Bool           // the last round did not reach the store
-	permErr      atomic.Pointer[error] // the last round's error, if it is not temporary
+	running      atomic.Pointer[round]   // nil between rounds; written only while b.mu is held
+	next         atomic.Int64            // the earliest moment to request tokens for waiters or for the lease
+	holdOffUntil atomic.Int64            // the moment until which calls are refused locally; 0 for none
+	lowWater     atomic.Int64            // the lease is renewed when fewer tokens are left
+	storeDown    atomic.Bool             // the last round did not reach the store
+	sharedOutage atomic.Pointer[silence] // the client's outage, if storeDown is due to it
+	permErr      atomic.Pointer[error]   // the last round's error, if it is not temporary
 
 	// Guarded by b.mu.
 	task     task  // for the next round
@@ -33,9 +34,10 @@ type rounds struct {
 
 // A round is one update of the record, including its retries.
 type round struct {
-	task task
-	done chan struct{} // closed when err is set
-	err  error
+	task  task
+	probe bool          // the store is known to be unreachable, so no caller waits for the round
+	done  chan struct{} // closed when err is set
+	err   error
 }
 
 // A task is what a round does. A larger value takes precedence.
@@ -57,9 +59,39 @@ const (
 )
 
 // unreachable reports whether the store has failed recently. It ignores an old failure, which only means that the key
-// has been too quiet for another round.
+// has been too quiet for another round, and one during an outage that has ended.
 func (r *rounds) unreachable(now int64) bool {
+	if s := r.sharedOutage.Load(); s != nil && s != r.b.l.contact.silence.Load() {
+		return false
+	}
 	return r.storeDown.Load() && (now < r.next.Load()+int64(maxBackoff) || r.running.Load() != nil)
+}
+
+// joinOutage makes the store unreachable for the key if the client has established an outage, and reports whether it has.
+func (r *rounds) joinOutage() bool {
+	s := r.b.l.outage()
+	if s == nil {
+		return false
+	}
+	r.b.mu.Lock()
+	defer r.b.mu.Unlock()
+	if now := r.b.l.now(); !r.unreachable(now) {
+		r.sharedOutage.Store(s)
+		r.next.Store(now)
+		r.markDown(s.cause)
+	}
+	return true
+}
+
+// markDown records that the store is unreachable, and completes the pending calls. b.mu must be held.
+func (r *rounds) markDown(cause *outageError) {
+	b := r.b
+	r.outage = cause
+	r.storeDown.Store(true)
+	for _, c := range b.calls {
+		c.finish(b.decideDegradedLocked(c.n), nil)
+	}
+	b.calls = nil
 }
 
 // renewalDue reports whether to renew the lease, given the number of tokens left.
@@ -78,7 +110,7 @@ func (r *rounds) startLocked() *round {
 	if running := r.running.Load(); running != nil {
 		return running
 	}
-	next := &round{task: r.task, done: make(chan struct{})}
+	next := &round{task: r.task, probe: r.unreachable(r.b.l.now()) || r.b.l.contact.isProber(r), done: make(chan struct{})}
 	timeout := r.b.l.opts.Timeout + r.grace
 	if r.b.closed || !r.b.l.tasks.GoPooled(func() { r.run(next, timeout) }) {
 		next.err = r.b.errClosed()
@@ -93,7 +125,7 @@ func (r *rounds) startLocked() *round {
 // run performs a round, and then serves the waiters and pending calls.
 func (r *rounds) run(current *round, timeout time.Duration) {
 	b := r.b
-	current.err = b.syncer.run(b.l.ctx, current.task, timeout)
+	current.err = b.syncer.run(b.l.ctx, current.task, patience{timeout, !current.probe})
 
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -105,6 +137,7 @@ func (r *rounds) run(current *round, timeout time.Duration) {
 			r.task = takeTokens
 		}
 		r.storeDown.Store(false)
+		r.sharedOutage.Store(nil)
 		r.permErr.Store(nil)
 		r.backoff, r.grace = 0, 0
 		b.decay = decayBucket{}
@@ -112,7 +145,10 @@ func (r *rounds) run(current *round, timeout time.Duration) {
 			r.reportWithin(b.view.Load().config.period() * 3 / 2)
 		}
 	case b.l.ctx.Err() == nil:
-		r.fail(current.err)
+		r.fail(current)
+	}
+	if !isUnanswered(current.err) {
+		b.l.contact.dropProber(r)
 	}
 	b.serveWaiters()
 	b.serveCalls()
@@ -121,15 +157,13 @@ func (r *rounds) run(current *round, timeout time.Duration) {
 
 // fail records a round's error and completes the pending calls. Waiters stay queued if the error is temporary. b.mu
 // must be held.
-func (r *rounds) fail(err error) {
-	b := r.b
-	calls := b.calls
-	b.calls = nil
+func (r *rounds) fail(failed *round) {
+	b, err := r.b, failed.err
 	switch {
 	case !isTemporary(err):
 		r.storeDown.Store(false)
 		r.permErr.Store(&err)
-		for _, c := range calls {
+		for _, c := range b.calls {
 			c.finish(Decision{}, err)
 		}
 		for _, w := range b.waiters {
@@ -138,21 +172,34 @@ func (r *rounds) fail(err error) {
 		b.waiters = nil
 	case isConflict(err):
 		r.permErr.Store(nil)
-		for _, c := range calls { // other processes kept writing, so the store is reachable
+		for _, c := range b.calls { // other processes kept writing, so the store is reachable
 			c.finish(b.refuse(c.n), nil)
 		}
 	default:
 		r.permErr.Store(nil)
-		r.outage = &outageError{err}
-		r.storeDown.Store(true)
-		for _, c := range calls {
-			c.finish(b.decideDegradedLocked(c.n), nil)
+		r.markDown(&outageError{err})
+		if !failed.probe { // a key that fails on its own must not start one outage after another
+			r.reportFailure(err)
 		}
 		// Allow calls don't wait for rounds while the store is down, so later rounds can give a slow store more time.
 		r.grace = min(2*r.grace+b.l.opts.Timeout, maxGrace)
 	}
-	r.backoff = min(max(2*r.backoff, b.l.opts.Timeout), maxBackoff)
+	b.calls = nil
+	r.backoff = min(max(2*r.backoff, b.l.briefTimeout()), maxBackoff)
 	r.next.Store(b.l.now() + int64(jitter(r.backoff)))
+}
+
+// reportFailure passes a round's temporary error on to the client's contact. b.mu must be held.
+func (r *rounds) reportFailure(err error) {
+	l := r.b.l
+	if isUnanswered(err) && !r.b.closed {
+		l.contact.recordFailure(r, r.b.syncer.roundStart, r.outage)
+	}
+	if l.contact.isProber(r) { // its key may be the only one that fails
+		r.sharedOutage.Store(nil)
+	} else {
+		r.sharedOutage.Store(l.outage())
+	}
 }
 
 // jitter returns a random duration within 20% of d.
@@ -193,8 +240,8 @@ func (r *rounds) permanentError() error {
 	return nil
 }
 
-// schedule starts the next round, or sets the timer for it, if there are waiters, calls, a task or a pending report.
-// b.mu must be held.
+// schedule starts the next round, or sets the timer for it, if there are waiters, calls, a task or a pending report,
+// or the bucket is the client's prober. b.mu must be held.
 func (r *rounds) schedule() {
 	b, storeDown := r.b, r.storeDown.Load()
 	if b.closed || r.running.Load() != nil {
@@ -203,6 +250,9 @@ func (r *rounds) schedule() {
 	wait := time.Duration(r.next.Load() - b.l.now())
 	switch {
 	case len(b.waiters)+len(b.calls) == 0 && r.task == takeTokens:
+		if b.l.contact.isProber(r) {
+			break
+		}
 		if r.reportAt == 0 || storeDown {
 			return
 		}
@@ -251,6 +301,7 @@ func (r *rounds) requestLocked(t task) {
 
 // stop cancels the next scheduled round. b.mu must be held.
 func (r *rounds) stop() {
+	r.b.l.contact.dropProber(r)
 	if r.timer != nil {
 		r.timer.Stop()
 	}

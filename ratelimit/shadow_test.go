@@ -120,8 +120,8 @@ func TestShadowNeverWaits(t *testing.T) {
 
 		link.StallBoth()
 		defer link.Resume()
-		requireShadowed("ann", 1, defaultTimeout)
-		requireShadowed("new", 1, 2*defaultTimeout)
+		requireShadowed("ann", 1, DefaultTimeout)
+		requireShadowed("new", 1, 2*DefaultTimeout)
 	})
 }
 

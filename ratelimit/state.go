@@ -261,7 +261,7 @@ func (l *Limiter) takeOnce(ctx context.Context, key string, n int64) (d Decision
 	one := newCall(n)
 	b.denied.Store(0) // by the replaced settings
 	b.calls, b.syncer.oneShot = []*call{one}, true
-	if err := b.syncer.run(ctx, takeTokens, 0); b.shadowAdmits(ctx, err) {
+	if err := b.syncer.run(ctx, takeTokens, patience{}); b.shadowAdmits(ctx, err) {
 		l.cancel() // no maintenance is needed
 		return b.shadowDenial(n), nil
 	} else if err != nil {

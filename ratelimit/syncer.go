@@ -41,13 +41,21 @@ const (
 	// The backoff after a conflict.
 	minConflictBackoff = 2 * time.Millisecond
 	maxConflictBackoff = 128 * time.Millisecond
-	// contendedTimeouts is how many timeouts a round may last while other processes keep writing first.
-	contendedTimeouts = 20
+	// maxContention is how long a round may last while other processes keep writing first, unless its timeout is longer.
+	maxContention = 5 * time.Second
 )
 
-// run performs a task and returns when it is committed. timeout, unless it is 0, bounds the time without progress. A
-// conflict counts as progress: the store is reachable, and failing would refuse calls for which there are tokens.
-func (s *syncer) run(ctx context.Context, task task, timeout time.Duration) error {
+// A patience specifies how a round treats a store that does not answer.
+type patience struct {
+	// timeout, unless it is 0, bounds the time without progress. A conflict counts as progress: the store is reachable, and
+	// failing would refuse calls for which there are tokens.
+	timeout time.Duration
+	// retryReads makes a read that fails at once, as it can during an election, use up the timeout too. Writes always do.
+	retryReads bool
+}
+
+// run performs a task and returns when it is committed.
+func (s *syncer) run(ctx context.Context, task task, p patience) error {
 	if task == takeTokens {
 		_ = retry.Sleep(ctx, s.pacer.pause(time.Now())) // the attempt reports the context's error
 	}
@@ -56,12 +64,15 @@ func (s *syncer) run(ctx context.Context, task task, timeout time.Duration) erro
 	backoff := retry.Backoff{Initial: minConflictBackoff, Max: maxConflictBackoff}
 	for conflicts := 0; ; conflicts++ {
 		began := time.Now()
-		err := s.try(ctx, task, timeout, conflicts > 0 || task == resizeLease)
+		err := s.try(ctx, task, p, conflicts > 0 || task == resizeLease)
+		if !isUnanswered(err) && ctx.Err() == nil && task != releaseLease { // a release may send no request
+			s.b.l.contact.recordReply()
+		}
 		switch {
 		case err == nil:
 			s.roundTime += (time.Since(s.roundStart) - s.roundTime) / 4
 			return nil
-		case !isConflict(err) || ctx.Err() != nil || timeout > 0 && time.Since(s.roundStart) > contendedTimeouts*timeout:
+		case !isConflict(err) || ctx.Err() != nil || p.timeout > 0 && time.Since(s.roundStart) > max(p.timeout, maxContention):
 			return fmt.Errorf("limiter %q: %w", s.b.name, err)
 		}
 		switch took := time.Since(began); {
@@ -78,24 +89,29 @@ func (s *syncer) run(ctx context.Context, task task, timeout time.Duration) erro
 }
 
 // try reads and writes until the task is done, another process writes first, or the timeout passes.
-func (s *syncer) try(ctx context.Context, task task, timeout time.Duration, mustRead bool) error {
-	if timeout > 0 {
+func (s *syncer) try(ctx context.Context, task task, p patience, mustRead bool) error {
+	if p.timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
+		ctx, cancel = context.WithTimeout(ctx, p.timeout)
 		defer cancel()
 	}
 	if s.unfamiliar() {
-		if err := s.b.l.enterNewKey(ctx, timeout); err != nil {
+		if err := s.b.l.enterNewKey(ctx, p.timeout); err != nil {
 			return err
 		}
 		defer s.b.l.leaveNewKey()
 	}
 	backoff := retry.Backoff{Initial: minConflictBackoff, Max: maxConflictBackoff}
-	var failure error // of the last write; a request that ctx interrupts reports only the timeout
+	var failure error // of the last request; a request that ctx interrupts reports only the timeout
 	blind := !mustRead && task == takeTokens && s.expectsNoRecord()
 	for fresh := !blind && (mustRead || !s.replica.soleWriter || s.displaced); ; fresh, blind = true, false {
 		if fresh {
-			if err := s.read(ctx, task); err != nil {
+			switch err := s.read(ctx, task); {
+			case p.retryReads && isUnanswered(err) && ctx.Err() == nil:
+				failure = err
+				backoff.Wait(ctx)
+				continue
+			case err != nil:
 				return withCause(ctx, err, failure)
 			}
 		}

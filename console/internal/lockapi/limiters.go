@@ -2,6 +2,7 @@ package lockapi
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -9,21 +10,25 @@ import (
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/parallel"
+	"github.com/lockctl/lockctl/internal/text/errdetail"
 	"github.com/lockctl/lockctl/ratelimit"
 	"github.com/lockctl/lockctl/ratelimit/httplimit"
+	"github.com/lockctl/lockctl/recipes"
 )
 
 const (
 	// maxLimiters is the number of limiters that stay open for each backend. Callers choose the names.
 	maxLimiters = 1000
-	// decisionTimeout is how long a decision waits for the backend. Unlike a service's own, it has no fallback.
-	decisionTimeout = 2 * time.Second
+	// minConnectWait is how long a decision waits for a connection once an outage is established. The backend may have recovered.
+	minConnectWait = 100 * time.Millisecond
 	// closeConcurrency is the number of limiters that a shutdown closes at a time.
 	closeConcurrency = 16
 )
 
 // A limiterCache keeps limiters open between requests, so that they can decide from leased tokens.
 type limiterCache struct {
+	firstUse atomic.Pointer[time.Time] // see connectForDecision
+
 	mu     sync.Mutex
 	byName map[string]*limiter
 }
@@ -37,7 +42,7 @@ type limiter struct {
 
 // limiter returns the named limiter. To make room, it closes the least recently used one, which a request may still be using.
 func (b *backend) limiter(ctx context.Context, name string, now time.Time) (*limiter, error) {
-	client, err := b.connect(ctx)
+	client, err := b.connectForDecision(ctx, now)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +54,7 @@ func (b *backend) limiter(ctx context.Context, name string, now time.Time) (*lim
 		return l, nil
 	}
 	l := &limiter{used: now}
-	l.Limiter, err = ratelimit.New(client, name, &ratelimit.Options{Timeout: decisionTimeout})
+	l.Limiter, err = ratelimit.New(client, name, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -65,6 +70,21 @@ func (b *backend) limiter(ctx context.Context, name string, now time.Time) (*lim
 	}
 	cache.byName[name] = l
 	return l, nil
+}
+
+// connectForDecision is like connect, but applies the limiters' rule for outages to a replica that has no client yet.
+func (b *backend) connectForDecision(ctx context.Context, now time.Time) (*recipes.Client, error) {
+	if client := b.client.Load(); client != nil {
+		return client, nil
+	}
+	b.limiters.firstUse.CompareAndSwap(nil, &now)
+	limited, cancel := context.WithTimeout(ctx, max(ratelimit.DefaultTimeout-now.Sub(*b.limiters.firstUse.Load()), minConnectWait))
+	defer cancel()
+	client, err := b.connect(limited)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return nil, errdetail.Errorf(recipes.ErrUnavailable, "not connected yet")
+	}
+	return client, err
 }
 
 func (c *limiterCache) leastRecentlyUsed() (oldest *limiter) {
@@ -103,7 +123,7 @@ func (b *backend) evict(l *limiter) bool {
 
 // closeLimiters returns the unspent tokens. No request may be active.
 func (b *backend) closeLimiters() {
-	ctx, cancel := context.WithTimeout(context.Background(), decisionTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), ratelimit.DefaultTimeout)
 	defer cancel()
 	var warned sync.Once
 	parallel.Each(slices.Collect(maps.Values(b.limiters.byName)), closeConcurrency, func(l *limiter) {
