@@ -126,10 +126,23 @@ func (h *holdParent) Value(key any) any {
 
 // alreadyHolds reports whether ctx is derived from a live hold that c has on q.
 func alreadyHolds(ctx context.Context, c *Client, q driver.Queue) bool {
-	return derivedFromHold(ctx, func(h *Hold) bool {
-		return h.lock.client == c && h.lock.queue == q && h.ctx.Err() == nil
-	})
+	h, _ := ctx.Value(holdKey{}).(*Hold)
+	id := lockID{c, q}
+	for h = multiCallOf(ctx).skipOthers(h, id); h != nil; h = h.outer {
+		if h.lockID() == id && h.ctx.Err() == nil {
+			return true
+		}
+	}
+	return false
 }
+
+// A lockID identifies a lock within a process.
+type lockID struct {
+	client *Client
+	queue  driver.Queue
+}
+
+func (h *Hold) lockID() lockID { return lockID{h.lock.client, h.lock.queue} }
 
 // derivedFromHold reports whether ctx is derived from the context of a hold that satisfies match.
 func derivedFromHold(ctx context.Context, match func(*Hold) bool) bool {
@@ -216,7 +229,12 @@ func (h *Hold) pinLocked() bool {
 // in the background, and [Client.Close] completes it. A ctx derived from the hold's own context is a special
 // case, because Unlock itself cancels it: Unlock then waits for at most MinHold plus CloseTimeout.
 func (h *Hold) Unlock(ctx context.Context) error {
-	if derivedFromHold(ctx, func(from *Hold) bool { return from == h }) {
+	return h.unlock(ctx, derivedFromHold(ctx, func(from *Hold) bool { return from == h }))
+}
+
+// unlock implements Unlock. derived reports whether ctx is derived from the hold's context.
+func (h *Hold) unlock(ctx context.Context, derived bool) error {
+	if derived {
 		bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.lock.releaseTimeout())
 		defer cancel()
 		ctx = bounded

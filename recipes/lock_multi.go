@@ -8,7 +8,6 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
@@ -103,28 +102,32 @@ func (m *Multi) acquire(ctx context.Context, lock lockMethod) (*MultiHold, error
 	}
 }
 
-// attempt acquires the locks in order. The context for each lock carries the values of the previous hold's context,
+// attempt acquires the locks in order. The context for each lock carries the previous holds,
 // so a lock that appears twice fails with ErrDeadlock.
 func (m *Multi) attempt(ctx context.Context, lock lockMethod) (*MultiHold, error) {
-	waitCtx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	multi := &MultiHold{names: m.names}
-	call := &multiCall{outer: enclosingHold(ctx), multi: multi, batch: multiBatch{locks: m.batchable}}
+	call := &multiCall{outer: enclosingHold(ctx), multi: multi, batch: multiBatch{locks: m.batchable}, held: map[lockID]*Hold{}}
+	call.base, _ = ctx.Value(holdKey{}).(*Hold)
+	call.last = call.base
 	defer call.end()
 	values := context.WithValue(ctx, multiCallKey{}, call)
 	values = context.WithValue(values, poolCallKey{}, nil) // the first lock must not keep a pool's turn while the next one waits
-	for _, name := range m.names {
-		hold, err := lock(m.locks[name], valuesContext{waitCtx, values})
+	waitCtx, cancel := context.WithCancelCause(values)
+	defer cancel(nil)
+	for n, name := range m.names {
+		hold, err := lock(m.locks[name], call.nextContext(waitCtx))
 		if err == nil {
-			multi.holds, values = append(multi.holds, hold), hold.Context()
+			multi.holds = append(multi.holds, hold)
+			call.add(hold)
 			defer cancelOnLoss(hold, cancel)()
 		}
-		if !call.gaveWay.Load() {
+		if !call.gaveWay.Load() && (err != nil || n == len(m.names)-1) {
 			err = cmp.Or(multi.lost(), err) // a loss is what cancels the wait
 		}
 		for i := 0; call.gaveWay.Load() && err == nil && i < len(multi.holds)-1; i++ {
-			if hold, err = retake(valuesContext{waitCtx, values}, m.locks[m.names[i]]); err == nil {
-				multi.holds[i], values = hold, hold.Context()
+			if hold, err = retake(call.nextContext(waitCtx), m.locks[m.names[i]]); err == nil {
+				multi.holds[i] = hold
+				call.add(hold)
 				defer cancelOnLoss(hold, cancel)()
 			}
 		}
@@ -136,7 +139,7 @@ func (m *Multi) attempt(ctx context.Context, lock lockMethod) (*MultiHold, error
 			return nil, fmt.Errorf("multi-lock: acquire %q: %w", name, err)
 		}
 	}
-	multi.ctx, multi.cancel = context.WithCancelCause(context.WithoutCancel(values))
+	multi.ctx, multi.cancel = context.WithCancelCause(context.WithoutCancel(call.last.Context()))
 	for _, h := range multi.holds {
 		context.AfterFunc(h.Context(), func() { multi.cancel(context.Cause(h.Context())) })
 	}
@@ -170,57 +173,6 @@ func retake(ctx context.Context, lock Locker[*Hold]) (*Hold, error) {
 		}
 	}
 }
-
-// A multiCall tells the acquisition of a lock that it is part of a Multi. The contexts of the holds inherit it, so it
-// applies only until it has ended.
-type multiCall struct {
-	outer          *Hold // the caller's innermost hold, or nil
-	multi          *MultiHold
-	batch          multiBatch
-	gaveWay, ended atomic.Bool
-}
-
-type multiCallKey struct{}
-
-// multiCallOf returns the call that ctx belongs to, or nil.
-func multiCallOf(ctx context.Context) *multiCall {
-	if call, ok := ctx.Value(multiCallKey{}).(*multiCall); ok && !call.ended.Load() {
-		return call
-	}
-	return nil
-}
-
-// end removes the entries that the call no longer needs.
-func (c *multiCall) end() {
-	c.batch.abandon()
-	c.ended.Store(true)
-}
-
-// giveWay releases the locks that the call has acquired so far. c may be nil.
-func (c *multiCall) giveWay() {
-	if c != nil && !c.gaveWay.Swap(true) {
-		c.batch.abandon()
-		c.multi.abandon()
-	}
-}
-
-// enclosingHold returns the innermost hold under which the caller works, or nil. The holds of an incomplete Multi do not
-// count, because no work has started under them.
-func enclosingHold(ctx context.Context) *Hold {
-	if call := multiCallOf(ctx); call != nil {
-		return call.outer
-	}
-	h, _ := ctx.Value(holdKey{}).(*Hold)
-	return h
-}
-
-// A valuesContext combines the cancellation of one context with the values of another.
-type valuesContext struct {
-	context.Context
-	values context.Context
-}
-
-func (c valuesContext) Value(key any) any { return c.values.Value(key) }
 
 // A MultiHold represents the holds of all locks in a [Multi]. The zero value is not usable. A MultiHold is
 // safe for concurrent use.
@@ -279,9 +231,13 @@ func (h *MultiHold) Holds() map[string]*Hold {
 func (h *MultiHold) Unlock(ctx context.Context) error {
 	h.cancel(errReleaseCause)
 	releaseTogether(h.holds)
+	enclosing := map[*Hold]bool{}
+	for hold, _ := ctx.Value(holdKey{}).(*Hold); hold != nil; hold = hold.outer {
+		enclosing[hold] = true
+	}
 	var errs []error
 	for _, hold := range h.holds {
-		errs = append(errs, hold.Unlock(ctx))
+		errs = append(errs, hold.unlock(ctx, enclosing[hold]))
 	}
 	return oneline.Join(errs...)
 }

@@ -92,3 +92,11 @@ func (w *waitObserver) describe(ctx context.Context) (info WaitInfo, err error) 
 	}
 	return info, nil
 }
+
+// A valuesContext combines the cancellation of one context with the values of another.
+type valuesContext struct {
+	context.Context
+	values context.Context
+}
+
+func (c valuesContext) Value(key any) any { return c.values.Value(key) }

@@ -77,9 +77,9 @@ func (c *Conn) Lock(ctx context.Context, o LockOptions) (Locks, error) {
 	if err != nil {
 		return Locks{}, err
 	}
-	all := Locks{Held: hold}
+	all, holds := Locks{Held: hold}, hold.Holds()
 	for _, name := range o.Names {
-		all.Holds = append(all.Holds, hold.Holds()[name])
+		all.Holds = append(all.Holds, holds[name])
 	}
 	return all, nil
 }

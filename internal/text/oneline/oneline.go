@@ -36,9 +36,10 @@ type joinError struct{ errs []error }
 
 func (j *joinError) Error() string {
 	var texts []string
+	seen := map[string]bool{}
 	for _, err := range j.errs {
-		if text := Text(err.Error()); !slices.Contains(texts, text) {
-			texts = append(texts, text)
+		if text := Text(err.Error()); !seen[text] {
+			texts, seen[text] = append(texts, text), true
 		}
 	}
 	return strings.Join(texts, "; ")
