@@ -54,23 +54,26 @@ func (r *replayable) Read(p []byte) (int, error) {
 		return 0, context.Cause(r.ctx)
 	case err := <-done:
 		r.size += int64(n)
-		if err == nil && r.stored != r.source {
+		if err == nil && r.isStream() {
 			_, err = r.stored.Write(p[:n])
 		}
 		return n, err
 	}
 }
 
+// isStream reports whether the source is a pipe, a terminal or a device.
+func (r *replayable) isStream() bool { return r.stored != r.source }
+
 func (r *replayable) replay() io.Reader { return io.NewSectionReader(r.stored, r.start, r.size) }
 
 func (r *replayable) close() {
-	if r.stored != r.source {
+	if r.isStream() {
 		_ = r.stored.Close() // its content is no longer needed
 	}
 }
 
-// check validates and counts the lines, and logs the invalid ones.
-func (b *bulkPut) check(input io.Reader) error {
+// check validates and counts the lines, and logs the invalid ones. It stops at the first of them if the input may be endless.
+func (b *bulkPut) check(input *replayable) error {
 	bad, hint, isArray := 0, "", false
 	for l, err := range b.o.readLines(input) {
 		if err != nil {
@@ -95,6 +98,9 @@ func (b *bulkPut) check(input io.Reader) error {
 		bad++
 		if bad <= maxBadLines {
 			b.logf("line %d: %v", l.number, l.problem)
+		}
+		if input.isStream() {
+			return cmdutil.UsageErrorf("nothing was added, because line %d is invalid%s", l.number, hint)
 		}
 	}
 	if bad > 0 {
