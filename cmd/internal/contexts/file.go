@@ -49,6 +49,9 @@ func readText(path string) ([]byte, error) {
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil, nil
 	}
+	if errors.Is(err, limitfile.ErrTooLarge) { // err names the limit above, which is not the one to meet
+		err = fmt.Errorf("%s: %w (the limit is %d MiB)", path, limitfile.ErrTooLarge, yamlfile.MaxSize>>20)
+	}
 	if err != nil {
 		return nil, cmdutil.UsageErrorf("cannot read the contexts: %w", err)
 	}
