@@ -78,33 +78,55 @@ func (c *memberClock) now(ctx context.Context) (time.Time, bool) {
 
 // ReadClock implements driver.Clock.
 func (s *store) ReadClock(ctx context.Context) (time.Time, error) {
-	if now, ok := s.clock.now(ctx); ok {
+	if now, ok := s.memberTime(ctx); ok {
 		return now, nil
 	}
 	return time.Time{}, ctx.Err()
 }
 
-// askMembers is the start function of the store's memberClock. It asks all endpoints, and reports the first answer.
+// memberTime is like s.clock.now, but waits only briefly. A slower reading still serves later calls.
+func (s *store) memberTime(ctx context.Context) (time.Time, bool) {
+	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout/6)
+	defer cancel()
+	return s.clock.now(ctx)
+}
+
+// askMembers is the start function of the store's memberClock. It asks all endpoints, and then all peers if none has answered. It
+// reports the first answer.
 func (s *store) askMembers(report func(time.Time)) {
 	if !s.running.Go(func() {
-		ctx, cancel := context.WithTimeout(s.ctx, s.requestTimeout/6)
+		ctx, cancel := context.WithTimeout(s.ctx, s.requestTimeout)
 		defer cancel()
-		var (
-			requests sync.WaitGroup
-			first    sync.Once
-		)
-		for _, endpoint := range s.client.Endpoints() {
-			requests.Go(func() {
-				if date, ok := readDate(ctx, endpoint, s.tls); ok {
-					first.Do(func() { report(date) })
-				}
-			})
+		date := firstDate(ctx, s.client.Endpoints(), func(ctx context.Context, endpoint string) (time.Time, bool) {
+			return readDate(ctx, endpoint, s.tls)
+		})
+		if date.IsZero() {
+			date = firstDate(ctx, s.listPeers(ctx), func(ctx context.Context, p peerPort) (time.Time, bool) { return p.readDate(ctx, s.tls) })
 		}
-		requests.Wait()
-		first.Do(func() { report(time.Time{}) })
+		report(date)
 	}) {
 		report(time.Time{})
 	}
+}
+
+// firstDate reads the clocks of all servers concurrently. It returns the first result, or the zero time if there is none.
+func firstDate[T any](ctx context.Context, servers []T, read func(context.Context, T) (time.Time, bool)) (date time.Time) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var (
+		requests sync.WaitGroup
+		first    sync.Once
+	)
+	for _, server := range servers {
+		requests.Go(func() {
+			if result, ok := read(ctx, server); ok {
+				first.Do(func() { date = result })
+				cancel()
+			}
+		})
+	}
+	requests.Wait()
+	return date
 }
 
 // readDate returns the clock of one of the etcd client's endpoints. secure is nil unless the driver has TLS settings.
@@ -120,21 +142,27 @@ func readDate(ctx context.Context, endpoint string, secure *tlsconfig.Loader) (t
 			return time.Time{}, false
 		}
 	}
+	date, _, ok := requestDate(ctx, addr, "/version", secure)
+	return date, ok
+}
+
+// requestDate returns the date and the header of a successful response to a GET request.
+func requestDate(ctx context.Context, addr, path string, secure *tlsconfig.Loader) (time.Time, http.Header, bool) {
 	transport, base := memberHTTP(addr, secure)
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, base+"/version", nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
 	if err != nil {
-		return time.Time{}, false
+		return time.Time{}, nil, false
 	}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
-		return time.Time{}, false
+		return time.Time{}, nil, false
 	}
 	defer response.Body.Close()
 	date, err := http.ParseTime(response.Header.Get("Date"))
-	return date, err == nil && response.StatusCode == http.StatusOK
+	return date, response.Header, err == nil && response.StatusCode == http.StatusOK
 }
 
-// memberHTTP returns the transport and the base URL for one HTTP request to a member's client port.
+// memberHTTP returns the transport and the base URL for one HTTP request to a member.
 func memberHTTP(addr string, secure *tlsconfig.Loader) (_ *http.Transport, base string) {
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true}
 	protocol, host := "http", addr

@@ -137,14 +137,13 @@ func (s *store) moveEntry(ctx context.Context, e driver.Entry, value []byte, lea
 // detachOps returns the value to store for e, and the operations that write the entry and its session's keys.
 func (s *store) detachOps(ctx context.Context, e driver.Entry, value []byte, lease entryLease) (stored string, ops []clientv3.Op) {
 	var x expiry
-	witnessed := false
-	if !detach.IsWaiter(value) { // KeepWaiter would outdate the expiry
-		x, witnessed = s.expiryOf(ctx, lease)
+	expires := !detach.IsWaiter(value) // KeepWaiter would outdate the expiry
+	if expires {
+		x = s.expiryOf(ctx, lease, readExpiry(e.Value))
 	}
-	x.Until = max(x.Until, readExpiry(e.Value).Until)
 	stored, attach := x.addTo(value), clientv3.WithLease(lease.id)
 	ops = []clientv3.Op{clientv3.OpPut(s.prefix(e.Queue)+e.ID, stored, attach), clientv3.OpPut(s.sessionKey(e.Session), "", attach)}
-	if witnessed {
+	if expires {
 		ops = append(ops, clientv3.OpPut(s.untilKey(e.Session), "", attach))
 	}
 	return stored, ops

@@ -120,6 +120,48 @@ func TestOneWrongClockDoesNotEndAHold(t *testing.T) {
 	})
 }
 
+func TestWatchingReaperNeedsNoClock(t *testing.T) {
+	// watch returns a function that checks an entry with a TTL of a second, as a waiter does that has just found it.
+	watch := func(d *bareDriver, server *etcdtest.Server) func() (time.Duration, error) {
+		etcd.SetMemberClock(d.store, time.Time{})
+		d.create()
+		d.editValue(`"etcd_ttl":\d+`, `"etcd_ttl":1`)
+		d.elect(server)
+		e := d.only()
+		check := func() (time.Duration, error) { return d.store.(driver.Reaper).Reap(d.ctx, e) }
+		next, err := check()
+		require.NoError(d.t, err)
+		require.Positive(d.t, next)
+		time.Sleep(min(next, time.Second))
+		return check
+	}
+	runAlone(t, map[string]func(*testing.T, *bareDriver, *etcdtest.Server){
+		"Unrenewed": func(t *testing.T, d *bareDriver, server *etcdtest.Server) {
+			check := watch(d, server)
+			require.False(t, d.connectRival().reap(), "another client has not watched the entry")
+			_, err := check()
+			require.ErrorIs(t, err, driver.ErrGone)
+			require.Empty(t, d.list())
+		},
+		"Renewed": func(t *testing.T, d *bareDriver, server *etcdtest.Server) {
+			check := watch(d, server)
+			require.NoError(t, d.renew(d.only(), time.Hour))
+			d.elect(server)
+			next, err := check()
+			require.NoError(t, err)
+			require.Greater(t, next, 50*time.Minute)
+		},
+		"RenewedWithoutSpace": func(t *testing.T, d *bareDriver, server *etcdtest.Server) {
+			check := watch(d, server)
+			fillQuota(t, d.admin)
+			require.NoError(t, d.renew(d.only(), time.Hour))
+			_, err := check()
+			require.NoError(t, err)
+			require.Len(t, d.list(), 1)
+		},
+	})
+}
+
 // requireSpared calls renew after a reaper has decided to remove an overdue entry, and requires the entry to survive.
 func (d *bareDriver) requireSpared(server *etcdtest.Server, renew func()) {
 	e := d.create()
@@ -139,7 +181,8 @@ func TestMemberClockIsRead(t *testing.T) {
 	server := startTLSServer(t, ca, "etcd.example")
 	cert, key := ca.Client(t)
 	url := "etcd://" + server.Addr() + "?server-name=etcd.example&cacert=" + ca.File + "&cert=" + cert + "&key=" + key
-	for _, url := range []string{url, "etcd://" + etcdtest.StartInstalled(t)} {
+	installed := etcdtest.StartInstalled(t)
+	for _, url := range []string{url, "etcd://" + installed, "etcd://" + etcdtest.StartRelay(t, installed)} {
 		date, ok := etcd.ReadMemberClock(t, url)
 		require.True(t, ok, url)
 		require.WithinDuration(t, time.Now(), date, time.Minute)

@@ -103,7 +103,7 @@ func (d *diagnosis) checkMember(ctx context.Context, m *checkup.Member) error {
 			m.Unknown(checkup.MixedClusters, s.mapError(err), "")
 		}
 	}
-	s.checkStatus(ctx, m, o.tls)
+	s.checkStatus(ctx, m, local.Header.MemberId, o.tls)
 	d.shared.Do(func() {
 		s.checkPermissions(ctx, d.report)
 		s.checkCompaction(ctx, d.report, local.Header.Revision)
@@ -169,12 +169,15 @@ func (d *diagnosis) checkMembership(servers []string) {
 }
 
 // checkStatus checks one member's version, size and alarms.
-func (s *store) checkStatus(ctx context.Context, m *checkup.Member, secure *tlsconfig.Loader) {
+func (s *store) checkStatus(ctx context.Context, m *checkup.Member, id uint64, secure *tlsconfig.Loader) {
 	quota, metricsErr := readQuotaMetric(ctx, m, secure)
+	if errors.Is(metricsErr, errNoHTTP) && !s.observePeerClock(ctx, m, id) {
+		m.Unknown(checkup.ClockSkew, metricsErr, "let clients use HTTP on the client port or the peer port, or check the clock yourself")
+	}
 	status, err := pb.NewMaintenanceClient(s.client.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
 	if err != nil {
-		for _, id := range []checkup.ID{checkup.Version, checkup.Quota, checkup.Corruption} {
-			m.Unknown(id, s.mapError(err), "")
+		for _, check := range []checkup.ID{checkup.Version, checkup.Quota, checkup.Corruption} {
+			m.Unknown(check, s.mapError(err), "")
 		}
 		return
 	}
@@ -201,6 +204,22 @@ func (s *store) checkStatus(ctx context.Context, m *checkup.Member, secure *tlsc
 	}
 }
 
+// observePeerClock reads the clock of the member with the given ID from its peer port, and reports whether that has worked.
+func (s *store) observePeerClock(ctx context.Context, m *checkup.Member, id uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout)
+	defer cancel()
+	peers := slices.DeleteFunc(s.listPeers(ctx), func(p peerPort) bool { return p.member != id })
+	sent := time.Now()
+	date := firstDate(ctx, peers, func(ctx context.Context, p peerPort) (time.Time, bool) { return p.readDate(ctx, s.tls) })
+	if !date.IsZero() {
+		m.ObserveClock(sent, date, time.Second)
+	}
+	return !date.IsZero()
+}
+
+// errNoHTTP means that a member's client port has not answered an HTTP request.
+var errNoHTTP = errors.New("read /metrics")
+
 // readQuotaMetric returns the quota in bytes from the member's HTTP endpoint, which also shows the member's clock.
 func readQuotaMetric(ctx context.Context, m *checkup.Member, secure *tlsconfig.Loader) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
@@ -212,8 +231,7 @@ func readQuotaMetric(ctx context.Context, m *checkup.Member, secure *tlsconfig.L
 	}
 	response, err := m.WatchHTTP(transport).RoundTrip(request)
 	if err != nil {
-		m.Unknown(checkup.ClockSkew, fmt.Errorf("read /metrics: %w", err), "serve HTTP on the client port, or check the clock yourself")
-		return 0, fmt.Errorf("read /metrics: %w", err)
+		return 0, fmt.Errorf("%w: %w", errNoHTTP, err)
 	}
 	defer response.Body.Close()
 	for lines := bufio.NewScanner(io.LimitReader(response.Body, maxMetricsSize)); lines.Scan(); {

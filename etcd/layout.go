@@ -23,6 +23,8 @@ type handle struct {
 	owner *session
 	// renewed is set if FindEntry has renewed the lease, until Extend uses that.
 	renewed atomic.Pointer[entryLease]
+	// watched is set by Reap.
+	watched atomic.Pointer[watchedVersion]
 	// replacing is the latest version that an Update request has tried to replace.
 	replacing atomic.Uint64
 	// ahead holds the keys ahead of the entry as of its creation. It is valid only if knowsAhead is set.

@@ -27,6 +27,17 @@ func StartInstalled(t testing.TB, flags ...string) string {
 	return startInstalled(t, freeAddr(t), flags...)
 }
 
+// StartRelay returns an address that forwards only gRPC to a member, as the client port does with --listen-client-http-urls.
+func StartRelay(t testing.TB, member string) string {
+	t.Helper()
+	r, err := newRelay(member, nil)
+	require.NoError(t, err)
+	t.Cleanup(r.close)
+	addr := freeAddr(t)
+	require.NoError(t, r.listen(addr))
+	return addr
+}
+
 // StartWithLearner is like StartInstalled, but adds a learner to the cluster.
 func StartWithLearner(t testing.TB) (voter, learner string) {
 	t.Helper()
