@@ -18,6 +18,9 @@ import (
 func (s *store) isShared(node string) bool {
 	rest, _ := strings.CutPrefix(node, s.opts.Root+"/")
 	space, rest, _ := strings.Cut(rest, "/")
+	if inGroups, ok := strings.CutPrefix(rest, groupsNode); ok { // a group is like its space
+		_, rest, _ = strings.Cut(strings.TrimPrefix(inGroups, "/"), "/")
+	}
 	name, _, _ := strings.Cut(rest, "/")
 	switch space {
 	case driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceJobControl, driver.SpaceAct:

@@ -80,13 +80,13 @@ func firstError(ops []wire.ReadOp) error {
 	return nil
 }
 
-// listInBulk reads the given queues, and those in scope in the given spaces, on a side connection. It also returns the
+// listInBulk reads the given queues, and those in scope in the given folders, on a side connection. It also returns the
 // queues that it left for a queueReader.
 //
 // The two connections can be attached to different servers, and a sync alone does not order their reads (see
 // freshness). The side connection therefore first catches up with the session's, and afterward the session's
 // catches up with it, as if the session had done the reading.
-func (s *store) listInBulk(ctx context.Context, z *zkSession, scope driver.Scope, spaces []string, queues []driver.Queue) (entries []driver.Entry, rest []driver.Queue, err error) {
+func (s *store) listInBulk(ctx context.Context, z *zkSession, scope driver.Scope, folders []folder, queues []queueNode) (entries []driver.Entry, rest []queueNode, err error) {
 	slot := &s.spaceSide
 	if s.rootSide.inUse() {
 		slot = &s.rootSide
@@ -100,20 +100,30 @@ func (s *store) listInBulk(ctx context.Context, z *zkSession, scope driver.Scope
 	if err := catchUp(ctx, syncSide, z.syncZxid); err != nil {
 		return nil, nil, err
 	}
-	b := bulkList{store: s, firstOnly: scope.First, listings: newBatchReader(side.conn), values: newBatchReader(side.conn)}
-	for _, space := range spaces {
-		found, err := b.listings.list(ctx, s.spacePath(space))
-		if err = cmp.Or(err, firstError(found)); err != nil {
-			return nil, nil, err
-		}
-		queues = append(queues, queuesOf(found[0].Names, space, scope)...)
+	b := bulkList{firstOnly: scope.First, listings: newBatchReader(side.conn), values: newBatchReader(side.conn)}
+	found, err := s.listQueues(ctx, &b.listings, scope, folders...)
+	if err != nil {
+		return nil, nil, err
 	}
+	queues = append(queues, found...)
 	for chunk := range slices.Chunk(queues, maxBatchOps) {
 		if err := b.read(ctx, chunk); err != nil {
 			return nil, nil, err
 		}
 	}
 	return b.entries, b.rest, catchUp(ctx, z.syncZxid, syncSide)
+}
+
+// listQueues returns the queues in scope in the given folders.
+func (s *store) listQueues(ctx context.Context, r *batchReader, scope driver.Scope, folders ...folder) (queues []queueNode, _ error) {
+	found, err := r.list(ctx, pathsOf(folders)...)
+	if err = cmp.Or(err, firstError(found)); err != nil {
+		return nil, err
+	}
+	for i, f := range folders {
+		queues = append(queues, s.queuesIn(f, found[i].Names, scope)...)
+	}
+	return queues, nil
 }
 
 // catchUp returns once one server has applied every transaction that another has. Each function syncs a connection and
@@ -148,22 +158,18 @@ func (z *zkSession) syncZxid(ctx context.Context) (int64, error) {
 // read. Such a result omits no listed entry, so it has the order that [queueReader.read] describes. A queue that
 // changes in between, or that has unreadable entries, is left for a queueReader.
 type bulkList struct {
-	store            *store
 	firstOnly        bool
 	listings, values batchReader
 
 	entries []driver.Entry
-	rest    []driver.Queue
+	rest    []queueNode
 }
 
 // read lists the queues and then reads their entries.
-func (b *bulkList) read(ctx context.Context, queues []driver.Queue) (err error) {
+func (b *bulkList) read(ctx context.Context, queues []queueNode) error {
 	dirs := make([]string, len(queues))
 	for i, q := range queues {
-		dirs[i], err = b.store.dir(q)
-		if err != nil {
-			return err
-		}
+		dirs[i] = q.dir
 	}
 	listed, err := b.listings.list(ctx, dirs...)
 	if err != nil {
@@ -195,14 +201,14 @@ func (b *bulkList) read(ctx context.Context, queues []driver.Queue) (err error) 
 }
 
 // add records one queue, given the result of reading each of its entries.
-func (b *bulkList) add(q driver.Queue, contenders []contender, ops []wire.ReadOp) {
+func (b *bulkList) add(q queueNode, contenders []contender, ops []wire.ReadOp) {
 	if slices.ContainsFunc(ops, func(o wire.ReadOp) bool { return o.Err != nil }) {
 		b.rest = append(b.rest, q)
 		return
 	}
 	start := len(b.entries)
 	for i, c := range contenders {
-		b.entries = append(b.entries, entryOf(q, c.name, ops[i].Node))
+		b.entries = append(b.entries, entryOf(q.Queue, c.name, ops[i].Node))
 	}
 	slices.SortFunc(b.entries[start:], func(a, b driver.Entry) int { return cmp.Compare(a.Revision, b.Revision) })
 }

@@ -26,14 +26,17 @@ func itemsOf(queue string) driver.Scope {
 	return driver.Scope{Space: driver.SpaceItem, Name: queue + driver.PartSeparator, Prefix: true}
 }
 
+// groupDir returns the parent of the nodes of a work queue's items.
+func groupDir(root, queue string) string { return root + "/item/!/" + driver.Escape(queue) }
+
 // fillItems creates n registers in the scope itemsOf(queue).
 func fillItems(t *testing.T, s *zkserver.Server, root, queue string, n int, value []byte) {
 	t.Helper()
 	admin := connectTo(t, s)
-	createAll(t, admin, nil, root+"/item")
+	createAll(t, admin, nil, groupDir(root, queue))
 	var ops []any
 	for i := range n {
-		dir := root + "/item/" + driver.Escape(fmt.Sprint(itemsOf(queue).Name, i))
+		dir := groupDir(root, queue) + "/" + driver.Escape(fmt.Sprint(itemsOf(queue).Name, i))
 		for _, node := range []*gozk.CreateRequest{{Path: dir}, {Path: dir + "/" + presentNode}, {Path: dir + "/a-value-0000000000", Data: value}} {
 			node.Acl = gozk.WorldACL(gozk.PermAll)
 			ops = append(ops, node)
@@ -90,6 +93,9 @@ func testBulkListCost(t *testing.T, s *zkserver.Server) {
 		fillItems(t, s, root, "q", test.items, []byte("value"))
 		fillItems(t, s, root, "other", 2, nil)
 		sess, traffic := countedSession(t, s, root)
+		_, err := sess.store.hasFlatNodes(testCtx(t)) // once per client
+		require.NoError(t, err)
+		traffic.take()
 		entries, err := sess.store.List(testCtx(t), itemsOf("q"))
 		require.NoError(t, err)
 		require.Len(t, entries, test.items)
@@ -128,7 +134,8 @@ func testBulkListMatchesSession(t *testing.T, s *zkserver.Server) {
 		_, err := sess.store.List(testCtx(t), allQueues)
 		require.ErrorIs(t, err, driver.ErrDenied)
 		for _, scope := range []driver.Scope{{Prefix: true, Partial: true}, {Prefix: true, Partial: true, First: true}} {
-			queues, _, err := sess.store.listSpaces(testCtx(t), sess.zk, scope, []string{driver.SpaceLock, driver.SpaceItem}, false)
+			folders := []folder{sess.store.spaceFolder(driver.SpaceLock), sess.store.spaceFolder(driver.SpaceItem), {driver.SpaceItem, groupDir(root, "q")}}
+			queues, _, err := sess.store.findQueues(testCtx(t), sess.zk, scope, folders, false)
 			require.NoError(t, err)
 			want := byQueue(sess.store.readQueues(testCtx(t), sess.zk, scope, queues))
 			require.Len(t, want, 2*maxSessionQueues+3)

@@ -32,6 +32,8 @@ func (s *session) Peek(ctx context.Context, seen driver.Entry) (driver.Entry, er
 		}
 	}
 	switch {
+	case errors.Is(err, gozk.ErrNoNode) && s.store.flat.found.Load(): // List also looks for a flat value
+		return driver.Entry{}, errors.ErrUnsupported
 	case errors.Is(err, gozk.ErrNoNode):
 		return driver.Entry{}, driver.ErrConflict
 	case err != nil:
@@ -119,7 +121,7 @@ func (s *session) sendClaim(ctx context.Context, a *attempt, swap []any, claim [
 			return createResult{path: node, czxid: uint64(results[last].Stat.Mzxid)}
 		}
 		switch err = wire.ParseCode(err); {
-		case len(results) > 0 && errors.Is(results[0].Error, gozk.ErrNoNode):
+		case len(results) > 0 && errors.Is(results[0].Error, gozk.ErrNoNode) && !s.store.flat.found.Load(): // Swap can move a flat value
 			err = driver.ErrConflict
 		case isRefused(err): // usually, the container exists
 			err = driver.ErrOccupied

@@ -60,13 +60,13 @@ func TestClaim(t *testing.T) {
 		for range 2 * room { // exceeds the budget if Ack does not return its space
 			require.NoError(t, f.putAndTake(t).Ack(testCtx(t)))
 		}
-		require.Empty(t, f.children(t, driver.SpaceItem))
-		require.Empty(t, f.children(t, driver.SpaceClaim))
+		require.Empty(t, f.children(t, "item/!/work"))
+		require.Empty(t, f.children(t, "claim/!/work"))
 	})
 	t.Run("LaterEntryIsBehind", func(t *testing.T) {
 		f := newClaimFixture(t, s, &Options{Root: "/behind"})
 		item := f.putAndTake(t)
-		dir := driver.SpaceClaim + "/" + driver.Escape("work\x00"+item.ID())
+		dir := "claim/!/work/" + driver.Escape("work\x00"+item.ID())
 		first := f.children(t, dir)
 		_, err := f.admin.Create(f.root+"/"+dir+"/"+newPrefix(), nil, gozk.FlagEphemeralSequential, gozk.WorldACL(gozk.PermAll))
 		require.NoError(t, err)
@@ -89,7 +89,7 @@ func TestServerRemovesTheContainerOfALostClaim(t *testing.T) {
 	t.Setenv("_JAVA_OPTIONS", "-Dznode.container.checkIntervalMs=100")
 	f := newClaimFixture(t, zkserver.Start(t, 1), &Options{Root: "/lost"})
 	f.putAndTake(t)
-	require.Len(t, f.children(t, driver.SpaceClaim), 1)
+	require.Len(t, f.children(t, "claim/!/work"), 1)
 	require.NoError(t, f.client.Close())
-	eventually(t, "the container to be removed", func() bool { return len(f.children(t, driver.SpaceClaim)) == 0 })
+	eventually(t, "the container to be removed", func() bool { return len(f.children(t, "claim/!/work")) == 0 })
 }

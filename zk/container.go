@@ -91,7 +91,7 @@ func (l *containerLog) use(dir string, disposable bool) (unused []string) {
 // tracksContainer reports whether the session's containerLog covers dir. Other programs own the paths outside the root, and
 // go-zookeeper can't create a container in a transaction.
 func (s *session) tracksContainer(dir string) bool {
-	return s.zk.conn.transport != nil && path.Dir(path.Dir(dir)) == s.store.opts.Root
+	return s.zk.conn.transport != nil && (path.Dir(path.Dir(dir)) == s.store.opts.Root || s.store.isGroup(path.Dir(dir)))
 }
 
 // sendGuessingDir is like sendCreate, but can also create the queue's container. If its guess is wrong, it sends a second request.

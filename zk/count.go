@@ -24,20 +24,46 @@ func (s *store) Count(ctx context.Context, scope driver.Scope, limit int) (n int
 	return n, err
 }
 
-// count tries increasingly expensive upper bounds until one is below limit: the number of containers in the space, and
-// then the number in scope. A container can outlive its value by minutes, so the last step checks a sample of them.
-func (s *store) count(ctx context.Context, z *zkSession, scope driver.Scope, limit int) (int, error) {
+func (s *store) count(ctx context.Context, z *zkSession, scope driver.Scope, limit int) (total int, _ error) {
 	if scope.Space == driver.SpaceRecord {
 		return s.countRecords(ctx, z, scope)
 	}
-	stat, err := z.stat(ctx, s.spacePath(scope.Space))
+	folders, err := s.spaceFolders(ctx, scope, scope.Space)
+	if err != nil {
+		return 0, err
+	}
+	groups, err := s.groupFolders(ctx, z, scope, scope.Space)
+	if err != nil {
+		return 0, err
+	}
+	folders = append(groups, folders...)
+	for _, share := range []int{limit, 0} { // a sum of upper bounds counts only if it is below the limit
+		total = 0
+		for _, f := range folders {
+			n, err := s.countFolder(ctx, z, scope, f, share)
+			if err != nil {
+				return 0, err
+			}
+			total += n
+		}
+		if total < limit || len(folders) == 1 {
+			break
+		}
+	}
+	return total, nil
+}
+
+// countFolder tries increasingly expensive upper bounds until one is below limit: the number of containers in the folder, and
+// then the number in scope. A container can outlive its value by minutes, so the last step checks a sample of them.
+func (s *store) countFolder(ctx context.Context, z *zkSession, scope driver.Scope, f folder, limit int) (int, error) {
+	stat, err := z.stat(ctx, f.path)
 	if err != nil {
 		return 0, ignoreNoNode(err)
 	}
 	if int(stat.NumChildren) < limit {
 		return int(stat.NumChildren), nil
 	}
-	queues, err := s.listContainers(ctx, z, scope, int(stat.NumChildren))
+	queues, err := s.listContainers(ctx, z, scope, f, int(stat.NumChildren))
 	if err != nil || len(queues) < limit {
 		return len(queues), err
 	}
@@ -45,11 +71,7 @@ func (s *store) count(ctx context.Context, z *zkSession, scope driver.Scope, lim
 	sample := queues[:min(len(queues), maxCountSample)]
 	var used atomic.Int64
 	err = parallel.For(ctx, len(sample), maxConcurrentReads, func(ctx context.Context, i int) error {
-		dir, err := s.dir(sample[i])
-		if err != nil {
-			return err
-		}
-		stat, err := z.stat(ctx, dir)
+		stat, err := z.stat(ctx, sample[i].dir)
 		if err == nil && stat.NumChildren > 0 {
 			used.Add(1)
 		}
@@ -58,19 +80,19 @@ func (s *store) count(ctx context.Context, z *zkSession, scope driver.Scope, lim
 	return int(used.Load()) * len(queues) / max(1, len(sample)), err
 }
 
-// listContainers returns the queues in scope, whose space has the given size. It lists a large space on a side connection
+// listContainers returns the queues in scope in a folder of the given size. It lists a large folder on a side connection
 // if it can, so that the reply does not delay renewals.
-func (s *store) listContainers(ctx context.Context, z *zkSession, scope driver.Scope, size int) ([]driver.Queue, error) {
+func (s *store) listContainers(ctx context.Context, z *zkSession, scope driver.Scope, f folder, size int) ([]queueNode, error) {
 	if s.userConn == nil && size > maxSessionSpace {
 		if side, err := s.spaceSide.acquire(ctx, s); err == nil {
 			defer side.release()
 			reader := newBatchReader(side.conn)
-			if found, err := reader.list(ctx, s.spacePath(scope.Space)); err == nil && firstError(found) == nil {
-				return queuesOf(found[0].Names, scope.Space, scope), nil
+			if queues, err := s.listQueues(ctx, &reader, scope, f); err == nil {
+				return queues, nil
 			}
 		}
 	}
-	queues, _, err := s.listSpaces(ctx, z, scope, []string{scope.Space}, false)
+	queues, _, err := s.findQueues(ctx, z, scope, []folder{f}, false)
 	return queues, err
 }
 

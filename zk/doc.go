@@ -9,6 +9,7 @@
 //	<root>/lock/<escaped name>/_c_<uuid>--de…-lock-…   the entry of a detached hold: persistent; see detach.go
 //	<root>/inbox/<session>/…                           notices to a session, in the same format
 //	<root>/register/<escaped name>/_c_<uuid>-value-…   a register value: JSON, persistent; has a sibling "present"
+//	<root>/item/!/<escaped queue>/<escaped item name>  a work item's register; claims are grouped alike; see folder.go
 //
 // Other recipes use the same formats under their own nodes, next to lock and register.
 //
@@ -41,6 +42,8 @@
 // To rule out a deposed leader, reading a register, counter, latch, barrier or group costs an empty commit, as does Client.Objects.
 // Renewing or releasing a detached hold takes two round trips and one write, or more round trips with [Open].
 //
+// A client's first use of a work queue costs one round trip, which looks for items that v0.2.0 has stored.
+//
 // Work queues, partitions and most calls to Client.Watch watch many nodes at once. They use recursive watches on an
 // extra connection, which the client's watches share, and read changed nodes in batches, at most 100 times per
 // second. A watch that covers several kinds of objects uses a second extra connection. Large listings also use an
@@ -56,7 +59,7 @@
 // The fallback sets a watch on every kind, queue and entry, and each work queue item counts as a queue. It lists a
 // queue again after each change, up to 100 times per second. The first use of a lock changes the list of all locks,
 // which is reread after a delay of 10 ms plus, if there are many locks, 5 µs per lock. The same applies to the items of
-// all work queues. The fallback limits its requests in flight, and is suitable for a few thousand objects.
+// a work queue. The fallback limits its requests in flight, and is suitable for a few thousand objects.
 //
 // # Limitations
 //

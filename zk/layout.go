@@ -34,7 +34,8 @@ func (s *store) dir(q driver.Queue) (string, error) {
 		return s.recordDir(q.Name)
 	}
 	if q.Raw == "" {
-		return s.opts.Root + "/" + q.Space + "/" + driver.Escape(q.Name), nil
+		f, _ := s.folderOf(q.Space, q.Name)
+		return f.path + "/" + driver.Escape(q.Name), nil
 	}
 	if problem := pathProblem(q.Raw); problem != "" {
 		return "", invalid("MutexOptions.Path", problem)
@@ -60,18 +61,6 @@ func pathProblem(path string) string {
 	return ""
 }
 
-// queuesOf returns the queues in scope among the children of a space. It ignores names that are not validly escaped.
-func queuesOf(children []string, space string, scope driver.Scope) []driver.Queue {
-	var queues []driver.Queue
-	for _, element := range children {
-		name, err := driver.Unescape(element)
-		if q := (driver.Queue{Space: space, Name: name}); err == nil && scope.Has(q) {
-			queues = append(queues, q)
-		}
-	}
-	return queues
-}
-
 // makeDir creates a queue's node and any missing ancestors. The queue's node is a container, which the server deletes
 // some time after it becomes empty. makeDir works from the bottom up, because a client that may use a root does not
 // necessarily have permission to create it.
@@ -86,8 +75,11 @@ func (z *zkSession) removeUnusedDir(ctx context.Context, dir string) {
 }
 
 func (s *store) makeNode(ctx context.Context, z *zkSession, node string, flag int32) error {
-	if s.isRecordNode(node) {
+	if s.isRecordNode(node) || s.isGroup(node) {
 		flag = gozk.FlagContainer
+	}
+	if err := s.loadSharedACL(ctx, z, node); err != nil {
+		return err
 	}
 	err := z.create(ctx, node, flag, s.aclOf(node))
 	if errors.Is(err, gozk.ErrNoNode) && node != "/" {

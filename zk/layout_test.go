@@ -101,11 +101,11 @@ func FuzzNode(f *testing.F) {
 	s := &store{opts: Options{Root: "/root"}}
 	f.Fuzz(func(t *testing.T, element, name string, owner int64, data []byte) {
 		for _, space := range []string{driver.SpaceLock, driver.SpaceRegister} {
-			queues := queuesOf([]string{element}, space, driver.Scope{Space: space, Prefix: true})
+			queues := s.queuesIn(s.spaceFolder(space), []string{element}, driver.Scope{Space: space, Prefix: true})
 			if len(queues) == 0 {
 				continue
 			}
-			q := queues[0]
+			q := queues[0].Queue
 			dir, err := s.dir(q)
 			require.NoError(t, err)
 			require.Equal(t, s.spacePath(space)+"/"+element, dir)

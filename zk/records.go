@@ -53,7 +53,7 @@ func (s *store) forEachShard(ctx context.Context, z *zkSession, scope driver.Sco
 }
 
 // listRecords returns the records in a prefix scope.
-func (s *store) listRecords(ctx context.Context, z *zkSession, scope driver.Scope) (queues []driver.Queue, err error) {
+func (s *store) listRecords(ctx context.Context, z *zkSession, scope driver.Scope) (queues []queueNode, err error) {
 	object, prefix, _ := strings.Cut(scope.Name, driver.PartSeparator)
 	var mu sync.Mutex
 	err = s.forEachShard(ctx, z, scope, func(ctx context.Context, shard string) error {
@@ -63,7 +63,7 @@ func (s *store) listRecords(ctx context.Context, z *zkSession, scope driver.Scop
 		for _, hash := range list.Names {
 			name := object + driver.PartSeparator + hash
 			if dir, _ := s.recordDir(name); dir == shard+"/"+hash && strings.HasPrefix(hash, prefix) { // skips foreign nodes
-				queues = append(queues, driver.Queue{Space: scope.Space, Name: name})
+				queues = append(queues, queueNode{driver.Queue{Space: scope.Space, Name: name}, dir})
 			}
 		}
 		return err

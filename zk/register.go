@@ -22,15 +22,20 @@ const presentNode = "present"
 
 // Swap implements driver.Store. One transaction deletes the old value's node and creates the new one. If the session
 // ends before the reply arrives, the outcome is unknown, and the caller can read it in the next session.
-func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (entry driver.Entry, err error) {
+func (s *store) Swap(ctx context.Context, old driver.Entry, value []byte) (driver.Entry, error) {
 	dir, err := s.dir(old.Queue)
 	if err != nil {
 		return driver.Entry{}, err
 	}
+	return s.swapOrMove(ctx, dir, old, value)
+}
+
+// swapIn replaces the value in the node from with one in the node to. They differ only for a flat register; see flat.go.
+func (s *store) swapIn(ctx context.Context, from, to string, old driver.Entry, value []byte) (entry driver.Entry, err error) {
 	err = s.withConnectTimeout(ctx, func(ctx context.Context) error {
-		z, err := s.prepareSwap(ctx, dir, old.ID == "" && value != nil)
+		z, err := s.prepareSwap(ctx, to, (old.ID == "" || from != to) && value != nil)
 		if err == nil {
-			entry, err = s.swap(ctx, z, dir, old, value)
+			entry, err = s.swap(ctx, z, from, to, old, value)
 		}
 		return asInterrupted(err)
 	})
@@ -58,9 +63,13 @@ func (s *store) prepareSwap(ctx context.Context, dir string, first bool) (z *zkS
 
 // swap needs no sync, because the leader evaluates the transaction. After a conflict, a read in the same session sees
 // the write that caused it.
-func (s *store) swap(ctx context.Context, z *zkSession, dir string, old driver.Entry, value []byte) (driver.Entry, error) {
+func (s *store) swap(ctx context.Context, z *zkSession, dir, to string, old driver.Entry, value []byte) (driver.Entry, error) {
 	name := newName(valueMarker) + "0000000000"
 	ops := s.swapOps(dir, old.ID, name, value)
+	if to != dir && value != nil { // the new value comes first, so that a recursive watch never finds the register empty
+		ops = s.swapOps(to, "", name, value)
+		ops = slices.Insert(ops, len(ops)-1, s.swapOps(dir, old.ID, "", nil)...)
+	}
 	var stat *gozk.Stat
 	var err error
 	unpin := z.pin(ctx)

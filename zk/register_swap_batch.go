@@ -3,6 +3,7 @@ package zk
 import (
 	"context"
 	"errors"
+	"path"
 	"slices"
 
 	gozk "github.com/go-zookeeper/zk"
@@ -20,8 +21,9 @@ const maxSwapAttempts = 3
 // A batchedSwap is a member of SwapBatch.
 type batchedSwap struct {
 	dir     string
-	ops     []any // the first creates the container
-	bytes   int   // of ops
+	flatDir string // "" if the register cannot be flat
+	ops     []any  // the first creates the container
+	bytes   int    // of ops
 	hasDir  bool
 	matches bool
 }
@@ -33,7 +35,7 @@ func (s *store) SwapBatch(ctx context.Context, swaps []batch.Swap) (applied []bo
 		return nil, errors.ErrUnsupported
 	}
 	swaps = batch.Ascending(swaps)
-	members, err := s.encodeSwaps(swaps)
+	members, err := s.encodeSwaps(ctx, swaps)
 	if err != nil {
 		return nil, err
 	}
@@ -52,16 +54,20 @@ func (s *store) SwapBatch(ctx context.Context, swaps []batch.Swap) (applied []bo
 }
 
 // encodeSwaps returns the operations for as many swaps as any request can have.
-func (s *store) encodeSwaps(swaps []batch.Swap) (members []batchedSwap, _ error) {
+func (s *store) encodeSwaps(ctx context.Context, swaps []batch.Swap) (members []batchedSwap, _ error) {
 	for size := 0; len(members) < len(swaps) && size < s.requestLimit.most(); {
 		swap := swaps[len(members)]
 		dir, err := s.dir(swap.Old.Queue)
 		if err != nil {
 			return nil, err
 		}
+		flatDir, err := s.flatDir(ctx, swap.Old.Queue)
+		if err != nil {
+			return nil, err
+		}
 		container := &gozk.CreateRequest{Path: dir, Acl: s.aclOf(dir), Flags: gozk.FlagContainer}
 		ops := append([]any{container}, s.swapOps(dir, swap.Old.ID, newName(valueMarker)+"0000000000", swap.Value)...)
-		m := batchedSwap{dir: dir, ops: ops, bytes: wire.Size(ops)}
+		m := batchedSwap{dir: dir, flatDir: flatDir, ops: ops, bytes: wire.Size(ops)}
 		members, size = append(members, m), size+m.bytes
 	}
 	return members, nil
@@ -106,7 +112,7 @@ func (s *store) swapBatchOnce(ctx context.Context, swaps []batch.Swap, members [
 	return applied, z.checkReply(err)
 }
 
-// listBatch returns a prefix of members, with the state of their registers. It ends before a member that is damaged or doesn't fit
+// listBatch returns a prefix of members, with the state of their registers. It ends before a member that is damaged, flat or doesn't fit
 // into the request or a quota, and is empty while the session has no pipeline.
 func (s *store) listBatch(ctx context.Context, z *zkSession, swaps []batch.Swap, members []batchedSwap) ([]batchedSwap, error) {
 	members, err := s.fitRequest(ctx, z, members)
@@ -114,21 +120,32 @@ func (s *store) listBatch(ctx context.Context, z *zkSession, swaps []batch.Swap,
 	if err != nil || len(members) == 0 || p == nil {
 		return nil, err
 	}
-	space := s.spacePath(driver.SpaceItem)
 	// Without the sync, a lagging server could list an item that a worker has finished, and a new one with its ID would be skipped.
-	sync, parent, quotas, listings := wire.Sync(z.root), wire.Get(space), quotaRequests(space), make([]*wire.Request, len(members))
+	sync, quotas := wire.Sync(z.root), quotaRequests(s.spacePath(driver.SpaceItem))
+	requests, parents := append([]*wire.Request{sync}, quotas...), map[string]*wire.Request{}
+	listings, flat := make([]*wire.Request, len(members)), make([]*wire.Request, len(members))
 	for i, m := range members {
+		if parent := path.Dir(m.dir); parents[parent] == nil {
+			parents[parent] = wire.Get(parent)
+			requests = append(requests, parents[parent])
+		}
+		if m.flatDir != "" {
+			flat[i] = wire.Children(m.flatDir)
+			requests = append(requests, flat[i])
+		}
 		listings[i] = wire.Children(m.dir)
 	}
-	if err := z.await(ctx, p.Send(&z.conn.calls, slices.Concat([]*wire.Request{sync, parent}, quotas, listings)...)); err != nil {
+	if err := z.await(ctx, p.Send(&z.conn.calls, append(requests, listings...)...)); err != nil {
 		return nil, err
 	}
 	if _, err := sync.Path(); err != nil {
 		return nil, z.checkReply(err)
 	}
-	if _, err := parent.Node(); errors.Is(err, gozk.ErrNoNode) {
-		if err := s.makeNode(ctx, z, space, gozk.FlagPersistent); err != nil {
-			return nil, err
+	for parent, request := range parents {
+		if _, err := request.Node(); errors.Is(err, gozk.ErrNoNode) {
+			if err := s.makeNode(ctx, z, parent, gozk.FlagPersistent); err != nil {
+				return nil, err
+			}
 		}
 	}
 	room := readHeadroom(quotas)
@@ -142,11 +159,17 @@ func (s *store) listBatch(ctx context.Context, z *zkSession, swaps []batch.Swap,
 		switch fits := !members[i].matches || room.takeSwap(swaps[i]); {
 		case !fits && i == 0:
 			return nil, wire.QuotaExceeded
-		case !fits, !intact:
+		case !fits, !intact, flat[i] != nil && !isEmpty(flat[i]):
 			return members[:i], nil
 		}
 	}
 	return members, nil
+}
+
+// isEmpty reports whether a listing has found that its node has no children.
+func isEmpty(listing *wire.Request) bool {
+	list, err := listing.Listing()
+	return ignoreNoNode(err) == nil && len(list.Names) == 0
 }
 
 // fitRequest returns the longest prefix of members that the server accepts in one request. It may be empty.

@@ -80,7 +80,7 @@ func testBatchWithLostReply(t *testing.T, s *zkserver.Server) {
 
 func testBatchWithDamagedRegister(t *testing.T, s *zkserver.Server) {
 	root, admin := rootFor(t), connectTo(t, s)
-	dir := func(id string) string { return root + "/item/" + driver.Escape("work"+driver.PartSeparator+id) }
+	dir := func(id string) string { return groupDir(root, "work") + "/" + driver.Escape("work"+driver.PartSeparator+id) }
 	createAll(t, admin, nil, dir("0002")+"/"+presentNode)
 	q := puttest.Queue(t, dial(t, urlFor(s, root), nil))
 	puttest.Add(t, q, puttest.Items(5, "old", false))
@@ -99,7 +99,7 @@ func testBatchUnderQuota(t *testing.T, s *zkserver.Server) {
 		require.Zero(t, counts[recipes.PutUnknown])
 		require.Positive(t, counts[recipes.PutAdded])
 		require.LessOrEqual(t, counts[recipes.PutAdded], most)
-		containers, _, err := connectTo(t, s).Children(root + "/item")
+		containers, _, err := connectTo(t, s).Children(groupDir(root, "work"))
 		require.NoError(t, err)
 		require.Len(t, containers, 1+counts[recipes.PutAdded])
 	}

@@ -50,6 +50,7 @@ type store struct {
 	clock           serverClock
 	versions        versionLog
 	presence        presenceCache
+	flat            flatState
 	sharedACL       atomic.Pointer[[]gozk.ACL]            // nil until it is needed; see acl_shared.go
 	spaceACLs       atomic.Pointer[map[string][]gozk.ACL] // nil unless the client has the default ACL; see acl_space.go
 }

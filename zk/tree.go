@@ -32,7 +32,6 @@ const (
 // change. It is therefore enough to reread a node if an event for it was applied since its last read request.
 type treeWatcher struct {
 	*treeCache
-	store *store
 	side  *sideConn
 	root  string // the watched node
 	inbox *eventInbox
@@ -42,9 +41,10 @@ type treeWatcher struct {
 }
 
 func newTreeWatcher(s *store, side *sideConn, scope driver.Scope, sink func(driver.Event)) *treeWatcher {
-	cache := newTreeCache(s.opts.Root, scope, sink)
+	cache := newTreeCache(s, scope, sink)
+	root, _ := s.folderOf(scope.Space, scope.Name)
 	return &treeWatcher{
-		treeCache: cache, store: s, side: side, root: s.spacePath(scope.Space),
+		treeCache: cache, side: side, root: root.path,
 		inbox:    &eventInbox{wants: cache.mayContain, wake: make(chan struct{}, 1)},
 		listings: newBatchReader(side.conn), values: newBatchReader(side.conn), nextList: map[string]time.Time{},
 	}
@@ -136,32 +136,51 @@ func (t *treeWatcher) relist(ctx context.Context) error {
 		spaces = top[0].Names
 	}
 	now := time.Now()
-	var due, paths []string
-	for _, space := range spaces {
-		if !now.Before(t.nextList[space]) {
-			due, paths = append(due, space), append(paths, t.store.spacePath(space))
-		}
-	}
-	found, err := t.listings.list(ctx, paths...)
-	if err = cmp.Or(err, firstError(found)); err != nil {
-		return err
-	}
 	dirs := map[string]bool{}
 	for dir, q := range t.queues { // finds deleted queues
 		if !now.Before(t.nextList[q.queue.Space]) {
 			dirs[dir] = true
 		}
 	}
-	for i, space := range found {
-		t.nextList[due[i]] = now.Add(time.Duration(len(space.Names)) * relistDelayPerNode)
-		for _, element := range space.Names {
-			dir := space.Path + "/" + element
-			if _, ok := t.parseDir(dir); ok {
-				dirs[dir] = true
+	folders, err := t.findFolders(ctx, slices.DeleteFunc(spaces, func(space string) bool { return now.Before(t.nextList[space]) }))
+	if err != nil {
+		return err
+	}
+	found, err := t.listings.list(ctx, pathsOf(folders)...)
+	if err = cmp.Or(err, firstError(found)); err != nil {
+		return err
+	}
+	sizes := map[string]int{}
+	for i, f := range folders {
+		sizes[f.space] += len(found[i].Names)
+		t.nextList[f.space] = now.Add(time.Duration(sizes[f.space]) * relistDelayPerNode)
+		queues := t.store.queuesIn(f, found[i].Names, t.scope)
+		if len(queues) > 0 && len(f.path) < len(t.root) { // a group's watch does not cover flat nodes
+			t.root = f.path
+			if err := t.side.conn.Watch(ctx, t.root); err != nil {
+				return err
 			}
+		}
+		for _, q := range queues {
+			dirs[q.dir] = true
 		}
 	}
 	return t.relistQueues(ctx, slices.Collect(maps.Keys(dirs)))
+}
+
+// findFolders returns the folders of spaces that can have queues in scope.
+func (t *treeWatcher) findFolders(ctx context.Context, spaces []string) (folders []folder, _ error) {
+	for _, space := range spaces {
+		groups, err := t.store.findGroups(t.scope, space, func(node string) ([]string, error) {
+			found, err := t.listings.list(ctx, node)
+			return found[0].Names, cmp.Or(err, firstError(found))
+		})
+		if err != nil {
+			return nil, err
+		}
+		folders = append(append(folders, t.store.spaceFolder(space)), groups...)
+	}
+	return folders, nil
 }
 
 // relistQueues lists the queues at dirs, and reconciles the cache with them.

@@ -2,6 +2,7 @@ package zk
 
 import (
 	"cmp"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +15,7 @@ import (
 // A treeCache tracks which entries a treeWatcher has reported, and which it must read or report next. It keeps a value
 // only until the sink has received it. The cost of an event does not depend on the size of the cache.
 type treeCache struct {
+	store      *store
 	prefix     string // the store's root and a slash
 	namePrefix string // how the node of every queue in scope begins
 	scope      driver.Scope
@@ -58,8 +60,8 @@ type deferral struct {
 	due   time.Time
 }
 
-func newTreeCache(root string, scope driver.Scope, sink func(driver.Event)) *treeCache {
-	c := &treeCache{prefix: root + "/", scope: scope, sink: sink, queues: map[string]*treeQueue{}}
+func newTreeCache(s *store, scope driver.Scope, sink func(driver.Event)) *treeCache {
+	c := &treeCache{store: s, prefix: s.opts.Root + "/", scope: scope, sink: sink, queues: map[string]*treeQueue{}}
 	if strings.Trim(scope.Name, ".") != "" { // a name of only dots is escaped differently from its extensions
 		c.namePrefix = driver.Escape(scope.Name)
 	}
@@ -68,21 +70,27 @@ func newTreeCache(root string, scope driver.Scope, sink func(driver.Event)) *tre
 
 // mayContain reports false for most paths that are out of scope. Unlike the other methods, it is safe for concurrent
 // use.
-func (c *treeCache) mayContain(path string) bool {
-	space, rest, _ := strings.Cut(strings.TrimPrefix(path, c.prefix), "/")
+func (c *treeCache) mayContain(node string) bool {
+	space, rest, _ := strings.Cut(strings.TrimPrefix(node, c.prefix), "/")
+	if inGroup, ok := strings.CutPrefix(rest, groupsNode+"/"); ok {
+		_, rest, _ = strings.Cut(inGroup, "/")
+	}
 	return (c.scope.Space == "" || space == c.scope.Space) && strings.HasPrefix(rest, c.namePrefix)
 }
 
 // parseDir returns the queue at dir. It reports false if dir is not the path of a queue in scope.
 func (c *treeCache) parseDir(dir string) (driver.Queue, bool) {
 	below, ok := strings.CutPrefix(dir, c.prefix)
-	space, element, nested := strings.Cut(below, "/")
-	if !ok || !nested || !strings.HasPrefix(element, c.namePrefix) {
+	space, _, nested := strings.Cut(below, "/")
+	if !ok || !nested {
 		return driver.Queue{}, false
 	}
-	name, err := driver.Unescape(element) // rejects a slash
-	q := driver.Queue{Space: space, Name: name}
-	return q, err == nil && c.scope.Has(q)
+	f, element := folder{space, path.Dir(dir)}, path.Base(dir)
+	queues := c.store.queuesIn(f, []string{element}, c.scope)
+	if len(queues) == 0 {
+		return driver.Queue{}, false
+	}
+	return queues[0].Queue, true
 }
 
 // queueFor returns the queue at dir, adding it if necessary. It returns nil unless name is an entry of a queue in scope.

@@ -45,7 +45,7 @@ func TestTreeCacheSchedulesReads(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var got []driver.EventType
-			c := newTreeCache("/root", test.scope, func(ev driver.Event) { got = append(got, ev.Type) })
+			c := newTreeCache(&store{opts: Options{Root: "/root"}}, test.scope, func(ev driver.Event) { got = append(got, ev.Type) })
 			now := time.Now()
 			apply := func(events string) {
 				for ev := range strings.FieldsSeq(events) {
@@ -95,12 +95,18 @@ func TestTreeCacheFiltersByName(t *testing.T) {
 	for _, prefix := range append(names, "", "ü"[:1]) {
 		for _, space := range []string{"", driver.SpaceItem, driver.SpaceLock} {
 			scope := driver.Scope{Space: space, Name: prefix, Prefix: true}
-			c := newTreeCache("/root", scope, nil)
+			c := newTreeCache(&store{opts: Options{Root: "/root"}}, scope, nil)
 			for _, name := range names {
-				dir := fmt.Sprint("/root/item/", driver.Escape(name))
-				_, inScope := c.parseDir(dir)
-				require.Equal(t, scope.Has(driver.Queue{Space: driver.SpaceItem, Name: name}), inScope, "%q in %+v", name, scope)
-				require.True(t, !inScope || c.mayContain(dir+"/node"), "%q in %+v", name, scope)
+				q := driver.Queue{Space: driver.SpaceItem, Name: name}
+				grouped, err := c.store.dir(q)
+				require.NoError(t, err)
+				for _, dir := range []string{grouped, fmt.Sprint("/root/item/", driver.Escape(name))} {
+					_, inScope := c.parseDir(dir)
+					require.Equal(t, scope.Has(q), inScope, "%q in %+v", dir, scope)
+					require.True(t, !inScope || c.mayContain(dir+"/node"), "%q in %+v", dir, scope)
+				}
+				_, inScope := c.parseDir("/root/item/!/other/" + driver.Escape(name))
+				require.False(t, inScope, "%q in another queue's group", name)
 			}
 		}
 	}

@@ -48,7 +48,7 @@ func (s *store) watch(ctx context.Context, scope driver.Scope, last *lastSynced,
 			}
 			err = s.watchTree(ctx, scope, last, sink)
 		}
-		if !s.fallsBack(s.spacePath(scope.Space), err) {
+		if watched, _ := s.folderOf(scope.Space, scope.Name); !s.fallsBack(watched.path, err) {
 			return err
 		}
 	}

@@ -105,8 +105,8 @@ func testOneWriterWins(t *testing.T, server Server) {
 func (f *fixture) newItem() (item driver.Entry, claims driver.Queue) {
 	item, claims = f.swap(f.register("a"), "new"), f.register("a").Queue
 	claims.Space = driver.SpaceClaim
-	// On ZooKeeper, Claim declines until Enter has created the space.
-	other, _, err := f.rival.session.Enter(f.ctx, driver.Queue{Space: claims.Space, Name: "other"}, []byte("{}"))
+	// On ZooKeeper, Claim declines until Enter has created the parent of the claims.
+	other, _, err := f.rival.session.Enter(f.ctx, driver.Queue{Space: claims.Space, Name: claims.Name + "-other"}, []byte("{}"))
 	require.NoError(f.t, err)
 	f.leave(f.rival, other)
 	return item, claims
