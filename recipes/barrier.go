@@ -63,7 +63,7 @@ func (b *Barrier) Lift(ctx context.Context) error {
 	if err != nil && !errors.Is(err, ErrConflict) { // after a conflict, another client has lifted or removed it
 		return err
 	}
-	b.state.client.pruneMarkers(ctx, driver.SpaceBarrier, &b.state.client.barriersPruned)
+	b.state.client.pruneMarkers(ctx, driver.SpaceBarrier, barrierState{Lifted: true}, &b.state.client.barriersPruned)
 	return nil
 }
 

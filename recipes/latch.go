@@ -213,8 +213,8 @@ func (l *Latch) Wait(ctx context.Context) error {
 	return status.gaveUp("still closed")
 }
 
-// Remove removes an open latch so that its name can be reused. Its waiters still succeed. Remove also lists the latches, at most
-// once per hour.
+// Remove removes an open latch so that its name can be reused. Its waiters still succeed. About once per hour, one client's
+// Remove also lists all latches.
 //
 // Remove returns nil if the latch does not exist and [ErrConflict] if it is still closed. Other errors are
 // those of [Register.CompareAndSwap].
@@ -231,6 +231,6 @@ func (l *Latch) Remove(ctx context.Context) error {
 	if _, err := v.Swap(ctx, marker); err != nil {
 		return err
 	}
-	l.state.client.pruneMarkers(ctx, driver.SpaceLatch, &l.state.client.latchesPruned)
+	l.state.client.pruneMarkers(ctx, driver.SpaceLatch, marker, &l.state.client.latchesPruned)
 	return nil
 }

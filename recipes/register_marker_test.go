@@ -160,7 +160,7 @@ func TestMarkersAreHiddenAndPruned(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, objects)
 		require.NoError(t, m.barrier(m.operator, "set").Set(ctx))
-		for i, want := range []int{3, 3} { // the second lift prunes the marker of "a"
+		for i, want := range []int{4, 4} { // one marker records the search, and the second lift prunes that of "a"
 			time.Sleep(13 * time.Hour)
 			b := m.barrier(m.operator, fmt.Sprint(i))
 			require.NoError(t, errors.Join(b.Set(ctx), b.Lift(ctx)))
@@ -168,6 +168,26 @@ func TestMarkersAreHiddenAndPruned(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, stored, want)
 		}
+	})
+}
+
+func TestClientsTakeTurnsToPruneMarkers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, ctx := newMarkerTest(t), t.Context()
+		lift := func(c *recipes.Client, name string) int {
+			b := m.barrier(c, name)
+			require.NoError(t, errors.Join(b.Set(ctx), b.Lift(ctx)))
+			stored, err := m.store.List(ctx, driver.Scope{Space: driver.SpaceBarrier, Name: "a"})
+			require.NoError(t, err)
+			return len(stored)
+		}
+		lift(m.operator, "a")
+		time.Sleep(23*time.Hour + 50*time.Minute)
+		require.Equal(t, 1, lift(m.operator, "b"))
+		time.Sleep(20 * time.Minute)
+		require.Equal(t, 1, lift(m.waiter, "c"), "the operator has just searched")
+		time.Sleep(time.Hour)
+		require.Zero(t, lift(m.waiter, "d"))
 	})
 }
 
