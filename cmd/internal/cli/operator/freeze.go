@@ -185,8 +185,13 @@ func reportQueue(ctx context.Context, env *cmdutil.Env, c *backend.Conn, name st
 
 // reportRunningJobs names the covered jobs that have a run in progress. An idle job holds its lock too.
 func reportRunningJobs(ctx context.Context, env *cmdutil.Env, c *backend.Conn, f recipes.Freeze) {
-	prefix, _ := f.Prefix()
-	jobs, err := c.Recipes.Objects(ctx, recipes.Filter{Kinds: []recipes.Kind{recipes.KindJob}, Prefix: prefix})
+	filter := recipes.Filter{Kinds: []recipes.Kind{recipes.KindJob}}
+	if prefix, ok := f.Prefix(); ok {
+		filter.Prefix = prefix
+	} else {
+		filter.Name = f.Target
+	}
+	jobs, err := c.Recipes.Objects(ctx, filter)
 	if err != nil {
 		env.Logf("warning: cannot check for running jobs: %v", err)
 	}
