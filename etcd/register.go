@@ -3,6 +3,8 @@ package etcd
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -85,4 +87,38 @@ func (s *store) swapOnce(ctx context.Context, old driver.Entry, value []byte) (d
 		Queue: old.Queue, ID: registerID, Revision: revision, Version: revision, Value: value,
 		Handle: &handle{key: key, created: resp.Header.Revision},
 	}, nil
+}
+
+// DeleteBatch implements driver.BatchDeleter with one nested transaction per register.
+func (s *store) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool, error) {
+	registers := make([]driver.Queue, len(old))
+	for i, e := range old {
+		registers[i] = e.Queue
+	}
+	tombstones, sweeps := s.tombstoneOps(registers...)
+	ctx, cancel := s.attemptContext(ctx)
+	defer cancel()
+	deleted := make([]bool, len(old))
+	guarded := slices.ContainsFunc(registers, func(q driver.Queue) bool { return !q.IsDisposable() })
+	resp, err := commitWithTombstones(guarded, func(with bool) (*clientv3.TxnResponse, error) {
+		ops := make([]clientv3.Op, len(old))
+		for i, e := range old {
+			key := s.prefix(e.Queue) + registerID
+			unchanged := clientv3.Compare(clientv3.ModRevision(key), "=", int64(e.Version))
+			writes := append([]clientv3.Op{clientv3.OpDelete(key)}, optional(with, tombstones[i])...)
+			ops[i] = clientv3.OpTxn([]clientv3.Cmp{unchanged}, writes, nil)
+		}
+		return s.api().Txn(ctx).Then(append(ops, optional(with, sweeps)...)...).Commit()
+	})
+	switch {
+	case isAny(err, rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge): // the server's limits are below the defaults
+		return deleted, fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	case err != nil:
+		return deleted, s.mapError(err)
+	}
+	s.observeRevision(resp.Header.Revision)
+	for i, r := range resp.Responses[:len(old)] {
+		deleted[i] = r.GetResponseTxn().GetSucceeded()
+	}
+	return deleted, nil
 }

@@ -54,5 +54,5 @@ func (l *txnLimit) lower(err error, sent txnSize) bool {
 // isOversized reports whether etcd, or gRPC on either side, rejected a request because of its size.
 func isOversized(err error) bool {
 	return isAny(err, rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge) ||
-		grpcCode(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "message larger than max")
+		grpcCode(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "send message larger than max")
 }

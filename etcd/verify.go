@@ -1,8 +1,8 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -99,23 +99,8 @@ func (s *session) sharedScope(e driver.Entry) string {
 	return s.store.scopePrefix(driver.Scope{Space: e.Queue.Space, Raw: e.Queue.Raw, Prefix: true})
 }
 
-// readGone reads the entries in as few linearizable transactions as the server allows.
-func (s *session) readGone(ctx context.Context, own []driver.Entry) (gone []bool, _ error) {
-	for len(gone) < len(own) {
-		members := own[len(gone):min(len(gone)+max(s.store.txnLimit.get().ops, 1), len(own))]
-		switch results, err := s.readTogether(ctx, members); {
-		case len(members) > 1 && errors.Is(err, rpctypes.ErrTooManyOps): // reads are exempt from --max-request-bytes
-			s.store.txnLimit.lower(err, txnSize{ops: len(members)})
-		case err != nil:
-			return nil, err
-		default:
-			gone = append(gone, results...)
-		}
-	}
-	return gone, nil
-}
-
-func (s *session) readTogether(ctx context.Context, own []driver.Entry) ([]bool, error) {
+// readGone reads the entries in one linearizable transaction.
+func (s *session) readGone(ctx context.Context, own []driver.Entry) ([]bool, error) {
 	ops := make([]clientv3.Op, len(own))
 	for i, e := range own {
 		ops[i] = clientv3.OpGet(e.Handle.(*handle).key, clientv3.WithKeysOnly())
@@ -125,6 +110,11 @@ func (s *session) readTogether(ctx context.Context, own []driver.Entry) ([]bool,
 	cancel()
 	if isAny(err, rpctypes.ErrNoSpace) {
 		resp, err = s.store.readEach(ctx, ops...)
+	}
+	if half := len(own) / 2; half > 0 && isAny(err, rpctypes.ErrTooManyOps) { // the server's limit is below the default
+		front, frontErr := s.readGone(ctx, own[:half])
+		back, backErr := s.readGone(ctx, own[half:])
+		return append(front, back...), cmp.Or(frontErr, backErr)
 	}
 	if err != nil {
 		return nil, s.store.mapError(err)
