@@ -206,41 +206,56 @@ func (w *nodeWatcher) awaitNode(ctx context.Context, node string) (*watch, error
 // queue's node is deleted.
 func (w *nodeWatcher) watchQueue(ctx context.Context, r *queueReader) {
 	defer r.close()
-	for postponed := false; ; {
+	var listing *watch                // of the latest listing
+	var listedAt, sideRetry time.Time // the latter is when to use followLongQueue again
+	for postponed := false; ctx.Err() == nil; {
 		entries, changed, err := r.read(ctx)
+		if changed != nil {
+			listing, listedAt = changed, time.Now()
+		}
 		gone := errors.Is(err, gozk.ErrNoNode)
 		postponed = gone && !postponed && w.zk.conn.transport == nil && !w.scope.Lazy
 		switch {
 		case !gone || w.scope.Prefix:
 		case postponed:
-			gone, changed, err = false, timerWatch(existsWatchDelay), nil
+			gone, listing, err = false, timerWatch(existsWatchDelay), nil
 		default:
 			gone = false
-			changed, err = w.awaitNode(ctx, r.dir)
+			listing, err = w.awaitNode(ctx, r.dir)
 		}
 		denied := errors.Is(err, driver.ErrDenied) && mayOmit(w.scope, r.queue.Space)
 		if err != nil && !gone && !denied {
 			w.fail(err)
 			return
 		}
-		select {
-		case w.updates <- queueUpdate{r.queue, r.dir, entries, gone}:
-		case <-ctx.Done():
-			return
-		}
-		if gone {
+		if !w.report(ctx, queueUpdate{r.queue, r.dir, entries, gone}) || gone {
 			return
 		}
 		r.forgetValues()
-		if denied {
+		switch {
+		case denied:
 			r.close() // the sink has dropped the entries, and will need their values again
 			retry.Sleep(ctx, retry.Jitter(deniedRetryInterval))
-			continue
+		case !w.scope.Prefix && w.store.userConn == nil && isLongQueue(entries) && time.Now().After(sideRetry):
+			if w.followLongQueue(ctx, r) != nil {
+				sideRetry = time.Now().Add(relistInterval)
+			}
+		default:
+			listing.wait(ctx, w.zk.recheck(), r.fired)
+			retry.Sleep(ctx, retry.Jitter(minListInterval))
+			if listing.ctx.Err() == nil && time.Since(listedAt) < recheckInterval {
+				r.listed = entryNames(entries) // only a value has changed, as it does when a detached waiter is renewed
+			}
 		}
-		changed.wait(ctx, w.zk.recheck(), r.fired)
-		if ctx.Err() != nil {
-			return
-		}
-		retry.Sleep(ctx, retry.Jitter(minListInterval))
+	}
+}
+
+// report sends a worker's update. It returns false if ctx is done first.
+func (w *nodeWatcher) report(ctx context.Context, u queueUpdate) bool {
+	select {
+	case w.updates <- u:
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
