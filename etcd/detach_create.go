@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -15,6 +16,10 @@ import (
 // CreateEntry implements detach.Creator. The entry's session never exists. Its ID is not that of the entry's lease, so that
 // every version of isDetached recognizes the entry.
 func (s *store) CreateEntry(ctx context.Context, r detach.Creation) (driver.Entry, error) {
+	conditions := s.creationConditions(r)
+	if r.Quiet != (driver.Queue{}) && time.Now().After(r.QuietFrom) { // only now, because the conditions have the latest revision
+		return driver.Entry{}, detach.ErrLate
+	}
 	s.clock.prefetch()
 	e := driver.Entry{Queue: r.Queue}
 	var lease entryLease
@@ -32,7 +37,7 @@ func (s *store) CreateEntry(ctx context.Context, r detach.Creation) (driver.Entr
 	// As in Claim, the conditions are nested, so that a request that fails them uses up the deduplication key too.
 	writer := newSession(s, lease.id, r.TTL)
 	defer writer.stop()
-	resp, err := writer.commitOnce(ctx, key, []clientv3.Op{clientv3.OpTxn(s.creationConditions(r), writes, nil)})
+	resp, err := writer.commitOnce(ctx, key, []clientv3.Op{clientv3.OpTxn(conditions, writes, nil)})
 	if err != nil {
 		return s.abandonCreation(ctx, e, lease.id, err)
 	}
@@ -57,10 +62,18 @@ func (s *store) creationConditions(r detach.Creation) []clientv3.Cmp {
 		clientv3.Compare(clientv3.CreateRevision(s.tailKey(r.Queue)), "=", 0),
 		clientv3.Compare(clientv3.CreateRevision(s.prefix(r.Queue)), "=", 0).WithPrefix(),
 	}
-	if r.Guard.Queue == (driver.Queue{}) {
-		return conditions
+	for _, guard := range r.Guards {
+		if guard.Queue != (driver.Queue{}) {
+			conditions = append(conditions, clientv3.Compare(clientv3.ModRevision(s.prefix(guard.Queue)+registerID), "=", int64(guard.Version)))
+		}
 	}
-	return append(conditions, clientv3.Compare(clientv3.ModRevision(s.prefix(r.Guard.Queue)+registerID), "=", int64(r.Guard.Version)))
+	if r.Vacant != (driver.Queue{}) {
+		conditions = append(conditions, clientv3.Compare(clientv3.CreateRevision(s.prefix(r.Vacant)), "=", 0).WithPrefix())
+	}
+	if r.Quiet != (driver.Queue{}) {
+		conditions = append(conditions, clientv3.Compare(clientv3.ModRevision(s.prefix(r.Quiet)+registerID), "<", s.seen.Load()+1))
+	}
+	return conditions
 }
 
 // abandonCreation cleans up after commitOnce has failed with cause, and returns the results of CreateEntry.
@@ -76,7 +89,7 @@ func (s *store) abandonCreation(ctx context.Context, e driver.Entry, lease clien
 		return e, cause
 	}
 	s.revokeUnused(lease)
-	if isAny(cause, driver.ErrSessionOver, rpctypes.ErrPermissionDenied) { // the user may lack permission only for the guard
+	if isAny(cause, driver.ErrSessionOver, rpctypes.ErrPermissionDenied) { // the user may lack permission only for a condition
 		return driver.Entry{}, driver.ErrOccupied
 	}
 	return driver.Entry{}, cause

@@ -57,13 +57,36 @@ func TestCreateEntry(t *testing.T) {
 		},
 		"Guard": func(t *testing.T, d *bareDriver, _ *etcdtest.Server) {
 			r := creation()
-			r.Guard.Queue = jobRegister
-			written, err := d.store.Swap(d.ctx, r.Guard, []byte("{}"))
+			r.Guards = []driver.Entry{{}, {Queue: jobRegister}}
+			written, err := d.store.Swap(d.ctx, r.Guards[1], []byte("{}"))
 			require.NoError(t, err)
 			d.requireOccupied(r)
-			r.Guard = written
+			r.Guards[1] = written
 			e, err := d.creator().CreateEntry(d.ctx, r)
 			require.NoError(t, err)
+			d.requireCreated(e)
+		},
+		"Vacant": func(t *testing.T, d *bareDriver, _ *etcdtest.Server) {
+			d.enter()
+			r := creation()
+			r.Queue.Name, r.Vacant = "other", jobQueue
+			d.requireOccupied(r)
+			r.Vacant.Space = driver.SpaceWait
+			_, err := d.creator().CreateEntry(d.ctx, r)
+			require.NoError(t, err)
+		},
+		"Quiet": func(t *testing.T, d *bareDriver, _ *etcdtest.Server) {
+			r := creation()
+			r.Quiet = jobRegister
+			_, err := d.creator().CreateEntry(d.ctx, r)
+			require.ErrorIs(t, err, detach.ErrLate)
+			d.requireSent()
+
+			r.QuietFrom = time.Now().Add(time.Hour)
+			d.inject(methodGrant, after(func() { put(t, d.admin, d.root+"/item/job/value", "{}") }))
+			d.requireOccupied(r)
+			e, err := d.creator().CreateEntry(d.ctx, r)
+			require.NoError(t, err, "the write is earlier than this call")
 			d.requireCreated(e)
 		},
 		"Restored": func(t *testing.T, d *bareDriver, _ *etcdtest.Server) {
@@ -121,7 +144,7 @@ func testCreateEntryPermissions(t *testing.T, addr string) {
 	defer func() { require.NoError(t, d.store.Close()) }()
 
 	readOnly, guarded := creation(), creation()
-	readOnly.Queue.Name, guarded.Guard.Queue = "other", jobRegister
+	readOnly.Queue.Name, guarded.Guards = "other", []driver.Entry{{Queue: jobRegister}}
 	d.requireOccupied(readOnly)
 	d.requireOccupied(guarded)
 	e := d.create()

@@ -79,11 +79,16 @@ func (c *Client) AcquireAnyDetached(ctx context.Context, names []string, d time.
 	}) {
 		return hold, fmt.Errorf("lock %q: %w", names[0], ErrDeadlock)
 	}
-	acquire := func() { hold, err = holds.acquireQueued(ctx, r) }
-	if wait := detach.WaitOf(ctx); wait != nil {
-		acquire = func() { hold, err = holds.resume(ctx, r, wait) }
+	acquire := holds.acquireQueued
+	r.wait = detach.WaitOf(ctx)
+	if r.wait != nil {
+		r.Try, acquire = true, holds.resume
 	}
-	if !c.runInline(acquire) {
+	r.canceled = holds.newCancellationCheck(ctx, r)
+	if r.canceled != nil && (r.wait == nil || r.wait.Poll.IsZero()) {
+		defer r.canceled.beginIfSlow(ctx)()
+	}
+	if !c.runInline(func() { hold, err = acquire(ctx, r) }) {
 		return hold, ErrClosed
 	}
 	return hold, err

@@ -39,8 +39,8 @@ type detachedRequest struct {
 
 	slot     *sessionSlot // provides the sessions for the wait; nil for a lease client
 	seenFree bool         // the queues were empty when the call last read them
-	// earlierCancellations is the total of the cancellations before the wait, or nil if it was not read.
-	earlierCancellations *uint64
+	canceled *cancellationCheck
+	wait     *detach.Wait // nil unless the call is part of a wait that spans calls
 }
 
 func (s detachedHolds) newRequest(names []string, d time.Duration, opts *DetachedOptions) (*detachedRequest, error) {
@@ -82,11 +82,16 @@ func (l *lockable) makeDetachable(r *detachedRequest) {
 	l.mutexMode.meta = l.newTemplate(KindMutex, "", permitInfo{})
 }
 
-func (r *detachedRequest) lock(ctx context.Context, lock Locker[*Hold]) (*Hold, error) {
-	if r.Try {
-		return lock.TryLock(ctx)
+func (s detachedHolds) lock(ctx context.Context, r *detachedRequest, lock Locker[*Hold]) (*Hold, error) {
+	if !r.Try {
+		return lock.Lock(ctx)
 	}
-	return lock.Lock(ctx)
+	if r.wait != nil {
+		if err := s.checkUncontended(ctx, r); err != nil {
+			return nil, err
+		}
+	}
+	return lock.TryLock(ctx)
 }
 
 // acquireQueued is acquire for a client with wait queues.
@@ -97,7 +102,7 @@ func (s detachedHolds) acquireQueued(ctx context.Context, r *detachedRequest) (h
 		l.makeDetachable(r)
 		l.sessions = r.slot
 		if r.ID != "" {
-			l.checkCanceled = func(ctx context.Context) error { return s.checkCanceled(ctx, r, errEntryRemoved) }
+			l.checkCanceled = func(ctx context.Context) error { return r.canceled.explain(ctx, errEntryRemoved) }
 		}
 		return &l, err
 	}
@@ -164,7 +169,7 @@ func (s detachedHolds) acquire(ctx context.Context, r *detachedRequest, newMutex
 	if r.ID != "" {
 		return s.acquireUnlessCanceled(ctx, r, lock)
 	}
-	h, err := r.lock(ctx, lock)
+	h, err := s.lock(ctx, r, lock)
 	if err != nil {
 		return DetachedHold{}, err
 	}

@@ -1,6 +1,7 @@
 package recipes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,9 +17,9 @@ import (
 // their hold, and evicts those that still wait. Use it in a cleanup step, which needs no key.
 //
 // It returns the names of the locks that it released, and the number of waiters that it evicted. It is idempotent,
-// and retries and fails as [Client.ReleaseDetached] does. A waiter that is paused or disconnected fails with
-// [LostBroken] once it recovers, even if its session has expired by then. It misses a later call with the ID, and one that
-// is in no wait queue because it has just given way to another call with its ID.
+// and retries and fails as [Client.ReleaseDetached] does. Success is final: an earlier call that is stalled, paused or disconnected
+// fails with [LostBroken] once it recovers. A later call with the ID starts over, as can one that started up to 100 ms earlier.
+// If the backend refuses to record the ID, CancelDetached still releases what it finds, but returns the error.
 func (c *Client) CancelDetached(ctx context.Context, id string, names ...string) (released []string, evicted int, err error) {
 	return c.detachedHolds().cancel(ctx, id, names)
 }
@@ -32,48 +33,54 @@ func (s detachedHolds) cancel(ctx context.Context, id string, names []string) (r
 	if err := s.checkLookup(id, names); err != nil {
 		return nil, 0, err
 	}
-	waiters := map[string]bool{} // by waiterOf
-	for backoff, first := (retry.Backoff{}), true; ; first = false {
-		holds, others, err := s.collect(ctx, id, names)
-		if first && err == nil && (len(holds) == 0 || len(others) > 0) { // an unlisted waiter may have lost its session
-			s.recordCancellation(ctx, id, names, len(others) > 0)
+	x := &idSearch{holds: s, id: id, names: names}
+	waiters := map[string]bool{} // by session, because the waiter of a pool has several entries
+	for backoff := (retry.Backoff{}); ; backoff.Wait(ctx) {
+		recordErr := s.recordCancellation(ctx, id, names)
+		holds, err := s.evictAll(ctx, x, waiters)
+		if err == nil { // only now, because a waiter would get the lock
+			var more []string
+			more, err = s.releaseAll(ctx, holds)
+			released = append(released, more...)
 		}
-		switch {
-		case err != nil:
-			return nil, len(waiters), err
-		case len(others) == 0: // only now, because a waiter would get the lock
-			released, err = s.releaseAll(ctx, holds)
-			return released, len(waiters), err
+		if err != nil || !Retryable(recordErr) || errors.Is(recordErr, driver.ErrRefused) || ctx.Err() != nil {
+			return released, len(waiters), cmp.Or(err, recordErr)
 		}
-		if err := s.evict(ctx, id, others); err != nil && !Retryable(err) {
-			return nil, len(waiters), err
+	}
+}
+
+// evictAll evicts the waiters that x finds, adds them to evicted, and returns the remaining holds.
+func (s detachedHolds) evictAll(ctx context.Context, x *idSearch, evicted map[string]bool) ([]DetachedHold, error) {
+	for backoff := (retry.Backoff{}); ; {
+		holds, others, err := x.find(ctx)
+		if err != nil || len(others) == 0 {
+			return holds, err
 		}
+		var owned []driver.Entry // by a process, which reads notices
 		for _, e := range others {
-			waiters[waiterOf(e)] = true
+			if !isDetachedWaiter(e) {
+				owned, evicted[e.Session] = append(owned, e), true
+				continue
+			}
+			result, err := s.withdrawWithRetries(ctx, e) // if it has just become a hold, the next search finds that
+			if err != nil {
+				return nil, fmt.Errorf("withdraw the waiter of lock %q: %w", e.Queue.Name, err)
+			}
+			if result == waiterRemoved {
+				evicted[""] = true // all detached waiters with one ID are the same
+			}
+			x.withdrawn = append(x.withdrawn, e.ID)
+		}
+		if len(owned) == 0 {
+			continue
+		}
+		if err := s.evict(ctx, x.id, owned); err != nil && !Retryable(err) {
+			return nil, err
 		}
 		if retry.Sleep(ctx, backoff.Next()) != nil {
-			return nil, len(waiters), fmt.Errorf("evict the waiter of lock %q: %w", others[0].Queue.Name, mapError(ctx.Err()))
+			return nil, fmt.Errorf("evict the waiter of lock %q: %w", owned[0].Queue.Name, mapError(ctx.Err()))
 		}
 	}
-}
-
-// waiterOf identifies the waiter that e belongs to. The waiter of a pool has several entries in one session, and all detached
-// waiters with one ID are the same.
-func waiterOf(e driver.Entry) string {
-	if isDetachedWaiter(e) {
-		return ""
-	}
-	return e.Session
-}
-
-// withdrawAll withdraws detached waiters. If one has just become a hold, the caller's next listing finds that.
-func (s detachedHolds) withdrawAll(ctx context.Context, entries []driver.Entry) error {
-	for _, e := range entries {
-		if _, err := s.withdrawWithRetries(ctx, e); err != nil {
-			return fmt.Errorf("withdraw the waiter of lock %q: %w", e.Queue.Name, err)
-		}
-	}
-	return nil
 }
 
 // releaseAll returns the names of the locks that it has released. It looks for no further holds, because a release can take a
@@ -91,37 +98,6 @@ func (s detachedHolds) releaseAll(ctx context.Context, holds []DetachedHold) (re
 	return released, nil
 }
 
-// collect returns the detached holds with the given ID, and the other entries that have it.
-func (s detachedHolds) collect(ctx context.Context, id string, names []string) (holds []DetachedHold, others []driver.Entry, err error) {
-	for _, name := range names {
-		scopes := waiterScopes(name)
-		scopes = append(scopes, scopes[0])
-		if s.queues == nil { // a waiter can move from either place to the other
-			scopes = scopes[:1]
-		}
-		for _, scope := range scopes {
-			entries, err := s.list(ctx, scope)
-			if err != nil {
-				return nil, nil, err
-			}
-			for _, e := range entries {
-				if readEntry(e).HoldID() != id {
-					continue
-				}
-				if err := checkCaller(ctx, e); err != nil {
-					return nil, nil, err
-				}
-				if hold, ok := s.holdWithID(e, id); ok {
-					holds = append(holds, hold)
-				} else if !slices.ContainsFunc(others, func(o driver.Entry) bool { return o.ID == e.ID }) {
-					others = append(others, e)
-				}
-			}
-		}
-	}
-	return holds, others, nil
-}
-
 // evict breaks entries concurrently, because a dead owner delays each break. A lease client only waits, because all that it
 // can see is a hold that is about to be detached or to expire.
 func (s detachedHolds) evict(ctx context.Context, id string, entries []driver.Entry) error {
@@ -131,7 +107,7 @@ func (s detachedHolds) evict(ctx context.Context, id string, entries []driver.En
 	// One notice ends a waiter's whole wait. Its other entries need no audit entry of their own.
 	byWaiter := map[string][]driver.Entry{}
 	for _, e := range entries {
-		byWaiter[waiterOf(e)] = append(byWaiter[waiterOf(e)], e)
+		byWaiter[e.Session] = append(byWaiter[e.Session], e)
 	}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
@@ -149,9 +125,6 @@ func (s detachedHolds) evict(ctx context.Context, id string, entries []driver.En
 }
 
 func (s detachedHolds) evictWaiter(ctx context.Context, id string, entries []driver.Entry) error {
-	if isDetachedWaiter(entries[0]) { // no owner reads a notice
-		return s.withdrawAll(ctx, entries)
-	}
 	first := readEntry(entries[0])
 	if w, _ := readWaitRecord(entries[0]); entries[0].Queue.Space == driver.SpaceWait {
 		first.frozen = w.Frozen

@@ -27,7 +27,14 @@ func (s detachedHolds) acquireFree(ctx context.Context, r *detachedRequest, l *l
 	defer cancel()
 	created := &createdHold{ttl: r.duration}
 	qe := &queueEntry{lock: l, session: newSession(s.client, created, time.Now())}
-	err := s.create(limited, qe, created)
+	err := s.create(limited, r, qe, created)
+	if errors.Is(err, ErrLost) { // the ID was canceled
+		return DetachedHold{}, err
+	}
+	if err == nil && r.isOverdue() {
+		_ = s.client.store.finder.RemoveIdle(limited, qe.stored) // it fails if a twin has reused the hold
+		return DetachedHold{}, errOverdue
+	}
 	// Even a full store can reuse a hold or report its holder, and a wait with an ID outlasts an outage.
 	if err != nil && (qe.stored.ID == "" && limited.Err() == nil || r.ID != "" && !r.Try && ctx.Err() == nil) {
 		return DetachedHold{}, driver.ErrOccupied
@@ -53,7 +60,7 @@ func (s detachedHolds) acquireFree(ctx context.Context, r *detachedRequest, l *l
 
 // create sets qe.stored if the entry may exist. The entry is a detached hold from the start, so admission comes first. The store
 // then checks that the freezes on which that was based have not changed.
-func (s detachedHolds) create(ctx context.Context, qe *queueEntry, created *createdHold) error {
+func (s detachedHolds) create(ctx context.Context, r *detachedRequest, qe *queueEntry, created *createdHold) error {
 	c, l := s.client, qe.lock
 	c.prefetchFreezes()
 	if c.recentLocks.mayBeHeld(l.name) { // a failed creation costs three commits
@@ -65,7 +72,7 @@ func (s detachedHolds) create(ctx context.Context, qe *queueEntry, created *crea
 		return err
 	}
 	freezes := c.freezes.latest.Load()
-	if freezes.table.find(l.freezeKey()) != nil {
+	if freezes.table.find(l.freezeKey()) != nil || r.isOverdue() {
 		return driver.ErrOccupied
 	}
 	created.sent = time.Now()
@@ -74,14 +81,38 @@ func (s detachedHolds) create(ctx context.Context, qe *queueEntry, created *crea
 	meta.Duration, created.expires = created.ttl.Milliseconds(), meta.Expires
 	value, err := meta.encode()
 	if err == nil {
-		qe.stored, err = c.store.creator.CreateEntry(ctx, detach.Creation{
-			Queue: l.queue, Mark: l.mark, Value: value, TTL: withDrift(created.ttl), Guard: freezes.stored,
+		qe.stored, err = s.sendCreation(ctx, r, detach.Creation{
+			Queue: l.queue, Mark: l.mark, Value: value, TTL: withDrift(created.ttl), Guards: []driver.Entry{freezes.stored},
 		})
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrLost) {
 		return fmt.Errorf("%s: %w", l.describe(), c.mapError(withContextError(ctx, err)))
 	}
-	return nil
+	return err
+}
+
+// sendCreation makes the creation fail if it would overtake a parked waiter, or if it arrives after a cancellation of its ID.
+func (s detachedHolds) sendCreation(ctx context.Context, r *detachedRequest, creation detach.Creation) (driver.Entry, error) {
+	creator := s.client.store.creator
+	if r.wait != nil {
+		creation.Vacant = driver.Queue{Space: driver.SpaceWait, Name: creation.Queue.Name}
+	}
+	if r.canceled == nil {
+		return creator.CreateEntry(ctx, creation)
+	}
+	if fresh := r.canceled.start.Add(freshCall); time.Now().Before(fresh) {
+		unread := creation
+		unread.Quiet, unread.QuietFrom = cancellationRegister(s.client, r.ID).queue, fresh
+		if e, err := creator.CreateEntry(ctx, unread); !errors.Is(err, detach.ErrLate) {
+			return e, err
+		}
+	}
+	guard, err := r.canceled.guard(ctx)
+	if err != nil {
+		return driver.Entry{}, err
+	}
+	creation.Guards = append(creation.Guards, guard)
+	return creator.CreateEntry(ctx, creation)
 }
 
 // recentLockAge is how long a client assumes that a lock is still held after a request for it.

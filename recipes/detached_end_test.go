@@ -87,6 +87,7 @@ func TestBreakOfAWaiterSealsTheHoldThatFollows(t *testing.T) {
 func TestCancelWaitsForTheWorkOfAPoolWaiterThatWins(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		f.store.Filter = func(space string, _ driver.Event) bool { return space != driver.SpaceInbox }
+		f.store.Always("List", driver.SpaceCanceled, hookstore.Fail(driver.ErrDenied)) // as if it had checked just before the cancellation
 		acquireX(f, time.Hour, nil)
 		blocker := noError(f.other.AcquireDetached(f.Context(), "y", time.Hour, nil))
 		step := locktest.Async(f.Context(), func(ctx context.Context) (*recipes.Hold, error) {

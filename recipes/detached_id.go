@@ -112,13 +112,13 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock
 			return hold, err
 		}
 		if !r.seenFree && !r.Try {
-			s.skipEarlierCancellations(ctx, r)
+			r.canceled.begin(ctx, true)
 		}
 		waitCtx, stop := s.abortOnTwin(ctx, r)
-		h, err := r.lock(waitCtx, lock)
+		h, err := s.lock(waitCtx, r, lock)
 		stop()
 		if err == nil {
-			if err = s.checkTwins(ctx, r, h); err == nil {
+			if err = s.checkGrant(ctx, r, h); err == nil {
 				hold, err := s.detachOrRelease(ctx, h, r.duration)
 				evictions++
 				if !mayBeEviction(err) || evictions == enterAttempts || ctx.Err() != nil {
@@ -142,6 +142,17 @@ func (s detachedHolds) acquireOnce(ctx context.Context, r *detachedRequest, lock
 	}
 }
 
+// checkGrant returns nil if the caller may detach h.
+func (s detachedHolds) checkGrant(ctx context.Context, r *detachedRequest, h *Hold) error {
+	if err := s.checkTwins(ctx, r, h); err != nil {
+		return err
+	}
+	if r.isOverdue() {
+		return errOverdue
+	}
+	return r.canceled.confirm(ctx)
+}
+
 // twinPollInterval is how often a waiter checks one of its locks for a twin. Watches would make each waiter of a pool read
 // every entry of every member. The waiters of a client share the reads, because a server can have thousands.
 const twinPollInterval = time.Second
@@ -153,7 +164,7 @@ func (s detachedHolds) abortOnTwin(ctx context.Context, r *detachedRequest) (_ c
 	stopPolls := lifetime.Repeat(ctx, twinPollInterval, func(ctx context.Context) (time.Duration, bool) { // the caller has just checked
 		name := r.names[polls%len(r.names)]
 		polls++
-		front, _ := readRecent(ctx, c, &c.shared.fronts, name, twinPollInterval/2, func(ctx context.Context) ([]driver.Entry, error) {
+		front, _ := readRecent(ctx, c, &c.shared.listings, name, twinPollInterval/2, func(ctx context.Context) ([]driver.Entry, error) {
 			return c.list(ctx, frontOf(name)) // the wait itself reports errors
 		})
 		if len(front) > 0 {
@@ -215,15 +226,15 @@ func mayBeEviction(err error) bool {
 }
 
 // checkEvictedByTwin returns nil if the caller may try again after the given loss. That requires a twin, because the entry may
-// also have been detached and then released by CancelDetached, which records no cancellation for a hold.
+// also have been detached and then released.
 func (s detachedHolds) checkEvictedByTwin(ctx context.Context, r *detachedRequest, lost error) error {
 	limited, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
 	defer cancel()
-	holds, waiters, _ := s.collect(limited, r.ID, r.names) // after an error, the loss is reported
+	holds, waiters, _ := (&idSearch{holds: s, id: r.ID, names: r.names}).find(limited) // after an error, the loss is reported
 	if len(holds)+len(waiters) > 0 {
 		lost = nil
 	}
-	return cmp.Or(s.checkCanceled(ctx, r, errEntryRemoved), lost)
+	return cmp.Or(r.canceled.explain(ctx, errEntryRemoved), lost)
 }
 
 // awaitTwin reports whether a twin has detached a hold or given up a lock. It waits briefly for one that is about to.

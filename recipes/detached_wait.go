@@ -49,20 +49,20 @@ type detachedWait struct {
 	keepAt   time.Time    // when entry needs its next renewal
 	unseen   bool         // this call has created entry, and no view has shown it yet
 	replaced string       // the entry that this call has moved the waiter from
-	leaving  *queuedEntry // the old entry of a move, until confirmMove succeeds
+	entered  bool         // this call has created an entry, and must check that no cancellation has missed it
 	outdated bool         // the next step must not rely on the mirror
 	blocked  bool         // the call has waited, so its caller may have left
+	timely   string       // the last entry that the call has found before it was overdue
 }
 
 // resume is acquireQueued for a call with a detach.Wait.
-func (s detachedHolds) resume(ctx context.Context, r *detachedRequest, wait *detach.Wait) (DetachedHold, error) {
+func (s detachedHolds) resume(ctx context.Context, r *detachedRequest) (DetachedHold, error) {
 	l, err := s.client.newLockable(r.names[0], &MutexOptions{Label: r.Label})
 	if err != nil {
 		return DetachedHold{}, err
 	}
 	l.makeDetachable(r)
-	r.Try = true
-	w := &detachedWait{Wait: wait, holds: s, request: r, lock: &l}
+	w := &detachedWait{Wait: r.wait, holds: s, request: r, lock: &l}
 	defer func() {
 		for _, f := range w.cleanup {
 			f()
@@ -119,9 +119,13 @@ func (w *detachedWait) step(ctx context.Context) (DetachedHold, error) {
 		if !c.waitMirrors.knows(w.lock.name, w.request.ID) {
 			limited, cancel := context.WithTimeout(ctx, 2*stepTimeout) // it may have to open a session first
 			defer cancel()
-			if hold, err := w.holds.acquireQueued(limited, new(*w.request)); !errors.Is(err, ErrHeld) {
+			hold, err := w.holds.acquireQueued(limited, new(*w.request))
+			if !errors.Is(err, ErrHeld) && (!errors.Is(err, errOverdue) || !time.Now().Before(w.Until)) {
 				return hold, err
 			}
+		}
+		if w.Poll.IsZero() { // a poll ends too soon to gain from it
+			w.request.canceled.begin(ctx, true)
 		}
 		var release, unsubscribe func()
 		w.mirror, release = c.waitMirrors.open(c, w.lock.name)
@@ -150,11 +154,14 @@ func (w *detachedWait) advance(ctx context.Context) (none DetachedHold, _ error)
 		}
 	}
 	e := w.chooseEntry()
+	if e != nil && !w.request.isOverdue() {
+		w.timely = e.ID
+	}
 	if e != nil && !e.isHold() {
 		if err := w.keep(ctx, e); err != nil { // first, because the mirror may show an entry that is gone
 			return none, err
 		}
-		if err := w.confirmMove(ctx, e); err != nil { // an earlier step may have failed during a move
+		if err := w.confirmEntry(ctx); err != nil { // an earlier step may have failed before this check
 			return none, err
 		}
 	}
@@ -166,6 +173,8 @@ func (w *detachedWait) advance(ctx context.Context) (none DetachedHold, _ error)
 	switch {
 	case e == nil:
 		return none, w.arrive(ctx)
+	case e.isHold() && w.mustPause(e):
+		return none, errReady
 	case e.isHold():
 		return w.reuse(ctx)
 	case e != w.view.front && e != w.view.firstParked:
@@ -180,13 +189,26 @@ func (w *detachedWait) advance(ctx context.Context) (none DetachedHold, _ error)
 		return none, w.move(ctx, e, f, withdrawnForFreeze)
 	case e.isParked():
 		return none, w.move(ctx, e, nil, notWithdrawn)
-	case w.mustPause():
+	case w.view.senior.outranks(e):
+		return none, w.move(ctx, e, cmp.Or(w.view.senior.record.Frozen, &Freeze{Target: w.lock.name}), withdrawnForFreeze)
+	case w.mustPause(e):
 		return none, errReady
 	}
 	return w.grant(ctx, e)
 }
 
-func (w *detachedWait) mustPause() bool { return w.blocked && !w.Poll.IsZero() }
+// mustPause reports whether only the caller's next poll may acquire the lock with e.
+func (w *detachedWait) mustPause(e *queuedEntry) bool {
+	return !w.Poll.IsZero() && (w.blocked || e.ID != w.timely)
+}
+
+// isOverdue reports whether the call is a poll that should have ended. Its caller may have acquired and released the lock through
+// another server by now, so the call must not start over.
+func (r *detachedRequest) isOverdue() bool {
+	return r.wait != nil && !r.wait.Poll.IsZero() && !time.Now().Before(r.wait.Poll)
+}
+
+var errOverdue = fmt.Errorf("%w: the poll took too long to acquire the lock", ErrUnavailable)
 
 // refreshView sets w.view. Whenever the mirror lacks an entry that it should have, the store decides.
 func (w *detachedWait) refreshView(ctx context.Context) error {
@@ -217,7 +239,8 @@ func (w *detachedWait) refreshView(ctx context.Context) error {
 }
 
 // chooseEntry returns the entry that stands for the ID, or nil. Concurrent calls can create duplicates, of which the first counts.
-// A call can also end while it moves a waiter to or from the parked ones, and then the newer entry counts.
+// A call can also end while it moves a waiter to or from the parked ones, and then the newer entry counts. A delayed
+// copy of a move must not cost the waiter its rank.
 func (w *detachedWait) chooseEntry() *queuedEntry {
 	var queued, parked *queuedEntry
 	for _, e := range w.view.own {
@@ -225,6 +248,7 @@ func (w *detachedWait) chooseEntry() *queuedEntry {
 		case e.isHold():
 			return e
 		case e.ID == w.replaced:
+		case slices.ContainsFunc(w.view.own, func(other *queuedEntry) bool { return other.ID != w.replaced && other.outranks(e) }):
 		case e.isParked():
 			parked = cmp.Or(parked, e)
 		case e.record.withdrawal() == notWithdrawn:
@@ -260,7 +284,7 @@ func (w *detachedWait) explainAbsence(ctx context.Context) error {
 		return nil
 	}
 	var lapsed error = &LostError{Name: name, Reason: LostSession}
-	return cmp.Or(w.holds.checkCanceled(ctx, w.request, lapsed), lapsed)
+	return cmp.Or(w.request.canceled.explain(ctx, lapsed), lapsed)
 }
 
 // arrive creates the waiter. Like parkOnArrival, it parks unless that would overtake waiters that are still in the queue.
@@ -275,36 +299,62 @@ func (w *detachedWait) arrive(ctx context.Context) error {
 	if !time.Now().Before(w.Until) && (f != nil || w.view.front != nil) { // the waiter would be withdrawn at once
 		return errBlocked
 	}
+	if f != nil && !w.view.hasWaiters { // the mirror may lack them
+		queue, err := w.holds.client.reader.List(ctx, w.lock.scope())
+		if err != nil {
+			return err
+		}
+		w.view.hasWaiters = newWaitView("", newQueuedEntries(queue), nil).hasWaiters
+	}
 	if w.view.hasWaiters {
 		f = nil
 	}
-	return cmp.Or(w.enter(ctx, f), errBlocked)
+	return cmp.Or(w.enter(ctx, f, 0), errBlocked)
 }
 
 // enter creates an entry at the end of the queue or, if f is not nil, of the parked waiters.
-func (w *detachedWait) enter(ctx context.Context, f *Freeze) error {
+func (w *detachedWait) enter(ctx context.Context, f *Freeze, rank uint64) error {
 	meta, _ := decodeMeta(w.lock.mutexMode.meta.encode(w.Since))
 	q, start := w.lock.queue, time.Now()
 	if f != nil {
 		q.Space = driver.SpaceWait
 	}
-	e, err := w.holds.enterWaiter(ctx, q, w.lock.mark, waitRecord{entryMeta: meta, Frozen: f, Ordered: f != nil})
-	if err == nil {
-		w.entry, w.keepAt, w.unseen = newQueuedEntry(e), start.Add(keepInterval), true
+	e, err := w.holds.enterWaiter(ctx, q, w.lock.mark, waitRecord{entryMeta: meta, Frozen: f, Ordered: f != nil, Rank: rank})
+	w.entered = true
+	if err != nil {
+		return err
+	}
+	w.entry, w.keepAt, w.unseen = newQueuedEntry(e), start.Add(keepInterval), true
+	return w.confirmEntry(ctx)
+}
+
+// confirmEntry withdraws a new entry if the ID was canceled before the entry existed. Only a loss is final.
+func (w *detachedWait) confirmEntry(ctx context.Context) error {
+	if w.entered {
+		if err := w.confirm(ctx); err != nil {
+			return err
+		}
+	}
+	w.entered = false
+	w.request.canceled.queued.Store(true)
+	return nil
+}
+
+// confirm withdraws the waiter if its ID was canceled.
+func (w *detachedWait) confirm(ctx context.Context) error {
+	err := w.request.canceled.confirm(ctx)
+	if errors.Is(err, ErrLost) {
+		_, _ = w.holds.withdrawWaiter(ctx, w.entry.Entry, withdrawnByCaller) // otherwise, it lapses
 	}
 	return err
 }
 
 // move replaces old with a new entry; see enter. It removes old last, so that the waiter behind cannot overtake.
 func (w *detachedWait) move(ctx context.Context, old *queuedEntry, f *Freeze, why withdrawal) error {
-	w.leaving = old
-	if err := w.enter(ctx, f); err != nil {
+	if err := w.enter(ctx, f, old.rank()); err != nil {
 		return err
 	}
 	w.replaced = old.ID
-	if err := w.confirmMove(ctx, w.entry); err != nil {
-		return err
-	}
 	_, err := w.holds.withdrawWaiter(ctx, old.Entry, why)
 	return cmp.Or(err, errBlocked)
 }
@@ -337,6 +387,12 @@ func (w *detachedWait) grant(ctx context.Context, waiter *queuedEntry) (none Det
 		return none, cmp.Or(err, errOutdated)
 	}
 	e := front[0]
+	if err := w.checkSeniority(ctx, waiter); err != nil {
+		return none, err
+	}
+	if err := w.confirm(ctx); err != nil {
+		return none, err
+	}
 	if admitter != nil {
 		if e, err = admitter.JoinWaiter(ctx, e); err == nil && admitter.Server() != waiter.record.Server { // see driver.FailoverDetector
 			return none, w.move(ctx, waiter, nil, withdrawnByCaller)
@@ -367,9 +423,6 @@ func (w *detachedWait) grant(ctx context.Context, waiter *queuedEntry) (none Det
 
 // reuse returns the hold that another call has acquired for the ID.
 func (w *detachedWait) reuse(ctx context.Context) (DetachedHold, error) {
-	if w.mustPause() {
-		return DetachedHold{}, errReady
-	}
 	switch hold, err := w.holds.reuse(ctx, w.request); {
 	case errors.Is(err, ErrLost) && !errors.Is(err, detach.ErrBrokenID):
 		return hold, errOutdated
@@ -388,13 +441,13 @@ func (w *detachedWait) giveUp(ctx context.Context) bool {
 	c := w.holds.client
 	limited, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	granted, err := w.holds.withdrawWithRetries(limited, w.entry.Entry)
+	result, err := w.holds.withdrawWithRetries(limited, w.entry.Entry)
 	if err != nil && ctx.Err() == nil {
 		c.warn(ctx, slog.LevelWarn, "cannot leave the wait queue",
 			fmt.Errorf("%s: a waiter that has timed out stays in the wait queue for up to %v: %w", w.lock.describe(), detach.WaiterTTL, err))
 	}
-	w.outdated = granted
-	return !granted
+	w.outdated = result == waiterGranted
+	return !w.outdated
 }
 
 // heldError names the holder, if the mirror knows it.

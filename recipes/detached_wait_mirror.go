@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockctl/lockctl/internal/detach"
@@ -31,6 +32,13 @@ func newQueuedEntry(e driver.Entry) *queuedEntry {
 	return &queuedEntry{e, record}
 }
 
+func newQueuedEntries(entries []driver.Entry) (decoded []*queuedEntry) {
+	for _, e := range entries {
+		decoded = append(decoded, newQueuedEntry(e))
+	}
+	return decoded
+}
+
 func (e *queuedEntry) isParked() bool { return e.Queue.Space == driver.SpaceWait }
 func (e *queuedEntry) isHold() bool   { return !e.record.Expires.IsZero() }
 
@@ -47,7 +55,8 @@ type waitView struct {
 	own         []*queuedEntry // the ID's detached hold and waiters, in order: first those in the queue, and then the parked ones
 	front       *queuedEntry   // nil if the queue is empty
 	firstParked *queuedEntry   // nil if no waiter is parked
-	hasWaiters  bool           // the queue has more than one entry
+	senior      *queuedEntry   // the waiter of another ID that first parked before all others, or nil
+	hasWaiters  bool           // the queue has an entry that does not hold the lock
 	removed     string         // the entry of a waiter with the ID that has recently ended, or ""
 }
 
@@ -56,11 +65,13 @@ func newWaitView(id string, queue, records []*queuedEntry) (v waitView) {
 		for _, e := range entries {
 			if e.record.HoldID == id && (e.record.isWaiter() || e.isHold()) {
 				v.own = append(v.own, e)
+			} else if e.record.HoldID != id && e.outranks(v.senior) {
+				v.senior = e
 			}
 		}
 	}
 	if len(queue) > 0 {
-		v.front, v.hasWaiters = queue[0], len(queue) > 1
+		v.front, v.hasWaiters = queue[0], len(queue) > 1 || queue[0].record.isWaiter()
 	}
 	if i := slices.IndexFunc(records, func(e *queuedEntry) bool { return e.record.Ordered }); i >= 0 {
 		v.firstParked = records[i]
@@ -76,9 +87,7 @@ func (s detachedHolds) listWaitView(ctx context.Context, name, id string) (waitV
 		if err != nil {
 			return waitView{}, err
 		}
-		for _, e := range entries {
-			lists[i] = append(lists[i], newQueuedEntry(e))
-		}
+		lists[i] = newQueuedEntries(entries)
 	}
 	return newWaitView(id, lists[0], lists[1]), nil
 }
@@ -96,6 +105,8 @@ type waitMirror struct {
 	stop   context.CancelFunc
 	status *watchStatus // of the wait queue's watch
 
+	confirmedFront atomic.Pointer[string] // the ID of an entry that the store has reported as first; see detachedHolds.readFront
+
 	// Guarded by waitMirrors.mu.
 	users int
 	idle  *time.Timer // ends the mirror; nil while it has users
@@ -106,6 +117,7 @@ type waitMirror struct {
 	calls         map[string][]chan struct{}
 	removed       map[string]removedWaiter // by hold ID
 	pruned        time.Time
+	moved         time.Time // when a waiter may last have left the front of either list for the other
 }
 
 type removedWaiter struct {
@@ -113,11 +125,16 @@ type removedWaiter struct {
 	at    time.Time
 }
 
+// find returns the mirror of a lock, or nil. It may end at any time.
+func (ms *waitMirrors) find(name string) *waitMirror {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	return ms.byName[name]
+}
+
 // knows reports whether a mirror has seen a waiter or a hold with the given ID, and it has not ended long ago.
 func (ms *waitMirrors) knows(name, id string) bool {
-	ms.mu.Lock()
-	m := ms.byName[name]
-	ms.mu.Unlock()
+	m := ms.find(name)
 	if m == nil {
 		return false
 	}
@@ -215,6 +232,9 @@ func (m *waitMirror) remove(list *queuedList, id string) {
 	list.Remove(id)
 	m.noteRemoval(e)
 	m.wake(e.record.HoldID)
+	if i == 0 && e.record.isWaiter() {
+		m.moved = time.Now()
+	}
 	if i == 0 && list.Len() > 0 {
 		m.wake(list.Entries()[0].record.HoldID)
 	}
@@ -229,7 +249,7 @@ func (m *waitMirror) replace(list **queuedList, next *queuedList) {
 			}
 		}
 	}
-	*list = next
+	*list, m.moved = next, time.Now()
 }
 
 // noteRemoval lets the next call for a waiter find out whether it was evicted. The caller must hold m.mu.
@@ -292,6 +312,14 @@ func (m *waitMirror) isLatest(id string, changed chan struct{}) bool {
 	return slices.Index(m.calls[id], changed) == len(m.calls[id])-1
 }
 
+// mayLackAMove reports whether a waiter may be in neither list, because the watches have reported only half of its move.
+func (m *waitMirror) mayLackAMove() bool {
+	m.mu.Lock()
+	moved := m.moved
+	m.mu.Unlock()
+	return time.Since(moved) < mirrorSettleTime || !m.status.isCurrent()
+}
+
 func (m *waitMirror) failure() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -318,4 +346,25 @@ func (m *waitMirror) current(id string) (v waitView) {
 		v.removed = r.entry
 	}
 	return v
+}
+
+// withID returns the entries of any kind that have an ID, and the number of all entries. That is 0 unless the mirror is current.
+func (m *waitMirror) withID(id string) (found []driver.Entry, total int) {
+	if m == nil || !m.status.isCurrent() {
+		return nil, 0
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.queue == nil || m.parked == nil || m.err != nil {
+		return nil, 0
+	}
+	for _, list := range []*queuedList{m.queue, m.parked} {
+		total += list.Len()
+		for _, e := range list.Entries() {
+			if e.record.HoldID == id {
+				found = append(found, e.Entry)
+			}
+		}
+	}
+	return found, total
 }

@@ -216,7 +216,12 @@ func (s detachedHolds) settleWaiter(ctx context.Context, e driver.Entry, ttl tim
 		if err == nil {
 			err = s.queues.Extend(ctx, e, value, ttl, settleSequence)
 		}
-		if written = err == nil; written || errors.Is(err, driver.ErrConflict) {
+		written = err == nil
+		switch {
+		case written && s.client.store.finder == nil:
+			e.Value = value
+			e, err = s.rereadIfFirst(ctx, e)
+		case written, errors.Is(err, driver.ErrConflict):
 			e, err = s.reread(ctx, e)
 		}
 		if err != nil {
@@ -225,29 +230,62 @@ func (s detachedHolds) settleWaiter(ctx context.Context, e driver.Entry, ttl tim
 	}
 }
 
-// withdrawWaiter removes a waiter, unless it has become a hold, which it reports.
-func (s detachedHolds) withdrawWaiter(ctx context.Context, e driver.Entry, why withdrawal) (granted bool, err error) {
+// rereadIfFirst is reread for an entry that this call has settled, where reread would list the whole queue. Only the first entry
+// can be a hold, so any other has been withdrawn.
+func (s detachedHolds) rereadIfFirst(ctx context.Context, e driver.Entry) (driver.Entry, error) {
+	front, err := s.client.store.List(ctx, frontOf(e.Queue.Name))
+	switch {
+	case err != nil:
+		return e, err
+	case len(front) > 0 && front[0].ID == e.ID:
+		return front[0], nil
+	case len(front) == 0 || front[0].Revision > e.Revision:
+		return e, driver.ErrGone
+	}
+	return e, nil
+}
+
+// A withdrawalResult is what has become of a waiter.
+type withdrawalResult int
+
+const (
+	waiterRemoved withdrawalResult = iota
+	waiterGone                     // it had already ended
+	waiterGranted                  // it has become a hold, which stays
+)
+
+// withdrawWaiter removes a waiter, unless it has become a hold.
+func (s detachedHolds) withdrawWaiter(ctx context.Context, e driver.Entry, why withdrawal) (_ withdrawalResult, err error) {
+	written := false
 	if e.Queue.Space == driver.SpaceLock {
 		var settled *queuedEntry
-		settled, _, err = s.settleWaiter(ctx, e, MinDetachedDuration, func(meta *entryMeta) { meta.setWithdrawal(why) })
+		settled, written, err = s.settleWaiter(ctx, e, MinDetachedDuration, func(meta *entryMeta) { meta.setWithdrawal(why) })
 		if err == nil && settled.isHold() {
-			return true, nil
+			return waiterGranted, nil
 		}
 	}
 	if err == nil {
 		err = s.queues.Remove(ctx, e)
 	}
-	if errors.Is(err, driver.ErrGone) {
-		return false, nil
+	switch {
+	case !errors.Is(err, driver.ErrGone):
+		return waiterRemoved, err
+	case written: // a call for the waiter has seen that, and removed the entry
+		return waiterRemoved, nil
 	}
-	return false, err
+	return waiterGone, nil
 }
 
 // withdrawWithRetries is like withdrawWaiter, for a caller that leaves.
-func (s detachedHolds) withdrawWithRetries(ctx context.Context, e driver.Entry) (granted bool, _ error) {
+func (s detachedHolds) withdrawWithRetries(ctx context.Context, e driver.Entry) (result withdrawalResult, _ error) {
+	unconfirmed := false
 	err := s.retry(ctx, func(ctx context.Context) (err error) {
-		granted, err = s.withdrawWaiter(ctx, e, withdrawnByCaller)
+		result, err = s.withdrawWaiter(ctx, e, withdrawnByCaller)
+		unconfirmed = unconfirmed || err != nil
 		return err
 	})
-	return granted, err
+	if unconfirmed && result == waiterGone { // an earlier attempt may have removed it
+		result = waiterRemoved
+	}
+	return result, err
 }

@@ -146,6 +146,7 @@ func TestOnlyBreakNowRemovesAnotherLibrarysHolder(t *testing.T) {
 func TestNoWorkStartsUnderAWaiterThatIsBeingCanceled(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		f.store.Filter = func(space string, _ driver.Event) bool { return space != driver.SpaceInbox }
+		f.store.Always("List", driver.SpaceCanceled, hookstore.Fail(driver.ErrDenied)) // as if it had checked just before the cancellation
 		blocker := acquireX(f, time.Hour, nil)
 		step := locktest.Async(f.Context(), func(ctx context.Context) (*recipes.Hold, error) {
 			hold, err := f.client.AcquireDetached(ctx, "x", time.Hour, &recipes.DetachedOptions{ID: "run"})

@@ -23,6 +23,8 @@ type waitRecord struct {
 	// Ordered means that a parked waiter rejoins the queue in the order of the records, and acts on notices. Those of
 	// older versions go by Since.
 	Ordered bool `json:"ordered,omitempty"`
+	// Rank is the revision of the record with which a detached waiter first parked, if it has moved since; see detached_wait_order.go.
+	Rank uint64 `json:"rank,omitempty"`
 
 	Holds    []holdRef `json:"holds,omitempty"`    // the holds that cannot end before this wait does
 	Sessions []string  `json:"sessions,omitempty"` // sessions whose holds all depend on this wait; see WithEnclosingSessions

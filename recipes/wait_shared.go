@@ -15,7 +15,7 @@ type sharedReads struct {
 	holdTimes flight.Group[[]time.Duration]
 	graphs    flight.Group[*waitGraph]
 	deadlocks flight.Group[[]Deadlock]
-	fronts    flight.Group[[]driver.Entry] // the first entry of a lock's queue
+	listings  flight.Group[[]driver.Entry] // by driver.Scope, or by name for the first entry of a lock's queue
 	waiters   flight.Group[driver.Entry]   // not a read, but the creation of a detached waiter
 }
 

@@ -23,7 +23,7 @@ func (s *store) isShared(node string) bool {
 	}
 	name, _, _ := strings.Cut(rest, "/")
 	switch space {
-	case driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceJobControl, driver.SpaceAct:
+	case driver.SpaceFreeze, driver.SpaceInbox, driver.SpaceJobControl, driver.SpaceAct, driver.SpaceCanceled:
 		return true
 	case driver.SpaceClaim: // a queue's pause has no item ID
 		return name == "" || strings.HasSuffix(name, driver.Escape(driver.PartSeparator))

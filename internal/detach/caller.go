@@ -21,3 +21,6 @@ func CallerOf(ctx context.Context) string {
 	name, _ := ctx.Value(callerKey{}).(string)
 	return name
 }
+
+// IsServer reports whether ctx is derived from [WithCaller], even with an empty name. The client then serves many similar calls.
+func IsServer(ctx context.Context) bool { return ctx.Value(callerKey{}) != nil }

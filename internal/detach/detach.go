@@ -4,6 +4,7 @@ package detach
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -28,7 +29,7 @@ type Finder interface {
 // A Creator is a [Finder] that can add a detached entry to an empty queue without a session.
 type Creator interface {
 	// CreateEntry has the effect of EnterDetachable and Extend, at most once. It returns [driver.ErrOccupied] if it has created
-	// nothing, for example because the queue is not empty or the guard has changed.
+	// nothing, for example because the queue is not empty or a condition has failed.
 	//
 	// It retries until the outcome is known or ctx is done. If the entry may exist, the error comes with its Queue and ID.
 	CreateEntry(ctx context.Context, r Creation) (driver.Entry, error)
@@ -40,9 +41,21 @@ type Creation struct {
 	Mark  string // see driver.DetachableMark
 	Value []byte
 	TTL   time.Duration
-	// Guard is a register that must be unchanged, in the form that Swap takes. It is ignored if its Queue is zero.
-	Guard driver.Entry
+
+	// The remaining fields are conditions. Each is ignored if its Queue is zero.
+
+	// Guards are registers that must be unchanged, in the form that Swap takes.
+	Guards []driver.Entry
+	// Vacant is another queue that must be empty.
+	Vacant driver.Queue
+	// Quiet is a register that the caller has not read, and that must not be written after the local time QuietFrom. A somewhat
+	// earlier write may also count. If that time has passed, CreateEntry returns [ErrLate].
+	Quiet     driver.Queue
+	QuietFrom time.Time
 }
+
+// ErrLate means that CreateEntry has sent no request; see [Creation]. It matches [driver.ErrOccupied].
+var ErrLate = fmt.Errorf("%w: the creation needs a guard", driver.ErrOccupied)
 
 type sentKey struct{}
 

@@ -213,7 +213,7 @@ const (
 	SpaceFreeze     = "freeze"      // a register that stores all freezes
 	SpaceHoldTime   = "hold-time"   // registers that store recent hold times
 	SpaceBuild      = "build"       // registers that store the highest build number that each lock has admitted
-	SpaceCanceled   = "canceled"    // a register that stores the recently canceled IDs of detached holds
+	SpaceCanceled   = "canceled"    // registers that store the recently canceled IDs of detached holds
 	SpaceJobControl = "job-control" // registers that store a job's pause and its request for a manual run
 
 	SpaceInbox = "inbox" // requests to a session, named by the session's ID

@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/lockctl/lockctl/internal/detach"
 	"github.com/lockctl/lockctl/recipes/driver"
@@ -14,6 +16,12 @@ import (
 // entries, so an entry that may exist is reported under an alias.
 func (s etcdStore) CreateEntry(ctx context.Context, r detach.Creation) (driver.Entry, error) {
 	s.link.ran("CreateEntry")
+	if r.Quiet != (driver.Queue{}) {
+		if time.Now().After(r.QuietFrom) {
+			return driver.Entry{}, detach.ErrLate
+		}
+		r.Guards = append(slices.Clip(r.Guards), driver.Entry{Queue: r.Quiet, Version: s.ensemble.versionOf(r.Quiet)})
+	}
 	if err := reconnecting(ctx, func() error { return exec(ctx, s.link, "Grant", func(context.Context) error { return nil }) }); err != nil {
 		return driver.Entry{}, err
 	}
@@ -45,19 +53,23 @@ func (p *etcdProfile) create(r detach.Creation, by extension, alias string) (dri
 	e := p.ensemble
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	versionOf := func(q driver.Queue) uint64 {
-		for _, first := range e.list(driver.Scope{Space: q.Space, Name: q.Name, First: true}) {
-			return first.Version
-		}
-		return 0
-	}
-	if versionOf(r.Queue) != 0 || r.Guard.Queue != (driver.Queue{}) && versionOf(r.Guard.Queue) != r.Guard.Version {
+	if slices.ContainsFunc(append([]driver.Entry{{Queue: r.Queue}, {Queue: r.Vacant}}, r.Guards...), func(guard driver.Entry) bool {
+		return guard.Queue != (driver.Queue{}) && e.versionOf(guard.Queue) != guard.Version
+	}) {
 		return driver.Entry{}, driver.ErrOccupied
 	}
 	session := must(e.store.Connect(context.Background())).(memorySession)
 	created, _, err := session.EnterDetachable(context.Background(), r.Queue, p.attach(driver.Entry{Session: session.ID()}, by), r.Mark)
 	e.aliases[alias] = created.ID
 	return created, errors.Join(err, session.Close(context.Background())) // a detached session outlasts Close
+}
+
+// versionOf returns the version of the first entry of q, or 0.
+func (e *ensemble) versionOf(q driver.Queue) uint64 {
+	for _, first := range e.list(driver.Scope{Space: q.Space, Name: q.Name, First: true}) {
+		return first.Version
+	}
+	return 0
 }
 
 // RemoveIdle is one transaction. It retries by itself, and assumes that an earlier attempt has removed an entry that is gone.

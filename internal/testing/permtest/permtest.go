@@ -132,7 +132,7 @@ func (e *env) testLacks(p permission.Permission) {
 // mayOnlyWarn reports whether a permission is for bookkeeping, whose failure must not stop the work.
 func (e *env) mayOnlyWarn(p permission.Permission) bool {
 	switch use := e.row.Uses[0]; p.Object {
-	case driver.SpaceAct, driver.SpaceCanceled, driver.SpaceRefused:
+	case driver.SpaceAct, driver.SpaceRefused:
 		return true
 	case driver.SpaceInbox: // answering a probe
 		return use.IsRecipe() && use != permission.Detached
