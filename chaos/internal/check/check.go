@@ -118,6 +118,8 @@ func Run(events []history.Event, o Options) Result {
 		c.checkStoredHolds()
 		c.checkEvictions()
 		c.checkBlocked()
+		c.checkCallerOrder()
+		c.checkFinalReleases()
 	}
 	c.checkSelfReported()
 	c.checkLinearizability()

@@ -52,6 +52,8 @@
 //   - stranded: a failed call without an ID removes its hold or returns the key. A call with an ID gets any hold that the
 //     store has for that ID, even if no call has reported it.
 //   - evicted: a waiter whose ID was canceled acquires nothing, and does not mistake its eviction for an outage.
+//   - order: the callers of the lock API get a lock in FIFO order, even across freezes and replicas.
+//   - final: after a caller's release by ID has succeeded, none of its earlier requests leaves a hold.
 //   - expired: a waiter removes the expired hold ahead of it within half a second, plus the error of a wrong clock.
 //   - listed: Inspect never lists a holder of a reader/writer lock as a waiter.
 //   - multi: the context of a MultiHold is canceled when any of its holds ends.

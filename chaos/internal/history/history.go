@@ -40,7 +40,9 @@ const (
 	Canceled  EventType = "canceled"  // the cancellation that started at Since released the locks IDs, and evicted N waiters
 	Remaining EventType = "remaining" // after that cancellation, N entries had ID; IDs are those that also existed before it
 	Evicting  EventType = "evicting"  // the only call with ID was seen waiting, and is about to be canceled
+	Retired   EventType = "retired"   // a caller's release of ID, which started at Since, has succeeded, and no request with ID follows
 
+	Queued  EventType = "queued"  // the store had the detached waiter ID of a caller's operation from Since until T
 	Stored  EventType = "stored"  // the store had a valid detached hold from Since until T; Op is set if it has no ID
 	Blocked EventType = "blocked" // an entry of the process has been next after an expired hold since Since
 
@@ -130,6 +132,9 @@ const (
 	ViaAck           = "Work.Ack"                    // Work returns only when the previous item's acknowledgment has ended
 	ViaNow           = "BreakNow"                    // the break does not wait, so it permits an overlap
 	ViaRollback      = "Rollback"                    // the build number may decrease
+
+	ViaPoll            = "poll"             // a caller of the lock API polls
+	ViaBlockingRequest = "blocking request" // a caller of the lock API waits with only an ID
 )
 
 // ProcessFault is the Kind of faults that affect only the process Proc. They can overlap, so their FaultEnd events

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/chaos/internal/check"
 	"github.com/lockctl/lockctl/internal/testing/tier"
 	"github.com/lockctl/lockctl/internal/testing/txmem"
 	"github.com/lockctl/lockctl/internal/txstore"
@@ -51,6 +52,42 @@ func TestFindsPlantedBugs(t *testing.T) {
 			requireFinds(t, 2, bug.plant, bug.checks...)
 		})
 	}
+}
+
+func TestFindsPlantedBugsOfTheLockAPI(t *testing.T) {
+	tier.Long(t)
+	t.Parallel()
+	s := NewScenario(2)
+	s.onlyCallers = true
+	for name, space := range map[string]string{"final": driver.SpaceCanceled, "order": driver.SpaceWait} {
+		s.mutate = func(d *database) { d.Ops = hiddenSpace{d.Ops, space} }
+		found := false
+		for run := 0; run < 30 && !found; run, s.seed = run+1, s.seed+2 {
+			found = slices.ContainsFunc(Run(t, s).Violations, func(v check.Violation) bool { return v.Check == name })
+		}
+		require.True(t, found, name)
+	}
+}
+
+// hiddenSpace makes the clients' reads of one name in a space return nothing. A watch reports only later changes.
+type hiddenSpace struct {
+	txstore.Ops
+	space string
+}
+
+func (o hiddenSpace) Read(ctx context.Context, scope driver.Scope) (txstore.Snapshot, error) {
+	snapshot, err := o.Ops.Read(ctx, scope)
+	if scope.Space == o.space && !scope.Prefix {
+		snapshot.Rows = nil
+	}
+	return snapshot, err
+}
+
+func (o hiddenSpace) Get(ctx context.Context, register driver.Queue) (txstore.Row, error) {
+	if register.Space == o.space {
+		return txstore.Row{}, nil
+	}
+	return o.Ops.Get(ctx, register)
 }
 
 type earlyExpiry struct{ txstore.Ops }

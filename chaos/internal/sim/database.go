@@ -76,6 +76,18 @@ func (d *database) locks() (entries []driver.Entry) {
 	return entries
 }
 
+func (d *database) waiters() (entries []driver.Entry) {
+	for _, space := range []string{driver.SpaceLock, driver.SpaceWait} {
+		snapshot := must(d.Ops.Read(context.Background(), driver.Scope{Space: space, Prefix: true}))
+		for _, row := range snapshot.Rows {
+			if !slices.Contains(snapshot.Expired, row.Session) {
+				entries = append(entries, driver.Entry{Queue: row.Queue, ID: row.ID, Value: row.Value})
+			}
+		}
+	}
+	return entries
+}
+
 func (d *database) leftovers(sessions bool) (left []string, err error) {
 	all := driver.Scope{Prefix: true}
 	snapshot, readErr := d.Ops.Read(context.Background(), all)

@@ -154,6 +154,10 @@ func (e *ensemble) locks() []driver.Entry {
 	return e.list(driver.Scope{Space: driver.SpaceLock, Prefix: true})
 }
 
+func (e *ensemble) waiters() []driver.Entry {
+	return append(e.locks(), e.list(driver.Scope{Space: driver.SpaceWait, Prefix: true})...)
+}
+
 // withCurrent calls f with the current state of an entry, and holds e.mu meanwhile. It returns driver.ErrGone if there is none.
 func (e *ensemble) withCurrent(entry driver.Entry, f func(current driver.Entry) error) error {
 	e.mu.Lock()

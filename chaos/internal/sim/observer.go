@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"regexp"
@@ -26,6 +27,13 @@ type observer struct {
 	run     *run
 	holds   map[string]history.Event // the pending Stored event of each valid hold, by entry ID
 	blocked map[string]time.Duration // since when each entry has been next after an expired hold, by ID
+	waits   map[wait]history.Event   // the pending Queued event of each wait
+}
+
+// A wait identifies a detached waiter, which keeps its Since when it moves to another entry.
+type wait struct {
+	id    string
+	since int64
 }
 
 func newObserver(r *run) *observer { return &observer{run: r} }
@@ -34,6 +42,8 @@ func newObserver(r *run) *observer { return &observer{run: r} }
 type storedMeta struct {
 	recipes.Owner
 	Expires time.Time       `json:"expires"`
+	Since   time.Time       `json:"since"`
+	Lapses  time.Time       `json:"lapses"`
 	HoldID  string          `json:"hold_id"`
 	Seal    json.RawMessage `json:"seal"`
 }
@@ -49,6 +59,9 @@ func readMeta(e driver.Entry) (meta storedMeta) {
 func (o *observer) observe(context.Context) (next time.Duration, again bool) {
 	entries := o.run.backend.locks()
 	o.recordHolds(entries)
+	if o.run.hasCallers.Load() || len(o.waits) > 0 {
+		o.recordWaits(o.run.backend.waiters())
+	}
 	if e, ok := o.run.backend.(*ensemble); ok {
 		limit := reapTime
 		if e.sinceElection() < reapTime+retry.DefaultMax { // the election has aborted the waits, which resume after a backoff
@@ -83,12 +96,31 @@ func (o *observer) recordHolds(entries []driver.Entry) {
 	o.holds = holds
 }
 
+func (o *observer) recordWaits(entries []driver.Entry) {
+	waits, now := map[wait]history.Event{}, o.run.log.Now()
+	for _, e := range entries {
+		meta, due := readMeta(e), readExpiry(e.Value).Due
+		if meta.Lapses.IsZero() || !due.IsZero() && time.Now().After(due) {
+			continue
+		}
+		key := wait{meta.HoldID, meta.Since.UnixNano()}
+		since := cmp.Or(o.waits[key].Since, now)
+		waits[key] = history.Event{T: now, Type: history.Queued, Proc: meta.Label, Op: int64(meta.PID), Name: e.Queue.Name, ID: meta.HoldID, Since: since}
+	}
+	for key, e := range o.waits {
+		if _, continues := waits[key]; !continues {
+			o.run.log.Add(e)
+		}
+	}
+	o.waits = waits
+}
+
 // recordBlocked records the waiters that an expired hold has blocked for limit. It allows for skew, by which a wrong clock may delay an expiry.
 func (o *observer) recordBlocked(entries []driver.Entry, skew, limit time.Duration) {
 	blocked, now := map[string]time.Duration{}, o.run.log.Now()
 	for i := 1; i < len(entries); i++ {
 		waiter, due := entries[i], readExpiry(entries[i-1].Value).Due
-		if entries[i-1].Queue != waiter.Queue || due.IsZero() || time.Since(due) < skew {
+		if entries[i-1].Queue != waiter.Queue || due.IsZero() || time.Since(due) < skew || !readMeta(waiter).Lapses.IsZero() { // its caller may have left
 			continue
 		}
 		switch since, ok := o.blocked[waiter.ID]; {

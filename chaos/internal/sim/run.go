@@ -29,6 +29,8 @@ const (
 	roundTime = 75 * time.Second
 	// The third phase has mostly detached holds, whose rare cases the other features would crowd out.
 	pipelineTime = 45 * time.Second
+	// In the fourth phase, the workers are replicas of the lock API.
+	apiTime = 65 * time.Second
 	// stuckAfter is the time limit for progress, for cleanup, and for a call to return. The longest legitimate wait is for a
 	// few orphaned detached holds in a row.
 	stuckAfter   = 2 * time.Minute
@@ -62,6 +64,8 @@ type backend interface {
 	leftovers(sessions bool) ([]string, error)
 	// locks returns the queue entries and leases of all locks, without a request. Each queue is in order.
 	locks() []driver.Entry
+	// waiters is like locks, but adds the parked waiters, and may omit leases. It omits the entries of expired sessions.
+	waiters() []driver.Entry
 	// stepClock moves the wall clock of a store that has one.
 	stepClock(step time.Duration)
 	close()
@@ -79,6 +83,7 @@ func appendLeftover(left []string, q driver.Queue, value []byte) []string {
 type run struct {
 	Scenario
 	loops      []worker.Loop // of the current phase
+	hasCallers atomic.Bool
 	log        *recorder
 	backend    backend
 	vault      vault.Vault
@@ -97,21 +102,44 @@ func (r *run) execute() {
 	defer r.backend.close()
 	random := rand.New(rand.NewPCG(r.seed, 1<<32))
 	stopObserver := lifetime.Repeat(context.Background(), observeInterval, newObserver(r).observe)
-	r.phase(random, slices.Concat(r.combined, r.others), 1, firstPhaseTime)
-	r.phase(random, r.combined, rounds, roundTime)
-	r.phase(random, r.pipelines(), 1, pipelineTime)
+	for _, p := range r.phases() {
+		r.runPhase(random, p)
+	}
 	stopObserver()
 	r.await("the simulation's goroutines", r.background.Wait)
 }
 
-// phase starts the workers, alternates between faults and a check for progress, stops the workers and checks for leftovers.
-func (r *run) phase(random *rand.Rand, loops []worker.Loop, rounds int, faultTime time.Duration) {
-	r.loops = loops
+// A phase is a part of a run that has its own processes.
+type phase struct {
+	loops     []worker.Loop
+	rounds    int
+	faultTime time.Duration // of each round
+	callers   bool
+}
+
+func (s Scenario) phases() []phase {
+	api := phase{apiLoops(), 1, apiTime, true}
+	if s.onlyCallers {
+		return []phase{api}
+	}
+	return []phase{
+		{slices.Concat(s.combined, s.others), 1, firstPhaseTime, false}, {s.combined, rounds, roundTime, false}, {s.pipelines(), 1, pipelineTime, false}, api,
+	}
+}
+
+// runPhase starts the workers, alternates between faults and a check for progress, stops the workers and checks for leftovers.
+func (r *run) runPhase(random *rand.Rand, p phase) {
+	r.loops = p.loops
 	for i := range r.processes {
 		r.startWorker(i)
 	}
-	for range rounds {
-		r.injectFaults(random, faultTime)
+	for range p.rounds {
+		stopCallers := func() {}
+		if p.callers {
+			stopCallers = r.startCallers(random)
+		}
+		r.injectFaults(random, p.faultTime)
+		stopCallers()
 		if !r.awaitProgress() {
 			break
 		}

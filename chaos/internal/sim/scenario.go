@@ -41,7 +41,8 @@ type Scenario struct {
 	combined    []worker.Loop // the workloads on combinedNames
 	others      []worker.Loop
 
-	mutate func(*database) // plants a bug, to test the checks; may be nil
+	mutate      func(*database) // plants a bug, to test the checks; may be nil
+	onlyCallers bool            // skips the phases without callers of the lock API
 }
 
 // NewScenario returns the scenario of a seed.

@@ -55,7 +55,7 @@ func (total *totals) add(out Outcome) int {
 	for _, name := range Paths() {
 		total.seen[name] += out.Fired[name]
 	}
-	for _, name := range append([]string{"cause", "cancel", "overlap", "fence", "builds", "rollback", "superseded", "id", "retry", "canceled", "attach", "work", "stranded", "evicted", "health", "shadow", "nested", "shutdown"}, check.Checks...) {
+	for _, name := range append([]string{"cause", "cancel", "overlap", "fence", "builds", "rollback", "superseded", "id", "retry", "canceled", "attach", "work", "stranded", "evicted", "order", "final", "health", "shadow", "nested", "shutdown"}, check.Checks...) {
 		total.seen["check "+name] += out.Counts.Cases[name]
 	}
 	for _, e := range out.History {
