@@ -34,7 +34,7 @@ func TestStockFailoverRejectsNoRequest(t *testing.T) {
 				defer c.Close()
 				l, err := ratelimit.New(c, "api", &ratelimit.Options{Config: ratelimit.Config{Rate: ratelimit.PerSecond(10)}})
 				require.NoError(t, err)
-				defer l.Close(t.Context())
+				defer func() { assert.NoError(t, l.Close(t.Context())) }()
 				limiters = append(limiters, l)
 			}
 			victim := cluster.Leader(t)

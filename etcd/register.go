@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockctl/lockctl/internal/batch"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 )
@@ -89,18 +90,32 @@ func (s *store) swapOnce(ctx context.Context, old driver.Entry, value []byte) (d
 	}, nil
 }
 
+// deleteBatchOps is the number of operations that DeleteBatch needs besides one for each register: those of a nested transaction
+// and of a sweep.
+const deleteBatchOps = 4
+
 // DeleteBatch implements driver.BatchDeleter with one nested transaction per register.
 func (s *store) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool, error) {
+	limit := s.txnLimit.get()
+	fitting, bytes := batch.Fit(old[:min(len(old), max(limit.ops-deleteBatchOps, 1))], limit.bytes,
+		func(e driver.Entry) int { return s.swapSize(batch.Swap{Old: e}) })
+	if len(fitting) < len(old) {
+		return inChunks(ctx, old, len(fitting), s.DeleteBatch)
+	}
 	registers := make([]driver.Queue, len(old))
 	for i, e := range old {
 		registers[i] = e.Queue
 	}
 	tombstones, sweeps := s.tombstoneOps(registers...)
-	ctx, cancel := s.attemptContext(ctx)
+	attempt, cancel := s.attemptContext(ctx)
 	defer cancel()
 	deleted := make([]bool, len(old))
 	guarded := slices.ContainsFunc(registers, func(q driver.Queue) bool { return !q.IsDisposable() })
-	resp, err := commitWithTombstones(guarded, func(with bool) (*clientv3.TxnResponse, error) {
+	var previous error
+	resp, err := commitWithTombstones(guarded, func(with bool) (resp *clientv3.TxnResponse, _ error) {
+		if isOversized(previous) { // a smaller request can keep its tombstones
+			return nil, previous
+		}
 		ops := make([]clientv3.Op, len(old))
 		for i, e := range old {
 			key := s.prefix(e.Queue) + registerID
@@ -108,10 +123,13 @@ func (s *store) DeleteBatch(ctx context.Context, old []driver.Entry) ([]bool, er
 			writes := append([]clientv3.Op{clientv3.OpDelete(key)}, optional(with, tombstones[i])...)
 			ops[i] = clientv3.OpTxn([]clientv3.Cmp{unchanged}, writes, nil)
 		}
-		return s.api().Txn(ctx).Then(append(ops, optional(with, sweeps)...)...).Commit()
+		resp, previous = s.api().Txn(attempt).Then(append(ops, optional(with, sweeps)...)...).Commit()
+		return resp, previous
 	})
 	switch {
-	case isAny(err, rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge): // the server's limits are below the defaults
+	case len(old) > 1 && s.txnLimit.lower(err, txnSize{len(old) + deleteBatchOps, bytes}):
+		return s.DeleteBatch(ctx, old)
+	case isOversized(err): // Swap needs no nested transaction
 		return deleted, fmt.Errorf("%w: %w", driver.ErrRefused, err)
 	case err != nil:
 		return deleted, s.mapError(err)

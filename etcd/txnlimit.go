@@ -1,12 +1,15 @@
 package etcd
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
+
+	"github.com/lockctl/lockctl/recipes/driver"
 )
 
 // A txnSize is the size of a transaction, as etcd's --max-txn-ops and --max-request-bytes limit it.
@@ -51,8 +54,21 @@ func (l *txnLimit) lower(err error, sent txnSize) bool {
 	return true
 }
 
+// inChunks passes the entries to send, up to size at a time, until it fails. The result has one element per entry, even with an error.
+func inChunks(ctx context.Context, entries []driver.Entry, size int, send func(context.Context, []driver.Entry) ([]bool, error)) ([]bool, error) {
+	results := make([]bool, len(entries))
+	for start := 0; start < len(entries); start += size {
+		part, err := send(ctx, entries[start:min(start+size, len(entries))])
+		copy(results[start:], part)
+		if err != nil {
+			return results, err
+		}
+	}
+	return results, nil
+}
+
 // isOversized reports whether etcd, or gRPC on either side, rejected a request because of its size.
 func isOversized(err error) bool {
 	return isAny(err, rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge) ||
-		grpcCode(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "send message larger than max")
+		grpcCode(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "message larger than max")
 }

@@ -1,7 +1,6 @@
 package etcd
 
 import (
-	"cmp"
 	"context"
 	"sync"
 
@@ -99,8 +98,11 @@ func (s *session) sharedScope(e driver.Entry) string {
 	return s.store.scopePrefix(driver.Scope{Space: e.Queue.Space, Raw: e.Queue.Raw, Prefix: true})
 }
 
-// readGone reads the entries in one linearizable transaction.
+// readGone reads the entries in as few linearizable transactions as the server allows.
 func (s *session) readGone(ctx context.Context, own []driver.Entry) ([]bool, error) {
+	if most := max(s.store.txnLimit.get().ops, 1); len(own) > most {
+		return inChunks(ctx, own, most, s.readGone)
+	}
 	ops := make([]clientv3.Op, len(own))
 	for i, e := range own {
 		ops[i] = clientv3.OpGet(e.Handle.(*handle).key, clientv3.WithKeysOnly())
@@ -111,10 +113,9 @@ func (s *session) readGone(ctx context.Context, own []driver.Entry) ([]bool, err
 	if isAny(err, rpctypes.ErrNoSpace) {
 		resp, err = s.store.readEach(ctx, ops...)
 	}
-	if half := len(own) / 2; half > 0 && isAny(err, rpctypes.ErrTooManyOps) { // the server's limit is below the default
-		front, frontErr := s.readGone(ctx, own[:half])
-		back, backErr := s.readGone(ctx, own[half:])
-		return append(front, back...), cmp.Or(frontErr, backErr)
+	if len(own) > 1 && isAny(err, rpctypes.ErrTooManyOps) { // reads are exempt from --max-request-bytes
+		s.store.txnLimit.lower(err, txnSize{ops: len(own)})
+		return s.readGone(ctx, own)
 	}
 	if err != nil {
 		return nil, s.store.mapError(err)

@@ -45,6 +45,12 @@ func Start(t testing.TB, n int, extra ...string) *Server {
 	return start(t, n, []string{"-XX:TieredStopAtLevel=1"}, extra)
 }
 
+// StartWithMaxBuffer starts a standalone server with the given jute.maxbuffer, in bytes.
+func StartWithMaxBuffer(t testing.TB, size int) *Server {
+	t.Helper()
+	return start(t, 1, []string{"-XX:TieredStopAtLevel=1", fmt.Sprint("-Djute.maxbuffer=", size)}, nil)
+}
+
 // StartSASL is like Start, but enables SASL. login is the entry in the Server section of the JAAS file, and each property
 // is a Java system property as NAME=VALUE.
 func StartSASL(t testing.TB, n int, login string, properties ...string) *Server {

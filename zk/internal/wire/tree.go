@@ -50,13 +50,14 @@ type TreeConfig struct {
 type TreeDialer struct {
 	cfg    TreeConfig
 	dialer *dialer
+	limit  readLimit
 }
 
 // NewTreeDialer returns a dialer for the given configuration.
 func NewTreeDialer(cfg TreeConfig) *TreeDialer {
 	d := newDialer(cfg.Servers, cfg.Timeout, cfg.TLS)
 	d.sasl, d.guard = cfg.SASL, cfg.Guard
-	return &TreeDialer{cfg, d}
+	return &TreeDialer{cfg: cfg, dialer: d}
 }
 
 // A TreeConn is a read-only connection with its own session, for watching and reading a tree. It does not use
@@ -67,6 +68,7 @@ type TreeConn struct {
 	timeout time.Duration // the granted session timeout
 	alone   bool          // there is no other server
 	clock   replyClock
+	limit   *readLimit
 	syncing atomic.Bool // a sync from writeLoop has no reply yet
 
 	// Only readLoop uses these.
@@ -120,6 +122,7 @@ func (td *TreeDialer) dialServer(ctx context.Context, server string, onEvent fun
 		return nil, err
 	}
 	c := &TreeConn{conn: conn, alone: len(cfg.Servers) == 1, onEvent: onEvent, outgoing: make(chan []byte), pending: map[int32]chan<- []byte{}}
+	c.limit = &td.limit
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
 	c.clock.add(1) // the handshake
 	if !c.alone {
@@ -372,8 +375,27 @@ func (o *ReadOp) opcode() int32 {
 	return opGetData
 }
 
-// MultiRead runs ops in one request and stores their results. It returns the size of the reply in bytes.
-func (c *TreeConn) MultiRead(ctx context.Context, ops []ReadOp) (size int, err error) {
+// size returns the number of bytes that the operation adds to a request.
+func (o *ReadOp) size() int { return opHeaderLen + 4 + len(o.Path) + 1 }
+
+// MultiRead runs ops in order and stores their results. It returns the size of the replies in bytes. It sends one request, unless
+// such a request has ended an earlier connection of the dialer.
+func (c *TreeConn) MultiRead(ctx context.Context, ops []ReadOp) (size int, _ error) {
+	for len(ops) > 0 {
+		batch := c.limit.fit(ops)
+		n, err := c.readTogether(ctx, batch)
+		if err != nil {
+			return 0, err
+		}
+		size, ops = size+n, ops[len(batch):]
+	}
+	return size, nil
+}
+
+func (c *TreeConn) readTogether(ctx context.Context, ops []ReadOp) (size int, err error) {
+	if err := c.Err(); err != nil { // not this request's fault
+		return 0, err
+	}
 	var b []byte
 	header := func(op int32, done byte) {
 		b = binary.BigEndian.AppendUint32(b, uint32(op))
@@ -386,8 +408,12 @@ func (c *TreeConn) MultiRead(ctx context.Context, ops []ReadOp) (size int, err e
 	header(-1, 1)
 	reply, err := c.roundTrip(ctx, c.nextXid(), opMultiRead, b)
 	if err != nil {
+		if ctx.Err() == nil && c.Err() != nil && !errors.Is(err, ErrOvertaken) {
+			c.limit.recordLoss(len(b))
+		}
 		return 0, err
 	}
+	c.limit.recordReply(len(b))
 	return len(reply), parseReads(reply[replyHeaderLen:], ops)
 }
 
