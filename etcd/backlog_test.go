@@ -216,3 +216,27 @@ func TestWatchFragmentsOnlyLargeValues(t *testing.T) {
 		require.ErrorIs(t, store.Watch(ctx, driver.Scope{Prefix: true}, func(driver.Event) {}), context.Canceled)
 	}
 }
+
+// TestReconnectScansNoBacklog interrupts a holder and a waiter whose own keys have not changed for a long time.
+func TestReconnectScansNoBacklog(t *testing.T) {
+	tier.RealTime(t)
+	t.Parallel()
+	server := etcdtest.Start(t)
+	link := newLink(t, server.Addr())
+	opts := &etcd.Options{TTL: 8 * time.Second}
+	hold, waiter := contend(t, dial(t, "etcd://"+link.Addr(), opts), dial(t, "etcd://"+link.Addr(), opts))
+	awaitCalls := func(method string, n int) {
+		before := server.Calls()[method]
+		eventually(t, method, func() bool { return server.Calls()[method] >= before+n })
+	}
+	awaitCalls(etcdtest.LagCheck, 1)
+	commit(t, server.Client(t), "/other", 100, 1, 1)
+	awaitCalls(etcdtest.LagCheck, 2)
+
+	server.OldestWatch()
+	link.Cut()
+	awaitCalls(etcdtest.LagCheck, 2)
+	require.Greater(t, server.OldestWatch(), int64(100))
+	unlock(t, hold)
+	unlock(t, waiter.Granted(t))
+}

@@ -70,6 +70,7 @@ func (s *store) createClient(servers []string, o Options) error {
 	auth := &authenticator{store: s, user: o.User, password: o.password}
 	options := []grpc.DialOption{
 		grpc.WithChainUnaryInterceptor(retryOnLearner, s.recordError, auth.intercept), grpc.WithPerRPCCredentials(auth),
+		grpc.WithChainStreamInterceptor(s.preventResume),
 		grpc.WithStaticStreamWindowSize(flowControlWindow), grpc.WithStaticConnWindowSize(flowControlWindow),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: minReconnectDelay, Multiplier: 1.6, Jitter: 0.2, MaxDelay: maxReconnectDelay},

@@ -124,6 +124,7 @@ package etcd
 //	session.go      the session's lifecycle; renew.go renews its lease
 //	  leases.go     spreads an ordinary user's entries over more leases
 //	  restore.go    ends a session whose writes were undone by a restore
+//	  watch_resume.go keeps its watches from resuming far in the past
 //	  verify.go     detects entries that another client has deleted
 //	detach.go       finds and extends detached entries; detach_create.go and detach_remove.go add and remove them
 //	  detach_lease.go  chooses and renews their leases

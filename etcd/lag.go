@@ -90,6 +90,9 @@ func (s *session) checkEntries(ctx context.Context, entries []*handle) error {
 	}
 	var resp pb.TxnResponse
 	err := s.store.sendCheck(ctx, s.store.router, pb.KV_Txn_FullMethodName, txn, &resp)
+	if err == nil {
+		s.store.observeRevision(resp.Header.GetRevision()) // Verify watches from there
+	}
 	switch {
 	case err == nil && !resp.Succeeded:
 		for _, h := range entries {

@@ -139,12 +139,14 @@ func (s *session) watchKey(revision int64) (int64, error) {
 			s.rotateStream(stream, err)
 		}
 	}
-	ctx, stop := s.store.attemptContext(s.ctx)
-	defer stop()
-	resp, err := s.store.api().Get(ctx, s.key(), clientv3.WithKeysOnly())
+	var resp *clientv3.GetResponse
+	err := s.store.withRetry(s.ctx, func(ctx context.Context) (err error) { // another watch from revision could make etcd scan for long
+		resp, err = s.store.api().Get(ctx, s.key(), clientv3.WithKeysOnly())
+		return err
+	})
 	switch {
 	case err != nil:
-		return revision, s.store.mapError(err)
+		return revision, err
 	case len(resp.Kvs) == 0:
 		return 0, driver.ErrSessionOver
 	}
@@ -154,7 +156,7 @@ func (s *session) watchKey(revision int64) (int64, error) {
 // onStream returns a context whose watches use the stream with the given number. The client library shares a stream
 // among watches whose contexts have the same metadata.
 func onStream(ctx context.Context, number int64) context.Context {
-	return metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(ctx), "lockctl-stream", fmt.Sprint(number))
+	return metadata.AppendToOutgoingContext(clientv3.WithRequireLeader(ctx), streamKey, fmt.Sprint(number))
 }
 
 // rotateStream switches future watches to a new stream, unless old has already been replaced. A stream keeps the auth

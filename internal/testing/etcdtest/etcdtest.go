@@ -4,6 +4,7 @@ package etcdtest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"net/http"
 	"os"
@@ -214,6 +215,14 @@ type Counts struct {
 // Calls returns Counts.Calls without sending a request to the server.
 func (s *Server) Calls() map[string]int { return s.counter.counts().Calls }
 
+// OldestWatch returns the lowest revision from which a watch has started since the previous call, or 0.
+func (s *Server) OldestWatch() (revision int64) {
+	s.counter.mu.Lock()
+	defer s.counter.mu.Unlock()
+	revision, s.counter.oldestWatch = s.counter.oldestWatch, 0
+	return revision
+}
+
 // Counts returns the number of operations that the server has performed so far.
 func (s *Server) Counts(t testing.TB) Counts {
 	t.Helper()
@@ -239,6 +248,8 @@ type counter struct {
 	mu     sync.Mutex
 	calls  map[string]int
 	events int
+
+	oldestWatch int64
 }
 
 func (c *counter) counts() Counts {
@@ -292,6 +303,8 @@ func (c *counter) HandleRPC(ctx context.Context, s stats.RPCStats) {
 		method, _ := ctx.Value(methodKey{}).(string)
 		if request, ok := s.Payload.(*pb.WatchRequest); ok {
 			switch create := request.GetCreateRequest(); {
+			case create.GetStartRevision() > 0:
+				c.oldestWatch = min(cmp.Or(c.oldestWatch, create.StartRevision), create.StartRevision)
 			case create != nil && bytes.Equal(create.Key, create.RangeEnd): // precedes the first progress request
 				method = "WatchProgress"
 			case request.GetCancelRequest() != nil:
