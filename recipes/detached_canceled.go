@@ -161,11 +161,11 @@ func (k *cancellationCheck) confirm(ctx context.Context) error {
 
 // guard is like confirm, but always reads. It returns the register that must stay unchanged until the call has acquired the lock.
 func (k *cancellationCheck) guard(ctx context.Context) (driver.Entry, error) {
-	log, err := k.read(ctx, fmt.Errorf("the ID %q may have been released", k.id))
+	stored, log, err := k.read(ctx, fmt.Errorf("the ID %q may have been released", k.id))
 	if err != nil {
 		return driver.Entry{}, err
 	}
-	return log.entry, k.evaluate(log.Value, false)
+	return stored, k.evaluate(log, false)
 }
 
 // explain is for a call that has lost an entry, because of cause. It returns a *LostError if the ID is known to have been canceled.
@@ -173,25 +173,26 @@ func (k *cancellationCheck) explain(ctx context.Context, cause error) error {
 	if k == nil {
 		return nil
 	}
-	log, err := k.read(ctx, cause)
+	_, log, err := k.read(ctx, cause)
 	if err != nil { // the caller's next request reports a lasting error
 		return nil
 	}
-	return k.evaluate(log.Value, true)
+	return k.evaluate(log, true)
 }
 
 // read waits for the end of an outage, unless the call is bounded, and reports that with cause. The log counts as empty if the
 // client can never read it.
-func (k *cancellationCheck) read(ctx context.Context, cause error) (log Snapshot[cancellationLog], _ error) {
+func (k *cancellationCheck) read(ctx context.Context, cause error) (stored driver.Entry, _ cancellationLog, _ error) {
 	c := k.holds.client
 	if k.bounded {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.opts.ConnectTimeout)
 		defer cancel()
 	}
+	var log Versioned[cancellationLog]
 	var warn sync.Once
 	err := k.holds.retry(ctx, func(attempt context.Context) (err error) {
-		if log, err = cancellationRegister(c, k.id).Snapshot(attempt); Retryable(err) && ctx.Err() == nil {
+		if stored, log, err = cancellationRegister(c, k.id).read(attempt); Retryable(err) && ctx.Err() == nil {
 			warn.Do(func() {
 				c.warn(ctx, slog.LevelWarn, "cannot check for a cancellation", fmt.Errorf("%w; waiting for the backend", cause))
 			})
@@ -199,9 +200,9 @@ func (k *cancellationCheck) read(ctx context.Context, cause error) (log Snapshot
 		return err
 	})
 	if err == nil || errors.Is(err, ErrDenied) || errors.Is(err, ErrConflict) {
-		return log, nil
+		return stored, log.Value, nil
 	}
-	return log, fmt.Errorf("check whether the ID %q was released: %w", k.id, err)
+	return stored, log.Value, fmt.Errorf("check whether the ID %q was released: %w", k.id, err)
 }
 
 // errTooManyCancellations ends a call that has stalled for so long that the log may have dropped its record.

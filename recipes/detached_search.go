@@ -110,10 +110,10 @@ func (s detachedHolds) readFront(ctx context.Context, name string, m *waitMirror
 	if m == nil || finder == nil {
 		return s.list(ctx, frontOf(name))
 	}
-	if id := m.confirmedFront.Load(); id != nil {
+	if id, ok := m.confirmedFront.Load().(string); ok {
 		var e driver.Entry
 		exists, err := s.try(ctx, func(ctx context.Context) (err error) {
-			e, err = finder.FindEntry(ctx, driver.Queue{Space: driver.SpaceLock, Name: name}, *id, 0)
+			e, err = finder.FindEntry(ctx, driver.Queue{Space: driver.SpaceLock, Name: name}, id, 0)
 			return err
 		})
 		if exists {
@@ -125,7 +125,7 @@ func (s detachedHolds) readFront(ctx context.Context, name string, m *waitMirror
 	}
 	front, err := s.list(ctx, frontOf(name))
 	if len(front) > 0 {
-		m.confirmedFront.Store(&front[0].ID)
+		m.confirmedFront.Store(front[0].ID)
 	}
 	return front, err
 }

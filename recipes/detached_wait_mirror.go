@@ -105,7 +105,7 @@ type waitMirror struct {
 	stop   context.CancelFunc
 	status *watchStatus // of the wait queue's watch
 
-	confirmedFront atomic.Pointer[string] // the ID of an entry that the store has reported as first; see detachedHolds.readFront
+	confirmedFront atomic.Value // a string with the ID of an entry that the store has reported as first; see detachedHolds.readFront
 
 	// Guarded by waitMirrors.mu.
 	users int
