@@ -175,7 +175,7 @@ func TestEarlyProgressNotificationSkipsNothing(t *testing.T) {
 	kv := server.Client(t)
 	commit(t, kv, "/lockctl", 3, 1, 1)
 	store := etcd.NewStore(kv, "/lockctl", quiet.TTL, quiet.Timeout)
-	defer store.Close()
+	t.Cleanup(func() { require.NoError(t, store.Close()) })
 	events := (<-kv.Watch(t.Context(), "/lockctl/", clientv3.WithPrefix(), clientv3.WithRev(2))).Events
 	header := &pb.ResponseHeader{Revision: 4}
 

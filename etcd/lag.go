@@ -65,7 +65,7 @@ func (s *session) startChecks(ctx context.Context) (context.Context, context.Can
 		defer checked()
 		ctx, cancel := s.store.attemptContext(s.ctx)
 		defer cancel()
-		if checkError(s.checkEntries(ctx, s.own.sample(maxCheckedEntries))) != nil {
+		if checkError(s.checkEntries(ctx, s.own.sample(min(maxCheckedEntries, max(s.store.txnLimit.get().ops, 1))))) != nil {
 			health.requestCheck()
 		} else if !s.store.usesAllMembers() {
 			health.confirm(time.Now())
@@ -99,6 +99,7 @@ func (s *session) checkEntries(ctx context.Context, entries []*handle) error {
 			h.verified.Store(false)
 		}
 	case err != nil && len(entries) > 1 && errors.Is(serverError(err), rpctypes.ErrTooManyOps): // the limit is below the default
+		s.store.txnLimit.lower(serverError(err), txnSize{ops: len(entries)})
 		return s.checkEntries(ctx, entries[:len(entries)/2])
 	}
 	return err

@@ -80,7 +80,9 @@ func testBatchWithLostReply(t *testing.T, s *zkserver.Server) {
 
 func testBatchWithDamagedRegister(t *testing.T, s *zkserver.Server) {
 	root, admin := rootFor(t), connectTo(t, s)
-	dir := func(id string) string { return groupDir(root, "work") + "/" + driver.Escape("work"+driver.PartSeparator+id) }
+	dir := func(id string) string {
+		return groupDir(root, "work") + "/" + driver.Escape("work"+driver.PartSeparator+id)
+	}
 	createAll(t, admin, nil, dir("0002")+"/"+presentNode)
 	q := puttest.Queue(t, dial(t, urlFor(s, root), nil))
 	puttest.Add(t, q, puttest.Items(5, "old", false))

@@ -57,7 +57,9 @@ func TestBystanderKeepsItsLock(t *testing.T) {
 	tier.RealTime(t)
 	for name, start := range map[string]func(*testing.T) string{
 		"etcd": startEtcdWithUser,
-		"zk":   func(t *testing.T) string { return "zk://user:secret@" + zkserver.Start(t, 1, "maxClientCnxns=0").Addrs()[0] },
+		"zk": func(t *testing.T) string {
+			return "zk://user:secret@" + zkserver.Start(t, 1, "maxClientCnxns=0").Addrs()[0]
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			url := start(t)
