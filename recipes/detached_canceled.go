@@ -71,15 +71,15 @@ func (s detachedHolds) recordCancellation(ctx context.Context, id string, names 
 	ctx, cancel := context.WithTimeout(ctx, s.client.opts.ConnectTimeout)
 	defer cancel()
 	register, caller := cancellationRegister(s.client, id), detach.CallerOf(ctx)
-	add := func(log cancellationLog) (cancellationLog, error) {
+	add := func(log cancellationLog) cancellationLog {
 		for _, name := range names {
 			log.Total, log.Recent = log.Total+1, append(log.Recent, cancellation{cancellationHash(id, name, caller), time.Now().UnixMilli()})
 		}
 		log.Recent = log.Recent[max(0, len(log.Recent)-max(maxCancellations, len(names))):]
-		return log, nil
+		return log
 	}
 	err := s.retry(ctx, func(ctx context.Context) error {
-		_, err := register.Update(ctx, add)
+		_, err := register.Update(ctx, func(log cancellationLog) (cancellationLog, error) { return add(log), nil })
 		switch {
 		case errors.Is(err, ErrNoStore): // no call can have acquired anything
 			return nil
@@ -88,8 +88,7 @@ func (s detachedHolds) recordCancellation(ctx context.Context, id string, names 
 		case ctx.Err() != nil:
 			return ctx.Err()
 		}
-		log, _ := add(cancellationLog{}) // the value is malformed
-		return register.set(ctx, log)
+		return register.set(ctx, add(cancellationLog{})) // the value is malformed
 	})
 	if err != nil {
 		return fmt.Errorf("cannot record the release of the ID %q, so a delayed request with it may still acquire the lock: %w", id, err)

@@ -159,7 +159,7 @@ func (c *Client) checkPaged(ctx context.Context, queue string) error {
 	if c.store == nil || c.store.inspector == nil {
 		return errNotPaged
 	}
-	n, err := c.count(ctx, Filter{Name: queue}.scope(space{name: driver.SpaceItem}), LargeQueue)
+	n, err := c.count(ctx, Filter{Name: queue}.scope(space{name: driver.SpaceItem, parts: true}), LargeQueue)
 	if err == nil && n <= LargeQueue {
 		return errNotPaged
 	}
