@@ -204,8 +204,9 @@ func (k *cancellationCheck) read(ctx context.Context, cause error) (stored drive
 	return stored, log.Value, fmt.Errorf("check whether the ID %q was released: %w", k.id, err)
 }
 
-// errTooManyCancellations ends a call that has stalled for so long that the log may have dropped its record.
-var errTooManyCancellations = fmt.Errorf("%w: the request was delayed, and its ID may have been released in the meantime; try again", ErrUnavailable)
+// errMaybeCanceled ends a call that has stalled, if the log may have dropped its record, or only the clocks show that the record
+// precedes the call. The caller's next attempt starts later, so it is not in doubt.
+var errMaybeCanceled = fmt.Errorf("%w: the request was delayed, and its ID may have been released in the meantime; try again", ErrUnavailable)
 
 // evaluate returns a *LostError if a record applies to the call. With removed, the loss of an entry already suggests that.
 func (k *cancellationCheck) evaluate(log cancellationLog, removed bool) error {
@@ -215,9 +216,16 @@ func (k *cancellationCheck) evaluate(log cancellationLog, removed bool) error {
 	if log.Total > first.Total {
 		applicable = slices.Clone(log.Recent[len(log.Recent)-int(min(log.Total-first.Total, uint64(len(log.Recent)))):])
 	}
+	inDoubt := false
 	for _, record := range first.Recent {
-		if removed && !first.early || k.mayFollowStart(record, removed) {
+		switch {
+		case removed && !first.early:
 			applicable = append(applicable, record)
+		case !k.mayFollowStart(record, removed):
+		case removed || record.At > k.start.UnixMilli():
+			applicable = append(applicable, record)
+		default:
+			inDoubt = inDoubt || k.names[record.Hash] != ""
 		}
 	}
 	for _, record := range applicable {
@@ -228,8 +236,8 @@ func (k *cancellationCheck) evaluate(log cancellationLog, removed bool) error {
 	droppedEarly := len(first.Recent) > 0 && first.Total > uint64(len(first.Recent)) && k.mayFollowStart(first.Recent[0], false)
 	// A long wait must not fail because of this. It has an entry, which only a lagging mirror can hide from CancelDetached.
 	droppedLater := log.Total > first.Total+uint64(len(log.Recent)) && k.bounded && !k.queued.Load()
-	if droppedEarly || droppedLater {
-		return errTooManyCancellations
+	if inDoubt || droppedEarly || droppedLater {
+		return errMaybeCanceled
 	}
 	return nil
 }

@@ -91,13 +91,29 @@ func TestStalledCallAllowsForAWrongClock(t *testing.T) {
 						cancelX(f)
 						shiftCancellations(f, skew)
 					})
-					_, err := call(f.Context(), f.client)
-					locktest.RequireLost(f, err, recipes.LostBroken)
+					if _, err := call(f.Context(), f.client); skew > 0 || name != "poll" { // the others read the records during the stall
+						locktest.RequireLost(f, err, recipes.LostBroken)
+					} else { // a call that started after the cancellation looks the same, and must be able to retry
+						require.ErrorIs(f, err, recipes.ErrUnavailable)
+					}
 					require.Empty(f, f.entries("x"))
 				})
 			})
 		}
 	}
+}
+
+// TestStalledPollAfterAReleaseCanRetry stands for a busy server, on which a poll waits behind other requests.
+func TestStalledPollAfterAReleaseCanRetry(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		cancelX(f)
+		time.Sleep(time.Millisecond)
+		stallFirstRead(f, func() { time.Sleep(3 * time.Second) })
+		_, err := pollX(f.Context(), f.client)
+		require.ErrorIs(f, err, recipes.ErrUnavailable)
+		_, err = pollX(f.Context(), f.client)
+		require.NoError(f, err)
+	})
 }
 
 func TestReleasedIDCanBeUsedAgain(t *testing.T) {

@@ -89,7 +89,8 @@ func (w *detachedWait) run(ctx context.Context) (DetachedHold, error) {
 			next = w.keepAt
 			backoff.Reset()
 		case errors.Is(err, errRecheck), errors.Is(err, errOutdated):
-		case !errors.Is(err, ErrUnavailable) || isPermanent(err) || ctx.Err() != nil || !w.Poll.IsZero() || !time.Now().Before(w.Until):
+		case !errors.Is(err, ErrUnavailable) || isPermanent(err) || ctx.Err() != nil || !w.Poll.IsZero() || !time.Now().Before(w.Until),
+			errors.Is(err, errMaybeCanceled):
 			return DetachedHold{}, err
 		default: // a caller that does not poll expects its wait to outlast an outage
 			_ = retry.Sleep(ctx, min(backoff.Next(), time.Until(w.Until))) // the next step fails if ctx is done
