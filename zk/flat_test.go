@@ -1,14 +1,17 @@
 package zk
 
 import (
+	"bytes"
 	"path"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	gozk "github.com/go-zookeeper/zk"
 	"github.com/stretchr/testify/require"
 
+	"github.com/lockctl/lockctl/internal/testing/faultlink"
 	"github.com/lockctl/lockctl/internal/testing/puttest"
 	"github.com/lockctl/lockctl/internal/testing/quiet"
 	"github.com/lockctl/lockctl/internal/testing/zkserver"
@@ -39,6 +42,10 @@ func flatten(t *testing.T, admin *gozk.Conn, root string) {
 func TestFlatQueues(t *testing.T) {
 	t.Parallel()
 	s := zkserver.Start(t, 1)
+	t.Run("Traffic", func(t *testing.T) {
+		t.Parallel()
+		testFlatItemCostsNoTraffic(t, s)
+	})
 	for name, open := range map[string]func(*testing.T, string) *recipes.Client{
 		"Dial": func(t *testing.T, root string) *recipes.Client { return dial(t, urlFor(s, root), nil) },
 		"Open": func(t *testing.T, root string) *recipes.Client {
@@ -139,6 +146,35 @@ func testFlatClaim(t *testing.T, admin *gozk.Conn, root string, queue func() *re
 	require.NoError(t, err)
 	require.Equal(t, "0000", item.ID())
 	require.Equal(t, 2, item.Attempt())
+}
+
+// testFlatItemCostsNoTraffic checks that a watch of a queue with a flat item does not receive the events of another queue.
+func testFlatItemCostsNoTraffic(t *testing.T, s *zkserver.Server) {
+	root := rootFor(t)
+	producer := dial(t, urlFor(s, root), nil)
+	puttest.Add(t, puttest.Queue(t, producer), puttest.Items(1, "", false))
+	flatten(t, connectTo(t, s), root)
+	link := linkTo(t, s.Addrs()[0])
+	var foreign atomic.Bool
+	link.Observe(func(_ int, _ faultlink.Direction, data []byte) {
+		foreign.CompareAndSwap(false, bytes.Contains(data, []byte("unrelated")))
+	})
+	worker := puttest.Queue(t, dial(t, "zk://"+link.Addr()+root, nil))
+	_, err := worker.Take(testCtx(t))
+	require.NoError(t, err)
+	taken := make(chan error)
+	go func() {
+		_, err := worker.Take(testCtx(t))
+		taken <- err
+	}()
+	for _, name := range []string{"unrelated", "work"} {
+		q, err := recipes.NewQueue[string](producer, name, nil)
+		require.NoError(t, err)
+		_, err = q.Put(testCtx(t), "", nil)
+		require.NoError(t, err)
+	}
+	require.NoError(t, <-taken)
+	require.False(t, foreign.Load())
 }
 
 func TestListingOmitsMovedValue(t *testing.T) {

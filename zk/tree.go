@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockctl/lockctl/internal/concurrency/parallel"
 	"github.com/lockctl/lockctl/internal/concurrency/retry"
 	"github.com/lockctl/lockctl/recipes/driver"
 	"github.com/lockctl/lockctl/zk/internal/wire"
@@ -150,20 +151,22 @@ func (t *treeWatcher) relist(ctx context.Context) error {
 	if err = cmp.Or(err, firstError(found)); err != nil {
 		return err
 	}
+	var flat []string
 	sizes := map[string]int{}
 	for i, f := range folders {
 		sizes[f.space] += len(found[i].Names)
 		t.nextList[f.space] = now.Add(time.Duration(sizes[f.space]) * relistDelayPerNode)
-		queues := t.store.queuesIn(f, found[i].Names, t.scope)
-		if len(queues) > 0 && len(f.path) < len(t.root) { // a group's watch does not cover flat nodes
-			t.root = f.path
-			if err := t.side.conn.Watch(ctx, t.root); err != nil {
-				return err
+		for _, q := range t.store.queuesIn(f, found[i].Names, t.scope) {
+			if !dirs[q.dir] && len(f.path) < len(t.root) {
+				flat = append(flat, q.dir)
 			}
-		}
-		for _, q := range queues {
 			dirs[q.dir] = true
 		}
+	}
+	// A group's watch does not cover flat nodes, and one on their space would report other work queues for good.
+	err = parallel.For(ctx, len(flat), maxBatchOps, func(ctx context.Context, i int) error { return t.side.conn.Watch(ctx, flat[i]) })
+	if err != nil {
+		return err
 	}
 	return t.relistQueues(ctx, slices.Collect(maps.Keys(dirs)))
 }
