@@ -105,8 +105,9 @@ type cancellationCheck struct {
 	start   time.Time
 	bounded bool // the call does not wait for the end of an outage
 
-	queued atomic.Bool               // the call is for a detached waiter, whose entry is confirmed
-	first  atomic.Pointer[firstRead] // nil until a read has succeeded
+	queued  atomic.Bool               // the call is for a detached waiter, whose entry is confirmed
+	resumed atomic.Bool               // the call has taken over the entry of an earlier one
+	first   atomic.Pointer[firstRead] // nil until a read has succeeded
 }
 
 // A firstRead is the state of the log at the start of a call, or later if the call has stalled.
@@ -219,6 +220,8 @@ func (k *cancellationCheck) evaluate(log cancellationLog, removed bool) error {
 	inDoubt := false
 	for _, record := range first.Recent {
 		switch {
+		case removed && k.resumed.Load() && record.At < k.start.UnixMilli(): // a lagging mirror may have shown the canceled entry
+			inDoubt = inDoubt || k.names[record.Hash] != ""
 		case removed && !first.early:
 			applicable = append(applicable, record)
 		case !k.mayFollowStart(record, removed):

@@ -2,6 +2,7 @@ package recipes_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"testing"
@@ -95,6 +96,7 @@ func TestStalledCallAllowsForAWrongClock(t *testing.T) {
 						locktest.RequireLost(f, err, recipes.LostBroken)
 					} else { // a call that started after the cancellation looks the same, and must be able to retry
 						require.ErrorIs(f, err, recipes.ErrUnavailable)
+						time.Sleep(detach.WaiterTTL + time.Second)
 					}
 					require.Empty(f, f.entries("x"))
 				})
@@ -111,9 +113,27 @@ func TestStalledPollAfterAReleaseCanRetry(t *testing.T) {
 		stallFirstRead(f, func() { time.Sleep(3 * time.Second) })
 		_, err := pollX(f.Context(), f.client)
 		require.ErrorIs(f, err, recipes.ErrUnavailable)
-		_, err = pollX(f.Context(), f.client)
+		if _, err = pollX(f.Context(), f.client); errors.Is(err, detach.ErrWaiting) { // the mirror had not shown its entry yet
+			_, err = pollX(f.Context(), f.client)
+		}
 		require.NoError(f, err)
 	})
+}
+
+// On etcd, a poll can resume a waiter that was just released, if its mirror lags and the waiter's lease is not revoked yet.
+func TestPollThatResumesAReleasedWaiterCanRetry(t *testing.T) {
+	for shift, want := range map[time.Duration]error{0: recipes.ErrLost, -time.Second: recipes.ErrUnavailable} {
+		simulate(t, func(f faultTest) {
+			holdX(f)
+			_, err := pollX(f.Context(), f.client)
+			require.ErrorIs(f, err, detach.ErrWaiting)
+			f.store.Once(f, "List", driver.SpaceCanceled, hookstore.Before(func() { shiftCancellations(f, shift) }))
+			poll := locktest.Async(f.Context(), func(ctx context.Context) (recipes.DetachedHold, error) { return pollX(ctx, f.client) })
+			synctest.Wait()
+			cancelX(f)
+			require.ErrorIs(f, poll.Wait(f).Err, want)
+		})
+	}
 }
 
 func TestReleasedIDCanBeUsedAgain(t *testing.T) {

@@ -376,6 +376,9 @@ func (w *detachedWait) keep(ctx context.Context, e *queuedEntry) error {
 		}
 		w.keepAt = start.Add(keepInterval)
 	}
+	if w.entry == nil {
+		w.request.canceled.resumed.Store(true)
+	}
 	w.entry = e
 	return nil
 }
