@@ -240,3 +240,26 @@ func TestReconnectScansNoBacklog(t *testing.T) {
 	unlock(t, hold)
 	unlock(t, waiter.Granted(t))
 }
+
+func TestIdleHolderWatchesFromItsLastRenewal(t *testing.T) {
+	t.Parallel()
+	server := etcdtest.Start(t)
+	store := etcd.NewStore(server.Client(t), "/lockctl", quiet.TTL, quiet.Timeout)
+	sess := connectStore(t, store)
+	own, _ := enter(t, sess)
+	verify := func() {
+		_, err := sess.(driver.Verifier).Verify(t.Context(), []driver.Entry{own})
+		require.NoError(t, err)
+	}
+	verify()
+	eventually(t, "the watches of the session and its entry", func() bool { return server.Calls()["Watch"] == 2 })
+	commit(t, server.Client(t), "/other", 100, 1, 1)
+	require.NoError(t, sess.Renew(t.Context()))
+
+	server.OldestWatch()
+	etcd.RestartWatches(store)
+	eventually(t, "the entry's watch to end", func() bool { return !etcd.WatchesOwnEntries(sess) })
+	verify()
+	eventually(t, "both watches to restart", func() bool { return server.Calls()["Watch"] == 4 })
+	require.Greater(t, server.OldestWatch(), int64(100))
+}

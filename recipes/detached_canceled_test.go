@@ -221,6 +221,23 @@ func TestHoldThatIsCanceledBeforeItsReplyStaysReleased(t *testing.T) {
 	})
 }
 
+// A release by key leaves no record of the ID.
+func TestHoldThatIsReleasedByKeyBeforeItsReplyStaysReleased(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		f.store.Once(f, "Extend", driver.SpaceLock, hookstore.After(func() {
+			hold, err := f.other.FindDetached(f.Context(), "run", "x")
+			assert.NoError(f, err)
+			_, err = f.other.ReleaseDetached(f.Context(), hold.Key)
+			assert.NoError(f, err)
+			time.Sleep(2 * ttl) // the caller notices the removal before the reply arrives
+		}))
+		_, err := f.client.AcquireDetached(f.Context(), "x", time.Hour, &recipes.DetachedOptions{ID: "run"})
+		require.ErrorIs(f, err, recipes.ErrLost)
+		synctest.Wait()
+		require.Empty(f, f.entries("x"))
+	})
+}
+
 func TestCanceledWaiterDoesNotJoinALaterCall(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		opts := &recipes.DetachedOptions{ID: "run"}

@@ -136,6 +136,19 @@ func TestPollThatResumesAReleasedWaiterCanRetry(t *testing.T) {
 	}
 }
 
+func TestWaiterThatEntersAfterItsReleaseLeavesAtOnce(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		holdX(f)
+		f.store.Once(f, "Enter", driver.SpaceLock, hookstore.Before(func() {
+			time.Sleep(200 * time.Millisecond)
+			cancelX(f)
+		}))
+		_, err := awaitX(f.within(time.Minute), f.client)
+		locktest.RequireLost(f, err, recipes.LostBroken)
+		require.Len(f, f.entries("x"), 1)
+	})
+}
+
 func TestReleasedIDCanBeUsedAgain(t *testing.T) {
 	for name, call := range callsForX {
 		for situation, tc := range map[string]struct{ skew, pause, stall time.Duration }{
@@ -349,7 +362,9 @@ func TestWaiterThatTheMirrorLacksIsReleased(t *testing.T) {
 				waiter := locktest.Async(f.Context(), func(ctx context.Context) (recipes.DetachedHold, error) { return awaitX(ctx, f.client) })
 				synctest.Wait()
 				if !granted {
+					time.Sleep(200 * time.Millisecond) // the call is no longer fresh
 					cancelX(f)
+					synctest.Wait()
 					require.True(f, waiter.Waiting())
 				}
 				release()
