@@ -100,7 +100,7 @@ var emptyBackends = map[string]func(t *testing.T) emptyBackend{
 			leases, err := client.Leases(t.Context())
 			require.NoError(t, err)
 			// "release --id" records the ID, because a waiter whose session has expired leaves no trace.
-			canceled, err := client.Get(t.Context(), "/lockctl/canceled/ids/", clientv3.WithPrefix())
+			canceled, err := client.Get(t.Context(), "/lockctl/canceled/", clientv3.WithPrefix())
 			require.NoError(t, err)
 			return len(keys.Kvs) - len(canceled.Kvs) + len(leases.Leases)
 		}}

@@ -93,9 +93,11 @@ func TestOAuth2ProxyInBrowser(t *testing.T) {
 			page.waitForText(".visitor", bob.email)
 			s.hold("deploy")
 			page.breakLock("deploy")
-			code, audit := s.lockctl("history --audit --record", apiToken)
-			require.Zero(t, code, audit)
-			require.Contains(t, audit, bob.email)
+			testwait.Eventually(t, "the console to record the backend's audit entry", func() bool {
+				code, audit := s.lockctl("history --audit --record", apiToken)
+				require.Zero(t, code, audit)
+				return strings.Contains(audit, bob.email)
+			})
 
 			page.waitForLive()
 			page.do(command(network.ClearBrowserCookies, cdp.Empty{}))
