@@ -49,7 +49,8 @@ type waitersRunner struct {
 	waitCtx     context.Context // canceled on close to end all waits
 	waiting     sync.WaitGroup
 	granted     chan grant
-	current     grant // the current holder
+	failure     atomic.Pointer[error] // of the first wait that has failed
+	current     grant                 // the current holder
 	timeEnqueue func(ctx context.Context) (time.Duration, error)
 
 	bytesPerWaiter float64
@@ -156,6 +157,9 @@ func (r *waitersRunner) startWaiters(ctx context.Context, open sessionOpener, at
 func (r *waitersRunner) enqueue(i int) {
 	r.waiting.Go(func() {
 		hold, err := r.mutexes[i].Lock(r.waitCtx)
+		if err != nil && r.waitCtx.Err() == nil {
+			r.failure.CompareAndSwap(nil, &err)
+		}
 		if err == nil || r.waitCtx.Err() == nil {
 			r.granted <- grant{i, hold, time.Now(), err}
 		}
@@ -168,6 +172,9 @@ func (r *waitersRunner) awaitFullQueue(ctx context.Context) error {
 	defer cancel()
 	pause := max(100*time.Millisecond, time.Duration(len(r.clients))*100*time.Microsecond) // each listing loads the server
 	for {
+		if err := r.failure.Load(); err != nil {
+			return fmt.Errorf("a session could not join the wait queue: %w", *err)
+		}
 		lock, err := r.clients[0].Inspect(ctx, r.env.name)
 		if err != nil || len(lock.Entries) >= len(r.clients) {
 			return err
