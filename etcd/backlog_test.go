@@ -2,6 +2,7 @@ package etcd_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -241,10 +242,18 @@ func TestReconnectScansNoBacklog(t *testing.T) {
 	unlock(t, waiter.Granted(t))
 }
 
+// TestIdleHolderWatchesFromItsLastRenewal also fails the read from which the watch of the session's key would restart.
 func TestIdleHolderWatchesFromItsLastRenewal(t *testing.T) {
 	t.Parallel()
 	server := etcdtest.Start(t)
-	store := etcd.NewStore(server.Client(t), "/lockctl", quiet.TTL, quiet.Timeout)
+	var failed atomic.Bool
+	failOnce := func(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if read, ok := req.(*pb.RangeRequest); ok && read.KeysOnly && failed.CompareAndSwap(false, true) {
+			return errors.New("no reply")
+		}
+		return invoke(ctx, method, req, reply, conn, opts...)
+	}
+	store := etcd.NewStore(newEtcdClient(t, server.Addr(), failOnce), "/lockctl", quiet.TTL, quiet.Timeout)
 	sess := connectStore(t, store)
 	own, _ := enter(t, sess)
 	verify := func() {
@@ -261,5 +270,6 @@ func TestIdleHolderWatchesFromItsLastRenewal(t *testing.T) {
 	eventually(t, "the entry's watch to end", func() bool { return !etcd.WatchesOwnEntries(sess) })
 	verify()
 	eventually(t, "both watches to restart", func() bool { return server.Calls()["Watch"] == 4 })
+	require.True(t, failed.Load())
 	require.Greater(t, server.OldestWatch(), int64(100))
 }

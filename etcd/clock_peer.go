@@ -3,7 +3,6 @@ package etcd
 import (
 	"context"
 	"crypto/tls"
-	"net"
 	"net/url"
 	"slices"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/lockctl/lockctl/internal/connect/backendurl"
 	"github.com/lockctl/lockctl/internal/connect/tlsconfig"
 )
 
@@ -47,9 +47,7 @@ func isLocalEndpoint(endpoint string) bool {
 	if _, rest, ok := strings.Cut(endpoint, "://"); ok {
 		endpoint = rest
 	}
-	host, _, _ := net.SplitHostPort(endpoint)
-	ip := net.ParseIP(host)
-	return strings.HasPrefix(endpoint, "/") || host == "localhost" || ip.IsLoopback() || ip.IsUnspecified()
+	return !backendurl.IsRemote(endpoint)
 }
 
 // readDate returns the peer's clock. secure is nil unless the driver has TLS settings.

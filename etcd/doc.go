@@ -49,7 +49,8 @@
 //
 // The driver acquires a free lock as a detached hold with two commits. A renewal with the original duration costs a
 // keepalive and a concurrent read, and then one commit. A release costs one commit, and another in the background.
-// While a client writes or expires detached holds, it sends GET /version to each endpoint every 5 minutes.
+// While a client writes or expires detached holds, it sends GET /version to each endpoint every 5 minutes. If none
+// answers, it sends GET /members to the peer URLs.
 //
 // With several addresses, Dial also sends one request to each of them, concurrently with its first read.
 //
@@ -128,7 +129,7 @@ package etcd
 //	  verify.go     detects entries that another client has deleted
 //	detach.go       finds and extends detached entries; detach_create.go and detach_remove.go add and remove them
 //	  detach_lease.go  chooses and renews their leases
-//	  detach_expiry.go enforces their expiry after an election, using a member's clock from clock.go
+//	  detach_expiry.go enforces their expiry after an election, using a member's clock from clock.go or clock_peer.go
 //	store.go        operations that need no session, along with register.go, count.go, watch.go and follow.go
 //	  list.go       reads a scope in pages
 //	  backlog.go    reads past changes in steps

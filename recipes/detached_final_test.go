@@ -136,6 +136,25 @@ func TestPollThatResumesAReleasedWaiterCanRetry(t *testing.T) {
 	}
 }
 
+// Its doubt never ends, so a request that kept retrying would block the queue for its whole wait.
+func TestBlockingRequestInDoubtEnds(t *testing.T) {
+	simulate(t, func(f faultTest) {
+		holdX(f)
+		cancelX(f)
+		time.Sleep(time.Millisecond)
+		stalledUntil := time.Now().Add(3 * time.Second)
+		f.store.Intercept(func(r hookstore.Request) hookstore.Hook {
+			if r.Space != driver.SpaceCanceled {
+				return nil
+			}
+			return hookstore.Before(func() { time.Sleep(time.Until(stalledUntil)) })
+		})
+		_, err := awaitX(f.Context(), f.client)
+		require.ErrorIs(f, err, recipes.ErrUnavailable)
+		require.Less(f, time.Since(stalledUntil), time.Second)
+	})
+}
+
 func TestWaiterThatEntersAfterItsReleaseLeavesAtOnce(t *testing.T) {
 	simulate(t, func(f faultTest) {
 		holdX(f)

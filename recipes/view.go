@@ -104,8 +104,8 @@ func (f Filter) matches(o Object) bool {
 // has entries or stored state. The result omits locks that use MutexOptions.Path, and the values of queue
 // items. Each wait queue is read consistently, but the result as a whole is not an atomic snapshot.
 //
-// Objects does not need a session. It lists the whole root or, if the filter sets Kinds or Name, each namespace
-// that the objects can be stored in, which is one to five per kind. The cost grows with the number of entries
+// Objects does not need a session. It lists the whole root or, if the filter sets Kinds or Name, or Prefix on etcd, each
+// namespace that the objects can be stored in, which is one to five per kind. The cost grows with the number of entries
 // and stored values that it lists.
 //
 // It returns [ErrUnavailable], [ErrDenied], [ErrClosed], [ErrInvalid] or the context's error.

@@ -148,9 +148,11 @@ package zk
 //	  detach.go, find.go  detached holds; reap.go removes them, and expiry.go decides when
 //	  bulk.go             List for many queues; window.go limits the reads on the session's connection
 //	  watch.go            Watch: tree.go and treecache.go use a recursive watch, and nodewatch.go one watch per node
+//	  nodewatch_folder.go finds the queues for that, and nodewatch_long.go follows a long one
 //	  sideconn.go         the connection that recursive watches and bulk reads share
 //	zksession.go          one ZooKeeper session, with cancelable requests; watchset.go holds its watches
 //	conn.go               a go-zookeeper connection and its calls in flight
 //	internal/wire         the parts of the protocol that go-zookeeper lacks
 //
-// layout.go defines node names, and errors.go classifies errors.
+// layout.go defines node names, and folder.go groups those of work queues. flat.go handles the items of earlier versions, and
+// errors.go classifies errors.
